@@ -4,8 +4,9 @@
 //! the queue to the cluster refuses some of them (`replication-queue` is tiny here). Packets go on
 //! meanwhile. What was refused lives on its node alone until somebody looks.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, TcpStream};
 use std::process::ExitCode;
+use std::sync::mpsc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -38,6 +39,10 @@ const CASES: &[(&str, Case)] = &[
         "an_active_node_whose_memory_was_wrong_gives_the_role_away",
         an_active_node_whose_memory_was_wrong_gives_the_role_away,
     ),
+    (
+        "a_wrong_memory_is_found_while_sessions_begin_all_the_time",
+        a_wrong_memory_is_found_while_sessions_begin_all_the_time,
+    ),
 ];
 
 /// Ports of the server's echo.
@@ -52,6 +57,8 @@ const QUEUE: u32 = 400;
 const WAITING: u64 = 1_200;
 /// Clients that come between two looks at what waits.
 const BURST: usize = 25;
+/// Between two sessions of a busy router: each batch has one.
+const SPACING: Duration = Duration::from_millis(4);
 
 fn main() -> ExitCode {
     harness::main(CASES)
@@ -119,17 +126,39 @@ fn what_only_a_standby_knows_is_removed(sandbox: &Sandbox) -> Result<()> {
 
 fn a_standby_whose_memory_was_wrong_begins_anew(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
-    begins_anew(pair, active.other(), active)
+    drop(falsify(&pair, active.other())?);
+    begins_anew(pair, active.other())
+}
+
+/// Then the two nodes are never at one place of the log when they look.
+fn a_wrong_memory_is_found_while_sessions_begin_all_the_time(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let client = sockets::udp(&pair.network.client, IpAddr::from([0; 4]))?;
+    let wrong = pair.process_id(Member::Node(active.other()))?;
+    let connection = falsify(&pair, active.other())?;
+    let (_goes_on, ended) = mpsc::sync_channel::<()>(0);
+    std::thread::spawn(move || {
+        for port in 10_000..u16::MAX {
+            let is_over = ended.recv_timeout(SPACING) != Err(mpsc::RecvTimeoutError::Timeout);
+            if is_over || has_begun_anew(wrong).unwrap_or(false) {
+                return;
+            }
+            let _the_next_one_may_pass = client.send_to(b"news", (SERVER, port));
+        }
+    });
+    drop(connection);
+    begins_anew(pair, active.other())
 }
 
 fn an_active_node_whose_memory_was_wrong_gives_the_role_away(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
-    begins_anew(pair, active, active.other())
+    drop(falsify(&pair, active)?);
+    begins_anew(pair, active)
 }
 
 /// A memory that forgets what it holds: when the connection's end takes the record out of what all of them sum up to, something
 /// else is taken out than was put in, and the two nodes have made different tables of one log.
-fn begins_anew(mut pair: Pair, wrong: Side, right: Side) -> Result<()> {
+fn falsify(pair: &Pair, wrong: Side) -> Result<[TcpStream; 2]> {
     let (client, server, _) = sockets::tcp_pair(&pair.network, SERVER.into())?;
     pair.copied(1)?;
     let process = pair.process_id(Member::Node(wrong))?;
@@ -144,13 +173,15 @@ fn begins_anew(mut pair: Pair, wrong: Side, right: Side) -> Result<()> {
     lie.reverse();
     let places = memory::falsify(process, &truth, &lie)?;
     ensure!(places > 0, "the node does not know of the connection");
-    drop((client, server));
+    Ok([client, server])
+}
 
+fn begins_anew(mut pair: Pair, wrong: Side) -> Result<()> {
+    let right = wrong.other();
+    let process = pair.process_id(Member::Node(wrong))?;
     wait::until_true("the process to take its own place", || {
-        let environment = std::fs::read(format!("/proc/{process}/environ"))?;
-        let environment = String::from_utf8_lossy(&environment);
         ensure!(
-            environment.contains("TANDEM_BEGAN_ANEW="),
+            has_begun_anew(process)?,
             "{}",
             pair.last_words(Member::Node(wrong), 20)
         );
@@ -163,6 +194,11 @@ fn begins_anew(mut pair: Pair, wrong: Side, right: Side) -> Result<()> {
         ensure!(!checks(&verdict).any(|check| check == "drift"), "{verdict}");
         Ok(true)
     })
+}
+
+fn has_begun_anew(process: u32) -> Result<bool> {
+    let environment = std::fs::read(format!("/proc/{process}/environ"))?;
+    Ok(String::from_utf8_lossy(&environment).contains("TANDEM_BEGAN_ANEW="))
 }
 
 /// A pair whose active node has no quorum and more sessions than it can tell of. The heartbeats' own

@@ -199,7 +199,7 @@ impl Auditor {
         };
         status.programmed = table.digest;
         status.at = Some(now);
-        if self.hear_peer(&mut status, memory, &audited.agreed) {
+        if self.hear_peer(&mut status, memory, &audited.agreed, state.generation) {
             status.figures.miscounted = !self.adds_up().await;
         }
         self.status.send_replace(status);

@@ -8,12 +8,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
-use raft_state::{Batch, ClusterState, Names, StateCommand, StateOutcome};
+use raft_state::{Batch, Checksum, ClusterState, Names, StateCommand, StateOutcome};
 use tokio::sync::{Notify, mpsc};
 use types::{NeighborRecord, NodeId, SessionChange};
 
 use crate::group::MemoryGroup;
 use crate::store::{Applied, Observer};
+use crate::trail::Trail;
 
 /// What the state group agreed on.
 #[derive(Clone, Debug)]
@@ -150,6 +151,7 @@ pub(crate) struct Hub {
     unread: usize,
     // Taken by the applier for microseconds and by whoever subscribes, once.
     consumers: Mutex<Vec<Consumer>>,
+    trail: Mutex<Trail>,
     applied: Arc<Applied<MemoryGroup>>,
 }
 
@@ -172,12 +174,17 @@ impl Hub {
             me,
             unread,
             consumers: Mutex::default(),
+            trail: Mutex::default(),
             applied: Arc::default(),
         }
     }
 
     pub(crate) const fn agreed(&self) -> &Arc<Applied<MemoryGroup>> {
         &self.applied
+    }
+
+    pub(crate) fn checksum_at(&self, index: u64) -> Option<Checksum> {
+        self.trail.lock().at(index)
     }
 
     pub(crate) fn subscribe(&self) -> Changes {
@@ -203,11 +210,12 @@ impl Hub {
 impl Observer<MemoryGroup> for Hub {
     fn applied(
         &self,
-        _index: u64,
-        _state: &ClusterState,
+        index: u64,
+        state: &ClusterState,
         command: &StateCommand,
         outcome: &StateOutcome,
     ) {
+        self.trail.lock().push(index, state.checksum());
         let (StateCommand::Batch(batch), StateOutcome::Applied { stale }) = (command, outcome)
         else {
             return;
@@ -227,6 +235,8 @@ impl Observer<MemoryGroup> for Hub {
     }
 
     fn replaced(&self, _index: u64, _state: &ClusterState) {
+        // It may be another generation's, whose log counts anew.
+        *self.trail.lock() = Trail::default();
         self.consumers.lock().iter().for_each(Consumer::fall_behind);
     }
 }
@@ -262,6 +272,15 @@ mod tests {
             changes.next().await,
             Some(Committed::Batch { own: false, .. })
         ));
+    }
+
+    #[test]
+    fn checksums_of_a_state_that_was_replaced_are_forgotten() {
+        let hub = Hub::new(NodeId(1), 4);
+        apply(&hub, 1);
+        assert!(hub.checksum_at(1).is_some());
+        hub.replaced(0, &ClusterState::default());
+        assert_eq!(hub.checksum_at(1), None);
     }
 
     #[tokio::test]

@@ -243,6 +243,12 @@ impl StateGroup {
         self.hub.agreed().ask(ClusterState::total)
     }
 
+    /// The [checksum](ClusterState::checksum) as it was after the batch at `index` of this generation's log; `None` unless that
+    /// is among the last few thousand that were applied here.
+    pub fn checksum_at(&self, index: u64) -> Option<raft_state::Checksum> {
+        self.hub.checksum_at(index)
+    }
+
     /// Identity and rank of the agreed sessions of some shards ([`types::SessionId::shard`]), a few
     /// shards at a time, so that applying goes on in between: no picture of one moment.
     pub fn ranks_in(&self, shards: &[usize]) -> Vec<(SessionId, (Epoch, u32))> {

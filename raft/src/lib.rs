@@ -46,6 +46,7 @@ mod store;
 mod stranger;
 mod tls_files;
 mod told;
+mod trail;
 mod version;
 
 pub use changes::{Changes, Committed};

@@ -46,11 +46,16 @@ pub struct Agreed {
 }
 
 impl Agreed {
-    /// Whether another node's table is the same; `None` where the two are of different places of the log.
-    pub fn is_that_of(&self, other: &Self) -> Option<bool> {
-        let place = |table: &Self| (table.generation, table.applied);
-        let is_comparable = self.applied > 0 && place(self) == place(other);
-        is_comparable.then_some(self == other)
+    /// Whether another node's table is what this one is, or was at the other one's place of the log; `content_then` is its
+    /// checksum there. `None` where that is not known.
+    pub fn is_that_of(&self, other: &Self, content_then: Option<u64>) -> Option<bool> {
+        if self.applied == 0 || self.generation != other.generation {
+            None
+        } else if self.applied == other.applied {
+            Some(self == other)
+        } else {
+            content_then.map(|content| content == other.content)
+        }
     }
 }
 
@@ -117,12 +122,12 @@ mod tests {
             total: ShardDigest::default(),
             content: 1,
         };
-        assert_eq!(table.is_that_of(&table), Some(true));
+        assert_eq!(table.is_that_of(&table, None), Some(true));
         let other = Agreed {
             content: 2,
             ..table
         };
-        assert_eq!(table.is_that_of(&other), Some(false));
+        assert_eq!(table.is_that_of(&other, None), Some(false));
         for elsewhere in [
             Agreed {
                 applied: 8,
@@ -133,9 +138,21 @@ mod tests {
                 ..other
             },
         ] {
-            assert_eq!(table.is_that_of(&elsewhere), None);
+            assert_eq!(table.is_that_of(&elsewhere, None), None);
         }
+        let later = Agreed {
+            applied: 9,
+            content: 5,
+            ..table
+        };
+        assert_eq!(later.is_that_of(&table, Some(1)), Some(true));
+        assert_eq!(later.is_that_of(&other, Some(1)), Some(false));
+        let anew = Agreed {
+            generation: 3,
+            ..later
+        };
+        assert_eq!(anew.is_that_of(&other, Some(1)), None);
         let unknown = Agreed::default();
-        assert_eq!(unknown.is_that_of(&unknown), None);
+        assert_eq!(unknown.is_that_of(&unknown, None), None);
     }
 }

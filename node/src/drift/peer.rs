@@ -10,12 +10,14 @@ use super::{Auditor, DriftStatus, PeerStatus};
 use crate::notice;
 
 impl Auditor {
-    /// Takes in what has come; `agreed` is the agreed table of this node. Says whether the other one's is seen to be another.
+    /// Takes in what has come; `agreed` is the agreed table of this node in that `generation`. Says whether the other one's has
+    /// just turned out to be another.
     pub(super) fn hear_peer(
         &self,
         status: &mut DriftStatus,
         memory: &mut Memory,
         agreed: &Digest,
+        generation: u64,
     ) -> bool {
         let peer = self.site.peer();
         if status.of(peer.as_ref()).is_none() {
@@ -36,10 +38,15 @@ impl Auditor {
         let known = status.peer.as_ref();
         let before = known.and_then(|peer| peer.agrees);
         let contradicted_at = known.and_then(|peer| peer.contradicted_at);
-        let compared = status.agreed.is_that_of(&report.agreed);
+        let then = self.cluster.state.checksum_at(report.agreed.applied);
+        let then = then.filter(|_| self.cluster.state.status().generation == generation);
+        let compared = status
+            .agreed
+            .is_that_of(&report.agreed, then.map(|sum| sum.0));
         let is_contradicted = compared == Some(false);
         let same_table = compared.or(before);
-        if same_table == Some(false) && before != same_table {
+        let is_news = is_contradicted && before != same_table;
+        if is_news {
             tracing::error!(
                 applied = report.agreed.applied,
                 "the agreed tables of both nodes differ at one place of the log"
@@ -53,6 +60,6 @@ impl Auditor {
             agrees: same_table,
             contradicted_at: is_contradicted.then_some(at).or(contradicted_at),
         });
-        is_contradicted
+        is_news
     }
 }
