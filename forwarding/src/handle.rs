@@ -87,32 +87,38 @@ impl Handle {
     pub async fn install(&self, changes: Vec<SessionChange>) -> Result<(), Stopped> {
         let _stay = self.0.moving.read().await;
         let crew = self.0.crew.load_full();
-        let mut by_shard = vec![Vec::new(); crew.workers.len()];
+        // Records are large: each is moved once, into the command that carries it.
+        let room = changes.len().min(CHANGES_A_COMMAND);
+        let workers = crew.workers.iter();
+        let mut batches: Vec<_> = workers
+            .map(|worker| (worker, Vec::with_capacity(room)))
+            .collect();
         for change in changes {
             match &change {
                 SessionChange::Put(record) => {
                     let steering = &self.0.shared.steering;
                     let ShardIndex(owner) = steering.shard(&record.forward, Arrival::Inside);
-                    if let Some(batch) = by_shard.get_mut(owner) {
+                    if let Some((_, batch)) = batches.get_mut(owner) {
                         batch.push(change);
                     }
                 }
                 // It names no flow: the shard that has the session knows it.
                 SessionChange::Remove { .. } => {
-                    for batch in &mut by_shard {
+                    for (_, batch) in &mut batches {
                         batch.push(change.clone());
                     }
                 }
             }
-        }
-        for (worker, batch) in crew.workers.iter().zip(by_shard) {
-            let mut rest = batch.into_iter();
-            loop {
-                let chunk: Vec<_> = rest.by_ref().take(CHANGES_A_COMMAND).collect();
-                if chunk.is_empty() {
-                    break;
+            for (worker, batch) in &mut batches {
+                if batch.len() == CHANGES_A_COMMAND {
+                    let full = std::mem::replace(batch, Vec::with_capacity(room));
+                    worker.send(Command::Install(full)).await?;
                 }
-                worker.send(Command::Install(chunk)).await?;
+            }
+        }
+        for (worker, batch) in batches {
+            if !batch.is_empty() {
+                worker.send(Command::Install(batch)).await?;
             }
         }
         Ok(())

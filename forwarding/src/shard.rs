@@ -172,6 +172,15 @@ impl Shard {
         result
     }
 
+    /// These frames are about to be processed. To read each of them twice costs less than to wait for the table's memory once for each.
+    pub(crate) fn prefetch<'f>(&self, frames: impl Iterator<Item = &'f [u8]>) {
+        let keys = frames.filter_map(|frame| match parse(frame).ok()? {
+            Frame::Ip(ip) => ip.flow_key(),
+            Frame::Arp(_) => None,
+        });
+        self.state.table.prefetch_keys(keys);
+    }
+
     /// A frame from another worker.
     pub fn process_handed_over(
         &mut self,

@@ -23,6 +23,7 @@ impl Shard {
     pub fn install(&mut self, changes: &[SessionChange], out: &mut impl Outbox) {
         let now = self.env.now;
         let mut nat = None;
+        self.state.table.prefetch_changes(changes);
         for change in changes {
             let installed = self.state.table.install(change, now, &mut self.state.gone);
             // Before anything is taught: a new session may have the keys of one that has ended.
@@ -78,7 +79,8 @@ impl Shard {
                 owner: self.env.topology.plan.node,
                 epoch,
             };
-            let mut changes = Vec::new();
+            let waiting = self.state.table.pending_changes();
+            let mut changes = Vec::with_capacity(waiting.min(CHANGES_A_BATCH));
             self.state
                 .table
                 .take_changes(stamp, CHANGES_A_BATCH, &mut changes);

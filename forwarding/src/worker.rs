@@ -232,6 +232,7 @@ impl Worker {
         if let Some(waited) = self.batch.waited() {
             self.io.counters.waited(count as u64, waited);
         }
+        self.shard.prefetch(self.batch.frames());
         let mut bytes = 0;
         for index in 0..count {
             let Some((frame, offload)) = self.batch.frame(index) else {

@@ -45,6 +45,13 @@ impl Index {
         }
     }
 
+    /// Reads where the search for `hash` begins, so that it is in the processor's cache. Nothing depends on what is read: several of
+    /// these in a row wait for memory together.
+    #[inline]
+    pub(crate) fn prefetch(&self, hash: u64) {
+        core::hint::black_box(self.at(tag(hash) & self.mask));
+    }
+
     /// The place that was inserted under `hash` and that `matches`.
     #[inline]
     pub(crate) fn find(&self, hash: u64, matches: impl Fn(u32) -> bool) -> Option<u32> {

@@ -168,6 +168,9 @@ impl Table {
         if self.sessions.len() >= self.limit {
             return Err(DropReason::SessionTableFull);
         }
+        let (reverse, id) = (self.hash_key(&new.reverse), self.hash_id(new.id));
+        self.keys.prefetch(reverse);
+        self.ids.prefetch(id);
         // With mappings from `nat` this cannot be. Whoever makes it happen asks for packets of a
         // session that is not his.
         if self.lookup(&new.forward).is_some() || self.lookup(&new.reverse).is_some() {

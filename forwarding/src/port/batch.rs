@@ -67,6 +67,12 @@ impl RxBatch {
         Some((frame, offload))
     }
 
+    /// All frames, to be read.
+    pub fn frames(&self) -> impl Iterator<Item = &[u8]> {
+        let slots = self.storage.chunks(STRIDE).zip(&self.frames);
+        slots.filter_map(|(slot, (len, _))| slot.get(VnetHeader::LEN..VnetHeader::LEN + len))
+    }
+
     /// All slots, header included, for the system call that fills them.
     pub(super) fn slots(&mut self) -> impl Iterator<Item = &mut [u8]> {
         self.storage.chunks_mut(STRIDE)

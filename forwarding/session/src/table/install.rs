@@ -35,10 +35,7 @@ impl Table {
         now: Instant,
         gone: &mut Vec<SessionRecord>,
     ) -> Installed {
-        let (epoch, _) = change.rank();
-        // An echo, of a session that is known in this form or a newer one, or that has ended here and must
-        // not rise again. (On standby the log alone decides, also about this node's own old words.)
-        if self.epoch == Some(epoch) {
+        if self.is_echo(change) {
             return Installed::Stale;
         }
         let known = self.find(change.id());
@@ -55,6 +52,13 @@ impl Table {
             }
             (SessionChange::Remove { .. }, None) => Installed::Stale,
         }
+    }
+
+    /// Whether this table has said so itself, of a session that is known in this form or a newer one, or that has ended here and must
+    /// not rise again. (On standby the log alone decides, also about this node's own old words.)
+    pub(super) fn is_echo(&self, change: &SessionChange) -> bool {
+        let (epoch, _) = change.rank();
+        self.epoch == Some(epoch)
     }
 
     pub(super) fn install_new(
