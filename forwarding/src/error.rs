@@ -29,3 +29,10 @@ pub enum StartError {
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("the data plane has stopped")]
 pub struct Stopped;
+
+/// An error with its causes.
+pub(crate) fn why(error: &(dyn std::error::Error + 'static)) -> String {
+    let causes = std::iter::successors(Some(error), |error| error.source());
+    let words: Vec<_> = causes.map(ToString::to_string).collect();
+    words.join(": ")
+}

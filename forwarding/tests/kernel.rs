@@ -30,7 +30,7 @@ use support::{
     LAN_VIRTUAL_V6, SERVER, SERVER_MAC, WAN, WAN_VIRTUAL, from_client, from_server, source_port,
 };
 use types::{EpochGate, Instant};
-use xdp::{Attachment, Flow, Flows, Mode, NextHop, NextHops, Place, Program};
+use xdp::{DevicePlace, Flow, Flows, Mode, NextHop, NextHops, Place, Program, Takes};
 
 /// The loopback device of a new network namespace, which stands for all three of the bench.
 const DEVICE: u32 = 1;
@@ -46,7 +46,7 @@ struct Kernel {
     program: Program,
     flows: Flows,
     next_hops: NextHops,
-    device: Attachment,
+    device: DevicePlace,
 }
 
 impl Kernel {
@@ -79,7 +79,8 @@ impl Kernel {
                 (other, _) => panic!("nothing leaves by interface {other}"),
             };
             let next_hop = NextHop {
-                egress: self.device.place,
+                egress: self.device,
+                takes: Takes::All,
                 dst,
                 src,
                 own: src,
@@ -87,7 +88,7 @@ impl Kernel {
             };
             self.next_hops.set(place, Some(next_hop));
             self.flows.put(&Flow {
-                ingress: self.device.place,
+                ingress: self.device,
                 mac: shortcut.mac,
                 arrives: shortcut.arrives,
                 leaves: shortcut.leaves,

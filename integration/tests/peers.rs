@@ -4,13 +4,14 @@
 
 mod keepalived;
 
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::packages::{installed, program};
-use integration::sockets::{bulk, receive, tcp_pair, udp, udp_to};
+use integration::sockets::{bulk, receive, tcp_pair, there_and_back, udp, udp_to};
 use integration::{Files, Pair, wait};
 use keepalived::{Other, Version};
 use lab::cluster::Member;
@@ -18,7 +19,7 @@ use lab::harness::{self, Case};
 use lab::host::Host;
 use lab::process::Process;
 use lab::sandbox::Sandbox;
-use lab::topology::pair_witness::{SERVER, SERVER_V6};
+use lab::topology::pair_witness::{CLIENT, CLIENT_V6, SERVER, SERVER_V6, WAN_ADDRESS};
 use lab::topology::{Arbiter, Side};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -46,6 +47,10 @@ const CASES: &[(&str, Case)] = &[
     (
         "where_the_program_is_first_packets_are_taken_at_the_driver",
         where_the_program_is_first_packets_are_taken_at_the_driver,
+    ),
+    (
+        "where_a_driver_refuses_the_program_it_runs_behind_it",
+        where_a_driver_refuses_the_program_it_runs_behind_it,
     ),
 ];
 
@@ -212,6 +217,48 @@ fn where_the_program_is_first_packets_are_taken_at_the_driver(sandbox: &Sandbox)
         client.send(b"the first one")?;
         ensure!(receive(&server)?.0 == b"the first one");
     }
+    let (mut client, mut server, _seen) = tcp_pair(&pair.network, SERVER.into())?;
+    bulk(&mut client, &mut server)
+}
+
+/// The LAN's does. What the WAN's driver redirected there would vanish, so answers have to take the long way.
+fn where_a_driver_refuses_the_program_it_runs_behind_it(sandbox: &Sandbox) -> Result<()> {
+    const EXCHANGES: u64 = 100;
+    let mut pair = Pair::prepare(sandbox, TANDEM, Files::default())?;
+    for side in Side::BOTH {
+        pair.network
+            .switch
+            .allow_jumbo_frames(&pair.network.node(side).lan)?;
+    }
+    for member in Member::ALL {
+        pair.start(member)?;
+    }
+    let active = pair.ready()?;
+    let shown = pair.show(active, "interfaces")?.to_string();
+    // A user's laboratory has no right to a program.
+    let has_program = shown.contains("af-xdp");
+    ensure!(shown.contains("xdp-generic") == has_program, "{shown}");
+
+    let ipv4 = [CLIENT, SERVER, WAN_ADDRESS].map(IpAddr::from);
+    let ipv6 = [CLIENT_V6, SERVER_V6, CLIENT_V6].map(IpAddr::from);
+    for [from, to, seen] in [ipv4, ipv6] {
+        let client = udp(&pair.network.client, from)?;
+        let server = udp(&pair.network.server, to)?;
+        for _ in 0..EXCHANGES {
+            there_and_back(&client, &server, 500, seen)?;
+        }
+    }
+    let answers = 2 * EXCHANGES;
+    let reply = pair.show(active, "system utilization session-processors")?;
+    let processors = reply.get("processors").and_then(Value::as_array);
+    let slow: u64 = processors
+        .into_iter()
+        .flatten()
+        .map(|it| count(it, "forwarded"))
+        .sum();
+    ensure!(slow >= answers, "{reply}");
+    ensure!((slow < answers + EXCHANGES) == has_program, "{reply}");
+
     let (mut client, mut server, _seen) = tcp_pair(&pair.network, SERVER.into())?;
     bulk(&mut client, &mut server)
 }

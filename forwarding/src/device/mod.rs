@@ -20,7 +20,7 @@ use crate::plan::InterfacePlan;
 
 pub(crate) use ethtool::receive_queues;
 pub use ethtool::{Driver, driver};
-pub(crate) use offload::strips_tags;
+pub(crate) use offload::{hides_tags, strips_tags};
 
 /// A device that is ours.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

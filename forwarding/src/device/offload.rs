@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::ethtool::value;
+use super::ethtool::{driver, value};
 
 /// A way of the kernel or card to change frames.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -47,4 +47,20 @@ fn clear(device: &str, flag: u32) -> io::Result<()> {
 pub(crate) fn strips_tags(device: &str) -> bool {
     // A driver that cannot say has nothing that it could take them off with.
     value(device, ETHTOOL_GFLAGS, 0).is_ok_and(|flags| flags & FLAG_VLAN_STRIPPING != 0)
+}
+
+/// Whether a program behind the driver of `device` would take frames of a VLAN for untagged ones.
+pub(crate) fn hides_tags(device: &str) -> bool {
+    /// These get their frames from another device, behind which the kernel has taken the tag off, whatever it says.
+    const STACKED: [&str; 8] = [
+        "bonding",
+        "bridge",
+        "hv_netvsc",
+        "ipvlan",
+        "macvlan",
+        "net_failover",
+        "openvswitch",
+        "team",
+    ];
+    strips_tags(device) || STACKED.contains(&driver(device).name.as_str())
 }

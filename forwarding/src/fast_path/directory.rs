@@ -6,7 +6,7 @@ use ahash::HashMap;
 use types::Giid;
 use xdp::{NextHop, NextHops, Place};
 
-use super::Member;
+use super::member::Member;
 use crate::neighbors::NeighborMap;
 use crate::pending::NeighborKey;
 use crate::plan::Topology;
@@ -114,9 +114,10 @@ impl Directory {
     ) -> Option<NextHop> {
         let interface = self.topology.by_giid(neighbor.interface)?;
         let member = members.get(&neighbor.interface)?.as_ref().ok()?;
-        let known = neighbors.get(neighbor).filter(|_| member.takes)?;
+        let known = neighbors.get(neighbor)?;
         Some(NextHop {
-            egress: member.attachment.place,
+            egress: member.place,
+            takes: member.takes?,
             dst: known.mac(),
             src: interface.forwarding_mac(neighbor.ip),
             own: interface.mac,

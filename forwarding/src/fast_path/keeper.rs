@@ -7,7 +7,7 @@ use std::time::Duration;
 use runtime::Shutdown;
 use xdp::Flows;
 
-use super::why;
+use crate::error::why;
 use crate::shared::Shared;
 
 /// Between two looks, in pieces after each of which the end may come.

@@ -14,6 +14,7 @@
 
 mod directory;
 mod keeper;
+mod member;
 mod reception;
 mod teacher;
 
@@ -26,17 +27,17 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use runtime::Clock;
 use types::{Epoch, EpochGate, FlowKey, Giid, MacAddr};
-use xdp::{
-    Attachment, Control, Flows, LoadError, Mode, Program, Redirects, Traffic, takes_redirected,
-};
+use xdp::{Control, DevicePlace, Flows, LoadError, Mode, Program, Takes, Traffic};
 
 use crate::device::Device;
-use crate::fabric::{Fabric, Use};
+use crate::error::why;
+use crate::fabric::Fabric;
 use crate::neighbors::NeighborMap;
 use crate::pending::NeighborKey;
 use crate::plan::{Interface, Topology};
 use directory::Directory;
 pub(crate) use keeper::Keeper;
+use member::Member;
 use reception::Reception;
 pub(crate) use teacher::Teacher;
 
@@ -65,14 +66,6 @@ pub enum Way {
     Fast(Mode),
     /// All packets do, for this reason.
     Slow(String),
-}
-
-/// A device that takes part.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) struct Member {
-    attachment: Attachment,
-    /// It takes frames that others redirect to it.
-    takes: bool,
 }
 
 /// The program and what it is told for all flows.
@@ -114,7 +107,7 @@ impl FastPath {
         let is_kept = |(interface, device): (&Interface, &Device)| {
             let member = members.get(&interface.plan.giid);
             member.is_some_and(|member| match member {
-                Ok(member) => member.attachment.place.ifindex() == device.ifindex,
+                Ok(member) => member.place.ifindex() == device.ifindex,
                 Err(_) => self.reception.has_refused(*device),
             })
         };
@@ -125,7 +118,6 @@ impl FastPath {
         self.take_frames(topology, found);
     }
 
-    /// In the drivers alone: behind them the program costs more than it saves.
     fn serve(&self, topology: &Arc<Topology>, found: &[Device], fabric: &Fabric) {
         // Nothing may leave by a device whose place is about to be another one's.
         let next = self.control.generation().wrapping_add(1);
@@ -134,7 +126,7 @@ impl FastPath {
         let old = self.members.load_full();
         let kept = |ifindex| found.iter().any(|device| device.ifindex == ifindex);
         for member in old.values().flatten() {
-            let ifindex = member.attachment.place.ifindex();
+            let ifindex = member.place.ifindex();
             if !kept(ifindex)
                 && let Err(error) = program.detach(ifindex)
             {
@@ -144,12 +136,7 @@ impl FastPath {
         let interfaces = topology.interfaces.iter().zip(found);
         let attached: Vec<_> = interfaces
             .map(|(interface, device)| {
-                let attached = if *device == Device::NONE {
-                    Err("there is no device for it".to_owned())
-                } else {
-                    let attached = program.attach(device.ifindex, Mode::Driver);
-                    attached.map_err(|error| why(&error))
-                };
+                let attached = member::attach(&mut program, &interface.plan.device, *device);
                 (interface.plan.giid, attached)
             })
             .collect();
@@ -158,16 +145,19 @@ impl FastPath {
             .iter()
             .zip(found)
             .filter_map(|((_, attached), device)| {
-                let why = attached.as_ref().err()?;
-                Some((device.ifindex, why.clone()))
+                let why = match attached.as_ref().map(DevicePlace::mode) {
+                    Ok(Mode::Driver) => return None,
+                    Ok(Mode::Generic) => {
+                        "the driver does not take the program, which runs behind it"
+                    }
+                    Err(why) => why,
+                };
+                Some((device.ifindex, why.to_owned()))
             });
         self.reception.refuse(refused.collect());
         // A driver may take redirected frames only since the program is there: so they are asked last.
         let members = attached.into_iter().map(|(interface, attached)| {
-            let member = attached.map(|attachment| Member {
-                attachment,
-                takes: takes(attachment, fabric.usage(interface)),
-            });
+            let member = attached.map(|place| Member::ask(place, fabric.usage(interface)));
             (interface, member)
         });
         self.members.store(Arc::new(members.collect()));
@@ -188,7 +178,7 @@ impl FastPath {
         let mut members = HashMap::clone(&old);
         for (interface, member) in &mut members {
             if let Ok(member) = member {
-                member.takes = takes(member.attachment, fabric.usage(*interface));
+                *member = Member::ask(member.place, fabric.usage(*interface));
             }
         }
         if members != *old {
@@ -225,9 +215,7 @@ impl FastPath {
     fn devices(&self) -> Vec<u32> {
         let members = self.members.load();
         let places = members.values().flatten();
-        places
-            .map(|member| member.attachment.place.ifindex())
-            .collect()
+        places.map(|member| member.place.ifindex()).collect()
     }
 
     fn flows(&self) -> io::Result<Flows> {
@@ -237,8 +225,14 @@ impl FastPath {
     /// How an interface takes part.
     pub(crate) fn path(&self, interface: Giid) -> Way {
         match self.members.load().get(&interface) {
-            Some(Ok(member)) if member.takes => Way::Fast(member.attachment.mode),
-            Some(Ok(_)) => Way::Slow("the device takes no redirected frames".to_owned()),
+            Some(Ok(member)) => match (member.place.mode(), member.takes) {
+                (mode, Some(Takes::All)) | (mode @ Mode::Generic, Some(Takes::Generic)) => {
+                    Way::Fast(mode)
+                }
+                (Mode::Driver, Some(Takes::Generic)) | (_, None) => {
+                    Way::Slow("the device takes no redirected frames".to_owned())
+                }
+            },
             Some(Err(why)) => Way::Slow(why.clone()),
             None => Way::Slow("it is not part of the fast path".to_owned()),
         }
@@ -248,7 +242,7 @@ impl FastPath {
     pub(crate) fn traffic(&self, interface: Giid) -> Traffic {
         match self.members.load().get(&interface) {
             Some(Ok(member)) => {
-                let place = member.attachment.place;
+                let place = member.place;
                 self.program.lock().traffic(place).unwrap_or_default()
             }
             Some(Err(_)) | None => Traffic::default(),
@@ -261,23 +255,4 @@ impl FastPath {
             Some(Err(_)) | None => None,
         }
     }
-}
-
-/// Without an answer (Linux before 6.3 gives none) a device counts as one that takes nothing: frames would vanish there.
-/// And only session processors know the way through the other node.
-fn takes(attachment: Attachment, usage: Use) -> bool {
-    if usage == Use::Borrowed {
-        return false;
-    }
-    match takes_redirected(attachment.place.ifindex()) {
-        Ok(Redirects::Taken) => true,
-        Ok(Redirects::Refused | Redirects::Unknown) | Err(_) => false,
-    }
-}
-
-/// An error with its causes.
-pub(crate) fn why(error: &(dyn std::error::Error + 'static)) -> String {
-    let causes = std::iter::successors(Some(error), |error| error.source());
-    let words: Vec<_> = causes.map(ToString::to_string).collect();
-    words.join(": ")
 }

@@ -8,8 +8,9 @@ use parking_lot::Mutex;
 use types::MacAddr;
 use xdp::{LoadError, Receiver};
 
-use super::{FastPath, why};
+use super::FastPath;
 use crate::device::{Device, has_vlans, receive_queues, strips_tags};
+use crate::error::why;
 use crate::plan::{Interface, InterfacePlan, Topology};
 
 /// Frames that may wait for all queues of a device together: 16 MiB, and 100 ms at 150 kpps.
@@ -23,7 +24,7 @@ const BETWEEN_TRIES: Duration = Duration::from_millis(5);
 /// By the devices' numbers.
 #[derive(Default)]
 pub(super) struct Reception {
-    /// Devices that do not take the program.
+    /// Devices whose drivers do not take the program.
     refused: Mutex<HashMap<u32, String>>,
     /// Whether frames are taken at the driver.
     taken: Mutex<HashMap<u32, Result<(), String>>>,

@@ -7,7 +7,8 @@ use session::table::Repeated;
 use types::{FlowKey, Giid, Instant, Volume};
 use xdp::{Flow, Flows, Usage};
 
-use super::{FastPath, Shortcut, why};
+use super::{FastPath, Shortcut};
+use crate::error::why;
 use crate::shared::Shared;
 
 /// One for each worker.
@@ -49,7 +50,7 @@ impl Teacher {
         drop(directory);
         if let Some(next_hop) = place {
             self.flows.put(&Flow {
-                ingress: member.attachment.place,
+                ingress: member.place,
                 mac: shortcut.mac,
                 arrives: shortcut.arrives,
                 leaves: shortcut.leaves,
@@ -62,7 +63,7 @@ impl Teacher {
     /// The flow's packets come to their session processor again.
     pub(crate) fn unteach(&mut self, ingress: Giid, key: &FlowKey) {
         if let Some(member) = self.member(ingress) {
-            self.flows.remove(member.attachment.place, key);
+            self.flows.remove(member.place, key);
         }
     }
 
@@ -72,7 +73,7 @@ impl Teacher {
             return Repeated::default();
         };
         // What cannot be read counts as nothing: the flow comes back all the same.
-        let usage = self.flows.take(member.attachment.place, key);
+        let usage = self.flows.take(member.place, key);
         repeated(usage.ok().flatten(), now)
     }
 
@@ -81,7 +82,7 @@ impl Teacher {
         let Some(member) = self.member(ingress) else {
             return Repeated::default();
         };
-        let usage = self.flows.usage(member.attachment.place, key);
+        let usage = self.flows.usage(member.place, key);
         repeated(usage.ok().flatten(), now)
     }
 

@@ -245,8 +245,9 @@ static __always_inline int stands(const struct decision *flow, const struct cont
 }
 
 /* A neighbour as it was at one moment; 0 if it cannot take the packet, or is just being changed. */
-static __always_inline int read_next_hop(__u32 place, __u32 length, struct next_hop *out)
+static __always_inline int read_next_hop(const struct decision *flow, __u32 length, struct next_hop *out)
 {
+	__u32 place = flow->next_hop;
 	struct next_hop *known = bpf_map_lookup_elem(&next_hops, &place);
 	__u32 version;
 
@@ -257,6 +258,8 @@ static __always_inline int read_next_hop(__u32 place, __u32 length, struct next_
 	*out = *known;
 	barrier();
 	if ((version & 1) || version != *(volatile __u32 *)&known->version || length > out->mtu)
+		return 0;
+	if (out->needs & ~flow->flags)
 		return 0;
 	/* Read first: the line stays shared until the node clears the mark. */
 	if (!out->used)
@@ -367,7 +370,7 @@ static __always_inline int ipv4(struct xdp_md *ctx, struct ethhdr *frame, void *
 		return processor(ctx, frame);
 	key.where = ctx->ingress_ifindex << 8 | ip->protocol;
 	flow = bpf_map_lookup_elem(&flows4, &key);
-	if (!flow || !stands(&flow->head, now, frame) || !read_next_hop(flow->head.next_hop, length, &to))
+	if (!flow || !stands(&flow->head, now, frame) || !read_next_hop(&flow->head, length, &to))
 		return processor(ctx, frame);
 
 	if (flow->head.flags & TRANSLATES) {
@@ -415,7 +418,7 @@ static __always_inline int ipv6(struct xdp_md *ctx, struct ethhdr *frame, void *
 	length += sizeof(*ip);
 	key.where = ctx->ingress_ifindex << 8 | ip->nexthdr;
 	flow = bpf_map_lookup_elem(&flows6, &key);
-	if (!flow || !stands(&flow->head, now, frame) || !read_next_hop(flow->head.next_hop, length, &to))
+	if (!flow || !stands(&flow->head, now, frame) || !read_next_hop(&flow->head, length, &to))
 		return processor(ctx, frame);
 
 	if (flow->head.flags & TRANSLATES) {

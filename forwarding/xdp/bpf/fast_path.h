@@ -31,6 +31,8 @@ struct key6 {
 
 /* The packet leaves with other addresses or ports than it came with. */
 #define TRANSLATES 1
+/* It comes in behind the driver, in a buffer of the kernel's, which every device takes. */
+#define GENERIC 2
 
 /* What a session processor decided about a flow, and what the fast path counts of it. */
 struct decision {
@@ -65,7 +67,7 @@ struct next_hop {
 	__u8 src[6]; /* ours: the virtual router's where there is one */
 	__u8 own[6]; /* that of the device itself */
 	__u16 place; /* of the device that it is behind */
-	__u16 unused;
+	__u16 needs; /* flags without which a flow's frames would vanish at that device */
 	__u32 used; /* set by packets, cleared by the node */
 };
 

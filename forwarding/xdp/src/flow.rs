@@ -5,9 +5,9 @@ use std::net::IpAddr;
 
 use types::{FlowKey, MacAddr, Protocol};
 
-use crate::layout::{Decision, Flow4, Flow6, Key4, Key6, TRANSLATES};
+use crate::device::{DevicePlace, Mode};
+use crate::layout::{Decision, Flow4, Flow6, GENERIC, Key4, Key6, TRANSLATES};
 use crate::next_hops::Place;
-use crate::program::DevicePlace;
 
 /// One direction of a session, as the program is to repeat it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -85,11 +85,7 @@ impl Flow {
             l4_change: self.l4_change(),
             mac: self.mac.0,
             place: self.ingress.number,
-            flags: if self.arrives == self.leaves {
-                0
-            } else {
-                TRANSLATES
-            },
+            flags: self.flags(),
             src_port: self.leaves.src.port.to_be_bytes(),
             dst_port: self.leaves.dst.port.to_be_bytes(),
             ..Decision::default()
@@ -116,6 +112,18 @@ impl Flow {
                 },
             )),
             (Key::V4(_) | Key::V6(_), IpAddr::V4(_) | IpAddr::V6(_), _) => None,
+        }
+    }
+
+    fn flags(&self) -> u8 {
+        let translates = if self.arrives == self.leaves {
+            0
+        } else {
+            TRANSLATES
+        };
+        match self.ingress.mode {
+            Mode::Driver => translates,
+            Mode::Generic => translates | GENERIC,
         }
     }
 

@@ -7,9 +7,9 @@ use std::os::fd::{AsFd, OwnedFd};
 use types::FlowKey;
 
 use crate::control::monotonic;
+use crate::device::DevicePlace;
 use crate::flow::{Entry, Flow, Key, Usage};
 use crate::layout::{Decision, Flow4, Flow6, Key4, Key6, Plain};
-use crate::program::DevicePlace;
 use crate::syscall::{delete, list, lookup, take, update};
 
 /// Entries gathered before a system call is worth it by itself.

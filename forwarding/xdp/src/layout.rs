@@ -13,6 +13,8 @@ pub(crate) const CONTROL: usize = 6;
 
 /// The packet leaves with other addresses or ports than it came with.
 pub(crate) const TRANSLATES: u8 = 1;
+/// It comes in behind the driver, in a buffer of the kernel's, which every device takes.
+pub(crate) const GENERIC: u8 = 2;
 
 /// A flow over IPv4 as it arrives; addresses and ports in network order.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]

@@ -16,6 +16,7 @@
 //! crate everything works, slower.
 
 mod control;
+mod device;
 mod features;
 mod flow;
 mod flows;
@@ -26,9 +27,10 @@ mod receiver;
 mod syscall;
 
 pub use control::Control;
+pub use device::{DevicePlace, Mode, Takes};
 pub use features::{Redirects, takes_redirected};
 pub use flow::{Flow, Usage};
 pub use flows::{Flows, FlowsError};
 pub use next_hops::{NextHop, NextHops, Place};
-pub use program::{Attachment, DevicePlace, LoadError, Mode, Program, Traffic};
+pub use program::{LoadError, Program, Traffic};
 pub use receiver::Receiver;

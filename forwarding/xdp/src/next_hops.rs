@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU32, Ordering, fence};
 
 use types::MacAddr;
 
-use crate::layout::NEXT_HOPS;
-use crate::program::DevicePlace;
+use crate::device::{DevicePlace, Takes};
+use crate::layout::{GENERIC, NEXT_HOPS};
 use crate::syscall::share_u32;
 
 /// Words of one entry: see `struct next_hop`.
@@ -33,6 +33,8 @@ impl Place {
 pub struct NextHop {
     /// The device that it is behind.
     pub egress: DevicePlace,
+    /// What may be sent there.
+    pub takes: Takes,
     /// Its address.
     pub dst: MacAddr,
     /// Ours: the virtual router's where there is one.
@@ -85,12 +87,17 @@ impl NextHops {
 fn words_of(next_hop: NextHop) -> [u32; 6] {
     let mut bytes = [0; 24];
     let place = u16::from(next_hop.egress.number);
+    let needs = match next_hop.takes {
+        Takes::All => 0,
+        Takes::Generic => u16::from(GENERIC),
+    };
     let parts = [
         &next_hop.mtu.to_ne_bytes()[..],
         &next_hop.dst.0,
         &next_hop.src.0,
         &next_hop.own.0,
         &place.to_ne_bytes(),
+        &needs.to_ne_bytes(),
     ];
     for (to, from) in bytes.iter_mut().zip(parts.into_iter().flatten()) {
         *to = *from;

@@ -13,6 +13,7 @@ use aya::{Ebpf, EbpfError, EbpfLoader, include_bytes_aligned};
 use types::MacAddr;
 
 use crate::control::Control;
+use crate::device::{DevicePlace, Mode};
 use crate::flows::Flows;
 use crate::layout::{CONTROL, Cell, PLACES, QUEUES, Row};
 use crate::next_hops::NextHops;
@@ -20,48 +21,6 @@ use crate::receiver::Receiver;
 use crate::syscall::rehearse;
 
 static OBJECT: &[u8] = include_bytes_aligned!("../bpf/fast_path.o");
-
-/// A device that takes part.
-#[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
-pub struct DevicePlace {
-    pub(crate) ifindex: u32,
-    pub(crate) number: u8,
-}
-
-impl DevicePlace {
-    /// The kernel's number for the device.
-    pub const fn ifindex(&self) -> u32 {
-        self.ifindex
-    }
-}
-
-/// How the program stands at a device.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Mode {
-    /// In the driver, before the kernel has made anything of a frame.
-    Driver,
-    /// Behind the driver, on the kernel's own buffers: slower, on every device.
-    Generic,
-}
-
-impl Mode {
-    /// The word operators read.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Driver => "xdp",
-            Self::Generic => "xdp-generic",
-        }
-    }
-}
-
-/// A device with the program.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Attachment {
-    /// Its place.
-    pub place: DevicePlace,
-    /// How the program stands there.
-    pub mode: Mode,
-}
 
 /// What the program has forwarded.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -132,7 +91,7 @@ pub struct Program {
     devices: DevMap<MapData>,
     traffic: PerCpuArray<MapData, Cell>,
     flows: [OwnedFd; 2],
-    attached: BTreeMap<u32, (Attachment, XdpLinkId)>,
+    attached: BTreeMap<u32, (DevicePlace, XdpLinkId)>,
     processors: XskMap<MapData>,
     /// Where the sockets of a device begin there,
     firsts: BTreeMap<u32, u32>,
@@ -183,13 +142,13 @@ impl Program {
     }
 
     /// Puts the program onto a device; once is enough.
-    pub fn attach(&mut self, ifindex: u32, mode: Mode) -> Result<Attachment, LoadError> {
-        if let Some((attachment, _)) = self.attached.get(&ifindex) {
-            return Ok(*attachment);
+    pub fn attach(&mut self, ifindex: u32, mode: Mode) -> Result<DevicePlace, LoadError> {
+        if let Some((place, _)) = self.attached.get(&ifindex) {
+            return Ok(*place);
         }
         let taken = |number: &u8| {
             let mut attached = self.attached.values();
-            attached.any(|(attachment, _)| attachment.place.number == *number)
+            attached.any(|(place, _)| place.number == *number)
         };
         let places = 0..u8::try_from(PLACES).unwrap_or(u8::MAX);
         let number = places.into_iter().find(|number| !taken(number));
@@ -204,10 +163,13 @@ impl Program {
         )?;
         let known = self.devices.set(u32::from(number), ifindex, None, 0);
         known.map_err(|error| LoadError::Device(Box::new(error)))?;
-        let place = DevicePlace { ifindex, number };
-        let attachment = Attachment { place, mode };
-        self.attached.insert(ifindex, (attachment, link));
-        Ok(attachment)
+        let place = DevicePlace {
+            ifindex,
+            number,
+            mode,
+        };
+        self.attached.insert(ifindex, (place, link));
+        Ok(place)
     }
 
     /// A socket with room for `frames`, a power of two, that gets what the program does not forward of the receive queue

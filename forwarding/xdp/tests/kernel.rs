@@ -142,13 +142,13 @@ fn a_decision_is_repeated_only_while_it_stands() {
     assert!(bench.next_hops.take_used(neighbor) && !bench.next_hops.take_used(neighbor));
     bench
         .next_hops
-        .set(neighbor, Some(next_hop(&device, length - 1)));
+        .set(neighbor, Some(next_hop(device, length - 1)));
     assert_eq!(bench.run(&frame), None, "too big");
     bench.next_hops.set(neighbor, None);
     assert_eq!(bench.run(&frame), None, "nobody knows the neighbour");
     bench
         .next_hops
-        .set(neighbor, Some(next_hop(&device, length)));
+        .set(neighbor, Some(next_hop(device, length)));
     assert!(bench.run(&frame).is_some());
 }
 
@@ -197,7 +197,7 @@ fn every_packet_is_counted() {
     let spec = sample();
     let (frame, key) = (spec.frame(), spec.key());
     let flow = bench.flow(&frame, key, key);
-    let place = bench.device.place;
+    let place = bench.device;
     assert_eq!(bench.flows.usage(place, &key).unwrap(), None);
     bench.teach(&flow);
     let before = bench.flows.usage(place, &key).unwrap().unwrap();
@@ -219,7 +219,7 @@ fn changes_are_made_in_their_order_and_a_full_map_is_told() {
     let spec = sample();
     let (frame, key) = (spec.frame(), spec.key());
     let flow = bench.flow(&frame, key, key);
-    let place = bench.device.place;
+    let place = bench.device;
     let other = |port: u16| FlowKey {
         src: Endpoint::new(key.src.ip, port),
         ..key
@@ -256,7 +256,7 @@ fn what_another_configuration_taught_is_swept_away() {
     let spec = sample();
     let (frame, key) = (spec.frame(), spec.key());
     let flow = bench.flow(&frame, key, key);
-    let place = bench.device.place;
+    let place = bench.device;
     for port in 0..40 {
         let key = FlowKey {
             src: Endpoint::new(key.src.ip, port),
@@ -287,7 +287,7 @@ fn a_flow_is_taken_back_with_what_was_counted_of_it() {
     let mut bench = Bench::new();
     let spec = sample();
     let (frame, key) = (spec.frame(), spec.key());
-    let place = bench.device.place;
+    let place = bench.device;
     let flow = bench.flow(&frame, key, key);
     bench.teach(&flow);
     for _ in 0..3 {

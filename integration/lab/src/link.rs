@@ -13,6 +13,9 @@ use types::MacAddr;
 
 use crate::host::{Change, Host, HostError, Unknown, VethEnd};
 
+/// The usual MTU of networks with long frames.
+pub(crate) const JUMBO: u32 = 9_000;
+
 /// How a link fails.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Cut {
@@ -33,6 +36,13 @@ pub struct Port {
     bridge: String,
     device: String,
     unknown: Unknown,
+}
+
+impl Port {
+    /// The device at the switch.
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
 }
 
 /// How a host is to be wired to a switch.
@@ -144,6 +154,11 @@ impl Switch {
     /// Lets the link at `port` take what a program at the host's driver redirects there, as network cards do.
     pub fn take_redirected(&self, port: &Port) -> Result<(), HostError> {
         self.host.receive_in_batches(&port.name)
+    }
+
+    /// Lets frames come by `port` that are too long for a program at the host's driver, which then takes none.
+    pub fn allow_jumbo_frames(&self, port: &Port) -> Result<(), HostError> {
+        self.host.apply(&[Change::Mtu(&port.name, JUMBO)])
     }
 
     /// Cuts the links at `ports`, all in one visit, by their carriers.

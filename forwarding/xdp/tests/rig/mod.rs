@@ -7,7 +7,7 @@ use proptest::test_runner::{Config, TestRunner};
 use types::{Endpoint, Epoch, EpochGate, FlowKey, Instant, MacAddr, Protocol};
 use wire::packet::{Frame, parse};
 use wire::{IpPacket, Payload, rewrite};
-use xdp::{Attachment, Control, Flow, Flows, Mode, NextHop, NextHops, Place, Program};
+use xdp::{Control, DevicePlace, Flow, Flows, Mode, NextHop, NextHops, Place, Program, Takes};
 
 use crate::naive::{Spec, Transport};
 use crate::partial;
@@ -33,7 +33,7 @@ pub(crate) struct Bench {
     pub(crate) gate: EpochGate,
     pub(crate) next_hops: NextHops,
     pub(crate) flows: Flows,
-    pub(crate) device: Attachment,
+    pub(crate) device: DevicePlace,
     pub(crate) neighbor: Place,
 }
 
@@ -50,7 +50,7 @@ impl Bench {
         gate.open(Epoch(EPOCH));
         control.set_generation(GENERATION);
         let neighbor = Place::all().nth(5).unwrap();
-        next_hops.set(neighbor, Some(next_hop(&device, 1500)));
+        next_hops.set(neighbor, Some(next_hop(device, 1500)));
         let flows = program.flows().unwrap();
         Self {
             program,
@@ -65,7 +65,7 @@ impl Bench {
 
     pub(crate) fn flow(&self, frame: &[u8], arrives: FlowKey, leaves: FlowKey) -> Flow {
         Flow {
-            ingress: self.device.place,
+            ingress: self.device,
             mac: MacAddr(*frame.first_chunk().unwrap()),
             arrives,
             leaves,
@@ -80,7 +80,7 @@ impl Bench {
     }
 
     pub(crate) fn forget(&mut self, key: &FlowKey) {
-        self.flows.remove(self.device.place, key);
+        self.flows.remove(self.device, key);
         self.flows.flush().unwrap();
     }
 
@@ -89,9 +89,10 @@ impl Bench {
     }
 }
 
-pub(crate) fn next_hop(device: &Attachment, mtu: u16) -> NextHop {
+pub(crate) fn next_hop(device: DevicePlace, mtu: u16) -> NextHop {
     NextHop {
-        egress: device.place,
+        egress: device,
+        takes: Takes::All,
         dst: NEIGHBOR,
         src: OURS,
         own: DEVICES,

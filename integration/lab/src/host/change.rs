@@ -25,6 +25,8 @@ pub enum Change<'a> {
     Down(&'a str),
     /// Gives a device another MAC address.
     Mac(&'a str, MacAddr),
+    /// Gives a device another MTU.
+    Mtu(&'a str, u32),
     /// Deletes a device, and a veth's other end with it.
     Delete(&'a str),
     /// Makes a device a port of a bridge.
@@ -149,6 +151,7 @@ async fn perform(handle: &Handle, change: &Change<'_>) -> Result<(), ChangeError
         Change::Mac(device, mac) => {
             set(LinkUnspec::new_with_index(index(device)?).address(mac.0.to_vec())).await
         }
+        Change::Mtu(device, mtu) => set(LinkUnspec::new_with_index(index(device)?).mtu(*mtu)).await,
         Change::Delete(device) => asked(change, handle.link().del(index(device)?).execute()).await,
         Change::Join {
             device,
