@@ -68,6 +68,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "session",
             "fib",
             "forwarding",
+            "xdp",
             "identity",
             "raft",
             "raft-state",
@@ -223,6 +224,7 @@ fn unsafe_code_lives_only_where_the_architecture_says() {
         "forwarding/xdp/src/syscall.rs",
         "vrrp/src/socket.rs",
         "integration/lab/src/sys.rs",
+        "integration/lab/src/sys/packet_ring.rs",
     ];
     let root = root();
     let mut wrong = Vec::new();

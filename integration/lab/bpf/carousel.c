@@ -17,8 +17,6 @@
 #include <bpf/bpf_endian.h>
 #include <bpf/bpf_helpers.h>
 
-/* Of so many frames one is looked at. */
-#define SAMPLE 4096
 /* As in src/bench/fast_path/datagram.rs. */
 #define FIRST_SOURCE 10000
 #define FIRST_TARGET 2000
@@ -40,6 +38,7 @@ struct {
 struct orders {
 	__u32 sessions; /* 0: nothing starts anew */
 	__u32 cores; /* each of them begins every so manieth session, so that none is begun twice */
+	__u32 sample; /* of so many frames that end here one is looked at */
 	__be32 client[4]; /* the first of sixteen; an IPv4 address is the last word */
 	__be32 server[4];
 	__u8 router_mac[ETH_ALEN];
@@ -144,7 +143,7 @@ int carousel(struct xdp_md *ctx)
 	}
 	tally->taken += 1;
 	if (!wanted->sessions || !wanted->cores)
-		return tally->taken % SAMPLE ? XDP_DROP : XDP_PASS;
+		return tally->taken % wanted->sample ? XDP_DROP : XDP_PASS;
 	core = bpf_get_smp_processor_id() % wanted->cores;
 	tally->round += 1;
 	session = tally->round * wanted->cores + core;

@@ -6,6 +6,8 @@
     reason = "hooks between fork and exec, interface requests and packet sockets have no safe wrapper"
 )]
 
+mod packet_ring;
+
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::process::CommandExt;
@@ -14,6 +16,8 @@ use std::process::Command;
 use nix::sched::CloneFlags;
 use nix::sys::signal::{self, SigHandler, SigSet, Signal};
 use socket2::{Domain, Socket, Type};
+
+pub(crate) use packet_ring::PacketRing;
 
 /// Makes `command` start inside the network namespace behind `namespace`.
 pub(crate) fn start_in_namespace(command: &mut Command, namespace: OwnedFd) {
@@ -161,20 +165,7 @@ impl FrameSender {
         // Protocol zero: it receives nothing.
         let socket = Socket::new(Domain::PACKET, Type::RAW, None)?;
         bind_to_device(socket.as_fd(), device, 0)?;
-        let bypass: libc::c_int = 1;
-        // SAFETY: the option's value is an int that outlives the call, and its size is given.
-        let result = unsafe {
-            libc::setsockopt(
-                socket.as_raw_fd(),
-                libc::SOL_PACKET,
-                libc::PACKET_QDISC_BYPASS,
-                (&raw const bypass).cast(),
-                libc::socklen_t::try_from(size_of_val(&bypass)).map_err(io::Error::other)?,
-            )
-        };
-        if result < 0 {
-            return Err(io::Error::last_os_error());
-        }
+        set_packet_option(&socket, libc::PACKET_QDISC_BYPASS, &1_i32)?;
         Ok(Self(socket.into()))
     }
 
@@ -207,6 +198,18 @@ pub(crate) fn frame_receiver(device: &str) -> io::Result<Socket> {
     let every = u16::try_from(libc::ETH_P_ALL).map_err(io::Error::other)?;
     bind_to_device(socket.as_fd(), device, every)?;
     Ok(socket)
+}
+
+fn set_packet_option<T>(socket: &Socket, name: libc::c_int, value: &T) -> io::Result<()> {
+    let length = libc::socklen_t::try_from(size_of::<T>()).map_err(io::Error::other)?;
+    let value = std::ptr::from_ref(value).cast();
+    // SAFETY: pointer and length describe the value, which outlives the call.
+    let result =
+        unsafe { libc::setsockopt(socket.as_raw_fd(), libc::SOL_PACKET, name, value, length) };
+    if result < 0 {
+        return Err(io::Error::last_os_error());
+    }
+    Ok(())
 }
 
 fn bind_to_device(socket: BorrowedFd<'_>, device: &str, protocol: u16) -> io::Result<()> {

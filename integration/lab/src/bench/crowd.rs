@@ -14,8 +14,8 @@ use super::forwarding::session::own_mac;
 use crate::host::{Change, Host};
 use crate::link::Plug;
 use crate::progress::Progress;
-use crate::topology::PairWitness;
 use crate::topology::pair_witness::net;
+use crate::topology::{PairWitness, Side};
 
 /// The first of sixteen addresses that speak.
 const SPEAKER: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 128);
@@ -37,8 +37,8 @@ pub(super) struct Crowd {
     offer: Offer,
     /// Keeps the listener's kernel from answering each datagram with an error, which costs a third of what a router needs
     /// to open its session. Only root can have it.
-    _silence: Option<Carousel>,
-    _hosts: [Host; 2],
+    silence: Option<Carousel>,
+    hosts: [Host; 2],
 }
 
 impl Crowd {
@@ -67,9 +67,25 @@ impl Crowd {
             sessions,
             pace: PACE,
             offer: Offer::new(&speaker, ends, sessions, &[LENGTH])?.port_after_port(sessions),
-            _silence: silence.ok(),
-            _hosts: [speaker, listener],
+            silence: silence.ok(),
+            hosts: [speaker, listener],
         }))
+    }
+
+    /// From now on datagrams begin and end at the cables of that node, which has the same work with them. A switch is
+    /// hardware elsewhere; here it takes a sixth of the cores that the routers are measured on.
+    pub(super) fn pass_the_switches(
+        &mut self,
+        network: &PairWitness,
+        side: Side,
+    ) -> anyhow::Result<()> {
+        let (switch, node) = (network.switch.host(), network.node(side));
+        self.offer.leave_by(switch, node.lan.name())?;
+        let [speaker, _] = &self.hosts;
+        if let Some(silence) = &mut self.silence {
+            *silence = Carousel::start(switch, node.wan.name(), speaker)?;
+        }
+        Ok(())
     }
 
     /// The next datagrams, each of a session that nobody has heard of lately, if there are enough of them.

@@ -26,10 +26,12 @@ use clap::Subcommand;
 pub use churn::ChurnArgs;
 pub use elections::ElectionsArgs;
 pub use failover::FailoverArgs;
+pub use fast_path::ports::PortsArgs;
 pub use fast_path::setup::SessionSetupArgs;
 pub use forwarding::ForwardingArgs;
 pub use raft::RaftArgs;
 pub use replication::{MemberArgs, ReplicationArgs};
+pub use report::Layout;
 pub use sim::SimArgs;
 pub use switchover::SwitchoverArgs;
 pub use takeover::TakeoverArgs;
@@ -61,6 +63,8 @@ pub enum BenchCommand {
     Failover(FailoverArgs),
     /// Established UDP sessions with source NAT through one node, on one core: Tandem beside Linux.
     Forwarding(ForwardingArgs),
+    /// What a frame's way to user space and back costs, by each kind of socket, with nothing decided in between.
+    Ports(PortsArgs),
     /// What the durable Raft group agrees on in a second, and how soon.
     Raft(RaftArgs),
     /// New sessions on one node until the other one holds them: Tandem beside conntrackd.
@@ -80,6 +84,7 @@ pub fn run(command: &LabCommand) -> ExitCode {
         LabCommand::Bench(BenchCommand::Elections(args)) => elections::run(args),
         LabCommand::Bench(BenchCommand::Failover(args)) => failover::run(args),
         LabCommand::Bench(BenchCommand::Forwarding(args)) => forwarding::run(args),
+        LabCommand::Bench(BenchCommand::Ports(args)) => fast_path::ports::run(args),
         LabCommand::Bench(BenchCommand::Raft(args)) => raft::run(args),
         LabCommand::Bench(BenchCommand::Replication(args)) => replication::run(args),
         LabCommand::Bench(BenchCommand::SessionSetup(args)) => fast_path::setup::run(args),

@@ -1,7 +1,33 @@
 //! What every benchmark says to machines, and on which machine it ran.
 
+use clap::ValueEnum;
+use comfy_table::Table;
+use comfy_table::presets::ASCII_MARKDOWN;
 use serde::Serialize;
 use serde_json::{Value, json};
+
+/// How tables are printed.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, ValueEnum)]
+pub enum Layout {
+    /// For a terminal.
+    #[default]
+    Text,
+    /// For a document, with the machine described.
+    Markdown,
+}
+
+impl Layout {
+    pub(super) fn print(self, mut table: Table) {
+        match self {
+            Self::Text => println!("\n{table}"),
+            Self::Markdown => {
+                let Machine { cores, cpu, kernel } = machine();
+                table.load_style(ASCII_MARKDOWN);
+                println!("\nOn {cores} cores ({cpu}), Linux {kernel}:\n\n{table}\n");
+            }
+        }
+    }
+}
 
 /// One comparison.
 #[derive(Clone, Debug, Serialize)]
@@ -40,7 +66,14 @@ pub(super) fn verdict(cases: &[Case]) -> bool {
 }
 
 /// The machine, as far as its figures depend on it.
-fn machine() -> Value {
+#[derive(Serialize)]
+struct Machine {
+    cores: usize,
+    cpu: String,
+    kernel: String,
+}
+
+fn machine() -> Machine {
     let read = |file: &str| std::fs::read_to_string(file).unwrap_or_default();
     let processors = read("/proc/cpuinfo");
     let model = processors
@@ -52,7 +85,11 @@ fn machine() -> Value {
         .lines()
         .filter(|line| line.starts_with("processor"))
         .count();
-    json!({ "cores": cores, "cpu": model, "kernel": read("/proc/sys/kernel/osrelease").trim() })
+    Machine {
+        cores,
+        cpu: model.to_owned(),
+        kernel: read("/proc/sys/kernel/osrelease").trim().to_owned(),
+    }
 }
 
 /// The middle one, or the mean of the two middle ones; `None` of nothing.

@@ -13,7 +13,7 @@ use super::failover::trial::{Cost, Trial, all_survived, measure, outages, table}
 use super::failover::{Contestant, Scenario};
 use super::peer::{self, Peer};
 use super::replication::most_connections;
-use super::report::{Case, median, object};
+use super::report::{Case, Layout, median, object};
 use crate::demo::stage::Stage;
 use crate::failure::Audience;
 use crate::host::Unknown;
@@ -54,6 +54,9 @@ pub struct TakeoverArgs {
     /// Failures of Tandem.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=100))]
     pub rounds: u8,
+    /// How tables are printed.
+    #[arg(long, value_enum, default_value_t)]
+    pub table: Layout,
     /// Print the figures as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
@@ -122,14 +125,11 @@ fn told(args: &TakeoverArgs, [few, many, peers]: &[Vec<Cost>; 3]) -> bool {
         format!("{}, {} sessions", peer::NAME, args.peer_sessions),
     ];
     let [name_few, name_many, name_peer] = &names;
-    println!(
-        "\n{}",
-        table(&[
-            (name_few.clone(), few),
-            (name_many.clone(), many),
-            (name_peer.clone(), peers)
-        ])
-    );
+    args.table.print(table(&[
+        (name_few.clone(), few),
+        (name_many.clone(), many),
+        (name_peer.clone(), peers),
+    ]));
     let case = verdict(args, few, many, peers);
     if let Some(pass) = case.pass {
         let word = if pass { "passed" } else { "MISSED" };

@@ -1,10 +1,10 @@
 //! How long first packets are under way through a node that is offered four fifths of the sessions that it can open.
 //!
 //! ```text
-//! core 0: one thread sends each datagram when it is due ──► lan0 [ session processor, core 1 ] wan0 ──► and reads what has arrived
+//! core 0: one thread sends each datagram when it is due ──► lan0 [ session processor, core 1 ] wan0 ──► counted; some are timed
 //! ```
-//! Two threads would wait for each other, and so they would for the node's other threads, which have what is left of core 0: the
-//! one here goes first, and sleeps in between. The kernel notes when each datagram arrived.
+//! The node's other threads have what is left of core 0: the one here goes first, and sleeps in between. What the node can open is
+//! found with the carousel, since a packet socket hardly sends faster than a node opens sessions.
 
 use std::time::Duration;
 
@@ -15,30 +15,34 @@ use socket2::Socket;
 use types::{MacAddr, Protocol};
 use wire::packet::{Frame, parse};
 
-use super::datagram::{Ends, before_label, shortest};
-use super::routers::{Router, Running};
-use super::{DEADLINE, FIRST_CLIENT, SETTLED};
-use crate::bench::forwarding::session::own_mac;
+use super::all;
+use super::datagram::before_label;
+use super::opening::{LENGTH, Opening};
+use super::routers::Router;
+use super::traffic::sender;
 use crate::bench::forwarding::{LAB_CORE, pin};
 use crate::host::{Change, Host};
 use crate::sandbox::Sandbox;
-use crate::sys::{BATCH, FrameSender, frame_receiver, run_first};
-use crate::topology::Single;
+use crate::sys::{FrameSender, frame_receiver, run_first};
 use crate::topology::pair_witness::SERVER;
 use crate::traffic::{stamped, unix_nanos};
 
 /// Of what the node can open.
 const LOAD: f64 = 0.8;
-/// How long it is offered more than it can, to learn how much that is, and how long its share.
-const PHASE: Duration = Duration::from_secs(1);
-/// Then first packets that still wait are given up.
+/// Opened to learn how much that is, and as many again at its share.
+const SESSIONS: u32 = 200_000;
+/// The number of the first one of those.
+const FIRST: u32 = 2 * SESSIONS;
+/// One of so many is timed: a prime, so that each place in a batch has its turn.
+const TIMED: u16 = 13;
+/// For the node to be done with what came before.
 const CALM: Duration = Duration::from_millis(1_500);
-/// How much more than it opens a node must have been offered.
-const OVERLOAD: usize = 110;
+/// Of the load, what the generator has to reach.
+const ENOUGH: f64 = 0.97;
 /// For the node's other threads, again and again.
-const BREATH: Duration = Duration::from_micros(20);
+const BREATH: Duration = Duration::from_micros(100);
 /// Room for what arrives while this thread sends.
-const ROOM: usize = 32 << 20;
+const ROOM: usize = 128 << 20;
 /// Another address for the sink's device: its kernel then drops datagrams at its door, instead of answering them.
 const ASIDE: MacAddr = MacAddr([0x02, 0, 0, 0, 0xff, 0xff]);
 
@@ -53,147 +57,81 @@ pub(super) struct Delays {
     /// `None`: they never arrived.
     pub(super) median: Option<Duration>,
     pub(super) p99: Option<Duration>,
-    /// Of those that arrived.
+    /// Of those that were timed.
     pub(super) worst: Duration,
 }
 
 /// One node, measured.
 pub(super) fn measure(clock: Clock, sandbox: &Sandbox) -> anyhow::Result<Delays> {
-    let network = Single::build()?;
-    let mut running = Running::start(Router::TandemApart, &network, sandbox)?;
-    let mut course = Course::open(&network)?;
-    let deadline = clock.now() + DEADLINE;
-    while course.arrivals.is_empty() {
-        running.check()?;
-        ensure!(clock.now() < deadline, "the router forwards nothing");
-        course.send(1)?;
-        std::thread::sleep(Duration::from_millis(50));
-        course.read();
-    }
-    network.sink.apply(&[Change::Mac("wan0", ASIDE)])?;
-    running.part()?;
+    let mut node = Opening::start(Router::TandemApart, clock, sandbox)?;
+    node.network.sink.apply(&[Change::Mac("wan0", ASIDE)])?;
+    node.running.part()?;
+    let most = node.rate(SESSIONS, 1, clock)?;
+    let frame = |session| node.offer.ends.datagram(session).frame(LENGTH);
+    let frames: Vec<_> = (FIRST..FIRST + SESSIONS).map(frame).collect();
     std::thread::sleep(CALM);
-    let phases = network.sink.thread("course", move || {
+    node.carousel.sample(TIMED.into())?;
+    let before = node.carousel.total()?;
+    let receiver = receiver(&node.network.sink)?;
+    let sender = sender(&node.network.generator, "lan0")?;
+    let sending = node.network.generator.thread("generator", move || {
         pin(LAB_CORE)?;
         run_first();
-        // With few sessions it opens more than it goes on with.
-        course.overload(clock)?;
-        let most = course.overload(clock)?;
-        std::thread::sleep(CALM);
-        course.read();
-        course.pace(most * LOAD, clock)?.report(most)
+        pace(&sender, &frames, most * LOAD, clock)
     })?;
-    let delays = phases.join().ok().context("the generator panicked")?;
-    running.check()?;
-    delays?
+    let sent_at = sending.join().ok().context("the generator panicked")???;
+    node.running.check()?;
+    let paced = Paced {
+        sent: sent_at.len(),
+        arrived: usize::try_from(all(&node.carousel)? - before)?,
+        delays: delays(&receiver, &sent_at),
+    };
+    paced.report(most)
 }
 
-/// From the generator to the sink, with a session for each datagram.
-struct Course {
-    sender: FrameSender,
-    receiver: Socket,
-    ends: Ends,
-    /// When each session's datagram left, in nanoseconds of Unix time.
-    sent_at: Vec<u64>,
-    /// Sessions whose datagram has arrived, and when.
-    arrivals: Vec<(usize, u64)>,
+/// Sends `rate` frames a second, each in its time; when each one left, in nanoseconds of Unix time.
+fn pace(
+    sender: &FrameSender,
+    frames: &[Vec<u8>],
+    rate: f64,
+    clock: Clock,
+) -> anyhow::Result<Vec<u64>> {
+    let spacing = Duration::from_secs_f64(rate.recip()).as_nanos().max(1);
+    let mut sent_at = Vec::with_capacity(frames.len());
+    let begun = clock.now();
+    while sent_at.len() < frames.len() {
+        std::thread::sleep(BREATH);
+        let due = usize::try_from((clock.now() - begun).as_nanos() / spacing)?;
+        while let Some(batch @ [_, ..]) = frames.get(sent_at.len()..due.min(frames.len())) {
+            let now = unix_nanos();
+            sent_at.extend(std::iter::repeat_n(now, sender.send(batch)?));
+        }
+    }
+    let reached = f64::from(u32::try_from(frames.len())?) / (clock.now() - begun).as_secs_f64();
+    ensure!(
+        reached >= ENOUGH * rate,
+        "the generator sent {reached:.0} first packets a second instead of {rate:.0}: is this machine busy?"
+    );
+    Ok(sent_at)
 }
 
-impl Course {
-    fn open(network: &Single) -> anyhow::Result<Self> {
-        let sender = network.generator.run(|| FrameSender::open("lan0"))?;
-        Ok(Self {
-            sender: sender.context("the generator has no packet socket")?,
-            receiver: receiver(&network.sink)?,
-            ends: Ends {
-                client_mac: own_mac(&network.generator, "lan0")?,
-                router_mac: own_mac(&network.node, "lan0")?,
-                client: FIRST_CLIENT.into(),
-                server: SERVER.into(),
-            },
-            sent_at: Vec::new(),
-            arrivals: Vec::new(),
-        })
+/// How long the datagrams took that wait at `receiver`; the kernel has noted when each arrived.
+fn delays(receiver: &Socket, sent_at: &[u64]) -> Vec<Duration> {
+    let mut delays = Vec::new();
+    let mut bytes = [0; 2048];
+    while let Ok((length, at)) = stamped::receive(receiver, &mut bytes) {
+        let number = bytes.get(..length).and_then(number);
+        let left = number.and_then(|number| sent_at.get(number));
+        delays.extend(left.map(|left| Duration::from_nanos(at.saturating_sub(*left))));
     }
-
-    /// First packets of the next sessions, `count` at most.
-    fn send(&mut self, count: usize) -> anyhow::Result<()> {
-        let first = self.sent_at.len();
-        let sessions = first..first + count.min(BATCH);
-        let frames = sessions.map(|session| {
-            let session = u32::try_from(session)?;
-            let length = shortest(SERVER.into());
-            anyhow::Ok(self.ends.datagram(session).frame(length))
-        });
-        let frames = frames.collect::<Result<Vec<_>, _>>()?;
-        let now = unix_nanos();
-        let sent = self.sender.send(&frames)?;
-        self.sent_at.extend(std::iter::repeat_n(now, sent));
-        Ok(())
-    }
-
-    /// Takes note of all that has arrived.
-    fn read(&mut self) {
-        let mut bytes = [0; 2048];
-        while let Ok((length, at)) = stamped::receive(&self.receiver, &mut bytes) {
-            let frame = bytes.get(..length).unwrap_or_default();
-            self.arrivals.extend(session(frame).map(|it| (it, at)));
-        }
-    }
-
-    /// Sessions a second that get through while more are offered.
-    fn overload(&mut self, clock: Clock) -> anyhow::Result<f64> {
-        let begun = clock.now();
-        let (sent, before) = (self.sent_at.len(), self.arrivals.len());
-        while clock.now() - begun < PHASE {
-            self.send(BATCH)?;
-            self.read();
-            std::thread::sleep(BREATH);
-        }
-        let seconds = (clock.now() - begun).as_secs_f64();
-        let (offered, opened) = (self.sent_at.len() - sent, self.arrivals.len() - before);
-        ensure!(
-            offered * 100 >= opened * OVERLOAD,
-            "the generator is not faster than the node: {offered} sessions were offered, and {opened} opened"
-        );
-        let opened = u32::try_from(opened)?;
-        Ok(f64::from(opened) / seconds)
-    }
-
-    /// Offers `rate` sessions a second, each in its time.
-    fn pace(&mut self, rate: f64, clock: Clock) -> anyhow::Result<Paced> {
-        let (first, known) = (self.sent_at.len(), self.arrivals.len());
-        let begun = clock.now();
-        let mut sent = 0.0;
-        loop {
-            let passed = clock.now() - begun;
-            if passed > PHASE {
-                break;
-            }
-            while sent < passed.as_secs_f64() * rate {
-                self.send(1)?;
-                sent += 1.0;
-            }
-            self.read();
-            std::thread::sleep(BREATH);
-        }
-        std::thread::sleep(SETTLED);
-        self.read();
-        let arrived = self.arrivals.iter().skip(known);
-        let delays = arrived.filter_map(|(session, at)| {
-            let sent_at = self.sent_at.get(*session).filter(|_| *session >= first)?;
-            Some(Duration::from_nanos(at.saturating_sub(*sent_at)))
-        });
-        Ok(Paced {
-            sent: self.sent_at.len() - first,
-            delays: delays.collect(),
-        })
-    }
+    delays
 }
 
 /// What came of a load.
 struct Paced {
     sent: usize,
+    arrived: usize,
+    /// Of one in [`TIMED`] of those that arrived.
     delays: Vec<Duration>,
 }
 
@@ -201,19 +139,15 @@ impl Paced {
     /// Of datagrams that never arrived nobody knows how long they would have taken: they count as the slowest.
     fn report(mut self, most: f64) -> anyhow::Result<Delays> {
         self.delays.sort_unstable();
-        let arrived = self.delays.len();
-        ensure!(self.sent > 0, "nothing was sent");
-        let of = |share: usize| self.delays.get(self.sent * share / 100).copied();
-        let worst = arrived
-            .checked_sub(1)
-            .and_then(|last| self.delays.get(last));
+        let timed = self.sent / usize::from(TIMED);
+        let of = |share: usize| self.delays.get(timed * share / 100).copied();
         Ok(Delays {
             most,
             sent: self.sent,
-            lost: self.sent.saturating_sub(arrived),
+            lost: self.sent.saturating_sub(self.arrived),
             median: of(50),
             p99: of(99),
-            worst: *worst.context("nothing arrived")?,
+            worst: *self.delays.last().context("nothing arrived")?,
         })
     }
 }
@@ -230,8 +164,8 @@ fn receiver(host: &Host) -> anyhow::Result<Socket> {
     host.run(open)?.context("the sink has no packet socket")
 }
 
-/// The session of a datagram for the server.
-fn session(frame: &[u8]) -> Option<usize> {
+/// Which of the paced datagrams this is.
+fn number(frame: &[u8]) -> Option<usize> {
     let Ok(Frame::Ip(ip)) = parse(frame) else {
         return None;
     };
@@ -239,7 +173,7 @@ fn session(frame: &[u8]) -> Option<usize> {
         return None;
     }
     let label = frame.get(before_label(ip.dst)..)?.first_chunk()?;
-    usize::try_from(u32::from_be_bytes(*label)).ok()
+    usize::try_from(u32::from_be_bytes(*label).checked_sub(FIRST)?).ok()
 }
 
 #[cfg(test)]
@@ -250,7 +184,8 @@ mod tests {
     fn what_never_arrived_was_the_slowest() {
         let millis = Duration::from_millis;
         let paced = |lost: usize| Paced {
-            sent: 200,
+            sent: 200 * 13,
+            arrived: (200 - lost) * 13,
             delays: (0..200 - lost).map(|it| millis(it as u64)).rev().collect(),
         };
         let whole = paced(0).report(1.0).unwrap();
@@ -259,7 +194,7 @@ mod tests {
             (Some(millis(100)), Some(millis(198)), millis(199))
         );
         let torn = paced(3).report(1.0).unwrap();
-        assert_eq!((torn.lost, torn.p99, torn.worst), (3, None, millis(196)));
+        assert_eq!((torn.lost, torn.p99, torn.worst), (39, None, millis(196)));
         assert!(paced(200).report(1.0).is_err());
     }
 }

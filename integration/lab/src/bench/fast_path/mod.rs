@@ -7,6 +7,8 @@
 mod check;
 pub(super) mod datagram;
 mod delay;
+mod opening;
+pub(super) mod ports;
 mod routers;
 pub(super) mod setup;
 pub(super) mod traffic;
@@ -77,6 +79,20 @@ struct Figures {
     miscounted: Option<u64>,
 }
 
+impl Figures {
+    /// For the table, beside a generator that makes `alone` packets a second.
+    fn cells(self, alone: f64) -> [String; 5] {
+        [
+            format!("{:.0} kpps", self.pps / 1e3),
+            format!("{:.0} ns", net(self.pps, alone)),
+            self.compared.to_string(),
+            self.wrong.to_string(),
+            self.miscounted
+                .map_or_else(String::new, |packets| packets.to_string()),
+        ]
+    }
+}
+
 /// Runs the measurement; to be called before the process starts any thread.
 pub(super) fn run(args: &ForwardingArgs) -> ExitCode {
     sandbox::perform(Audience::of(args.json), |sandbox| perform(args, sandbox))
@@ -108,32 +124,28 @@ fn perform(args: &ForwardingArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         progress.step(&format!("{traffic}: the generator alone"));
         let alone = measurement.alone(traffic)?;
         ceilings.push(json!({ "frames": traffic.to_string(), "pps": alone }));
+        let rate = format!("{:.0} kpps", alone / 1e3);
+        table.add_row(["", &traffic.to_string(), "none: the generator alone", &rate]);
         for sessions in args.numbers() {
             let mut both = [Figures::default(); 2];
-            for (figures, router) in both.iter_mut().zip([Router::Tandem, Router::Linux]) {
+            for (figures, router) in both.iter_mut().zip([args.xdp.into(), Router::Linux]) {
                 progress.step(&format!(
                     "{traffic} of {sessions} sessions: {}",
                     router.name()
                 ));
                 *figures = measurement.router(router, sessions, traffic)?;
-                table.add_row([
+                let what = [
                     sessions.to_string(),
                     traffic.to_string(),
                     router.name().to_owned(),
-                    format!("{:.0} kpps", figures.pps / 1e3),
-                    format!("{:.0} ns", net(figures.pps, alone)),
-                    figures.compared.to_string(),
-                    figures.wrong.to_string(),
-                    figures
-                        .miscounted
-                        .map_or_else(String::new, |packets| packets.to_string()),
-                ]);
+                ];
+                table.add_row(what.into_iter().chain(figures.cells(alone)));
             }
             cases.push(case((sessions, traffic), both, alone));
         }
     }
     progress.end();
-    println!("\n{table}");
+    args.table.print(table);
     let passed = verdict(&cases);
     if args.json {
         let ceilings = json!(ceilings);
@@ -257,6 +269,10 @@ impl Measurement<'_> {
         };
         let mut offer = Offer::new(&network.generator, ends, sessions, &traffic.lengths())?;
         begin(&mut offer, &carousel, &mut running, self.clock)?;
+        if router == Router::TandemGeneric {
+            // The node has switched it off, and without a program in the driver the carousel's frames would vanish.
+            network.node.receive_in_batches("lan0")?;
+        }
         self.establish(&mut offer, sessions)?;
         running.check()?;
         let pps = self.measure(&mut offer, &mut carousel, sessions)?;
@@ -338,7 +354,7 @@ impl Measurement<'_> {
 fn all(carousel: &Carousel) -> anyhow::Result<u64> {
     let mut before = None;
     loop {
-        let taken = carousel.count()?.iter().sum();
+        let taken = carousel.total()?;
         if before == Some(taken) {
             return Ok(taken);
         }
@@ -355,7 +371,7 @@ fn begin(
     clock: Clock,
 ) -> anyhow::Result<()> {
     let deadline = clock.now() + DEADLINE;
-    while carousel.count()?.iter().all(|taken| *taken == 0) {
+    while carousel.total()? == 0 {
         running.check()?;
         ensure!(clock.now() < deadline, "the router forwards nothing");
         offer.send()?;

@@ -7,10 +7,11 @@ use anyhow::{Context as _, ensure};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::bench::forwarding::{LAB_CORE, NODE_CORE, place, start_node};
+use crate::bench::forwarding::{LAB_CORE, NODE_CORE, Xdp, place, start_node};
 use crate::bench::peer::{check_programs, finish, program};
 use crate::bench::replication::most_connections;
 use crate::host::{Change, Host};
+use crate::link::JUMBO;
 use crate::observe::Observer;
 use crate::process::Process;
 use crate::sandbox::Sandbox;
@@ -24,6 +25,8 @@ use crate::topology::pair_witness::{
 pub(super) enum Router {
     /// Forwards on the core that packets come in on, and has another one for its own threads.
     Tandem,
+    /// The same, where the LAN's driver does not take its program.
+    TandemGeneric,
     /// Has one core for everything.
     TandemOnOneCore,
     /// Has a session processor on each of two cores, and shares both.
@@ -40,8 +43,18 @@ impl Router {
         match self {
             Self::Tandem | Self::TandemOnOneCore | Self::TandemApart => "Tandem",
             Self::TandemOnTwoCores => "Tandem, two processors",
+            Self::TandemGeneric => "Tandem, generic XDP",
             Self::Linux => "Linux, nf_conntrack + nftables",
             Self::Conntrack => "Linux, nf_conntrack",
+        }
+    }
+}
+
+impl From<Xdp> for Router {
+    fn from(mode: Xdp) -> Self {
+        match mode {
+            Xdp::Driver => Self::Tandem,
+            Xdp::Generic => Self::TandemGeneric,
         }
     }
 }
@@ -76,6 +89,10 @@ impl Running {
         };
         match router {
             Router::Tandem => node(&[NODE_CORE], 1),
+            Router::TandemGeneric => {
+                network.generator.apply(&[Change::Mtu("lan0", JUMBO)])?;
+                node(&[NODE_CORE], 1)
+            }
             Router::TandemOnOneCore => node(&[LAB_CORE], 1),
             Router::TandemOnTwoCores => {
                 // Whoever has a program at its device needs as many queues as its peer sends by, so the sink comes first.

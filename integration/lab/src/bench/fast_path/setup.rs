@@ -5,30 +5,20 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::ensure;
 use clap::Args;
 use comfy_table::Table;
 use runtime::Clock;
 use serde_json::{Value, json};
 
-use super::datagram::Ends;
 use super::delay::{self, Delays};
-use super::routers::{Router, Running, check_linux};
-use super::traffic::{Carousel, Offer};
-use super::{BATCHES, FIRST_CLIENT, begin};
-use crate::bench::forwarding::session::own_mac;
-use crate::bench::forwarding::{LAB_CORE, check_cores, pin};
-use crate::bench::report::{Case, object, verdict};
+use super::opening::Opening;
+use super::routers::{Router, check_linux};
+use crate::bench::forwarding::check_cores;
+use crate::bench::report::{Case, Layout, object, verdict};
 use crate::failure::Audience;
 use crate::progress::Progress;
 use crate::sandbox::{self, Sandbox};
-use crate::topology::Single;
-use crate::topology::pair_witness::SERVER;
 
-/// Between two looks at how many there are.
-const LOOK: Duration = Duration::from_millis(2);
-/// For all of them.
-const PATIENCE: Duration = Duration::from_mins(1);
 /// What two session processors open, by what one does.
 const TWO: f64 = 1.7;
 /// Of 99 first packets in 100, at four fifths of what the node can open.
@@ -49,6 +39,9 @@ pub struct SessionSetupArgs {
     /// Sessions to open.
     #[arg(long, value_name = "N", default_value_t = 200_000, value_parser = clap::value_parser!(u32).range(10_000..=1_000_000))]
     pub sessions: u32,
+    /// How tables are printed.
+    #[arg(long, value_enum, default_value_t)]
+    pub table: Layout,
     /// Print the figures as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
@@ -71,17 +64,17 @@ fn perform(args: &SessionSetupArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     table.set_header(["router", "new sessions", "each"]);
     let mut rates = [0.0; 3];
     let routers = [
-        Router::TandemOnOneCore,
-        Router::Conntrack,
-        Router::TandemOnTwoCores,
+        (Router::TandemOnOneCore, 1),
+        (Router::Conntrack, 1),
+        (Router::TandemOnTwoCores, 2),
     ];
-    for (rate, router) in rates.iter_mut().zip(routers) {
+    for (rate, (router, cores)) in rates.iter_mut().zip(routers) {
         progress.step(&format!(
             "{} new sessions: {}",
             args.sessions,
             router.name()
         ));
-        *rate = measure(router, args.sessions, clock, sandbox)?;
+        *rate = Opening::start(router, clock, sandbox)?.rate(args.sessions, cores, clock)?;
         table.add_row([
             router.name().to_owned(),
             format!("{rate:.0}/s"),
@@ -89,7 +82,7 @@ fn perform(args: &SessionSetupArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         ]);
     }
     progress.end();
-    println!("\n{table}");
+    args.table.print(table);
     let cases = [
         beside_the_kernel(rates, args.sessions),
         with_a_second(rates, args.sessions),
@@ -161,45 +154,4 @@ fn waiting(delays: Delays) -> Case {
             "median_ms": median, "p99_ms": p99, "worst_ms": millis(worst), "sent": sent, "lost": lost,
         }),
     }
-}
-
-/// Sessions a second, with the generator on the same cores.
-fn measure(router: Router, sessions: u32, clock: Clock, sandbox: &Sandbox) -> anyhow::Result<f64> {
-    let network = Single::build()?;
-    let mut carousel = Carousel::start(&network.sink, "wan0", &network.generator)?;
-    let mut running = Running::start(router, &network, sandbox)?;
-    let ends = Ends {
-        client_mac: own_mac(&network.generator, "lan0")?,
-        router_mac: own_mac(&network.node, "lan0")?,
-        client: FIRST_CLIENT.into(),
-        server: SERVER.into(),
-    };
-    let mut offer = Offer::new(&network.generator, ends, 64, &[60])?;
-    begin(&mut offer, &carousel, &mut running, clock)?;
-    pin(LAB_CORE)?;
-    let taken = |carousel: &Carousel| carousel.count().map(|cores| cores.iter().sum::<u64>());
-    // Each is a session's first packet, until their numbers begin anew.
-    let cores = if router == Router::TandemOnTwoCores {
-        2
-    } else {
-        1
-    };
-    carousel.turn(&ends, sessions * 2, cores)?;
-    let (begun, before) = (clock.now(), taken(&carousel)?);
-    for _ in 0..BATCHES * usize::try_from(cores)? {
-        offer.send()?;
-    }
-    let mut opened = 0;
-    while opened < u64::from(sessions) {
-        running.check()?;
-        ensure!(
-            clock.now() - begun < PATIENCE,
-            "only {opened} sessions were opened within {PATIENCE:?}"
-        );
-        std::thread::sleep(LOOK);
-        opened = taken(&carousel)? - before;
-    }
-    let seconds = (clock.now() - begun).as_secs_f64();
-    carousel.rest()?;
-    Ok(f64::from(u32::try_from(opened)?) / seconds)
 }

@@ -42,7 +42,6 @@ impl Offer {
         lengths: &[usize],
     ) -> anyhow::Result<Self> {
         ends.check(lengths)?;
-        let link = host.run(|| FrameSender::open("lan0"))?;
         // Whole batches, however few sessions there are.
         let count = sessions.next_multiple_of(u32::try_from(BATCH)?);
         let lengths = lengths.iter().cycle();
@@ -50,7 +49,7 @@ impl Offer {
             |(number, length): (u32, &usize)| ends.datagram(number % sessions).frame(*length);
         Ok(Self {
             ends,
-            link: link.context("the generator has no packet socket")?,
+            link: sender(host, "lan0")?,
             frames: (0..count).zip(lengths).map(frame).collect(),
             next: 0,
         })
@@ -66,6 +65,12 @@ impl Offer {
         self
     }
 
+    /// From now on frames leave by that device.
+    pub(in crate::bench) fn leave_by(&mut self, host: &Host, device: &str) -> anyhow::Result<()> {
+        self.link = sender(host, device)?;
+        Ok(())
+    }
+
     /// Sends the next frames; how many.
     pub(in crate::bench) fn send(&mut self) -> anyhow::Result<usize> {
         let batch = self.frames.get(self.next..self.next + BATCH);
@@ -78,9 +83,7 @@ impl Offer {
         }
         Ok(sent)
     }
-}
 
-impl Offer {
     /// Sends `packets` frames, at most `pace` of them a second.
     pub(in crate::bench) fn send_paced(
         &mut self,
@@ -102,8 +105,17 @@ impl Offer {
     }
 }
 
+/// A socket that sends by `device` of `host`.
+pub(super) fn sender(host: &Host, device: &str) -> anyhow::Result<FrameSender> {
+    let sender = host.run(|| FrameSender::open(device))?;
+    sender.context("the generator has no packet socket")
+}
+
+/// Of so many datagrams that end at the carousel its host gets one.
+const SAMPLE: u32 = 4_096;
+
 /// `struct orders` of the program.
-const ORDERS: usize = 4 + 4 + 16 + 16 + 6 + 6;
+const ORDERS: usize = 4 + 4 + 4 + 16 + 16 + 6 + 6;
 type Orders = [u8; ORDERS];
 
 /// The program at the end of the traffic (`bpf/carousel.c`): counts the datagrams that arrive at a device, and throws
@@ -136,11 +148,13 @@ impl Carousel {
         let program: &mut Xdp = program.try_into()?;
         program.load()?;
         sink.run(|| program.attach(device, XdpMode::Driver))??;
-        Ok(Self {
+        let mut carousel = Self {
             orders,
             tallies,
             _program: ebpf,
-        })
+        };
+        carousel.rest()?;
+        Ok(carousel)
     }
 
     /// Datagrams so far, on each core.
@@ -149,24 +163,43 @@ impl Carousel {
         Ok(tallies.iter().map(|[taken, _round]| *taken).collect())
     }
 
+    /// Datagrams so far.
+    pub(super) fn total(&self) -> anyhow::Result<u64> {
+        Ok(self.count()?.iter().sum())
+    }
+
     /// From now on what arrives starts anew as a datagram of the next of so many sessions between `ends`, of which each of
     /// so many `cores` has its own.
     pub(super) fn turn(&mut self, ends: &Ends, sessions: u32, cores: u32) -> anyhow::Result<()> {
         let parts = [
             &sessions.to_ne_bytes()[..],
             &cores.to_ne_bytes(),
+            &SAMPLE.to_ne_bytes(),
             &octets(ends.client),
             &octets(ends.server),
             &ends.router_mac.0,
             &ends.client_mac.0,
         ];
-        let orders = Orders::try_from(parts.concat()).ok();
-        let orders = orders.context("orders of another size")?;
-        Ok(self.orders.set(0, orders, 0)?)
+        self.order(&parts.concat())
     }
 
     /// From now on what arrives ends here.
     pub(super) fn rest(&mut self) -> anyhow::Result<()> {
-        Ok(self.orders.set(0, [0; ORDERS], 0)?)
+        self.sample(SAMPLE)
+    }
+
+    /// The same, and the sink's host gets one of `every` datagrams.
+    pub(super) fn sample(&mut self, every: u32) -> anyhow::Result<()> {
+        self.order([0, 0, every].map(u32::to_ne_bytes).as_flattened())
+    }
+
+    /// Orders that begin so; the rest is zero.
+    fn order(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
+        let mut orders = [0; ORDERS];
+        let first = orders
+            .get_mut(..bytes.len())
+            .context("orders of another size")?;
+        first.copy_from_slice(bytes);
+        Ok(self.orders.set(0, orders, 0)?)
     }
 }

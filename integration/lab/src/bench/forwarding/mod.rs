@@ -25,7 +25,7 @@ use runtime::Clock;
 use serde_json::json;
 
 use super::fast_path::Traffic;
-use super::report::{Case, object};
+use super::report::{Case, Layout, object};
 use crate::failure::Audience;
 use crate::host::Host;
 use crate::process::Process;
@@ -61,7 +61,7 @@ packets a second on a core of its own.
 Examples:
   tandem lab bench forwarding
   tandem lab bench forwarding --sessions 128,1000000 --frames 64,1500,imix
-  tandem lab bench forwarding --families ipv6
+  tandem lab bench forwarding --families ipv6 --table markdown
   tandem lab bench forwarding --port raw --json")]
 pub struct ForwardingArgs {
     /// Without the fast path: what carries the node's frames instead.
@@ -90,9 +90,15 @@ pub struct ForwardingArgs {
         conflicts_with = "port"
     )]
     pub families: Vec<Family>,
+    /// Where the fast path runs; the bars are those of the driver.
+    #[arg(long, value_enum, default_value = "driver", conflicts_with = "port")]
+    pub xdp: Xdp,
     /// How long it is measured.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=60))]
     pub seconds: u8,
+    /// How tables are printed.
+    #[arg(long, value_enum, default_value_t)]
+    pub table: Layout,
     /// Print the figures as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
@@ -105,6 +111,15 @@ pub enum Port {
     Raw,
     /// The pnet library's sockets.
     Pnet,
+}
+
+/// Where the fast path runs.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
+pub enum Xdp {
+    /// In the driver.
+    Driver,
+    /// Behind it, as on devices whose drivers do not take it.
+    Generic,
 }
 
 /// Which internet protocol.
@@ -329,7 +344,7 @@ fn report(args: &ForwardingArgs, port: Port, figures: Figures) -> bool {
         sampled.to_string(),
         wrong.to_string(),
     ]);
-    println!("\n{table}");
+    args.table.print(table);
     println!(
         "at least {:.0} kpps: {}",
         BAR_PPS / 1e3,

@@ -58,9 +58,11 @@ impl Packets {
         let mut stage = Stage::build(sandbox, options, clock, progress)?;
         let active = stage.wait_until_ready(progress)?;
         let crowd = Crowd::gather(stage.cluster.network(), u32::try_from(sessions)?)?;
+        let mut crowd = crowd.context("no sessions to open")?;
+        crowd.pass_the_switches(stage.cluster.network(), active)?;
         Ok(Self {
             stage,
-            crowd: crowd.context("no sessions to open")?,
+            crowd,
             active,
             clock,
         })

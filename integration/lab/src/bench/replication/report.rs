@@ -34,7 +34,7 @@ fn best(figures: &Figures) -> Option<&Step> {
 /// The highest rate that the peer held, in whichever way it holds more.
 fn best_peer(figures: &Figures) -> Option<&PeerStep> {
     let held = figures.peer.iter().filter(|step| step.holds);
-    held.max_by_key(|step| step.offered_per_second)
+    held.max_by(|one, other| one.created_per_second.total_cmp(&other.created_per_second))
 }
 
 /// Prints everything; whether every bar is met.
