@@ -13,7 +13,7 @@ use super::failover::trial::{Cost, Trial, all_survived, measure, outages, table}
 use super::failover::{Contestant, Scenario};
 use super::peer::{self, Peer};
 use super::replication::most_connections;
-use super::report::{Case, Layout, median, object};
+use super::report::{self, Case, Layout, median, object};
 use crate::demo::stage::Stage;
 use crate::failure::Audience;
 use crate::host::Unknown;
@@ -32,8 +32,8 @@ const TOLERANCE_MS: f64 = 20.0;
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Exit status:
-  0 an outage is not 20 ms longer than with 200 sessions, and no TCP connection dies
-  1 it is, or one does, or the lab failed   2 a package is missing
+  0 outage and longest TCP stall are not 20 ms longer than with 200 sessions, and no TCP connection dies
+  1 they are, or one does, or the lab failed   2 a package is missing
 
 The peer fails once: a router of it that comes back is not given all connections again.
 The kernel must be allowed to track the peer's sessions: the command says what to write where.
@@ -93,14 +93,16 @@ fn compare(args: &TakeoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         crowd,
         ..few
     };
-    let mut costs = [Vec::new(), Vec::new(), Vec::new()];
-    let [ours_few, ours_many, peers] = &mut costs;
+    let mut costs = [const { Vec::new() }; 4];
+    let [ours_few, ours_busy, ours_many, peers] = &mut costs;
     if args.only != Some(Contestant::Ours) {
         // Before anything is measured in vain.
         check_room(args)?;
     }
     if args.only != Some(Contestant::Peer) {
         *ours_few = ours(few, sandbox, clock, &progress)?;
+        // Tells what the connections cost from what the table does.
+        *ours_busy = ours(many(0), sandbox, clock, &progress)?;
         *ours_many = ours(many(args.sessions), sandbox, clock, &progress)?;
     }
     if args.only != Some(Contestant::Ours) {
@@ -117,29 +119,29 @@ fn compare(args: &TakeoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     Ok(told(args, &costs))
 }
 
-/// Prints everything; whether the bar is met, or was not judged.
-fn told(args: &TakeoverArgs, [few, many, peers]: &[Vec<Cost>; 3]) -> bool {
-    let names = [
-        format!("Tandem, {FEW} sessions"),
-        format!("Tandem, {} sessions", args.sessions),
-        format!("{}, {} sessions", peer::NAME, args.peer_sessions),
-    ];
-    let [name_few, name_many, name_peer] = &names;
+/// Prints everything; whether the bars are met, or were not judged.
+fn told(args: &TakeoverArgs, [few, busy, many, peers]: &[Vec<Cost>; 4]) -> bool {
     args.table.print(table(&[
-        (name_few.clone(), few),
-        (name_many.clone(), many),
-        (name_peer.clone(), peers),
+        (format!("Tandem, {FEW} sessions"), few),
+        (format!("Tandem, {} sessions", args.connections), busy),
+        (format!("Tandem, {} sessions", args.sessions), many),
+        (
+            format!("{}, {} sessions", peer::NAME, args.peer_sessions),
+            peers,
+        ),
     ]));
-    let case = verdict(args, few, many, peers);
-    if let Some(pass) = case.pass {
-        let word = if pass { "passed" } else { "MISSED" };
-        println!("{}: {}: {word}", case.name, case.bar);
-    }
+    let cases = [
+        verdict(args, few, many, peers),
+        stalls([few, busy, many, peers]),
+    ];
+    let passed = many.is_empty() || report::verdict(&cases);
     if args.json {
-        let cases = std::slice::from_ref(&case);
-        println!("{}", object("takeover-at-scale", "ms", cases, &Value::Null));
+        println!(
+            "{}",
+            object("takeover-at-scale", "ms", &cases, &Value::Null)
+        );
     }
-    case.pass.unwrap_or(true)
+    passed
 }
 
 fn ours(
@@ -191,5 +193,26 @@ fn verdict(args: &TakeoverArgs, few: &[Cost], many: &[Cost], peers: &[Cost]) -> 
             "few_sessions": few, "ours": many,
             "peer": peers, "peer_sessions": args.peer_sessions,
         }),
+    }
+}
+
+fn stalls(costs: [&[Cost]; 4]) -> Case {
+    let stall = |cost: &Cost| f64::from(u32::try_from(cost.tcp_stall_ms).unwrap_or(u32::MAX));
+    let [base, busy, ours, theirs] =
+        costs.map(|costs| median(&costs.iter().map(stall).collect::<Vec<_>>()));
+    let [few, many] = [base, ours].map(Option::unwrap_or_default);
+    Case {
+        name: "longest TCP stall of a failure, median".to_owned(),
+        ours,
+        peer: theirs,
+        peer_name: peer::NAME.to_owned(),
+        ratio: ours.zip(theirs).map(|(ours, theirs)| ours / theirs),
+        bar: format!(
+            "{many:.0} ms, and {few:.0} ms with {FEW} sessions (bar {TOLERANCE_MS} ms more)"
+        ),
+        pass: base
+            .zip(ours)
+            .map(|(base, ours)| ours <= base + TOLERANCE_MS),
+        details: json!({ "few_sessions_ms": base, "connections_alone_ms": busy }),
     }
 }

@@ -36,7 +36,7 @@ use crate::topology::Single;
 use crate::topology::pair_witness::{SERVER, SERVER_V6, WAN_ADDRESS};
 use check::{Check, Expected};
 use datagram::{Ends, shortest};
-use routers::{Router, Running, check_linux};
+use routers::{Router, Running, room_in_linux, too_many};
 use traffic::{Carousel, Offer};
 
 /// The first client of the LAN.
@@ -69,9 +69,21 @@ const WARM_UP: Duration = Duration::from_millis(300);
 /// From this many sessions on the second bar holds.
 const MANY: u32 = 100_000;
 
+const COLUMNS: [&str; 8] = [
+    "sessions",
+    "frames",
+    "router",
+    "forwarded",
+    "a packet, net",
+    "compared",
+    "wrong",
+    "miscounted",
+];
+
 /// One router under one load.
 #[derive(Clone, Copy, Debug, Default)]
 struct Figures {
+    sessions: u32,
     pps: f64,
     compared: u64,
     wrong: u64,
@@ -81,8 +93,11 @@ struct Figures {
 
 impl Figures {
     /// For the table, beside a generator that makes `alone` packets a second.
-    fn cells(self, alone: f64) -> [String; 5] {
+    fn row(self, router: Router, traffic: Traffic, alone: f64) -> [String; COLUMNS.len()] {
         [
+            self.sessions.to_string(),
+            traffic.to_string(),
+            router.name().to_owned(),
             format!("{:.0} kpps", self.pps / 1e3),
             format!("{:.0} ns", net(self.pps, alone)),
             self.compared.to_string(),
@@ -99,21 +114,18 @@ pub(super) fn run(args: &ForwardingArgs) -> ExitCode {
 }
 
 fn perform(args: &ForwardingArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
-    check_linux(args.numbers().max().unwrap_or_default())?;
+    let room = room_in_linux()?;
+    if let Some(most) = args.numbers().max().filter(|most| *most > room) {
+        eprintln!(
+            "Linux gets fewer sessions than Tandem, to its advantage; {}",
+            too_many(most, room)
+        );
+    }
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let mut cases = Vec::new();
     let mut table = Table::new();
-    table.set_header([
-        "sessions",
-        "frames",
-        "router",
-        "forwarded",
-        "a packet, net",
-        "compared",
-        "wrong",
-        "miscounted",
-    ]);
+    table.set_header(COLUMNS);
     let measurement = Measurement {
         sandbox,
         clock,
@@ -128,20 +140,19 @@ fn perform(args: &ForwardingArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         table.add_row(["", &traffic.to_string(), "none: the generator alone", &rate]);
         for sessions in args.numbers() {
             let mut both = [Figures::default(); 2];
-            for (figures, router) in both.iter_mut().zip([args.xdp.into(), Router::Linux]) {
+            let sides = [
+                (args.xdp.into(), sessions),
+                (Router::Linux, sessions.min(room)),
+            ];
+            for (figures, (router, sessions)) in both.iter_mut().zip(sides) {
                 progress.step(&format!(
                     "{traffic} of {sessions} sessions: {}",
                     router.name()
                 ));
                 *figures = measurement.router(router, sessions, traffic)?;
-                let what = [
-                    sessions.to_string(),
-                    traffic.to_string(),
-                    router.name().to_owned(),
-                ];
-                table.add_row(what.into_iter().chain(figures.cells(alone)));
+                table.add_row(figures.row(router, traffic, alone));
             }
-            cases.push(case((sessions, traffic), both, alone));
+            cases.push(case(traffic, both, alone));
         }
     }
     progress.end();
@@ -159,7 +170,8 @@ fn net(pps: f64, alone: f64) -> f64 {
     1e9 / pps - 1e9 / alone
 }
 
-fn case((sessions, traffic): (u32, Traffic), [ours, theirs]: [Figures; 2], alone: f64) -> Case {
+fn case(traffic: Traffic, [ours, theirs]: [Figures; 2], alone: f64) -> Case {
+    let sessions = ours.sessions;
     let (gross, share) = if sessions < MANY {
         (3.0, 6.0)
     } else {
@@ -182,7 +194,7 @@ fn case((sessions, traffic): (u32, Traffic), [ours, theirs]: [Figures; 2], alone
         ),
         pass: Some(ratio >= gross && costs >= share && right(ours) && right(theirs)),
         details: json!({
-            "net_ns": own, "peer_net_ns": others,
+            "net_ns": own, "peer_net_ns": others, "peer_sessions": theirs.sessions,
             "compared": ours.compared, "wrong": ours.wrong, "miscounted": ours.miscounted,
         }),
     }
@@ -286,6 +298,7 @@ impl Measurement<'_> {
         let (compared, wrong) = check.stop()?;
         let miscounted = running.miscounted(all(&carousel)?, sessions)?;
         Ok(Figures {
+            sessions,
             pps,
             compared,
             wrong,

@@ -66,6 +66,9 @@ const TRACKED: &str = "type filter hook forward priority filter
 /// The node's process and its operator; Linux needs none.
 pub(super) struct Running(Option<(Process, Observer)>);
 
+/// Connections that the kernel may track beside the measured ones.
+const SPARE: u32 = 1_000;
+
 /// More sessions are not listed.
 const LISTED: u32 = 100_000;
 
@@ -164,15 +167,25 @@ impl Running {
 
 /// Whether Linux can be measured with so many sessions.
 pub(super) fn check_linux(sessions: u32) -> anyhow::Result<()> {
-    check_programs(&[("nft", "nftables")])?;
-    let most = most_connections()?;
-    let needed = u64::from(sessions) + 1_000;
-    ensure!(
-        needed <= most,
-        "this kernel tracks {most} connections at most: as root, outside, write {needed} to \
-         /proc/sys/net/netfilter/nf_conntrack_max and 1048576 to /sys/module/nf_conntrack/parameters/hashsize"
-    );
+    let room = room_in_linux()?;
+    ensure!(sessions <= room, "{}", too_many(sessions, room));
     Ok(())
+}
+
+/// With how many it can. The limit is the whole machine's, and not a laboratory's to change.
+pub(super) fn room_in_linux() -> anyhow::Result<u32> {
+    check_programs(&[("nft", "nftables")])?;
+    let most = u32::try_from(most_connections()?).unwrap_or(u32::MAX);
+    Ok(most.saturating_sub(SPARE))
+}
+
+/// What to do about more `sessions` than there is `room` for.
+pub(super) fn too_many(sessions: u32, room: u32) -> String {
+    format!(
+        "this kernel has room to track {room} sessions: as root, outside, write {} to \
+         /proc/sys/net/netfilter/nf_conntrack_max and 1048576 to /sys/module/nf_conntrack/parameters/hashsize",
+        sessions + SPARE
+    )
 }
 
 fn configure_linux(host: &Host, home: &Path, rules: &str) -> anyhow::Result<()> {

@@ -5,6 +5,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use clap::Args;
 use comfy_table::Table;
 use runtime::Clock;
@@ -39,6 +40,9 @@ pub struct SessionSetupArgs {
     /// Sessions to open.
     #[arg(long, value_name = "N", default_value_t = 200_000, value_parser = clap::value_parser!(u32).range(10_000..=1_000_000))]
     pub sessions: u32,
+    /// How often everything is measured; each bar is judged by its median.
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=25))]
+    pub rounds: u8,
     /// How tables are printed.
     #[arg(long, value_enum, default_value_t)]
     pub table: Layout,
@@ -57,36 +61,18 @@ fn perform(args: &SessionSetupArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     check_cores()?;
     let clock = Clock::start();
     let progress = Progress::new(clock);
-    // First of all: the kernel is busy for a while with what is left of the others' networks.
-    progress.step("how long first packets wait");
-    let delays = delay::measure(clock, sandbox)?;
-    let mut table = Table::new();
-    table.set_header(["router", "new sessions", "each"]);
-    let mut rates = [0.0; 3];
-    let routers = [
-        (Router::TandemOnOneCore, 1),
-        (Router::Conntrack, 1),
-        (Router::TandemOnTwoCores, 2),
-    ];
-    for (rate, (router, cores)) in rates.iter_mut().zip(routers) {
-        progress.step(&format!(
-            "{} new sessions: {}",
-            args.sessions,
-            router.name()
-        ));
-        *rate = Opening::start(router, clock, sandbox)?.rate(args.sessions, cores, clock)?;
-        table.add_row([
-            router.name().to_owned(),
-            format!("{rate:.0}/s"),
-            format!("{:.1} us", 1e6 / *rate),
-        ]);
+    let mut rounds = Vec::new();
+    for number in 1..=args.rounds {
+        progress.step(&format!("round {number} of {}", args.rounds));
+        rounds.push(Round::measure(args.sessions, clock, sandbox)?);
     }
     progress.end();
-    args.table.print(table);
+    args.table.print(table(&rounds));
+    let p99 = |round: &Round| round.delays.p99.unwrap_or(Duration::MAX).as_secs_f64();
     let cases = [
-        beside_the_kernel(rates, args.sessions),
-        with_a_second(rates, args.sessions),
-        waiting(delays),
+        beside_the_kernel(middle(&rounds, |it| it.kernel / it.one)?, args.sessions),
+        with_a_second(middle(&rounds, |it| it.one / it.two)?, args.sessions),
+        waiting(middle(&rounds, p99)?.delays),
     ];
     let passed = verdict(&cases);
     if args.json {
@@ -96,7 +82,64 @@ fn perform(args: &SessionSetupArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     Ok(passed)
 }
 
-fn beside_the_kernel([ours, theirs, _]: [f64; 3], sessions: u32) -> Case {
+/// Everything once; sessions a second.
+#[derive(Clone, Copy, Debug)]
+struct Round {
+    delays: Delays,
+    kernel: f64,
+    one: f64,
+    two: f64,
+}
+
+impl Round {
+    fn measure(sessions: u32, clock: Clock, sandbox: &Sandbox) -> anyhow::Result<Self> {
+        let rate =
+            |router, cores| Opening::start(router, clock, sandbox)?.rate(sessions, cores, clock);
+        Ok(Self {
+            delays: delay::measure(clock, sandbox)?,
+            kernel: rate(Router::Conntrack, 1)?,
+            one: rate(Router::TandemOnOneCore, 1)?,
+            two: rate(Router::TandemOnTwoCores, 2)?,
+        })
+    }
+}
+
+/// The round whose `cost` is the median; of two the worse one.
+fn middle(rounds: &[Round], cost: impl Fn(&Round) -> f64) -> anyhow::Result<Round> {
+    let mut rounds = rounds.to_vec();
+    rounds.sort_by(|one, other| cost(one).total_cmp(&cost(other)));
+    rounds
+        .get(rounds.len() / 2)
+        .copied()
+        .context("no round was measured")
+}
+
+fn table(rounds: &[Round]) -> Table {
+    let mut table = Table::new();
+    let routers = [
+        Router::Conntrack,
+        Router::TandemOnOneCore,
+        Router::TandemOnTwoCores,
+    ];
+    table.set_header(
+        routers
+            .map(Router::name)
+            .into_iter()
+            .chain(["p99 of a first packet"]),
+    );
+    for round in rounds {
+        let rates = [round.kernel, round.one, round.two].map(|rate| format!("{rate:.0}/s"));
+        table.add_row(
+            rates
+                .into_iter()
+                .chain([text(round.delays.p99.map(millis))]),
+        );
+    }
+    table
+}
+
+fn beside_the_kernel(round: Round, sessions: u32) -> Case {
+    let (ours, theirs) = (round.one, round.kernel);
     let ratio = ours / theirs;
     Case {
         name: "new sessions on one core".to_owned(),
@@ -110,7 +153,7 @@ fn beside_the_kernel([ours, theirs, _]: [f64; 3], sessions: u32) -> Case {
     }
 }
 
-fn with_a_second([one, _, two]: [f64; 3], sessions: u32) -> Case {
+fn with_a_second(Round { one, two, .. }: Round, sessions: u32) -> Case {
     let ratio = two / one;
     Case {
         name: "two session processors on two cores".to_owned(),
@@ -133,9 +176,7 @@ fn waiting(delays: Delays) -> Case {
         p99,
         worst,
     } = delays;
-    let millis = |time: Duration| 1e3 * time.as_secs_f64();
     let [median, p99] = [median, p99].map(|time| time.map(millis));
-    let text = |time: Option<f64>| time.map_or("never".to_owned(), |time| format!("{time:.2} ms"));
     Case {
         name: format!("first packets at four fifths of {most:.0}/s"),
         ours: Some(most),
@@ -154,4 +195,12 @@ fn waiting(delays: Delays) -> Case {
             "median_ms": median, "p99_ms": p99, "worst_ms": millis(worst), "sent": sent, "lost": lost,
         }),
     }
+}
+
+fn millis(time: Duration) -> f64 {
+    1e3 * time.as_secs_f64()
+}
+
+fn text(time_ms: Option<f64>) -> String {
+    time_ms.map_or("never".to_owned(), |time| format!("{time:.2} ms"))
 }

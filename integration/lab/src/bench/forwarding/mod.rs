@@ -69,7 +69,7 @@ pub struct ForwardingArgs {
     pub port: Option<Port>,
     /// Sessions that the packets belong to; several numbers are measured one after another, the first one alone
     /// with --port.
-    #[arg(long, value_name = "N", value_delimiter = ',', default_values_t = [128, 200_000], value_parser = clap::value_parser!(u32).range(1..=4_000_000))]
+    #[arg(long, value_name = "N", value_delimiter = ',', default_values_t = [128, 100_000, 1_000_000], value_parser = clap::value_parser!(u32).range(1..=4_000_000))]
     pub sessions: Vec<u32>,
     /// Bytes of a frame with its check sequence, or `imix`: 64, 594 and 1518 bytes, seven to four to one. A datagram of
     /// IPv6 that says what it is has 72 at least.
