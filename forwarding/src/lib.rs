@@ -71,7 +71,7 @@ pub use listing::Volumes;
 pub use neighbors::NeighborMap;
 pub use pending::NeighborKey;
 pub use pipeline::Outcome;
-pub use plan::{InterfacePlan, Plan};
+pub use plan::{InterfacePlan, Plan, Vlans};
 pub use port::PortKind;
 pub use reconfigure::ReconfigureError;
 pub use start::{start, start_on};

@@ -20,8 +20,8 @@ pub struct Plan {
     pub workers: usize,
     /// What carries the frames.
     pub port: PortKind,
-    /// Known flows are forwarded by a program in the kernel, where it takes one.
-    pub fast_path: bool,
+    /// What the fast path has to expect; `None`: there is to be none.
+    pub fast_path: Option<Vlans>,
     /// The network-interfaces, in any order.
     pub interfaces: Vec<InterfacePlan>,
     /// Tenants, services, access policies, service-routes.
@@ -30,6 +30,15 @@ pub struct Plan {
     pub fib: Arc<fib::Fib>,
     /// Sessions that the node holds at most, over all processors.
     pub max_sessions: usize,
+}
+
+/// Whether frames with VLAN tags reach the devices.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Vlans {
+    /// They may: the fast path keeps off devices where it would not see the tags.
+    Possible,
+    /// The operator says that none does.
+    Absent,
 }
 
 /// One network-interface.

@@ -161,7 +161,7 @@ fn fast_path(
     (gate, fabric): (&EpochGate, &Fabric),
     clock: Clock,
 ) -> Result<FastPath, String> {
-    if !topology.plan.fast_path {
+    if topology.plan.fast_path.is_none() {
         return Err("switched off".to_owned());
     }
     FastPath::start(topology, found, (gate, fabric), clock).map_err(|error| {

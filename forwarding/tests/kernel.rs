@@ -208,6 +208,33 @@ fn any_packet() -> impl Strategy<Value = Packet> {
     )
 }
 
+#[test]
+fn a_packet_that_is_cut_off_at_any_length_passes_on_neither_path() {
+    let mut bench = Bench::active();
+    let ports = open_sessions(&mut bench);
+    let mut kernel = Kernel::new();
+    kernel.learn(&bench.taught());
+    for which in 0..KINDS {
+        let packet = Packet {
+            data: vec![7; 100],
+            ..Packet::new(which, ACK)
+        };
+        let frame = packet.frame(ports);
+        // The kernel tries nothing shorter than an Ethernet header.
+        for length in 14..=frame.len() {
+            let cut = &frame[..length];
+            let by_kernel = kernel.program.rehearse(DEVICE, cut).unwrap().is_some();
+            let by_processor = bench.receive(packet.ingress(), cut.to_vec()).is_ok();
+            let is_whole = length == frame.len();
+            assert_eq!(
+                [by_kernel, by_processor],
+                [is_whole; 2],
+                "{length} bytes of kind {which}"
+            );
+        }
+    }
+}
+
 /// Opens a UDP session, a TCP connection and a ping over each family, with packets both ways; the ports that those over IPv4
 /// leave with.
 fn open_sessions(bench: &mut Bench) -> [u16; 3] {

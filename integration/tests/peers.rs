@@ -52,6 +52,10 @@ const CASES: &[(&str, Case)] = &[
         "where_a_driver_refuses_the_program_it_runs_behind_it",
         where_a_driver_refuses_the_program_it_runs_behind_it,
     ),
+    (
+        "the_program_keeps_off_a_device_that_hides_vlan_tags",
+        the_program_keeps_off_a_device_that_hides_vlan_tags,
+    ),
 ];
 
 fn main() -> ExitCode {
@@ -224,16 +228,7 @@ fn where_the_program_is_first_packets_are_taken_at_the_driver(sandbox: &Sandbox)
 /// The LAN's does. What the WAN's driver redirected there would vanish, so answers have to take the long way.
 fn where_a_driver_refuses_the_program_it_runs_behind_it(sandbox: &Sandbox) -> Result<()> {
     const EXCHANGES: u64 = 100;
-    let mut pair = Pair::prepare(sandbox, TANDEM, Files::default())?;
-    for side in Side::BOTH {
-        pair.network
-            .switch
-            .allow_jumbo_frames(&pair.network.node(side).lan)?;
-    }
-    for member in Member::ALL {
-        pair.start(member)?;
-    }
-    let active = pair.ready()?;
+    let (pair, active) = with_jumbo_lan(sandbox, "untagged")?;
     let shown = pair.show(active, "interfaces")?.to_string();
     // A user's laboratory has no right to a program.
     let has_program = shown.contains("af-xdp");
@@ -261,6 +256,42 @@ fn where_a_driver_refuses_the_program_it_runs_behind_it(sandbox: &Sandbox) -> Re
 
     let (mut client, mut server, _seen) = tcp_pair(&pair.network, SERVER.into())?;
     bulk(&mut client, &mut server)
+}
+
+fn the_program_keeps_off_a_device_that_hides_vlan_tags(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = with_jumbo_lan(sandbox, "auto")?;
+    let shown = pair.show(active, "interfaces")?.to_string();
+    ensure!(!shown.contains("xdp-generic"), "{shown}");
+    ensure!(
+        shown.contains("would not see VLAN tags") == shown.contains("af-xdp"),
+        "{shown}"
+    );
+    Ok(())
+}
+
+/// A pair whose drivers on the LAN take no program, and its active node.
+fn with_jumbo_lan(sandbox: &Sandbox, fast_path: &str) -> Result<(Pair, Side)> {
+    let edit = |name: &str, text: &str| {
+        if name == "node.toml" && !text.contains("node = \"witness\"") {
+            format!("fast-path = \"{fast_path}\"\n{text}")
+        } else {
+            text.to_owned()
+        }
+    };
+    let files = Files {
+        edit: &edit,
+        ..Files::default()
+    };
+    let mut pair = Pair::prepare(sandbox, TANDEM, files)?;
+    for side in Side::BOTH {
+        let lan = &pair.network.node(side).lan;
+        pair.network.switch.allow_jumbo_frames(lan)?;
+    }
+    for member in Member::ALL {
+        pair.start(member)?;
+    }
+    let active = pair.ready()?;
+    Ok((pair, active))
 }
 
 /// keepalived counts in hundredths of a second, and so do both sides here.

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::ethtool::{driver, value};
+use super::ethtool::{Driver, driver, value};
 
 /// A way of the kernel or card to change frames.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -49,18 +49,41 @@ pub(crate) fn strips_tags(device: &str) -> bool {
     value(device, ETHTOOL_GFLAGS, 0).is_ok_and(|flags| flags & FLAG_VLAN_STRIPPING != 0)
 }
 
-/// Whether a program behind the driver of `device` would take frames of a VLAN for untagged ones.
+/// Whether frames of `device` may have their VLAN tag beside them behind the driver: a program does not see it there, and
+/// what it redirects leaves with it.
 pub(crate) fn hides_tags(device: &str) -> bool {
-    /// These get their frames from another device, behind which the kernel has taken the tag off, whatever it says.
-    const STACKED: [&str; 8] = [
-        "bonding",
-        "bridge",
-        "hv_netvsc",
-        "ipvlan",
-        "macvlan",
-        "net_failover",
-        "openvswitch",
-        "team",
-    ];
-    strips_tags(device) || STACKED.contains(&driver(device).name.as_str())
+    !keeps_tags(&driver(device))
+}
+
+/// Cards do. Whoever gets its frames from another device does not, but for a VLAN's, whose tag is used up.
+fn keeps_tags(driver: &Driver) -> bool {
+    match (driver.name.as_str(), driver.bus.as_str()) {
+        ("802.1Q VLAN Support", _) => true,
+        ("hv_netvsc" | "net_failover", _) | (_, "" | "N/A") => false,
+        (_, _) => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_cards_and_vlan_devices_are_known_to_keep_tags_in_the_frame() {
+        for (name, bus, keeps) in [
+            ("e1000e", "0000:00:1f.6", true),
+            ("802.1Q VLAN Support", "", true),
+            ("net_failover", "virtio0", false),
+            ("bridge", "N/A", false),
+            ("veth", "", false),
+            ("", "", false),
+        ] {
+            let driver = Driver {
+                name: name.to_owned(),
+                bus: bus.to_owned(),
+                receive_queues: 1,
+            };
+            assert_eq!(keeps_tags(&driver), keeps, "{name}");
+        }
+    }
 }

@@ -2,9 +2,12 @@
 
 use xdp::{DevicePlace, Mode, Program, Redirects, Takes, takes_redirected};
 
-use crate::device::{Device, hides_tags};
+use crate::device::{Device, hides_tags, strips_tags};
 use crate::error::why;
 use crate::fabric::Use;
+use crate::plan::Vlans;
+
+const BLIND: &str = "the program would not see VLAN tags: if none can come, write fast-path = \"untagged\" into node.toml";
 
 /// A device that takes part.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -29,18 +32,20 @@ pub(super) fn attach(
     program: &mut Program,
     name: &str,
     device: Device,
+    vlans: Vlans,
 ) -> Result<DevicePlace, String> {
     if device == Device::NONE {
         return Err("there is no device for it".to_owned());
+    }
+    if vlans == Vlans::Possible && strips_tags(name) {
+        return Err(format!("on this device {BLIND}"));
     }
     let refused = match program.attach(device.ifindex, Mode::Driver) {
         Ok(place) => return Ok(place),
         Err(error) => why(&error),
     };
-    if hides_tags(name) {
-        return Err(format!(
-            "{refused}; behind the driver it would not see VLAN tags"
-        ));
+    if vlans == Vlans::Possible && hides_tags(name) {
+        return Err(format!("{refused}; behind the driver {BLIND}"));
     }
     let place = program.attach(device.ifindex, Mode::Generic);
     let place = place.map_err(|error| why(&error))?;

@@ -34,7 +34,7 @@ use crate::error::why;
 use crate::fabric::Fabric;
 use crate::neighbors::NeighborMap;
 use crate::pending::NeighborKey;
-use crate::plan::{Interface, Topology};
+use crate::plan::{Interface, Topology, Vlans};
 use directory::Directory;
 pub(crate) use keeper::Keeper;
 use member::Member;
@@ -134,9 +134,10 @@ impl FastPath {
             }
         }
         let interfaces = topology.interfaces.iter().zip(found);
+        let vlans = topology.plan.fast_path.unwrap_or(Vlans::Possible);
         let attached: Vec<_> = interfaces
             .map(|(interface, device)| {
-                let attached = member::attach(&mut program, &interface.plan.device, *device);
+                let attached = member::attach(&mut program, &interface.plan.device, *device, vlans);
                 (interface.plan.giid, attached)
             })
             .collect();

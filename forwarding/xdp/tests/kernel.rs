@@ -52,7 +52,7 @@ fn every_packet_leaves_as_its_session_processor_would_send_it() {
     assert!(forwarded.get() > 5_000, "only {} passed", forwarded.get());
 }
 
-/// Cut off anywhere, or with any byte changed, a frame passes only if a session processor would pass it as well.
+/// Cut off at every length, or with any byte changed, a frame passes only if a session processor would pass it as well.
 #[test]
 fn a_damaged_packet_never_passes_alone() {
     let bench = std::cell::RefCell::new(Bench::new());
@@ -63,11 +63,11 @@ fn a_damaged_packet_never_passes_alone() {
         let flow = bench.flow(&frame, key, key);
         bench.teach(&flow);
         // The kernel tries nothing shorter than an Ethernet header.
-        let cut = frame.get(..at % frame.len()).filter(|cut| cut.len() >= 14);
+        let cuts = (14..frame.len()).map(|length| &frame[..length]);
         let mut changed = frame.clone();
         let place = 12 + at % (frame.len() - 12);
         changed[place] = byte;
-        for damaged in cut.into_iter().chain([changed.as_slice()]) {
+        for damaged in cuts.chain([changed.as_slice()]) {
             let known = match parse(damaged) {
                 Ok(Frame::Ip(ip)) => ip.flow_key() == Some(key),
                 Ok(Frame::Arp(_)) | Err(_) => false,

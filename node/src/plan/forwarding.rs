@@ -7,7 +7,7 @@ use config::bootstrap::{FastPathChoice, PortChoice};
 use config::valid::{
     Authority, DeviceInterface, NetworkInterface, Node, Router, SessionProcessors,
 };
-use forwarding::{InterfacePlan, Plan, PortKind};
+use forwarding::{InterfacePlan, Plan, PortKind, Vlans};
 use routing::Unresolved;
 use types::{InterfaceAddress, NodeId};
 
@@ -52,8 +52,9 @@ pub(crate) fn compile(
             PortChoice::Pnet => PortKind::Pnet,
         },
         fast_path: match process.fast_path {
-            FastPathChoice::Auto => true,
-            FastPathChoice::Off => false,
+            FastPathChoice::Auto => Some(Vlans::Possible),
+            FastPathChoice::Untagged => Some(Vlans::Absent),
+            FastPathChoice::Off => None,
         },
         interfaces: interfaces(node).collect(),
         policy: Arc::new(policy::compile(authority, router, node)),

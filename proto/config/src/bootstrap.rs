@@ -195,6 +195,8 @@ pub enum FastPathChoice {
     /// Where the kernel takes it.
     #[default]
     Auto,
+    /// Also where it would not see VLAN tags: the operator says that no tagged frame comes.
+    Untagged,
     /// Never.
     Off,
 }

@@ -90,7 +90,11 @@ impl Keyword for StoreChoice {
 }
 
 impl Keyword for FastPathChoice {
-    const WORDS: &'static [(&'static str, Self)] = &[("auto", Self::Auto), ("off", Self::Off)];
+    const WORDS: &'static [(&'static str, Self)] = &[
+        ("auto", Self::Auto),
+        ("untagged", Self::Untagged),
+        ("off", Self::Off),
+    ];
 }
 
 impl Keyword for PortChoice {

@@ -25,7 +25,7 @@ pub(crate) fn plan_with(node: NodeId, workers: usize, enforcement: TransportEnfo
         seed: 7,
         workers,
         port: PortKind::Raw,
-        fast_path: false,
+        fast_path: None,
         interfaces: interfaces(),
         policy: Arc::new(policy(enforcement)),
         fib: Arc::new(routes(&[])),

@@ -81,7 +81,7 @@ impl Running {
     ) -> anyhow::Result<Self> {
         let node = |cores: &[usize], processors| {
             let place = (cores, processors);
-            let process = start_node(&network.node, sandbox, place, ("raw", "auto"))?;
+            let process = start_node(&network.node, sandbox, place, ("raw", "untagged"))?;
             let socket = sandbox.directory().join("a/tandem.sock");
             let observer = Observer::new(sandbox.program(), &socket);
             anyhow::Ok(Self(Some((process, observer))))

@@ -73,7 +73,7 @@ pub(super) fn plan(node: NodeId, seed: u64, workers: usize) -> Plan {
         seed,
         workers,
         port: PortKind::Raw,
-        fast_path: false,
+        fast_path: None,
         interfaces: interfaces(),
         policy: Arc::new(session::Policy::new(policy())),
         fib: Arc::new(routes()),
