@@ -3,6 +3,8 @@
 //!
 //! Commands reach a worker in order: a digest that is asked for after an installation holds it.
 
+use std::time::Duration;
+
 use session::table::{Held, Repair, Repaired};
 use tokio::sync::oneshot;
 use types::{Digest, ShardSet};
@@ -30,6 +32,8 @@ pub struct TableReport {
     pub lost_removals: u64,
     /// Sessions that ended because both nodes had translated different ones to the same ports.
     pub collisions: u64,
+    /// From [`Handle::install`] into a table, of each piece since the report before.
+    pub lags: Vec<Duration>,
 }
 
 /// A [`TableReport`] that the workers were asked for.
@@ -47,6 +51,7 @@ impl Asked {
             whole.waiting += part.waiting;
             whole.lost_removals += part.lost_removals;
             whole.collisions += part.collisions;
+            whole.lags.extend(part.lags);
         }
         Ok(whole)
     }
@@ -180,6 +185,7 @@ impl Shard {
             digest: table.digest().clone(),
             waiting: (table.pending_changes() + self.state.unsent.len()) as u64,
             lost_removals: table.lost_removals(),
+            lags: Vec::new(),
             collisions: table.collisions(),
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use session::table::{Held, Repair};
 use tokio::sync::oneshot;
-use types::{SessionChange, SessionId, SessionRecord, ShardSet};
+use types::{Instant, SessionChange, SessionId, SessionRecord, ShardSet};
 
 use crate::audit::{RepairCounts, TableReport};
 use crate::listing::Volumes;
@@ -19,7 +19,12 @@ pub(crate) const COMMANDS: usize = 256;
 /// What a worker is told.
 pub(crate) enum Command {
     /// Sessions as the cluster has them.
-    Install(Vec<SessionChange>),
+    Install {
+        /// In the order of the log.
+        changes: Vec<SessionChange>,
+        /// When the data plane was given them.
+        given_at: Instant,
+    },
     /// A new plan, and where each of its interfaces gets its port from.
     Reconfigure {
         /// The plan.

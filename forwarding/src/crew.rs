@@ -142,6 +142,7 @@ impl Outfit {
             events: self.events.clone(),
             timers: Timers::default(),
             emptied: None,
+            lags: Vec::new(),
             leaves: false,
         };
         let handle = WorkerHandle {

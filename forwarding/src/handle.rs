@@ -85,6 +85,8 @@ impl Handle {
     /// Programs sessions as the cluster has them. Waits while the workers are behind: a standby that
     /// skipped one would lose it at takeover.
     pub async fn install(&self, changes: Vec<SessionChange>) -> Result<(), Stopped> {
+        let given_at = self.0.outfit.clock.now();
+        let install = |changes| Command::Install { changes, given_at };
         let _stay = self.0.moving.read().await;
         let crew = self.0.crew.load_full();
         // Records are large: each is moved once, into the command that carries it.
@@ -112,13 +114,13 @@ impl Handle {
             for (worker, batch) in &mut batches {
                 if batch.len() == CHANGES_A_COMMAND {
                     let full = std::mem::replace(batch, Vec::with_capacity(room));
-                    worker.send(Command::Install(full)).await?;
+                    worker.send(install(full)).await?;
                 }
             }
         }
         for (worker, batch) in batches {
             if !batch.is_empty() {
-                worker.send(Command::Install(batch)).await?;
+                worker.send(install(batch)).await?;
             }
         }
         Ok(())

@@ -12,6 +12,8 @@ use crate::shard::{Shard, State};
 
 /// Changes in one replication batch.
 pub(crate) const CHANGES_A_BATCH: usize = 1024;
+/// Changes whose places in the table are fetched together: of many more the processor forgets the first pages again.
+const PREFETCHED: usize = 16;
 /// Session timers looked at between two batches of packets.
 const TIMERS_A_TURN: usize = 512;
 /// Between two questions for the same neighbour to its actor, which knows how often to ask the link.
@@ -23,8 +25,13 @@ impl Shard {
     pub fn install(&mut self, changes: &[SessionChange], out: &mut impl Outbox) {
         let now = self.env.now;
         let mut nat = None;
-        self.state.table.prefetch_changes(changes);
-        for change in changes {
+        let mut ahead = changes.chunks(PREFETCHED);
+        for (number, change) in changes.iter().enumerate() {
+            if number % PREFETCHED == 0 {
+                self.state
+                    .table
+                    .prefetch_changes(ahead.next().unwrap_or_default());
+            }
             let installed = self.state.table.install(change, now, &mut self.state.gone);
             // Before anything is taught: a new session may have the keys of one that has ended.
             self.state.unteach(out);

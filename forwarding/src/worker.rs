@@ -43,6 +43,8 @@ const HAND_OVERS_A_TURN: usize = 4 * BATCH;
 const OPENINGS_A_TURN: usize = 16;
 /// Commands in one turn: an installation of 512 sessions takes about half a millisecond.
 const COMMANDS_A_TURN: usize = 4;
+/// Installations that are timed between two reports, which are a second apart; further ones are not.
+const LAGS: usize = 4_096;
 /// Between two replication batches, so that a burst of sessions travels together.
 const REPLICATION_INTERVAL: Duration = Duration::from_millis(2);
 /// Between two questions to the kernel for frames it threw away.
@@ -64,6 +66,8 @@ pub(crate) struct Worker {
     pub(crate) timers: Timers,
     /// Who waits for the former table to be empty.
     pub(crate) emptied: Option<oneshot::Sender<Table>>,
+    /// How long installations took since the last report, waiting included.
+    pub(crate) lags: Vec<Duration>,
     /// It is one too many.
     pub(crate) leaves: bool,
 }
@@ -137,7 +141,12 @@ impl Worker {
 
     fn obey(&mut self, command: Command) {
         match command {
-            Command::Install(changes) => self.shard.install(&changes, &mut self.io),
+            Command::Install { changes, given_at } => {
+                self.shard.install(&changes, &mut self.io);
+                if self.lags.len() < LAGS {
+                    self.lags.push(self.clock.now().saturating_since(given_at));
+                }
+            }
             Command::Reconfigure { topology, ports } => {
                 self.io.flush();
                 self.io.change_ports(ports);
@@ -155,7 +164,9 @@ impl Worker {
                 let _unwanted = reply.send(self.shard.volumes(&sessions, &self.io));
             }
             Command::Digest { reply } => {
-                let _unwanted = reply.send(self.shard.report());
+                let mut report = self.shard.report();
+                report.lags = std::mem::take(&mut self.lags);
+                let _unwanted = reply.send(report);
             }
             Command::List {
                 shards,

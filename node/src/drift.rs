@@ -167,7 +167,10 @@ impl Auditor {
             return;
         };
         let now = self.clock.now();
-        memory.inbound.sample(now - begun);
+        table
+            .lags
+            .iter()
+            .for_each(|lag| memory.inbound.sample(*lag));
         let mut status = self.status.borrow().clone();
         let figures = &mut status.figures;
         let digests = (&audited.agreed, &table.digest);

@@ -61,6 +61,10 @@ async fn what_one_node_reports_lets_the_other_go_on() {
             second.handle.counts().sessions == 1
         })
         .await;
+    for timed in [1, 0] {
+        let report = second.handle.ask_digest().await.unwrap().answer().await;
+        assert_eq!(report.unwrap().lags.len(), timed, "each lag is told once");
+    }
 
     let epoch = Epoch(0x202);
     second.gate.open(epoch);

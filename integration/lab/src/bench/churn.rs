@@ -62,8 +62,8 @@ pub struct ChurnArgs {
     /// How long sessions come and go. The first quarter is not compared: connections stay for four minutes.
     #[arg(long, value_name = "N", default_value_t = 30, value_parser = clap::value_parser!(u16).range(2..=1440))]
     pub minutes: u16,
-    /// New sessions a second.
-    #[arg(long, value_name = "N", default_value_t = 12_500, value_parser = clap::value_parser!(u32).range(100..=50_000))]
+    /// New sessions a second; the default is about half of what `session-setup` finds on a core of 2.5 GHz.
+    #[arg(long, value_name = "N", default_value_t = 50_000, value_parser = clap::value_parser!(u32).range(100..=50_000))]
     pub rate: u32,
     /// Print the figures as one JSON object on the last line.
     #[arg(long)]

@@ -47,6 +47,13 @@ impl Stage {
         progress.step("building the lab: client, server, three switches, two nodes, a witness");
         let network = PairWitness::build_with(unknown)?;
         let files = |member: Member, home: &std::path::Path| files::files(member, home, options);
+        for member in Member::ALL {
+            // What a stage before this one had agreed on would count more than the files.
+            let data = sandbox.directory().join(member.name()).join("data");
+            if data.exists() {
+                std::fs::remove_dir_all(data)?;
+            }
+        }
         let mut cluster = Cluster::prepare(network, sandbox.program(), sandbox.directory(), files)?;
         progress.step("starting the witness and both nodes");
         for member in Member::ALL {

@@ -38,7 +38,7 @@ use packets::{PacketStep, Packets};
 
 pub use member::{MemberArgs, run as run_member};
 
-/// How long sessions are opened by packets at each rate: they all stay in one table.
+/// How long sessions are opened by packets at each rate.
 const PACKET_SECONDS: u64 = 2;
 /// How often a rate is offered before it is said not to hold: the machine has other work.
 const TRIES: usize = 2;
@@ -158,12 +158,10 @@ fn measure_packets(
     clock: Clock,
     progress: &Progress,
 ) -> anyhow::Result<Vec<PacketStep>> {
-    // Each rate may need every try.
-    let most: u64 = args.packet_rates.iter().sum::<u64>() * PACKET_SECONDS * TRIES as u64;
-    let most = most.min(site::MOST_SESSIONS);
-    let mut pair = Packets::build(most, sandbox, clock, progress)?;
     let mut steps = Vec::new();
     rising(&args.packet_rates, |rate, _| {
+        // A pair of its own: nodes tell how late their latest changes were, and those must all be of this try.
+        let pair = Packets::build(rate * PACKET_SECONDS, sandbox, clock, progress)?;
         let step = pair.step(rate, PACKET_SECONDS, progress)?;
         let holds = step.holds;
         steps.push(step);

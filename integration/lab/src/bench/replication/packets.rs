@@ -22,6 +22,9 @@ const ADVERTISEMENTS_MS: u16 = 200;
 /// For the nodes to be done with what came before.
 const CALM: Duration = Duration::from_secs(2);
 
+/// Sessions before the measured ones, for which the node has to find its neighbour.
+const FIRST: u32 = 64;
+
 /// One rate and what came of it.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct PacketStep {
@@ -44,7 +47,7 @@ pub(super) struct Packets {
 }
 
 impl Packets {
-    /// Builds it for so many sessions in all.
+    /// Builds it for so many sessions.
     pub(super) fn build(
         sessions: u64,
         sandbox: &Sandbox,
@@ -57,9 +60,10 @@ impl Packets {
         };
         let mut stage = Stage::build(sandbox, options, clock, progress)?;
         let active = stage.wait_until_ready(progress)?;
-        let crowd = Crowd::gather(stage.cluster.network(), u32::try_from(sessions)?)?;
+        let crowd = Crowd::gather(stage.cluster.network(), u32::try_from(sessions)? + FIRST)?;
         let mut crowd = crowd.context("no sessions to open")?;
         crowd.pass_the_switches(stage.cluster.network(), active)?;
+        crowd.come_and_go(FIRST, FIRST.into(), clock)?;
         Ok(Self {
             stage,
             crowd,
@@ -70,7 +74,7 @@ impl Packets {
 
     /// Opens `rate` sessions a second for `seconds`.
     pub(super) fn step(
-        &mut self,
+        mut self,
         rate: u64,
         seconds: u64,
         progress: &Progress,
@@ -87,6 +91,8 @@ impl Packets {
         let passed = (self.clock.now() - begun).as_secs_f64();
         std::thread::sleep(GRACE);
         let held = self.stage.ha(standby)?.sessions;
+        // Nodes look at their figures once a second.
+        std::thread::sleep(GRACE);
         let lag_p99_ms =
             self.lag(self.active, "to-cluster")? + self.lag(standby, "from-cluster")?;
         let all = self.stage.ha(self.active)?.sessions;
