@@ -98,14 +98,16 @@ impl Crowd {
         self.offer.send_paced(packets, pace, clock)
     }
 
-    /// Each session's datagram once; the first time once more, for those that found a router too busy.
+    /// Each session's datagram once; the first time thrice, for those that found a router too busy.
     pub(super) fn speak(&mut self, clock: Clock, progress: &Progress) -> anyhow::Result<()> {
         progress.step(&format!(
             "{} other sessions, at {:.0} a second",
             self.sessions, self.pace
         ));
         if self.pace < PACE_AGAIN {
-            self.offer.send_paced(self.sessions, self.pace, clock)?;
+            self.offer.send_paced(self.sessions, PACE, clock)?;
+            // Second packets cost as much as first ones: the fast path is taught with them.
+            self.offer.send_paced(self.sessions, PACE, clock)?;
             self.pace = PACE_AGAIN;
         }
         self.offer.send_paced(self.sessions, self.pace, clock)

@@ -80,6 +80,8 @@ pub(in crate::bench) fn measure(
             crowd: trial.crowd,
         };
         if let Some(crowd) = &mut crowd {
+            // Else the connections take the session processors' time from it.
+            pair.network().take_redirected()?;
             crowd.speak(clock, progress)?;
         }
         let active = pair.wait_until_ready(copies, progress)?;
