@@ -225,7 +225,9 @@ async fn an_old_certificate_is_renewed_by_itself() {
         machine.start().await;
         machine.voters_are(&[A]).await;
         if is_due {
-            eventually("a new certificate", || own(&machine) != before).await;
+            // It is on the disk before it is used.
+            let is_new = || before != [machine.membership().certificate()];
+            eventually("a new certificate", is_new).await;
         } else {
             tokio::time::sleep(Duration::from_secs(1)).await;
         }

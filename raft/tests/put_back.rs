@@ -380,7 +380,11 @@ async fn nor_for_one_that_led_then_and_counts_on_from_an_older_disk() {
         .await;
 
     lab.start(other).await;
-    // It does not follow, and can agree on nothing.
+    // It does not follow, and can agree on nothing, which it knows once it has been sent an entry.
+    eventually("it is contradicted", || {
+        lab.cluster(other).control.status().contradicted
+    })
+    .await;
     lab.go_on_alone(other).await;
 
     lab.all_voters(&[A, B, W]).await;
