@@ -118,6 +118,8 @@ fn seeds_that_have_shown_a_bug_show_none_any_more() {
         (Topology::WitnessSurvivor, 31_000_999),
         // A commit was called stale while its first try lay in the log of a node that soon went on alone, and with it.
         (Topology::WitnessSurvivor, 31_002_766),
+        // A node was removed while it stood still, and then heard of a grant from before: the check took it for a member.
+        (Topology::Exchange, 36_001_976),
     ];
     for (topology, seed) in found_with_traps {
         let run = sim::run(topology, seed, Trace::default());

@@ -157,8 +157,9 @@ impl Invariant for NoPortTwice {
             } => {
                 let after = state.port_blocks();
                 let members = state.members();
-                let told = self.told.values();
-                let removed = told.filter(|node| members.removal(**node).is_some());
+                // Also who was told nothing yet: a node that stood still hears its first answer after its removal.
+                let known = self.told.values().chain(self.before.keys());
+                let removed = known.filter(|node| members.removal(**node).is_some());
                 self.removed.extend(removed);
                 self.granted(*member, *place, content, after)?;
                 if let Some((known, before)) = self.before.get_mut(member)
