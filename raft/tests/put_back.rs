@@ -335,10 +335,7 @@ async fn what_was_agreed_on_is_not_given_up_for_a_leader_that_has_forgotten_it()
     };
     assert_eq!(text(&lab, A).as_deref(), Some("acknowledged by A and B"));
 
-    eventually("B contradicts A", || {
-        lab.cluster(A).control.status().contradicted
-    })
-    .await;
+    lab.contradicted(A).await;
     // As its log says: this one is to be right.
     lab.go_on_alone(A).await;
     lab.all_voters(&[A, B, W]).await;
@@ -381,10 +378,7 @@ async fn nor_for_one_that_led_then_and_counts_on_from_an_older_disk() {
 
     lab.start(other).await;
     // It does not follow, and can agree on nothing, which it knows once it has been sent an entry.
-    eventually("it is contradicted", || {
-        lab.cluster(other).control.status().contradicted
-    })
-    .await;
+    lab.contradicted(other).await;
     lab.go_on_alone(other).await;
 
     lab.all_voters(&[A, B, W]).await;

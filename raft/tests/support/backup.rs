@@ -50,6 +50,12 @@ impl Lab {
         }
     }
 
+    /// Waits until `node` knows that its leader has something else than what was agreed on.
+    pub(crate) async fn contradicted(&self, node: NodeId) {
+        let control = &self.cluster(node).control;
+        eventually("a contradiction", || control.status().contradicted).await;
+    }
+
     /// An operator has `node` go on without the others, when it has noticed that they are missing.
     pub(crate) async fn go_on_alone(&self, node: NodeId) -> ControlLineage {
         let control = self.cluster(node).control.clone();
