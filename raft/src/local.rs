@@ -48,6 +48,8 @@ pub(crate) struct Local {
     pub(crate) timing: Timing,
     pub(crate) limits: Limits,
     pub(crate) clock: Clock,
+    /// Nobody could be heard before that.
+    begun: Instant,
     /// Who looks at what is applied here; only simulations do.
     pub(crate) observed_by: Option<Arc<dyn Probe>>,
     /// When each member was last heard, by number, in nanoseconds of the node's clock; 0 for never.
@@ -153,6 +155,7 @@ impl Local {
             timing: plan.timing,
             limits: plan.limits,
             clock,
+            begun: clock.now(),
             observed_by: None,
         })
     }
@@ -222,6 +225,12 @@ impl Local {
     /// Whether `node`, which is another one, has been heard just now.
     pub(crate) fn is_there(&self, node: NodeId) -> bool {
         self.heard_ago(node).is_some_and(|ago| ago < SILENT)
+    }
+
+    /// Whether no other node is there: then nothing that the state group agrees on reaches anybody.
+    pub(crate) fn is_left_alone(&self) -> bool {
+        self.clock.now() - self.begun >= SILENT
+            && !self.other_nodes().any(|node| self.is_there(node))
     }
 
     /// `node` has needed so long for an answer. Quicker ones count at once, slower ones when they last.

@@ -199,7 +199,7 @@ impl Default for Timing {
 pub struct Limits {
     /// Changes that wait to be agreed on; beyond, new sessions are refused and counted.
     pub pending: usize,
-    /// Changes in one batch.
+    /// Changes in one batch, while there is another node to send it to.
     pub batch: usize,
     /// Entries of a log between two snapshots. The logs are in memory and snapshots are frozen clones: so
     /// they are frequent, and the logs short.

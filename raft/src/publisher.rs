@@ -24,6 +24,8 @@ const REST: Duration = Duration::from_millis(100);
 const LOOK: Duration = Duration::from_millis(20);
 /// Batches that may be answered and not applied here; with more, the next one waits.
 const UNHEARD: usize = 16;
+/// How much larger the batches of a node are that is left alone: its witness acknowledges five a second.
+const ALONE: usize = 8;
 
 /// Proposes what `pending` holds.
 pub(crate) struct Publisher {
@@ -41,12 +43,15 @@ impl Publisher {
         let local = Arc::clone(&self.proposer.local);
         let mut unheard = Unheard::default();
         let mut sequence = 0;
+        let mut logged_alone = 0;
         loop {
             self.something_to_send(&mut unheard).await;
             if self.pending.len() < local.limits.batch {
                 tokio::time::sleep(local.timing.linger).await;
             }
-            let (sessions, neighbors) = self.pending.take(local.limits.batch);
+            let is_alone = local.is_left_alone();
+            let most = local.limits.batch * if is_alone { ALONE } else { 1 };
+            let (sessions, neighbors) = self.pending.take(most);
             if sessions.is_empty() && neighbors.is_empty() {
                 continue;
             }
@@ -62,11 +67,23 @@ impl Publisher {
             let generation = self.generation();
             self.propose(&StateCommand::Batch(Arc::clone(&batch))).await;
             self.pending.is_told();
+            logged_alone += if is_alone { sessions.len() } else { 0 };
+            if logged_alone >= local.limits.pending {
+                logged_alone = 0;
+                self.shorten_log().await;
+            }
             #[cfg(debug_assertions)]
             if crate::mutants::is(crate::mutants::Mutant::AnsweredForgotten) {
                 continue;
             }
             unheard.answered(generation, batch);
+        }
+    }
+
+    /// A log is bounded by the number of its entries, which is no bound for such large ones. Whoever returns gets a snapshot.
+    async fn shorten_log(&self) {
+        if let Some(running) = self.proposer.seat.running() {
+            running.shorten_log().await;
         }
     }
 

@@ -87,11 +87,7 @@ fn a_witness_hears_little_of_a_busy_pair() {
         load(&trio, SECONDS).await;
         let entries = agreed() - before;
         assert!(entries > 50 * SECONDS, "{entries} entries are no load");
-        let recorded = trio.wires.recorded();
-        let with_witness = recorded
-            .into_iter()
-            .filter(|(from, to, _)| [*from, *to].contains(&W));
-        let count = Count::of(with_witness.map(|(_, _, carried)| carried));
+        let count = with_witness(&trio);
         let seconds = usize::try_from(SECONDS).unwrap();
         println!("{entries} entries: {count:?}");
         // Entries gather for a fifth of a second.
@@ -105,6 +101,31 @@ fn a_witness_hears_little_of_a_busy_pair() {
         let kbit = count.bytes * 8 / 1_000 / seconds;
         assert!(kbit < MOST_KBIT, "{kbit} kbit/s: {count:?}");
     });
+}
+
+#[test]
+fn a_witness_hears_no_more_of_a_node_that_is_left_alone() {
+    virtual_time().block_on(async {
+        let mut trio = Trio::new().formed().await;
+        trio.kill(B).await;
+        load(&trio, 4).await;
+        trio.wires.record();
+        let status = || trio.cluster(A).state.status();
+        let before = status();
+        load(&trio, SECONDS).await;
+        let entries = status().last_log - before.last_log;
+        assert!(entries >= 4 * SECONDS, "{entries} entries are no load");
+        assert_eq!(status().term, before.term);
+        let count = with_witness(&trio);
+        let kbit = count.bytes * 8 / 1_000 / usize::try_from(SECONDS).unwrap();
+        assert!(kbit < MOST_KBIT, "{kbit} kbit/s: {count:?}");
+    });
+}
+
+fn with_witness(trio: &Trio) -> Count {
+    let recorded = trio.wires.recorded().into_iter();
+    let with_witness = recorded.filter(|(from, to, _)| [*from, *to].contains(&W));
+    Count::of(with_witness.map(|(_, _, carried)| carried))
 }
 
 async fn load(trio: &Trio, seconds: u64) {

@@ -2,7 +2,9 @@
 //!
 //! As long as another node acknowledges what its leader says, nobody waits for the witness: it needs to
 //! hear of the leader often enough to protect it, and may learn of entries in larger pieces. As soon as
-//! that node falls silent the witness is half of the quorum, and hears everything at once.
+//! that node falls silent the witness is half of the quorum, and hears everything at once. When that node
+//! stays away, there is no rival to be protected from and no standby that waits for sessions: then only the
+//! control group's entries, for which operators wait, are in a hurry.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -95,11 +97,26 @@ impl Client {
         let (known, now) = (&self.local.acknowledged, self.local.clock.now());
         // Its vote stays the leader's for as long as a lease lasts, of which there are two fifths left
         // for the next heartbeat to come, and to get there.
-        let enough = self.timing().election_max * 3 / 5;
-        known.another_until(self, now).is_some()
-            && known
-                .of(self.line())
-                .is_some_and(|ack| now.saturating_since(ack.sent) < enough)
+        let timing = self.timing();
+        let mut enough = timing.election_max * 3 / 5;
+        if known.another_until(self, now).is_none() {
+            if !self.local.is_left_alone() {
+                return false;
+            }
+            // The leader's own lease hangs on this answer alone: a beat until it is asked for, another until it is here.
+            enough = enough.min(timing.election_max.saturating_sub(timing.heartbeat * 2));
+        }
+        let last = known.of(self.line());
+        last.is_some_and(|ack| now.saturating_since(ack.sent) < enough)
+    }
+
+    /// Until when nobody waits for what the witness acknowledges, as far as that is known `now`.
+    fn unhurried_until(&self, now: Instant) -> Option<Instant> {
+        let another = self.local.acknowledged.another_until(self, now);
+        another.or_else(|| match self.group {
+            GroupName::State if self.local.is_left_alone() => Some(now + gap(self.timing())),
+            GroupName::State | GroupName::Control => None,
+        })
     }
 
     /// Returns when the member should be sent more, after something that was sent at `last`. Cancel safe.
@@ -110,7 +127,7 @@ impl Client {
         let local = &self.local;
         loop {
             let now = local.clock.now();
-            let Some(until) = local.acknowledged.another_until(self, now) else {
+            let Some(until) = self.unhurried_until(now) else {
                 return;
             };
             let next = (last + PACE).min(until);
@@ -219,6 +236,7 @@ mod tests {
             for _ in 0..ticks {
                 tokio::time::sleep(ms(50)).await;
                 self.node.acknowledged(self.now());
+                self.node.local.heard(NodeId(2));
             }
             self.witness.acknowledged(self.now());
         }
@@ -276,5 +294,26 @@ mod tests {
         assert_eq!(scene.now() - begun, ms(150));
         scene.witness.pace(Some(begun)).await;
         assert_eq!(scene.now() - begun, ms(150));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn while_the_other_node_stays_away_only_operators_are_in_a_hurry() {
+        let mut scene = Scene::new();
+        scene.steady(60).await;
+        tokio::time::advance(Duration::from_secs(2)).await;
+        assert!(!scene.witness.is_spared(), "the lease is over");
+        let begun = scene.now();
+        scene.witness.acknowledged(begun);
+        assert!(scene.witness.is_spared());
+        scene.witness.pace(Some(begun)).await;
+        assert_eq!(scene.now() - begun, PACE);
+
+        let begun = scene.now();
+        scene.witness.group = GroupName::Control;
+        scene.witness.pace(Some(begun)).await;
+        scene.witness.group = GroupName::State;
+        scene.node.local.heard(NodeId(2));
+        scene.witness.pace(Some(begun)).await;
+        assert_eq!(scene.now(), begun, "an operator waits, then a node");
     }
 }

@@ -190,6 +190,17 @@ impl<G: Group> Running<G> {
         applied.as_ref().map(LogId::<G>::index)
     }
 
+    /// Drops the entries that the last snapshot holds, and begins the next one.
+    pub(crate) async fn shorten_log(&self) {
+        let trigger = self.raft.trigger();
+        // Both fail only in an instance that has ended, whose log goes with it.
+        if let Some(applied) = self.applied()
+            && trigger.purge_log(applied).await.is_ok()
+        {
+            let _has_ended = trigger.snapshot().await;
+        }
+    }
+
     /// Tells the log what another node is known to have on its disk as well, while this instance leads. Where there is no
     /// other node, the next one begins with everything that was agreed on so far.
     pub(crate) fn note_shared(&self, local: &Local) {

@@ -33,13 +33,15 @@ use crate::progress::Progress;
 use crate::sandbox::{self, Place, Sandbox};
 use conntrackd::{Keeps, PeerStep};
 use network::Network;
-use ours::{Full, Ours, Step};
+use ours::{Alone, Full, Ours, Step};
 use packets::{PacketStep, Packets};
 
 pub use member::{MemberArgs, run as run_member};
 
 /// How long sessions are opened by packets at each rate.
 const PACKET_SECONDS: u64 = 2;
+/// New sessions a second beside which the witness's bars have to hold, also while the standby is dead.
+const WITNESS_RATE: u64 = 100_000;
 /// How often a rate is offered before it is said not to hold: the machine has other work.
 const TRIES: usize = 2;
 
@@ -124,6 +126,12 @@ fn compare(args: &ReplicationArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
             progress: &progress,
         };
         figures.steps = measure_ours(args, &ours)?;
+        let rate = args
+            .rates
+            .iter()
+            .max()
+            .map_or(WITNESS_RATE, |most| WITNESS_RATE.min(*most));
+        figures.alone = Some(ours.alone(rate, args.seconds)?);
         figures.full = Some(ours.full(args.sessions)?);
         figures.packets = measure_packets(args, sandbox, clock, &progress)?;
     }
@@ -135,6 +143,7 @@ fn compare(args: &ReplicationArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
 #[derive(Default)]
 struct Figures {
     steps: Vec<Step>,
+    alone: Option<Alone>,
     full: Option<Full>,
     packets: Vec<PacketStep>,
     peer: Vec<PeerStep>,

@@ -19,7 +19,7 @@ pub(super) const BAR_LAG_MS: f64 = 50.0;
 /// After this time the standby must hold every session.
 pub(super) const GRACE: Duration = Duration::from_secs(1);
 /// Between the first agreement and the load. A leader trusts the other node after it has answered for two
-/// seconds; before that the witness is half of every quorum, and hears everything at once.
+/// seconds, and gives it up after as many without a word; in between the witness hears everything at once.
 const LEAD_IN: Duration = Duration::from_secs(3);
 /// For buffers to be given back before memory is read.
 const SETTLE: Duration = Duration::from_secs(3);
@@ -73,6 +73,16 @@ pub(super) struct Full {
     pub(super) equal: bool,
 }
 
+/// The witness beside a node that is left alone.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(super) struct Alone {
+    pub(super) offered_per_second: u64,
+    pub(super) witness_kbit_per_second: f64,
+    pub(super) witness_mib: f64,
+    /// Sessions were opened at that rate, and agreed on a second later.
+    pub(super) keeps_up: bool,
+}
+
 /// What the measurement needs.
 pub(super) struct Ours<'a> {
     pub(super) network: &'a Network,
@@ -85,20 +95,9 @@ impl Ours<'_> {
     /// Offers `rate` new sessions a second for `seconds`, to a cluster of its own.
     pub(super) fn step(&self, name: &str, rate: u64, seconds: u64) -> anyhow::Result<Step> {
         let mut trio = Trio::start(self.network, self.sandbox, name, self.clock)?;
-        std::thread::sleep(LEAD_IN);
         let count = rate * seconds;
         let used_before = trio.processor_times()?;
-        let (bytes_before, begun) = (trio.bytes(WITNESS)?, self.clock.now());
-        trio.load(Offer {
-            new_rate: rate,
-            count,
-            known_rate: 0,
-        })?;
-        let patience = Duration::from_secs(seconds * 3 + 5);
-        let all_offered = |trio: &mut Trio<'_>| Ok(trio.status(ACTIVE)?.offered >= count);
-        trio.wait("all sessions are created", patience, all_offered)?;
-        let passed = (self.clock.now() - begun).as_secs_f64();
-        let witness_bytes = trio.bytes(WITNESS)? - bytes_before;
+        let witness_kbit_per_second = self.offer(&mut trio, rate, seconds)?;
         std::thread::sleep(GRACE);
         let standby = trio.status(STANDBY)?;
         let active = trio.status(ACTIVE)?;
@@ -111,7 +110,7 @@ impl Ours<'_> {
             held_after_a_second: standby.sessions,
             lag: standby.lag,
             processor_us: per_session(used_before, used, count),
-            witness_kbit_per_second: count_f64(witness_bytes) * 8.0 / 1e3 / passed,
+            witness_kbit_per_second,
             holds: active.opened == count
                 && standby.digest == active.digest
                 && standby.sessions == count
@@ -142,6 +141,44 @@ impl Ours<'_> {
                 "{dropped} packets dropped, {refused} changes refused"
             ));
         }
+    }
+
+    /// Opens `rate` sessions a second for `seconds` in a cluster whose standby is dead: the witness is half of every quorum.
+    pub(super) fn alone(&self, rate: u64, seconds: u64) -> anyhow::Result<Alone> {
+        self.progress
+            .step(&format!("{rate} sessions/s without a standby"));
+        let mut trio = Trio::start(self.network, self.sandbox, "alone", self.clock)?;
+        trio.kill_standby()?;
+        let witness_kbit_per_second = self.offer(&mut trio, rate, seconds)?;
+        let witness_mib = mib(trio.memory(WITNESS)?);
+        let count = rate * seconds;
+        let is_agreed = |trio: &mut Trio<'_>| Ok(trio.status(ACTIVE)?.agreed >= count);
+        let agreed = trio.wait("all are agreed on", GRACE, is_agreed);
+        let took = trio.status(ACTIVE)?.took_ms / 1e3;
+        Ok(Alone {
+            offered_per_second: rate,
+            witness_kbit_per_second,
+            witness_mib,
+            keeps_up: agreed.is_ok() && NEARLY * took <= count_f64(seconds),
+        })
+    }
+
+    /// Offers `rate` new sessions a second for `seconds`; says how many kbit/s the witness sent and got meanwhile.
+    fn offer(&self, trio: &mut Trio<'_>, rate: u64, seconds: u64) -> anyhow::Result<f64> {
+        std::thread::sleep(LEAD_IN);
+        let count = rate * seconds;
+        let (bytes_before, begun) = (trio.bytes(WITNESS)?, self.clock.now());
+        trio.load(Offer {
+            new_rate: rate,
+            count,
+            known_rate: 0,
+        })?;
+        let patience = Duration::from_secs(seconds * 3 + 5);
+        let all_offered = |trio: &mut Trio<'_>| Ok(trio.status(ACTIVE)?.offered >= count);
+        trio.wait("all sessions are created", patience, all_offered)?;
+        let passed = (self.clock.now() - begun).as_secs_f64();
+        let witness_bytes = trio.bytes(WITNESS)? - bytes_before;
+        Ok(count_f64(witness_bytes) * 8.0 / 1e3 / passed)
     }
 
     /// Fills a cluster with `sessions`, then restarts its standby while the active node goes on.
@@ -178,7 +215,7 @@ impl Ours<'_> {
         Ok(Full {
             sessions,
             bytes_a_session: [bytes(|[a, _]| *a), bytes(|[_, b]| *b)],
-            witness_mib: count_f64(witness) / f64::from(1 << 20),
+            witness_mib: mib(witness),
             resync_seconds: resync.as_secs_f64(),
             new_per_second: count_f64(meanwhile.opened - before.opened) / passed,
             packets_per_second,
@@ -216,6 +253,10 @@ fn fill(trio: &mut Trio<'_>, sessions: u64) -> anyhow::Result<()> {
             },
         )?;
     }
+}
+
+fn mib(bytes: u64) -> f64 {
+    count_f64(bytes) / f64::from(1 << 20)
 }
 
 fn per_session(before: [f64; 3], after: [f64; 3], count: u64) -> [f64; 3] {

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::super::report::{Case, object};
 use super::conntrackd::{self, PeerStep};
-use super::ours::{BAR_LAG_MS, Full, Step};
+use super::ours::{Alone, BAR_LAG_MS, Full, Step};
 use super::{Figures, ReplicationArgs};
 
 /// Sessions a second that the standby must keep up with.
@@ -156,7 +156,26 @@ fn cases(figures: &Figures) -> Vec<Case> {
     if !figures.packets.is_empty() {
         cases.push(packet_rate(figures));
     }
+    cases.extend(figures.alone.iter().flat_map(alone));
     cases
+}
+
+fn alone(alone: &Alone) -> [Case; 2] {
+    let rate = alone.offered_per_second;
+    let lags = if alone.keeps_up {
+        ""
+    } else {
+        ", which did not hold"
+    };
+    [
+        ("kbit/s", alone.witness_kbit_per_second, BAR_WITNESS_KBIT),
+        ("MiB", alone.witness_mib, BAR_WITNESS_MIB),
+    ]
+    .map(|(unit, figure, bar)| {
+        let name =
+            format!("{unit} of the witness beside {rate} sessions/s without a standby{lags}");
+        ours(&name, (figure, bar), alone.keeps_up, json!(alone))
+    })
 }
 
 /// The same through a whole pair, whose network cards, fast path and generator share this machine's cores.

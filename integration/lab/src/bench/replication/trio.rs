@@ -100,6 +100,11 @@ impl<'a> Trio<'a> {
         self.network.bytes(number)
     }
 
+    /// Kills the standby, which stays away.
+    pub(super) fn kill_standby(&mut self) -> anyhow::Result<()> {
+        self.member(STANDBY).kill()
+    }
+
     /// Kills the standby and starts it again with nothing in memory.
     pub(super) fn restart_standby(&mut self) -> anyhow::Result<()> {
         let host = self.network.host(STANDBY).context("the standby's host")?;
@@ -119,7 +124,7 @@ impl<'a> Trio<'a> {
         let begun = self.clock.now();
         while !holds(self)? {
             if self.clock.now() - begun >= patience {
-                let [active, standby] = [self.status(ACTIVE)?, self.status(STANDBY)?];
+                let [active, standby] = [ACTIVE, STANDBY].map(|node| self.status(node).ok());
                 bail!(
                     "waited {patience:?} in vain: {what}\nactive: {active:?}\nstandby: {standby:?}"
                 );
