@@ -47,9 +47,7 @@ const CONTROL: &str = "control";
 /// Renewals that may wait to be asked for; an operator asks for one at a time.
 const RENEWALS: usize = 4;
 /// Between two looks at how small a witness could be.
-const REST: Duration = Duration::from_secs(10);
-/// The first time it is sooner: most of what a start has run is never run again.
-const START: Duration = Duration::from_secs(2);
+const REST: Duration = Duration::from_secs(2);
 /// For what runs to end, when it is asked to.
 const PATIENCE: Duration = Duration::from_millis(500);
 
@@ -276,12 +274,10 @@ async fn run(
 /// A witness needs little of what a node can do: most of its memory would be instructions of its start, and room that
 /// many commits at once have needed. What it runs comes back from the kernel's cache by itself.
 async fn stay_small() {
-    let mut rest = START;
     loop {
-        tokio::time::sleep(rest).await;
-        rest = REST;
+        tokio::time::sleep(REST).await;
         runtime::memory::give_back_free();
-        if let Err(error) = runtime::memory::give_back_instructions() {
+        if let Err(error) = runtime::memory::give_back_program() {
             tracing::debug!(%error, "the witness is larger than it need be");
         }
     }

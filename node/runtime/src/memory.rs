@@ -1,7 +1,7 @@
 //! What of this program is in memory, and need not be.
 //!
-//! *Instructions*: the kernel maps 64 KiB around every instruction that was ever run, and a start runs much that is
-//! never needed again. Given back, only what is run comes back, by itself.
+//! *The program's file*: the kernel maps 64 KiB around every instruction that was ever run and every constant that was ever
+//! read, and a start needs much that is never needed again. Given back, only what is used comes back, by itself.
 //!
 //! *Heap*: the C library keeps what was freed between what is in use, as much as there was at the busiest moment.
 #![expect(
@@ -11,23 +11,26 @@
 
 use std::ffi::c_void;
 use std::io;
+use std::ops::Range;
 use std::ptr::NonNull;
 
 use nix::sys::mman::{MmapAdvise, madvise};
 
-/// Gives the memory of this program's instructions back; returns how many bytes of them there are. Nothing is lost:
-/// they are in the program's file, and in the kernel's cache of it.
-pub fn give_back_instructions() -> io::Result<usize> {
-    let maps = std::fs::read_to_string("/proc/self/maps")?;
-    let own: fn() -> io::Result<usize> = give_back_instructions;
-    let (start, length) = executable_with(&maps, own as usize)
+/// Gives the memory of this program's instructions and constants back; returns how many bytes of them there are. Nothing is
+/// lost: they are in the program's file, and in the kernel's cache of it.
+pub fn give_back_program() -> io::Result<usize> {
+    let maps = std::fs::read_to_string("/proc/self/smaps")?;
+    let own: fn() -> io::Result<usize> = give_back_program;
+    let ranges = unchanged_of_file_with(&maps, own as usize)
         .ok_or_else(|| io::Error::other("the program does not find itself"))?;
-    let address = std::ptr::without_provenance_mut::<c_void>(start);
-    let address = NonNull::new(address).ok_or(io::ErrorKind::InvalidData)?;
-    // SAFETY: the mapping is of a file, can be run and not be written, so every page of it is what the file says, and
-    // comes back as that.
-    unsafe { madvise(address, length, MmapAdvise::MADV_DONTNEED) }?;
-    Ok(length)
+    for range in &ranges {
+        let address = std::ptr::without_provenance_mut::<c_void>(range.start);
+        let address = NonNull::new(address).ok_or(io::ErrorKind::InvalidData)?;
+        // SAFETY: the mapping is of the program's file and stays for as long as it runs. It cannot be written and has no page
+        // that ever was, so each is what the file says, and comes back as that.
+        unsafe { madvise(address, range.len(), MmapAdvise::MADV_DONTNEED) }?;
+    }
+    Ok(ranges.iter().map(Range::len).sum())
 }
 
 /// Gives back what is free in the heap; says whether there was any. Other C libraries than glibc do so by themselves.
@@ -39,16 +42,47 @@ pub fn give_back_free() -> bool {
     false
 }
 
-/// Where the mapping with `address` in it begins, and how long it is, if nobody can have changed it.
-fn executable_with(maps: &str, address: usize) -> Option<(usize, usize)> {
-    maps.lines().find_map(|line| {
-        let mut words = line.split_whitespace();
-        let (start, end) = words.next()?.split_once('-')?;
+/// One entry of `smaps`, see proc(5).
+struct Mapping<'a> {
+    range: Range<usize>,
+    /// Device and inode.
+    file: (&'a str, &'a str),
+    is_read_only: bool,
+    /// Of the two kinds of pages that are its own and not the file's, in memory and in swap, those of which it has none. The
+    /// loader writes addresses into what is read-only afterwards.
+    kinds_without_pages: u8,
+}
+
+impl<'a> Mapping<'a> {
+    fn begun_by(words: &[&'a str]) -> Option<Self> {
+        let [range, rights, _offset, device, inode] = *words.first_chunk()?;
+        let (start, end) = range.split_once('-')?;
         let [start, end] = [start, end].map(|text| usize::from_str_radix(text, 16).ok());
-        let (start, end) = (start?, end?);
-        let is_pure = words.next() == Some("r-xp") && line.contains('/');
-        (is_pure && (start..end).contains(&address)).then(|| (start, end - start))
-    })
+        Some(Self {
+            range: start?..end?,
+            file: (device, inode),
+            is_read_only: matches!(rights, "r--p" | "r-xp"),
+            kinds_without_pages: 0,
+        })
+    }
+}
+
+/// Those mappings of the file that is at `address` which nobody has changed, or can.
+fn unchanged_of_file_with(smaps: &str, address: usize) -> Option<Vec<Range<usize>>> {
+    let mut all: Vec<Mapping<'_>> = Vec::new();
+    for line in smaps.lines() {
+        let words: Vec<_> = line.split_whitespace().collect();
+        if let ["Anonymous:" | "Swap:", "0", "kB"] = words.as_slice() {
+            all.last_mut()?.kinds_without_pages += 1;
+        }
+        all.extend(Mapping::begun_by(&words));
+    }
+    let own = all
+        .iter()
+        .find(|mapping| mapping.range.contains(&address))?;
+    let file = Some(own.file).filter(|(_, inode)| *inode != "0")?;
+    all.retain(|it| it.file == file && it.is_read_only && it.kinds_without_pages == 2);
+    Some(all.into_iter().map(|mapping| mapping.range).collect())
 }
 
 #[cfg(test)]
@@ -56,22 +90,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_run_from_a_file_and_never_written_is_given_back() {
-        let maps = "1000-2000 r--p 00000000 00:1f 7 /usr/bin/tandem\n\
-                    2000-5000 r-xp 00001000 00:1f 7 /usr/bin/tandem\n\
-                    5000-6000 rw-p 00000000 00:00 0\n\
-                    7000-8000 r-xp 00000000 00:00 0\n\
-                    8000-9000 rwxp 00000000 00:1f 7 /usr/bin/tandem\n";
-        assert_eq!(executable_with(maps, 0x4fff), Some((0x2000, 0x3000)));
-        for elsewhere in [0x1800, 0x5000, 0x7800, 0x8800, 0xffff] {
-            assert_eq!(executable_with(maps, elsewhere), None, "{elsewhere:x}");
-        }
+    fn only_what_is_of_the_programs_file_and_was_never_written_is_given_back() {
+        let smaps = [
+            ("1000-2000 r--p 00000000 00:1f 7 /usr/bin/tandem", 0, 0),
+            ("2000-5000 r-xp 00001000 00:1f 7 /usr/bin/tandem", 0, 0),
+            ("5000-6000 r--p 00004000 00:1f 7 /usr/bin/tandem", 4, 0),
+            ("6000-7000 r--p 00005000 00:1f 7 /usr/bin/tandem", 0, 4),
+            ("7000-8000 rw-p 00006000 00:1f 7 /usr/bin/tandem", 0, 0),
+            ("8000-9000 r-xp 00000000 00:00 0", 0, 0),
+            ("9000-a000 r-xp 00000000 00:1f 8 /usr/lib/libc.so.6", 0, 0),
+        ]
+        .map(|(head, own, away)| {
+            format!("{head}\nAnonymous:  {own} kB\nSwap:  {away} kB\nVmFlags: rd mr mw me\n")
+        })
+        .concat();
+        let found = |address| unchanged_of_file_with(&smaps, address);
+        assert_eq!(found(0x4fff), Some(vec![0x1000..0x2000, 0x2000..0x5000]));
+        assert_eq!([found(0x8800), found(0xffff)], [None, None]);
     }
 
     #[test]
     fn the_program_goes_on_without_noticing() {
-        assert!(give_back_instructions().unwrap() > 4096);
-        assert!(give_back_instructions().unwrap() > 4096);
+        assert!(give_back_program().unwrap() > 4096);
+        assert!(give_back_program().unwrap() > 4096);
     }
 
     #[test]
