@@ -1,9 +1,6 @@
 //! What follows a change of role, after the heartbeat thread has done all that is urgent: the film,
 //! the record in the control group, the log.
 
-use std::collections::BTreeSet;
-use std::net::IpAddr;
-
 use ha::{Departure, Failover};
 use raft::Control;
 use raft_state::{ControlCommand, ControlOutcome};
@@ -31,8 +28,6 @@ pub(crate) struct Takeover {
     pub(crate) events: Mailbox<Event>,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) film: Outlet<Scene>,
-    /// HA links on which the peer is heard.
-    pub(crate) heard_on: BTreeSet<Name>,
     /// The role that this node has, to be recorded.
     pub(crate) role: watch::Sender<Option<Epoch>>,
 }
@@ -76,25 +71,16 @@ impl Takeover {
                 }
                 Event::HaLink { name, up, rtt } => {
                     tracing::info!(%name, up, ?rtt, "HA link");
-                    if up {
-                        self.heard_on.insert(name);
-                    } else {
-                        self.heard_on.remove(&name);
-                    }
-                    self.control.ways_are_dead(self.dead_ways());
+                }
+                Event::DeadWays(ends) => {
+                    tracing::debug!(?ends, "ways to the peer that carry nothing");
+                    self.control.ways_are_dead(ends);
                 }
                 Event::Lateness { by, at } => {
                     tracing::debug!(?by, %at, "heartbeat thread was late");
                 }
             }
         }
-    }
-
-    /// The peer's ends of the links on which nothing is heard of it. If all are silent, its process may only be late.
-    fn dead_ways(&self) -> BTreeSet<IpAddr> {
-        let status = self.redundancy.status();
-        let links = status.links.iter();
-        dead_ways(links.map(|link| (link.remote.ip(), self.heard_on.contains(&link.name))))
     }
 
     async fn transition(&self, transition: Transition) {
@@ -208,39 +194,5 @@ pub(crate) async fn record_roles(
         if is_over {
             return;
         }
-    }
-}
-
-/// Of the ends of all links, with whether something is heard from there.
-fn dead_ways(links: impl Iterator<Item = (IpAddr, bool)>) -> BTreeSet<IpAddr> {
-    let (up, down): (Vec<_>, Vec<_>) = links.partition(|(_, is_up)| *is_up);
-    let ends = |links: Vec<(IpAddr, bool)>| -> BTreeSet<_> {
-        links.into_iter().map(|(end, _)| end).collect()
-    };
-    let (up, down) = (ends(up), ends(down));
-    if up.is_empty() {
-        return BTreeSet::new();
-    }
-    &down - &up
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ways_are_dead_only_beside_others_that_live() {
-        let end = |last| IpAddr::from([198, 18, 0, last]);
-        let dead = |up: [bool; 3]| {
-            let ends = [end(1), end(2), end(2)];
-            dead_ways(ends.into_iter().zip(up))
-        };
-        assert_eq!(dead([false, true, true]), BTreeSet::from([end(1)]));
-        assert_eq!(
-            dead([true, false, true]),
-            BTreeSet::new(),
-            "another link ends there"
-        );
-        assert_eq!(dead([false; 3]), BTreeSet::new(), "its process may be late");
     }
 }

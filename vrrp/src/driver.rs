@@ -338,6 +338,9 @@ impl Driver {
                 rtt: change.rtt,
             });
         }
+        if let Some(ends) = self.links.dead_ways() {
+            self.tell(Event::DeadWays(ends));
+        }
     }
 
     fn send_heartbeats(&mut self, now: Instant) {

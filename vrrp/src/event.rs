@@ -1,5 +1,6 @@
 //! What the heartbeat thread tells the node.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -60,6 +61,8 @@ pub enum Event {
         /// The last round trip, when one was measured.
         rtt: Option<Duration>,
     },
+    /// Nothing passes to these addresses of the peer, or nothing comes back, while another HA link carries both ways.
+    DeadWays(BTreeSet<IpAddr>),
     /// Our own thread woke too late; at most one report a second, of the worst.
     Lateness {
         /// How late.

@@ -2,7 +2,9 @@
 
 mod loss;
 mod one_link;
+mod race;
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::os::fd::BorrowedFd;
 use std::time::Duration;
@@ -17,6 +19,7 @@ use crate::status::LinkStatus;
 
 pub(crate) use one_link::LinkChange;
 use one_link::{Arrival, Link};
+use race::Race;
 
 /// A heartbeat that is newer than all before it.
 #[derive(Debug)]
@@ -44,7 +47,9 @@ pub(crate) struct HaLinks {
     /// Whose heartbeats count.
     peer: Option<NodeId>,
     codec: Codec,
+    /// What heartbeats promise, and the peer's patience is counted in.
     interval: Duration,
+    race: Race,
     boot: u64,
     sequence: u64,
     /// Run and sequence of the newest heartbeat of the peer on any link.
@@ -68,6 +73,7 @@ impl HaLinks {
                 plan.heartbeat_key.clone(),
             ),
             interval: plan.heartbeat_interval(),
+            race: Race::default(),
             boot,
             sequence: 0,
             newest: None,
@@ -94,6 +100,15 @@ impl HaLinks {
         self.peer.is_some() && !self.links.is_empty()
     }
 
+    /// Between two heartbeats. More of them than were promised make nobody dead sooner, but a link.
+    fn pace(&self) -> Duration {
+        if self.links.len() > 1 {
+            self.interval.min(race::PACE)
+        } else {
+            self.interval
+        }
+    }
+
     /// Whether the periodic heartbeat is due.
     pub(crate) fn send_due(&self, now: Instant) -> bool {
         self.has_listener() && now >= self.next_send_at
@@ -101,7 +116,7 @@ impl HaLinks {
 
     /// Sends nothing, until the next one is due.
     pub(crate) fn pass_over(&mut self, now: Instant) {
-        self.next_send_at = now + self.interval;
+        self.next_send_at = now + self.pace();
     }
 
     /// Sends one heartbeat on every link, if there is somebody to hear it.
@@ -109,7 +124,7 @@ impl HaLinks {
         if !self.has_listener() {
             return;
         }
-        self.next_send_at = now + self.interval;
+        self.next_send_at = now + self.pace();
         self.sequence += 1;
         let mut datagram = Datagram {
             node: claim.node,
@@ -205,6 +220,13 @@ impl HaLinks {
             changes.extend(change);
         }
         (any, changes)
+    }
+
+    /// The peer's ends of the links that carry nothing while others do, if they are others than before.
+    pub(crate) fn dead_ways(&mut self) -> Option<BTreeSet<IpAddr>> {
+        let boot = self.newest.map_or(0, |(boot, _)| boot);
+        self.race
+            .look(&self.links.iter().map(|link| link.runner(boot)))
     }
 
     /// When something must be sent or somebody called silent.

@@ -33,6 +33,17 @@ pub enum Taken {
     Plausible,
 }
 
+/// How far heartbeats have come on a link.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Progress {
+    /// When the newest one of the peer was sent, on its clock.
+    pub(crate) heard: Duration,
+    /// When the newest one of ours was sent that the peer has, on our clock.
+    pub(crate) echoed: Option<Duration>,
+    /// The smoothed round trip; zero before the first one.
+    pub(crate) rtt: Duration,
+}
+
 /// The last heartbeat that was taken.
 #[derive(Clone, Copy, Debug)]
 struct Last {
@@ -41,7 +52,8 @@ struct Last {
     at: Instant,
     sent_at: u64,
     interval: Duration,
-    hears_us: bool,
+    /// When ours was sent that it gave back, if that was a moment ago.
+    echoed: Option<u64>,
 }
 
 /// One HA link.
@@ -120,7 +132,7 @@ impl LinkTracker {
             at: now,
             sent_at: datagram.sent_at,
             interval: datagram.interval,
-            hears_us,
+            echoed: datagram.echo.filter(|_| hears_us).map(|echo| echo.sent_at),
         });
         Ok(if hears_us {
             Taken::Proven
@@ -184,7 +196,18 @@ impl LinkTracker {
 
     /// Whether the last heartbeat proved that the peer hears us, too.
     pub fn peer_hears_us(&self) -> bool {
-        self.last.is_some_and(|last| self.up && last.hears_us)
+        self.last
+            .is_some_and(|last| self.up && last.echoed.is_some())
+    }
+
+    /// How far the heartbeats of the peer's run `boot` have come; `None` while none does.
+    pub(crate) fn progress(&self, boot: u64) -> Option<Progress> {
+        let last = self.last.filter(|last| self.up && last.boot == boot)?;
+        Some(Progress {
+            heard: Duration::from_nanos(last.sent_at),
+            echoed: last.echoed.map(Duration::from_nanos),
+            rtt: self.rtt.unwrap_or_default(),
+        })
     }
 
     /// What our next heartbeat gives back.

@@ -62,7 +62,6 @@ pub(super) fn start(
             clock: parts.clock,
             redundancy: redundancy.clone(),
             control: parts.cluster.control.clone(),
-            heard_on: std::collections::BTreeSet::new(),
             events: roles,
             data_plane: parts.data_plane.clone(),
             film,

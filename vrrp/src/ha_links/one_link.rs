@@ -8,6 +8,7 @@ use types::{Instant, Name};
 use wire::icmp::Echo;
 
 use super::loss::{Arrivals, Lately};
+use super::race::Runner;
 use crate::link::LinkTracker;
 use crate::peer_socket::{EchoPort, HeartbeatPort};
 use crate::plan::{LinkPlan, StartError};
@@ -148,6 +149,14 @@ impl Link {
             rtt: self.tracker.rtt(),
         });
         (up, change)
+    }
+
+    /// What it is compared with the others by, in the peer's run `boot`.
+    pub(super) fn runner(&self, boot: u64) -> Runner {
+        Runner {
+            end: self.plan.remote.ip(),
+            progress: self.tracker.progress(boot),
+        }
     }
 
     const fn arrivals(&self) -> Arrivals {

@@ -35,8 +35,8 @@ const PING: Duration = Duration::from_millis(100);
 /// The same, where a witness is at one end: it has to be cheap, and nobody's packets wait for it.
 const PING_QUIETLY: Duration = Duration::from_secs(2);
 /// On one of several ways, what the other kernel has not acknowledged is sent again (after some 200 ms); if that is not
-/// acknowledged for so long either, the way is dead, and the connection with it. Quick heartbeats notice it sooner, but they
-/// may be as slow as advertisements. A member that takes nothing in for as long loses its connection too, which pings would
+/// acknowledged for so long either, the way is dead, and the connection with it. Heartbeats notice it far sooner, but there are
+/// none before the first configuration. A member that takes nothing in for as long loses its connection too, which pings would
 /// end no later.
 const UNACKNOWLEDGED: Duration = Duration::from_millis(100);
 
@@ -244,7 +244,7 @@ mod tests {
     use crate::local::tests::pair_with_witness;
 
     /// How long the kernel waits before it gives up is all that ends a connection on a way that has gone silent, while
-    /// heartbeats are slow.
+    /// there are no heartbeats.
     #[tokio::test]
     async fn a_connection_gives_up_soon_where_there_is_another_way() {
         let local = pair_with_witness(NodeId(1));
