@@ -10,6 +10,8 @@ pub mod elections;
 pub mod failover;
 mod fast_path;
 pub mod forwarding;
+pub mod links;
+mod operators;
 mod pair;
 mod peer;
 pub mod raft;
@@ -29,6 +31,7 @@ pub use failover::FailoverArgs;
 pub use fast_path::ports::PortsArgs;
 pub use fast_path::setup::SessionSetupArgs;
 pub use forwarding::ForwardingArgs;
+pub use links::LinksArgs;
 pub use raft::RaftArgs;
 pub use replication::{MemberArgs, ReplicationArgs};
 pub use report::Layout;
@@ -63,6 +66,8 @@ pub enum BenchCommand {
     Failover(FailoverArgs),
     /// Established UDP sessions with source NAT through one node, on one core: Tandem beside Linux.
     Forwarding(ForwardingArgs),
+    /// One HA link after the other cut under load: what operators feel of it.
+    Links(LinksArgs),
     /// What a frame's way to user space and back costs, by each kind of socket, with nothing decided in between.
     Ports(PortsArgs),
     /// What the durable Raft group agrees on in a second, and how soon.
@@ -84,6 +89,7 @@ pub fn run(command: &LabCommand) -> ExitCode {
         LabCommand::Bench(BenchCommand::Elections(args)) => elections::run(args),
         LabCommand::Bench(BenchCommand::Failover(args)) => failover::run(args),
         LabCommand::Bench(BenchCommand::Forwarding(args)) => forwarding::run(args),
+        LabCommand::Bench(BenchCommand::Links(args)) => links::run(args),
         LabCommand::Bench(BenchCommand::Ports(args)) => fast_path::ports::run(args),
         LabCommand::Bench(BenchCommand::Raft(args)) => raft::run(args),
         LabCommand::Bench(BenchCommand::Replication(args)) => replication::run(args),

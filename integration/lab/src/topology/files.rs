@@ -28,6 +28,17 @@ pub struct SiteOptions {
     pub udp_timeout: Option<Duration>,
     /// Whether the active node should reach the server, at both its addresses.
     pub tracks_server: bool,
+    /// Where the nodes listen for other members.
+    pub listening: Listening,
+}
+
+/// Where nodes listen for other members; heartbeats go over both HA links anyway.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Listening {
+    /// On the network that the witness is on.
+    BesideTheWitness,
+    /// On the direct wire as well.
+    OnBothLinks,
 }
 
 /// Who decides what becomes of agreement when a node is gone.
@@ -77,6 +88,7 @@ impl Default for SiteOptions {
             arbiter: Arbiter::Witness,
             udp_timeout: None,
             tracks_server: false,
+            listening: Listening::BesideTheWitness,
         }
     }
 }
@@ -123,10 +135,16 @@ fn bootstrap(member: Member, home: &Path, options: SiteOptions) -> String {
             continue;
         }
         let name = voter.name();
+        let direct = match (voter, options.listening) {
+            (Member::Node(side), Listening::OnBothLinks) => {
+                format!(", \"{}:{RAFT_PORT}\"", side.ha1())
+            }
+            (Member::Witness, _) | (_, Listening::BesideTheWitness) => String::new(),
+        };
         let _infallible = write!(
             text,
             "\n[[member]]\nid = {id}\nname = \"{name}\"\nkind = \"{kind}\"\n\
-             addresses = [\"{address}:{RAFT_PORT}\"]\n"
+             addresses = [\"{address}:{RAFT_PORT}\"{direct}]\n"
         );
     }
     if let Member::Node(side) = member {
@@ -328,60 +346,4 @@ impl Shared {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn nodes_propose_the_same_configuration_and_the_witness_none() {
-        let files = |member| files(member, Path::new("/run/lab"), SiteOptions::default());
-        let site = |side| {
-            files(Member::Node(side))
-                .into_iter()
-                .find(|file| file.name == "site.conf")
-        };
-        assert_eq!(site(Side::A), site(Side::B));
-        assert_eq!(files(Member::Witness).len(), 1);
-    }
-
-    #[test]
-    fn each_node_has_its_own_utility_addresses() {
-        let text = site(SiteOptions::default());
-        for address in ["192.0.2.2", "192.0.2.3", "2001:db8:2::2", "2001:db8:2::3"] {
-            assert_eq!(
-                text.matches(&format!("utility-ip-address  {address}\n"))
-                    .count(),
-                1,
-                "{address}"
-            );
-        }
-    }
-
-    #[test]
-    fn the_products_own_checks_accept_the_files() {
-        for arbiter in [Arbiter::Witness, Arbiter::Freeze, Arbiter::Survive] {
-            let options = SiteOptions {
-                election_timeout_ms: Some(150),
-                arbiter,
-                udp_timeout: Some(Duration::from_secs(10)),
-                tracks_server: true,
-                ..SiteOptions::default()
-            };
-            for member in arbiter.members() {
-                for file in files(*member, Path::new("/run/lab"), options) {
-                    accepted(&file, *member);
-                }
-            }
-        }
-    }
-
-    fn accepted(file: &MemberFile, member: Member) {
-        let problems = match file.name {
-            "node.toml" => config::bootstrap::read(&file.text).map(drop),
-            _ => config::parse(&file.text)
-                .and_then(|site| site.validate())
-                .map(drop),
-        };
-        let (name, member) = (file.name, member.name());
-        assert!(problems.is_ok(), "{name} of {member}: {problems:#?}");
-    }
-}
+mod tests;

@@ -2,24 +2,19 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, bail};
 use serde::Serialize;
 use types::Instant;
 
-use super::clients::Clients;
-use super::notebook::Notebook;
+use crate::bench::operators::{Clients, DEADLINE, LOOK, Notebook};
 use crate::cluster::Member;
 use crate::demo::stage::Stage;
-use crate::operator::{Leadership, Shown};
+use crate::operator::Leadership;
 use crate::progress::Progress;
 use crate::topology::Side;
 
 /// Somebody else leads by then, or the dead node is needed for it.
 const ELECTION_DEADLINE: Duration = Duration::from_secs(5);
-/// For everything that only needs a leader, or two nodes that are well.
-const DEADLINE: Duration = Duration::from_secs(30);
-/// Between two looks at what the clients wrote down.
-const LOOK: Duration = Duration::from_millis(2);
 
 /// What one kill cost.
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -173,25 +168,6 @@ impl Ring<'_> {
     fn check(&mut self) -> anyhow::Result<()> {
         self.stage.cluster.check_running()?;
         self.clients.check()
-    }
-}
-
-/// Waits until both nodes run the same, with everybody silent; gives what it is.
-pub(super) fn settled(stage: &mut Stage) -> anyhow::Result<Vec<(Side, Shown)>> {
-    let deadline = stage.clock.now() + DEADLINE;
-    loop {
-        stage.cluster.check_running()?;
-        let shown = Side::BOTH.map(|side| stage.cluster.operator(side).config());
-        if let [Ok(a), Ok(b)] = shown
-            && a == b
-        {
-            return Ok(vec![(Side::A, a), (Side::B, b)]);
-        }
-        ensure!(
-            stage.clock.now() < deadline,
-            "the nodes do not run the same {DEADLINE:?} after the last commit"
-        );
-        std::thread::sleep(LOOK);
     }
 }
 

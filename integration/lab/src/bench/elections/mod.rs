@@ -1,9 +1,7 @@
 //! `tandem lab bench elections`: the control group's leader is killed again and again while operators commit
 //! at both nodes. How long nothing can be committed, and whether one register explains what they all saw.
 
-mod clients;
 mod kill;
-mod notebook;
 mod report;
 
 use std::process::ExitCode;
@@ -11,18 +9,17 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use clap::Args;
-use history::{History, Summary, Violation};
+use history::{Summary, Violation};
 use runtime::Clock;
 
+use super::operators::{Clients, Notebook, explain};
 use crate::cluster::Member;
 use crate::demo::stage::Stage;
 use crate::failure::Audience;
 use crate::progress::Progress;
 use crate::sandbox::{self, Sandbox};
 use crate::topology::SiteOptions;
-use clients::Clients;
 use kill::{Kill, Ring};
-use notebook::Notebook;
 
 /// Interval of advertisements: nothing here is about them, and a killed leader may be the active node.
 const ADVERTISEMENT_MS: u16 = 50;
@@ -119,25 +116,14 @@ fn measure(args: &ElectionsArgs, sandbox: &Sandbox) -> anyhow::Result<Outcome> {
     let sessions = clients.stop()?;
     let seconds = (clock.now() - begun).as_secs_f64();
     progress.step("waiting until both nodes run the same, then checking the history");
-    let last = kill::settled(&mut stage)?;
-    let history = notebook.history(&first, &last);
-    let checked = history.check();
-    if checked.is_err() {
-        keep(&history, sandbox)?;
-    }
+    let history = explain(&notebook, &first, &mut stage, sandbox)?;
     progress.end();
     Ok(Outcome {
         kills,
-        history: checked,
+        history,
         not_done: notebook.not_done(),
         sessions,
         seconds,
         witness,
     })
-}
-
-/// A history that nothing explains is kept with the logs of the run, which say the other half.
-fn keep(history: &History, sandbox: &Sandbox) -> anyhow::Result<()> {
-    let file = sandbox.directory().join("history.log");
-    std::fs::write(&file, format!("{history:#?}\n")).context("the history cannot be kept")
 }

@@ -1,5 +1,8 @@
 //! What all clients saw, in the order in which they wrote it down.
 
+use std::ops::Range;
+use std::time::Duration;
+
 use history::{Answer, Commit, End, History, Moment, Read, Source, Version};
 use parking_lot::Mutex;
 use raft_state::Checksum;
@@ -10,7 +13,7 @@ use crate::topology::Side;
 
 /// Everything that will be put to the proof, and what the benchmark itself wants to know of it.
 #[derive(Debug, Default)]
-pub(super) struct Notebook(Mutex<Pages>);
+pub(in crate::bench) struct Notebook(Mutex<Pages>);
 
 #[derive(Debug, Default)]
 struct Pages {
@@ -25,25 +28,32 @@ struct Pages {
 
 /// A question and its answer in time.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Span {
-    pub(super) asked: Instant,
-    pub(super) answered: Instant,
+pub(in crate::bench) struct Span {
+    pub(in crate::bench) asked: Instant,
+    pub(in crate::bench) answered: Instant,
 }
 
 impl Notebook {
     /// `side` is about to be started again.
-    pub(super) fn started(&self, side: Side, at: Instant) {
+    pub(in crate::bench) fn started(&self, side: Side, at: Instant) {
         self.0.lock().starts.push((side, moment(at)));
     }
 
     /// `side` was asked what it runs.
-    pub(super) fn read(&self, side: Side, span: Span, shown: &Shown) {
+    pub(in crate::bench) fn read(&self, side: Side, span: Span, shown: &Shown) {
         let read = read(side, span, version(shown));
         self.0.lock().reads.push(read);
     }
 
     /// `side` was told to commit a text.
-    pub(super) fn commit(&self, side: Side, span: Span, base: u64, digest: u64, told: &Told) {
+    pub(in crate::bench) fn commit(
+        &self,
+        side: Side,
+        span: Span,
+        base: u64,
+        digest: u64,
+        told: &Told,
+    ) {
         let mut pages = self.0.lock();
         let answer = match told {
             Told::Committed { revision, in_force } => {
@@ -82,7 +92,7 @@ impl Notebook {
 
     /// The first acknowledgement by `side` of a commit that cannot have been the old leader's: asked
     /// after its death, or answered when the new one was already known.
-    pub(super) fn first_commit(
+    pub(in crate::bench) fn first_commit(
         &self,
         side: Side,
         died: Instant,
@@ -98,7 +108,7 @@ impl Notebook {
     }
 
     /// How many commits `side` has answered by the cluster's word, be it a refusal.
-    pub(super) fn answered(&self, side: Side) -> usize {
+    pub(in crate::bench) fn answered(&self, side: Side) -> usize {
         let pages = self.0.lock();
         let of_side = pages
             .commits
@@ -107,13 +117,25 @@ impl Notebook {
         of_side.count()
     }
 
+    /// The longest that a commit took which was under way at some moment of `during`.
+    pub(in crate::bench) fn slowest(&self, during: &Range<Instant>) -> Option<Duration> {
+        let pages = self.0.lock();
+        let commits = pages.commits.iter().map(|(_, commit)| commit);
+        commits
+            .filter(|commit| {
+                commit.answered >= moment(during.start) && commit.asked < moment(during.end)
+            })
+            .map(|commit| Duration::from_nanos(commit.answered.0 - commit.asked.0))
+            .max()
+    }
+
     /// Commits that were surely not done.
-    pub(super) fn not_done(&self) -> usize {
+    pub(in crate::bench) fn not_done(&self) -> usize {
         self.0.lock().not_done
     }
 
     /// The whole history, which began with `first` and ended with what each node shows now.
-    pub(super) fn history(&self, first: &Shown, last: &[(Side, Shown)]) -> History {
+    pub(in crate::bench) fn history(&self, first: &Shown, last: &[(Side, Shown)]) -> History {
         let pages = self.0.lock();
         History {
             first: version(first),
@@ -148,7 +170,7 @@ impl Pages {
 }
 
 /// What tells one text from another: the same that a node says of texts that it does not show.
-pub(super) fn digest(text: &str) -> u64 {
+pub(in crate::bench) fn digest(text: &str) -> u64 {
     Checksum::of_bytes(0, text.as_bytes()).0
 }
 

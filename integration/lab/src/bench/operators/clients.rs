@@ -31,7 +31,7 @@ const BEFORE: &str = "        service  internet\n";
 
 /// Everybody who loads the cluster. Dropped, they stop.
 #[derive(Debug)]
-pub(super) struct Clients {
+pub(in crate::bench) struct Clients {
     stop: Arc<AtomicBool>,
     operators: Vec<JoinHandle<anyhow::Result<()>>>,
     hosts: Option<JoinHandle<Result<u64, NamespaceError>>>,
@@ -52,7 +52,7 @@ struct Client {
 
 impl Clients {
     /// Starts `count` operators, one node after the other, and the hosts.
-    pub(super) fn start(
+    pub(in crate::bench) fn start(
         cluster: &Cluster,
         count: u8,
         text: &str,
@@ -85,7 +85,7 @@ impl Clients {
     }
 
     /// Fails if one of them cannot go on.
-    pub(super) fn check(&mut self) -> anyhow::Result<()> {
+    pub(in crate::bench) fn check(&mut self) -> anyhow::Result<()> {
         let ended = self.operators.iter().position(JoinHandle::is_finished);
         match ended {
             Some(at) => joined(self.operators.swap_remove(at)).context("a client has ended"),
@@ -94,7 +94,7 @@ impl Clients {
     }
 
     /// Stops everybody, and waits until they have; gives how many sessions the hosts opened.
-    pub(super) fn stop(mut self) -> anyhow::Result<u64> {
+    pub(in crate::bench) fn stop(mut self) -> anyhow::Result<u64> {
         self.stop.store(true, Ordering::Relaxed);
         for operator in self.operators.drain(..) {
             joined(operator).context("a client failed")?;

@@ -1,0 +1,55 @@
+use super::*;
+
+#[test]
+fn nodes_propose_the_same_configuration_and_the_witness_none() {
+    let files = |member| files(member, Path::new("/run/lab"), SiteOptions::default());
+    let site = |side| {
+        files(Member::Node(side))
+            .into_iter()
+            .find(|file| file.name == "site.conf")
+    };
+    assert_eq!(site(Side::A), site(Side::B));
+    assert_eq!(files(Member::Witness).len(), 1);
+}
+
+#[test]
+fn each_node_has_its_own_utility_addresses() {
+    let text = site(SiteOptions::default());
+    for address in ["192.0.2.2", "192.0.2.3", "2001:db8:2::2", "2001:db8:2::3"] {
+        assert_eq!(
+            text.matches(&format!("utility-ip-address  {address}\n"))
+                .count(),
+            1,
+            "{address}"
+        );
+    }
+}
+
+#[test]
+fn the_products_own_checks_accept_the_files() {
+    for arbiter in [Arbiter::Witness, Arbiter::Freeze, Arbiter::Survive] {
+        let options = SiteOptions {
+            election_timeout_ms: Some(150),
+            arbiter,
+            udp_timeout: Some(Duration::from_secs(10)),
+            tracks_server: true,
+            ..SiteOptions::default()
+        };
+        for member in arbiter.members() {
+            for file in files(*member, Path::new("/run/lab"), options) {
+                accepted(&file, *member);
+            }
+        }
+    }
+}
+
+fn accepted(file: &MemberFile, member: Member) {
+    let problems = match file.name {
+        "node.toml" => config::bootstrap::read(&file.text).map(drop),
+        _ => config::parse(&file.text)
+            .and_then(|site| site.validate())
+            .map(drop),
+    };
+    let (name, member) = (file.name, member.name());
+    assert!(problems.is_ok(), "{name} of {member}: {problems:#?}");
+}
