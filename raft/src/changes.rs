@@ -76,7 +76,7 @@ struct Merged {
 impl Merged {
     fn unpack(self, me: NodeId, names: &mut Names) -> Committed {
         let Self { batch, stale } = self;
-        let is_stale = |place: u32| !stale.is_empty() && stale.contains(&place);
+        let is_stale = |place: u32| stale.binary_search(&place).is_ok();
         let changes = (0..).zip(batch.sessions.iter());
         Committed::Batch {
             proposer: batch.proposer,

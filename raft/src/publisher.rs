@@ -26,6 +26,8 @@ const LOOK: Duration = Duration::from_millis(20);
 const UNHEARD: usize = 16;
 /// How much larger the batches of a node are that is left alone: its witness acknowledges five a second.
 const ALONE: usize = 8;
+/// Its log is shortened when it has grown by as many changes as so many usual batches hold.
+const LOGGED_ALONE: usize = 25;
 
 /// Proposes what `pending` holds.
 pub(crate) struct Publisher {
@@ -68,7 +70,7 @@ impl Publisher {
             self.propose(&StateCommand::Batch(Arc::clone(&batch))).await;
             self.pending.is_told();
             logged_alone += if is_alone { sessions.len() } else { 0 };
-            if logged_alone >= local.limits.pending {
+            if logged_alone >= local.limits.batch * LOGGED_ALONE {
                 logged_alone = 0;
                 self.shorten_log().await;
             }

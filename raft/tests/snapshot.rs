@@ -68,6 +68,28 @@ fn streams(trio: &Trio) -> Vec<(SnapshotChunk, Vec<SnapshotChunk>)> {
 }
 
 #[test]
+fn a_node_that_is_left_alone_keeps_up_in_large_batches_and_does_not_hoard_them() {
+    virtual_time().block_on(async {
+        let mut trio = Trio::new();
+        trio.limits.batch = 10;
+        let mut trio = trio.formed().await;
+        trio.kill(A).await;
+        // Virtual time, until it is given up.
+        tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+        let before = trio.cluster(B).state.status();
+        open(&trio, 0..1_600).await;
+        let entries = trio.cluster(B).state.status().last_log - before.last_log;
+        assert_eq!(entries, 20);
+
+        trio.wires.record();
+        trio.start(A).await;
+        returned(&trio).await;
+        assert_eq!(trio.cluster(A).state.state().session_count(), 1_600);
+        assert!(!streams(&trio).is_empty(), "all of it was still in the log");
+    });
+}
+
+#[test]
 fn a_stream_that_is_cut_anywhere_is_gone_on_with_where_it_was_cut() {
     let runtime = virtual_time();
     runtime.block_on(async {

@@ -150,7 +150,7 @@ impl Ours<'_> {
         let mut trio = Trio::start(self.network, self.sandbox, "alone", self.clock)?;
         trio.kill_standby()?;
         let witness_kbit_per_second = self.offer(&mut trio, rate, seconds)?;
-        let witness_mib = mib(trio.memory(WITNESS)?);
+        let witness_mib = mib(trio.witness_peak());
         let count = rate * seconds;
         let is_agreed = |trio: &mut Trio<'_>| Ok(trio.status(ACTIVE)?.agreed >= count);
         let agreed = trio.wait("all are agreed on", GRACE, is_agreed);
@@ -165,7 +165,7 @@ impl Ours<'_> {
 
     /// Offers `rate` new sessions a second for `seconds`; says how many kbit/s the witness sent and got meanwhile.
     fn offer(&self, trio: &mut Trio<'_>, rate: u64, seconds: u64) -> anyhow::Result<f64> {
-        std::thread::sleep(LEAD_IN);
+        lead_in(trio);
         let count = rate * seconds;
         let (bytes_before, begun) = (trio.bytes(WITNESS)?, self.clock.now());
         trio.load(Offer {
@@ -184,11 +184,11 @@ impl Ours<'_> {
     /// Fills a cluster with `sessions`, then restarts its standby while the active node goes on.
     pub(super) fn full(&self, sessions: u64) -> anyhow::Result<Full> {
         let mut trio = Trio::start(self.network, self.sandbox, "full", self.clock)?;
+        lead_in(&mut trio);
         let empty = [trio.memory(ACTIVE)?, trio.memory(STANDBY)?];
         fill(&mut trio, sessions)?;
         std::thread::sleep(SETTLE);
         let full = [trio.memory(ACTIVE)?, trio.memory(STANDBY)?];
-        let witness = trio.memory(WITNESS)?;
         self.progress.step(&format!(
             "{sessions} sessions on both; the standby restarts with nothing"
         ));
@@ -215,7 +215,7 @@ impl Ours<'_> {
         Ok(Full {
             sessions,
             bytes_a_session: [bytes(|[a, _]| *a), bytes(|[_, b]| *b)],
-            witness_mib: mib(witness),
+            witness_mib: mib(trio.witness_peak()),
             resync_seconds: resync.as_secs_f64(),
             new_per_second: count_f64(meanwhile.opened - before.opened) / passed,
             packets_per_second,
@@ -253,6 +253,11 @@ fn fill(trio: &mut Trio<'_>, sessions: u64) -> anyhow::Result<()> {
             },
         )?;
     }
+}
+
+fn lead_in(trio: &mut Trio<'_>) {
+    std::thread::sleep(LEAD_IN);
+    trio.watch_witness();
 }
 
 fn mib(bytes: u64) -> f64 {

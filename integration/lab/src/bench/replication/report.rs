@@ -169,7 +169,7 @@ fn alone(alone: &Alone) -> [Case; 2] {
     };
     [
         ("kbit/s", alone.witness_kbit_per_second, BAR_WITNESS_KBIT),
-        ("MiB", alone.witness_mib, BAR_WITNESS_MIB),
+        ("MiB at most", alone.witness_mib, BAR_WITNESS_MIB),
     ]
     .map(|(unit, figure, bar)| {
         let name =
@@ -240,7 +240,7 @@ fn full(full: &Full) -> Vec<Case> {
             json!({}),
         ),
         ours(
-            "MiB of memory of the witness",
+            "MiB of memory of the witness, at most",
             (full.witness_mib, BAR_WITNESS_MIB),
             true,
             json!({}),

@@ -30,6 +30,7 @@ pub(super) struct Trio<'a> {
     folder: PathBuf,
     clock: Clock,
     members: [Remote; 3],
+    witness_peak: u64,
 }
 
 impl<'a> Trio<'a> {
@@ -54,6 +55,7 @@ impl<'a> Trio<'a> {
             folder,
             clock,
             members,
+            witness_peak: 0,
         };
         trio.wait("the members form a cluster", DEADLINE, |trio| {
             let active = trio.status(ACTIVE)?;
@@ -83,6 +85,16 @@ impl<'a> Trio<'a> {
 
     pub(super) fn memory(&mut self, number: u8) -> anyhow::Result<u64> {
         self.member(number).memory()
+    }
+
+    /// The most memory that the witness had at any look since [`Trio::watch_witness`]: it gives some back every few seconds.
+    pub(super) const fn witness_peak(&self) -> u64 {
+        self.witness_peak
+    }
+
+    /// What the witness has needed for its start is forgotten.
+    pub(super) const fn watch_witness(&mut self) {
+        self.witness_peak = 0;
     }
 
     /// Processor time of each member so far, in seconds.
@@ -122,7 +134,11 @@ impl<'a> Trio<'a> {
         mut holds: impl FnMut(&mut Self) -> anyhow::Result<bool>,
     ) -> anyhow::Result<Duration> {
         let begun = self.clock.now();
-        while !holds(self)? {
+        loop {
+            self.witness_peak = self.witness_peak.max(self.memory(WITNESS)?);
+            if holds(self)? {
+                return Ok(self.clock.now() - begun);
+            }
             if self.clock.now() - begun >= patience {
                 let [active, standby] = [ACTIVE, STANDBY].map(|node| self.status(node).ok());
                 bail!(
@@ -131,6 +147,5 @@ impl<'a> Trio<'a> {
             }
             std::thread::sleep(LOOK);
         }
-        Ok(self.clock.now() - begun)
     }
 }
