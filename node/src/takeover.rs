@@ -72,10 +72,7 @@ impl Takeover {
                 Event::HaLink { name, up, rtt } => {
                     tracing::info!(%name, up, ?rtt, "HA link");
                 }
-                Event::DeadWays(ends) => {
-                    tracing::debug!(?ends, "ways to the peer that carry nothing");
-                    self.control.ways_are_dead(ends);
-                }
+                Event::DeadWays(ends) => self.control.ways_are_dead(ends),
                 Event::Lateness { by, at } => {
                     tracing::debug!(?by, %at, "heartbeat thread was late");
                 }

@@ -338,7 +338,7 @@ impl Driver {
                 rtt: change.rtt,
             });
         }
-        if let Some(ends) = self.links.dead_ways() {
+        if let Some(ends) = self.links.dead_ways(now) {
             self.tell(Event::DeadWays(ends));
         }
     }

@@ -223,10 +223,10 @@ impl HaLinks {
     }
 
     /// The peer's ends of the links that carry nothing while others do, if they are others than before.
-    pub(crate) fn dead_ways(&mut self) -> Option<BTreeSet<IpAddr>> {
+    pub(crate) fn dead_ways(&mut self, now: Instant) -> Option<BTreeSet<IpAddr>> {
         let boot = self.newest.map_or(0, |(boot, _)| boot);
         self.race
-            .look(&self.links.iter().map(|link| link.runner(boot)))
+            .look(&self.links.iter().map(|link| link.runner(boot)), now)
     }
 
     /// When something must be sent or somebody called silent.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use types::Instant;
 use wire::heartbeat::{Datagram, Echo};
 
-/// This many heartbeats in a row must be missing before the peer counts as silent on the link.
+/// This many of the intervals that heartbeats promise must pass without one before the peer counts as silent on the link.
 pub const MISSED: u32 = 3;
 /// So many missing in a row are an outage, and say nothing about a link that is up.
 const OUTAGE: u64 = 10;
@@ -33,15 +33,13 @@ pub enum Taken {
     Plausible,
 }
 
-/// How far heartbeats have come on a link.
-#[derive(Clone, Copy, Debug)]
+/// How far heartbeats have come on a link; nowhere while it is down.
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Progress {
     /// When the newest one of the peer was sent, on its clock.
-    pub(crate) heard: Duration,
+    pub(crate) heard: Option<Duration>,
     /// When the newest one of ours was sent that the peer has, on our clock.
     pub(crate) echoed: Option<Duration>,
-    /// The smoothed round trip; zero before the first one.
-    pub(crate) rtt: Duration,
 }
 
 /// The last heartbeat that was taken.
@@ -200,14 +198,13 @@ impl LinkTracker {
             .is_some_and(|last| self.up && last.echoed.is_some())
     }
 
-    /// How far the heartbeats of the peer's run `boot` have come; `None` while none does.
-    pub(crate) fn progress(&self, boot: u64) -> Option<Progress> {
-        let last = self.last.filter(|last| self.up && last.boot == boot)?;
-        Some(Progress {
-            heard: Duration::from_nanos(last.sent_at),
-            echoed: last.echoed.map(Duration::from_nanos),
-            rtt: self.rtt.unwrap_or_default(),
-        })
+    /// How far the heartbeats of the peer's run `boot` have come.
+    pub(crate) fn progress(&self, boot: u64) -> Progress {
+        let last = self.last.filter(|last| self.up && last.boot == boot);
+        Progress {
+            heard: last.map(|last| Duration::from_nanos(last.sent_at)),
+            echoed: last.and_then(|last| last.echoed).map(Duration::from_nanos),
+        }
     }
 
     /// What our next heartbeat gives back.

@@ -24,6 +24,7 @@ pub(super) fn dies(
             // Nobody watches them any more.
             std::future::pending::<()>().await;
         }
+        tracing::info!(event = "dead-way", %address, "a connection moves to another HA link");
     }
 }
 
