@@ -43,13 +43,13 @@ const CASES: &[(&str, Case)] = &[
         operators_at_both_nodes_do_not_feel_the_loss_of_a_link,
     ),
     (
-        "operators_do_not_feel_it_before_heartbeats_notice_it",
-        operators_do_not_feel_it_before_heartbeats_notice_it,
+        "operators_do_not_feel_it_however_slow_advertisements_are",
+        operators_do_not_feel_it_however_slow_advertisements_are,
     ),
 ];
 
-/// An operator's patience with one commit, on a machine that is busy with other tests. At the usual interval heartbeats need
-/// longer than that to notice a link that has gone silent.
+/// An operator's patience with one commit, on a machine that is busy with other tests. How long it takes on a quiet one says
+/// `tandem lab bench links`.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 fn main() -> ExitCode {
@@ -67,6 +67,12 @@ fn the_loss_of_either_link_is_shown_and_not_felt(sandbox: &Sandbox) -> Result<()
     let standby = active.other();
     links_are(&pair, ["up", "up"])?;
     says(&pair, active, "protected")?;
+    let cost = pair.show(active, "stats ha what-if part ha-link name ha0")?;
+    let figures = [0, 1, 2].map(|row| cost.pointer(&format!("/stats/{row}/value"))?.as_f64());
+    ensure!(
+        figures == [0.0, 0.0, 1.0].map(Some),
+        "gap, sessions lost, survived: {cost}"
+    );
 
     // The network that the witness is on, for the standby alone: agreement goes over the other link.
     let node = pair.network.node(standby);
@@ -205,9 +211,8 @@ fn operators_at_both_nodes_do_not_feel_the_loss_of_a_link(sandbox: &Sandbox) -> 
     committing_while_links_fail(sandbox, Files::default().advertisement_ms)
 }
 
-/// Heartbeats are as slow as advertisements, so that at the usual interval only the connections themselves can notice it
-/// in time.
-fn operators_do_not_feel_it_before_heartbeats_notice_it(sandbox: &Sandbox) -> Result<()> {
+/// A link is called down long after connections have left it.
+fn operators_do_not_feel_it_however_slow_advertisements_are(sandbox: &Sandbox) -> Result<()> {
     committing_while_links_fail(sandbox, 1000)
 }
 
@@ -237,6 +242,14 @@ fn committing_while_links_fail(sandbox: &Sandbox, advertisement_ms: u16) -> Resu
     }
     let (done, slowest) = commits.stop()?;
     ensure!(slowest < PATIENCE, "one of {done} commits took {slowest:?}");
+    // Else connections have waited for their own timers, which take ten times as long.
+    let logs = Side::BOTH
+        .map(|side| pair.last_words(Member::Node(side), 100_000))
+        .concat();
+    ensure!(
+        logs.contains("dead-way"),
+        "heartbeats have moved no connection"
+    );
     Ok(())
 }
 

@@ -18,11 +18,18 @@ pub enum Family {
     InternalApplication,
     /// Sessions of the node.
     Sessions,
+    /// What the failure of each part would cost now.
+    WhatIf,
 }
 
 impl Family {
     /// All there are.
-    pub const ALL: [Self; 3] = [Self::Threads, Self::InternalApplication, Self::Sessions];
+    pub const ALL: [Self; 4] = [
+        Self::WhatIf,
+        Self::Threads,
+        Self::InternalApplication,
+        Self::Sessions,
+    ];
 
     /// The words that name it.
     pub const fn path(self) -> &'static [&'static str] {
@@ -30,6 +37,7 @@ impl Family {
             Self::Threads => &["process", "thread"],
             Self::InternalApplication => &["traffic-eng", "internal-application"],
             Self::Sessions => &["aggregate-session", "node"],
+            Self::WhatIf => &["ha", "what-if"],
         }
     }
 
@@ -39,6 +47,7 @@ impl Family {
             Self::Threads => "Process Thread Metrics",
             Self::InternalApplication => "Internal Application Traffic Engineering Stats",
             Self::Sessions => "Aggregate Session Stats",
+            Self::WhatIf => "Cost of a Failure",
         }
     }
 
@@ -48,6 +57,7 @@ impl Family {
             Self::Threads => &["process-name", "thread-name"],
             Self::InternalApplication => &["internal-application"],
             Self::Sessions => &[],
+            Self::WhatIf => &["part", "name"],
         }
     }
 }

@@ -13,6 +13,29 @@ use crate::plan;
 
 impl Desk {
     pub(super) async fn answer_explain(&self) -> Result<HaExplainReply, Unanswered> {
+        let peer = self
+            .verdict
+            .borrow()
+            .pair
+            .as_ref()
+            .and_then(|facts| facts.peer.clone());
+        let answers_on = if peer.is_some_and(|peer| !peer.heard) {
+            self.peer_answers_on().await
+        } else {
+            None
+        };
+        Ok(HaExplainReply {
+            consequences: self.consequences(answers_on.as_ref())?,
+            ..HaExplainReply::default()
+        })
+    }
+
+    /// The same for figures, which ask nobody: a node that is not heard is not counted on. None where nobody could take over.
+    pub(super) fn what_if(&self) -> Vec<HaConsequence> {
+        self.consequences(None).unwrap_or_default()
+    }
+
+    fn consequences(&self, answers_on: Option<&Name>) -> Result<Vec<HaConsequence>, Unanswered> {
         let missing = "shared interface, and so nobody who could take over";
         let redundancy = self.redundancy.as_ref();
         let status = redundancy
@@ -28,14 +51,8 @@ impl Desk {
             .collect();
         // Once for both families.
         interfaces.dedup();
-        let is_unheard = facts.peer.as_ref().is_some_and(|peer| !peer.heard);
-        let answers_on = if is_unheard {
-            self.peer_answers_on().await
-        } else {
-            None
-        };
         let consequences = explain(&Site {
-            answers_on: answers_on.as_ref(),
+            answers_on,
             facts: &facts,
             sessions: Some(verdict.programmed.sessions).filter(|_| {
                 !verdict
@@ -46,10 +63,7 @@ impl Desk {
             interfaces: &interfaces,
             timers: timers(&status),
         });
-        Ok(HaExplainReply {
-            consequences: consequences.into_iter().map(consequence).collect(),
-            ..HaExplainReply::default()
-        })
+        Ok(consequences.into_iter().map(consequence).collect())
     }
 
     /// Asks the other node at its own addresses on the shared interfaces; the first device on which it answers.

@@ -1,7 +1,7 @@
 //! `show processors` and `show stats`: what threads do and what waits for them.
 
 use ops::stats::Family;
-use proto::ops::{Processor, ProcessorsReply, Stat};
+use proto::ops::{HaConsequence, Processor, ProcessorsReply, Stat};
 
 use super::Desk;
 use super::ha::millis;
@@ -55,6 +55,7 @@ impl Desk {
                 let tasks = threads.filter(|(name, _)| name.starts_with(PROCESSOR));
                 service_area(pipeline(tasks.filter_map(|(_, thread)| thread.tasks)))
             }
+            Family::WhatIf => self.what_if().iter().flat_map(cost).collect(),
             Family::Sessions => {
                 let counts = self.data_plane.counts();
                 let figures = [
@@ -87,6 +88,19 @@ fn stat(metric: &str, labels: &[&str], value: f64) -> Stat {
 )]
 const fn exact(count: u64) -> f64 {
     count as f64
+}
+
+/// What is not known has no figure.
+fn cost(failure: &HaConsequence) -> impl Iterator<Item = Stat> {
+    let figures = [
+        ("survived", Some(failure.gap_ms.is_some().into())),
+        ("gap-ms", failure.gap_ms),
+        ("sessions-lost", failure.sessions_lost),
+    ];
+    let figures = figures.into_iter();
+    figures.filter_map(|(metric, value)| {
+        Some(stat(metric, &[&failure.kind, &failure.name], exact(value?)))
+    })
 }
 
 fn of_thread(name: &str, thread: &Thread) -> Vec<Stat> {

@@ -124,6 +124,7 @@ Paths, and the labels that may follow, each with a value:
   process thread                     process-name, thread-name
   traffic-eng internal-application   internal-application
   aggregate-session node
+  ha what-if                         part, name
 
 Examples:
   tandem show stats process thread process-name highway thread-name SessionProc-00

@@ -353,7 +353,7 @@ impl Node for Sample {
                 labels: vec!["Service Area".to_owned()],
                 value: 0.0,
             }],
-            Family::Sessions => Vec::new(),
+            Family::Sessions | Family::WhatIf => Vec::new(),
         };
         Box::pin(async { Ok(stats) })
     }
