@@ -52,6 +52,8 @@ pub struct InterfacePlan {
     pub device: String,
     /// Its addresses move with the role.
     pub shared: bool,
+    /// What is sent to those addresses themselves is answered: RFC 9568's `Accept_Mode`.
+    pub accept_mode: bool,
     /// The MAC address that answers for its IPv4 addresses, unless the device's own.
     pub virtual_mac_v4: Option<MacAddr>,
     /// The MAC address that answers for its IPv6 addresses, unless the device's own.
@@ -73,6 +75,7 @@ impl Default for InterfacePlan {
             name: Name::from("unnamed"),
             device: String::new(),
             shared: false,
+            accept_mode: true,
             virtual_mac_v4: None,
             virtual_mac_v6: None,
             addresses: Vec::new(),

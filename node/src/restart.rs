@@ -60,7 +60,8 @@ fn shared<'a>((router, node): (&'a Router, &'a Node)) -> Shared<'a> {
     let devices = node.device_interfaces.iter();
     let vrrp = |device: &DeviceInterface| {
         let mut vrrp = device.vrrp?;
-        // So may its MAC address, and how often it announces them.
+        // So may its MAC address, how often it announces them, and whether they answer.
+        vrrp.accept_mode = true;
         vrrp.use_physical_address = false;
         vrrp.max_garp_interval = Duration::ZERO;
         Some(vrrp)

@@ -105,8 +105,7 @@ impl Driver {
         outputs: Outputs,
     ) -> Result<Self, StartError> {
         let now = outputs.clock.now();
-        // Wall time makes later runs greater without a file that counts them.
-        let boot = outputs.clock.unix_nanos(now).max(1);
+        let boot = group.claim(false, now).boot;
         let links = HaLinks::open(&plan, boot)?;
         let scheduling = Scheduling::Normal {
             refusal: "not asked yet".to_owned(),
@@ -219,6 +218,7 @@ impl Driver {
         }
         for member in &mut self.members {
             member.announce_due(now);
+            member.look_for_peers(&mut self.buffer, now);
         }
         self.resign_again(now);
         if now >= self.next_status_at {

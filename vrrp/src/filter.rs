@@ -7,7 +7,6 @@ use types::Protocol;
 use vrrp_machine::Family;
 use wire::bfd::Hops;
 use wire::ethernet::{self, EtherType};
-use wire::tcp::TcpFlags;
 use wire::{ndp, presence};
 
 /// How much of a frame a condition looks at: the opcodes of classic BPF's loads.
@@ -86,24 +85,16 @@ impl Filter {
         Self::of_host(host, protocol, (4, presence::PING))
     }
 
-    /// How a service of a host accepts connections of `asker`: what it says to others may be the site's whole traffic.
+    /// What a service of a host says to `asker`: what it says to others may be the site's whole traffic.
     pub(crate) fn service((host, port): (IpAddr, u16), asker: IpAddr) -> Self {
-        const FLAGS: u32 = 13;
         let mut filter = Self::of_host(host, Protocol::TCP, (0, port));
-        let accepts = TcpFlags::SYN.with(TcpFlags::ACK).0.into();
-        filter.conditions.extend(match asker {
-            IpAddr::V4(ip) => [
-                Load::Word.is(16, ip.to_bits()),
-                Load::Byte.is(20 + FLAGS, accepts),
-            ],
-            IpAddr::V6(ip) => {
-                let [.., a, b, c, d] = ip.octets();
-                [
-                    Load::Word.is(36, u32::from_be_bytes([a, b, c, d])),
-                    Load::Byte.is(40 + FLAGS, accepts),
-                ]
-            }
-        });
+        let (at, octets) = match asker {
+            IpAddr::V4(ip) => (16, ip.octets().to_vec()),
+            IpAddr::V6(ip) => (24, ip.octets().to_vec()),
+        };
+        let words = (at..).step_by(4).zip(octets.as_chunks().0);
+        let whole = words.map(|(at, word)| Load::Word.is(at, u32::from_be_bytes(*word)));
+        filter.conditions.extend(whole);
         filter
     }
 

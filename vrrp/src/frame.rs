@@ -31,7 +31,7 @@ macro_rules! invalid_reasons {
 // One macro, because variant and text must never drift apart.
 invalid_reasons! {
     Malformed "malformed" "The IP header is truncated or contradicts itself.",
-    NotGroup "not-group" "Sent to another address than the VRRP group.",
+    NotGroup "not-group" "Sent to another address than the VRRP group or this node's own.",
     Own "own" "It carries our own source address: a loop, or two nodes with one address.",
     Ttl "ttl" "TTL or hop limit is not 255.",
     Version "version" "Another version than 3.",
@@ -80,6 +80,8 @@ pub struct Framer {
     source: IpAddr,
     addresses: Addresses,
     checksum: ChecksumForm,
+    /// Where adverts may be sent to, beside the group and `source`.
+    own: Vec<IpAddr>,
 }
 
 impl Framer {
@@ -96,7 +98,21 @@ impl Framer {
             source,
             addresses: addresses.advertised(vrid),
             checksum,
+            own: Vec::new(),
         }
+    }
+
+    /// The same that also hears what is sent to these addresses of this node.
+    #[must_use]
+    pub fn hearing_at(self, own: Vec<IpAddr>) -> Self {
+        Self { own, ..self }
+    }
+
+    fn is_meant(&self, dst: IpAddr) -> bool {
+        dst == vrrp::GROUP_V4
+            || dst == vrrp::GROUP_V6
+            || dst == self.source
+            || self.own.contains(&dst)
     }
 
     /// Where our adverts come from.
@@ -124,7 +140,7 @@ impl Framer {
             .get(ip.header_len..ip.total_len)
             .filter(|_| ip.protocol == Protocol::VRRP && !ip.more_fragments)
             .ok_or(Invalid::Malformed)?;
-        if ip.dst != vrrp::GROUP_V4 {
+        if !self.is_meant(ip.dst.into()) {
             return Err(Invalid::NotGroup);
         }
         let carrier = Carrier {
@@ -151,7 +167,7 @@ impl Framer {
         let ip = ipv4::Header::parse(packet).ok()?;
         let message = packet.get(ip.header_len..ip.total_len)?;
         let older = vrrp::parse_v2(message).filter(|older| older.vrid == self.vrid)?;
-        (ip.protocol == Protocol::VRRP && ip.dst == vrrp::GROUP_V4).then_some((ip.src, older))
+        (ip.protocol == Protocol::VRRP && self.is_meant(ip.dst.into())).then_some((ip.src, older))
     }
 
     fn parse_v6(&self, packet: &[u8]) -> Result<Received, Invalid> {
@@ -161,7 +177,7 @@ impl Framer {
             .and_then(|payload| payload.get(..ip.payload_len))
             .filter(|_| Protocol(ip.next_header) == Protocol::VRRP)
             .ok_or(Invalid::Malformed)?;
-        if ip.dst != vrrp::GROUP_V6 {
+        if !self.is_meant(ip.dst.into()) {
             return Err(Invalid::NotGroup);
         }
         let carrier = Carrier {

@@ -196,6 +196,7 @@ impl HaLinks {
                 lost: datagram.lost,
                 parting: datagram.parting,
                 hears_us,
+                boot: datagram.boot,
             },
             sources,
         }

@@ -201,7 +201,9 @@ pub fn start(
     let placed = plan.members.iter().cloned();
     let placed: Vec<_> = placed.map(|member| Placed::open(member, None)).collect();
     let members = new_members(&plan, &placed)?;
-    let group = group(&plan, &members)?;
+    // Wall time makes later runs greater without a file that counts them.
+    let boot = clock.unix_nanos(clock.now()).max(1);
+    let group = group(&plan, &members, boot)?;
     let thread = |errno: nix::errno::Errno| StartError::Thread(errno.into());
     let flags = EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC;
     let orders = Arc::new(Orders {
@@ -254,11 +256,13 @@ fn new_members(plan: &GroupPlan, placed: &[Placed]) -> Result<Vec<Member>, Start
         .collect()
 }
 
-fn group(plan: &GroupPlan, members: &[Member]) -> Result<Group, StartError> {
+fn group(plan: &GroupPlan, members: &[Member], boot: u64) -> Result<Group, StartError> {
     Group::new(vrrp_machine::GroupPlan {
         node: plan.node,
         priority: Priority::configured(plan.priority).map_err(StartError::Priority)?,
         preempt_mode: plan.preempt,
+        uptime_tiebreaker: plan.uptime_tiebreaker,
+        boot,
         interval: AdvertInterval::from_duration(plan.interval).map_err(StartError::Interval)?,
         members: members
             .iter()

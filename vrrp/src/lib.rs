@@ -31,6 +31,7 @@ mod neighbors;
 mod peer_socket;
 mod placed;
 mod socket;
+mod unicast;
 
 pub use ::bfd::Status as BfdStatus;
 pub use event::{Event, Transition};

@@ -9,6 +9,7 @@ use types::{Instant, MacAddr};
 use vrrp_machine::{
     Advert, AdvertInterval, MemberId, Priority, RouterState, StateName, VirtualRouter,
 };
+use wire::build;
 use wire::vrrp::ChecksumForm;
 
 use crate::announce::Announcer;
@@ -17,6 +18,7 @@ use crate::placed::Placed;
 use crate::plan::{Addresses, MemberPlan};
 use crate::socket::FramePort;
 use crate::status::{MemberStatus, OlderRouter};
+use crate::unicast::UnicastPeers;
 
 /// A warning about received frames at most this often.
 const WARN_GAP: Duration = Duration::from_secs(10);
@@ -30,6 +32,7 @@ pub(crate) struct Member {
     framer: Framer,
     /// `None` while the device is gone.
     port: Option<Arc<FramePort>>,
+    unicast: UnicastPeers,
     pub(crate) link_up: bool,
     pub(crate) announcer: Announcer,
     figures: Figures,
@@ -58,13 +61,16 @@ struct Figures {
 
 impl Member {
     pub(crate) fn new(id: MemberId, placed: Placed, checksum: ChecksumForm) -> Self {
-        let Placed { plan, port } = placed;
+        let Placed { plan, port, peers } = placed;
+        let mut unicast = UnicastPeers::default();
+        unicast.follow(peers);
         let framer = framer(&plan, checksum);
         Self {
             id,
             announcer: announcer(&plan, &framer),
             framer,
             port,
+            unicast,
             link_up: false,
             figures: Figures::default(),
             frame: Vec::with_capacity(2_048),
@@ -90,11 +96,12 @@ impl Member {
             (plan.found, plan.mac, how, addresses)
         };
         let is_news = told(&next.plan) != told(&self.plan);
-        let Placed { plan, port } = next.clone();
+        let Placed { plan, port, peers } = next.clone();
+        self.unicast.follow(peers);
         self.plan = plan;
         self.port = port;
+        self.framer = framer(&self.plan, self.checksum);
         if is_news {
-            self.framer = framer(&self.plan, self.checksum);
             self.announcer = announcer(&self.plan, &self.framer);
         }
         is_news
@@ -154,8 +161,8 @@ impl Member {
                         heard_at: now,
                     });
                 }
-                // Other virtual routers on the same LAN are nobody's fault.
-                if reason != Invalid::Vrid {
+                // Other virtual routers on the same LAN are nobody's fault, nor is what is meant for other peers.
+                if ![Invalid::Vrid, Invalid::NotGroup].contains(&reason) {
                     self.warn(now, reason.as_str());
                 }
                 Next::Invalid
@@ -176,8 +183,27 @@ impl Member {
     }
 
     pub(crate) fn advertise(&mut self, priority: Priority, interval: AdvertInterval) {
-        if self.framer.advert(priority, interval, &mut self.frame) && self.send() {
-            self.figures.adverts_sent += 1;
+        if !self.framer.advert(priority, interval, &mut self.frame) {
+            return;
+        }
+        let mut is_sent = false;
+        if self.unicast.is_empty() {
+            is_sent = self.send();
+        } else {
+            let for_all = self.frame.clone();
+            for to in self.unicast.destinations().collect::<Vec<_>>() {
+                let written = build::vrrp_unicast(&mut self.frame, &for_all, to, self.checksum);
+                is_sent |= written.is_some() && self.send();
+            }
+        }
+        self.figures.adverts_sent += u64::from(is_sent);
+    }
+
+    /// Keeps track of where its unicast peers are.
+    pub(crate) fn look_for_peers(&mut self, buffer: &mut [u8], now: Instant) {
+        if let Some(device) = self.plan.found {
+            self.unicast
+                .look_for((device.mac, &self.plan.own), buffer, now);
         }
     }
 
@@ -289,4 +315,5 @@ fn framer(plan: &MemberPlan, checksum: ChecksumForm) -> Framer {
     };
     let mac = plan.mac.unwrap_or(own);
     Framer::new((plan.vrid, mac), source, plan.addresses.clone(), checksum)
+        .hearing_at(plan.own.clone())
 }

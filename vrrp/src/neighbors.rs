@@ -232,7 +232,7 @@ impl Neighbor {
 
     fn hear(&mut self, buffer: &mut [u8], frame: &mut Vec<u8>, now: Instant) {
         let by_answers = self.spoken().is_none();
-        let Some(way) = &self.way else { return };
+        let Some(way) = &mut self.way else { return };
         let heard = way.hear(&self.plan, buffer, frame);
         if let Some(mac) = heard.mac {
             if self.mac != Some(mac) {
@@ -294,7 +294,7 @@ impl Neighbor {
         if self.way.is_none() {
             self.way = Way::open(&self.plan);
         }
-        let Some(way) = &self.way else { return };
+        let Some(way) = &mut self.way else { return };
         way.ask(&self.plan, known, frame);
         if let Some(mac) = self.mac {
             way.call(&self.plan, mac, self.asked, frame);
@@ -312,6 +312,8 @@ impl Neighbor {
             address: self.plan.address,
             gateway: self.plan.gateway,
             tcp_port: self.plan.tcp_port,
+            http_path: self.plan.http_path.clone(),
+            http_status: self.way.as_ref().and_then(|way| way.http_status),
             device: self.plan.device.clone(),
             weight: self.plan.weight,
             standing: self.tracker.standing(),

@@ -4,8 +4,10 @@
 use std::io;
 use std::sync::Arc;
 
+use crate::filter::Filter;
 use crate::plan::MemberPlan;
 use crate::socket::FramePort;
+use crate::unicast::PeerPort;
 
 /// A plan that can be followed at once.
 #[derive(Clone, Debug)]
@@ -13,28 +15,43 @@ pub(crate) struct Placed {
     pub(crate) plan: MemberPlan,
     /// `None` while there is no device, or the kernel refuses.
     pub(crate) port: Option<Arc<FramePort>>,
+    pub(crate) peers: Vec<PeerPort>,
 }
 
 impl Placed {
     /// Opens what the same virtual router did not have `before`. No two share a socket: each frame is handed over once.
     pub(crate) fn open(plan: MemberPlan, before: Option<&Self>) -> Self {
         let family = plan.addresses.family();
-        let known = before.filter(|known| known.plan.found == plan.found);
-        let known = known.and_then(|known| known.port.clone());
-        let port = known.or_else(|| {
-            let opened: io::Result<_> = FramePort::of_vrrp(plan.found?, family);
-            opened
-                .inspect_err(|error| {
-                    tracing::warn!(device = plan.device, %error, "VRRP cannot be spoken there");
-                })
-                .ok()
-                .map(Arc::new)
+        let before = before.filter(|known| known.plan.found == plan.found);
+        let shared = |opened: io::Result<FramePort>| {
+            let opened = opened.inspect_err(|error| {
+                tracing::warn!(device = plan.device, %error, "VRRP cannot be spoken there");
+            });
+            opened.ok().map(Arc::new)
+        };
+        let port = before.and_then(|known| known.port.clone());
+        let port = port.or_else(|| shared(FramePort::of_vrrp(plan.found?, family)));
+        let peers = plan.unicast_peers.iter().map(|&address| {
+            let mut known = before.iter().flat_map(|known| &known.peers);
+            let known = known.find(|known| known.address == address);
+            let answers = known.and_then(|known| known.answers.clone());
+            let open = || shared(FramePort::open(plan.found?, &Filter::answers(address)));
+            PeerPort {
+                address,
+                answers: answers.or_else(open),
+            }
         });
-        Self { plan, port }
+        let peers = peers.collect();
+        Self { plan, port, peers }
     }
 
     /// Whether it is what `plan` says, with nothing left to open.
     pub(crate) fn is_done(&self, plan: &MemberPlan) -> bool {
-        self.plan == *plan && self.port.is_some() == plan.found.is_some()
+        let mut ports = self
+            .peers
+            .iter()
+            .map(|peer| &peer.answers)
+            .chain([&self.port]);
+        self.plan == *plan && ports.all(|port| port.is_some() == plan.found.is_some())
     }
 }

@@ -18,10 +18,12 @@ pub struct GroupPlan {
     pub node: NodeId,
     /// The group's name.
     pub group: Name,
-    /// Election weight, 1 to 254.
+    /// Election weight, 1 to 254; 255 for the owner of the addresses, which has no peer.
     pub priority: u8,
     /// Whether a better priority takes the role from a living peer.
     pub preempt: bool,
+    /// Whether, of two Active nodes with one priority, the one stays that has run for longer.
+    pub uptime_tiebreaker: bool,
     /// `Advertisement_Interval` of every member, 10 ms to 40.95 s in steps of 10 ms.
     pub interval: Duration,
     /// The virtual routers that share one fate.
@@ -85,6 +87,10 @@ pub struct MemberPlan {
     pub max_refresh: Duration,
     /// Its addresses.
     pub addresses: Addresses,
+    /// This node's own addresses of that family there: other routers may send their advertisements to them.
+    pub own: Vec<IpAddr>,
+    /// Routers that get advertisements of their own, in place of the multicast group.
+    pub unicast_peers: Vec<IpAddr>,
 }
 
 impl MemberPlan {
@@ -196,6 +202,8 @@ pub struct NeighborPlan {
     pub gateway: Option<IpAddr>,
     /// The service that has to accept connections there; `None` if it is enough that the host is there.
     pub tcp_port: Option<u16>,
+    /// The page that it has to serve.
+    pub http_path: Option<String>,
     /// The Linux device that leads there.
     pub device: String,
     /// The one of that name that the data plane has the packets of; without it nobody is reached there.
@@ -256,7 +264,7 @@ pub struct LinkPlan {
 /// Why a redundancy group did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// 0 and 255 mean something else.
+    /// 0 means something else.
     #[error("the group's priority is not usable")]
     Priority(#[source] ReservedPriority),
     /// Not an interval that an advert can carry.
@@ -313,6 +321,8 @@ mod tests {
             is_announced: true,
             max_refresh: Duration::from_mins(1),
             addresses,
+            own: Vec::new(),
+            unicast_peers: Vec::new(),
         }
     }
 

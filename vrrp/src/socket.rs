@@ -76,6 +76,18 @@ impl FramePort {
         receive(self.receiver.as_fd(), buffer)
     }
 
+    /// Shows `take` the frames that have come, but no more than lets other sockets have their turn.
+    pub(crate) fn each(&self, buffer: &mut [u8], mut take: impl FnMut(&[u8])) {
+        const BATCH: usize = 16;
+        for _ in 0..BATCH {
+            // Nothing there, or a device that went down: what it means shows when nobody answers.
+            let Ok(length) = self.receive(buffer) else {
+                return;
+            };
+            take(buffer.get(..length).unwrap_or(&[]));
+        }
+    }
+
     /// Sends a whole frame.
     pub(crate) fn send(&self, frame: &[u8]) -> io::Result<()> {
         self.sender.send(frame).map(drop)

@@ -152,6 +152,10 @@ pub struct NeighborStatus {
     pub gateway: Option<IpAddr>,
     /// The service that has to answer there.
     pub tcp_port: Option<u16>,
+    /// The page that it has to serve.
+    pub http_path: Option<String>,
+    /// The status with which that came last.
+    pub http_status: Option<u16>,
     /// The Linux device that leads there.
     pub device: String,
     /// What is taken from the priority while it is out of reach.

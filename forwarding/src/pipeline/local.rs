@@ -10,7 +10,7 @@ use wire::{Payload, build, rewrite};
 
 use super::{Outcome, Packet, Pipeline};
 use crate::outbox::Outbox;
-use crate::plan::{Interface, Own};
+use crate::plan::{Interface, Own, OwnRole};
 use crate::port::Offload;
 
 impl<O: Outbox> Pipeline<'_, O> {
@@ -23,6 +23,11 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<Outcome, DropReason> {
         if !self.answers(own) {
             return Err(DropReason::Standby);
+        }
+        let home = self.env.topology.interface(own.port);
+        if own.role == OwnRole::Virtual && home.is_some_and(|home| !home.plan.accept_mode) {
+            // RFC 9568 §6.4.3.
+            return Err(DropReason::NotAccepted);
         }
         match packet.ip.payload {
             Payload::Echo { request: true, .. } => self.echo(interface, packet, own),

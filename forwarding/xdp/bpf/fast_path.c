@@ -154,9 +154,6 @@ static __always_inline int read_transport(void *l4, void *end, __u32 length, str
 		if (header < 20 || header > length)
 			return 0;
 		out->decides = (bytes[13] & (TCP_FIN_SYN_RST | TCP_ACK)) != TCP_ACK;
-		/* An answer to one of those goes where it was asked; a session's answer comes by the kernel then. */
-		if (out->decides && (bpf_ntohs(ports[1]) & CALLERS_MASK) == CALLERS)
-			return 0;
 		out->sum = ports[8];
 		break;
 	}
@@ -312,12 +309,15 @@ static __always_inline int send(struct xdp_md *ctx, struct ethhdr *frame, __u32 
  * To the session processor: by its socket at the driver if it has one for this queue, else through the kernel. What comes
  * by the socket has a stamp before it. Frames for others on this host (a macvlan's, a group's) are not ours to take.
  */
-static __always_inline int processor(struct xdp_md *ctx, const struct ethhdr *frame)
+static __always_inline int processor(struct xdp_md *ctx, const struct ethhdr *frame, const struct transport *transport)
 {
 	__u32 device = ctx->ingress_ifindex, place = ctx->rx_queue_index;
 	struct row *row = bpf_map_lookup_elem(&rows, &device);
 	struct stamp *stamp;
 
+	/* An answer on one of the node's own connections goes where it was asked; a session's comes by the kernel then. */
+	if (transport->protocol == IPPROTO_TCP && (bpf_ntohs(transport->dst_port) & CALLERS_MASK) == CALLERS)
+		return XDP_PASS;
 	if (!row || place >= QUEUES || ctx->data_end - ctx->data > LONGEST)
 		return XDP_PASS;
 	if (!is_for(frame, row->macs[0]) && !is_for(frame, row->macs[1]) && !is_for(frame, row->macs[2]))
@@ -367,11 +367,11 @@ static __always_inline int ipv4(struct xdp_md *ctx, struct ethhdr *frame, void *
 	if (lacks_sum(&transport, words[6] + words[7] + words[8] + words[9], length - sizeof(*ip)))
 		return XDP_PASS;
 	if (transport.decides)
-		return processor(ctx, frame);
+		return processor(ctx, frame, &transport);
 	key.where = ctx->ingress_ifindex << 8 | ip->protocol;
 	flow = bpf_map_lookup_elem(&flows4, &key);
 	if (!flow || !stands(&flow->head, now, frame) || !read_next_hop(&flow->head, length, &to))
-		return processor(ctx, frame);
+		return processor(ctx, frame, &transport);
 
 	if (flow->head.flags & TRANSLATES) {
 		ip->saddr = flow->src;
@@ -414,12 +414,12 @@ static __always_inline int ipv6(struct xdp_md *ctx, struct ethhdr *frame, void *
 	if (lacks_sum(&transport, sum, length))
 		return XDP_PASS;
 	if (transport.decides)
-		return processor(ctx, frame);
+		return processor(ctx, frame, &transport);
 	length += sizeof(*ip);
 	key.where = ctx->ingress_ifindex << 8 | ip->nexthdr;
 	flow = bpf_map_lookup_elem(&flows6, &key);
 	if (!flow || !stands(&flow->head, now, frame) || !read_next_hop(&flow->head, length, &to))
-		return processor(ctx, frame);
+		return processor(ctx, frame, &transport);
 
 	if (flow->head.flags & TRANSLATES) {
 		__builtin_memcpy(&ip->saddr, flow->src, 16);

@@ -86,6 +86,8 @@ impl Desk {
             address: neighbor.address.to_string(),
             gateway: neighbor.gateway.map(|gateway| gateway.to_string()),
             tcp_port: neighbor.tcp_port.map(u32::from),
+            http_path: neighbor.http_path.clone(),
+            http_status: neighbor.http_status.map(u32::from),
             device: neighbor.device.clone(),
             weight: u32::from(neighbor.weight),
             state: neighbor.standing.to_string(),

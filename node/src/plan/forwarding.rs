@@ -101,6 +101,7 @@ fn interface(device: &DeviceInterface, network: &NetworkInterface) -> InterfaceP
         name: network.name.clone(),
         device: device.interface_name.clone(),
         shared: device.is_shared(),
+        accept_mode: device.vrrp.is_none_or(|vrrp| vrrp.accept_mode),
         virtual_mac_v4: device.virtual_mac_v4(),
         virtual_mac_v6: device.virtual_mac_v6(),
         addresses: addresses(device, network),

@@ -35,11 +35,19 @@ pub(crate) fn compile(
     // Validation made these equal for all members of the group on one node.
     let mut shared = node.device_interfaces.iter();
     let vrrp = shared.find_map(|device| device.vrrp)?;
+    // RFC 9568 §6.4.1: an owner does not listen first.
+    let is_owner = vrrp.priority == Vrrp::OWNER;
+    let listens = if is_owner {
+        Duration::ZERO
+    } else {
+        vrrp.interval * 4
+    };
     Some(GroupPlan {
         node: bootstrap.local,
         group: group.name.clone(),
         priority: vrrp.priority,
-        preempt: vrrp.preempt,
+        preempt: vrrp.preempt || is_owner,
+        uptime_tiebreaker: vrrp.use_uptime_tiebreaker,
         interval: vrrp.interval,
         members: members(node, found),
         neighbors: neighbors(router, node, found),
@@ -50,7 +58,7 @@ pub(crate) fn compile(
         heartbeat_key: heartbeat_key.clone(),
         cluster: bootstrap.cluster.to_string(),
         initial_epoch,
-        start_hold: (vrrp.interval * 4).max(SHORTEST_START_HOLD),
+        start_hold: listens.max(SHORTEST_START_HOLD),
         // keepalived and FRR refuse the other form, and a pair may have such a neighbour (ADR 7).
         checksum: ChecksumForm::PseudoHeader,
     })
@@ -68,6 +76,7 @@ pub(crate) fn neighbors(router: &Router, node: &Node, found: &Found) -> Vec<Neig
                 address: tracked.address,
                 gateway: tracked.gateway,
                 tcp_port: tracked.tcp_port,
+                http_path: tracked.http_path.clone(),
                 found: found_as(&device, node, found),
                 device,
                 source,
@@ -142,6 +151,14 @@ fn members_on(device: &DeviceInterface, vrrp: Vrrp, found: &Found) -> Vec<Member
         },
         is_announced: true,
         max_refresh: vrrp.max_garp_interval,
+        own: of_family(
+            &addresses,
+            interface
+                .addresses
+                .iter()
+                .filter_map(|it| it.interface.utility),
+        ),
+        unicast_peers: of_family(&addresses, device.unicast_peers.iter().copied()),
         addresses,
     };
     let mut members = Vec::new();
@@ -160,6 +177,11 @@ fn members_on(device: &DeviceInterface, vrrp: Vrrp, found: &Found) -> Vec<Member
         }
     }
     members
+}
+
+fn of_family(like: &Addresses, all: impl Iterator<Item = IpAddr>) -> Vec<IpAddr> {
+    let is_v4 = matches!(like, Addresses::V4 { .. });
+    all.filter(|ip| ip.is_ipv4() == is_v4).collect()
 }
 
 fn virtual_v4(interface: &NetworkInterface) -> Vec<Ipv4Addr> {

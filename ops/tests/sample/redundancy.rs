@@ -161,8 +161,7 @@ pub(super) fn redundancy_groups() -> RedundancyGroupsReply {
             tx_interval_us: Some(50_000),
             detection_time_us: Some(150_000),
         }),
-        gateway: None,
-        tcp_port: None,
+        ..TrackedNeighbor::default()
     };
     let behind = TrackedNeighbor {
         address: "198.51.100.7".to_owned(),

@@ -16,6 +16,7 @@ mod static_route;
 mod tenant;
 mod tracking;
 mod view;
+mod vrrp;
 mod wellformed;
 
 use crate::candidate::{Block, Candidate};
@@ -94,6 +95,7 @@ fn check_rules(authority: &Block, routers: &[view::Router<'_>], findings: &mut F
         device::check(router, findings);
         address::check(router, findings);
         pair::check(router, findings);
+        vrrp::check(router, findings);
         group::check(router, findings);
         service_route::check(authority, router, findings);
         static_route::check(router, findings);

@@ -193,6 +193,7 @@ fn canonical(leaf: &Leaf, text: &str) -> String {
         | Kind::DottedName
         | Kind::Reference(_)
         | Kind::Device
+        | Kind::Path
         | Kind::Source => None,
     };
     parsed.unwrap_or_else(|| text.to_owned())

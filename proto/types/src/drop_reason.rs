@@ -77,6 +77,7 @@ drop_reasons! {
     EgressFull "egress-full" "The interface's transmit queue did not take the frame.",
     EgressDown "egress-down" "The egress interface is down.",
     IcmpRateLimited "icmp-rate-limited" "An ICMP error that was due was not sent: the limiter said no.",
+    NotAccepted "not-accepted" "Sent to a virtual address itself, whose accept-mode is false.",
 }
 
 impl fmt::Display for DropReason {

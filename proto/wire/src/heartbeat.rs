@@ -29,7 +29,7 @@ pub struct Datagram {
     pub node: NodeId,
     /// Its role.
     pub state: PeerState,
-    /// Its election weight as configured, 1 to 254.
+    /// Its election weight as configured, 1 to 255.
     pub priority: u8,
     /// What it does not reach takes from that: tracked neighbours, and links that are down. Left out while it is 0.
     pub lost: u16,
@@ -215,11 +215,11 @@ const fn parting_of(number: u8) -> Result<Parting, DecodeError> {
     })
 }
 
-/// RFC 9568 §5.2.4 keeps 0 and 255 for what no operator configures.
+/// RFC 9568 §5.2.4 keeps 0 for who leaves. An owner that has got a peer says 255 until it starts again.
 const fn configured(priority: u8) -> Result<u8, DecodeError> {
     match priority {
-        0 | 255 => Err(DecodeError::Field("priority")),
-        1..=254 => Ok(priority),
+        0 => Err(DecodeError::Field("priority")),
+        1..=255 => Ok(priority),
     }
 }
 

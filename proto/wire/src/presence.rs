@@ -1,5 +1,7 @@
 //! "Are you there?", asked of a neighbour on the link, and its answer: ARP for IPv4, Neighbor Discovery for IPv6. Hosts behind
-//! a neighbour are asked by an ICMP echo, and services by opening a connection.
+//! a neighbour are asked by an ICMP echo, services by opening a connection, and web servers for a [`Page`] on it.
+
+mod page;
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -8,6 +10,8 @@ use types::MacAddr;
 
 use crate::packet::{self, Frame, IpPacket, Payload};
 use crate::{arp, build, ethernet, ndp};
+
+pub use page::Page;
 
 /// The identifier of our own pings. Whoever forwards leaves their answers to whoever has asked.
 pub const PING: u16 = 0x7461;
@@ -114,7 +118,7 @@ pub fn is_ours(packet: &IpPacket) -> bool {
         Payload::Echo { request, id } => !request && id == PING,
         Payload::Tcp {
             dst_port, flags, ..
-        } => CALLERS.contains(&dst_port) && flags.ack() && (flags.syn() || flags.rst()),
+        } => CALLERS.contains(&dst_port) && (flags.ack() || flags.rst()),
         Payload::Udp { .. }
         | Payload::IcmpError(_)
         | Payload::Ndp(_)
@@ -134,16 +138,21 @@ pub fn connect(
     (via, host): (MacAddr, IpAddr),
     (port, number): (u16, u64),
 ) -> Result<(), Mixed> {
-    let callers = u64::from(CALLERS.end() - CALLERS.start()) + 1;
-    let caller = CALLERS.start() + u16::try_from(number % callers).unwrap_or_default();
-    // Far from the last one of the same port, as after a restart of the host that asks.
-    let sequence = u32::try_from(number & u64::from(u32::MAX)).unwrap_or_default();
-    let sequence = sequence.wrapping_mul(0x0100_0193);
+    let (caller, sequence) = beginning(number);
     let ports = (caller, port);
     build::tcp_syn(out, (mac, asker), (via, host), ports, sequence).ok_or(Mixed {
         asker,
         target: host,
     })
+}
+
+/// Port and initial sequence number of the connection with this `number`.
+fn beginning(number: u64) -> (u16, u32) {
+    let callers = u64::from(CALLERS.end() - CALLERS.start()) + 1;
+    let caller = CALLERS.start() + u16::try_from(number % callers).unwrap_or_default();
+    // Far from the last one of the same port, as after a restart of the host that asks.
+    let sequence = u32::try_from(number & u64::from(u32::MAX)).unwrap_or_default();
+    (caller, sequence.wrapping_mul(0x0100_0193))
 }
 
 /// Whether `host` accepts a connection of `asker` in `frame`; `reset` is what gives it up then.
@@ -305,7 +314,7 @@ mod tests {
                 "which is no answer to a ping"
             );
             assert!(is_ours(&answer(TcpFlags::SYN.with(TcpFlags::ACK))));
-            assert!(!is_ours(&answer(TcpFlags::ACK)), "a session's");
+            assert!(is_ours(&answer(TcpFlags::ACK)), "part of a page");
             let from = (mac(9), host);
             build::tcp_syn(&mut frame, from, (mac(1), asker), (443, src_port), 9).unwrap();
             assert!(

@@ -50,8 +50,8 @@ impl Priority {
     /// A weight that an operator may choose.
     pub const fn configured(value: u8) -> Result<Self, ReservedPriority> {
         match value {
-            0 | 255 => Err(ReservedPriority(value)),
-            1..=254 => Ok(Self(value)),
+            0 => Err(ReservedPriority(value)),
+            1..=255 => Ok(Self(value)),
         }
     }
 
@@ -86,7 +86,7 @@ impl fmt::Display for Priority {
 
 /// Not a weight that an operator may choose.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
-#[error("priority {0} is reserved; choose 1 to 254")]
+#[error("priority {0} is reserved; choose 1 to 255")]
 pub struct ReservedPriority(pub u8);
 
 /// A received ADVERTISEMENT that passed every check of RFC 9568 §7.1.

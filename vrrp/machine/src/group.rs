@@ -89,13 +89,15 @@ pub struct Group {
 
 impl Group {
     /// A group in Initialize, all links down.
-    pub fn new(plan: GroupPlan) -> Result<Self, InvalidGroup> {
+    pub fn new(mut plan: GroupPlan) -> Result<Self, InvalidGroup> {
         if plan.members.is_empty() {
             return Err(InvalidGroup::NoMembers);
         }
-        if plan.priority == Priority::RELEASE || plan.priority == Priority::OWNER {
+        if plan.priority == Priority::RELEASE {
             return Err(InvalidGroup::ReservedPriority(plan.priority));
         }
+        // RFC 9568 §6.1: the owner always preempts.
+        plan.preempt_mode |= plan.priority == Priority::OWNER;
         let too_many = InvalidGroup::TooManyMembers(plan.members.len());
         let last = u8::try_from(plan.members.len()).map_err(|_| too_many)?;
         let members = (0..last)
@@ -174,6 +176,7 @@ impl Group {
             lost: self.lost(),
             parting,
             hears_us,
+            boot: self.plan.boot,
         }
     }
 
@@ -250,13 +253,12 @@ impl Group {
         }
     }
 
-    /// One whole down interval of listening comes first.
+    /// One whole down interval of listening comes first, but for an owner.
     fn start_listening(&mut self, now: Instant) -> Vec<Action> {
         let from = self.state_name();
         for member in self.members.iter_mut().filter(|member| member.link_up) {
             member.last = None;
-            // No router of a group is the owner, so that none becomes Active here.
-            member.drive(RouterEvent::Startup, now);
+            member.drive(RouterEvent::Listen, now);
         }
         self.role = Role::Backup(Backup::holding_until(self.ready_at));
         vec![

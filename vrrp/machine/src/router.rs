@@ -9,7 +9,7 @@
 //!      └─────Shutdown───────┘  └─better advert─────┘ │
 //!      └─────Shutdown (priority 0)───────────────────┘
 //! ```
-//! `Promote`, `Withdraw` and `Yield` are ours: the redundancy group orders them.
+//! `Listen`, `Promote`, `Withdraw` and `Yield` are ours: the redundancy group orders them.
 
 use std::net::IpAddr;
 
@@ -65,6 +65,8 @@ pub enum RouterEvent {
     Tick,
     /// A valid advert of another router.
     Heard(Advert),
+    /// The interface is ready, and the group decides when the role is taken. An owner is due at once.
+    Listen,
     /// The group takes the role now.
     Promote,
     /// The group gives the role up and nobody has it yet.
@@ -165,6 +167,13 @@ impl VirtualRouter {
             }
             (S::Active { .. }, E::Heard(advert)) => self.heard_as_active(advert, now),
             // The group's orders.
+            (S::Initialize, E::Listen) if self.plan.priority == Priority::OWNER => {
+                self.state = S::Backup {
+                    active_down_at: now,
+                };
+                Vec::new()
+            }
+            (S::Initialize, E::Listen) => self.become_backup(self.plan.interval, now),
             (S::Initialize | S::Backup { .. }, E::Promote) => self.become_active(now),
             (S::Active { .. }, E::Withdraw) => {
                 self.become_backup(self.plan.interval, now);
@@ -173,8 +182,8 @@ impl VirtualRouter {
             (S::Active { .. }, E::Yield) => self.become_backup(self.plan.interval, now),
             // Nothing to do.
             (S::Initialize, E::Shutdown | E::Tick | E::Heard(_) | E::Withdraw | E::Yield)
-            | (S::Backup { .. }, E::Startup | E::Tick | E::Withdraw | E::Yield)
-            | (S::Active { .. }, E::Startup | E::Tick | E::Promote) => Vec::new(),
+            | (S::Backup { .. }, E::Startup | E::Listen | E::Tick | E::Withdraw | E::Yield)
+            | (S::Active { .. }, E::Startup | E::Listen | E::Tick | E::Promote) => Vec::new(),
         }
     }
 

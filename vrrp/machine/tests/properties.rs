@@ -211,6 +211,8 @@ fn group(preempt_mode: bool) -> Group {
         source: IpAddr::from([192, 0, 2, 10 + n]),
     };
     let mut group = Group::new(GroupPlan {
+        uptime_tiebreaker: false,
+        boot: 1,
         node: ME,
         priority: Priority::configured(100).unwrap(),
         preempt_mode,
@@ -287,6 +289,7 @@ fn claim() -> impl Strategy<Value = PeerClaim> {
             lost,
             parting: None,
             hears_us,
+            boot: 2,
         },
     )
 }

@@ -148,3 +148,21 @@ fn everything_comes_from_the_address_that_is_answered_with() {
     let (_, packet) = ethernet::Header::parse(&frame).unwrap();
     assert_eq!(arp::Packet::parse(packet).unwrap().sender.mac, MAC);
 }
+
+#[test]
+fn an_advert_for_one_router_is_heard_by_that_one_alone() {
+    for form in [ChecksumForm::Message, ChecksumForm::PseudoHeader] {
+        let four = |source| v4(source, &["192.0.2.1"], form);
+        let six = |source| v6(source, &["2001:db8::1"]);
+        for (sender, receiver, to) in [
+            (four("192.0.2.11"), four("192.0.2.12"), "192.0.2.13"),
+            (six("fe80::11"), six("fe80::12"), "2001:db8::13"),
+        ] {
+            let (to, for_all, mut frame) = (to.parse().unwrap(), sent_by(&sender), Vec::new());
+            build::vrrp_unicast(&mut frame, &for_all, (MAC, to), form).unwrap();
+            assert_eq!(receiver.parse(&frame), Err(Invalid::NotGroup));
+            let meant = receiver.hearing_at(vec![to]);
+            assert_eq!(meant.parse(&frame).unwrap(), meant.parse(&for_all).unwrap());
+        }
+    }
+}

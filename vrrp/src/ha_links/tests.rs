@@ -20,6 +20,7 @@ fn link() -> (UdpSocket, HaLinks) {
         group: "lan".into(),
         priority: 100,
         preempt: false,
+        uptime_tiebreaker: false,
         interval: HEARTBEAT,
         members: Vec::new(),
         neighbors: Vec::new(),
@@ -51,6 +52,7 @@ fn claim(node: u8) -> PeerClaim {
         lost: 0,
         parting: None,
         hears_us: false,
+        boot: 1,
     }
 }
 

@@ -1,18 +1,20 @@
 //! How one tracked neighbour is asked: on its link by ARP or Neighbor Discovery, and behind a neighbour by an ICMP echo; for a
-//! service by opening a TCP connection, and giving it up at once.
+//! service by opening a TCP connection, and giving it up at once, or when the status of a page has come.
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
 
 use types::MacAddr;
-use wire::presence;
+use wire::presence::{self, Page};
 
 use crate::filter::Filter;
 use crate::plan::NeighborPlan;
 use crate::socket::{Device, FramePort};
 
-/// Answers that one socket may hand over before the others have their turn.
-const BATCH: usize = 16;
+/// What a web server that is well says: a success, or where else to ask (RFC 9110 §15).
+const WELL: Range<u16> = 200..400;
 
 /// The device that leads there, with a socket for each kind of answer.
 #[derive(Debug)]
@@ -24,6 +26,11 @@ pub(super) struct Way {
     presence: FramePort,
     /// Of whoever is tracked, if more than that is asked.
     replies: Option<FramePort>,
+    page: Option<Page>,
+    /// Where the numbers of questions begin, so that nobody answers who has not heard them.
+    first: u64,
+    /// Of the last page that came.
+    pub(super) http_status: Option<u16>,
 }
 
 /// What has come in.
@@ -50,7 +57,11 @@ impl Way {
             (None, None) => None,
         };
         let replies = replies.map(|filter| FramePort::open(device, &filter));
+        let page = plan.tcp_port.zip(plan.http_path.as_ref());
         Some(Self {
+            page: page.map(|(port, path)| Page::new(source, (plan.address, port).into(), path)),
+            http_status: None,
+            first: RandomState::new().hash_one(plan.address),
             device,
             source,
             presence,
@@ -60,13 +71,13 @@ impl Way {
 
     /// Takes in what has come, and gives up connections that were accepted.
     pub(super) fn hear(
-        &self,
+        &mut self,
         plan: &NeighborPlan,
         buffer: &mut [u8],
-        reset: &mut Vec<u8>,
+        reply: &mut Vec<u8>,
     ) -> Heard {
         let mut heard = Heard::default();
-        each(&self.presence, buffer, |frame| {
+        self.presence.each(buffer, |frame| {
             if let Some(mac) = presence::answer(frame, plan.on_link()) {
                 heard.mac = Some(mac);
                 heard.is_answered |= self.replies.is_none();
@@ -74,11 +85,15 @@ impl Way {
         });
         if let Some(replies) = &self.replies {
             let ends = (self.source, plan.address);
-            each(replies, buffer, |frame| {
-                if presence::is_accepted(frame, ends, reset) {
+            replies.each(buffer, |frame| {
+                if let Some(page) = &mut self.page {
+                    let status = page.hear(frame, reply);
+                    heard.is_answered |= status.is_some_and(|status| WELL.contains(&status));
+                    self.http_status = status.or(self.http_status);
+                    send(replies, reply);
+                } else if presence::is_accepted(frame, ends, reply) {
                     heard.is_answered = true;
-                    // Unsent, the host forgets the connection by itself.
-                    let _unsent = replies.send(reset);
+                    send(replies, reply);
                 }
                 heard.is_answered |= presence::is_echo(frame, ends.0, ends.1);
             });
@@ -90,23 +105,34 @@ impl Way {
     pub(super) fn ask(&self, plan: &NeighborPlan, known: Option<MacAddr>, frame: &mut Vec<u8>) {
         let asker = (self.device.mac, self.source);
         if presence::question(frame, asker, (known, plan.on_link())).is_ok() {
-            // An error is a question without an answer.
-            let _unsent = self.presence.send(frame);
+            send(&self.presence, frame);
         }
     }
 
     /// Asks whoever is tracked, which is at the neighbour `mac` or behind it, for more than that is on the link.
-    pub(super) fn call(&self, plan: &NeighborPlan, mac: MacAddr, number: u64, frame: &mut Vec<u8>) {
+    pub(super) fn call(
+        &mut self,
+        plan: &NeighborPlan,
+        mac: MacAddr,
+        number: u64,
+        frame: &mut Vec<u8>,
+    ) {
         let Some(replies) = &self.replies else {
             return;
         };
+        let number = self.first.wrapping_add(number);
+        if let Some(page) = &mut self.page {
+            page.give_up(frame);
+            page.awaits(number);
+            send(replies, frame);
+        }
         let (asker, host) = ((self.device.mac, self.source), (mac, plan.address));
         let written = match plan.tcp_port {
             None => presence::ping(frame, asker, host, number),
             Some(port) => presence::connect(frame, asker, host, (port, number)),
         };
         if written.is_ok() {
-            let _unsent = replies.send(frame);
+            send(replies, frame);
         }
     }
 
@@ -117,12 +143,9 @@ impl Way {
     }
 }
 
-fn each(port: &FramePort, buffer: &mut [u8], mut take: impl FnMut(&[u8])) {
-    for _ in 0..BATCH {
-        // Nothing there, or a device that went down: what it means shows when nobody answers.
-        let Ok(length) = port.receive(buffer) else {
-            return;
-        };
-        take(buffer.get(..length).unwrap_or(&[]));
+/// What cannot be sent is a question without an answer, or a connection that the host forgets by itself.
+fn send(port: &FramePort, frame: &[u8]) {
+    if !frame.is_empty() {
+        let _unsent = port.send(frame);
     }
 }

@@ -66,16 +66,26 @@ fn nodes(group: &RedundancyGroup) -> impl Iterator<Item = [String; 10]> {
     group.nodes.iter().map(row)
 }
 
+/// Who is asked, and for what.
+fn who(neighbor: &TrackedNeighbor) -> String {
+    let words = [
+        Some(neighbor.address.clone()),
+        neighbor.tcp_port.map(|port| format!("tcp {port}")),
+        neighbor.http_path.clone(),
+        neighbor
+            .http_status
+            .map(|status| format!("(last {status})")),
+    ];
+    words.into_iter().flatten().collect::<Vec<_>>().join(" ")
+}
+
 fn tracked(groups: &[RedundancyGroup], rows: Rows) -> String {
     let row = |group: &RedundancyGroup, neighbor: &TrackedNeighbor| {
         let bfd = neighbor.bfd.as_ref();
         let detection = bfd.and_then(|bfd| bfd.detection_time_us);
         [
             group.name.clone(),
-            match neighbor.tcp_port {
-                Some(port) => format!("{} tcp {port}", neighbor.address),
-                None => neighbor.address.clone(),
-            },
+            who(neighbor),
             or_unknown(neighbor.gateway.as_ref()),
             neighbor.device.clone(),
             neighbor.weight.to_string(),

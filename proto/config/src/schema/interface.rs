@@ -65,8 +65,9 @@ pub static VRID: Leaf = Leaf::new(
 /// Election weight.
 pub static PRIORITY: Leaf = Leaf::new(
     "priority",
-    Kind::number(1, 254),
-    "Election weight, the higher one wins; same for all members of a group on one node.",
+    Kind::number(1, 255),
+    "Election weight, the higher one wins; same for all members of a group on one node. 255 makes a router of one node the \
+     owner of its addresses, which takes them from any other as soon as it runs.",
 )
 .default("100")
 .disturbs(Disturbs::Restart);
@@ -115,6 +116,45 @@ pub static MAX_GARP_INTERVAL: Leaf = Leaf::new(
 .unit("s")
 .disturbs(Disturbs::Failover);
 
+/// Who keeps the role of two that have it.
+pub static USE_UPTIME_TIEBREAKER: Leaf = Leaf::new(
+    "use-uptime-tiebreaker",
+    Kind::Flag,
+    "When an HA link shows that both nodes are active and have the same priority, the one that has run for longer stays, and not the one \
+     that took the role last. Same for all members of a group.",
+)
+.default("false")
+.disturbs(Disturbs::Restart);
+
+/// RFC 9568's `Accept_Mode`.
+pub static ACCEPT_MODE: Leaf = Leaf::new(
+    "accept-mode",
+    Kind::Flag,
+    "Whether the active node answers what is sent to the virtual addresses themselves, such as pings. ARP, Neighbor Discovery \
+     and sessions are not affected. Same on both nodes.",
+)
+.default("true")
+.disturbs(Disturbs::Interface);
+
+/// Key of a unicast peer.
+pub static PEER_ADDRESS: Leaf = Leaf::new(
+    "ip-address",
+    Kind::Address,
+    "The other router's own address on this link; of the other node, its utility-ip-address.",
+)
+.required()
+.disturbs(Disturbs::Failover);
+
+/// A router that gets advertisements of its own.
+pub static UNICAST_PEER: Branch = Branch {
+    name: "unicast-peer",
+    keys: &[&PEER_ADDRESS],
+    items: &[],
+    since: "0.1",
+    help: "A router to which advertisements are sent directly, where the network carries no multicast. With one or more of an \
+           address family, none of that family goes to the multicast group.",
+};
+
 /// The virtual router.
 pub static VRRP: Branch = Branch {
     name: "vrrp",
@@ -127,6 +167,9 @@ pub static VRRP: Branch = Branch {
         Item::Leaf(&PREEMPT),
         Item::Leaf(&USE_PHYSICAL_ADDRESS),
         Item::Leaf(&MAX_GARP_INTERVAL),
+        Item::Leaf(&USE_UPTIME_TIEBREAKER),
+        Item::Leaf(&ACCEPT_MODE),
+        Item::Branch(&UNICAST_PEER),
     ],
     since: "0.1",
     help: "The virtual router (RFC 9568) that owns the port's addresses, IPv4 and IPv6 alike.",

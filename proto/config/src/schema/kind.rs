@@ -41,6 +41,8 @@ pub enum Kind {
     Mac,
     /// A tenant, a prefix, or `tenant@prefix`.
     Source,
+    /// What follows the host in a URL (RFC 9112 §3.2.1).
+    Path,
 }
 
 /// Why a text is not a value of its kind, and what would be one.
@@ -97,6 +99,7 @@ impl Kind {
             }),
             Self::Mac => check_mac(text),
             Self::Source => check_source(text),
+            Self::Path => check_path(text),
         }
     }
 
@@ -116,8 +119,21 @@ impl Kind {
             Self::Address => "IP address".to_owned(),
             Self::Mac => "MAC address".to_owned(),
             Self::Source => "tenant, prefix, tenant@prefix".to_owned(),
+            Self::Path => "path of a URL".to_owned(),
         }
     }
+}
+
+/// With 255 characters a request fits the smallest segment that a TCP has to take.
+fn check_path(text: &str) -> Result<(), Fault> {
+    let is_plain = text.bytes().all(|byte| byte.is_ascii_graphic());
+    if text.starts_with('/') && text.len() <= 255 && is_plain {
+        return Ok(());
+    }
+    Err(Fault::new(
+        "it is not the path of a URL",
+        "type one such as /health: up to 255 characters of ASCII, with %20 for a space",
+    ))
 }
 
 fn check_number(text: &str, min: u64, max: u64, step: u64) -> Result<(), Fault> {

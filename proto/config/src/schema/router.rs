@@ -57,6 +57,15 @@ pub static TRACK_TCP_PORT: Leaf = Leaf::new(
 )
 .disturbs(Disturbs::Failover);
 
+/// The page that has to be served.
+pub static TRACK_HTTP_PATH: Leaf = Leaf::new(
+    "http-path",
+    Kind::Path,
+    "A page that is asked for on that connection, by GET and without TLS. The service counts as reached while the status is 200 \
+     to 399.",
+)
+.disturbs(Disturbs::Failover);
+
 /// What a neighbour is worth.
 pub static TRACK_WEIGHT: Leaf = Leaf::new(
     "weight",
@@ -127,6 +136,7 @@ pub static TRACK: Branch = Branch {
         Item::Leaf(&TRACK_WEIGHT),
         Item::Leaf(&TRACK_GATEWAY),
         Item::Leaf(&TRACK_TCP_PORT),
+        Item::Leaf(&TRACK_HTTP_PATH),
         Item::Branch(&BFD),
     ],
     since: "0.1",

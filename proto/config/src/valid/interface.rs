@@ -17,6 +17,8 @@ pub struct DeviceInterface {
     pub shared_phys_address: Option<MacAddr>,
     /// The virtual router that answers for its addresses; `None` when it is not shared.
     pub vrrp: Option<Vrrp>,
+    /// Routers on its link that get advertisements of their own, in place of their family's multicast group.
+    pub unicast_peers: Vec<IpAddr>,
     /// Its logical interfaces.
     pub network_interfaces: Vec<NetworkInterface>,
 }
@@ -46,10 +48,11 @@ impl DeviceInterface {
 /// A virtual router (RFC 9568) on a device-interface, for IPv4 and IPv6 alike.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "each is a leaf of its own")]
 pub struct Vrrp {
     /// Its identifier on the link.
     pub vrid: Vrid,
-    /// Election weight, 1 to 254; the higher one wins.
+    /// Election weight, 1 to 255; the higher one wins. Only a router of one node has [`Vrrp::OWNER`].
     pub priority: u8,
     /// Time between two advertisements, 10 ms to 40.95 s in steps of 10 ms.
     pub interval: Duration,
@@ -59,6 +62,15 @@ pub struct Vrrp {
     pub use_physical_address: bool,
     /// The longest time between two announcements of the addresses.
     pub max_garp_interval: Duration,
+    /// Of two active nodes with one priority, the one stays that has run for longer.
+    pub use_uptime_tiebreaker: bool,
+    /// Packets to the virtual addresses themselves are answered.
+    pub accept_mode: bool,
+}
+
+impl Vrrp {
+    /// The priority of the router that the addresses belong to (RFC 9568 §5.2.4).
+    pub const OWNER: u8 = 255;
 }
 
 /// A logical interface.

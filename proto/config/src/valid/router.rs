@@ -79,7 +79,7 @@ pub enum RevertPolicy {
 }
 
 /// A neighbour on a shared interface, or a host behind one, which a node must reach to be worth its whole priority.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Tracked {
     /// Its address, in a subnet of a member unless there is a gateway.
@@ -88,6 +88,8 @@ pub struct Tracked {
     pub gateway: Option<IpAddr>,
     /// The service that has to accept connections there.
     pub tcp_port: Option<u16>,
+    /// The page that it has to serve.
+    pub http_path: Option<String>,
     /// What is taken from the priority without it, 1 to 253.
     pub weight: u8,
     /// How BFD is spoken with it; `None` for not at all.

@@ -5,7 +5,7 @@ use super::{revert, tracking};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::Leaf;
-use crate::schema::interface::{ADVERTISEMENT_INTERVAL, PREEMPT, PRIORITY};
+use crate::schema::interface::{ADVERTISEMENT_INTERVAL, PREEMPT, PRIORITY, USE_UPTIME_TIEBREAKER};
 use crate::schema::router::{MEMBER, MEMBER_DEVICE, MEMBER_NODE, REDUNDANCY_GROUP, REVERT};
 use crate::value::same;
 
@@ -126,6 +126,7 @@ fn check_agreement(members: &[(&Block, &Device<'_>)], findings: &mut Findings) {
         if let Some((_, other)) = on_node {
             compare(&PRIORITY, other, device, findings);
             compare(&PREEMPT, other, device, findings);
+            compare(&USE_UPTIME_TIEBREAKER, other, device, findings);
             compare_intervals(other, device, findings);
         }
     }

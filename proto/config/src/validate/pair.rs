@@ -6,8 +6,8 @@ use super::view::{Device, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::interface::{
-    ADVERTISEMENT_INTERVAL, NETWORK_INTERFACE, PREEMPT, SHARED_PHYS_ADDRESS, USE_PHYSICAL_ADDRESS,
-    UTILITY_IP_ADDRESS, VRID,
+    ACCEPT_MODE, ADVERTISEMENT_INTERVAL, NETWORK_INTERFACE, PREEMPT, SHARED_PHYS_ADDRESS,
+    USE_PHYSICAL_ADDRESS, USE_UPTIME_TIEBREAKER, UTILITY_IP_ADDRESS, VRID,
 };
 use crate::schema::{Item, Leaf};
 use crate::value::{canonical_keys, same};
@@ -55,7 +55,13 @@ fn report_lone_half(
 
 fn compare(device: &Device<'_>, other: &Device<'_>, findings: &mut Findings) {
     if let (Some(vrrp), Some(other_vrrp)) = (device.vrrp, other.vrrp) {
-        for leaf in [&ADVERTISEMENT_INTERVAL, &PREEMPT, &USE_PHYSICAL_ADDRESS] {
+        for leaf in [
+            &ADVERTISEMENT_INTERVAL,
+            &PREEMPT,
+            &USE_PHYSICAL_ADDRESS,
+            &USE_UPTIME_TIEBREAKER,
+            &ACCEPT_MODE,
+        ] {
             compare_leaf(vrrp, other_vrrp, leaf, findings);
         }
     }

@@ -10,7 +10,7 @@ use crate::findings::Findings;
 use crate::schema::Leaf;
 use crate::schema::interface::PRIORITY;
 use crate::schema::router::{
-    BFD, TRACK, TRACK_ADDRESS, TRACK_GATEWAY, TRACK_TCP_PORT, TRACK_WEIGHT,
+    BFD, TRACK, TRACK_ADDRESS, TRACK_GATEWAY, TRACK_HTTP_PATH, TRACK_TCP_PORT, TRACK_WEIGHT,
 };
 
 /// Each one is asked several times a second by both nodes.
@@ -34,13 +34,7 @@ pub(super) fn check(
         let Some(address) = tracked.peek(&TRACK_ADDRESS) else {
             continue;
         };
-        if tracked.words(&TRACK_TCP_PORT).next().is_some() && tracked.block(&BFD).is_some() {
-            findings.error(tracked.blame(
-                &TRACK_TCP_PORT,
-                "with BFD that alone says whether the neighbour is reached",
-                "take one of the two away",
-            ));
-        }
+        check_method(tracked, findings);
         if seen.insert(address) {
             match tracked.peek(&TRACK_GATEWAY) {
                 None => {
@@ -61,6 +55,25 @@ pub(super) fn check(
         }
     }
     check_weights(group, members, findings);
+}
+
+/// One way to ask, and a whole one.
+fn check_method(tracked: &Block, findings: &mut Findings) {
+    let has = |leaf| tracked.words(leaf).next().is_some();
+    if has(&TRACK_TCP_PORT) && tracked.block(&BFD).is_some() {
+        findings.error(tracked.blame(
+            &TRACK_TCP_PORT,
+            "with BFD that alone says whether the neighbour is reached",
+            "take one of the two away",
+        ));
+    }
+    if has(&TRACK_HTTP_PATH) && !has(&TRACK_TCP_PORT) {
+        findings.error(tracked.blame(
+            &TRACK_HTTP_PATH,
+            "nothing says on which port the page is served",
+            "add tcp-port, which is usually 80",
+        ));
+    }
 }
 
 /// A host behind a neighbour: somebody else's, on no network of ours, and able to answer.

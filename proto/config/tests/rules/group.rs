@@ -144,6 +144,21 @@ fn a_service_is_tracked_where_it_can_answer_and_without_bfd() {
 }
 
 #[test]
+fn a_page_is_tracked_on_a_port_and_by_a_path() {
+    let track = "R redundancy-group pair track 203.0.113.254";
+    let page = |path| Site::good().with(&format!("{track} http-path {path}"));
+    let port = format!("{track} tcp-port 80");
+    let leaf = " redundancy-group pair track 203.0.113.254 http-path";
+    page("/health?full=1").with(&port).is_good();
+    page("/").fails(&[(leaf, "on which port")]);
+    for wrong in ["health", "\"/a b\""] {
+        page(wrong)
+            .with(&port)
+            .fails(&[(leaf, "not the path of a URL")]);
+    }
+}
+
+#[test]
 fn a_host_behind_a_neighbour_is_tracked_where_it_can_answer() {
     let track = "R redundancy-group pair track";
     let site = Site::good()

@@ -18,6 +18,7 @@ mod pair;
 mod route;
 mod support;
 mod value;
+mod vrrp;
 
 use support::{Site, errors};
 
@@ -39,7 +40,7 @@ fn every_error_comes_out_at_once_in_the_order_of_the_file() {
         .without("authority name")
         .with("A device-interface lan network-interface lan mtu 100000")
         .with("B device-interface lan network-interface lan mtu 100000")
-        .with("B device-interface wan vrrp priority 255")
+        .with("B device-interface wan vrrp priority 256")
         .with("R service-route other service-name nothing")
         .with("R service-route other use-learned-routes true");
     errors(
@@ -56,7 +57,7 @@ fn every_error_comes_out_at_once_in_the_order_of_the_file() {
             ),
             (
                 "authority router pair node b device-interface wan vrrp priority",
-                "outside 1–254",
+                "outside 1–255",
             ),
             (
                 "authority router pair service-route other service-name",
@@ -76,7 +77,7 @@ fn a_problem_says_where_what_why_and_what_next() {
         text,
         format!(
             "{line}:72: error: authority router pair node a device-interface lan vrrp priority '0': \
-             it is outside 1–254; type a number from 1 to 254"
+             it is outside 1–255; type a number from 1 to 255"
         )
     );
 }

@@ -27,12 +27,12 @@ const WRONG_VALUES: &[(&str, &str, &str)] = &[
     (
         "A device-interface lan vrrp priority 0",
         " node a device-interface lan vrrp priority",
-        "outside 1–254",
+        "outside 1–255",
     ),
     (
-        "A device-interface lan vrrp priority 255",
+        "A device-interface lan vrrp priority 256",
         " node a device-interface lan vrrp priority",
-        "outside 1–254",
+        "outside 1–255",
     ),
     (
         "A device-interface lan vrrp priority ten",

@@ -4,6 +4,7 @@
 use super::shared::{endpoint, repair_ipv4, sums};
 use types::{FlowKey, Protocol};
 use wire::packet::{IpPacket, Payload, parse};
+use wire::presence::{CALLERS, Page};
 use wire::{Frame, build, icmp, rewrite};
 
 /// One input.
@@ -21,6 +22,7 @@ pub fn run(data: &[u8]) {
     let layout = packet.layout;
     assert!(layout.l3 < layout.l4 && layout.l4 <= layout.end && layout.end <= frame.len());
     answers(&frame, &packet);
+    as_page(&frame, &packet);
     let Some(src) = endpoint(&mut tail, packet.src) else {
         return;
     };
@@ -115,4 +117,25 @@ fn assert_intact(frame: &[u8]) {
     };
     let Protocol(protocol) = packet.protocol;
     assert_eq!(sums(packet.src, packet.dst, protocol, message), 0);
+}
+
+/// The segment as a tracked web server's first one, after it has accepted the connection: what goes back is a frame.
+fn as_page(frame: &[u8], packet: &IpPacket) {
+    let Payload::Tcp { src_port, seq, .. } = packet.payload else {
+        return;
+    };
+    let l4 = packet.layout.l4;
+    let mut answer = frame.to_vec();
+    answer[l4 + 2..l4 + 4].copy_from_slice(&CALLERS.start().to_be_bytes());
+    let mut accepted = answer.clone();
+    accepted[l4 + 4..l4 + 8].copy_from_slice(&seq.wrapping_sub(1).to_be_bytes());
+    accepted[l4 + 8..l4 + 12].copy_from_slice(&1_u32.to_be_bytes());
+    accepted[l4 + 13] = 0x12;
+    let mut page = Page::new(packet.dst, (packet.src, src_port).into(), "/");
+    let mut reply = Vec::new();
+    page.awaits(0);
+    for frame in [accepted, answer] {
+        page.hear(&frame, &mut reply);
+        assert!(reply.is_empty() || parse(&reply).is_ok());
+    }
 }

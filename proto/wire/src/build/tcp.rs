@@ -1,4 +1,4 @@
-//! TCP segments without data: telling a TCP that its connection does not exist here, and asking for one.
+//! TCP segments of our own: telling a TCP that its connection does not exist here, asking for one, and asking on it.
 
 use std::net::IpAddr;
 
@@ -7,6 +7,9 @@ use types::{MacAddr, Protocol};
 use super::{Covers, Envelope, TTL};
 use crate::packet::{IpPacket, Payload};
 use crate::tcp::{self, TcpFlags};
+
+/// Enough for the beginning of an answer: the segment that every TCP may send (RFC 9293 §3.7.1).
+const WINDOW: u16 = 536;
 
 /// Writes the reset that answers a segment of no known connection (RFC 9293 §3.10.7.1), back to the
 /// neighbour that the frame came from. Says whether there is one: a reset, a fragment, a segment to
@@ -44,7 +47,33 @@ fn answer(out: &mut Vec<u8>, packet: &IpPacket) -> Option<()> {
             TcpFlags::RST.with(TcpFlags::ACK),
         )
     };
-    let envelope = Envelope {
+    segment(
+        &back_to(packet),
+        (dst_port, src_port),
+        (seq, ack, flags),
+        &[],
+        out,
+    )
+}
+
+/// Writes what ends the handshake that `accepted` is the second step of, and carries `data`.
+pub(crate) fn tcp_request(out: &mut Vec<u8>, accepted: &IpPacket, data: &[u8]) -> Option<()> {
+    let Payload::Tcp {
+        src_port,
+        dst_port,
+        seq,
+        ack,
+        ..
+    } = accepted.payload
+    else {
+        return None;
+    };
+    let numbers = (ack, seq.wrapping_add(1), TcpFlags::ACK.with(TcpFlags::PSH));
+    segment(&back_to(accepted), (dst_port, src_port), numbers, data, out)
+}
+
+const fn back_to(packet: &IpPacket) -> Envelope {
+    Envelope {
         dst_mac: packet.src_mac,
         src_mac: packet.dst_mac,
         src: packet.dst,
@@ -52,8 +81,7 @@ fn answer(out: &mut Vec<u8>, packet: &IpPacket) -> Option<()> {
         protocol: Protocol::TCP,
         tos: 0,
         ttl: TTL,
-    };
-    segment(&envelope, (dst_port, src_port), (seq, ack, flags), out)
+    }
 }
 
 /// Writes what asks `to` for a connection, whose MAC address may be that of the way to it. `None` when the addresses are of two
@@ -74,22 +102,24 @@ pub(crate) fn tcp_syn(
         tos: 0,
         ttl: TTL,
     };
-    segment(&envelope, ports, (seq, 0, TcpFlags::SYN), out)
+    segment(&envelope, ports, (seq, 0, TcpFlags::SYN), &[], out)
 }
 
 fn segment(
     envelope: &Envelope,
     (src_port, dst_port): (u16, u16),
     (seq, ack, flags): (u32, u32, TcpFlags),
+    data: &[u8],
     out: &mut Vec<u8>,
 ) -> Option<()> {
-    envelope.write(20, out)?;
+    envelope.write(u16::try_from(tcp::HEADER_LEN + data.len()).ok()?, out)?;
     out.extend_from_slice(&src_port.to_be_bytes());
     out.extend_from_slice(&dst_port.to_be_bytes());
     out.extend_from_slice(&seq.to_be_bytes());
     out.extend_from_slice(&ack.to_be_bytes());
-    // Five words of header; a window for a byte, no checksum yet and no urgent pointer.
-    let window = u8::from(flags.syn());
-    out.extend_from_slice(&[0x50, flags.0, 0, window, 0, 0, 0, 0]);
+    // Five words of header; the window, no checksum yet and no urgent pointer.
+    let [high, low] = if flags.rst() { 0 } else { WINDOW }.to_be_bytes();
+    out.extend_from_slice(&[0x50, flags.0, high, low, 0, 0, 0, 0]);
+    out.extend_from_slice(data);
     envelope.seal(tcp::CHECKSUM, Covers::PseudoHeader, out)
 }

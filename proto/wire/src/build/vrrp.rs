@@ -5,6 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use types::{MacAddr, Protocol};
 
 use super::{Covers, Envelope, TOS_CONTROL};
+use crate::bytes::put16;
+use crate::packet::{self, Frame, Payload};
 use crate::vrrp::{self, CHECKSUM, ChecksumForm, GROUP_V4, GROUP_V6, HEADER_LEN, Header, TTL};
 
 /// More addresses than the count's eight bits can say.
@@ -32,10 +34,7 @@ pub fn vrrp_advertisement_v4(
         tos: TOS_CONTROL,
         ttl: TTL,
     };
-    let covers = match form {
-        ChecksumForm::Message => Covers::Message,
-        ChecksumForm::PseudoHeader => Covers::PseudoHeader,
-    };
+    let covers = covers(envelope.src, form);
     let octets = addresses.iter().map(Ipv4Addr::octets);
     frame(out, &envelope, header, octets, covers)
 }
@@ -62,6 +61,42 @@ pub fn vrrp_advertisement_v6(
     };
     let octets = addresses.iter().map(Ipv6Addr::octets);
     frame(out, &envelope, header, octets, Covers::PseudoHeader)
+}
+
+/// The same `advertisement` for one router instead of the group, as keepalived's `unicast_peer` sends and expects it: nothing
+/// differs but the destination, also in the pseudo-header. `None` if it is no advertisement, or of the other family.
+pub fn vrrp_unicast(
+    out: &mut Vec<u8>,
+    advertisement: &[u8],
+    (dst_mac, dst): (MacAddr, IpAddr),
+    form: ChecksumForm,
+) -> Option<()> {
+    let Frame::Ip(packet) = packet::parse(advertisement).ok()? else {
+        return None;
+    };
+    let message = advertisement.get(packet.layout.l4..packet.layout.end);
+    let message = message.filter(|_| packet.payload == Payload::Vrrp)?;
+    let envelope = Envelope {
+        dst_mac,
+        src_mac: packet.src_mac,
+        src: packet.src,
+        dst,
+        protocol: Protocol::VRRP,
+        tos: TOS_CONTROL,
+        ttl: TTL,
+    };
+    envelope.write(u16::try_from(message.len()).ok()?, out)?;
+    out.extend_from_slice(message);
+    put16(out, envelope.message_at() + CHECKSUM, 0)?;
+    envelope.seal(CHECKSUM, covers(dst, form), out)
+}
+
+/// RFC 9568 §5.2.8; routers differ over IPv4 alone.
+const fn covers(family: IpAddr, form: ChecksumForm) -> Covers {
+    match (family, form) {
+        (IpAddr::V4(_), ChecksumForm::Message) => Covers::Message,
+        (IpAddr::V4(_), ChecksumForm::PseudoHeader) | (IpAddr::V6(_), _) => Covers::PseudoHeader,
+    }
 }
 
 fn frame<const N: usize>(

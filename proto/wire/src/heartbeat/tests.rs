@@ -90,7 +90,7 @@ fn any_datagram() -> impl Strategy<Value = Datagram> {
     let echo = proptest::option::of((1..=u64::MAX, any::<u64>(), any::<u64>()));
     let sources = proptest::collection::vec(any::<IpAddr>(), 0..=MAX_SOURCES);
     (
-        (1_u8..=255, state, 1_u8..255, any::<u64>(), 1..=u32::MAX),
+        (1_u8..=255, state, 1_u8..=255, any::<u64>(), 1..=u32::MAX),
         (1..=u64::MAX, any::<u64>(), any::<u64>(), echo, sources),
         (any::<u16>(), any_parting()),
     )

@@ -102,7 +102,7 @@ impl Group {
         self.highest = self.highest.max(claim.epoch);
         if claim.state == PeerState::Active {
             let verdict = election::by_epoch(epoch, claim.epoch);
-            match (self.links_down().cmp(&claim.links_down()), verdict) {
+            match (self.precedence(&claim), verdict) {
                 (Ordering::Greater, _) => self.yield_all(Cause::BetterPeer(claim.node), now),
                 (Ordering::Less, Verdict::Yield) => {
                     let mut actions = self.raise_epoch(epoch);
@@ -130,6 +130,20 @@ impl Group {
                 actions.extend(self.speak_again());
             }
             actions
+        }
+    }
+
+    /// Who comes first of two that are Active, whatever their epochs are; `Less` is this node.
+    ///
+    /// Uptime never makes a node give way: the senior claims a higher epoch, and that does. So one of them stays, also while only
+    /// one was told to use it, and whatever their clocks say, since both compare the same two numbers.
+    fn precedence(&self, claim: &PeerClaim) -> Ordering {
+        let is_tie = (self.plan.priority, self.lost()) == (claim.priority, claim.lost);
+        let is_senior = self.plan.uptime_tiebreaker && self.plan.boot < claim.boot;
+        if is_tie && is_senior && !self.is_silent() {
+            Ordering::Less
+        } else {
+            self.links_down().cmp(&claim.links_down())
         }
     }
 

@@ -37,10 +37,14 @@ pub struct MemberPlan {
 pub struct GroupPlan {
     /// This node.
     pub node: NodeId,
-    /// Our weight in every member; the group has no owner, its addresses belong to both nodes.
+    /// Our weight in every member. No node of a pair is the owner: the addresses belong to both.
     pub priority: Priority,
     /// Whether a better priority takes the role from a living peer.
     pub preempt_mode: bool,
+    /// Whether, of two Active nodes with one priority, the one stays that has run for longer.
+    pub uptime_tiebreaker: bool,
+    /// When this process began, in nanoseconds of Unix time.
+    pub boot: u64,
     /// `Advertisement_Interval` of every member.
     pub interval: AdvertInterval,
     /// The virtual routers that share one fate.
@@ -62,8 +66,8 @@ pub enum InvalidGroup {
     /// More members than a [`MemberId`] can number.
     #[error("{0} virtual routers are more than a redundancy group can have (255)")]
     TooManyMembers(usize),
-    /// 0 and 255 mean something else on the wire.
-    #[error("a redundancy group's priority is 1 to 254, not {0}")]
+    /// 0 means something else on the wire.
+    #[error("a redundancy group's priority is 1 to 255, not {0}")]
     ReservedPriority(Priority),
 }
 
@@ -92,6 +96,8 @@ pub struct PeerClaim {
     pub parting: Option<Parting>,
     /// Whether it hears our heartbeats, too.
     pub hears_us: bool,
+    /// When its process began, in nanoseconds of Unix time.
+    pub boot: u64,
 }
 
 /// What can happen to a group.

@@ -24,8 +24,7 @@ impl Group {
         match role {
             Role::Initialize => Vec::new(),
             Role::Backup(_) => {
-                // No router of a group is the owner, so that it does not become Active here.
-                member.drive(RouterEvent::Startup, now);
+                member.drive(RouterEvent::Listen, now);
                 self.tell_if_other_than(from, Cause::LinkRestored, now)
             }
             Role::Active { .. } => {

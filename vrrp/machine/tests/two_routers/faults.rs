@@ -91,10 +91,11 @@ proptest! {
     fn the_pair_forwards_whenever_it_can_and_agrees_when_it_can_talk(
         priorities in prop_oneof![Just([200, 110]), Just([110, 200]), Just([100, 100])],
         preempt in any::<bool>(),
+        by_uptime in any::<[bool; 2]>(),
         random in 1_u64..,
         script in proptest::collection::vec((pause(), fault()), 1..40),
     ) {
-        let mut trial = Trial::new(Setup { priorities, preempt, ..Setup::default() }, random);
+        let mut trial = Trial::new(Setup { priorities, preempt, by_uptime, ..Setup::default() }, random);
         for (millis, fault) in script {
             trial.run_for(Duration::from_millis(millis))?;
             trial.strike(fault);
@@ -189,6 +190,8 @@ impl Trial {
                 let id = u8::try_from(node + 1).unwrap();
                 let mut again = plan(id, self.setup.priorities[node]);
                 again.preempt_mode = self.setup.preempt;
+                again.uptime_tiebreaker = self.setup.by_uptime[node];
+                again.boot += world.now.as_nanos();
                 again.initial_epoch = self.kept[node];
                 world.restart(node, again);
             }

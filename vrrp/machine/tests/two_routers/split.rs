@@ -137,3 +137,31 @@ fn an_active_node_claims_anew_when_its_epoch_turns_out_to_be_old() {
     assert!(world.nodes[0].gate.unwrap() > forgotten);
     assert_eq!(world.outage + world.dual_active, Duration::ZERO);
 }
+
+#[test]
+fn by_uptime_the_senior_of_two_equals_stays_whoever_took_the_role_last() {
+    for (priorities, by_uptime, stays) in [
+        ([100, 100], [true, true], 0),
+        ([100, 100], [true, false], 0),
+        ([100, 100], [false, true], 1),
+        ([110, 100], [true, true], 1),
+    ] {
+        let mut world = World::new(&Setup {
+            priorities,
+            by_uptime,
+            ..Setup::default()
+        });
+        for node in [0, 1] {
+            world.start(node);
+            world.run_for(Duration::from_secs(1));
+        }
+        for is_cut in [true, false] {
+            world.forget();
+            (world.lan_cut, world.ha_cut) = ([is_cut; 2], is_cut);
+            world.run_for(Duration::from_secs(1));
+        }
+        assert_eq!(world.active(), [stays], "{priorities:?} {by_uptime:?}");
+        assert!(world.dual_active <= INTERVAL, "{:?}", world.dual_active);
+        assert_eq!(world.outage, Duration::ZERO);
+    }
+}

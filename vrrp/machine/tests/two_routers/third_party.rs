@@ -71,3 +71,25 @@ fn a_living_third_party_keeps_the_group_backup_when_the_peer_goes_silent() {
         assert_eq!(world.active(), Vec::<usize>::new());
     }
 }
+
+/// RFC 9568 §6.4.1, and §6.1: the owner preempts whatever the mode is.
+#[test]
+fn an_owner_takes_its_addresses_at_once_and_again_when_its_links_return() {
+    let mut world = World::new(&Setup {
+        priorities: [255, 100],
+        ..Setup::default()
+    });
+    world.start(0);
+    world.give(0, foreign(MemberId(0), 254));
+    world.run_for(Duration::ZERO);
+    assert_eq!(world.active(), [0]);
+    for up in [false, true] {
+        world.link(0, 1, up);
+        for _ in 0..10 {
+            world.give(0, foreign(MemberId(0), 254));
+            world.run_for(INTERVAL);
+        }
+        assert_eq!(world.active() == [0], up);
+    }
+    assert_eq!(world.nodes[0].group.effective_priority(), Priority::OWNER);
+}

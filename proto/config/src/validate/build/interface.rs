@@ -9,21 +9,26 @@ use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::authority::NAME;
 use crate::schema::interface::{
-    ADDRESS, ADVERTISEMENT_INTERVAL, GATEWAY, GLOBAL_ID, INTERFACE_NAME, INTERFACE_TENANT,
-    IP_ADDRESS, MAX_GARP_INTERVAL, MTU, NEIGHBORHOOD, NETWORK_INTERFACE, NETWORK_TYPE, PREEMPT,
-    PREFIX_LENGTH, PRIORITY, SHARED_PHYS_ADDRESS, SOURCE_NAT, USE_PHYSICAL_ADDRESS,
-    UTILITY_IP_ADDRESS, VRID,
+    ACCEPT_MODE, ADDRESS, ADVERTISEMENT_INTERVAL, GATEWAY, GLOBAL_ID, INTERFACE_NAME,
+    INTERFACE_TENANT, IP_ADDRESS, MAX_GARP_INTERVAL, MTU, NEIGHBORHOOD, NETWORK_INTERFACE,
+    NETWORK_TYPE, PEER_ADDRESS, PREEMPT, PREFIX_LENGTH, PRIORITY, SHARED_PHYS_ADDRESS, SOURCE_NAT,
+    UNICAST_PEER, USE_PHYSICAL_ADDRESS, USE_UPTIME_TIEBREAKER, UTILITY_IP_ADDRESS, VRID,
 };
 use crate::valid::{Address, DeviceInterface, NetworkInterface, Vrrp};
 use crate::validate::view;
 
 pub(super) fn device(device: &view::Device<'_>) -> Result<DeviceInterface, Problem> {
     let block = device.block;
+    let peers = device
+        .vrrp
+        .iter()
+        .flat_map(|vrrp| vrrp.blocks(&UNICAST_PEER));
     Ok(DeviceInterface {
         name: block.get(&NAME)?,
         interface_name: block.get(&INTERFACE_NAME)?,
         shared_phys_address: block.find(&SHARED_PHYS_ADDRESS)?,
         vrrp: device.vrrp.map(vrrp).transpose()?,
+        unicast_peers: each(peers, |peer| peer.get(&PEER_ADDRESS))?,
         network_interfaces: each(block.blocks(&NETWORK_INTERFACE), network_interface)?,
     })
 }
@@ -36,6 +41,8 @@ fn vrrp(block: &Block) -> Result<Vrrp, Problem> {
         preempt: block.get(&PREEMPT)?,
         use_physical_address: block.get(&USE_PHYSICAL_ADDRESS)?,
         max_garp_interval: Duration::from_secs(block.get(&MAX_GARP_INTERVAL)?),
+        use_uptime_tiebreaker: block.get(&USE_UPTIME_TIEBREAKER)?,
+        accept_mode: block.get(&ACCEPT_MODE)?,
     })
 }
 

@@ -17,8 +17,8 @@ use crate::schema::router::{
     GATEWAY_IP, HOLD_TIME, HOP_INTERFACE, HOP_INTERFACE_NODE, HOP_NODE, MAINTENANCE_MODE, MEMBER,
     MEMBER_DEVICE, MEMBER_NODE, MULTIPLIER, NEXT_HOP, NEXT_HOP_INTERFACE, REDUNDANCY_GROUP,
     REQUIRED_MIN_RX_INTERVAL, REVERT, REVERT_POLICY, ROUTING, SERVICE_NAME, SERVICE_ROUTE,
-    STATIC_NEXT_HOP, STATIC_ROUTE, TRACK, TRACK_ADDRESS, TRACK_GATEWAY, TRACK_TCP_PORT,
-    TRACK_WEIGHT, USE_LEARNED_ROUTES, WINDOW_HOURS, WINDOW_START,
+    STATIC_NEXT_HOP, STATIC_ROUTE, TRACK, TRACK_ADDRESS, TRACK_GATEWAY, TRACK_HTTP_PATH,
+    TRACK_TCP_PORT, TRACK_WEIGHT, USE_LEARNED_ROUTES, WINDOW_HOURS, WINDOW_START,
 };
 use crate::valid::{
     Bfd, Delivery, Member, NextHop, Node, NodeInterface, RedundancyGroup, Revert, Router,
@@ -64,6 +64,7 @@ fn group(block: &Block) -> Result<RedundancyGroup, Problem> {
             address: tracked.get(&TRACK_ADDRESS)?,
             gateway: tracked.find(&TRACK_GATEWAY)?,
             tcp_port: tracked.find(&TRACK_TCP_PORT)?,
+            http_path: tracked.find(&TRACK_HTTP_PATH)?,
             weight: tracked.get(&TRACK_WEIGHT)?,
             bfd: tracked.block(&BFD).map(bfd).transpose()?.flatten(),
         })

@@ -59,6 +59,8 @@ pub struct World {
 pub struct Setup {
     pub priorities: [u8; 2],
     pub preempt: bool,
+    /// Who uses the uptime tiebreaker; the first node has run for longer.
+    pub by_uptime: [bool; 2],
     pub start_hold: Duration,
 }
 
@@ -67,6 +69,7 @@ impl Default for Setup {
         Self {
             priorities: [200, 110],
             preempt: false,
+            by_uptime: [false; 2],
             start_hold: Duration::ZERO,
         }
     }
@@ -82,6 +85,8 @@ pub fn plan(node: u8, priority: u8) -> GroupPlan {
         node: NodeId(node),
         priority: Priority::configured(priority).unwrap(),
         preempt_mode: false,
+        uptime_tiebreaker: false,
+        boot: node.into(),
         interval: AdvertInterval::from_centiseconds(1).unwrap(),
         members: sources
             .iter()
@@ -102,6 +107,7 @@ impl World {
         let node = |id: u8, priority| Node {
             group: Group::new(GroupPlan {
                 preempt_mode: setup.preempt,
+                uptime_tiebreaker: setup.by_uptime[usize::from(id - 1)],
                 start_hold: setup.start_hold,
                 ..plan(id, priority)
             })

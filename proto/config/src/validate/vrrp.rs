@@ -1,0 +1,109 @@
+//! Virtual routers: who may own addresses, and that advertisements reach whoever would take over without them.
+
+use std::net::IpAddr;
+
+use super::address::check_host;
+use super::view::{Device, Router};
+use crate::candidate::Block;
+use crate::findings::Findings;
+use crate::schema::interface::{ACCEPT_MODE, PEER_ADDRESS, PRIORITY, UNICAST_PEER};
+use crate::schema::router::{REDUNDANCY_GROUP, TRACK};
+use crate::valid::Vrrp;
+
+/// Each one gets every advertisement, and is looked for once a second.
+const MOST_PEERS: usize = 8;
+
+pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
+    for device in router.devices() {
+        let Some(vrrp) = device.vrrp else { continue };
+        if vrrp.peek(&PRIORITY) == Some(Vrrp::OWNER) {
+            check_owner(router, vrrp, findings);
+        }
+        for peer in vrrp.blocks(&UNICAST_PEER) {
+            check_peer(device, peer, findings);
+        }
+        if let Some(peer) = vrrp.blocks(&UNICAST_PEER).nth(MOST_PEERS) {
+            findings.error(peer.complain(
+                format!("a virtual router has {MOST_PEERS} unicast peers at most"),
+                "keep those that can take its addresses over",
+            ));
+        }
+        if let Some(half) = router.other_half(device) {
+            check_half_hears(vrrp, half, findings);
+        }
+    }
+}
+
+/// RFC 9568 §6.1: an owner always has priority 255, always preempts and always accepts.
+fn check_owner(router: &Router<'_>, vrrp: &Block, findings: &mut Findings) {
+    let mut groups = router.block.blocks(&REDUNDANCY_GROUP);
+    if router.nodes.len() > 1 {
+        findings.error(vrrp.blame(
+            &PRIORITY,
+            "an owner takes the role as soon as it runs, before it has the other node's sessions",
+            "type 254 or less, and give the group a revert policy",
+        ));
+    } else if groups.any(|group| group.block(&TRACK).is_some()) {
+        findings.error(vrrp.blame(
+            &PRIORITY,
+            "nothing that is tracked may lower an owner's priority",
+            "type 254 or less with preempt true, or track nothing",
+        ));
+    } else if vrrp.peek(&ACCEPT_MODE) == Some(false) {
+        findings.error(vrrp.blame(
+            &ACCEPT_MODE,
+            "an owner always answers for its addresses",
+            "take it away, or type a priority of 254 or less",
+        ));
+    }
+}
+
+fn check_peer(device: &Device<'_>, peer: &Block, findings: &mut Findings) {
+    let (Some(address), Some(interface)) = (peer.peek(&PEER_ADDRESS), device.interfaces.first())
+    else {
+        return;
+    };
+    let (reason, next_step) = match interface.subnet_of(address) {
+        None => (
+            "it is in no subnet of this port, and advertisements are not routed",
+            "type the other router's address on this link",
+        ),
+        Some(_) if interface.owns(address) => (
+            "it is an address of this port itself",
+            "type the other router's own address",
+        ),
+        Some(_) if interface.lacks_own_address(address) => (
+            "this node has no address of its own there, to which the peer could send",
+            "give the shared address of that subnet a utility-ip-address",
+        ),
+        Some(subnet) => return check_host(peer, &PEER_ADDRESS, address, subnet, findings),
+    };
+    findings.error(peer.blame(&PEER_ADDRESS, reason, next_step));
+}
+
+/// A family with peers has no multicast, so the other node has to be one of them.
+fn check_half_hears(vrrp: &Block, half: &Device<'_>, findings: &mut Findings) {
+    let peers = vrrp
+        .blocks(&UNICAST_PEER)
+        .filter_map(|peer| peer.peek(&PEER_ADDRESS));
+    let (v4, v6): (Vec<IpAddr>, Vec<IpAddr>) = peers.partition(IpAddr::is_ipv4);
+    for (family, peers) in [("IPv4", v4), ("IPv6", v6)] {
+        let addresses = half
+            .interfaces
+            .iter()
+            .flat_map(|interface| &interface.addresses);
+        let mut own = addresses.filter_map(|address| address.utility);
+        if !peers.is_empty() && !own.any(|own| peers.contains(&own)) {
+            findings.error(vrrp.complain(
+                format!(
+                    "node {} is none of its {family} unicast peers, and would not hear it",
+                    half.node
+                ),
+                format!(
+                    "add unicast-peer with the utility-ip-address of {} there",
+                    half.name
+                ),
+            ));
+        }
+    }
+}
