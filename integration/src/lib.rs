@@ -7,6 +7,7 @@
 pub mod agreement;
 pub mod disk;
 pub mod founding;
+pub mod frr;
 pub mod icmp;
 pub mod memory;
 pub mod packages;

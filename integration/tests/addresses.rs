@@ -2,15 +2,17 @@
 
 mod support;
 
+use std::io;
+use std::net::IpAddr;
 use std::process::ExitCode;
 
-use anyhow::{Context as _, Result};
-use integration::sockets::frames_at;
+use anyhow::{Context as _, Result, ensure};
+use integration::sockets::{connect, frames_at, udp_to};
 use integration::{Files, Pair, wait};
 use lab::harness::{self, Case};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
-use lab::topology::pair_witness::LAN_GATEWAY;
+use lab::topology::pair_witness::{LAN_GATEWAY, LAN_GATEWAY_V6};
 use serde_json::Value;
 use support::Load;
 
@@ -28,6 +30,10 @@ const CASES: &[(&str, Case)] = &[
     (
         "a_host_with_the_gateway_s_address_is_named_and_contradicted",
         a_host_with_the_gateway_s_address_is_named_and_contradicted,
+    ),
+    (
+        "without_accept_mode_the_gateway_forwards_and_does_not_answer",
+        without_accept_mode_the_gateway_forwards_and_does_not_answer,
     ),
 ];
 
@@ -108,6 +114,35 @@ fn a_host_with_the_gateway_s_address_is_named_and_contradicted(sandbox: &Sandbox
         claim()?;
         Ok(announced()? >= before + MORE_THAN_A_START)
     })?;
+    load.everything_goes_on()?;
+    load.stop_unharmed()
+}
+
+/// RFC 9568 §6.4.3.
+fn without_accept_mode_the_gateway_forwards_and_does_not_answer(sandbox: &Sandbox) -> Result<()> {
+    const DISCARD: u16 = 9;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let client = &pair.network.client;
+    let answers = |address: IpAddr| {
+        let error = connect(client, (address, DISCARD).into()).err();
+        let kind = error.and_then(|error| Some(error.downcast::<io::Error>().ok()?.kind()));
+        kind == Some(io::ErrorKind::ConnectionRefused)
+    };
+    ensure!(answers(LAN_GATEWAY.into()));
+
+    let text = pair
+        .runs(active)?
+        .replace("vrid ", "accept-mode false\nvrid ");
+    pair.commit(active, &text)?.did("runs it.")?;
+    for gateway in [IpAddr::from(LAN_GATEWAY), LAN_GATEWAY_V6.into()] {
+        let before = pair.dropped(active, "not-accepted")?;
+        udp_to(client, (gateway, DISCARD).into())?.send(b"anybody?")?;
+        wait::until_true("it to be dropped", || {
+            Ok(pair.dropped(active, "not-accepted")? > before)
+        })?;
+    }
+    ensure!(answers(active.lan().into()), "the node's own address");
+    let load = Load::start(&pair, CONNECTIONS)?;
     load.everything_goes_on()?;
     load.stop_unharmed()
 }

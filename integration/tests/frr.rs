@@ -4,21 +4,19 @@
 
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr};
-use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode, Stdio};
+use std::process::ExitCode;
 
 use anyhow::{Result, ensure};
-use integration::packages::{installed, program};
+use integration::frr::Frr;
+use integration::packages::installed;
 use integration::{Files, Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{self, Case};
 use lab::host::Change;
 use lab::link::Cut;
-use lab::process::Process;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::{SERVER, SERVER_V6, net};
-use nix::mount::{MsFlags, mount};
 use serde_json::Value;
 
 const TANDEM: &str = env!("CARGO_BIN_EXE_tandem");
@@ -57,13 +55,11 @@ fn ends() -> Result<[(IpAddr, IpAddr); SESSIONS]> {
 
 fn bfdd_and_both_nodes_agree_on_a_session_in_both_families(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
-    pair.network
-        .server
-        .apply(&[Change::Up("lo"), Change::Address("lo", net(FAR, 32))])?;
+    let server = &pair.network.server;
+    server.apply(&[Change::Up("lo"), Change::Address("lo", net(FAR, 32))])?;
     // With BFD that alone counts.
-    let no_pings = "ipv4.icmp_echo_ignore_all";
-    pair.network.server.set(no_pings, "1")?;
-    let gateway = Frr::start(&pair)?;
+    server.set("ipv4.icmp_echo_ignore_all", "1")?;
+    let gateway = Frr::start(server, pair.directory(), "bfdd", &configuration()?)?;
     let mut text = pair.runs(active)?;
     let track = "config authority router pair redundancy-group pair track";
     let _infallible = writeln!(text, "{track} {FAR} gateway-ip {SERVER}");
@@ -78,7 +74,7 @@ fn bfdd_and_both_nodes_agree_on_a_session_in_both_families(sandbox: &Sandbox) ->
     }
     pair.commit(active, &text)?.is(0, &["is committed"])?;
 
-    gateway.says("all sessions to be up at their pace", |peer| {
+    says(&gateway, "all sessions to be up at their pace", |peer| {
         let timers = ["remote-transmit-interval", "remote-receive-interval"];
         peer.get("status") == Some(&"up".into())
             && timers.iter().all(|name| peer.get(name) == Some(&50.into()))
@@ -107,7 +103,7 @@ fn bfdd_and_both_nodes_agree_on_a_session_in_both_families(sandbox: &Sandbox) ->
     pair.network.cut(active, &wan, Cut::Silent)?;
     pair.active(active.other())?;
     pair.network.restore(active, &wan)?;
-    gateway.says("all sessions to be up again", |peer| {
+    says(&gateway, "all sessions to be up again", |peer| {
         peer.get("status") == Some(&"up".into())
     })?;
     pair.ready()?;
@@ -115,7 +111,7 @@ fn bfdd_and_both_nodes_agree_on_a_session_in_both_families(sandbox: &Sandbox) ->
     // Who stops is no failure.
     let left = own_addresses(active.other())?;
     pair.terminate(Member::Node(active.other()))?;
-    gateway.says("the node that stops to have said so", |peer| {
+    says(&gateway, "the node that stops to have said so", |peer| {
         let address = peer.get("peer").and_then(Value::as_str).unwrap_or_default();
         let has_left = left.iter().any(|left| left.to_string() == address);
         !has_left || peer.get("remote-diagnostic") == Some(&"administratively down".into())
@@ -130,89 +126,16 @@ fn own_addresses(side: Side) -> Result<[IpAddr; 2]> {
     })
 }
 
-/// zebra and bfdd at the server.
-struct Frr {
-    home: PathBuf,
-    _daemons: [Process; 2],
-}
-
-impl Frr {
-    fn start(pair: &Pair) -> Result<Self> {
-        let home = pair.directory().join("frr");
-        std::fs::create_dir_all(&home)?;
-        join_vty_group(&home)?;
-        std::fs::write(home.join("bfdd.conf"), configuration()?)?;
-        std::fs::write(home.join("zebra.conf"), "")?;
-        let daemon = |name: &str| -> Result<Process> {
-            let mut command = Command::new(program(name)?);
-            command
-                .args([
-                    "-u",
-                    "root",
-                    "-g",
-                    "root",
-                    "--log",
-                    "stdout",
-                    "--vty_socket",
-                ])
-                .arg(&home)
-                .arg("-z")
-                .arg(home.join("zserv"))
-                .arg("-i")
-                .arg(home.join(format!("{name}.pid")))
-                .arg("-f")
-                .arg(home.join(format!("{name}.conf")));
-            if name == "bfdd" {
-                command.arg("--bfdctl").arg(home.join("bfdctl"));
-            }
-            let log = home.join(format!("{name}.log"));
-            Ok(Process::start(&pair.network.server, name, command, &log)?)
-        };
-        let zebra = daemon("zebra")?;
-        wait::until_true("zebra to listen", || Ok(home.join("zserv").exists()))?;
-        let daemons = [zebra, daemon("bfdd")?];
-        Ok(Self {
-            home,
-            _daemons: daemons,
-        })
-    }
-
-    /// Waits until this is so of every session of bfdd.
-    fn says(&self, what: &str, is_so: impl Fn(&Value) -> bool) -> Result<()> {
-        wait::until(what, || {
-            let output = Command::new(program("vtysh")?)
-                .arg("--vty_socket")
-                .arg(&self.home)
-                .args(["-c", "show bfd peers json"])
-                .stdin(Stdio::null())
-                .output()?;
-            let peers: Vec<Value> = serde_json::from_slice(&output.stdout)?;
-            ensure!(
-                peers.len() == SESSIONS && peers.iter().all(&is_so),
-                "{peers:#?}"
-            );
-            Ok(Some(()))
-        })
-    }
-}
-
-/// FRR's daemons run only as a member of a group of Debian's, and this sandbox knows one user.
-fn join_vty_group(home: &Path) -> Result<()> {
-    let groups = std::fs::read_to_string("/etc/group")?;
-    let line = |line: &str| match line.strip_prefix("frrvty:") {
-        Some(_) => format!("{line},root\n"),
-        None => format!("{line}\n"),
-    };
-    let file = home.join("group");
-    std::fs::write(&file, groups.lines().map(line).collect::<String>())?;
-    let none = None::<&str>;
-    Ok(mount(
-        Some(&file),
-        "/etc/group",
-        none,
-        MsFlags::MS_BIND,
-        none,
-    )?)
+/// Waits until this is so of every session of bfdd.
+fn says(gateway: &Frr, what: &str, is_so: impl Fn(&Value) -> bool) -> Result<()> {
+    wait::until(what, || {
+        let peers = gateway.show("bfd peers")?;
+        ensure!(
+            peers.len() == SESSIONS && peers.iter().all(&is_so),
+            "{peers:#?}"
+        );
+        Ok(Some(()))
+    })
 }
 
 fn configuration() -> Result<String> {

@@ -1,28 +1,27 @@
-//! Others judge our frames: tshark reads them, keepalived shares a virtual router with us.
+//! Others judge our frames: tshark reads them, keepalived and FRR share a virtual router with us.
 //!
 //! Needs packages, therefore the feature `peers`: `cargo test -p node --features peers --test peers`.
 
-mod keepalived;
+mod other_router;
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::packages::{installed, program};
 use integration::sockets::{bulk, receive, tcp_pair, there_and_back, udp, udp_to};
 use integration::{Files, Pair, wait};
-use keepalived::{Other, Version};
 use lab::cluster::Member;
 use lab::harness::{self, Case};
 use lab::host::Host;
 use lab::process::Process;
 use lab::sandbox::Sandbox;
+use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT, CLIENT_V6, SERVER, SERVER_V6, WAN_ADDRESS};
-use lab::topology::{Arbiter, Side};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use other_router::{Keepalived, Vrrpd};
 use serde_json::Value;
 
 const TANDEM: &str = env!("CARGO_BIN_EXE_tandem");
@@ -34,15 +33,31 @@ const CASES: &[(&str, Case)] = &[
     ),
     (
         "keepalived_accepts_us_as_the_active_router",
-        keepalived_accepts_us_as_the_active_router,
+        other_router::accepts_us::<Keepalived>,
+    ),
+    (
+        "vrrpd_accepts_us_as_the_active_router",
+        other_router::accepts_us::<Vrrpd>,
     ),
     (
         "we_stand_by_for_keepalived_and_follow_when_it_resigns",
-        we_stand_by_for_keepalived_and_follow_when_it_resigns,
+        other_router::is_followed::<Keepalived>,
+    ),
+    (
+        "we_stand_by_for_vrrpd_and_follow_when_it_resigns",
+        other_router::is_followed::<Vrrpd>,
+    ),
+    (
+        "keepalived_and_we_hear_each_other_without_multicast",
+        other_router::is_heard_by_unicast,
+    ),
+    (
+        "an_owner_takes_its_addresses_from_keepalived",
+        other_router::gives_way_to_an_owner,
     ),
     (
         "a_router_that_speaks_the_older_version_is_named",
-        a_router_that_speaks_the_older_version_is_named,
+        other_router::is_named_for_its_older_version,
     ),
     (
         "where_the_program_is_first_packets_are_taken_at_the_driver",
@@ -115,87 +130,6 @@ fn tshark_reads_every_frame_without_a_complaint(sandbox: &Sandbox) -> Result<()>
 
     let complaints = capture.read(COMPLAINTS)?;
     ensure!(complaints.is_empty(), "tshark complains:\n{complaints}");
-    Ok(())
-}
-
-fn keepalived_accepts_us_as_the_active_router(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, SLOW)?;
-    pair.kill(Member::Node(active.other()))?;
-    let other = Other::start(&pair, "keepalived", Version::Three, 50)?;
-    other.wait_for(&["lan4", "lan6"], "BACKUP")?;
-
-    // It would replace a router that it does not hear after three of its intervals.
-    wait::throughout(INTERVAL * 20, || {
-        let log = other.log();
-        ensure!(
-            !log.contains("MASTER STATE"),
-            "keepalived took over:\n{log}"
-        );
-        ensure!(pair.ha(active)?.is_active(), "we gave way");
-        Ok(())
-    })?;
-    other.has_no_complaints()?;
-
-    // That it listened shows when we fall silent.
-    pair.kill(Member::Node(active))?;
-    other.wait_for(&["lan4", "lan6"], "MASTER")
-}
-
-fn we_stand_by_for_keepalived_and_follow_when_it_resigns(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::prepare(sandbox, TANDEM, SLOW)?;
-    let other = Other::start(&pair, "keepalived", Version::Three, 200)?;
-    other.wait_for(&["lan4", "lan6"], "MASTER")?;
-    for member in Member::ALL {
-        pair.start(member)?;
-    }
-    for side in Side::BOTH {
-        wait::until_true("our backups to hear keepalived", || {
-            let reply = pair.show(side, "vrrp")?;
-            let lan = virtual_routers(&reply, "lan");
-            Ok(lan.len() == 2
-                && lan
-                    .iter()
-                    .all(|router| count(router, "adverts_received") > 5))
-        })?;
-    }
-    wait::throughout(INTERVAL * 20, || {
-        for side in Side::BOTH {
-            ensure!(!pair.ha(side)?.is_active(), "{} took over", side.name());
-            let reply = pair.show(side, "vrrp")?;
-            for router in virtual_routers(&reply, "lan") {
-                ensure!(router.get("state").and_then(Value::as_str) == Some("backup"));
-                ensure!(count(router, "adverts_invalid") == 0, "{router}");
-            }
-        }
-        Ok(())
-    })?;
-    other.has_no_complaints()?;
-
-    other.resign()?;
-    let active = pair.ready()?;
-    let view = pair.active(active)?;
-    let cause = view.failovers.last().context("there is a film")?;
-    ensure!(
-        cause.cause == "the active router resigned",
-        "{}",
-        cause.cause
-    );
-    Ok(())
-}
-
-/// keepalived's default is version 2: whoever migrates meets it.
-fn a_router_that_speaks_the_older_version_is_named(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, SLOW)?;
-    let other = Other::start(&pair, "keepalived", Version::Two, 50)?;
-    // It hears nobody whom it understands.
-    other.wait_for(&["lan4"], "MASTER")?;
-    for side in Side::BOTH {
-        wait::until_true("the other router to be named", || {
-            let reply = pair.show(side, "ha")?.to_string();
-            Ok(reply.contains("192.0.2.4 speaks VRRPv2 for virtual router 10"))
-        })?;
-    }
-    ensure!(pair.ha(active)?.is_active(), "we gave way");
     Ok(())
 }
 
@@ -294,22 +228,6 @@ fn with_jumbo_lan(sandbox: &Sandbox, fast_path: &str) -> Result<(Pair, Side)> {
     Ok((pair, active))
 }
 
-/// keepalived counts in hundredths of a second, and so do both sides here.
-const INTERVAL: Duration = Duration::from_millis(100);
-
-/// Our side with that interval.
-const SLOW: Files<'static> = Files {
-    advertisement_ms: 100,
-    arbiter: Arbiter::Witness,
-    edit: &|_, text: &str| text.to_owned(),
-};
-
-fn virtual_routers<'a>(reply: &'a Value, interface: &str) -> Vec<&'a Value> {
-    let routers = reply.get("virtual_routers").and_then(Value::as_array);
-    let of = |router: &&Value| router.get("interface").and_then(Value::as_str) == Some(interface);
-    routers.into_iter().flatten().filter(of).collect()
-}
-
 fn count(object: &Value, name: &str) -> u64 {
     object.get(name).and_then(Value::as_u64).unwrap_or(0)
 }
@@ -382,4 +300,9 @@ impl Capture {
 }
 
 /// Programs and their Debian packages.
-const PROGRAMS: [(&str, &str); 2] = [("tshark", "tshark"), ("keepalived", "keepalived")];
+const PROGRAMS: [(&str, &str); 4] = [
+    ("tshark", "tshark"),
+    ("vrrpd", "frr"),
+    ("ip", "iproute2"),
+    ("keepalived", "keepalived"),
+];

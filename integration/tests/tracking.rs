@@ -1,6 +1,7 @@
 //! Neighbours that the active node should reach: a link that leads nowhere moves the role, a neighbour that is gone does not.
 
 mod support;
+mod web_server;
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::process::ExitCode;
@@ -20,6 +21,7 @@ use lab::traffic::BfdSpeaker;
 use runtime::Clock;
 use serde_json::Value;
 use support::Load;
+use web_server::WebServer;
 
 const TANDEM: &str = env!("CARGO_BIN_EXE_tandem");
 
@@ -55,6 +57,10 @@ const CASES: &[(&str, Case)] = &[
     (
         "a_service_is_reached_while_it_accepts_connections",
         a_service_is_reached_while_it_accepts_connections,
+    ),
+    (
+        "the_role_leaves_a_node_whose_page_is_not_served",
+        the_role_leaves_a_node_whose_page_is_not_served,
     ),
 ];
 
@@ -114,6 +120,29 @@ fn a_service_is_reached_while_it_accepts_connections(sandbox: &Sandbox) -> Resul
     // Neither node reaches it, so nothing moves.
     pair.active(active)?;
     pair.check_running()
+}
+
+/// Connections are accepted all the time.
+fn the_role_leaves_a_node_whose_page_is_not_served(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let server = WebServer::start(&pair.network.server)?;
+    let lines = [SERVER.to_string(), SERVER_V6.to_string()].map(|address| {
+        let track = format!("config authority router pair redundancy-group pair track {address}");
+        format!(
+            "{track} tcp-port {}\n{track} http-path /health\n",
+            server.port
+        )
+    });
+    pair.commit(active, &(pair.runs(active)? + &lines.concat()))?
+        .did("is committed")?;
+    for side in Side::BOTH {
+        tracked(&pair, side, "reached")?;
+    }
+    server.fail_for(active);
+    pair.active(active.other())?;
+    tracked(&pair, active, "lost")?;
+    pair.tell(active, &["show", "redundancy-groups"])?
+        .did("/health (last 503)")
 }
 
 /// Waits until a node says this of both addresses; gives its group.

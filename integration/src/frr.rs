@@ -1,0 +1,82 @@
+//! FRR in a host of the laboratory: zebra, and one daemon beside it.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context as _, Result};
+use lab::host::Host;
+use lab::process::Process;
+use nix::mount::{MsFlags, mount};
+use serde_json::Value;
+
+use crate::packages::program;
+use crate::wait;
+
+/// Its processes. Dropped, they are gone.
+#[derive(Debug)]
+pub struct Frr {
+    home: PathBuf,
+    /// The one beside zebra.
+    pub daemon: Process,
+    _zebra: Process,
+}
+
+impl Frr {
+    /// Starts the daemon `name` in `host`, with its files in a folder of `directory`.
+    pub fn start(host: &Host, directory: &Path, name: &str, configuration: &str) -> Result<Self> {
+        let home = directory.join("frr");
+        std::fs::create_dir_all(&home)?;
+        join_vty_group(&home)?;
+        let start = |name: &str, configuration: &str| -> Result<Process> {
+            let file = |kind| home.join(format!("{name}.{kind}"));
+            std::fs::write(file("conf"), configuration)?;
+            let mut command = Command::new(program(name)?);
+            command.args(["-u", "root", "-g", "root", "--log", "stdout"]);
+            command.arg("--vty_socket").arg(&home);
+            command.arg("-z").arg(home.join("zserv"));
+            command.arg("-i").arg(file("pid"));
+            command.arg("-f").arg(file("conf"));
+            if name == "bfdd" {
+                command.arg("--bfdctl").arg(home.join("bfdctl"));
+            }
+            Ok(Process::start(host, name, command, &file("log"))?)
+        };
+        let zebra = start("zebra", "")?;
+        wait::until_true("zebra to listen", || Ok(home.join("zserv").exists()))?;
+        Ok(Self {
+            daemon: start(name, configuration)?,
+            _zebra: zebra,
+            home,
+        })
+    }
+
+    /// The list that `show WHAT json` prints.
+    pub fn show(&self, what: &str) -> Result<Vec<Value>> {
+        let output = Command::new(program("vtysh")?)
+            .arg("--vty_socket")
+            .arg(&self.home)
+            .args(["-c", &format!("show {what} json")])
+            .stdin(Stdio::null())
+            .output()?;
+        serde_json::from_slice(&output.stdout).with_context(|| self.daemon.last_words(5))
+    }
+}
+
+/// FRR's daemons run only as a member of a group of Debian's, and this sandbox knows one user.
+fn join_vty_group(home: &Path) -> Result<()> {
+    let groups = std::fs::read_to_string("/etc/group")?;
+    let line = |line: &str| match line.strip_prefix("frrvty:") {
+        Some(_) => format!("{line},root\n"),
+        None => format!("{line}\n"),
+    };
+    let file = home.join("group");
+    std::fs::write(&file, groups.lines().map(line).collect::<String>())?;
+    let none = None::<&str>;
+    Ok(mount(
+        Some(&file),
+        "/etc/group",
+        none,
+        MsFlags::MS_BIND,
+        none,
+    )?)
+}

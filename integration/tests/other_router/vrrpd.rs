@@ -1,0 +1,69 @@
+//! FRR's vrrpd as another router on the LAN.
+
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use integration::Pair;
+use integration::frr::Frr;
+use integration::packages::program;
+use lab::host::Host;
+use lab::process::Process;
+use lab::topology::pair_witness::{LAN_GATEWAY, LAN_GATEWAY_V6};
+
+use super::{LINK_LOCAL, Router, plug_in};
+
+/// vrrpd in a host of its own.
+pub(crate) struct Vrrpd {
+    frr: Frr,
+    _host: Host,
+}
+
+impl Router for Vrrpd {
+    /// It makes no devices itself: each family needs one with the virtual MAC address.
+    fn start(pair: &Pair, priority: u8) -> Result<Self> {
+        let host = plug_in(pair, "vrrpd")?;
+        for (family, address) in [
+            (1, format!("{LAN_GATEWAY}/24")),
+            (2, format!("{LAN_GATEWAY_V6}/64")),
+        ] {
+            let device = format!("vrrp{family}");
+            for words in [
+                format!(
+                    "link add {device} link lan0 address 00:00:5e:00:0{family}:0a type macvlan mode bridge"
+                ),
+                format!("link set {device} addrgenmode random"),
+                format!("address add {address} dev {device}"),
+                format!("link set {device} up"),
+            ] {
+                let mut command = Command::new(program("ip")?);
+                command.args(words.split(' '));
+                ensure!(host.spawn(command)?.wait()?.success(), "ip {words}");
+            }
+        }
+        let configuration = format!(
+            "interface lan0
+ vrrp 10 version 3
+ vrrp 10 priority {priority}
+ vrrp 10 advertisement-interval 100
+ vrrp 10 ip {LAN_GATEWAY}
+ vrrp 10 ipv6 {LINK_LOCAL}
+ vrrp 10 ipv6 {LAN_GATEWAY_V6}
+"
+        );
+        let frr = Frr::start(&host, pair.directory(), "vrrpd", &configuration)?;
+        Ok(Self { frr, _host: host })
+    }
+
+    fn is(&self, state: &str) -> Result<()> {
+        let routers = self.frr.show("vrrp")?;
+        for family in ["/v4/status", "/v6/status"] {
+            let said = routers.first().and_then(|router| router.pointer(family));
+            ensure!(said == Some(&state.into()), "{routers:#?}");
+        }
+        Ok(())
+    }
+
+    fn process(&self) -> &Process {
+        &self.frr.daemon
+    }
+}
