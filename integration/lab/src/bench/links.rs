@@ -6,14 +6,14 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use clap::Args;
 use comfy_table::Table;
 use runtime::Clock;
 use serde_json::{Value, json};
 use types::Instant;
 
-use super::operators::{Clients, Notebook, explain};
+use super::operators::{Clients, DEADLINE, LOOK, Notebook, explain};
 use super::report::{Case, median, object, verdict};
 use crate::demo::stage::Stage;
 use crate::failure::Audience;
@@ -141,20 +141,48 @@ fn cut(stage: &Stage, number: u16) -> anyhow::Result<Range<Instant>> {
     }
     let ended = watch(stage.clock).end;
     network.restore_ha(side)?;
+    both_carry(stage)?;
     Ok(begun..ended)
+}
+
+/// Waits until heartbeats come on both links at both nodes. After a lost ARP request that takes a second, and the next cut
+/// would leave no link at all.
+fn both_carry(stage: &Stage) -> anyhow::Result<()> {
+    let deadline = stage.clock.now() + DEADLINE;
+    for side in Side::BOTH {
+        let heard = || figures(stage, side, "ha links", ("links", "heard"));
+        let before = heard()?;
+        while heard()?
+            .iter()
+            .zip(&before)
+            .any(|(now, before)| now == before)
+        {
+            ensure!(
+                stage.clock.now() < deadline,
+                "a link that was mended carries nothing"
+            );
+            std::thread::sleep(LOOK);
+        }
+    }
+    Ok(())
+}
+
+/// One `field` of each entry of a `list` that a node shows.
+fn figures(
+    stage: &Stage,
+    side: Side,
+    view: &str,
+    (list, field): (&str, &str),
+) -> anyhow::Result<Vec<u64>> {
+    let shown = stage.cluster.observer(side).show(view)?;
+    let entries = shown.get(list).and_then(Value::as_array);
+    let figures = entries.and_then(|all| all.iter().map(|one| one.get(field)?.as_u64()).collect());
+    figures.with_context(|| format!("'show {view}' has no {list} with '{field}'"))
 }
 
 /// All that counts elections and takeovers.
 fn standing(stage: &Stage, side: Side) -> anyhow::Result<String> {
-    let shown = stage.cluster.observer(side).show("cluster")?;
-    let groups = shown
-        .get("groups")
-        .and_then(Value::as_array)
-        .context("no groups")?;
-    let terms = groups.iter().map(|group| group.get("term")?.as_u64());
-    let terms: Vec<_> = terms
-        .collect::<Option<_>>()
-        .context("a group has no term")?;
+    let terms = figures(stage, side, "cluster", ("groups", "term"))?;
     Ok(format!(
         "terms {terms:?} and epoch {}",
         stage.ha(side)?.epoch
