@@ -51,6 +51,7 @@ pub(crate) struct Wires {
     cuts: Mutex<VecDeque<Cut>>,
     /// As long as it is set, nobody can be sent a snapshot, or be asked about one.
     no_snapshots: Mutex<bool>,
+    snapshots_begun: Mutex<usize>,
 }
 
 impl Wires {
@@ -125,10 +126,9 @@ impl Wires {
         self.carried.lock().clone()
     }
 
-    fn note(&self, from: NodeId, to: NodeId, message: impl FnOnce() -> Carried) {
-        if *self.recording.lock() {
-            self.carried.lock().push((from, to, message()));
-        }
+    /// How often somebody has set out to send a snapshot, whether or not anybody was there.
+    pub(crate) fn snapshots_begun(&self) -> usize {
+        *self.snapshots_begun.lock()
     }
 
     fn delay(&self, from: NodeId, to: NodeId) -> Duration {
@@ -139,6 +139,7 @@ impl Wires {
 }
 
 /// One member's end.
+#[derive(Clone)]
 struct Post {
     me: NodeId,
     ends: u64,
@@ -160,6 +161,14 @@ fn send(task: impl Future<Output = ()> + Send + 'static) {
 }
 
 impl Post {
+    /// Tasks of the consensus library outlive a member that was killed: what they say is not sent.
+    fn note(&self, to: NodeId, message: impl FnOnce() -> Carried) {
+        let wires = &self.wires;
+        if *wires.recording.lock() && wires.ends_of(self.me) == self.ends {
+            wires.carried.lock().push((self.me, to, message()));
+        }
+    }
+
     /// Whether this life and the one that `to` has now still last, whenever it is asked.
     fn both_live(&self, to: NodeId) -> impl Fn() -> bool + Clone + Send + Sync + 'static {
         let (wires, me, mine) = (Arc::clone(&self.wires), self.me, self.ends);
@@ -236,8 +245,7 @@ impl Transport for Post {
         question: Request,
         patience: Duration,
     ) -> BoxFuture<'_, Result<Reply, Failure>> {
-        self.wires
-            .note(self.me, to, || Carried::Call(question.clone()));
+        self.note(to, || Carried::Call(question.clone()));
         Box::pin(self.ask(to, patience, move |server| async move {
             server.call(question).await
         }))
@@ -249,7 +257,8 @@ impl Transport for Post {
         chunks: BoxStream<'static, SnapshotChunk>,
         patience: Duration,
     ) -> BoxFuture<'_, Result<Reply, Failure>> {
-        let (wires, me) = (Arc::clone(&self.wires), self.me);
+        let (wires, post) = (Arc::clone(&self.wires), self.clone());
+        *wires.snapshots_begun.lock() += 1;
         if *wires.no_snapshots.lock() {
             let unsent = Failure::Unsent("no snapshots now".to_owned());
             return Box::pin(std::future::ready(Err(unsent)));
@@ -257,7 +266,7 @@ impl Transport for Post {
         Box::pin(self.ask(to, patience, move |server| async move {
             let mut chunks = chunks;
             let first = chunks.next().await.unwrap();
-            wires.note(me, to, || Carried::Chunk(first.clone()));
+            post.note(to, || Carried::Chunk(first.clone()));
             let cut = if first.asks {
                 None
             } else {
@@ -284,7 +293,7 @@ impl Transport for Post {
             };
             let rest = rest.inspect(move |chunk| {
                 if let Ok(chunk) = chunk {
-                    wires.note(me, to, || Carried::Chunk(chunk.clone()));
+                    post.note(to, || Carried::Chunk(chunk.clone()));
                 }
             });
             server.snapshot(first, rest.boxed()).await
@@ -297,8 +306,7 @@ impl Transport for Post {
         question: HelloRequest,
         patience: Duration,
     ) -> BoxFuture<'_, Result<HelloReply, Failure>> {
-        self.wires
-            .note(self.me, to, || Carried::Hello(question.clone()));
+        self.note(to, || Carried::Hello(question.clone()));
         Box::pin(self.ask(to, patience, move |server| async move {
             server.hello(&question)
         }))
@@ -320,9 +328,9 @@ impl Streaming for Post {
         Box::pin(async move {
             let delay = self.wires.delay(self.me, to);
             let live = self.both_live(to);
-            let (wires, me) = (Arc::clone(&self.wires), self.me);
+            let post = self.clone();
             let questions = questions.map(move |question| {
-                wires.note(me, to, || Carried::Append(question.clone()));
+                post.note(to, || Carried::Append(question.clone()));
                 question
             });
             let questions = later(questions.boxed(), delay);
