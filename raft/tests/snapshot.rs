@@ -27,12 +27,15 @@ async fn loaded() -> Trio {
     trio
 }
 
+/// Opens the sessions `ids`, which follow all that there are.
 async fn open(trio: &Trio, ids: std::ops::Range<u128>) {
     let state = &trio.cluster(B).state;
+    let all = usize::try_from(ids.end).unwrap();
     state
         .publish(ids.map(|id| put(id, 1)).collect(), vec![])
         .unwrap();
-    eventually("the sessions are agreed on", || state.pending() == 0).await;
+    let are_agreed = || state.state().session_count() == all;
+    eventually("the sessions are agreed on", are_agreed).await;
     // Virtual time, in which whatever is still on its way arrives.
     tokio::time::sleep(std::time::Duration::from_millis(50)).await;
 }
@@ -86,6 +89,22 @@ fn a_node_that_is_left_alone_keeps_up_in_large_batches_and_does_not_hoard_them()
         returned(&trio).await;
         assert_eq!(trio.cluster(A).state.state().session_count(), 1_600);
         assert!(!streams(&trio).is_empty(), "all of it was still in the log");
+    });
+}
+
+#[test]
+fn no_snapshot_is_made_for_a_node_that_is_not_there() {
+    virtual_time().block_on(async {
+        let mut trio = loaded().await;
+        // Virtual time, until it is given up.
+        tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+        let before = trio.wires.snapshots_begun();
+        tokio::time::sleep(std::time::Duration::from_secs(10)).await;
+        assert_eq!(trio.wires.snapshots_begun(), before);
+
+        trio.start(A).await;
+        returned(&trio).await;
+        assert!(trio.wires.snapshots_begun() > before);
     });
 }
 

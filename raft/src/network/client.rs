@@ -73,6 +73,11 @@ impl Client {
             .ok_or_else(|| Failure::Unsent("no member has this number".to_owned()))
     }
 
+    /// Whether the member has been heard just now.
+    pub(super) fn is_there(&self) -> bool {
+        self.to.is_some_and(|node| self.local.is_there(node))
+    }
+
     /// Group and number of the member that is meant.
     pub(super) const fn line(&self) -> (GroupName, u64) {
         (self.group, self.header.target)

@@ -263,6 +263,11 @@ impl<G: Group> RaftNetworkV2<Types<G>> for GroupClient<G> {
     ) -> Result<SnapshotResponse<Types<G>>, StreamingError<Types<G>>> {
         if self.client.strip {
             G::strip_state(&mut snapshot.snapshot);
+        } else if !self.client.is_there() {
+            // The consensus asks again and again for as long as a node is away, and packing takes a processor from
+            // the only one that forwards.
+            let away = Failure::Unsent("the node is not heard".to_owned());
+            return Err(unreachable::<G>(&away).into());
         }
         let client = self.client.clone();
         let send = async move {

@@ -3,8 +3,8 @@
 //! As long as another node acknowledges what its leader says, nobody waits for the witness: it needs to
 //! hear of the leader often enough to protect it, and may learn of entries in larger pieces. As soon as
 //! that node falls silent the witness is half of the quorum, and hears everything at once. When that node
-//! stays away, no standby waits for sessions: then only the
-//! control group's entries, for which operators wait, are in a hurry.
+//! stays away, no standby waits for sessions: then only the control group's entries, for which operators
+//! wait, are in a hurry.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
