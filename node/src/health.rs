@@ -93,8 +93,8 @@ pub(crate) struct Watchman {
 struct Memory {
     /// When the tables were last seen equal.
     equal_at: Option<Instant>,
-    /// Since when committed entries wait to be applied.
-    behind_since: Option<Instant>,
+    /// An entry of the state group that waits to be applied, and when it was seen first.
+    awaited: Option<(u64, Instant)>,
     /// Since when another configuration is committed than runs.
     old_since: Option<Instant>,
     /// When the peer was last silent on every HA link: it may have been restarted, and is what it says since.
@@ -196,7 +196,7 @@ impl Watchman {
         }
         memory.equal_at = memory.equal_at.max(pair::proven_at(&drift));
         let proven = memory.equal_at.is_some_and(|at| now - at <= PROOF_HOLDS);
-        let lag = lag(&state, memory, now);
+        let lag = memory.lag(state.applied, state.last_log, now);
         let storage = self.cluster.control.storage();
         memory.room(&storage);
         let status = self.redundancy.as_ref().map(vrrp::Handle::status);
@@ -271,6 +271,16 @@ impl Watchman {
 }
 
 impl Memory {
+    /// How long an entry has waited. Under load there is always one that waits: that alone is no lag.
+    fn lag(&mut self, applied: u64, last_log: u64, now: Instant) -> Duration {
+        let still = self
+            .awaited
+            .filter(|(entry, _)| (applied + 1..=last_log).contains(entry));
+        self.awaited = still.or((applied < last_log).then_some((last_log, now)));
+        self.awaited
+            .map_or(Duration::ZERO, |(_, since)| now - since)
+    }
+
     /// The revision that runs. Between a commit and the moment at which it runs there is always a little time, in
     /// which nobody needs to hear that the standby is not ready.
     fn runs(&mut self, committed: Revision, running: Revision, now: Instant) -> Revision {
@@ -345,17 +355,23 @@ impl Memory {
     }
 }
 
-fn lag(state: &GroupStatus, memory: &mut Memory, now: Instant) -> Duration {
-    if state.applied >= state.last_log {
-        memory.behind_since = None;
-        return Duration::ZERO;
-    }
-    now - *memory.behind_since.get_or_insert(now)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn replication_is_late_by_its_oldest_entry_and_not_by_being_busy() {
+        let mut memory = Memory::default();
+        let at = |millis| Instant::START + Duration::from_millis(millis);
+        for entry in 1..=20 {
+            assert_eq!(
+                memory.lag(entry - 1, entry, at(entry * 200)),
+                Duration::ZERO
+            );
+        }
+        assert_eq!(memory.lag(19, 25, at(4_900)), Duration::from_millis(900));
+        assert_eq!(memory.lag(2, 2, at(5_000)), Duration::ZERO, "a new log");
+    }
 
     #[test]
     fn a_configuration_is_behind_when_it_stays_behind() {
