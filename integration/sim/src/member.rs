@@ -381,10 +381,13 @@ pub(crate) fn timing(propose: Millis, rtt: Millis) -> Timing {
     }
 }
 
-/// Short logs, so that members that were away meet snapshots as often as entries.
-pub(crate) fn limits(log: u64) -> Limits {
+/// Short logs, so that members that were away meet snapshots as often as entries. With a small `batch` these few
+/// sessions fill batches, and a lone node's log, as a busy router's do.
+pub(crate) fn limits(log: u64, batch: Option<usize>) -> Limits {
+    let usual = Limits::default();
     Limits {
         log,
-        ..Limits::default()
+        batch: batch.unwrap_or(usual.batch),
+        ..usual
     }
 }

@@ -43,6 +43,10 @@ pub use run::{Run, run, run_plain};
 const BUSY: u64 = 250;
 /// Runs with a witness far away, in a thousand.
 const FAR: u64 = 300;
+/// Runs with small batches, in a thousand.
+const NARROW: u64 = 150;
+/// Changes in such a batch.
+const SMALL_BATCH: usize = 3;
 
 /// A run that must not have happened.
 #[derive(Clone, Debug, Eq, PartialEq, serde::Serialize, thiserror::Error)]
@@ -128,14 +132,15 @@ impl World {
             Member::new(*id, *kind, disk, List::first(topology))
         });
         let rtt = distance(by_chance, origin.fork(9));
+        let is_busy = topology == Topology::WitnessSurvivor && origin.fork(8).happens(BUSY);
+        let is_narrow = !by_chance && !is_busy && origin.fork(11).happens(NARROW);
         let habits = Habits {
             topology,
             timing: timing(Millis(random.between(1_000, 3_000)), rtt),
-            limits: limits(random.between(8, 200)),
+            limits: limits(random.between(8, 200), is_narrow.then_some(SMALL_BATCH)),
             // One by one in some runs: a transport need not have streams.
             streams: !by_chance && origin.fork(7).happens(800),
         };
-        let is_busy = topology == Topology::WitnessSurvivor && origin.fork(8).happens(BUSY);
         let power = topology
             .members()
             .iter()
