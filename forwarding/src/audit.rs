@@ -32,7 +32,7 @@ pub struct TableReport {
     pub lost_removals: u64,
     /// Sessions that ended because both nodes had translated different ones to the same ports.
     pub collisions: u64,
-    /// From [`Handle::install`] into a table, of each piece since the report before.
+    /// From agreement into a table, of each piece since the report before.
     pub lags: Vec<Duration>,
 }
 

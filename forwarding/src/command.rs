@@ -22,8 +22,8 @@ pub(crate) enum Command {
     Install {
         /// In the order of the log.
         changes: Vec<SessionChange>,
-        /// When the data plane was given them.
-        given_at: Instant,
+        /// When this node learnt that they are agreed on.
+        agreed_at: Instant,
     },
     /// A new plan, and where each of its interfaces gets its port from.
     Reconfigure {

@@ -9,7 +9,7 @@ use arc_swap::ArcSwap;
 use nat::Block;
 use runtime::Outlet;
 use tokio::sync::{Mutex, RwLock};
-use types::{Coverage, DropReason, EpochGate, Giid, NeighborRecord, SessionChange};
+use types::{Coverage, DropReason, EpochGate, Giid, Instant, NeighborRecord, SessionChange};
 
 use crate::claims::Claim;
 use crate::command::Command;
@@ -83,10 +83,13 @@ impl Live {
 
 impl Handle {
     /// Programs sessions as the cluster has them. Waits while the workers are behind: a standby that
-    /// skipped one would lose it at takeover.
-    pub async fn install(&self, changes: Vec<SessionChange>) -> Result<(), Stopped> {
-        let given_at = self.0.outfit.clock.now();
-        let install = |changes| Command::Install { changes, given_at };
+    /// skipped one would lose it at takeover. How late they are in the tables is counted from `agreed_at`.
+    pub async fn install(
+        &self,
+        changes: Vec<SessionChange>,
+        agreed_at: Instant,
+    ) -> Result<(), Stopped> {
+        let install = |changes| Command::Install { changes, agreed_at };
         let _stay = self.0.moving.read().await;
         let crew = self.0.crew.load_full();
         // Records are large: each is moved once, into the command that carries it.

@@ -141,10 +141,10 @@ impl Worker {
 
     fn obey(&mut self, command: Command) {
         match command {
-            Command::Install { changes, given_at } => {
+            Command::Install { changes, agreed_at } => {
                 self.shard.install(&changes, &mut self.io);
                 if self.lags.len() < LAGS {
-                    self.lags.push(self.clock.now().saturating_since(given_at));
+                    self.lags.push(self.clock.now().saturating_since(agreed_at));
                 }
             }
             Command::Reconfigure { topology, ports } => {

@@ -107,6 +107,7 @@ impl Programming {
                 sessions,
                 neighbors,
                 own,
+                agreed_at,
                 ..
             } => {
                 if own {
@@ -115,7 +116,7 @@ impl Programming {
                     tracer.arrived(&sessions, now);
                 }
                 self.learn(neighbors).await?;
-                self.data_plane.install(sessions).await
+                self.data_plane.install(sessions, agreed_at).await
             }
         }
     }
@@ -130,7 +131,7 @@ impl Programming {
             if piece.is_empty() {
                 return Ok(());
             }
-            self.data_plane.install(piece).await?;
+            self.data_plane.install(piece, self.clock.now()).await?;
         }
     }
 

@@ -116,7 +116,7 @@ pub(crate) fn assemble(parts: Parts, inner: &mut Subsystem) -> (Cluster, Server)
     let (local, peers) = (&parts.local, &parts.peers);
     let control = Proposer::<ControlGroup>::new(local, peers);
     let state = Proposer::<MemoryGroup>::new(local, peers);
-    let hub = Arc::new(Hub::new(local.me.id, local.limits.unread));
+    let hub = Arc::new(Hub::new(local.me.id, local.limits.unread, local.clock));
     let (view, lineage) = watch::channel(LineageView::default());
     let (questions, asked) = mpsc::channel(QUESTIONS);
     let server = Server {

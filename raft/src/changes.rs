@@ -9,8 +9,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use raft_state::{Batch, Checksum, ClusterState, Names, StateCommand, StateOutcome};
+use runtime::Clock;
 use tokio::sync::{Notify, mpsc};
-use types::{NeighborRecord, NodeId, SessionChange};
+use types::{Instant, NeighborRecord, NodeId, SessionChange};
 
 use crate::group::MemoryGroup;
 use crate::store::{Applied, Observer};
@@ -33,6 +34,8 @@ pub enum Committed {
         sessions: Vec<SessionChange>,
         /// Neighbours that were resolved.
         neighbors: Vec<NeighborRecord>,
+        /// When it became part of this member's state.
+        agreed_at: Instant,
     },
 }
 
@@ -71,11 +74,16 @@ struct Merged {
     batch: Arc<Batch>,
     /// Places of the changes that came too late; nearly always empty.
     stale: Vec<u32>,
+    agreed_at: Instant,
 }
 
 impl Merged {
     fn unpack(self, me: NodeId, names: &mut Names) -> Committed {
-        let Self { batch, stale } = self;
+        let Self {
+            batch,
+            stale,
+            agreed_at,
+        } = self;
         let is_stale = |place: u32| stale.binary_search(&place).is_ok();
         let changes = (0..).zip(batch.sessions.iter());
         Committed::Batch {
@@ -86,6 +94,7 @@ impl Merged {
                 .filter_map(|(_, change)| change.unpack(names))
                 .collect(),
             neighbors: batch.neighbors.clone(),
+            agreed_at,
         }
     }
 }
@@ -149,6 +158,7 @@ impl Changes {
 pub(crate) struct Hub {
     me: NodeId,
     unread: usize,
+    clock: Clock,
     // Taken by the applier for microseconds and by whoever subscribes, once.
     consumers: Mutex<Vec<Consumer>>,
     trail: Mutex<Trail>,
@@ -169,10 +179,11 @@ impl Consumer {
 }
 
 impl Hub {
-    pub(crate) fn new(me: NodeId, unread: usize) -> Self {
+    pub(crate) fn new(me: NodeId, unread: usize, clock: Clock) -> Self {
         Self {
             me,
             unread,
+            clock,
             consumers: Mutex::default(),
             trail: Mutex::default(),
             applied: Arc::default(),
@@ -230,6 +241,7 @@ impl Observer<MemoryGroup> for Hub {
             place.send(Merged {
                 batch: Arc::clone(batch),
                 stale: stale.clone(),
+                agreed_at: self.clock.now(),
             });
         }
     }
@@ -264,7 +276,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_consumer_begins_with_everything_and_goes_on_with_changes() {
-        let hub = Hub::new(NodeId(1), 4);
+        let hub = Hub::new(NodeId(1), 4, Clock::start());
         let mut changes = hub.subscribe();
         assert!(matches!(changes.next().await, Some(Committed::Snapshot(_))));
         apply(&hub, 1);
@@ -274,9 +286,22 @@ mod tests {
         ));
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_batch_that_has_waited_for_its_consumer_says_since_when() {
+        let clock = Clock::start();
+        let hub = Hub::new(NodeId(1), 4, clock);
+        let mut changes = hub.subscribe();
+        assert!(matches!(changes.next().await, Some(Committed::Snapshot(_))));
+        let then = clock.now();
+        apply(&hub, 1);
+        tokio::time::advance(std::time::Duration::from_millis(300)).await;
+        let late = changes.next().await;
+        assert!(matches!(late, Some(Committed::Batch { agreed_at, .. }) if agreed_at == then));
+    }
+
     #[test]
     fn checksums_of_a_state_that_was_replaced_are_forgotten() {
-        let hub = Hub::new(NodeId(1), 4);
+        let hub = Hub::new(NodeId(1), 4, Clock::start());
         apply(&hub, 1);
         assert!(hub.checksum_at(1).is_some());
         hub.replaced(0, &ClusterState::default());
@@ -285,7 +310,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_checkpoint_is_what_waits_and_the_state_that_it_leads_to() {
-        let hub = Hub::new(NodeId(1), 2);
+        let hub = Hub::new(NodeId(1), 2, Clock::start());
         let mut changes = hub.subscribe();
         let sessions = |state: &ClusterState, _| state.session_count();
         assert!(
@@ -308,7 +333,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_consumer_that_is_too_slow_gets_everything_instead() {
-        let hub = Hub::new(NodeId(2), 2);
+        let hub = Hub::new(NodeId(2), 2, Clock::start());
         let mut changes = hub.subscribe();
         assert!(matches!(changes.next().await, Some(Committed::Snapshot(_))));
         for sequence in 1..=3 {

@@ -6,8 +6,8 @@ mod node;
 use forwarding::{Event, InterfaceRole, Volumes};
 use session::Repair;
 use types::{
-    DIGEST_SHARDS, Digest, DropReason, Epoch, Giid, MacAddr, NodeId, SessionChange, SessionId,
-    SessionRecord, ShardSet,
+    DIGEST_SHARDS, Digest, DropReason, Epoch, Giid, Instant, MacAddr, NodeId, SessionChange,
+    SessionId, SessionRecord, ShardSet,
 };
 
 use crate::support::frames::{Build, arp};
@@ -55,7 +55,11 @@ async fn what_one_node_reports_lets_the_other_go_on() {
     let mut second = Node::start(NodeId(2), 3);
     second.know_everybody().await;
     let changes = records.into_iter().map(SessionChange::Put).collect();
-    second.handle.install(changes).await.unwrap();
+    second
+        .handle
+        .install(changes, Instant::START)
+        .await
+        .unwrap();
     second
         .until("the session is programmed", || {
             second.handle.counts().sessions == 1
@@ -318,7 +322,11 @@ async fn what_the_processors_hold_is_summed_up_listed_and_mended() {
         asked.answer().await.unwrap().digest
     };
     let changes = records.iter().cloned().map(SessionChange::Put).collect();
-    second.handle.install(changes).await.unwrap();
+    second
+        .handle
+        .install(changes, Instant::START)
+        .await
+        .unwrap();
     assert_eq!(digest().await, agreed, "asked behind the installation");
 
     // One that nobody knows any more, one that is here in an older form, one that is missing.
@@ -332,7 +340,11 @@ async fn what_the_processors_hold_is_summed_up_listed_and_mended() {
         epoch: EPOCH,
         version: u32::MAX,
     };
-    second.handle.install(vec![missing]).await.unwrap();
+    second
+        .handle
+        .install(vec![missing], Instant::START)
+        .await
+        .unwrap();
     let all: ShardSet = (0..DIGEST_SHARDS).collect();
     let held = second.handle.held(&all).await.unwrap();
     assert_eq!(held.len(), 7);

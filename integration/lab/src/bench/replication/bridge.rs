@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use raft::{Changes, Committed, StateGroup};
 use runtime::mailbox::{Mailbox, Outlet, mailbox};
 use runtime::{Clock, Subsystem};
-use types::{NeighborRecord, SessionChange};
+use types::{Instant, NeighborRecord, SessionChange};
 
 use super::lag::Histogram;
 
@@ -51,12 +51,15 @@ pub(super) fn start_programming(
     subsystem: &mut Subsystem,
 ) {
     let (notes, to_note) = mailbox(NOTES);
-    subsystem.spawn("program", program(changes, data_plane.clone(), notes));
+    subsystem.spawn(
+        "program",
+        program(changes, data_plane.clone(), notes, clock),
+    );
     let clerk = note(to_note, data_plane.clone(), Arc::clone(lags), clock);
     subsystem.spawn("note", clerk);
 }
 
-async fn program(mut changes: Changes, data_plane: Handle, notes: Outlet<Vec<u64>>) {
+async fn program(mut changes: Changes, data_plane: Handle, notes: Outlet<Vec<u64>>, clock: Clock) {
     while let Some(committed) = changes.next().await {
         let done = match committed {
             Committed::Snapshot(state) => {
@@ -66,7 +69,7 @@ async fn program(mut changes: Changes, data_plane: Handle, notes: Outlet<Vec<u64
                     if chunk.is_empty() {
                         break true;
                     }
-                    if data_plane.install(chunk).await.is_err() {
+                    if data_plane.install(chunk, clock.now()).await.is_err() {
                         break false;
                     }
                 }
@@ -75,10 +78,11 @@ async fn program(mut changes: Changes, data_plane: Handle, notes: Outlet<Vec<u64
                 own,
                 sessions,
                 neighbors,
+                agreed_at,
                 ..
             } => {
                 let opened = if own { Vec::new() } else { opened(&sessions) };
-                program_batch(&data_plane, sessions, neighbors).await
+                program_batch(&data_plane, sessions, neighbors, agreed_at).await
                     && (opened.is_empty() || notes.send(opened).await.is_ok())
             }
         };
@@ -92,9 +96,10 @@ async fn program_batch(
     data_plane: &Handle,
     sessions: Vec<SessionChange>,
     neighbors: Vec<NeighborRecord>,
+    agreed_at: Instant,
 ) -> bool {
     (neighbors.is_empty() || data_plane.learn(neighbors).await.is_ok())
-        && data_plane.install(sessions).await.is_ok()
+        && data_plane.install(sessions, agreed_at).await.is_ok()
 }
 
 /// When the first packets of new sessions were looked at, in milliseconds of Unix time.
