@@ -71,6 +71,10 @@ const CASES: &[(&str, Case)] = &[
         "the_program_keeps_off_a_device_that_hides_vlan_tags",
         the_program_keeps_off_a_device_that_hides_vlan_tags,
     ),
+    (
+        "ethtool_says_that_tags_of_both_kinds_stay_in_the_frames",
+        ethtool_says_that_tags_of_both_kinds_stay_in_the_frames,
+    ),
 ];
 
 fn main() -> ExitCode {
@@ -203,6 +207,22 @@ fn the_program_keeps_off_a_device_that_hides_vlan_tags(sandbox: &Sandbox) -> Res
     Ok(())
 }
 
+fn ethtool_says_that_tags_of_both_kinds_stay_in_the_frames(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    // The HA link is not the data plane's, and is as the kernel has made it.
+    for (device, state) in [("lan0", "off"), ("wan0", "off"), ("ha0", "on")] {
+        let mut ethtool = Command::new(program("ethtool")?);
+        ethtool.args(["--show-features", device]);
+        let said = pair.network.node(active).host.run(|| ethtool.output())??;
+        let said = String::from_utf8(said.stdout)?;
+        for feature in ["rx-vlan-offload", "rx-vlan-stag-hw-parse"] {
+            let line = format!("{feature}: {state}");
+            ensure!(said.contains(&line), "{device} lacks '{line}':\n{said}");
+        }
+    }
+    Ok(())
+}
+
 /// A pair whose drivers on the LAN take no program, and its active node.
 fn with_jumbo_lan(sandbox: &Sandbox, fast_path: &str) -> Result<(Pair, Side)> {
     let edit = |name: &str, text: &str| {
@@ -300,7 +320,8 @@ impl Capture {
 }
 
 /// Programs and their Debian packages.
-const PROGRAMS: [(&str, &str); 4] = [
+const PROGRAMS: [(&str, &str); 5] = [
+    ("ethtool", "ethtool"),
     ("tshark", "tshark"),
     ("vrrpd", "frr"),
     ("ip", "iproute2"),

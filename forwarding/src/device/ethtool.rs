@@ -10,7 +10,7 @@ const ETHTOOL_GDRVINFO: u32 = 3;
 const ETHTOOL_GCHANNELS: u32 = 0x3c;
 
 /// What a command reads and writes: its number, and then words of 32 bits.
-trait Command {}
+pub(super) trait Command {}
 
 /// `struct ethtool_value`.
 #[repr(C)]
@@ -77,7 +77,7 @@ pub fn driver(device: &str) -> Driver {
 }
 
 /// What the kernel has written, up to its first zero.
-fn text(field: &[u8]) -> String {
+pub(super) fn text(field: &[u8]) -> String {
     let end = field.iter().position(|byte| *byte == 0);
     let written = end.and_then(|end| field.get(..end)).unwrap_or(field);
     String::from_utf8_lossy(written).into_owned()
@@ -112,7 +112,7 @@ pub(super) fn named(device: &str) -> [libc::c_char; libc::IFNAMSIZ] {
     name
 }
 
-fn call<T: Command>(device: &str, value: &mut T) -> io::Result<()> {
+pub(super) fn call<T: Command>(device: &str, value: &mut T) -> io::Result<()> {
     let socket = Socket::new(Domain::IPV4, Type::DGRAM, None)?;
     let mut request = libc::ifreq {
         ifr_name: named(device),
@@ -123,7 +123,8 @@ fn call<T: Command>(device: &str, value: &mut T) -> io::Result<()> {
     // SAFETY: `request` names the device and points to `value`, of the layout that the ethtool commands used here
     // read and write; both outlive the call.
     let result = unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCETHTOOL, &raw mut request) };
-    if result == 0 {
+    // Some commands tell by a positive number what they have left undone.
+    if result >= 0 {
         Ok(())
     } else {
         Err(io::Error::last_os_error())

@@ -6,6 +6,7 @@
 //! with the device, address or path in the reason.
 
 mod ethtool;
+mod features;
 mod now;
 mod offload;
 

@@ -3,6 +3,7 @@
 use std::io;
 
 use super::ethtool::{Driver, driver, value};
+use super::features;
 
 /// A way of the kernel or card to change frames.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -13,11 +14,18 @@ pub(super) enum Feature {
     Lro,
     /// Taking the VLAN's tag off: the fast path would take a frame of another network for one of ours.
     VlanStripping,
+    /// The same of a service tag (802.1ad).
+    ServiceTagStripping,
 }
 
 impl Feature {
     /// All of them.
-    pub(super) const ALL: [Self; 3] = [Self::Gro, Self::Lro, Self::VlanStripping];
+    pub(super) const ALL: [Self; 4] = [
+        Self::Gro,
+        Self::Lro,
+        Self::VlanStripping,
+        Self::ServiceTagStripping,
+    ];
 }
 
 const ETHTOOL_GFLAGS: u32 = 0x25;
@@ -25,6 +33,7 @@ const ETHTOOL_SFLAGS: u32 = 0x26;
 const ETHTOOL_SGRO: u32 = 0x2c;
 const FLAG_VLAN_STRIPPING: u32 = 1 << 8;
 const FLAG_LRO: u32 = 1 << 15;
+const SERVICE_TAG_STRIPPING: &str = "rx-vlan-stag-hw-parse";
 
 /// Switches `feature` of `device` off.
 pub(super) fn switch_off(device: &str, feature: Feature) -> io::Result<()> {
@@ -32,6 +41,7 @@ pub(super) fn switch_off(device: &str, feature: Feature) -> io::Result<()> {
         Feature::Gro => value(device, ETHTOOL_SGRO, 0).map(drop),
         Feature::Lro => clear(device, FLAG_LRO),
         Feature::VlanStripping => clear(device, FLAG_VLAN_STRIPPING),
+        Feature::ServiceTagStripping => features::switch_off(device, SERVICE_TAG_STRIPPING),
     }
 }
 
@@ -47,6 +57,7 @@ fn clear(device: &str, flag: u32) -> io::Result<()> {
 pub(crate) fn strips_tags(device: &str) -> bool {
     // A driver that cannot say has nothing that it could take them off with.
     value(device, ETHTOOL_GFLAGS, 0).is_ok_and(|flags| flags & FLAG_VLAN_STRIPPING != 0)
+        || features::is_on(device, SERVICE_TAG_STRIPPING).unwrap_or(false)
 }
 
 /// Whether frames of `device` may have their VLAN tag beside them behind the driver: a program does not see it there, and
