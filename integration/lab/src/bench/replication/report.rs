@@ -18,8 +18,8 @@ const BAR_RESYNC_S: f64 = 20.0;
 const BAR_MISSING: f64 = 1.0;
 /// Memory of a replicated session on each node.
 const BAR_BYTES: f64 = 512.0;
-/// With fewer sessions, what a node needs for itself is most of what is measured.
-const ENOUGH_FOR_MEMORY: u64 = 100_000;
+/// With fewer sessions, what a node needs for itself is much of what is measured: its index is made for a million.
+const ENOUGH_FOR_MEMORY: u64 = 1_000_000;
 /// Memory of the witness.
 const BAR_WITNESS_MIB: f64 = 20.0;
 /// What the witness sends and gets beside sessions at the highest rate.
