@@ -26,8 +26,8 @@ const LOOK: Duration = Duration::from_millis(20);
 const UNHEARD: usize = 16;
 /// How much larger the batches of a node are that is left alone: its witness acknowledges five a second.
 const ALONE: usize = 8;
-/// Its log is shortened when it has grown by as many changes as so many usual batches hold.
-const LOGGED_ALONE: usize = 25;
+/// A step towards a shorter log is taken when it has grown by as many changes as so many usual batches hold.
+const LOGGED_ALONE: usize = 12;
 
 /// Proposes what `pending` holds.
 pub(crate) struct Publisher {

@@ -120,6 +120,9 @@ fn seeds_that_have_shown_a_bug_show_none_any_more() {
         (Topology::WitnessSurvivor, 31_002_766),
         // A node was removed while it stood still, and then heard of a grant from before: the check took it for a member.
         (Topology::Exchange, 36_001_976),
+        // A lone node made a snapshot while entries of the one before still waited to be dropped.
+        (Topology::PairWitness, 288),
+        (Topology::Exchange, 357),
     ];
     for (topology, seed) in found_with_traps {
         let run = sim::run(topology, seed, Trace::default());

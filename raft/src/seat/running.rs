@@ -190,15 +190,22 @@ impl<G: Group> Running<G> {
         applied.as_ref().map(LogId::<G>::index)
     }
 
-    /// Drops the entries that the last snapshot holds, and begins the next one.
+    /// Drops the entries that the last snapshot holds, or, when they are gone, begins the next one.
+    ///
+    /// Never both: entries that are being sent are dropped later, and a snapshot that comes between makes the consensus
+    /// library plan to drop fewer than it was told to, which it asserts against.
     pub(crate) async fn shorten_log(&self) {
+        let to_drop = {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            metrics.snapshot.filter(|last| metrics.purged < Some(*last))
+        };
         let trigger = self.raft.trigger();
         // Both fail only in an instance that has ended, whose log goes with it.
-        if let Some(applied) = self.applied()
-            && trigger.purge_log(applied).await.is_ok()
-        {
-            let _has_ended = trigger.snapshot().await;
-        }
+        let _has_ended = match to_drop {
+            Some(last) => trigger.purge_log(last.index()).await,
+            None => trigger.snapshot().await,
+        };
     }
 
     /// Tells the log what another node is known to have on its disk as well, while this instance leads. Where there is no
