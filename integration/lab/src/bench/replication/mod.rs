@@ -53,9 +53,9 @@ Exit status:
 
 Examples:
   tandem lab bench replication
-  tandem lab bench replication --only ours --rates 100000 --sessions 100000 --json")]
+  tandem lab bench replication --only ours --rates 100000 --json")]
 pub struct ReplicationArgs {
-    /// Sessions in the table when memory and resynchronisation are measured; below 100 000 memory is not judged.
+    /// Sessions in the table when memory and resynchronisation are measured; below a million memory is not judged.
     #[arg(long, value_name = "N", default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1_000..=1_100_000))]
     pub sessions: u64,
     /// New sessions a second, rising; the first that does not hold is the last.
