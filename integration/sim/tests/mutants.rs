@@ -116,7 +116,7 @@ fn a_leader_that_goes_on_in_its_term_after_a_restart_is_caught() {
 
 #[test]
 fn an_answered_batch_that_is_forgotten_is_caught() {
-    caught_by((Topology::Exchange, 52), Mutant::AnsweredForgotten);
+    caught_by((Topology::PairWitness, 262), Mutant::AnsweredForgotten);
 }
 
 #[test]
