@@ -60,6 +60,8 @@ pub struct WorkerCounters {
     pub forwarded: Counter,
     /// Frames handed over to other workers.
     pub handed_over: Counter,
+    /// Packets given to the other node, which owns their sessions.
+    pub crossed: Counter,
     /// Sessions in the worker's shard.
     pub sessions: Counter,
     /// The shard's digest: summed over the shards, equal on two nodes that hold the same sessions.

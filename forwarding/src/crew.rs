@@ -8,7 +8,7 @@ use std::time::Duration;
 use runtime::scheduling::run_in_short_slices;
 use runtime::{Clock, Mailbox, Outlet, Shutdown, Subsystem};
 use tokio::sync::oneshot;
-use types::EpochGate;
+use types::Gates;
 
 use crate::command::{COMMANDS, Command};
 use crate::counters::WorkerCounters;
@@ -20,6 +20,7 @@ use crate::io::{Peer, WorkerIo};
 use crate::plan::Topology;
 use crate::port::RxBatch;
 use crate::ports::WorkerPort;
+use crate::premiere::Premieres;
 use crate::shard::Shard;
 use crate::shared::Shared;
 use crate::steering::ShardIndex;
@@ -50,7 +51,7 @@ pub(crate) struct Crew {
 /// What every worker is given.
 pub(crate) struct Outfit {
     pub(crate) shared: Arc<Shared>,
-    pub(crate) gate: EpochGate,
+    pub(crate) gates: Gates,
     pub(crate) clock: Clock,
     pub(crate) events: Outlet<Event>,
     pub(crate) neighbors: Outlet<Message>,
@@ -128,16 +129,15 @@ impl Outfit {
                 shared: Arc::clone(&self.shared),
                 counters: Arc::clone(&counters),
                 now: self.clock.now(),
-                first_packet: None,
-                first_packet_at: None,
-                noticed: None,
+                premieres: Premieres::default(),
+                datagram: Vec::new(),
                 teacher: Teacher::new(&self.shared)?,
             },
             batch: RxBatch::default(),
             commands: mailbox,
             handed_over: Arc::clone(&peer.queue),
             waker: peer.waker.clone(),
-            gate: self.gate.clone(),
+            gates: self.gates.clone(),
             clock: self.clock,
             events: self.events.clone(),
             timers: Timers::default(),

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use types::{Epoch, Instant, NeighborRecord, SessionChange};
+use types::{Epoch, GroupId, Instant, NeighborRecord, SessionChange};
 
 /// News for `replicate` and the failover film. Batches, so that a burst of sessions is few messages.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -18,6 +18,8 @@ pub enum Event {
     },
     /// The first packet under a new epoch was given to its device.
     FirstPacket {
+        /// The redundancy group.
+        group: GroupId,
         /// The epoch.
         epoch: Epoch,
         /// When.

@@ -9,7 +9,7 @@ use arc_swap::ArcSwap;
 use nat::Block;
 use runtime::Outlet;
 use tokio::sync::{Mutex, RwLock};
-use types::{Coverage, DropReason, EpochGate, Giid, Instant, NeighborRecord, SessionChange};
+use types::{Coverage, DropReason, Gates, Giid, GroupId, Instant, NeighborRecord, SessionChange};
 
 use crate::claims::Claim;
 use crate::command::Command;
@@ -43,7 +43,7 @@ pub(crate) struct Inner {
     pub(crate) outfit: Outfit,
     pub(crate) hires: Outlet<Hire>,
     pub(crate) neighbors: Outlet<Message>,
-    pub(crate) gate: EpochGate,
+    pub(crate) gates: Gates,
     pub(crate) devices: Box<dyn Devices>,
     pub(crate) live: ArcSwap<Live>,
     /// One reconfiguration at a time; held over its awaits, so tokio's.
@@ -137,8 +137,8 @@ impl Handle {
 
     /// The tables hold this much of what the cluster knows. Until it is everything, TCP without a session
     /// is not reset: see [`Coverage`].
-    pub fn cover(&self, coverage: Coverage) {
-        self.0.shared.cover(coverage);
+    pub fn cover(&self, group: GroupId, coverage: Coverage) {
+        self.0.shared.cover(group, coverage);
     }
 
     /// This node may allocate ports of `address` from `blocks`. Numbers beyond the last block are
@@ -185,6 +185,7 @@ impl Handle {
             installed: sum(|counters| &counters.installed),
             packets: sum(|counters| &counters.packets),
             forwarded: sum(|counters| &counters.forwarded),
+            crossed: sum(|counters| &counters.crossed),
             dropped: self.drops().iter().map(|drop| drop.count).sum(),
             replication_refused: sum(|counters| &counters.replication_refused),
             digest: sum(|counters| &counters.digest),
@@ -276,12 +277,13 @@ impl Handle {
 
     fn role(&self, interface: &InterfacePlan) -> InterfaceRole {
         let usage = self.0.shared.fabric.usage(interface.giid);
-        match (interface.shared, self.0.gate.role(), usage) {
+        let role = self.0.gates.of(interface.group).role();
+        match (interface.shared, role, usage) {
             (false, _, _) => InterfaceRole::Unshared,
             (true, Some(_), Use::Borrowed) => InterfaceRole::Borrowed,
-            (true, Some(_), Use::Own | Use::Lent) => InterfaceRole::Active,
+            (true, Some(_), Use::Own | Use::Lent | Use::Shared) => InterfaceRole::Active,
             (true, None, Use::Lent) => InterfaceRole::Lent,
-            (true, None, Use::Own | Use::Borrowed) => InterfaceRole::Standby,
+            (true, None, Use::Own | Use::Borrowed | Use::Shared) => InterfaceRole::Standby,
         }
     }
 

@@ -10,7 +10,8 @@ use std::sync::Arc;
 use crossbeam_queue::ArrayQueue;
 use runtime::Outlet;
 use session::table::{Moving, Repeated};
-use types::{DropReason, Epoch, FlowKey, Giid, Instant};
+use types::{DropReason, Epoch, FlowKey, Giid, GroupId, Instant};
+use wire::fabric::Errand;
 
 use crate::claims::Claim;
 use crate::counters::WorkerCounters;
@@ -20,6 +21,7 @@ use crate::outbox::{Full, Outbox, OwnedParcel, Parcel};
 use crate::plan::PortIndex;
 use crate::port::{Offload, RxBatch};
 use crate::ports::{PortChange, WorkerPort};
+use crate::premiere::Premieres;
 use crate::shared::Shared;
 use crate::steering::ShardIndex;
 use crate::waker::Waker;
@@ -54,12 +56,9 @@ pub(crate) struct WorkerIo {
     pub(crate) shared: Arc<Shared>,
     pub(crate) counters: Arc<WorkerCounters>,
     pub(crate) now: Instant,
-    /// An epoch whose first packet is to be reported.
-    pub(crate) first_packet: Option<Epoch>,
-    /// When it was given to its device, once that has happened.
-    pub(crate) first_packet_at: Option<Instant>,
-    /// The last epoch of which the fast path's first packet is known.
-    pub(crate) noticed: Option<Epoch>,
+    pub(crate) premieres: Premieres,
+    /// Memory to write what crosses the fabric in.
+    pub(crate) datagram: Vec<u8>,
     /// The way to the fast path, if there is one.
     pub(crate) teacher: Option<Teacher>,
     /// Peers that got frames since the last flush.
@@ -85,23 +84,6 @@ impl WorkerIo {
     /// The configuration under which the fast path is taught, if there is one.
     pub(crate) fn generation(&self) -> Option<u16> {
         self.shared.fast_path().map(FastPath::generation)
-    }
-
-    /// The first packet of an epoch may be one that no session processor has seen.
-    pub(crate) fn notice(&mut self, epoch: Option<Epoch>) {
-        let Some(epoch) = epoch.filter(|_| epoch != self.noticed) else {
-            return;
-        };
-        let fast_path = self.shared.fast_path();
-        if let Some(ago) = fast_path.and_then(|it| it.first_packet(epoch)) {
-            self.noticed = Some(epoch);
-            if self.shared.claim_first_packet(epoch) {
-                let ago = u64::try_from(ago.as_nanos()).unwrap_or(u64::MAX);
-                let at = self.now.as_nanos().saturating_sub(ago);
-                self.first_packet = Some(epoch);
-                self.first_packet_at = Some(Instant::from_nanos(at));
-            }
-        }
     }
 
     /// Fetches what waits at a port.
@@ -250,6 +232,12 @@ impl Outbox for WorkerIo {
         Ok(())
     }
 
+    fn cross(&mut self, ingress: Giid, frame: &[u8], offload: Offload) -> bool {
+        let errand = (Errand::Session, ingress);
+        let fabric = &self.shared.fabric;
+        fabric.carry(errand, (frame, offload), &mut self.datagram)
+    }
+
     fn hand_sessions(&mut self, to: ShardIndex, sessions: Vec<Moving>) -> Result<(), Vec<Moving>> {
         // The other one may have something else to say to the fast path, and that must be the last word.
         if let Some(teacher) = &mut self.teacher {
@@ -283,8 +271,8 @@ impl Outbox for WorkerIo {
         self.shared.claims.lock().hear(claim);
     }
 
-    fn first_packet(&mut self, epoch: Epoch) {
-        self.first_packet = Some(epoch);
+    fn first_packet(&mut self, group: GroupId, epoch: Epoch) {
+        self.premieres.queued(group, epoch);
     }
 
     fn teach(&mut self, shortcut: &Shortcut) {

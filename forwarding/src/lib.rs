@@ -40,6 +40,7 @@ mod opening;
 mod pending;
 mod pipeline;
 mod pool;
+mod premiere;
 mod reconfigure;
 mod resharding;
 mod start;

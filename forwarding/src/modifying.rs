@@ -46,12 +46,22 @@ impl Modifying {
 impl Shard {
     /// From now on every session may have to be modified.
     pub(crate) fn modify_all(&mut self) {
+        self.state.replanned_at = Some(self.env.now);
         self.state.modifying = Some(Modifying {
             begun: self.env.now,
             next: 0,
             due: self.env.now,
         });
         self.count_unmodified();
+    }
+
+    /// Another group has come to this node, whose sessions were passed over.
+    pub(crate) fn modify_inherited(&mut self) {
+        self.state.modifying = self.state.replanned_at.map(|begun| Modifying {
+            begun,
+            next: 0,
+            due: self.env.now,
+        });
     }
 
     /// The role has changed.
@@ -64,7 +74,7 @@ impl Shard {
 
     fn count_unmodified(&self) {
         let table = &self.state.table;
-        let active = self.state.modifying.filter(|_| self.env.epoch.is_some());
+        let active = self.state.modifying.filter(|_| self.env.parts.forwards());
         let left = active.map_or(0, |modifying| table.places().saturating_sub(modifying.next));
         let sessions = u64::from(left).min(table.len() as u64);
         self.env.counters.to_modify.set(sessions);
@@ -73,7 +83,7 @@ impl Shard {
     /// When [`Shard::modify_some`] has something to do.
     pub fn modifies_at(&self) -> Option<Instant> {
         // Sessions that go from one shard to another are asked about where they arrive.
-        let waits = self.env.epoch.is_none() || self.env.shared.steering.is_moving();
+        let waits = !self.env.parts.forwards() || self.env.shared.steering.is_moving();
         let modifying = self.state.modifying.filter(|_| !waits)?;
         Some(modifying.due)
     }

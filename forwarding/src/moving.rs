@@ -14,7 +14,7 @@
 use core::sync::atomic::Ordering;
 
 use session::table::{Moving, Table};
-use types::{FlowKey, Instant};
+use types::{FlowKey, Instant, Part, PerGroup};
 
 use crate::outbox::{Outbox, Stage};
 use crate::shard::{Env, Shard, State, share};
@@ -40,10 +40,8 @@ impl Shard {
         }
         self.state.shards = shards;
         let limit = share(self.env.topology.plan.max_sessions, shards);
-        let table = self
-            .state
-            .table
-            .begin_anew(limit, self.env.epoch, self.env.now);
+        let epochs = PerGroup(self.env.parts.0.map(Part::epoch));
+        let table = self.state.table.begin_anew(limit, epochs, self.env.now);
         self.state.former = Some(Former { table, next: 0 });
         // Some of the sessions to come may not have followed the plan where they were.
         self.modify_all();

@@ -1,7 +1,7 @@
 //! What a shard asks its worker to do: the only way out of the pipeline, and what tests replace.
 
 use session::table::{Moving, Repeated};
-use types::{Epoch, FlowKey, Giid, Instant};
+use types::{Epoch, FlowKey, Giid, GroupId, Instant};
 
 use crate::claims::Claim;
 use crate::fast_path::Shortcut;
@@ -24,6 +24,8 @@ pub enum Stage {
     Home(FlowKey),
     /// Translated once and sent to another inside (RFC 4787 REQ-9): as if it had arrived outside.
     Hairpin,
+    /// Received by the other node, which has found that it is for the router, and that this node owns its session.
+    Crossed,
 }
 
 /// A frame on its way into a shard.
@@ -78,6 +80,9 @@ pub trait Outbox {
     /// Gives a copy of a frame to another shard.
     fn hand_over(&mut self, to: ShardIndex, parcel: &Parcel<'_>) -> Result<(), Full>;
 
+    /// Gives the other node a frame that came in by `ingress`; `false` when no HA link took it.
+    fn cross(&mut self, ingress: Giid, frame: &[u8], offload: Offload) -> bool;
+
     /// Gives sessions to another shard, before all frames that it is handed after them. Refused, they come back.
     fn hand_sessions(&mut self, to: ShardIndex, sessions: Vec<Moving>) -> Result<(), Vec<Moving>>;
 
@@ -88,8 +93,8 @@ pub trait Outbox {
     /// Somebody else says that it has an address for which this node answers.
     fn claimed(&mut self, claim: Claim);
 
-    /// The first packet under `epoch` has been queued for its device.
-    fn first_packet(&mut self, epoch: Epoch);
+    /// The first packet of `group` under `epoch` has been queued for its device.
+    fn first_packet(&mut self, group: GroupId, epoch: Epoch);
 
     /// The fast path may repeat this decision. Called only where there is one.
     fn teach(&mut self, shortcut: &Shortcut);

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use ahash::{HashMap, HashMapExt, HashSet, HashSetExt};
-use types::{Giid, InterfaceAddress, MacAddr, Name, NodeId};
+use types::{Giid, GroupId, InterfaceAddress, MacAddr, Name, NodeId};
 
 use crate::device::Device;
 use crate::port::PortKind;
@@ -52,6 +52,8 @@ pub struct InterfacePlan {
     pub device: String,
     /// Its addresses move with the role.
     pub shared: bool,
+    /// With the role of this redundancy group.
+    pub group: GroupId,
     /// What is sent to those addresses themselves is answered: RFC 9568's `Accept_Mode`.
     pub accept_mode: bool,
     /// The MAC address that answers for its IPv4 addresses, unless the device's own.
@@ -75,6 +77,7 @@ impl Default for InterfacePlan {
             name: Name::from("unnamed"),
             device: String::new(),
             shared: false,
+            group: GroupId::First,
             accept_mode: true,
             virtual_mac_v4: None,
             virtual_mac_v6: None,

@@ -5,6 +5,7 @@
 //! timers of `upkeep`. Effects leave through an [`Outbox`], time comes in by `begin`.
 
 mod env;
+mod role;
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
@@ -14,7 +15,7 @@ use std::time::Duration;
 use ahash::RandomState;
 use session::table::Table;
 use session::{FragmentLimits, Fragments, SessionIds};
-use types::{DropReason, Epoch, Giid, Instant, SessionChange, SessionRecord};
+use types::{DropReason, Epoch, Giid, Instant, PerGroup, SessionChange, SessionRecord};
 use wire::icmp::Cause;
 use wire::packet::{Frame, parse};
 
@@ -53,6 +54,8 @@ pub(crate) struct State {
     pub(crate) shards: usize,
     /// Since the plan has changed, until all sessions have followed.
     pub(crate) modifying: Option<Modifying>,
+    /// When that was last.
+    pub(crate) replanned_at: Option<Instant>,
     /// When the fast path forgot when it saw each flow last: with another generation of the configuration.
     pub(crate) forgotten_at: Instant,
     /// The table before it, until its sessions are where they belong.
@@ -69,10 +72,10 @@ pub(crate) struct State {
     pub(crate) scratch: Vec<u8>,
     /// Frames that go through the pipeline after the present one.
     pub(crate) next: VecDeque<OwnedParcel>,
-    /// The epoch whose first packet this shard has sent.
-    pub(crate) first_sent: Option<Epoch>,
-    /// The last epoch under which this node was active: changes made under it carry it.
-    pub(crate) last_epoch: Option<Epoch>,
+    /// The epochs whose first packet this shard has sent.
+    pub(crate) first_sent: PerGroup<Option<Epoch>>,
+    /// The last epochs under which this node was active: changes made under them carry them.
+    pub(crate) last_epochs: PerGroup<Option<Epoch>>,
     /// Addresses that want more port blocks, not yet told.
     pub(crate) low_blocks: Vec<IpAddr>,
     /// Changes that were taken from the table and refused by the outlet; offered again.
@@ -105,6 +108,7 @@ impl Shard {
             table: Table::new(share(plan.max_sessions, shards), hasher(1)).warmed_up(),
             shards,
             modifying: None,
+            replanned_at: None,
             forgotten_at: Instant::START,
             former: None,
             fragments: Fragments::new(FRAGMENTS, hasher(2)),
@@ -116,8 +120,8 @@ impl Shard {
             limiter: Limiter::new(ICMP_INTERVAL, ICMP_BURST),
             scratch: Vec::with_capacity(2048),
             next: VecDeque::new(),
-            first_sent: None,
-            last_epoch: None,
+            first_sent: PerGroup::default(),
+            last_epochs: PerGroup::default(),
             low_blocks: Vec::new(),
             unsent: Vec::new(),
             ask_again_at: Instant::START,
@@ -129,8 +133,7 @@ impl Shard {
             shared,
             topology,
             counters,
-            epoch: None,
-            lingers: false,
+            parts: PerGroup::default(),
             generation: None,
             now: Instant::START,
             unix_ms: 0,
@@ -143,13 +146,12 @@ impl Shard {
     pub fn begin(&mut self, moment: Moment, out: &mut impl Outbox) {
         self.env.now = moment.now;
         self.env.unix_ms = moment.unix_ms;
-        self.env.lingers = moment.lingers;
         if moment.generation != self.env.generation {
             self.env.generation = moment.generation;
             self.state.forgotten_at = moment.now;
         }
-        if moment.epoch != self.env.epoch {
-            self.change_role(moment.epoch);
+        if moment.parts != self.env.parts {
+            self.change_roles(moment.parts);
         }
         self.follow_cut();
         let neighbors = self.env.shared.neighbors.load();
@@ -266,18 +268,6 @@ impl Shard {
     /// The session table, for queries.
     pub const fn table(&self) -> &Table {
         &self.state.table
-    }
-
-    fn change_role(&mut self, epoch: Option<Epoch>) {
-        self.env.epoch = epoch;
-        self.take_up_modifying();
-        match epoch {
-            Some(_) => {
-                self.state.last_epoch = epoch;
-                self.state.table.adopt(self.env.now);
-            }
-            None => self.state.table.pause(),
-        }
     }
 
     fn run(&mut self, parcel: Parcel<'_>, out: &mut impl Outbox) -> Result<Outcome, DropReason> {

@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use ::nat::Nat;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
-use types::{Coverage, Epoch, Giid, Instant, SessionRecord};
+use types::{Coverage, Epoch, Giid, GroupId, Instant, PerGroup, SessionRecord};
 
 use crate::claims::Claims;
 use crate::fabric::Fabric;
@@ -34,9 +34,9 @@ pub struct Shared {
     /// Who else says that it has our addresses.
     pub(crate) claims: Mutex<Claims>,
     /// The highest epoch whose first packet has been reported.
-    first_packet: AtomicU64,
+    first_packet: PerGroup<AtomicU64>,
     /// [`Coverage`], as [`code`] numbers it.
-    coverage: AtomicU8,
+    coverage: PerGroup<AtomicU8>,
     /// Set once at the start: the fast path, or why there is none.
     fast_path: OnceLock<Result<FastPath, String>>,
     /// The way over the other node's links.
@@ -61,8 +61,8 @@ impl Shared {
             neighbors: ArcSwap::default(),
             pool: BufferPool::default(),
             claims: Mutex::default(),
-            first_packet: AtomicU64::new(0),
-            coverage: AtomicU8::new(code(Coverage::default())),
+            first_packet: PerGroup::default(),
+            coverage: PerGroup::from_fn(|_| AtomicU8::new(code(Coverage::default()))),
             fast_path: OnceLock::new(),
             fabric: Arc::default(),
             retired: Mutex::default(),
@@ -111,14 +111,14 @@ impl Shared {
         }
     }
 
-    /// Whether the caller is the one to report the first packet of `epoch`.
-    pub fn claim_first_packet(&self, epoch: Epoch) -> bool {
-        self.first_packet.fetch_max(epoch.0, Ordering::Relaxed) < epoch.0
+    /// Whether the caller is the one to report the first packet of `group` under `epoch`.
+    pub fn claim_first_packet(&self, group: GroupId, epoch: Epoch) -> bool {
+        self.first_packet[group].fetch_max(epoch.0, Ordering::Relaxed) < epoch.0
     }
 
-    /// From now on the tables hold this much of what the cluster knows.
-    pub fn cover(&self, coverage: Coverage) {
-        self.coverage.store(code(coverage), Ordering::Relaxed);
+    /// From now on the tables hold this much of what the cluster knows of `group`.
+    pub fn cover(&self, group: GroupId, coverage: Coverage) {
+        self.coverage[group].store(code(coverage), Ordering::Relaxed);
     }
 
     /// From now on the tables are behind what the cluster knows, or not any more.
@@ -126,9 +126,9 @@ impl Shared {
         self.is_late.store(is_late, Ordering::Relaxed);
     }
 
-    /// How much of what the cluster knows the tables hold.
-    pub fn coverage(&self) -> Coverage {
-        match self.coverage.load(Ordering::Relaxed) {
+    /// How much of what the cluster knows of `group` the tables hold.
+    pub fn coverage(&self, group: GroupId) -> Coverage {
+        match self.coverage[group].load(Ordering::Relaxed) {
             0 if self.is_late.load(Ordering::Relaxed) => Coverage::CatchingUp,
             0 => Coverage::Complete,
             1 => Coverage::CatchingUp,

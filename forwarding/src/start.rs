@@ -8,7 +8,7 @@ use ::neighbor::{Neighbors, Settings};
 use arc_swap::ArcSwap;
 use runtime::{Clock, Outlet, Subsystem};
 use tokio::sync::{Mutex, RwLock};
-use types::EpochGate;
+use types::Gates;
 
 use crate::crew::{Crew, HIRES, Outfit, Threads, WorkerHandle};
 use crate::device::Device;
@@ -28,22 +28,22 @@ use crate::shared::Shared;
 /// needs for its answer.
 const FEW_PORTS: u32 = 2_048;
 
-/// Starts the data plane on this host's devices, on standby until `gate` opens.
+/// Starts the data plane on this host's devices, on standby until one of `gates` opens.
 pub fn start(
     plan: Plan,
-    gate: EpochGate,
+    gates: Gates,
     clock: Clock,
     events: Outlet<Event>,
     subsystem: &mut Subsystem,
 ) -> Result<Handle, StartError> {
-    start_on(Box::new(HostDevices), plan, gate, clock, events, subsystem)
+    start_on(Box::new(HostDevices), plan, gates, clock, events, subsystem)
 }
 
 /// Starts the data plane on any devices; see [`start`].
 pub fn start_on(
     devices: Box<dyn Devices>,
     plan: Plan,
-    gate: EpochGate,
+    gates: Gates,
     clock: Clock,
     events: Outlet<Event>,
     subsystem: &mut Subsystem,
@@ -57,11 +57,11 @@ pub fn start_on(
     let live = first_live(&topology, found);
     let found = &live.found.devices;
     let shared = Arc::new(new_shared(&topology));
-    shared.set_fast_path(fast_path(&topology, found, (&gate, &shared.fabric), clock));
+    shared.set_fast_path(fast_path(&topology, found, (&gates, &shared.fabric), clock));
     let (neighbors, messages) = runtime::mailbox::mailbox(neighbor::MESSAGES);
     let outfit = Outfit {
         shared: Arc::clone(&shared),
-        gate: gate.clone(),
+        gates: gates.clone(),
         clock,
         events: events.clone(),
         neighbors: neighbors.clone(),
@@ -75,7 +75,7 @@ pub fn start_on(
         topology,
         senders,
         shared: Arc::clone(&shared),
-        gate: gate.clone(),
+        gates: gates.clone(),
         clock,
         events,
         listeners: crew.workers.iter().map(WorkerHandle::listener).collect(),
@@ -99,7 +99,7 @@ pub fn start_on(
         outfit,
         hires,
         neighbors,
-        gate,
+        gates,
         devices,
         live: ArcSwap::from_pointee(live),
         reconfiguring: Mutex::new(()),
@@ -158,13 +158,13 @@ fn first_crew(
 fn fast_path(
     topology: &Arc<Topology>,
     found: &[Device],
-    (gate, fabric): (&EpochGate, &Fabric),
+    (gates, fabric): (&Gates, &Fabric),
     clock: Clock,
 ) -> Result<FastPath, String> {
     if topology.plan.fast_path.is_none() {
         return Err("switched off".to_owned());
     }
-    FastPath::start(topology, found, (gate, fabric), clock).map_err(|error| {
+    FastPath::start(topology, found, (gates, fabric), clock).map_err(|error| {
         let why = why(&error);
         tracing::info!(%why, "there is no fast path: all packets go through session processors");
         why

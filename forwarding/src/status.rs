@@ -151,6 +151,8 @@ pub struct Counts {
     pub packets: u64,
     /// Packets of sessions sent on.
     pub forwarded: u64,
+    /// Packets that were given to the other node, which owns their sessions.
+    pub crossed: u64,
     /// Packets that ended here.
     pub dropped: u64,
     /// Times a replication batch was refused and offered again.

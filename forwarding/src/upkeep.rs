@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use session::FragmentKey;
 use session::table::{Installed, Stamp, Table};
-use types::{Direction, DropReason, Instant, SessionChange};
+use types::{Direction, DropReason, Epoch, Instant, Part, PerGroup, SessionChange};
 
 use crate::outbox::Outbox;
 use crate::pending::NeighborKey;
@@ -78,19 +78,16 @@ impl Shard {
         &mut self,
         mut offer: impl FnMut(Vec<SessionChange>) -> Result<(), Vec<SessionChange>>,
     ) {
-        if self.state.unsent.is_empty() {
-            let Some(epoch) = self.state.last_epoch else {
-                return;
-            };
-            let stamp = Stamp {
+        if self.state.unsent.is_empty() && self.was_active() {
+            let stamps = PerGroup::from_fn(|group| Stamp {
                 owner: self.env.topology.plan.node,
-                epoch,
-            };
+                epoch: self.state.last_epochs[group].unwrap_or(Epoch::NONE),
+            });
             let waiting = self.state.table.pending_changes();
             let mut changes = Vec::with_capacity(waiting.min(CHANGES_A_BATCH));
             self.state
                 .table
-                .take_changes(stamp, CHANGES_A_BATCH, &mut changes);
+                .take_changes(&stamps, CHANGES_A_BATCH, &mut changes);
             self.state.unsent = changes;
         }
         if self.state.unsent.is_empty() {
@@ -105,7 +102,11 @@ impl Shard {
     /// Whether there is something to replicate.
     pub fn is_dirty(&self) -> bool {
         !self.state.unsent.is_empty()
-            || (self.state.last_epoch.is_some() && self.state.table.pending_changes() > 0)
+            || (self.was_active() && self.state.table.pending_changes() > 0)
+    }
+
+    fn was_active(&self) -> bool {
+        self.state.last_epochs.any(Option::is_some)
     }
 
     /// Ends what has waited or idled too long. Returns whether more is due already.
@@ -114,7 +115,8 @@ impl Shard {
         let forgotten_at = self.state.forgotten_at;
         let State { table, gone, .. } = &mut self.state;
         // Packets that go through the next active node are not seen here.
-        let more = !self.env.lingers
+        let is_leaving = self.env.parts.any(|part| matches!(part, Part::Leaving(_)));
+        let more = !is_leaving
             && table.expire(now, TIMERS_A_TURN, gone, |session| {
                 let ways = [Direction::Forward, Direction::Reverse];
                 let repeated = |way| out.repeated(session.arrives_at(way), &session.key(way));

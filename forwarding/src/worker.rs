@@ -24,7 +24,7 @@ use nix::sys::time::TimeSpec;
 use runtime::{Clock, Mailbox, Outlet, Shutdown};
 use session::table::Table;
 use tokio::sync::oneshot;
-use types::{DropReason, EpochGate, Giid, Instant};
+use types::{DropReason, Gates, Giid, Instant};
 
 use crate::command::Command;
 use crate::event::Event;
@@ -60,7 +60,7 @@ pub(crate) struct Worker {
     pub(crate) commands: Mailbox<Command>,
     pub(crate) handed_over: Arc<ArrayQueue<HandOver>>,
     pub(crate) waker: Waker,
-    pub(crate) gate: EpochGate,
+    pub(crate) gates: Gates,
     pub(crate) clock: Clock,
     pub(crate) events: Outlet<Event>,
     pub(crate) timers: Timers,
@@ -86,7 +86,7 @@ impl Worker {
     /// One look at everything; whether there was anything.
     pub(crate) fn turn(&mut self) -> bool {
         let now = self.look_around();
-        self.io.notice(self.gate.epoch());
+        self.io.premieres.notice(&self.gates, &self.io.shared, now);
         let mut busy = self.take_commands();
         let before = self.shard.first_packets();
         let mut frames = self.take_hand_overs();
@@ -114,13 +114,10 @@ impl Worker {
     /// is never judged by what was true before it came.
     pub(crate) fn look_around(&mut self) -> Instant {
         let now = self.clock.now();
-        let epoch = self.gate.epoch();
         let moment = Moment {
             now,
             unix_ms: self.clock.unix_nanos(now) / 1_000_000,
-            epoch,
-            // A closed gate may still say so; on standby it means nothing.
-            lingers: epoch.is_some() && self.gate.lingers(),
+            parts: self.gates.parts(),
             generation: self.io.generation(),
         };
         self.io.begin(now);
@@ -215,7 +212,10 @@ impl Worker {
             return self.io.give_back(parcel.frame);
         };
         parcel.ingress = port;
-        self.io.count_received(port, 1, parcel.frame.len() as u64);
+        // What has crossed to its session was counted where it came in.
+        if parcel.stage == Stage::Arrived {
+            self.io.count_received(port, 1, parcel.frame.len() as u64);
+        }
         self.take_parcel(parcel);
     }
 
@@ -313,15 +313,8 @@ impl Worker {
         let events = &self.events;
         self.shard
             .report_low_blocks(|address| events.offer(Event::NatBlocksLow { address }).is_ok());
-        if let Some(epoch) = self.io.first_packet {
-            let at = self.io.first_packet_at.unwrap_or_else(|| self.clock.now());
-            if events.offer(Event::FirstPacket { epoch, at }).is_ok() {
-                self.io.first_packet = None;
-                self.io.first_packet_at = None;
-            } else {
-                self.io.first_packet_at = Some(at);
-            }
-        }
+        let offer = |event| events.offer(event).is_ok();
+        self.io.premieres.report(|| self.clock.now(), offer);
     }
 
     /// Until a frame, a message or a timer.

@@ -29,7 +29,7 @@ use support::{
     Bench, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_DEVICE, DMZ_HOST_V6, DMZ_MAC, EPOCH, LAN, LAN_VIRTUAL,
     LAN_VIRTUAL_V6, SERVER, SERVER_MAC, WAN, WAN_VIRTUAL, from_client, from_server, source_port,
 };
-use types::{EpochGate, Instant};
+use types::{EpochGate, GroupId, Instant};
 use xdp::{DevicePlace, Flow, Flows, Mode, NextHop, NextHops, Place, Program, Takes};
 
 /// The loopback device of a new network namespace, which stands for all three of the bench.
@@ -54,7 +54,7 @@ impl Kernel {
         unshare(CloneFlags::CLONE_NEWNET).expect("root may have a network namespace of its own");
         let (mut program, control, next_hops) = Program::load(64).expect("root may load programs");
         let gate = EpochGate::closed();
-        gate.copy_to(control.gate(Instant::START).unwrap());
+        gate.copy_to(control.gate(GroupId::First, Instant::START).unwrap());
         gate.open(EPOCH);
         control.set_generation(1);
         let device = program.attach(DEVICE, Mode::Generic).unwrap();
@@ -94,6 +94,7 @@ impl Kernel {
                 leaves: shortcut.leaves,
                 next_hop: place,
                 generation: 1,
+                groups: shortcut.groups,
             });
         }
         self.flows.flush().unwrap();

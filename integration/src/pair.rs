@@ -15,7 +15,7 @@ use lab::observe::{HaView, Observer};
 use lab::process::Process;
 use lab::sandbox::Sandbox;
 use lab::topology::files::{self, SiteOptions};
-use lab::topology::{Arbiter, PairWitness, Side};
+use lab::topology::{Arbiter, Groups, PairWitness, Side};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -33,6 +33,8 @@ pub struct Files<'a> {
     pub advertisement_ms: u16,
     /// Who decides when the nodes have lost each other.
     pub arbiter: Arbiter,
+    /// Which interfaces move together.
+    pub groups: Groups,
     /// Changes a file of a member: its name, its text.
     pub edit: &'a dyn Fn(&str, &str) -> String,
 }
@@ -42,6 +44,7 @@ impl Default for Files<'_> {
         Self {
             advertisement_ms: 100,
             arbiter: Arbiter::Witness,
+            groups: Groups::One,
             edit: &|_, text| text.to_owned(),
         }
     }
@@ -76,6 +79,7 @@ impl Pair {
         let site = SiteOptions {
             advertisement_ms: options.advertisement_ms,
             arbiter: options.arbiter,
+            groups: options.groups,
             ..SiteOptions::default()
         };
         for member in options.arbiter.members() {

@@ -44,7 +44,8 @@ pub(crate) struct Contradicted {
 /// Looks whether this node has gone wrong.
 pub(crate) struct Contradiction {
     pub(crate) clock: Clock,
-    /// `None` on a router that shares no addresses: nobody else would forward.
+    /// Of the first redundancy group, which says who counts as the active node here; the others go with the process. `None` on
+    /// a router that shares no addresses: nobody else would forward.
     pub(crate) role: Option<Role>,
     pub(crate) state: StateGroup,
     pub(crate) drift: watch::Receiver<DriftStatus>,

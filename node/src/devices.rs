@@ -9,6 +9,8 @@ use runtime::{Clock, Shutdown};
 use tokio::sync::watch;
 
 use crate::plan;
+use crate::plan::redundancy::Grouping;
+use crate::roles::Roles;
 use crate::running::Running;
 use crate::site::Site;
 
@@ -22,7 +24,8 @@ pub(crate) fn obstacles(configuration: &Valid, site: &Site) -> Vec<DeviceError> 
     let Ok((_, node)) = plan::locate(configuration, &site.router, &site.node) else {
         return Vec::new();
     };
-    let interfaces = plan::forwarding::interfaces(node);
+    let grouping = Grouping::default();
+    let interfaces = plan::forwarding::interfaces(node, &grouping);
     interfaces
         .filter_map(|interface| forwarding::check_device(&interface).err())
         .collect()
@@ -41,7 +44,7 @@ pub(crate) struct Watch {
     pub(crate) site: Site,
     pub(crate) clock: Clock,
     pub(crate) data_plane: forwarding::Handle,
-    pub(crate) redundancy: Option<vrrp::Handle>,
+    pub(crate) roles: Roles,
     pub(crate) running: watch::Receiver<Running>,
     /// Where addresses are told that the kernel has as well.
     pub(crate) kernel_addresses: watch::Sender<Vec<String>>,
@@ -86,18 +89,20 @@ impl Watch {
 
     async fn tell_redundancy(&mut self) {
         let running = self.running.borrow_and_update().clone();
-        let located = plan::locate(&running.valid, &self.site.router, &self.site.node);
-        let found = self.data_plane.devices();
-        let plans = located.map(|(router, node)| {
-            let neighbors = plan::redundancy::neighbors(router, node, &found);
-            (plan::redundancy::members(node, &found), neighbors)
-        });
-        let (data_plane, redundancy) = (self.data_plane.clone(), self.redundancy.clone());
+        let (data_plane, roles) = (self.data_plane.clone(), self.roles.clone());
+        let site = self.site.clone();
         // The kernel may take its time, for sockets too.
         let telling = tokio::task::spawn_blocking(move || {
-            if let (Some(redundancy), Ok((members, neighbors))) = (redundancy, plans) {
-                redundancy.follow(&members);
-                redundancy.track(neighbors);
+            if let Ok((router, node)) = plan::locate(&running.valid, &site.router, &site.node) {
+                let found = data_plane.devices();
+                // Each group picks those that it started with.
+                let members = plan::redundancy::members(node.device_interfaces.iter(), &found);
+                for role in roles.iter() {
+                    let tracked = |group| plan::redundancy::neighbors(group, node, &found);
+                    role.redundancy.follow(&members);
+                    role.redundancy
+                        .track(role.configured(router).map(tracked).unwrap_or_default());
+                }
             }
             data_plane.contradictions()
         });

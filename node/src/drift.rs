@@ -23,12 +23,13 @@ use raft::{Cluster, Health, MemberRole};
 use raft_state::Lineage;
 use runtime::{Clock, Outlet, Shutdown};
 use tokio::sync::{oneshot, watch};
-use types::{DIGEST_SHARDS, Digest, EpochGate, Instant, ShardSet};
+use types::{DIGEST_SHARDS, Digest, Instant, ShardSet};
 
 use memory::Memory;
 
 use crate::programming::{Audit, Audited};
 use crate::replicate;
+use crate::roles::Roles;
 use crate::site::{Peer, Site};
 
 /// Between two audits.
@@ -125,7 +126,7 @@ impl PeerStatus {
 pub(crate) struct Auditor {
     pub(crate) site: Site,
     pub(crate) clock: Clock,
-    pub(crate) gate: EpochGate,
+    pub(crate) roles: Roles,
     pub(crate) cluster: Cluster,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) audits: Outlet<Audit>,
@@ -153,7 +154,7 @@ impl Auditor {
     async fn audit(&self, memory: &mut Memory) {
         let begun = self.clock.now();
         let state = self.cluster.state.status();
-        let active = self.gate.role().is_some();
+        let active = self.roles.is_active();
         let precision = if active {
             Precision::InMotion
         } else {

@@ -5,10 +5,13 @@
 
 use std::time::Duration;
 
+use config::valid::{RedundancyGroup, Router};
 use ha::verdict::{Check, Failed, Verdict};
 use runtime::Clock;
-use types::{EpochGate, Instant, NodeId, Parting, PeerState};
+use types::{EpochGate, GroupId, Instant, Name, NodeId, Parting, PeerState};
 use vrrp::{GroupState, GroupStatus, Handover, PeerStatus};
+
+use crate::plan;
 
 /// Between two looks at what has become of it.
 const LOOK: Duration = Duration::from_millis(1);
@@ -16,9 +19,11 @@ const LOOK: Duration = Duration::from_millis(1);
 /// For the heartbeat thread to do what it is told, and to say so.
 const OBEYED: Duration = Duration::from_millis(250);
 
-/// What this node can give away.
+/// What this node can give away: its part in one redundancy group.
 #[derive(Clone, Debug)]
 pub(crate) struct Role {
+    pub(crate) id: GroupId,
+    pub(crate) name: Name,
     pub(crate) redundancy: vrrp::Handle,
     pub(crate) gate: EpochGate,
     pub(crate) clock: Clock,
@@ -108,6 +113,11 @@ pub(crate) fn would_lose_something(failed: &Failed) -> bool {
 }
 
 impl Role {
+    /// What the configuration of `router` says of its group.
+    pub(crate) fn configured<'a>(&self, router: &'a Router) -> Option<&'a RedundancyGroup> {
+        plan::redundancy::configured(router, (self.id, &self.name))
+    }
+
     /// Whether it is this node's.
     pub(crate) fn is_ours(&self) -> bool {
         self.gate.role().is_some()

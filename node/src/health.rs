@@ -4,6 +4,7 @@
 mod candidates;
 mod claims;
 mod drill;
+mod groups;
 mod pair;
 mod storage;
 
@@ -18,10 +19,11 @@ use ha::{Assessment, Facts, NodeRole};
 use raft::{Cluster, GroupStatus, Health, MemberRole};
 use runtime::{Clock, Shutdown};
 use tokio::sync::watch;
-use types::{EpochGate, Instant, Name, Revision};
+use types::{Instant, Name, Revision};
 
 use crate::drift::DriftStatus;
 use crate::notice;
+use crate::roles::Roles;
 use crate::running::Running;
 use crate::site::Site;
 use crate::threads::{Census, Meter};
@@ -72,10 +74,9 @@ impl Default for Verdict {
 pub(crate) struct Watchman {
     pub(crate) site: Site,
     pub(crate) clock: Clock,
-    pub(crate) gate: EpochGate,
     pub(crate) cluster: Cluster,
     pub(crate) data_plane: forwarding::Handle,
-    pub(crate) redundancy: Option<vrrp::Handle>,
+    pub(crate) roles: Roles,
     pub(crate) running: watch::Receiver<Running>,
     pub(crate) drift: watch::Receiver<DriftStatus>,
     pub(crate) verdict: watch::Sender<Verdict>,
@@ -84,8 +85,8 @@ pub(crate) struct Watchman {
     pub(crate) started_with: Arc<Valid>,
     /// Virtual addresses that the kernel has as well.
     pub(crate) kernel_addresses: watch::Receiver<Vec<String>>,
-    /// Devices on which hosts answer.
-    pub(crate) reached: watch::Receiver<Vec<Name>>,
+    /// Devices on which hosts answer, group by group.
+    pub(crate) reached: Vec<watch::Receiver<Vec<Name>>>,
 }
 
 /// What the watchman remembers from one look to the next.
@@ -162,21 +163,6 @@ impl Watchman {
         }
     }
 
-    /// The shared interfaces without a link, by the names that both nodes have for them.
-    fn interfaces_down(&self, status: Option<&vrrp::GroupStatus>) -> Vec<Name> {
-        let members = status.into_iter().flat_map(|status| &status.members);
-        let down = members.filter(|member| !member.link_up);
-        let interfaces = self.data_plane.interfaces();
-        let name = |member: &vrrp::MemberStatus| {
-            let found = interfaces.iter().find(|found| found.giid == member.giid);
-            found.map_or_else(|| member.device.as_str().into(), |found| found.name.clone())
-        };
-        let mut names: Vec<_> = down.map(name).collect();
-        // Once for both families.
-        names.dedup();
-        names
-    }
-
     fn look(&self, memory: &mut Memory) -> (Verdict, NodeFacts) {
         let now = self.clock.now();
         let (control, state) = (self.cluster.control.status(), self.cluster.state.status());
@@ -199,30 +185,28 @@ impl Watchman {
         let lag = memory.lag(state.applied, state.last_log, now);
         let storage = self.cluster.control.storage();
         memory.room(&storage);
-        let status = self.redundancy.as_ref().map(vrrp::Handle::status);
+        let statuses = self.roles.statuses();
         let peer = self.site.peer();
         let revision = self.cluster.control.state().revision();
         let facts = Facts {
             revision,
             running: memory.runs(revision, self.running.borrow().revision, now),
-            active: self.gate.role(),
-            peer_heard: peer.is_none()
-                || status
-                    .as_ref()
-                    .is_some_and(|status| status.links.iter().any(|link| link.up)),
+            active: self.roles.epoch(),
+            groups_elsewhere: self.roles.elsewhere(),
+            peer_heard: peer.is_none() || self.roles.hears_peer(),
             control: self.group(&control, Duration::ZERO),
             state: self.group(&state, lag),
             peer_tells: drift.peer_tells(peer.as_ref(), state.generation, now),
-            active_is_mute: pair::is_mute(status.as_deref(), peer.as_ref(), &state),
-            interfaces_down: self.interfaces_down(status.as_deref()),
+            active_is_mute: pair::is_mute(&statuses, peer.as_ref(), &state),
+            interfaces_down: self.interfaces_down(&statuses),
             lacks_room: storage.trouble(now),
             agreed,
             programmed: if proven { agreed } else { programmed },
         };
         let assessment = ha::readiness::assess(&facts);
         let (own, groups) = ((&facts, &assessment), [&control, &state]);
-        memory.hear(status.as_deref(), now);
-        let beside = (&drift, status.as_deref());
+        memory.hear(statuses.first().map(Arc::as_ref), now);
+        let beside = (&drift, statuses.as_slice());
         let storage = memory.storage(&storage, &facts);
         let here = self.node_facts(own, groups, storage, beside, memory, now);
         let pair = self.pair_facts(here.clone(), (peer, memory), groups, beside, now);

@@ -7,8 +7,8 @@ use runtime::{Subsystem, SubsystemEnd};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::anew::{Contradicted, Contradiction};
-use crate::handover::Role;
 use crate::removed::{Farewell, Removed};
+use crate::roles::Roles;
 
 /// What the parts get to drain: the redundancy group resigns within one of its intervals, the stores
 /// have nothing that is not on disk.
@@ -35,7 +35,7 @@ pub(crate) async fn until_the_end(
     mut subsystem: Subsystem,
     mut farewell: Farewell,
     contradiction: Option<Contradiction>,
-    role: Option<Role>,
+    roles: Option<Roles>,
 ) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
@@ -49,8 +49,8 @@ pub(crate) async fn until_the_end(
         end = subsystem.first_end() => End::Part(end),
     };
     tracing::info!("stopping");
-    if let Some(role) = role.filter(|_| !matches!(end, End::Part(_))) {
-        role.leave(HAND_OVER).await;
+    if let Some(roles) = roles.filter(|_| !matches!(end, End::Part(_))) {
+        roles.leave(HAND_OVER).await;
     }
     let late = subsystem.stop(PATIENCE).await;
     if !late.is_empty() {

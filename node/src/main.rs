@@ -33,6 +33,7 @@ mod reconcile;
 mod removed;
 mod replicate;
 mod restart;
+mod roles;
 mod running;
 mod site;
 mod survivor;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ha::placement::{Facts, Outlook, Placement, Policy, Successor, Wish, Worth};
+use ha::placement::{Company, Facts, Outlook, Placement, Policy, Successor, Wish, Worth};
 use ha::verdict::NodeFacts;
 use raft::Control;
 use runtime::{Clock, Shutdown};
@@ -14,6 +14,7 @@ use vrrp::{GroupStatus, Standing, StateName};
 use crate::handover::{Role, successor, would_lose_something};
 use crate::health::Verdict;
 use crate::plan::{self, other_node, vrid_of};
+use crate::roles::Roles;
 use crate::running::Running;
 use crate::site::Site;
 
@@ -37,6 +38,9 @@ pub(crate) struct Placer {
     pub(crate) control: Control,
     pub(crate) clock: Clock,
     pub(crate) role: Role,
+    /// All groups of the node, that one among them.
+    pub(crate) roles: Roles,
+    pub(crate) data_plane: forwarding::Handle,
     pub(crate) running: watch::Receiver<Running>,
     pub(crate) verdict: watch::Receiver<Verdict>,
     /// Where this node is cut off.
@@ -49,9 +53,14 @@ impl Placer {
     pub(crate) async fn run(self, mut shutdown: Shutdown) {
         let mut placement = Placement::default();
         loop {
-            self.role.redundancy.maintain(self.is_worked_on());
+            let worked_at = self.data_plane.fabric_worked_at();
+            let company = self.roles.company(&self.role, worked_at, self.clock.now());
+            // Either way the role had better be elsewhere, whatever the priorities say.
+            self.role
+                .redundancy
+                .maintain(self.is_worked_on() || company == Company::Lost);
             let (policy, hold_time) = self.policy();
-            let facts = self.facts(&self.role.redundancy.status());
+            let facts = self.facts(&self.role.redundancy.status(), company);
             let outlook = placement.look((policy, hold_time), &facts, self.clock.now());
             let before = self.view.send_replace(View { policy, outlook });
             if std::mem::discriminant(&outlook) != std::mem::discriminant(&before.outlook) {
@@ -61,7 +70,9 @@ impl Placer {
                 Outlook::Leaves if facts.is_worked_on => Some(Parting::Maintenance),
                 Outlook::Leaves | Outlook::IsOffered => Some(Parting::OutOfReach),
                 Outlook::GoesBack => Some(Parting::Revert),
+                Outlook::Joins => Some(Parting::Apart),
                 Outlook::AtHome
+                | Outlook::IsStranded
                 | Outlook::Stays
                 | Outlook::IsWantedHere
                 | Outlook::IsCutOff
@@ -86,7 +97,12 @@ impl Placer {
 
     fn tell(&self, outlook: Outlook) {
         match outlook {
-            Outlook::IsCutOff => tracing::warn!(event = "cut-off", "{outlook}"),
+            Outlook::Joins => {
+                tracing::warn!(event = "fabric", group = %self.role.name, "{outlook}");
+            }
+            Outlook::IsCutOff | Outlook::IsStranded => {
+                tracing::warn!(event = "cut-off", "{outlook}");
+            }
             Outlook::IsHeld(_) => tracing::warn!(event = "revert-held", "{outlook}"),
             Outlook::AtHome
             | Outlook::Stays
@@ -112,11 +128,11 @@ impl Placer {
         let running = self.running.borrow();
         let located = plan::locate(&running.valid, &self.site.router, &self.site.node).ok();
         located
-            .and_then(|(router, _)| plan::redundancy::revert(router))
+            .and_then(|(router, _)| plan::redundancy::revert(self.role.configured(router)?))
             .unwrap_or_default()
     }
 
-    fn facts(&self, status: &GroupStatus) -> Facts {
+    fn facts(&self, status: &GroupStatus, company: Company) -> Facts {
         let verdict = self.verdict.borrow().clone();
         // Not what it said before it was silent: it may have been restarted, with nothing in its tables.
         let peer = verdict.pair.as_ref().and_then(|pair| pair.peer.as_ref());
@@ -154,6 +170,7 @@ impl Placer {
                 }),
             in_maintenance: judgement.is_maintenance(),
             is_worked_on: self.is_worked_on(),
+            company,
             hour: u8::try_from(self.clock.unix_millis() / 3_600_000 % 24).unwrap_or(0),
         }
     }
@@ -174,15 +191,12 @@ impl Placer {
     fn worth_at_best(&self) -> Worth {
         let running = self.running.borrow();
         let located = plan::locate(&running.valid, &self.site.router, &self.site.node).ok();
-        let others = located.into_iter().flat_map(|(router, here)| {
-            let nodes = router.nodes.iter();
-            nodes.filter(move |node| node.name != here.name)
+        let priority = located.and_then(|(router, here)| {
+            let (group, there) = (self.role.configured(router)?, other_node(router, here)?);
+            plan::redundancy::devices(group, there).find_map(|device| device.vrrp)
         });
-        let mut shared = others
-            .flat_map(|node| &node.device_interfaces)
-            .filter_map(|interface| interface.vrrp.as_ref());
         Worth {
-            priority: shared.next().map_or(0, |vrrp| vrrp.priority),
+            priority: priority.map_or(0, |vrrp| vrrp.priority),
             ..Worth::default()
         }
     }
@@ -206,12 +220,16 @@ impl Placer {
         let cut_off = devices.filter_map(|device| vrid_of(here, device));
         let cut_off: BTreeSet<_> = cut_off.chain(silent.iter().copied()).collect();
         let mut deaf = told.interfaces_deaf.iter();
+        let is_of_group = |vrid| status.members.iter().any(|member| member.vrid == vrid);
         let is_excused = deaf.all(|device| {
-            vrid_of(there, device.as_str()).is_some_and(|vrid| cut_off.contains(&vrid))
+            let vrid = vrid_of(there, device.as_str());
+            vrid.is_some_and(|vrid| cut_off.contains(&vrid) || !is_of_group(vrid))
         });
         // Of its links the heartbeats know more.
         let has_links = status.peer.is_some_and(|peer| peer.links_down() == 0);
-        told.active.is_none() && told.holds_everything && has_links && is_excused
+        // What it said as the active node proves nothing of its tables, unless it is that for other groups all the time.
+        let stands_by = told.active.is_none() || self.roles.gates().are_several();
+        stands_by && told.holds_everything && has_links && is_excused
     }
 }
 

@@ -17,6 +17,8 @@ use tokio::sync::watch;
 use types::{Instant, NodeId, Revision};
 
 use crate::plan::forwarding::Process;
+use crate::plan::redundancy::Grouping;
+use crate::roles::Roles;
 use crate::running::{self, Running};
 use crate::{plan, site::Site};
 
@@ -50,6 +52,7 @@ pub(crate) async fn outlive(group: &str, shutdown: &mut Shutdown) {
 /// Follows the control group.
 pub(crate) struct Follow {
     pub(crate) process: Process,
+    pub(crate) grouping: Grouping,
     pub(crate) site: Site,
     /// Among whom the blocks of ports that need no grant are shared; none before the first look.
     pub(crate) nodes: Vec<NodeId>,
@@ -58,7 +61,7 @@ pub(crate) struct Follow {
     pub(crate) clock: Clock,
     pub(crate) control: Control,
     pub(crate) data_plane: forwarding::Handle,
-    pub(crate) redundancy: Option<vrrp::Handle>,
+    pub(crate) roles: Roles,
     pub(crate) running: watch::Sender<Running>,
     pub(crate) refused: Option<Refused>,
     pub(crate) shutdown: Shutdown,
@@ -94,10 +97,11 @@ impl Follow {
         lineage: Option<ControlLineage>,
         has_caught_up: bool,
     ) {
-        if let Some(redundancy) = &self.redundancy {
-            redundancy.expect_peer(self.site.peer().map(|peer| peer.id));
-            redundancy.seen_epoch(state.highest_epoch());
+        for role in self.roles.iter() {
+            role.redundancy
+                .expect_peer(self.site.peer().map(|peer| peer.id));
         }
+        self.roles.follow_epochs(state);
         self.take_over(state, has_caught_up).await;
         let running = self.running.borrow().clone();
         let nodes = self.site.nodes();
@@ -155,8 +159,12 @@ impl Follow {
     async fn apply(&self, next: Running) -> anyhow::Result<()> {
         let revision = next.revision;
         let (router, node) = plan::locate(&next.valid, &self.site.router, &self.site.node)?;
-        let (plan, unresolved) =
-            plan::forwarding::compile(self.process, next.valid.authority(), router, node);
+        let (plan, unresolved) = plan::forwarding::compile(
+            (self.process, &self.grouping),
+            next.valid.authority(),
+            router,
+            node,
+        );
         for route in unresolved {
             tracing::warn!(reason = %route.reason, prefix = %route.route.prefix, "static route");
         }

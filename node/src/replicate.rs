@@ -28,7 +28,8 @@ pub(crate) struct Replicate {
     pub(crate) events: Mailbox<Event>,
     pub(crate) cluster: Cluster,
     pub(crate) clock: Clock,
-    pub(crate) film: Outlet<Scene>,
+    /// One for each redundancy group, in their order.
+    pub(crate) films: Vec<Outlet<Scene>>,
     /// Claims wait for a quorum, so they have an actor of their own.
     pub(crate) claims: Outlet<IpAddr>,
     /// Changes that are followed, to see how late they are.
@@ -62,12 +63,9 @@ impl Replicate {
                         tracing::debug!(%address, "a claim for port blocks is under way");
                     }
                 }
-                Event::FirstPacket { epoch, at } => {
-                    if self
-                        .film
-                        .send(Scene::FirstPacket { epoch, at })
-                        .await
-                        .is_err()
+                Event::FirstPacket { group, epoch, at } => {
+                    if let Some(film) = self.films.get(usize::from(group.place()))
+                        && film.send(Scene::FirstPacket { epoch, at }).await.is_err()
                     {
                         tracing::error!("nobody keeps the film of takeovers any more");
                     }

@@ -17,6 +17,7 @@ use types::{Instant, Name};
 
 use crate::anchors::Neighbour;
 use crate::plan;
+use crate::roles::Roles;
 use crate::running::Running;
 use crate::site::{Peer, Site};
 use questions::{Questions, Who};
@@ -41,7 +42,7 @@ pub(crate) struct View {
 pub(crate) struct Judge {
     pub(crate) clock: Clock,
     pub(crate) control: Control,
-    pub(crate) redundancy: Option<vrrp::Handle>,
+    pub(crate) roles: Roles,
     pub(crate) running: watch::Receiver<Running>,
     pub(crate) site: Site,
     /// What holds while there is no witness.
@@ -118,9 +119,10 @@ impl Judge {
     async fn look(&self, peer: &Peer, memory: &mut Memory) -> Facts {
         let now = self.clock.now();
         let quorum = self.has_quorum();
-        let redundancy = self.redundancy.as_ref().map(vrrp::Handle::status);
+        let redundancy = self.roles.statuses();
         let mut links_up: Vec<Name> = redundancy
             .iter()
+            .take(1)
             .flat_map(|status| &status.links)
             .filter(|link| link.up)
             .map(|link| link.name.clone())

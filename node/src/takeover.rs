@@ -6,10 +6,11 @@ use raft::Control;
 use raft_state::{ControlCommand, ControlOutcome};
 use runtime::{Clock, Mailbox, Outlet};
 use tokio::sync::watch;
-use types::{Epoch, Name, NodeId};
+use types::{Epoch, GroupId, Name, NodeId};
 use vrrp::{Event, Standing, StateName, Transition};
 
 use crate::film::Scene;
+use crate::handover::Role;
 use crate::site::Site;
 use crate::words;
 
@@ -23,7 +24,7 @@ const PATIENCE: std::time::Duration = std::time::Duration::from_millis(500);
 pub(crate) struct Takeover {
     pub(crate) site: Site,
     pub(crate) clock: Clock,
-    pub(crate) redundancy: vrrp::Handle,
+    pub(crate) group: Role,
     pub(crate) control: Control,
     pub(crate) events: Mailbox<Event>,
     pub(crate) data_plane: forwarding::Handle,
@@ -69,10 +70,15 @@ impl Takeover {
                     self.data_plane.look_at_links();
                     tracing::info!(device, up, "link");
                 }
+                // All groups see the same of them.
+                Event::HaLink { .. } | Event::DeadWays(_) if self.group.id != GroupId::First => {}
                 Event::HaLink { name, up, rtt } => {
                     tracing::info!(%name, up, ?rtt, "HA link");
                 }
-                Event::DeadWays(ends) => self.control.ways_are_dead(ends),
+                Event::DeadWays(ends) => {
+                    self.data_plane.ways_are_dead(&ends);
+                    self.control.ways_are_dead(ends);
+                }
                 Event::Lateness { by, at } => {
                     tracing::debug!(?by, %at, "heartbeat thread was late");
                 }
@@ -91,9 +97,9 @@ impl Takeover {
         let cause = words::cause(
             cause,
             &self.site,
-            (&self.redundancy.status(), &self.data_plane),
+            (&self.group.redundancy.status(), &self.data_plane),
         );
-        tracing::info!(%from, %to, %epoch, cause, "redundancy group");
+        tracing::info!(%from, %to, %epoch, cause, group = %self.group.name, "redundancy group");
         if to != StateName::Active {
             self.role.send_replace(None);
             if from == StateName::Active {

@@ -16,6 +16,7 @@
 //!  watchman: looks at all of them ten times a second ──► verdict ──► operators, the other node
 //!  surveyor: is what the state group knows all here? ──► forwarding
 //! ```
+//! Heartbeat thread, takeover, film and placer are there once for each redundancy group.
 
 mod inward;
 mod local;
@@ -25,26 +26,25 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use config::bootstrap::Bootstrap;
-use ha::Timeline;
 use ops::Place;
 use raft::Cluster;
 use runtime::mailbox::mailbox;
 use runtime::{Clock, Subsystem};
-use tokio::sync::watch;
-use types::{EpochGate, Name};
+use types::Gates;
 use wire::PairKey;
 
-use crate::film;
 use crate::lobby;
 use crate::machine::keep_members;
 use crate::operator::Desk;
 use crate::plan::forwarding::Process;
+use crate::plan::redundancy::Grouping;
 use crate::reconcile;
 use crate::removed::Farewell;
 use crate::replicate;
+use crate::roles::{Roles, seen_epoch};
 use crate::running::{self, Running};
 use crate::site::Site;
-use crate::{heartbeat_key, lifetime, plan, survivor, takeover, trace};
+use crate::{heartbeat_key, lifetime, plan, survivor, trace};
 
 /// Runs a node until it is told to stop or a part of it ends.
 pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()> {
@@ -88,13 +88,13 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
         &mut subsystem,
     )?;
     heartbeat_key::follow(bootstrap, &parts.cluster, heartbeat_key, &mut subsystem);
-    let role = parts.role();
+    let roles = parts.roles.clone();
     let contradiction = parts.contradiction();
     operators.take(parts);
     // Whoever holds on to the desk keeps the parts from ending, which have to hear that nobody asks them any more.
     drop(operators);
     tracing::info!(socket = %bootstrap.api_socket.display(), "node runs");
-    lifetime::until_the_end(subsystem, farewell, Some(contradiction), role).await
+    lifetime::until_the_end(subsystem, farewell, Some(contradiction), Some(roles)).await
 }
 
 /// What was started, and what everybody has in common.
@@ -103,17 +103,10 @@ struct Parts {
     process: Process,
     site: Site,
     clock: Clock,
-    gate: EpochGate,
     cluster: Cluster,
     data_plane: forwarding::Handle,
-    /// `None` on a router whose interfaces are not shared.
-    redundancy: Option<(Name, vrrp::Handle)>,
-}
-
-impl Parts {
-    fn redundancy_handle(&self) -> Option<vrrp::Handle> {
-        self.redundancy.as_ref().map(|(_, handle)| handle.clone())
-    }
+    roles: Roles,
+    grouping: Grouping,
 }
 
 fn start(
@@ -125,31 +118,28 @@ fn start(
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<Desk> {
     let (packets, packet_events) = mailbox(replicate::BOUND);
-    let (roles, role_events) = mailbox(takeover::BOUND);
     let process = process(bootstrap, &cluster);
-    let gate = EpochGate::closed();
     let (router, node) = plan::locate(&running.valid, &site.router, &site.node)?;
+    let gates = Gates::closed(router.redundancy_groups.len());
+    let grouping = Grouping::of(router, node);
     let authority = running.valid.authority();
-    let planned = plan::forwarding::compile(process, authority, router, node);
-    let data_plane = local::start_data_plane(planned, &gate, clock, packets, subsystem)?;
+    let planned = plan::forwarding::compile((process, &grouping), authority, router, node);
+    let data_plane = local::start_data_plane(planned, &gates, clock, packets, subsystem)?;
     reconcile::share_reserve(&data_plane, &site.nodes(), &site, &running);
     local::warn_about_cores(node, process.cores);
-    let seen = cluster.control.state().highest_epoch();
-    let peer = site.peer().map(|peer| peer.id);
-    let heard = (peer, heartbeat_key);
+    let state = cluster.control.state();
+    let heard = (site.peer().map(|peer| peer.id), heartbeat_key);
     let found = data_plane.devices();
-    let planned = plan::redundancy::compile(bootstrap, router, node, &found, seen, heard);
-    let redundancy = local::start_redundancy(
-        planned,
-        (process.node, seen),
-        &gate,
-        clock,
-        roles,
-        subsystem,
-    )?;
-    if let Some((group, _)) = &redundancy {
+    let names = router.redundancy_groups.iter().map(|group| &group.name);
+    let planned = plan::redundancy::groups(router).filter_map(|group @ (_, configured)| {
+        let seen = seen_epoch(&state, &configured.name, &names);
+        plan::redundancy::compile(bootstrap, (router, node), group, &found, seen, heard)
+    });
+    let alone = state.highest_epoch().next_for(process.node);
+    let (roles, role_events) = local::start_redundancy(planned, alone, gates, clock, subsystem)?;
+    if let Some(first) = roles.first() {
         let life = cluster.state.incarnation().0;
-        let fabric = plan::redundancy::fabric(bootstrap, group, heartbeat_key, life);
+        let fabric = plan::redundancy::fabric(bootstrap, &first.name, heartbeat_key, life);
         if let Err(error) = data_plane.join_fabric(&fabric, subsystem) {
             tracing::warn!(%error, "neither node can use the other one's links");
         }
@@ -159,22 +149,13 @@ fn start(
         process,
         site,
         clock,
-        gate,
         cluster,
         data_plane,
-        redundancy,
+        roles,
+        grouping,
     };
     let (traces, followed) = mailbox(trace::BOUND);
-    let (scenes, film) = mailbox(film::BOUND);
-    let (films_sender, films) = watch::channel(Timeline::default());
-    subsystem.spawn("film", film::run(film, films_sender));
-    outward::start(
-        &parts,
-        (packet_events, traces),
-        role_events,
-        (scenes, films.clone()),
-        subsystem,
-    );
+    let films = outward::start(&parts, (packet_events, traces), role_events, subsystem);
     let without_quorum = survivor::policy(&bootstrap.without_quorum);
     Ok(inward::start(
         &parts,

@@ -19,7 +19,9 @@ pub mod view;
 
 pub use members::{MembersPort, Removal};
 pub use place::Place;
-pub use ports::{Answer, Commit, Drill, GoOn, Header, Maintain, Node, SwitchOver, Unanswered};
+pub use ports::{
+    Answer, Commit, Drill, DrillKind, GoOn, Header, Maintain, Node, SwitchOver, Unanswered,
+};
 pub use refusal::is_unseen;
 pub use server::serve;
 pub use socket::ServeError;

@@ -92,7 +92,7 @@ pub trait Node: Send + Sync + 'static {
     /// Begins or ends maintenance of this node, in the name of `by`.
     fn maintain(&self, order: Maintain, by: String) -> Answer<'_, MaintenanceReply>;
     /// Lends the role to the other node for a moment, in the name of `by`. Dropping the future changes nothing.
-    fn drill(&self, kind: Drill, by: String) -> Answer<'_, DrillReply>;
+    fn drill(&self, order: Drill, by: String) -> Answer<'_, DrillReply>;
     /// Forgets the candidate `name`.
     fn drop_candidates(&self, names: Vec<String>) -> Answer<'_, DropCandidatesReply>;
     /// Makes `commit` the running configuration of the cluster, in the name of `by`. Dropping the future
@@ -114,8 +114,10 @@ pub struct Commit {
 }
 
 /// How the role is to be given to the other node.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct SwitchOver {
+    /// Of this redundancy group; `None` for all that the node is active for.
+    pub group: Option<String>,
     /// Only say what would come of it.
     pub dry_run: bool,
     /// Although something might be lost.
@@ -138,9 +140,18 @@ pub enum Maintain {
     End,
 }
 
+/// What is to be tried.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Drill {
+    /// How.
+    pub kind: DrillKind,
+    /// With this redundancy group; `None` for the only one that the node is active for.
+    pub group: Option<String>,
+}
+
 /// How the other node comes by the role in a drill.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Drill {
+pub enum DrillKind {
     /// It is given.
     Switchover,
     /// As from a dead node.

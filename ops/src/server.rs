@@ -26,7 +26,9 @@ use types::{MAX_CONFIGURATION_BYTES, Revision};
 use crate::door;
 use crate::members::MembersApi;
 use crate::place::Place;
-use crate::ports::{Answer, Commit, Drill, GoOn, Maintain, Node, SwitchOver, Unanswered};
+use crate::ports::{
+    Answer, Commit, Drill, DrillKind, GoOn, Maintain, Node, SwitchOver, Unanswered,
+};
 use crate::refusal;
 use crate::socket::{self, ServeError};
 use crate::stats::Selection;
@@ -292,8 +294,16 @@ impl Operator for Api {
         request: Request<SwitchoverRequest>,
     ) -> Result<Response<SwitchoverReply>, Status> {
         let by = caller(&request);
-        let SwitchoverRequest { dry_run, force } = request.into_inner();
-        let order = SwitchOver { dry_run, force };
+        let SwitchoverRequest {
+            dry_run,
+            force,
+            group,
+        } = request.into_inner();
+        let order = SwitchOver {
+            group,
+            dry_run,
+            force,
+        };
         let asked = self.node()?.switch_over(order, by);
         self.answer_within(ORDER_PATIENCE, asked).await
     }
@@ -322,11 +332,12 @@ impl Operator for Api {
 
     async fn drill(&self, request: Request<DrillRequest>) -> Result<Response<DrillReply>, Status> {
         let kind = if request.get_ref().plays_dead {
-            Drill::NodeFailure
+            DrillKind::NodeFailure
         } else {
-            Drill::Switchover
+            DrillKind::Switchover
         };
-        let asked = self.node()?.drill(kind, caller(&request));
+        let group = request.get_ref().group.clone();
+        let asked = self.node()?.drill(Drill { kind, group }, caller(&request));
         self.answer_within(DRILL_PATIENCE, asked).await
     }
 

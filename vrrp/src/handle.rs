@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU64, Ordering};
 use arc_swap::ArcSwap;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use runtime::{Clock, Outlet, Subsystem};
-use types::{Epoch, EpochGate, NodeId, Parting};
+use types::{Epoch, EpochGate, NodeId, Parting, PerGroup};
 use vrrp_machine::{AdvertInterval, Group, InvalidGroup, MemberId, Priority};
 
 use crate::driver::{Driver, Outputs};
@@ -17,13 +17,18 @@ use crate::placed::Placed;
 use crate::plan::{GroupPlan, MemberPlan, NeighborPlan, StartError};
 use crate::status::GroupStatus;
 
+/// Each group has a thread, sockets and heartbeats of its own: none can hold up another.
+const THREADS: PerGroup<&str> =
+    PerGroup(["heartbeat", "heartbeat-2", "heartbeat-3", "heartbeat-4"]);
+
 /// The reasons for a release, in the form in which they travel. Of two at once the first one of these counts.
-const PARTINGS: [Parting; 6] = [
+const PARTINGS: [Parting; 7] = [
     Parting::Stop,
     Parting::Order,
     Parting::Maintenance,
     Parting::Drill,
     Parting::OutOfReach,
+    Parting::Apart,
     Parting::Revert,
 ];
 const NO_RELEASE: u8 = u8::MAX;
@@ -36,6 +41,7 @@ const NOBODY: u16 = u16::MAX;
 #[derive(Debug)]
 pub(crate) struct Orders {
     seen_epoch: AtomicU64,
+    other_groups_epoch: AtomicU64,
     /// A place in [`PARTINGS`].
     release: AtomicU8,
     peer: AtomicU16,
@@ -51,6 +57,12 @@ impl Orders {
     /// The highest epoch that was handed in.
     pub(crate) fn seen_epoch(&self) -> Epoch {
         Epoch(self.seen_epoch.load(Ordering::Acquire))
+    }
+
+    /// The highest epoch of other groups that was handed in since the last call.
+    pub(crate) fn take_other_groups_epoch(&self) -> Option<Epoch> {
+        let epoch = Epoch(self.other_groups_epoch.swap(0, Ordering::AcqRel));
+        (epoch != Epoch::NONE).then_some(epoch)
     }
 
     /// Why a release was ordered since the last call, if so.
@@ -108,6 +120,12 @@ impl Handle {
     pub fn seen_epoch(&self, epoch: Epoch) {
         self.orders.seen_epoch.fetch_max(epoch.0, Ordering::AcqRel);
         self.wake();
+    }
+
+    /// Another group of the router has got as far as this epoch: the next claim of this one is above it.
+    pub fn other_groups_epoch(&self, epoch: Epoch) {
+        let highest = &self.orders.other_groups_epoch;
+        highest.fetch_max(epoch.0, Ordering::AcqRel);
     }
 
     /// The pair's other node is `peer` from now on: what others say on the HA links does not count. Without
@@ -188,7 +206,7 @@ impl Handle {
     }
 }
 
-/// Opens every socket and starts the thread named `heartbeat`. The gate is closed until the group
+/// Opens every socket and starts the group's thread. The gate is closed until the group
 /// becomes Active, and closed again when the subsystem stops.
 pub fn start(
     plan: GroupPlan,
@@ -208,6 +226,7 @@ pub fn start(
     let flags = EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC;
     let orders = Arc::new(Orders {
         seen_epoch: AtomicU64::new(plan.initial_epoch.0),
+        other_groups_epoch: AtomicU64::new(0),
         release: AtomicU8::new(NO_RELEASE),
         peer: AtomicU16::new(number_of(plan.peer)),
         neighbors: ArcSwap::from_pointee(plan.neighbors.clone()),
@@ -223,10 +242,11 @@ pub fn start(
         clock,
         events,
     };
+    let name = THREADS[plan.place];
     let driver = Driver::new(plan, group, members, monitor, Arc::clone(&orders), outputs)?;
     let status = driver.status();
     subsystem
-        .spawn_thread("heartbeat", move |shutdown| driver.run(&shutdown))
+        .spawn_thread(name, move |shutdown| driver.run(&shutdown))
         .map_err(StartError::Thread)?;
     Ok(Handle { orders, status })
 }

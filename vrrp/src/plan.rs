@@ -4,7 +4,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use types::{Epoch, Giid, MacAddr, Name, NodeId, Vrid};
+use types::{Epoch, Giid, GroupId, MacAddr, Name, NodeId, Vrid};
 use vrrp_machine::{Family, InvalidGroup, InvalidInterval, ReservedPriority};
 use wire::PairKey;
 use wire::vrrp::ChecksumForm;
@@ -18,6 +18,8 @@ pub struct GroupPlan {
     pub node: NodeId,
     /// The group's name.
     pub group: Name,
+    /// Which one of the router's it is.
+    pub place: GroupId,
     /// Election weight, 1 to 254; 255 for the owner of the addresses, which has no peer.
     pub priority: u8,
     /// Whether a better priority takes the role from a living peer.

@@ -1,12 +1,12 @@
 //! New session identifiers: unique over nodes, processors and restarts, without asking anybody.
 
-use types::{NodeId, SessionId};
+use types::{GroupId, NodeId, SessionId};
 
 /// Makes session ids for one processor.
 ///
 /// ```text
-///  127            64 63  56 55       40 39                0
-///  | boot: random   | node | processor |     counter      |
+///  127            64 63  56 55       40 39   38 37        0
+///  | boot: random   | node | processor | group |  counter  |
 /// ```
 ///
 /// Two starts of one node differ by `boot`, which the caller draws at random once for each start.
@@ -17,24 +17,26 @@ pub struct SessionIds {
 }
 
 impl SessionIds {
-    const COUNTER_BITS: u32 = 40;
+    const COUNTER_BITS: u32 = SessionId::GROUP_BIT;
+    const PROCESSOR_BIT: u32 = 40;
 
     /// Ids of this node's processor number `processor` since this start.
     pub fn new(node: NodeId, processor: u16, boot: u64) -> Self {
-        let origin = (u64::from(node.0) << 16 | u64::from(processor)) << Self::COUNTER_BITS;
+        let origin = (u64::from(node.0) << 16 | u64::from(processor)) << Self::PROCESSOR_BIT;
         Self {
             prefix: u128::from(boot) << 64 | u128::from(origin),
             next: 0,
         }
     }
 
-    /// An id that nobody else makes. A million sessions a second exhaust the counter in twelve days of
+    /// An id of `group` that nobody else makes. A million sessions a second exhaust the counter in three days of
     /// that; the carry then goes into the random part, where it meets nobody either.
-    pub fn make(&mut self) -> SessionId {
+    pub fn make(&mut self, group: GroupId) -> SessionId {
         let counter = self.next & ((1 << Self::COUNTER_BITS) - 1);
         let carry = u128::from(self.next >> Self::COUNTER_BITS) << 64;
         self.next = self.next.wrapping_add(1);
-        SessionId(self.prefix.wrapping_add(carry) | u128::from(counter))
+        let group = u128::from(group.place()) << SessionId::GROUP_BIT;
+        SessionId(self.prefix.wrapping_add(carry) | group | u128::from(counter))
     }
 }
 
@@ -51,8 +53,10 @@ mod tests {
             for processor in [0, 1, u16::MAX] {
                 for boot in [0, 7, u64::MAX] {
                     let mut ids = SessionIds::new(NodeId(node), processor, boot);
-                    for _ in 0..100 {
-                        assert!(seen.insert(ids.make()));
+                    for group in GroupId::ALL.into_iter().cycle().take(100) {
+                        let id = ids.make(group);
+                        assert!(seen.insert(id));
+                        assert_eq!(id.group(), group);
                     }
                 }
             }
@@ -62,8 +66,8 @@ mod tests {
     #[test]
     fn a_worn_out_counter_makes_no_id_twice() {
         let mut ids = SessionIds::new(NodeId(1), 0, 5);
-        let first = ids.make();
+        let first = ids.make(GroupId::First);
         ids.next = 1 << SessionIds::COUNTER_BITS;
-        assert_ne!(ids.make(), first);
+        assert_ne!(ids.make(GroupId::First), first);
     }
 }

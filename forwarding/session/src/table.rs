@@ -19,11 +19,12 @@ mod install;
 mod moving;
 mod session;
 mod taught;
+mod tenure;
 mod warmth;
 
 use types::{
-    Digest, Direction, DropReason, Epoch, FlowKey, Instant, NodeId, SessionId, SessionRecord,
-    Volume,
+    Digest, Direction, DropReason, Epoch, FlowKey, Instant, NodeId, PerGroup, SessionId,
+    SessionRecord, Volume,
 };
 
 use crate::expiry::Wheel;
@@ -39,6 +40,7 @@ pub use taught::{Repeated, Untaught};
 
 use changes::Changes;
 use graves::Graves;
+use tenure::Tenure;
 
 /// More sessions than this do not fit into the index of one table.
 const MOST_SESSIONS: usize = 1 << 29;
@@ -92,11 +94,7 @@ pub struct Table {
     graves: Graves,
     hasher: ahash::RandomState,
     limit: usize,
-    /// When this node became active: until then no session was idle in its eyes.
-    adopted_at: Instant,
-    active: bool,
-    /// The epoch that changes have been stamped with since the takeover.
-    epoch: Option<Epoch>,
+    tenures: PerGroup<Tenure>,
     digest: Digest,
     /// Flows that the fast path must not repeat any more, not yet told.
     untaught: Vec<Untaught>,
@@ -117,9 +115,7 @@ impl Table {
             graves: Graves::new(hasher.clone()),
             hasher,
             limit,
-            adopted_at: Instant::START,
-            active: false,
-            epoch: None,
+            tenures: PerGroup::default(),
             digest: Digest::default(),
             untaught: Vec::new(),
             collisions: 0,
@@ -239,26 +235,9 @@ impl Table {
         Some(record)
     }
 
-    /// This node became active: from now on timers run, and no session counts as idle before `now`.
-    /// Touches no session, however many there are.
-    pub fn adopt(&mut self, now: Instant) {
-        self.adopted_at = now;
-        self.active = true;
-        self.epoch = None;
-        self.wheel.resume(now);
-    }
-
-    /// This node became standby: the other one says from now on which sessions there are. What is still
-    /// to be told may be taken under the old epoch.
-    pub const fn pause(&mut self) {
-        self.active = false;
-        self.epoch = None;
-        self.wheel.pause();
-    }
-
     /// Ends sessions that have been idle too long and appends their records to `gone`, for NAT's
     /// release. Looks at `limit` timers at most; returns whether more are due, so that the caller goes
-    /// on after its next batch of packets. Does nothing on standby.
+    /// on after its next batch of packets. Sessions of groups that this node stands by for stay.
     ///
     /// Of a session that the fast path knows, `seen` says when that one saw a packet last.
     pub fn expire(
@@ -275,14 +254,16 @@ impl Table {
             let Some(session) = self.sessions.get(place) else {
                 continue;
             };
-            let last = session.last_seen().max(self.adopted_at);
+            let tenure = self.tenure(session.id());
+            let since = if tenure.is_running { tenure.since } else { now };
+            let last = session.last_seen().max(since);
             let timeout = session.idle_timeout();
             let deadline = if last + timeout <= now && session.taught.is_any() {
                 seen(session).unwrap_or_default().max(last) + timeout
             } else {
                 last + timeout
             };
-            if deadline > now {
+            if deadline > now || !tenure.is_running {
                 self.wheel.arm(place, deadline, now);
             } else {
                 gone.extend(self.remove(Slot(place)));

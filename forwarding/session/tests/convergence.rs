@@ -18,8 +18,8 @@ use proptest::prelude::*;
 use session::policy::Timeouts;
 use session::{NewSession, Segment, SessionIds, Stamp, Table};
 use types::{
-    Direction, Endpoint, Epoch, FlowKey, Giid, Hop, Instant, Name, NodeId, Protocol, SessionChange,
-    SessionId, SessionRecord,
+    Direction, Endpoint, Epoch, FlowKey, Giid, GroupId, Hop, Instant, Name, NodeId, PerGroup,
+    Protocol, SessionChange, SessionId, SessionRecord,
 };
 
 const HOSTS: u8 = 6;
@@ -93,7 +93,7 @@ impl Node {
             owner: self.id,
             epoch: self.epoch,
         };
-        self.table.take_changes(stamp, max, log)
+        self.table.take_changes(&PerGroup::all(stamp), max, log)
     }
 
     fn apply(&mut self, log: &[SessionChange], max: usize, now: Instant) {
@@ -137,7 +137,7 @@ impl Node {
             self.table.touch(hit, Some(segment), 60, now);
         } else if matches!(direction, Direction::Forward) {
             // Each node translates to ports of its own, so that only the forward keys collide.
-            let new = new(self.ids.make(), host, self.id.0);
+            let new = new(self.ids.make(GroupId::First), host, self.id.0);
             let slot = self.table.open(new, now).unwrap();
             self.reserve(slot);
         }
@@ -155,7 +155,7 @@ proptest! {
         let mut now = Instant::START;
         let mut log = Vec::new();
         let (mut active, mut standby) = (Node::new(1), Node::new(2));
-        active.table.adopt(now);
+        active.table.adopt(GroupId::First, now);
         active.epoch = Epoch::NONE.next_for(active.id);
         let mut settled = true;
         for step in steps {
@@ -183,9 +183,9 @@ proptest! {
                     if !core::mem::replace(&mut settled, false) {
                         settle(&mut active, &mut standby, &mut log, now);
                     }
-                    active.table.pause();
+                    active.table.pause(GroupId::First);
                     standby.epoch = active.epoch.next_for(standby.id);
-                    standby.table.adopt(now);
+                    standby.table.adopt(GroupId::First, now);
                     core::mem::swap(&mut active, &mut standby);
                 }
             }

@@ -16,8 +16,8 @@ use proptest::prelude::*;
 use session::policy::Timeouts;
 use session::{Hit, Installed, NewSession, Segment, SessionIds, Stamp, Table};
 use types::{
-    Digest, Direction, DropReason, Endpoint, Epoch, FlowKey, Giid, Hop, Instant, Name, NodeId,
-    Protocol, SessionChange, SessionId, SessionRecord,
+    Digest, Direction, DropReason, Endpoint, Epoch, FlowKey, Giid, GroupId, Hop, Instant, Name,
+    NodeId, PerGroup, Protocol, SessionChange, SessionId, SessionRecord,
 };
 
 const LIMIT: usize = 12;
@@ -141,7 +141,7 @@ proptest! {
 impl World {
     fn new() -> Self {
         let mut active = Node::new(1);
-        active.table.adopt(Instant::START);
+        active.table.adopt(GroupId::First, Instant::START);
         Self {
             active,
             standby: Node::new(2),
@@ -185,9 +185,9 @@ impl World {
             Step::TakeOver => {
                 // A planned switchover: what was to be told is told, then the gate changes hands.
                 self.replicate(false)?;
-                self.active.table.pause();
+                self.active.table.pause(GroupId::First);
                 core::mem::swap(&mut self.active, &mut self.standby);
-                self.active.table.adopt(self.now);
+                self.active.table.adopt(GroupId::First, self.now);
                 self.epoch = self.epoch.next_for(self.active.id);
                 for (_, idle_since) in self.model.values_mut() {
                     *idle_since = self.now;
@@ -198,7 +198,7 @@ impl World {
     }
 
     fn open(&mut self, host: u8, tcp: bool) -> Result<(), TestCaseError> {
-        let id = self.ids.make();
+        let id = self.ids.make(GroupId::First);
         let opened = self.active.table.open(new(id, host, tcp), self.now);
         if self.model.contains_key(&(host, tcp)) {
             prop_assert!(opened.is_err());
@@ -248,7 +248,12 @@ impl World {
         };
         let mut changes = Vec::new();
         // In pieces, as batches would take them.
-        while self.active.table.take_changes(stamp, 3, &mut changes) > 0 {}
+        while self
+            .active
+            .table
+            .take_changes(&PerGroup::all(stamp), 3, &mut changes)
+            > 0
+        {}
         for change in &changes {
             for _ in 0..=usize::from(twice) {
                 self.standby.install(change, self.now);

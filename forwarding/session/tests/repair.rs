@@ -13,8 +13,8 @@ use proptest::prelude::*;
 use session::table::Held;
 use session::{Repair, Stamp, Table};
 use types::{
-    DIGEST_SHARDS, Digest, Endpoint, Epoch, FlowKey, Giid, Hop, Instant, Name, NodeId, Protocol,
-    SessionChange, SessionId, SessionRecord, ShardSet,
+    DIGEST_SHARDS, Digest, Endpoint, Epoch, FlowKey, Giid, GroupId, Hop, Instant, Name, NodeId,
+    PerGroup, Protocol, SessionChange, SessionId, SessionRecord, ShardSet,
 };
 
 /// Of the active node; records may also be of the epoch before.
@@ -35,7 +35,7 @@ proptest! {
     #[test]
     fn three_tables_become_one(sessions in vec((held(), held(), held()), 1..40)) {
         let (mut active, mut standby) = (table(), table());
-        active.adopt(Instant::START);
+        active.adopt(GroupId::First, Instant::START);
         let mut agreed = BTreeMap::new();
         let mut gone = Vec::new();
         for (number, (here, there, told)) in (0_u16..).zip(&sessions) {
@@ -103,7 +103,7 @@ fn merge(agreed: &mut BTreeMap<SessionId, SessionRecord>, change: &SessionChange
 
 fn take(table: &mut Table) -> Vec<SessionChange> {
     let mut changes = Vec::new();
-    table.take_changes(STAMP, usize::MAX, &mut changes);
+    table.take_changes(&PerGroup::all(STAMP), usize::MAX, &mut changes);
     changes
 }
 

@@ -10,7 +10,7 @@
 //! Its queue (4096 messages) refuses the newest; workers ask again. What the outlet for events
 //! refuses is offered again, the newest for each neighbour.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use ahash::HashMap;
 use ipnet::IpNet;
 use neighbor::{Action, Neighbors};
 use runtime::{Clock, Mailbox, Outlet, Shutdown};
-use types::{EpochGate, Instant, InterfaceAddress, MacAddr, NeighborRecord};
+use types::{Gates, Instant, InterfaceAddress, MacAddr, NeighborRecord};
 use wire::{arp, build, ndp};
 
 use crate::command::Command;
@@ -68,7 +68,7 @@ pub(crate) struct NeighborActor {
     pub(crate) topology: Arc<Topology>,
     pub(crate) senders: Vec<Box<dyn Port>>,
     pub(crate) shared: Arc<Shared>,
-    pub(crate) gate: EpochGate,
+    pub(crate) gates: Gates,
     pub(crate) clock: Clock,
     pub(crate) events: Outlet<Event>,
     pub(crate) listeners: Vec<Listener>,
@@ -167,7 +167,7 @@ impl NeighborActor {
                 } => self.solicit(NeighborKey { interface, ip }, unicast),
                 Action::Learned(record) => {
                     self.state.changed = true;
-                    if source == Source::Ourselves && self.gate.role().is_some() {
+                    if source == Source::Ourselves && self.gates.parts().has_role() {
                         let key = NeighborKey {
                             interface: record.interface,
                             ip: record.ip,
@@ -244,7 +244,7 @@ impl NeighborActor {
     }
 
     /// Asks, if this node may show itself: with its utility address whatever its role, with the virtual
-    /// one only while it is active.
+    /// one only while it is active. Who has neither and forwards for another group asks as nobody.
     fn solicit(&mut self, neighbor: NeighborKey, unicast: Option<MacAddr>) {
         let Some(interface) = self.topology.by_giid(neighbor.interface) else {
             return;
@@ -292,7 +292,15 @@ impl NeighborActor {
             return Some((address.ip, interface.mac));
         }
         let mac = interface.mac_for(OwnRole::Virtual, peer);
-        self.gate.role().map(|_| (address.ip, mac))
+        let parts = self.gates.parts();
+        if parts[interface.plan.group].has_role() || is_borrowed {
+            return Some((address.ip, mac));
+        }
+        let nobody = match peer {
+            IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+            IpAddr::V6(_) => interface.mac.link_local().into(),
+        };
+        parts.has_role().then_some((nobody, interface.mac))
     }
 }
 

@@ -10,11 +10,12 @@ use std::time::Duration;
 use ahash::HashMap;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use runtime::Shutdown;
-use types::{DropReason, Giid, Instant};
-use wire::fabric::{Message, OFFLOAD_LEN, Seen, Terms};
+use types::{DropReason, Giid, Instant, Part, PerGroup};
+use wire::fabric::{Errand, Message, OFFLOAD_LEN, Seen, Terms};
 use wire::{arp, build, ndp};
 
-use super::terms::{Facts, HOLDS, Part};
+use super::choice::Choice;
+use super::terms::{Facts, HOLDS, Others};
 use super::{Use, Way};
 use crate::device::Device;
 use crate::handle::{Handle, Live};
@@ -42,8 +43,7 @@ pub(super) struct Attendant {
     seen: Seen,
     /// What the other node said last, and when.
     heard: Option<(Terms, Instant)>,
-    /// When each HA link last brought something, and when the other node last said that it hears this one there.
-    links: Vec<LinkNews>,
+    choice: Choice,
     /// Whether the other node has been told something that it should not believe for ever.
     has_spoken: bool,
     next_look_at: Instant,
@@ -52,12 +52,6 @@ pub(super) struct Attendant {
     /// The devices of lent links, or why they cannot be used.
     lent: HashMap<Giid, Lent>,
     datagram: Vec<u8>,
-}
-
-#[derive(Clone, Copy, Debug, Default)]
-struct LinkNews {
-    heard_at: Option<Instant>,
-    both_ways_at: Option<Instant>,
 }
 
 struct Lent {
@@ -71,7 +65,7 @@ impl Attendant {
             handle,
             seen: Seen::default(),
             heard: None,
-            links: vec![LinkNews::default(); links],
+            choice: Choice::among(links),
             has_spoken: false,
             next_look_at: Instant::START,
             borrowed: HashMap::default(),
@@ -150,40 +144,36 @@ impl Attendant {
         let now = self.now();
         match message {
             Message::Terms { terms, hears_us } => {
-                if let Some(link) = self.links.get_mut(place) {
-                    link.heard_at = Some(now);
-                    link.both_ways_at = hears_us.then_some(now).or(link.both_ways_at);
-                }
+                self.choice.hear(way, place, hears_us, now);
                 let before = self.heard.replace((terms.clone(), now));
                 if before.is_none_or(|(before, _)| before != terms) {
                     self.look(way, now);
                 }
             }
             Message::Frame {
+                errand,
                 interface,
                 offload,
                 frame,
-            } => self.pass_on(interface, (frame, offload), now),
+            } => self.pass_on((errand, interface), (frame, offload), now),
         }
     }
 
     /// Towards the network, or towards the session processors.
     fn pass_on(
         &mut self,
-        interface: Giid,
+        (errand, interface): (Errand, Giid),
         (frame, offload): (&[u8], [u8; OFFLOAD_LEN]),
         now: Instant,
     ) {
         let offload = VnetHeader::from_peer(offload).offload();
-        if let Some(Lent { port: Ok(port), .. }) = self.lent.get_mut(&interface) {
-            port.queue(frame, offload);
-            return;
-        }
-        if !self.borrowed.contains_key(&interface) {
+        let stage = match (errand, self.lent.get_mut(&interface)) {
+            (Errand::Session, _) => Stage::Crossed,
+            (Errand::Link, Some(Lent { port: Ok(port), .. })) => return port.queue(frame, offload),
+            (Errand::Link, _) if self.borrowed.contains_key(&interface) => Stage::Arrived,
             // The last ones of a link that is not used any more.
-            self.count(DropReason::EgressDown, 1);
-            return;
-        }
+            (Errand::Link, _) => return self.count(DropReason::EgressDown, 1),
+        };
         let inner = &self.handle.0;
         let crew = inner.crew.load();
         let Some(worker) = crew.workers.first() else {
@@ -194,7 +184,7 @@ impl Attendant {
             ingress: PortIndex(usize::MAX),
             frame: inner.shared.pool.copy(frame),
             offload,
-            stage: Stage::Arrived,
+            stage,
             queued_at: now,
         };
         let queue = &worker.peer.queue;
@@ -226,49 +216,29 @@ impl Attendant {
     /// Decides about every shared interface, and tells the other node what follows for it.
     fn look(&mut self, way: &Way, now: Instant) {
         let live = self.handle.0.live.load_full();
-        let part = self.part();
+        let parts = self.handle.0.gates.parts();
         if way.is_contested.swap(false, Ordering::AcqRel) {
             self.borrowed.values_mut().for_each(|looks| *looks = 0);
         }
-        let terms = self.decide(&live, part, now);
-        let lately = |at: Option<Instant>| at.is_some_and(|at| now.saturating_since(at) < HOLDS);
-        let is_silent = terms == Terms::default();
+        let terms = self.decide(&live, &parts, now);
+        // Where groups may be apart, the nodes have to know at any time whether packets could cross.
+        let is_silent = terms == Terms::default() && !self.handle.0.gates.are_several();
         if !is_silent || self.has_spoken {
-            for (link, news) in way.links.iter().zip(&self.links) {
-                let hears = lately(news.heard_at);
-                way.codec.encode_terms(&terms, hears, &mut self.datagram);
-                // It is said again at the next look.
-                let _has_left = link.send(&self.datagram);
-            }
+            self.choice.tell(way, &terms, &mut self.datagram, now);
         }
         self.has_spoken = !is_silent;
-        // One link as long as it works: frames of a flow stay in order.
-        let works = |news: &LinkNews| lately(news.both_ways_at);
-        let chosen = way.chosen.load(Ordering::Relaxed);
-        if !self.links.get(chosen).is_some_and(works)
-            && let Some(next) = self.links.iter().position(works)
-        {
-            way.chosen.store(next, Ordering::Relaxed);
-        }
+        self.choice.choose(way, now);
         let is_busy = !is_silent || !self.lent.is_empty() || !self.borrowed.is_empty();
+        let is_leaving = parts.any(|part| matches!(part, Part::Leaving(_)));
         self.next_look_at = now
-            + match part {
-                Part::Leaving => LEAVING,
-                Part::Active | Part::Standby if is_busy => LOOK,
-                Part::Active | Part::Standby => CALM,
+            + match (is_leaving, is_busy) {
+                (true, _) => LEAVING,
+                (false, true) => LOOK,
+                (false, false) => CALM,
             };
     }
 
-    fn part(&self) -> Part {
-        let gate = &self.handle.0.gate;
-        match (gate.role(), gate.epoch()) {
-            (Some(_), _) => Part::Active,
-            (None, Some(_)) => Part::Leaving,
-            (None, None) => Part::Standby,
-        }
-    }
-
-    fn decide(&mut self, live: &Live, part: Part, now: Instant) -> Terms {
+    fn decide(&mut self, live: &Live, parts: &PerGroup<Part>, now: Instant) -> Terms {
         let heard = self.heard.as_ref();
         let heard = heard.filter(|(_, at)| now.saturating_since(*at) < HOLDS);
         let heard = heard.map(|(terms, _)| terms.clone()).unwrap_or_default();
@@ -280,6 +250,11 @@ impl Attendant {
         self.lent.retain(|id, _| is_shared(id));
         self.borrowed.retain(|id, _| is_shared(id));
         self.handle.0.shared.fabric.forget_all_but(is_shared);
+        let others = match (self.handle.0.gates.are_several(), parts.has_role()) {
+            (false, _) => Others::None,
+            (true, false) => Others::Elsewhere,
+            (true, true) => Others::Here,
+        };
         let mut terms = Terms::default();
         for (interface, device) in live.topology.interfaces.iter().zip(&live.found.devices) {
             let id = interface.plan.giid;
@@ -287,10 +262,11 @@ impl Attendant {
                 continue;
             }
             let is_wanted = heard.wants.contains(&id);
-            let is_of_interest = part == Part::Active || is_wanted;
+            let is_of_interest = parts.has_role() || is_wanted;
             let devices = &self.handle.0.devices;
             let facts = Facts {
-                part,
+                part: parts[interface.plan.group],
+                others,
                 has_link: is_of_interest
                     && *device != Device::NONE
                     && devices.link_state(&interface.plan).oper_up,
@@ -301,21 +277,19 @@ impl Attendant {
             if facts.wants() && has_moving_mac(interface) {
                 terms.wants.push(id);
             }
-            if self.follow(interface, *device, facts.decide()) == Use::Lent {
+            if self.follow(interface, *device, facts).is_offered() {
                 terms.lends.push(id);
             }
         }
         terms
     }
 
-    /// Uses an interface that way from now on, if it can.
-    fn follow(&mut self, interface: &Interface, device: Device, wanted: Use) -> Use {
-        let id = interface.plan.giid;
-        let usage = match wanted {
-            Use::Lent if !self.lends(interface, device) => Use::Own,
-            wanted @ (Use::Own | Use::Borrowed | Use::Lent) => wanted,
-        };
-        if wanted != Use::Lent {
+    /// Uses an interface from now on as the facts want it, if it can.
+    fn follow(&mut self, interface: &Interface, device: Device, facts: Facts) -> Use {
+        let (id, wanted) = (interface.plan.giid, facts.decide());
+        let is_refused = wanted.is_offered() && !self.lends(interface, device);
+        let usage = if is_refused { Use::Own } else { wanted };
+        if !wanted.is_offered() {
             self.lent.remove(&id);
         }
         let shared = &self.handle.0.shared;
@@ -327,8 +301,9 @@ impl Attendant {
         }
         if usage == Use::Borrowed {
             let looks = self.borrowed.entry(id).or_default();
-            let is_due = ANNOUNCED.contains(looks);
-            *looks = looks.saturating_add(1);
+            let has_role = facts.part.has_role();
+            let is_due = has_role && ANNOUNCED.contains(looks);
+            *looks = if has_role { looks.saturating_add(1) } else { 0 };
             if is_due {
                 self.announce(interface);
             }
@@ -370,7 +345,11 @@ impl Attendant {
             let whole = (&*frame, Offload::None);
             let fabric = &self.handle.0.shared.fabric;
             // It is said again.
-            let _lost = fabric.carry(interface.plan.giid, whole, &mut self.datagram);
+            let _lost = fabric.carry(
+                (Errand::Link, interface.plan.giid),
+                whole,
+                &mut self.datagram,
+            );
         }
     }
 }
@@ -382,7 +361,7 @@ fn tell(interface: &Interface, usage: Use) {
         Use::Borrowed => {
             tracing::warn!(event = "fabric", %interface, "no link here: frames go through the other node");
         }
-        Use::Lent => {
+        Use::Lent | Use::Shared => {
             tracing::warn!(event = "fabric", %interface, "the active node has no link there, and uses this one's");
         }
     }

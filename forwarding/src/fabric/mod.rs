@@ -9,24 +9,29 @@
 //! It is as if the active node's cable were longer: sessions, their translation and the answers to ARP stay where they are,
 //! and VRRP knows nothing of it. The kernel cuts what does not fit an HA link's MTU.
 //!
+//! Where a router has several redundancy groups, packets cross to the node that owns their session as well (`pipeline/cross.rs`),
+//! and the nodes say all the time that they hear each other.
+//!
 //! What is deliberately absent: any decision about the role. A node that has all links has it anyway.
 
 mod attendant;
+mod choice;
 mod port;
 mod terms;
 
-use core::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
+use core::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
+use std::collections::BTreeSet;
 use std::io;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::{Arc, OnceLock};
 
 use ahash::HashMap;
 use parking_lot::Mutex;
 use runtime::Subsystem;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
-use types::{Giid, NodeId};
+use types::{Giid, Instant, NodeId};
 use wire::PairKey;
-use wire::fabric::{Codec, MAX_FRAME};
+use wire::fabric::{Codec, Errand, MAX_FRAME};
 
 use crate::counters::InterfaceCounters;
 use crate::handle::Handle;
@@ -87,6 +92,8 @@ struct Way {
     codec: Codec,
     /// The link that carries frames.
     chosen: AtomicUsize,
+    /// When any link was last known to carry both ways, in nanoseconds of the node's clock.
+    worked_at: AtomicU64,
     /// Links or role have changed.
     is_news: AtomicBool,
     /// Somebody else has said that he has the virtual addresses.
@@ -99,6 +106,8 @@ struct Link {
     remote: SocketAddr,
     /// The device that datagrams must use.
     device: Option<String>,
+    /// Heartbeats have found that it carries nothing, while another one does.
+    is_dead: AtomicBool,
 }
 
 impl Lane {
@@ -106,6 +115,7 @@ impl Lane {
         match self.usage.load(Ordering::Relaxed) {
             code if code == Use::Borrowed as u8 => Use::Borrowed,
             code if code == Use::Lent as u8 => Use::Lent,
+            code if code == Use::Shared as u8 => Use::Shared,
             _ => Use::Own,
         }
     }
@@ -136,9 +146,9 @@ impl Fabric {
     }
 
     /// Gives the other node a frame; `false` when the link did not take it. `datagram` is memory to write it in.
-    fn carry(
+    pub(crate) fn carry(
         &self,
-        interface: Giid,
+        errand: (Errand, Giid),
         (frame, offload): (&[u8], Offload),
         datagram: &mut Vec<u8>,
     ) -> bool {
@@ -147,7 +157,7 @@ impl Fabric {
         };
         let link = way.links.get(way.chosen.load(Ordering::Relaxed));
         let offload = VnetHeader::for_peer(offload);
-        way.codec.encode_frame(interface, offload, frame, datagram);
+        way.codec.encode_frame(errand, offload, frame, datagram);
         link.is_some_and(|link| link.send(datagram))
     }
 }
@@ -178,6 +188,7 @@ impl Link {
             socket: socket.into(),
             remote: next(plan.remote)?,
             device: plan.device.clone(),
+            is_dead: AtomicBool::new(false),
         })
     }
 
@@ -202,6 +213,7 @@ impl Handle {
             links: links?,
             codec: Codec::new(&plan.cluster, &plan.group, plan.key.clone(), plan.node),
             chosen: AtomicUsize::new(0),
+            worked_at: AtomicU64::new(self.0.outfit.clock.now().as_nanos()),
             is_news: AtomicBool::new(false),
             is_contested: AtomicBool::new(false),
             attendant: Waker::new()?,
@@ -209,6 +221,24 @@ impl Handle {
         let _once = self.0.shared.fabric.way.set(way);
         let attendant = Attendant::new(self.clone(), plan.links.len());
         subsystem.spawn_thread("fabric", move |shutdown| attendant.run(&shutdown))
+    }
+
+    /// When the fabric was last known to carry both ways, or else was joined. With one redundancy group the nodes are silent
+    /// unless a link is lent, and this says nothing.
+    pub fn fabric_worked_at(&self) -> Instant {
+        let way = self.0.shared.fabric.way.get();
+        let nanos = way.map_or(0, |way| way.worked_at.load(Ordering::Relaxed));
+        Instant::from_nanos(nanos)
+    }
+
+    /// Nothing passes to these addresses of the other node while others are reached: frames need not find that out.
+    pub fn ways_are_dead(&self, ends: &BTreeSet<IpAddr>) {
+        let way = self.0.shared.fabric.way.get();
+        for link in way.iter().flat_map(|way| &way.links) {
+            let is_dead = ends.contains(&link.remote.ip());
+            link.is_dead.store(is_dead, Ordering::Relaxed);
+        }
+        self.look_at_links();
     }
 
     /// Tells hosts beyond borrowed links again where the virtual addresses are.

@@ -5,6 +5,8 @@ use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 
 use types::{Giid, MacAddr};
+use wire::fabric::Errand;
+use wire::{Payload, packet};
 use xdp::Receiver;
 
 use super::{Fabric, Lane, Use};
@@ -37,16 +39,17 @@ impl Reach {
         }
     }
 
-    /// Gives the active node what came for it. The frames stay, too: on standby nobody else answers.
-    fn relay(&mut self, batch: &mut RxBatch) {
+    /// Gives the other node what came for the virtual router and `is_wanted`. The frames stay, too: on standby nobody else
+    /// answers.
+    fn relay(&mut self, batch: &mut RxBatch, is_wanted: fn(&[u8]) -> bool) {
         for index in 0..batch.len() {
             let Some((frame, offload)) = batch.frame(index) else {
                 return;
             };
-            if is_for_router(frame, &self.accepted) {
+            if is_for_router(frame, &self.accepted) && is_wanted(frame) {
                 let frame = (&*frame, offload);
                 let fabric = &self.fabric;
-                if !fabric.carry(self.interface, frame, &mut self.datagram) {
+                if !fabric.carry((Errand::Link, self.interface), frame, &mut self.datagram) {
                     self.carried.refused += 1;
                 }
             }
@@ -66,11 +69,21 @@ fn is_for_router(frame: &[u8], accepted: &[MacAddr]) -> bool {
     is_wanted && source.is_some_and(|source| !accepted.contains(&MacAddr(*source)))
 }
 
+/// Whether a frame may tell where a neighbour is.
+fn says_where(frame: &[u8]) -> bool {
+    packet::parse(frame).is_ok_and(|parsed| match parsed {
+        packet::Frame::Arp(_) => true,
+        packet::Frame::Ip(ip) => matches!(ip.payload, Payload::Ndp(_)),
+    })
+}
+
 impl Port for Reach {
     fn receive(&mut self, batch: &mut RxBatch) -> io::Result<()> {
         self.own.receive(batch)?;
-        if self.lane.now() == Use::Lent {
-            self.relay(batch);
+        match self.lane.now() {
+            Use::Lent => self.relay(batch, |_| true),
+            Use::Shared => self.relay(batch, says_where),
+            Use::Own | Use::Borrowed => {}
         }
         Ok(())
     }
@@ -78,10 +91,11 @@ impl Port for Reach {
     fn queue(&mut self, frame: &[u8], offload: Offload) {
         if self.lane.now() != Use::Borrowed {
             self.own.queue(frame, offload);
-        } else if self
-            .fabric
-            .carry(self.interface, (frame, offload), &mut self.datagram)
-        {
+        } else if self.fabric.carry(
+            (Errand::Link, self.interface),
+            (frame, offload),
+            &mut self.datagram,
+        ) {
             self.carried.packets += 1;
             self.carried.bytes += frame.len() as u64;
         } else {

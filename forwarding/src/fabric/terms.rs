@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use types::Part;
+
 /// For so long a node believes what the other one said: a few of its looks.
 pub(super) const HOLDS: Duration = Duration::from_millis(300);
 
@@ -16,25 +18,35 @@ pub(crate) enum Use {
     Borrowed,
     /// The other node uses it.
     Lent,
+    /// It has the role there, and the other node, which forwards for another group, sends by it as well.
+    Shared,
 }
 
-/// A node's part in its redundancy group.
+impl Use {
+    /// Whether the other node's frames leave by it.
+    pub(super) const fn is_offered(self) -> bool {
+        matches!(self, Self::Lent | Self::Shared)
+    }
+}
+
+/// What a node has to do with the router's redundancy groups as a whole.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Part {
-    /// It has the role.
-    Active,
-    /// It has given the role away, and still forwards what comes.
-    Leaving,
-    /// Neither.
-    Standby,
+pub(super) enum Others {
+    /// There is only one.
+    None,
+    /// There are several, and it has the role of none.
+    Elsewhere,
+    /// It has the role of some: their sessions may leave by any interface.
+    Here,
 }
 
 /// What a node knows about one of its shared interfaces.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Facts {
     pub(super) part: Part,
+    pub(super) others: Others,
     pub(super) has_link: bool,
-    /// The other node has the role and no link there.
+    /// The other node forwards, and has no link there.
     pub(super) is_wanted: bool,
     /// The other node lends its own.
     pub(super) is_offered: bool,
@@ -43,33 +55,34 @@ pub(super) struct Facts {
 impl Facts {
     /// Whether the other node's link is needed.
     pub(super) fn wants(self) -> bool {
-        self.part == Part::Active && !self.has_link
-    }
-
-    /// Whether the other node may use this one's.
-    pub(super) fn lends(self) -> bool {
-        self.part == Part::Standby && self.has_link && self.is_wanted
+        (self.part.has_role() || self.others == Others::Here) && !self.has_link
     }
 
     pub(super) fn decide(self) -> Use {
-        if self.lends() {
-            Use::Lent
-        } else if self.wants() && self.is_offered {
-            Use::Borrowed
-        } else {
-            Use::Own
+        let is_asked = self.has_link && self.is_wanted;
+        match self.part {
+            Part::Standby if is_asked => Use::Lent,
+            Part::Active(_) if is_asked && self.others != Others::None => Use::Shared,
+            _ if self.wants() && self.is_offered => Use::Borrowed,
+            Part::Active(_) | Part::Leaving(_) | Part::Standby => Use::Own,
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use types::Epoch;
+
     use super::*;
 
+    const ACTIVE: Part = Part::Active(Epoch(1));
+    const LEAVING: Part = Part::Leaving(Epoch(1));
+
     /// Both nodes' decisions about one interface, after each has heard the other.
-    fn both(here: (Part, bool), there: (Part, bool)) -> (Use, Use) {
+    fn both(others: Others, here: (Part, bool), there: (Part, bool)) -> (Use, Use) {
         let facts = |(part, has_link)| Facts {
             part,
+            others,
             has_link,
             is_wanted: false,
             is_offered: false,
@@ -82,7 +95,7 @@ mod tests {
         let (here, there) = (hears(here, there), hears(there, here));
         let decides = |facts: Facts, other: Facts| {
             Facts {
-                is_offered: other.lends(),
+                is_offered: other.decide().is_offered(),
                 ..facts
             }
             .decide()
@@ -95,16 +108,30 @@ mod tests {
         let lent = (Use::Borrowed, Use::Lent);
         let own = (Use::Own, Use::Own);
         for (here, there, expected) in [
-            ((Part::Active, false), (Part::Standby, true), lent),
-            ((Part::Active, true), (Part::Standby, true), own),
-            ((Part::Active, false), (Part::Standby, false), own),
-            ((Part::Leaving, false), (Part::Standby, true), own),
+            ((ACTIVE, false), (Part::Standby, true), lent),
+            ((ACTIVE, true), (Part::Standby, true), own),
+            ((ACTIVE, false), (Part::Standby, false), own),
+            ((LEAVING, false), (Part::Standby, true), own),
             ((Part::Standby, false), (Part::Standby, true), own),
             // Whoever forwards for himself needs his link.
-            ((Part::Active, false), (Part::Leaving, true), own),
-            ((Part::Active, false), (Part::Active, true), own),
+            ((ACTIVE, false), (LEAVING, true), own),
+            ((ACTIVE, false), (ACTIVE, true), own),
         ] {
-            assert_eq!(both(here, there), expected, "{here:?} {there:?}");
+            assert_eq!(
+                both(Others::None, here, there),
+                expected,
+                "{here:?} {there:?}"
+            );
         }
+    }
+
+    #[test]
+    fn who_forwards_for_another_group_sends_by_the_active_nodes_link() {
+        let shared = (Use::Borrowed, Use::Shared);
+        for part in [Part::Standby, LEAVING] {
+            assert_eq!(both(Others::Here, (part, false), (ACTIVE, true)), shared);
+        }
+        let idle = both(Others::Elsewhere, (Part::Standby, false), (ACTIVE, true));
+        assert_eq!(idle, (Use::Own, Use::Own));
     }
 }

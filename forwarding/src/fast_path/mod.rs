@@ -26,8 +26,8 @@ use ahash::HashMap;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use runtime::Clock;
-use types::{Epoch, EpochGate, FlowKey, Giid, MacAddr};
-use xdp::{Control, DevicePlace, Flows, LoadError, Mode, Program, Takes, Traffic};
+use types::{Epoch, FlowKey, Gates, Giid, GroupId, MacAddr};
+use xdp::{Control, DevicePlace, Flows, Groups, LoadError, Mode, Program, Takes, Traffic};
 
 use crate::device::Device;
 use crate::error::why;
@@ -57,6 +57,8 @@ pub struct Shortcut {
     pub leaves: FlowKey,
     /// Whom it leaves to.
     pub neighbor: NeighborKey,
+    /// Whose gates it passes.
+    pub groups: Groups,
 }
 
 /// How an interface takes part.
@@ -72,17 +74,18 @@ pub enum Way {
 pub(crate) struct FastPath {
     program: Mutex<Program>,
     control: Control,
+    gates: Gates,
     directory: Mutex<Directory>,
     members: ArcSwap<HashMap<Giid, Result<Member, String>>>,
     reception: Reception,
 }
 
 impl FastPath {
-    /// Puts the program into the kernel and onto the devices of `topology`; `gate` lets it forward.
+    /// Puts the program into the kernel and onto the devices of `topology`; `gates` let it forward.
     pub(crate) fn start(
         topology: &Arc<Topology>,
         found: &[Device],
-        (gate, fabric): (&EpochGate, &Fabric),
+        (gates, fabric): (&Gates, &Fabric),
         clock: Clock,
     ) -> Result<Self, LoadError> {
         let flows = topology.plan.max_sessions.saturating_mul(DIRECTIONS);
@@ -91,13 +94,16 @@ impl FastPath {
         let fast_path = Self {
             program: Mutex::new(program),
             control,
+            gates: gates.clone(),
             directory: Mutex::new(Directory::new(next_hops, Arc::clone(topology))),
             members: ArcSwap::default(),
             reception: Reception::default(),
         };
         fast_path.serve(topology, found, fabric);
         fast_path.take_frames(topology, found);
-        gate.copy_to(control.gate(clock.now()).map_err(LoadError::Share)?);
+        for (group, its) in gates.iter() {
+            its.copy_to(control.gate(group, clock.now()).map_err(LoadError::Share)?);
+        }
         Ok(fast_path)
     }
 
@@ -207,9 +213,9 @@ impl FastPath {
         self.control.generation()
     }
 
-    /// How long ago the first packet was forwarded under `epoch`.
-    pub(crate) fn first_packet(&self, epoch: Epoch) -> Option<Duration> {
-        self.control.first_packet(epoch)
+    /// How long ago the first packet was forwarded for `group` under `epoch`.
+    pub(crate) fn first_packet(&self, group: GroupId, epoch: Epoch) -> Option<Duration> {
+        self.control.first_packet(group, epoch)
     }
 
     /// The devices that take part.

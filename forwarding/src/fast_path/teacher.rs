@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use session::table::Repeated;
 use types::{FlowKey, Giid, Instant, Volume};
-use xdp::{Flow, Flows, Usage};
+use xdp::{Flow, Flows, Groups, Usage};
 
 use super::{FastPath, Shortcut};
 use crate::error::why;
@@ -56,6 +56,10 @@ impl Teacher {
                 leaves: shortcut.leaves,
                 next_hop,
                 generation,
+                groups: Groups {
+                    owner: fast_path.gates.stands_for(shortcut.groups.owner),
+                    ..shortcut.groups
+                },
             });
         }
     }

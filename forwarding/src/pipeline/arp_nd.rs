@@ -136,16 +136,15 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// The MAC address that answers for `address` on this interface now, if any does.
     fn answering_mac(&self, interface: &Interface, address: IpAddr) -> Option<MacAddr> {
         let own = self.env.topology.own(address)?;
-        let here = own.port == interface.port && self.answers(own);
+        let here = self.shows(interface, own);
         here.then(|| interface.mac_for(own.role, address))
     }
 
     /// Somebody says that it has `address`. Where this node answers for that as the active one, it matters.
     fn claimed(&mut self, interface: &Interface, address: IpAddr, mac: MacAddr) {
         let own = self.env.topology.own(address);
-        let is_contested = own.is_some_and(|own| {
-            own.role == OwnRole::Virtual && own.port == interface.port && self.answers(own)
-        });
+        let is_contested =
+            own.is_some_and(|own| own.role == OwnRole::Virtual && self.shows(interface, own));
         if is_contested && is_station(mac) {
             self.out.claimed(Claim {
                 interface: interface.plan.giid,

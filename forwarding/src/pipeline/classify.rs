@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use session::Segment;
 use session::policy::{Ingress, Route, TransportEnforcement, Verdict};
 use session::table::{Hit, Hops, NewSession};
-use types::{Coverage, Direction, DropReason, FlowKey, Hop, Name};
+use types::{Coverage, Direction, DropReason, FlowKey, GroupId, Hop, Name};
 use wire::Payload;
 use wire::build;
 use wire::icmp::Cause;
@@ -34,12 +34,12 @@ impl<O: Outbox> Pipeline<'_, O> {
         if env.topology.own(key.src.ip).is_some() {
             return Err(DropReason::MartianSource);
         }
-        let ingress = Ingress {
-            interface: interface.plan.giid,
-            tenant: interface.plan.tenant.as_ref(),
-        };
-        let verdict = env.topology.plan.policy.classify(&ingress, key)?;
-        self.check_mid_flow(interface, packet, segment, &verdict)?;
+        let verdict = env
+            .topology
+            .plan
+            .policy
+            .classify(&ingress(interface), key)?;
+        self.check_mid_flow(interface, (packet, key), segment, &verdict)?;
         if self.state.is_crowded && packet.stage != Stage::Hairpin {
             self.let_wait(packet, key, verdict.tenant)?;
             return Ok(None);
@@ -55,7 +55,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             protocol: key.protocol,
         };
         let new = NewSession {
-            id: self.state.ids.make(),
+            id: self.state.ids.make(self.group_of(hops.forward)),
             forward: *key,
             reverse,
             ingress: interface.plan.giid,
@@ -107,7 +107,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn check_mid_flow(
         &mut self,
         interface: &Interface,
-        packet: &Packet<'_>,
+        (packet, key): (&Packet<'_>, &FlowKey),
         segment: Option<Segment>,
         verdict: &Verdict<'_>,
     ) -> Result<(), DropReason> {
@@ -115,10 +115,12 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(());
         }
         // Whoever has given the role away does not know what began at the next active node.
-        let coverage = if self.env.lingers {
-            Coverage::CatchingUp
+        let way_out = self.forward_hop(verdict, key);
+        let group = way_out.map_or(interface.plan.group, |hop| self.group_of(hop));
+        let coverage = if self.env.parts[group].has_role() {
+            self.env.shared.coverage(group)
         } else {
-            self.env.shared.coverage()
+            Coverage::CatchingUp
         };
         match (verdict.enforcement, coverage) {
             // A session opened now would be another one, with another port; a reset would end it for good.
@@ -146,14 +148,33 @@ impl<O: Outbox> Pipeline<'_, O> {
         interface: &Interface,
         key: &FlowKey,
     ) -> Result<(Hops, Option<IpAddr>), DropReason> {
-        let ingress = Ingress {
-            interface: interface.plan.giid,
-            tenant: interface.plan.tenant.as_ref(),
-        };
-        let verdict = self.env.topology.plan.policy.classify(&ingress, key)?;
+        let verdict = self
+            .env
+            .topology
+            .plan
+            .policy
+            .classify(&ingress(interface), key)?;
         let forward = self.forward_hop(&verdict, key).ok_or(DropReason::NoRoute)?;
         let hops = self.both_ways(interface, key, forward)?;
         Ok((hops, self.external(&verdict, forward)?))
+    }
+
+    /// The group that a session of `key` would be of; `None` if there would be no session.
+    pub(super) fn group_for(&self, interface: &Interface, key: &FlowKey) -> Option<GroupId> {
+        let verdict = self
+            .env
+            .topology
+            .plan
+            .policy
+            .classify(&ingress(interface), key);
+        let forward = self.forward_hop(&verdict.ok()?, key)?;
+        Some(self.group_of(forward))
+    }
+
+    /// The group of sessions that leave by `forward`.
+    fn group_of(&self, forward: Hop) -> GroupId {
+        let egress = self.env.topology.by_giid(forward.interface);
+        egress.map_or(GroupId::First, |egress| egress.plan.group)
     }
 
     /// Where both directions leave; the sender is told if there is no route.
@@ -224,6 +245,14 @@ impl<O: Outbox> Pipeline<'_, O> {
             .and_then(|route| route.hop(key.src.ip))
             .filter(|hop| hop.interface == interface.plan.giid)
             .ok_or(DropReason::MartianSource)
+    }
+}
+
+/// An interface as policy knows it.
+const fn ingress(interface: &Interface) -> Ingress<'_> {
+    Ingress {
+        interface: interface.plan.giid,
+        tenant: interface.plan.tenant.as_ref(),
     }
 }
 

@@ -176,7 +176,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             } => {
                 rewrite::set_macs(packet.frame, dst, src);
                 self.transmit(packet, egress, size)?;
-                self.note_forwarded();
+                self.env.counters.forwarded.add(1);
+                self.note_first(packet.ingress);
+                self.note_first(egress);
                 Ok(Outcome::Sent)
             }
         }
@@ -217,15 +219,18 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
     }
 
-    /// Counts a packet that was sent on, and reports the first one of an epoch.
-    fn note_forwarded(&mut self) {
-        self.env.counters.forwarded.add(1);
-        if let Some(epoch) = self.env.epoch
-            && self.state.first_sent != Some(epoch)
+    /// A packet has passed the interface at `port`: the first one of its group's epoch is reported.
+    pub(super) fn note_first(&mut self, port: PortIndex) {
+        let Some(interface) = self.env.topology.interface(port) else {
+            return;
+        };
+        let group = interface.plan.group;
+        if let Some(epoch) = self.env.parts[group].epoch()
+            && self.state.first_sent[group] != Some(epoch)
         {
-            self.state.first_sent = Some(epoch);
-            if self.env.shared.claim_first_packet(epoch) {
-                self.out.first_packet(epoch);
+            self.state.first_sent[group] = Some(epoch);
+            if self.env.shared.claim_first_packet(group, epoch) {
+                self.out.first_packet(group, epoch);
             }
         }
     }

@@ -26,18 +26,27 @@ impl<O: Outbox> Pipeline<'_, O> {
         if interface.plan.virtual_mac(ip.dst) != Some(ip.dst_mac) {
             return Err(DropReason::NotForUs);
         }
-        match self.env.epoch {
-            Some(_) => Ok(()),
-            None => Err(DropReason::Standby),
+        // Who forwards for another group may have asked for a neighbour by the other node's link.
+        let is_answer = || matches!(ip.payload, Payload::Ndp(_)) && self.env.parts.forwards();
+        if self.env.part(interface).forwards() || is_answer() {
+            Ok(())
+        } else {
+            Err(DropReason::Standby)
         }
     }
 
-    /// Whether an address of ours answers now.
+    /// Whether an address of ours answers what has come in for it.
     pub(super) fn answers(&self, own: Own) -> bool {
         match own.role {
             OwnRole::Local => true,
-            OwnRole::Virtual => self.env.epoch.is_some(),
+            OwnRole::Virtual => self.env.parts.forwards(),
         }
+    }
+
+    /// Whether neighbours on `interface` hear from this node where an address of ours is.
+    pub(super) fn shows(&self, interface: &Interface, own: Own) -> bool {
+        let is_ours = own.role == OwnRole::Local || self.env.part(interface).forwards();
+        own.port == interface.port && is_ours
     }
 }
 

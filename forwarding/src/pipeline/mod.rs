@@ -6,7 +6,7 @@
 //!                       ├─► steer               (fragments find their flow, flows their shard)
 //!                       │                      (moving: a flow fetches its session from its former shard)
 //!                       ├─► session_lookup ──hit───────────────┐     (modify: the plan has changed since it began)
-//!                       │        │ miss                        │
+//!                       │        │ miss                        │     (cross: the other node owns its session, or will)
 //!                       ├─► local (addresses of ours)          │
 //!                       │        │ somebody else's             │
 //!                       └─► classify ─► nat ─► session opened ─┤     (first_packets: may wait for its turn)
@@ -19,6 +19,7 @@
 
 mod arp_nd;
 mod classify;
+mod cross;
 mod egress;
 mod icmp_errors;
 mod ingress;
@@ -52,6 +53,8 @@ pub enum Outcome {
     Waiting,
     /// Another shard has it.
     HandedOver,
+    /// The other node has it.
+    Crossed,
 }
 
 /// A packet between two stages.
@@ -129,7 +132,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 packet.stage = Stage::Flow(key);
                 self.flow(interface, &mut packet, &key)
             }
-            Stage::Hairpin => self.unicast(interface, &mut packet),
+            Stage::Hairpin | Stage::Crossed => self.unicast(interface, &mut packet),
         }
     }
 
@@ -139,7 +142,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<Outcome, DropReason> {
-        if self.env.epoch.is_none() {
+        if !self.env.parts.forwards() {
             return self.standby(interface, packet);
         }
         if packet.ip.fragment.is_some() {
@@ -162,7 +165,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// Sends the frame of our own that stands in the scratch buffer.
     fn send_own(&mut self, interface: &Interface) {
         let frame = &mut self.state.scratch;
-        if self.env.lingers {
+        if !self.env.part(interface).has_role() {
             rewrite::set_source_mac(frame, interface.mac);
         }
         self.out.transmit(interface.port, frame, Offload::None);

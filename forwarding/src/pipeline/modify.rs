@@ -31,6 +31,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         let Some(session) = self.state.table.get(slot) else {
             return Fate::Ends;
         };
+        if !self.env.parts[session.id().group()].forwards() {
+            return Fate::Stays;
+        }
         let fate = self.fate(session);
         match fate {
             Fate::Stays => return fate,
@@ -86,7 +89,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// Whether a packet that waited for `dead`, which does not answer, has another way by now. A session that stayed there only
     /// because the outside knows it by that way's address ends for it.
     pub(crate) fn has_another_way(&mut self, packet: &Packet<'_>, dead: NeighborKey) -> bool {
-        let Some(key) = packet.ip.flow_key().filter(|_| self.env.epoch.is_some()) else {
+        let Some(key) = packet.ip.flow_key().filter(|_| self.env.parts.forwards()) else {
             return false;
         };
         let is_dead = |Hop {

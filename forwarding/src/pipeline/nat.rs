@@ -64,6 +64,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             .lookup(key)
             .ok_or(DropReason::UnsolicitedIcmp)?;
         self.check_side(hit, interface.plan.giid)?;
+        if self.is_foreign(hit) {
+            return self.cross(interface, packet);
+        }
         let session = self
             .state
             .table

@@ -17,7 +17,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &mut Packet<'_>,
         key: &FlowKey,
     ) -> Result<Outcome, DropReason> {
-        if self.env.epoch.is_none() {
+        if !self.env.parts.forwards() {
             return Err(DropReason::Standby);
         }
         if let Payload::IcmpError(error) = packet.ip.payload {
@@ -27,11 +27,17 @@ impl<O: Outbox> Pipeline<'_, O> {
         let hit = match self.known(key) {
             Some(hit) => {
                 self.check_side(hit, interface.plan.giid)?;
+                if self.is_foreign(hit) {
+                    return self.cross(interface, packet);
+                }
                 hit
             }
             None => match self.env.topology.own(packet.ip.dst) {
                 Some(own) if !self.has_inside(interface, key) => {
                     return self.local(interface, packet, own);
+                }
+                Some(_) | None if self.begins_elsewhere(interface, key) => {
+                    return self.cross(interface, packet);
                 }
                 Some(_) | None => match self.open(interface, packet, key, segment)? {
                     Some(hit) => hit,

@@ -1,7 +1,8 @@
 //! Behind the last stage: what the fast path may repeat of a decision, and what it may not any more.
 
-use session::table::{Hit, Slot};
-use types::Direction;
+use session::table::{Hit, Session, Slot};
+use types::{Direction, Giid, GroupId};
+use xdp::Groups;
 
 use super::{Packet, Pipeline};
 use crate::fast_path::Shortcut;
@@ -31,6 +32,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 mac: packet.ip.dst_mac,
                 arrives: session.key(hit.direction),
                 leaves: session.outgoing(hit.direction),
+                groups: groups(self.env, session, hit.direction),
                 neighbor: NeighborKey {
                     interface: hop.interface,
                     ip: hop.neighbor,
@@ -52,6 +54,7 @@ impl State {
             };
             let (ingress, hop) = (session.arrives_at(direction), session.hop(direction));
             let (arrives, leaves) = (session.key(direction), session.outgoing(direction));
+            let groups = groups(env, session, direction);
             let Some(interface) = env.topology.by_giid(ingress) else {
                 continue;
             };
@@ -67,6 +70,7 @@ impl State {
                     mac: interface.forwarding_mac(arrives.dst.ip),
                     arrives,
                     leaves,
+                    groups,
                     neighbor: NeighborKey {
                         interface: hop.interface,
                         ip: hop.neighbor,
@@ -87,5 +91,18 @@ impl State {
                 None => out.unteach(flow.ingress, &flow.key),
             }
         }
+    }
+}
+
+/// Whose gates one direction of a session passes.
+fn groups(env: &Env, session: &Session, direction: Direction) -> Groups {
+    let of = |interface: Giid| {
+        let found = env.topology.by_giid(interface);
+        found.map_or(GroupId::First, |found| found.plan.group)
+    };
+    Groups {
+        ingress: of(session.arrives_at(direction)),
+        owner: session.id().group(),
+        egress: of(session.hop(direction).interface),
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use types::{Epoch, Instant, MacAddr};
+use types::{Instant, MacAddr, Part, PerGroup};
 
 use crate::counters::WorkerCounters;
 use crate::neighbors::NeighborMap;
@@ -17,10 +17,8 @@ pub struct Moment {
     pub now: Instant,
     /// The wall clock, in milliseconds of Unix time, for records.
     pub unix_ms: u64,
-    /// The gate.
-    pub epoch: Option<Epoch>,
-    /// Whether it stays open only for what still comes: see [`types::EpochGate::linger`].
-    pub lingers: bool,
+    /// What the gates say.
+    pub parts: PerGroup<Part>,
     /// The configuration under which the fast path is taught; `None` without one.
     pub generation: Option<u16>,
 }
@@ -32,10 +30,8 @@ pub(crate) struct Env {
     pub(crate) topology: Arc<Topology>,
     pub(crate) neighbors: Arc<NeighborMap>,
     pub(crate) counters: Arc<WorkerCounters>,
-    /// Active under this epoch; `None` on standby.
-    pub(crate) epoch: Option<Epoch>,
-    /// The role has been handed over, and what still comes is forwarded without a virtual MAC address.
-    pub(crate) lingers: bool,
+    /// This node's part in each redundancy group.
+    pub(crate) parts: PerGroup<Part>,
     /// The configuration under which the fast path is taught; `None` without one.
     pub(crate) generation: Option<u16>,
     pub(crate) now: Instant,
@@ -43,8 +39,18 @@ pub(crate) struct Env {
 }
 
 impl Env {
-    /// The source of a frame that leaves by `interface` and would carry `usual`.
-    pub(crate) const fn source_mac(&self, interface: &Interface, usual: MacAddr) -> MacAddr {
-        if self.lingers { interface.mac } else { usual }
+    /// This node's part on `interface`.
+    pub(crate) fn part(&self, interface: &Interface) -> Part {
+        self.parts[interface.plan.group]
+    }
+
+    /// The source of a frame that leaves by `interface` and would carry `usual`. Switches learn from it where the virtual
+    /// router is, so only who has that role shows it.
+    pub(crate) fn source_mac(&self, interface: &Interface, usual: MacAddr) -> MacAddr {
+        if self.part(interface).has_role() {
+            usual
+        } else {
+            interface.mac
+        }
     }
 }

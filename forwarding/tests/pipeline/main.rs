@@ -8,6 +8,7 @@
     reason = "a test that panics has failed, which is what it is for"
 )]
 
+mod apart;
 mod first_packets;
 mod fragments;
 mod listing;

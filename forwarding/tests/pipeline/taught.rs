@@ -36,6 +36,7 @@ fn a_flow_is_taught_as_it_was_decided() {
     let external = ask_twice(&mut bench);
     let forward = Shortcut {
         ingress: Giid(1),
+        groups: xdp::Groups::default(),
         mac: LAN_VIRTUAL,
         arrives: key((CLIENT, 40_000), (SERVER, 53)),
         leaves: key((EXTERNAL, external), (SERVER, 53)),

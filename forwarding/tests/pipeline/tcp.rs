@@ -2,7 +2,7 @@
 
 use forwarding::Outcome;
 use session::policy::TransportEnforcement;
-use types::{Coverage, DropReason, NodeId, TcpState};
+use types::{Coverage, DropReason, GroupId, NodeId, TcpState};
 
 use crate::support::frames::Build;
 use crate::support::plan::plan_with;
@@ -18,7 +18,7 @@ const RST: u8 = 0x04;
 fn bench(enforcement: TransportEnforcement) -> Bench {
     let mut bench = Bench::with(plan_with(NodeId(1), 1, enforcement));
     bench.open(EPOCH);
-    bench.shared.cover(Coverage::Complete);
+    bench.shared.cover(GroupId::First, Coverage::Complete);
     bench
 }
 
@@ -59,7 +59,7 @@ fn mid_flow_tcp_is_neither_reset_nor_reopened_while_its_record_may_still_come() 
         (TransportEnforcement::Allow, Coverage::CatchingUp),
     ] {
         let mut bench = bench(enforcement);
-        bench.shared.cover(coverage);
+        bench.shared.cover(GroupId::First, coverage);
         let data = from_client(SERVER).tcp((40_000, 443), ACK, 1000, 2000, b"data");
         assert_eq!(bench.receive(LAN, data), Err(DropReason::SessionAwaited));
         assert!(bench.sent().is_empty(), "{enforcement:?} {coverage:?}");

@@ -23,6 +23,7 @@
 #include <bpf/bpf_helpers.h>
 
 #include "fast_path.h"
+#include "gates.h"
 
 /* UDP (RFC 5881 §4, RFC 5883 §5) */
 #define BFD_CONTROL 3784
@@ -234,11 +235,13 @@ static __always_inline int is_for(const struct ethhdr *frame, const __u8 *addres
 	       *(__u16 *)(mac + 4) == *(__u16 *)(address + 4);
 }
 
-/* Whether the decision stands: same configuration, the frame is for us. */
-static __always_inline int stands(const struct decision *flow, const struct control *now,
+/* Whether the decision stands: same configuration, the frame is for us, and so is its session. */
+static __always_inline int stands(const struct decision *flow, const struct control *now, __u64 time,
 				  const struct ethhdr *frame)
 {
-	return flow->generation == (__u16)now->generation && is_for(frame, flow->mac);
+	return flow->generation == (__u16)now->generation && is_for(frame, flow->mac) &&
+	       is_open(&now->gates[INGRESS_GROUP(flow->flags)], time) &&
+	       is_open(&now->gates[OWNER_GROUP(flow->flags)], time);
 }
 
 /* A neighbour as it was at one moment; 0 if it cannot take the packet, or is just being changed. */
@@ -278,20 +281,18 @@ static __always_inline void count(struct decision *flow, __u32 egress, __u32 len
 	__sync_fetch_and_add(&flow->packets, 1);
 	__sync_fetch_and_add(&flow->bytes, length);
 	flow->seen = time >> 20;
-	if (now->first_epoch != now->epoch) {
-		now->first_at = bpf_ktime_get_ns();
-		now->first_epoch = now->epoch;
-	}
+	note_first(&now->gates[INGRESS_GROUP(flow->flags)]);
+	note_first(&now->gates[EGRESS_GROUP(flow->flags)]);
 }
 
 /* `rest`: bytes behind the packet. What a sender or a switch has put there is for nobody beyond this router. */
 static __always_inline int send(struct xdp_md *ctx, struct ethhdr *frame, __u32 rest,
-				const struct next_hop *to, const struct control *now)
+				const struct next_hop *to, const struct gate *gate, __u64 time)
 {
 	__u64 length = (void *)(long)ctx->data_end - (void *)frame;
 
 	__builtin_memcpy(frame->h_dest, to->dst, ETH_ALEN);
-	if (now->lingers)
+	if (gate->lingers || !is_open(gate, time))
 		__builtin_memcpy(frame->h_source, to->own, ETH_ALEN);
 	else
 		__builtin_memcpy(frame->h_source, to->src, ETH_ALEN);
@@ -370,7 +371,7 @@ static __always_inline int ipv4(struct xdp_md *ctx, struct ethhdr *frame, void *
 		return processor(ctx, frame, &transport);
 	key.where = ctx->ingress_ifindex << 8 | ip->protocol;
 	flow = bpf_map_lookup_elem(&flows4, &key);
-	if (!flow || !stands(&flow->head, now, frame) || !read_next_hop(&flow->head, length, &to))
+	if (!flow || !stands(&flow->head, now, time, frame) || !read_next_hop(&flow->head, length, &to))
 		return processor(ctx, frame, &transport);
 
 	if (flow->head.flags & TRANSLATES) {
@@ -381,7 +382,7 @@ static __always_inline int ipv4(struct xdp_md *ctx, struct ethhdr *frame, void *
 	ip->ttl -= 1;
 	ip->check = changed(ip->check, flow->head.l3_change);
 	count(&flow->head, to.place, length, now, time);
-	return send(ctx, frame, end - (void *)ip - length, &to, now);
+	return send(ctx, frame, end - (void *)ip - length, &to, &now->gates[EGRESS_GROUP(flow->head.flags)], time);
 }
 
 static __always_inline int ipv6(struct xdp_md *ctx, struct ethhdr *frame, void *end,
@@ -418,7 +419,7 @@ static __always_inline int ipv6(struct xdp_md *ctx, struct ethhdr *frame, void *
 	length += sizeof(*ip);
 	key.where = ctx->ingress_ifindex << 8 | ip->nexthdr;
 	flow = bpf_map_lookup_elem(&flows6, &key);
-	if (!flow || !stands(&flow->head, now, frame) || !read_next_hop(&flow->head, length, &to))
+	if (!flow || !stands(&flow->head, now, time, frame) || !read_next_hop(&flow->head, length, &to))
 		return processor(ctx, frame, &transport);
 
 	if (flow->head.flags & TRANSLATES) {
@@ -428,7 +429,7 @@ static __always_inline int ipv6(struct xdp_md *ctx, struct ethhdr *frame, void *
 	}
 	ip->hop_limit -= 1;
 	count(&flow->head, to.place, length, now, time);
-	return send(ctx, frame, end - (void *)ip - length, &to, now);
+	return send(ctx, frame, end - (void *)ip - length, &to, &now->gates[EGRESS_GROUP(flow->head.flags)], time);
 }
 
 SEC("xdp")
@@ -440,11 +441,10 @@ int fast_path(struct xdp_md *ctx)
 	struct control *now = bpf_map_lookup_elem(&control, &first);
 	__u64 time;
 
-	if (!now || !now->epoch || (void *)(frame + 1) > end)
+	if (!now || (void *)(frame + 1) > end)
 		return XDP_PASS;
-	/* A node that stands still cannot say that another one has taken over. */
 	time = bpf_ktime_get_coarse_ns();
-	if (time >= now->until)
+	if (!forwards(now, time))
 		return XDP_PASS;
 	if (frame->h_proto == bpf_htons(ETH_P_IP))
 		return ipv4(ctx, frame, end, now, time);

@@ -33,6 +33,11 @@ struct key6 {
 #define TRANSLATES 1
 /* It comes in behind the driver, in a buffer of the kernel's, which every device takes. */
 #define GENERIC 2
+/* The other flags name redundancy groups, two bits each: of the interface that it comes in by, of its session, of the way out. */
+#define GROUPS 4
+#define INGRESS_GROUP(flags) ((flags) >> 2 & 3)
+#define OWNER_GROUP(flags) ((flags) >> 4 & 3)
+#define EGRESS_GROUP(flags) ((flags) >> 6 & 3)
 
 /* What a session processor decided about a flow, and what the fast path counts of it. */
 struct decision {
@@ -71,14 +76,18 @@ struct next_hop {
 	__u32 used; /* set by packets, cleared by the node */
 };
 
-/* The one word that a takeover changes, and what goes with it. */
-struct control {
-	__u64 epoch; /* 0: this node is on standby and forwards nothing */
-	__u64 generation;
-	__u64 first_epoch; /* the last epoch under which something was forwarded here, */
-	__u64 first_at; /* and when that began: monotonic nanoseconds */
+/* The one word that a redundancy group's takeover changes, and what goes with it. */
+struct gate {
+	__u64 epoch; /* 0: this node stands by for the group and forwards nothing of it */
 	__u64 until; /* the epoch counts no longer, unless the node says so again: monotonic nanoseconds */
 	__u64 lingers; /* not 0: another node takes over, and switches have to look for the virtual router there */
+	__u64 first_epoch; /* the last epoch under which something was forwarded here, */
+	__u64 first_at; /* and when that began: monotonic nanoseconds */
+};
+
+struct control {
+	__u64 generation;
+	struct gate gates[GROUPS];
 };
 
 /* How session processors take frames of a device at the driver. */

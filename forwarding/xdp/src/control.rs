@@ -6,44 +6,38 @@ use std::os::fd::BorrowedFd;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use nix::time::{ClockId, clock_gettime};
-use types::{Epoch, GateCopy, Instant};
+use types::{Epoch, GateCopy, GroupId, Instant, PerGroup};
 
-use crate::layout::CONTROL;
+use crate::layout::{CONTROL, GATE};
 use crate::syscall::share_u64;
 
 /// Whether this node forwards, and what of its decisions stands. Clones are the same words.
 #[derive(Clone, Copy, Debug)]
 pub struct Control {
-    epoch: &'static AtomicU64,
     generation: &'static AtomicU64,
-    first_epoch: &'static AtomicU64,
-    first_at: &'static AtomicU64,
-    until: &'static AtomicU64,
-    lingers: &'static AtomicU64,
+    gates: PerGroup<&'static [AtomicU64; GATE]>,
 }
 
 impl Control {
     pub(crate) fn share(map: BorrowedFd<'_>) -> io::Result<Self> {
-        match share_u64(map, CONTROL)? {
-            [epoch, generation, first_epoch, first_at, until, lingers] => Ok(Self {
-                epoch,
+        let words = share_u64(map, CONTROL)?.split_first();
+        match words.map(|(generation, gates)| (generation, gates.as_chunks().0)) {
+            Some((generation, [first, second, third, fourth])) => Ok(Self {
                 generation,
-                first_epoch,
-                first_at,
-                until,
-                lingers,
+                gates: PerGroup([first, second, third, fourth]),
             }),
-            _ => Err(io::ErrorKind::InvalidData.into()),
+            Some(_) | None => Err(io::ErrorKind::InvalidData.into()),
         }
     }
 
-    /// The words that say whether this node forwards, for its gate to write; `now` is by the gate's clock. Before that
-    /// the program forwards nothing.
-    pub fn gate(&self, now: Instant) -> io::Result<GateCopy> {
+    /// The words that say whether this node forwards for `group`, for its gate to write; `now` is by the gate's clock. Before
+    /// that the program forwards nothing of it.
+    pub fn gate(&self, group: GroupId, now: Instant) -> io::Result<GateCopy> {
+        let [epoch, until, lingers, ..] = self.gates[group];
         Ok(GateCopy {
-            epoch: self.epoch,
-            lingers: self.lingers,
-            until: self.until,
+            epoch,
+            lingers,
+            until,
             origin: monotonic()?.saturating_sub(now.as_nanos()),
         })
     }
@@ -61,12 +55,13 @@ impl Control {
         u16::try_from(generation).unwrap_or_default()
     }
 
-    /// How long ago the first packet was forwarded under `epoch`; `None` if none has been.
-    pub fn first_packet(&self, epoch: Epoch) -> Option<Duration> {
-        if self.first_epoch.load(Ordering::Acquire) != epoch.0 {
+    /// How long ago the first packet was forwarded for `group` under `epoch`; `None` if none has been.
+    pub fn first_packet(&self, group: GroupId, epoch: Epoch) -> Option<Duration> {
+        let [.., first_epoch, first_at] = self.gates[group];
+        if first_epoch.load(Ordering::Acquire) != epoch.0 {
             return None;
         }
-        let at = self.first_at.load(Ordering::Relaxed);
+        let at = first_at.load(Ordering::Relaxed);
         Some(Duration::from_nanos(monotonic().ok()?.saturating_sub(at)))
     }
 }

@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::net::IpAddr;
 
-use types::{FlowKey, MacAddr, Protocol};
+use types::{FlowKey, GroupId, MacAddr, Protocol};
 
 use crate::device::{DevicePlace, Mode};
 use crate::layout::{Decision, Flow4, Flow6, GENERIC, Key4, Key6, TRANSLATES};
@@ -24,6 +24,19 @@ pub struct Flow {
     pub next_hop: Place,
     /// See [`crate::Control::set_generation`].
     pub generation: u16,
+    /// Whose gates it passes.
+    pub groups: Groups,
+}
+
+/// The redundancy groups that a flow has to do with.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct Groups {
+    /// Of the interface that it comes in by: it is repeated only while this node forwards for that.
+    pub ingress: GroupId,
+    /// Of its session: the same.
+    pub owner: GroupId,
+    /// Of the interface that it leaves by: unless this node has that role, its frames show the device's own MAC address.
+    pub egress: GroupId,
 }
 
 /// What the program has forwarded of a flow.
@@ -121,10 +134,16 @@ impl Flow {
         } else {
             TRANSLATES
         };
-        match self.ingress.mode {
-            Mode::Driver => translates,
-            Mode::Generic => translates | GENERIC,
-        }
+        let generic = match self.ingress.mode {
+            Mode::Driver => 0,
+            Mode::Generic => GENERIC,
+        };
+        let Groups {
+            ingress,
+            owner,
+            egress,
+        } = self.groups;
+        translates | generic | ingress.place() << 2 | owner.place() << 4 | egress.place() << 6
     }
 
     /// Addresses, and a TTL that is one less: it is the upper byte of its word.

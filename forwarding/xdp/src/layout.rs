@@ -8,8 +8,10 @@ pub(crate) const QUEUES: u16 = 64;
 /// Neighbours that sessions leave to, at once.
 pub(crate) const NEXT_HOPS: u16 = 16384;
 
-/// Words that hold for all flows.
-pub(crate) const CONTROL: usize = 6;
+/// Words of a redundancy group's gate.
+pub(crate) const GATE: usize = 5;
+/// Words that hold for all flows: the generation, and the gates.
+pub(crate) const CONTROL: usize = 1 + types::MAX_GROUPS * GATE;
 
 /// The packet leaves with other addresses or ports than it came with.
 pub(crate) const TRANSLATES: u8 = 1;

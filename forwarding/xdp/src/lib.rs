@@ -29,7 +29,7 @@ mod syscall;
 pub use control::Control;
 pub use device::{DevicePlace, Mode, Takes};
 pub use features::{Redirects, takes_redirected};
-pub use flow::{Flow, Usage};
+pub use flow::{Flow, Groups, Usage};
 pub use flows::{Flows, FlowsError};
 pub use next_hops::{NextHop, NextHops, Place};
 pub use program::{LoadError, Program, Traffic};

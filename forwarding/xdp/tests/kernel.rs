@@ -9,6 +9,7 @@
 )]
 
 mod driver;
+mod groups;
 #[path = "../../../proto/wire/tests/naive/mod.rs"]
 mod naive;
 mod owner;
@@ -24,7 +25,7 @@ use rig::{
     AN_HOUR, Bench, DEVICES, EPOCH, GENERATION, OURS, expected, leaving, mostly_plain, next_hop,
     runner,
 };
-use types::{Endpoint, Epoch, FlowKey, Instant, Protocol};
+use types::{Endpoint, Epoch, FlowKey, GroupId, Instant, Protocol};
 use wire::packet::{Frame, parse};
 use xdp::Flow;
 
@@ -126,8 +127,16 @@ fn a_decision_is_repeated_only_while_it_stands() {
     assert_eq!(bench.run(&frame), None, "on standby");
     bench.gate.open(Epoch(EPOCH + 1));
     assert!(bench.run(&frame).is_some());
-    assert!(bench.control.first_packet(Epoch(EPOCH + 1)).is_some());
-    assert_eq!(bench.control.first_packet(Epoch(EPOCH)), None);
+    assert!(
+        bench
+            .control
+            .first_packet(GroupId::First, Epoch(EPOCH + 1))
+            .is_some()
+    );
+    assert_eq!(
+        bench.control.first_packet(GroupId::First, Epoch(EPOCH)),
+        None
+    );
 
     bench.control.set_generation(GENERATION + 1);
     assert_eq!(bench.run(&frame), None, "another configuration");

@@ -1,11 +1,13 @@
 //! What would happen if a part of the site failed now: from the same facts as the verdict.
 
+mod between;
+
 use core::time::Duration;
 
 use types::Name;
 
 use crate::readiness::NodeRole;
-use crate::verdict::{NodeFacts, PairFacts, Quorum, WITNESS_SILENT, WitnessFacts};
+use crate::verdict::{NodeFacts, PairFacts};
 
 /// The kernel's word on a link may be late; its flags are read this often anyway.
 const LINK_EVENT: Duration = Duration::from_millis(20);
@@ -337,57 +339,6 @@ impl Site<'_> {
             ""
         } else {
             "; the configuration is read-only until both are back, or the policy of node.toml decides"
-        }
-    }
-
-    fn witness_fails(&self, witness: &WitnessFacts) -> Consequence {
-        let peer = self.facts.peer.as_ref();
-        let reports = peer.and_then(|peer| peer.report.as_ref());
-        let mut nodes = core::iter::once(&self.facts.here).chain(reports);
-        let has_stopped = |node: &&NodeFacts| {
-            let groups = [&node.control, &node.state];
-            groups
-                .iter()
-                .any(|group| matches!(group, Quorum::Stopped { .. }))
-        };
-        let effect = if let Some(node) = nodes.find(has_stopped) {
-            &*format!(
-                "nothing can be agreed on, because a group has stopped on node {}; packets go on",
-                node.name
-            )
-        } else if witness.heard_ago.is_none_or(|ago| ago > WITNESS_SILENT) {
-            "nothing changes: it is not heard now"
-        } else if peer.is_some_and(|peer| peer.heard) {
-            "nothing now; the loss of a node would then cost the quorum"
-        } else {
-            "the configuration is read-only until it is back, or the other node; packets go on"
-        };
-        Consequence {
-            part: Part::Witness(witness.name.clone()),
-            effect: effect.to_owned(),
-            gap: Some(Duration::ZERO),
-            sessions_lost: Some(0),
-        }
-    }
-
-    fn link_fails(&self, name: &Name) -> Consequence {
-        let (this, others): (Vec<_>, Vec<_>) =
-            self.facts.links.iter().partition(|link| link.name == *name);
-        let mut others = others.into_iter();
-        let effect = match others.find(|link| link.up && link.peer_hears_us) {
-            _ if this.iter().any(|link| !link.up) => {
-                "nothing changes: nothing is heard on it now".to_owned()
-            }
-            Some(other) => format!("nothing: {} carries the heartbeats", other.name),
-            None => "the nodes hear each other by VRRP only: a dead node is replaced more slowly, and none gives its role \
-                     away"
-                .to_owned(),
-        };
-        Consequence {
-            part: Part::HaLink(name.clone()),
-            effect,
-            gap: Some(Duration::ZERO),
-            sessions_lost: Some(0),
         }
     }
 }

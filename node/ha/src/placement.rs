@@ -4,6 +4,7 @@
 //!   the other node reaches tracked neighbours that this one has lost ──► it is fit ──────────────────────► now
 //!   the other node has lent the role for a drill, and wants it back ──► it is fit ───────────────────────► now
 //!   the other node is not heard, and something has been lost here since ─────────────────────────► it is offered
+//!   the other node has the router's first group, and packets cannot cross to it ───────────────► it is offered
 //!   the other node has the higher priority ──► policy ──► it lacks nothing ──► hold time ──► window ──► now
 //! ```
 //! The other node never takes it for these reasons: packets pass while the role is given, and who has it knows best what
@@ -11,15 +12,16 @@
 
 mod budget;
 mod outlook;
+mod policy;
 mod worth;
 
-use core::fmt;
 use core::time::Duration;
 
 use types::{Instant, Parting};
 
 use self::budget::{BUDGET, Budget};
 pub use self::outlook::Outlook;
+pub use self::policy::{Hours, Policy};
 pub use self::worth::Worth;
 
 /// Who gets the role knows why from the next heartbeat.
@@ -37,52 +39,13 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// For both nodes to have seen the same carrier: a switch that restarts gives both links back.
 const CARRIER: Duration = Duration::from_millis(100);
 
+/// For the fabric to come back, when heartbeats have stopped as well, before groups that are apart come together.
+pub const STRAY: Duration = Duration::from_millis(300);
+/// Between two attempts at that: the other node may lack a link.
+const JOINS_EVERY: Duration = Duration::from_secs(10);
+
 /// For a neighbour that is asked once a second to be missed again.
 const HEALED: Duration = Duration::from_secs(5);
-
-/// When the role goes back to the node with the higher priority.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum Policy {
-    /// Not by itself.
-    #[default]
-    Never,
-    /// When an operator says so; it is shown that the role is away.
-    Manual,
-    /// As soon as that node could take it, whatever it still lacks.
-    Immediate,
-    /// When it has lacked nothing for the hold time.
-    WhenReady,
-    /// The same, between two hours of the day.
-    AtWindow(Hours),
-}
-
-/// Hours of the day in UTC.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Hours {
-    /// The first one, 0 to 23.
-    pub first: u8,
-    /// How many, 1 to 24; midnight may lie among them.
-    pub count: u8,
-}
-
-impl Hours {
-    /// Whether `hour`, 0 to 23, is one of them.
-    const fn contain(self, hour: u8) -> bool {
-        (hour + 24 - self.first) % 24 < self.count
-    }
-}
-
-impl fmt::Display for Policy {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Never => "never",
-            Self::Manual => "manual",
-            Self::Immediate => "immediate",
-            Self::WhenReady => "when-ready",
-            Self::AtWindow(_) => "at-window",
-        })
-    }
-}
 
 /// What an operator wants, as the other node says or the cluster knows.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -110,6 +73,7 @@ impl Wish {
                 Parting::Stop
                 | Parting::OutOfReach
                 | Parting::Revert
+                | Parting::Apart
                 | Parting::Maintenance
                 | Parting::Drill,
             )
@@ -129,6 +93,16 @@ pub enum Successor {
     Fit,
     /// The same, and nothing at all speaks against it.
     Whole,
+}
+
+/// A redundancy group beside the router's first one.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub enum Company {
+    /// That is on this node, or packets can cross to it, or it is this group itself.
+    #[default]
+    Kept,
+    /// The other node has it, and no packet crosses.
+    Lost,
 }
 
 /// What a node knows that has the role.
@@ -154,6 +128,8 @@ pub struct Facts {
     pub in_maintenance: bool,
     /// Somebody works on this node: that alone is no reason to offer the role to a node that is not heard.
     pub is_worked_on: bool,
+    /// Whether the group can stay apart from the router's first one.
+    pub company: Company,
     /// The hour of the day in UTC, 0 to 23.
     pub hour: u8,
 }
@@ -184,6 +160,8 @@ pub struct Placement {
     able_since: Option<Instant>,
     /// Since when nothing speaks against giving it back.
     ready_since: Option<Instant>,
+    /// When the role was last offered to join the first group.
+    joined_at: Option<Instant>,
     /// When the role went back.
     went_back: Budget,
     /// When it was offered: a node that is cut off can do that however often the role went back.
@@ -206,6 +184,9 @@ impl Placement {
             return Outlook::AtHome;
         };
         let arrival = self.arrival(since, facts, now);
+        if facts.company == Company::Lost {
+            return self.stray(facts, now);
+        }
         let Some(theirs) = facts.theirs else {
             self.outweighed_since = None;
             self.able_since = None;
@@ -261,6 +242,16 @@ impl Placement {
         }
         self.came = Some(arrival);
         arrival
+    }
+
+    /// What is for sessions of the other node vanishes here.
+    fn stray(&mut self, facts: &Facts, now: Instant) -> Outlook {
+        let is_able = facts.theirs.is_none() || facts.successor >= Successor::Able;
+        if !is_able || self.joined_at.is_some_and(|at| now - at < JOINS_EVERY) {
+            return Outlook::IsStranded;
+        }
+        self.joined_at = Some(now);
+        Outlook::Joins
     }
 
     /// Nobody can say whether the other node reaches what is out of reach here. It is asked by an offer, once for each loss:

@@ -90,6 +90,8 @@ pub struct Facts {
     pub running: Revision,
     /// The epoch under which this node forwards; `None` on standby.
     pub active: Option<Epoch>,
+    /// Of several redundancy groups, how many it stands by for.
+    pub groups_elsewhere: usize,
     /// Whether the peer node has been heard on any HA link lately.
     pub peer_heard: bool,
     /// Control group.
@@ -269,10 +271,11 @@ fn reasons(facts: &Facts) -> Vec<Reason> {
         let lag_ms = u64::try_from(facts.state.lag.as_millis()).unwrap_or(u64::MAX);
         reasons.push(Reason::StateBehind { lag_ms });
     }
-    if facts.active.is_none() && facts.peer_tells {
+    let stands_by = facts.active.is_none() || facts.groups_elsewhere > 0;
+    if stands_by && facts.peer_tells {
         reasons.push(Reason::ToldAgain);
     }
-    if facts.active.is_none() && facts.active_is_mute {
+    if stands_by && facts.active_is_mute {
         reasons.push(Reason::SessionsUnheard);
     }
     // The active node's table runs ahead of agreement by its newest sessions, so only a standby

@@ -12,9 +12,11 @@
 //! [`crate::readiness`] says what one node is; this says what the site has.
 
 mod checks;
+mod groups;
 
 pub use checks::DISK_LOW_PERCENT;
 pub(crate) use checks::WITNESS_SILENT;
+pub use groups::GroupFacts;
 
 use core::fmt;
 use core::time::Duration;
@@ -356,6 +358,10 @@ pub struct PairFacts {
     pub candidates: Vec<Name>,
     /// The standby, if it has not had the role for too long.
     pub untried: Option<Untried>,
+    /// The redundancy groups, where there are several. Then a node counts as active in the rest if it is for any.
+    pub groups: Vec<GroupFacts>,
+    /// Packets could not cross between the nodes, as they have to while such groups are apart.
+    pub lacks_fabric: bool,
 }
 
 /// Judges the facts. Total and pure.

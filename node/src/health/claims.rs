@@ -1,5 +1,6 @@
 //! Who else says that it has the virtual addresses, and the answer to that.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use types::Instant;
@@ -25,32 +26,34 @@ impl Watchman {
     /// Who else has the virtual addresses: other stations and routers, and the kernel of this machine.
     pub(super) fn claimed(
         &self,
-        status: Option<&GroupStatus>,
+        statuses: &[Arc<GroupStatus>],
         memory: &mut Memory,
         now: Instant,
     ) -> (Vec<String>, Vec<String>) {
-        let mut contested = self.contested(status, memory, now);
-        contested.extend(older_routers(status, now));
+        let mut contested = self.contested(statuses, memory, now);
+        contested.extend(older_routers(statuses, now));
         (contested, self.kernel_addresses.borrow().clone())
     }
 
     /// What is claimed by others while this node has the role. Hosts that believed them are told who is right.
     fn contested(
         &self,
-        status: Option<&GroupStatus>,
+        statuses: &[Arc<GroupStatus>],
         memory: &mut Memory,
         now: Instant,
     ) -> Vec<String> {
-        let last = status.and_then(|status| status.last_transition);
-        let Some(active) = last.filter(|last| last.to == StateName::Active) else {
-            return Vec::new();
-        };
-        // What the other node said while both were active is settled.
-        let settled = status.and_then(|status| status.conflict_over_at);
-        let since = settled.unwrap_or_default().max(active.decided_at);
         let mut claims = self.data_plane.claims();
         claims.retain(|claim| {
-            claim.heard_at > since + LAST_WORDS && now.saturating_since(claim.heard_at) < REMEMBERED
+            let is_on = |status: &&Arc<GroupStatus>| {
+                status
+                    .members
+                    .iter()
+                    .any(|member| member.giid == claim.interface)
+            };
+            let status = statuses.iter().find(is_on).or(statuses.first());
+            let since = status.and_then(|status| unrivalled_since(status));
+            since.is_some_and(|since| claim.heard_at > since + LAST_WORDS)
+                && now.saturating_since(claim.heard_at) < REMEMBERED
         });
         let Some(newest) = claims.last() else {
             return Vec::new();
@@ -85,18 +88,31 @@ impl Watchman {
         }
         if is_due {
             memory.defended_at = Some(now);
-            if let Some(redundancy) = &self.redundancy {
-                redundancy.announce();
-                self.data_plane.announce();
-            }
+            self.roles
+                .iter()
+                .for_each(|role| role.redundancy.announce());
+            self.data_plane.announce();
         }
         found
     }
 }
 
+/// Since when this node has the role. What the other node said while both were active is settled.
+fn unrivalled_since(status: &GroupStatus) -> Option<Instant> {
+    let active = status
+        .last_transition
+        .filter(|last| last.to == StateName::Active)?;
+    Some(
+        status
+            .conflict_over_at
+            .unwrap_or_default()
+            .max(active.decided_at),
+    )
+}
+
 /// Routers that speak VRRPv2 for the same virtual routers: two that do not hear each other are both active.
-fn older_routers(status: Option<&GroupStatus>, now: Instant) -> Vec<String> {
-    let members = status.into_iter().flat_map(|status| &status.members);
+fn older_routers(statuses: &[Arc<GroupStatus>], now: Instant) -> Vec<String> {
+    let members = statuses.iter().flat_map(|status| &status.members);
     let heard = members.filter_map(|member| Some((member, member.older_router?)));
     let lately = heard.filter(|(_, older)| {
         let patience = (older.interval * MISSED).max(LAST_WORDS);

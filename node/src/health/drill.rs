@@ -1,21 +1,24 @@
 //! Whether the standby has had the role lately: a takeover that nobody has tried for long is a hope.
 
 use ha::verdict::Untried;
-use raft_state::RoleChanges;
+use raft_state::ControlState;
 use types::NodeId;
 
 /// Milliseconds.
 const DAY: u64 = 86_400_000;
 
-/// What is to be said of `standby` at `now_ms` of Unix time, if it has not taken the role for `interval` days. Before there is
+/// What is to be said of `standby` at `now_ms` of Unix time, if it has not taken the role (of `group`, if there are several) for `interval` days. Before there is
 /// anything on record, nothing is.
 pub(super) fn untried(
-    changes: &RoleChanges,
+    state: &ControlState,
+    group: Option<&str>,
     (standby, name): (NodeId, &str),
     interval: u16,
     now_ms: u64,
 ) -> Option<Untried> {
+    let changes = state.role_changes();
     let taken = changes.iter().filter(|change| change.takeover.is_some());
+    let taken = taken.filter(|change| group.is_none_or(|group| change.group.as_str() == group));
     let last = taken
         .filter(|change| change.node == standby)
         .map(|change| change.at_unix_ms)
@@ -31,7 +34,7 @@ pub(super) fn untried(
 
 #[cfg(test)]
 mod tests {
-    use raft_state::{ControlCommand, ControlState, RoleChange, TakeoverPhases};
+    use raft_state::{ControlCommand, RoleChange, TakeoverPhases};
     use types::Epoch;
 
     use super::*;
@@ -61,7 +64,7 @@ mod tests {
     fn a_standby_that_has_not_served_for_too_long_is_named() {
         let days = |takeovers: &[(NodeId, u64)], now: u64| {
             let state = record(takeovers);
-            let found = untried(state.role_changes(), (B, "b"), 30, now * DAY);
+            let found = untried(&state, None, (B, "b"), 30, now * DAY);
             found.map(|untried| (untried.days, untried.never))
         };
         assert_eq!(days(&[], 1_000), None);

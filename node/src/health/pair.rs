@@ -1,18 +1,18 @@
 //! The facts of both nodes, gathered for the verdict on the pair, and what this node tells the other.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use ha::readiness::{Assessment, Facts};
 use ha::report::Report;
 use ha::verdict::{
-    LinkFacts, Maintenance, NodeFacts, PairFacts, PeerFacts, Quorum, StorageFacts, Untried,
-    WitnessFacts,
+    LinkFacts, Maintenance, NodeFacts, PairFacts, PeerFacts, Quorum, StorageFacts, WitnessFacts,
 };
 use raft::{GroupStatus, Health, MemberKind, MemberRole, MemberStatus, StorageHealth};
 use types::{Epoch, Instant, Name, PeerState, Revision};
 use vrrp::{GroupStatus as Redundancy, Standing, StateName};
 
-use super::{Memory, Watchman, drill};
+use super::{Memory, Watchman};
 use crate::drift::DriftStatus;
 use crate::restart;
 use crate::site::Peer;
@@ -33,7 +33,7 @@ impl Watchman {
         (facts, assessment): (&Facts, &Assessment),
         groups: [&GroupStatus; 2],
         storage: StorageFacts,
-        (drift, redundancy): (&DriftStatus, Option<&Redundancy>),
+        (drift, redundancy): (&DriftStatus, &[Arc<Redundancy>]),
         memory: &mut Memory,
         now: Instant,
     ) -> NodeFacts {
@@ -51,10 +51,18 @@ impl Watchman {
             running: facts.running,
             interfaces_down: facts.interfaces_down.clone(),
             interfaces_deaf: redundancy
-                .map(|status| deaf(status, now))
-                .unwrap_or_default(),
-            interfaces_reached: self.reached.borrow().clone(),
-            neighbors_lost: redundancy.map(out_of_reach).unwrap_or_default(),
+                .iter()
+                .flat_map(|status| deaf(status, now))
+                .collect(),
+            interfaces_reached: self
+                .reached
+                .iter()
+                .flat_map(|it| it.borrow().clone())
+                .collect(),
+            neighbors_lost: redundancy
+                .iter()
+                .flat_map(|status| out_of_reach(status))
+                .collect(),
             contested,
             kernel_addresses,
             out_of_service: self.data_plane.out_of_service(),
@@ -84,11 +92,12 @@ impl Watchman {
         here: NodeFacts,
         (peer, memory): (Option<Peer>, &mut Memory),
         groups: [&GroupStatus; 2],
-        (drift, redundancy): (&DriftStatus, Option<&Redundancy>),
+        (drift, redundancy): (&DriftStatus, &[Arc<Redundancy>]),
         now: Instant,
     ) -> PairFacts {
         let links: Vec<_> = redundancy
             .iter()
+            .take(1)
             .filter(|_| peer.is_some())
             .flat_map(|status| &status.links)
             .map(|link| LinkFacts {
@@ -102,12 +111,16 @@ impl Watchman {
         let report = told.filter(|peer| peer.is_fresh(now) && Some(peer.at) > memory.silent_at);
         let running = report.map(|peer| peer.report.facts.running);
         let runs_other = memory.runs_other(running.filter(|there| *there != here.running), now);
-        let garbled = memory.is_garbled(redundancy, now);
+        let garbled = memory.is_garbled(redundancy.first().map(Arc::as_ref), now);
         let agrees = told.and_then(|peer| peer.agrees);
-        let active_there = claimed(redundancy);
+        let active_there = redundancy.iter().filter_map(|status| claimed(status)).max();
         PairFacts {
             maintenance: self.maintenance(),
-            untried: self.untried(here.active, active_there, peer.as_ref()),
+            untried: self.untried(redundancy, peer.as_ref()),
+            groups: self.groups(redundancy),
+            lacks_fabric: self
+                .roles
+                .lack_fabric(self.data_plane.fabric_worked_at(), now),
             here,
             peer: peer.map(|peer| PeerFacts {
                 name: peer.name.to_string(),
@@ -133,27 +146,6 @@ impl Watchman {
                 .map(|(name, _)| name.clone())
                 .collect(),
         }
-    }
-
-    /// The node that stands by, if it has done nothing else for longer than the configuration allows.
-    fn untried(
-        &self,
-        here: Option<Epoch>,
-        there: Option<Epoch>,
-        peer: Option<&Peer>,
-    ) -> Option<Untried> {
-        let standby = match (here, there) {
-            (Some(_), None) => peer.map(|peer| (peer.id, peer.name.as_str()))?,
-            (None, Some(_)) => (self.site.id, self.site.node.as_str()),
-            (Some(_), Some(_)) | (None, None) => return None,
-        };
-        let running = self.running.borrow();
-        let mut routers = running.valid.routers().iter();
-        let mine = routers.find(|router| router.node(&self.site.node).is_some())?;
-        let interval = mine.redundancy_groups.first()?.drill_interval?;
-        let state = self.cluster.control.state();
-        let now = self.clock.unix_millis();
-        drill::untried(state.role_changes(), standby, interval, now)
     }
 
     /// What somebody has said that they work on.
@@ -245,7 +237,7 @@ fn witness(groups: [&GroupStatus; 2]) -> Option<WitnessFacts> {
 
 /// Interfaces on which nothing of an active node is heard that is heard on the HA links.
 fn deaf(status: &Redundancy, now: Instant) -> Vec<Name> {
-    if claimed(Some(status)).is_none() {
+    if claimed(status).is_none() {
         return Vec::new();
     }
     let members = status.members.iter();
@@ -267,11 +259,12 @@ fn deaf(status: &Redundancy, now: Instant) -> Vec<Name> {
 /// Whether the other node forwards, by its heartbeats, while its part in agreement has been silent for longer than an
 /// election takes: what it opens now reaches nobody here.
 pub(super) fn is_mute(
-    redundancy: Option<&Redundancy>,
+    redundancy: &[Arc<Redundancy>],
     peer: Option<&Peer>,
     state: &GroupStatus,
 ) -> bool {
-    let Some(peer) = peer.filter(|_| claimed(redundancy).is_some()) else {
+    let Some(peer) = peer.filter(|_| redundancy.iter().any(|status| claimed(status).is_some()))
+    else {
         return false;
     };
     !answers(peer, state)
@@ -302,8 +295,8 @@ fn out_of_reach(status: &Redundancy) -> Vec<String> {
 }
 
 /// The epoch under which the peer says that it forwards, while it is heard.
-fn claimed(redundancy: Option<&Redundancy>) -> Option<Epoch> {
-    let peer = redundancy?.peer?;
+pub(super) fn claimed(redundancy: &Redundancy) -> Option<Epoch> {
+    let peer = redundancy.peer?;
     (peer.state == PeerState::Active).then_some(peer.epoch)
 }
 

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use ::ha::placement::{LENT, RETURN, Wish};
 use ::vrrp::{Cause, GroupState, StateName, Transition};
-use ops::{Drill, Unanswered};
+use ops::{Drill, DrillKind, Unanswered};
 use proto::ops::DrillReply;
 use types::{Instant, Parting};
 
 use super::Desk;
-use super::switchover::{OVERTAKEN, Way, may_stay_there};
+use super::switchover::{OVERTAKEN, Way, may_stay_there, names};
 use crate::handover::{Outcome, Role};
 
 /// Between two looks at who has the role.
@@ -26,28 +26,30 @@ impl Desk {
     /// by heartbeat.
     pub(super) async fn lend_role(
         &self,
-        kind: Drill,
+        Drill { kind, group }: Drill,
         by: String,
     ) -> Result<DrillReply, Unanswered> {
-        if self.role_is_lent() {
+        let role = self.only(group.as_deref())?;
+        if self.is_lent(role) {
             let reason =
                 "the other node has lent this one the role for a drill of its own".to_owned();
             return Err(Unanswered::Refused { reason });
         }
-        let way = self.way(false, self.take_turn()?).map_err(for_good)?;
+        let _turn = self.take_turn()?;
+        let way = self.way(role, false).map_err(for_good)?;
         may_stay_there(&way.role.redundancy.status()).map_err(for_good)?;
         let sessions = self.data_plane.counts().sessions;
         tracing::info!(by, ?kind, "a drill begins");
         let begun = self.clock.now();
         let to = self.site.name(way.to);
         let taken = match kind {
-            Drill::Switchover => self.hand_over(&way, begun, Parting::Drill).await?,
-            Drill::NodeFailure => self.play_dead(&way, begun, &to).await?,
+            DrillKind::Switchover => self.hand_over(&way, begun, Parting::Drill).await?,
+            DrillKind::NodeFailure => self.play_dead(&way, begun, &to).await?,
         };
         let lent = way.role.redundancy.status().last_handover;
         let lent_at = lent.map_or(begun, |lent| lent.at);
         let back = self.comes_back(&way.role, lent_at, &to).await?;
-        self.see_role(true).await;
+        self.see_role(role, true).await;
         let away = back.decided_at - lent_at;
         // Two clocks have measured it.
         if away + NOTICED < LENT {
@@ -70,9 +72,22 @@ impl Desk {
             sessions_before: sessions,
             sessions_after: self.data_plane.counts().sessions,
             checks: way.checks,
-            played_dead: kind == Drill::NodeFailure,
+            played_dead: kind == DrillKind::NodeFailure,
             ..DrillReply::default()
         })
+    }
+
+    /// A drill is of one group.
+    fn only(&self, group: Option<&str>) -> Result<&Role, Unanswered> {
+        match self.meant(group)?.as_slice() {
+            [role] => Ok(role),
+            several => Err(Unanswered::Refused {
+                reason: format!(
+                    "this node is active for {}: name one of them with --group",
+                    names(several.iter().copied())
+                ),
+            }),
+        }
     }
 
     /// Lets the other node take over as from a dead one. Returns after how many microseconds it has.
@@ -96,7 +111,7 @@ impl Desk {
                 ))
             }
             Outcome::Taken(handover) if !way.role.is_ours() => {
-                self.see_role(false).await;
+                self.see_role(&way.role, false).await;
                 Ok(u64::try_from(handover.after.as_micros()).unwrap_or(u64::MAX))
             }
             Outcome::Taken(_) | Outcome::CameBack => refused(format!(
@@ -119,10 +134,9 @@ impl Desk {
     }
 
     /// Whether the other node wants back what this one has, now or soon.
-    fn role_is_lent(&self) -> bool {
-        let status = self.redundancy.as_ref().map(::vrrp::Handle::status);
-        let peer = status.as_ref().and_then(|status| status.peer);
-        let last = status.as_ref().and_then(|status| status.last_transition);
+    fn is_lent(&self, role: &Role) -> bool {
+        let status = role.redundancy.status();
+        let (peer, last) = (status.peer, status.last_transition);
         let had_for = last.map(|last| self.clock.now() - last.decided_at);
         let wish = Wish::told_by(
             peer.and_then(|peer| peer.parting),

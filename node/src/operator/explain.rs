@@ -37,33 +37,42 @@ impl Desk {
 
     fn consequences(&self, answers_on: Option<&Name>) -> Result<Vec<HaConsequence>, Unanswered> {
         let missing = "shared interface, and so nobody who could take over";
-        let redundancy = self.redundancy.as_ref();
-        let status = redundancy
-            .map(::vrrp::Handle::status)
-            .ok_or(Unanswered::NotYet { missing })?;
+        self.roles.first().ok_or(Unanswered::NotYet { missing })?;
         let verdict = self.verdict.borrow().clone();
         let missing = "verdict";
-        let facts = verdict.pair.ok_or(Unanswered::NotYet { missing })?;
-        let mut interfaces: Vec<Name> = status
-            .members
-            .iter()
-            .map(|member| self.interface_name(member.giid).as_str().into())
-            .collect();
-        // Once for both families.
-        interfaces.dedup();
-        let consequences = explain(&Site {
-            answers_on,
-            facts: &facts,
-            sessions: Some(verdict.programmed.sessions).filter(|_| {
-                !verdict
-                    .assessment
-                    .reasons
-                    .contains(&Reason::SessionsUnheard)
-            }),
-            interfaces: &interfaces,
-            timers: timers(&status),
-        });
-        Ok(consequences.into_iter().map(consequence).collect())
+        let pair = verdict.pair.ok_or(Unanswered::NotYet { missing })?;
+        let is_unheard = verdict
+            .assessment
+            .reasons
+            .contains(&Reason::SessionsUnheard);
+        let (mut all, mut between) = (Vec::new(), Vec::new());
+        for role in self.roles.iter() {
+            let status = role.redundancy.status();
+            let names = self.interfaces_of(&status);
+            let interfaces: Vec<Name> = names.iter().map(|name| name.as_str().into()).collect();
+            let group = pair.groups.iter().find(|group| group.name == role.name);
+            let of_group = group.map(|group| pair.of_group(group));
+            let consequences = explain(&Site {
+                answers_on,
+                facts: of_group.as_ref().unwrap_or(&pair),
+                sessions: Some(verdict.programmed.sessions).filter(|_| !is_unheard),
+                interfaces: &interfaces,
+                timers: timers(&status),
+            });
+            let is_between =
+                |told: &Consequence| matches!(told.part, Part::HaLink(_) | Part::Witness(_));
+            let (shared, own): (Vec<_>, Vec<_>) = consequences.into_iter().partition(is_between);
+            all.extend(
+                own.into_iter()
+                    .map(|told| consequence(told, self.roles.label(role))),
+            );
+            // They are the same for every group.
+            if between.is_empty() {
+                between = shared;
+            }
+        }
+        all.extend(between.into_iter().map(|told| consequence(told, None)));
+        Ok(all)
     }
 
     /// Asks the other node at its own addresses on the shared interfaces; the first device on which it answers.
@@ -100,7 +109,7 @@ fn timers(status: &GroupStatus) -> Timers {
     }
 }
 
-fn consequence(consequence: Consequence) -> HaConsequence {
+fn consequence(consequence: Consequence, group: Option<String>) -> HaConsequence {
     let (kind, name) = match consequence.part {
         Part::Active(name) => ("active-node", name),
         Part::Standby(name) => ("standby-node", name),
@@ -111,6 +120,7 @@ fn consequence(consequence: Consequence) -> HaConsequence {
     HaConsequence {
         kind: kind.to_owned(),
         name,
+        group,
         effect: consequence.effect,
         gap_ms: consequence.gap.map(super::ha::millis),
         sessions_lost: consequence.sessions_lost,

@@ -1,24 +1,28 @@
 //! `show ha`.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use ::ha::Failover;
 use ::ha::verdict::{Check, Failed};
 use ::vrrp::{GroupStatus, LinkStatus};
-use proto::ops::{FailedCheck, HaLink, HaPeer, HaReply, HaStorage, Leaders};
+use proto::ops::{FailedCheck, HaGroup, HaLink, HaPeer, HaReply, HaStorage, Leaders};
 use raft::GroupStatus as RaftStatus;
-use types::Epoch;
+use types::{Epoch, PeerState};
 
 use super::{Desk, links};
+use crate::handover::Role;
 
 impl Desk {
     pub(super) fn answer_ha(&self) -> HaReply {
         let verdict = self.verdict.borrow().clone();
-        let redundancy = self.redundancy.as_ref().map(::vrrp::Handle::status);
+        let redundancy = self.roles.status();
         let recorded = self.cluster.control.state().highest_epoch();
-        let epoch = redundancy
-            .as_ref()
-            .map_or(recorded, |status| status.epoch.max(recorded));
+        let statuses = self.roles.statuses();
+        let epoch = statuses
+            .iter()
+            .map(|status| status.epoch)
+            .fold(recorded, Epoch::max);
         let reasons = verdict.assessment.reasons.iter();
         let has_peer = self.site.peer().is_some();
         HaReply {
@@ -26,7 +30,7 @@ impl Desk {
             epoch: epoch.to_string(),
             ready: verdict.assessment.ready,
             reasons: reasons.map(ToString::to_string).collect(),
-            peer: self.peer(redundancy.as_deref()),
+            peer: self.peer(&statuses),
             leaders: Some(Leaders {
                 control: self.leader(&self.cluster.control.status()),
                 state: self.leader(&self.cluster.state.status()),
@@ -42,11 +46,12 @@ impl Desk {
                 .flat_map(|status| &status.links)
                 .map(|of| link(of, has_peer))
                 .collect(),
-            failovers: self
-                .films
-                .borrow()
-                .films()
-                .map(|film| self.film(film))
+            failovers: self.films(),
+            groups: self
+                .roles
+                .several()
+                .iter()
+                .map(|role| self.who_has(role))
                 .collect(),
             verdict: verdict.judgement.verdict.to_string(),
             checks: self.checks(verdict.judgement.failed),
@@ -84,9 +89,11 @@ impl Desk {
         status.leader.map(|leader| self.site.name(leader))
     }
 
-    fn peer(&self, status: Option<&GroupStatus>) -> Option<HaPeer> {
+    fn peer(&self, statuses: &[Arc<GroupStatus>]) -> Option<HaPeer> {
         let peer = self.site.peer()?;
-        let heard = status.and_then(|status| status.peer);
+        let mut heard = statuses.iter().filter_map(|status| status.peer);
+        let active = heard.clone().find(|peer| peer.state == PeerState::Active);
+        let heard = active.or_else(|| heard.next());
         let control = self.cluster.control.status();
         let state = self.cluster.state.status();
         let heard_ago = [&control, &state]
@@ -101,7 +108,33 @@ impl Desk {
         })
     }
 
-    fn film(&self, film: &Failover) -> proto::ops::Failover {
+    fn who_has(&self, role: &Role) -> HaGroup {
+        let status = role.redundancy.status();
+        let here = role.is_ours().then(|| self.site.node.clone());
+        let there = status.peer.filter(|peer| peer.state == PeerState::Active);
+        HaGroup {
+            name: role.name.to_string(),
+            active_on: here
+                .into_iter()
+                .chain(there.map(|peer| self.site.name(peer.node)))
+                .collect(),
+            epoch: status.epoch.to_string(),
+            interfaces: self.interfaces_of(&status),
+        }
+    }
+
+    /// Of all groups, oldest first.
+    fn films(&self) -> Vec<proto::ops::Failover> {
+        let mut all = Vec::new();
+        for (role, films) in self.roles.iter().zip(&self.films) {
+            let told = |film: &Failover| (film.decided, self.film(film, self.roles.label(role)));
+            all.extend(films.borrow().films().map(told));
+        }
+        all.sort_by_key(|(decided, _)| *decided);
+        all.into_iter().map(|(_, film)| film).collect()
+    }
+
+    fn film(&self, film: &Failover, group: Option<String>) -> proto::ops::Failover {
         let Failover {
             epoch,
             cause,
@@ -122,6 +155,7 @@ impl Desk {
             announced_unix_ns: film.announced.map(|at| self.unix_string(at)),
             first_packet_unix_ns: film.first_packet.map(|at| self.unix_string(at)),
             sessions: film.sessions,
+            group,
         }
     }
 }

@@ -7,7 +7,7 @@ use super::Desk;
 
 impl Desk {
     pub(super) fn answer_links(&self) -> HaLinksReply {
-        let redundancy = self.redundancy.as_ref().map(::vrrp::Handle::status);
+        let redundancy = self.roles.status();
         let has_peer = self.site.peer().is_some();
         HaLinksReply {
             links: redundancy

@@ -5,6 +5,7 @@ use std::time::Duration;
 use ops::{Maintain, Unanswered};
 use proto::ops::MaintenanceReply;
 use raft_state::{ControlCommand, Maintenance, Maintenances};
+use tokio::sync::OwnedMutexGuard;
 use types::{Instant, Parting};
 
 use super::Desk;
@@ -37,7 +38,7 @@ impl Desk {
             let reason = format!("say why in {} bytes and one line", Maintenances::MAX_TEXT);
             return Err(Unanswered::Refused { reason });
         }
-        let way = self.may_leave_it_to_the_other(force)?;
+        let (ways, _turn) = self.may_leave_it_to_the_other(force)?;
         tracing::info!(by, why, time, "maintenance of this node begins");
         let now = self.clock.unix_millis();
         let begun = self.clock.now();
@@ -48,11 +49,14 @@ impl Desk {
             why,
         }))
         .await?;
-        let reply = MaintenanceReply {
+        let mut reply = MaintenanceReply {
             until_unix_ms: Some(now + time),
             ..MaintenanceReply::default()
         };
-        let reply = self.leave(way, begun, reply).await?;
+        for way in ways {
+            reply = self.leave(way, begun, reply).await?;
+        }
+        reply.still_active = self.roles.is_active();
         self.see_maintenance(true).await;
         Ok(reply)
     }
@@ -64,31 +68,24 @@ impl Desk {
         let _in_time = tokio::time::timeout(KNOWN, is_seen).await.is_ok();
     }
 
-    /// Gives the role away, if there is one and the other node has no fewer links: until this one stops, it serves more.
+    /// Gives the role away, if the other node has no fewer links: until this one stops, it serves more.
     async fn leave(
         &self,
-        way: Option<Way>,
+        way: Way,
         begun: Instant,
         reply: MaintenanceReply,
     ) -> Result<MaintenanceReply, Unanswered> {
-        let stays = |reply| MaintenanceReply {
-            still_active: self.gate.role().is_some(),
-            ..reply
-        };
-        let Some(way) = way else {
-            return Ok(stays(reply));
-        };
         // Else the better node would take it back at once where `preempt` is on.
         way.role.redundancy.maintain(true);
         match successor(&way.role.redundancy.status()) {
             // Perhaps the role has gone by itself, now that it had better be elsewhere.
             Ok(_) | Err(Obstacle::NotActive) => {}
-            Err(Obstacle::Alone | Obstacle::NotReady(_)) => return Ok(stays(reply)),
+            Err(Obstacle::Alone | Obstacle::NotReady(_)) => return Ok(reply),
         }
         match self.hand_over(&way, begun, Parting::Maintenance).await {
             Ok(taken) => Ok(MaintenanceReply {
                 to: Some(self.site.name(way.to)),
-                taken_after_us: Some(taken),
+                taken_after_us: reply.taken_after_us.max(Some(taken)),
                 checks: way.checks,
                 ..reply
             }),
@@ -98,28 +95,39 @@ impl Desk {
         }
     }
 
-    /// How the role leaves this node, if it has it and somebody could take it.
-    fn may_leave_it_to_the_other(&self, force: bool) -> Result<Option<Way>, Unanswered> {
-        let Some(role) = self.role() else {
+    /// How the roles leave this node that it has and somebody could take, and the turn to move them.
+    fn may_leave_it_to_the_other(
+        &self,
+        force: bool,
+    ) -> Result<(Vec<Way>, Option<OwnedMutexGuard<()>>), Unanswered> {
+        if self.roles.first().is_none() {
             let reason = "this router shares no addresses with another node: 'maintenance-mode' in the configuration says \
                           that somebody works on it";
             return Err(Unanswered::Refused {
                 reason: reason.to_owned(),
             });
-        };
+        }
         if !force {
             self.nobody_works_there()?;
         }
-        if !role.is_ours() {
-            return Ok(None);
+        let turn = self
+            .roles
+            .is_active()
+            .then(|| self.take_turn())
+            .transpose()?;
+        let mut ways = Vec::new();
+        for role in self.roles.iter().filter(|role| role.is_ours()) {
+            match self.way(role, force) {
+                Ok(way) => ways.push(way),
+                // The role stays until somebody can take it.
+                Err(Unanswered::Refused { .. }) if force => {}
+                Err(Unanswered::Refused { reason }) => {
+                    return Err(Unanswered::NeedsForce { reason });
+                }
+                Err(other) => return Err(other),
+            }
         }
-        match self.way(force, self.take_turn()?) {
-            Ok(way) => Ok(Some(way)),
-            // The role stays until somebody can take it.
-            Err(Unanswered::Refused { .. }) if force => Ok(None),
-            Err(Unanswered::Refused { reason }) => Err(Unanswered::NeedsForce { reason }),
-            Err(other) => Err(other),
-        }
+        Ok((ways, turn))
     }
 
     /// On the other node.

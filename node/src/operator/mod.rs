@@ -39,13 +39,13 @@ use proto::ops::{
 use raft::Cluster;
 use runtime::Clock;
 use tokio::sync::watch;
-use types::{EpochGate, Giid};
+use types::Giid;
 
 use crate::anew::Contradiction;
 use crate::drift::DriftStatus;
-use crate::handover::Role;
 use crate::health::Verdict;
 use crate::placing;
+use crate::roles::Roles;
 use crate::running::Running;
 use crate::site::Site;
 use crate::survivor;
@@ -56,39 +56,31 @@ use crate::words;
 pub(crate) struct Desk {
     pub(crate) site: Site,
     pub(crate) clock: Clock,
-    pub(crate) gate: EpochGate,
     pub(crate) cluster: Cluster,
     pub(crate) data_plane: forwarding::Handle,
-    pub(crate) redundancy: Option<::vrrp::Handle>,
+    pub(crate) roles: Roles,
     pub(crate) running: watch::Receiver<Running>,
     /// What the parts that cannot change while they run were made from.
     pub(crate) started_with: Arc<Valid>,
     pub(crate) verdict: watch::Receiver<Verdict>,
     pub(crate) drift: watch::Receiver<DriftStatus>,
-    pub(crate) films: watch::Receiver<Timeline>,
+    /// Of each redundancy group, in their order.
+    pub(crate) films: Vec<watch::Receiver<Timeline>>,
     pub(crate) census: watch::Receiver<Census>,
     /// Empty while the router has one node.
     pub(crate) survivor: watch::Receiver<Option<survivor::View>>,
-    pub(crate) placement: watch::Receiver<placing::View>,
+    /// Of each redundancy group, too.
+    pub(crate) placements: Vec<watch::Receiver<placing::View>>,
     /// Whoever wants the role to move has it for as long as that takes.
     pub(crate) turn: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Desk {
-    /// What this node can give away; `None` where no addresses are shared.
-    pub(crate) fn role(&self) -> Option<Role> {
-        Some(Role {
-            redundancy: self.redundancy.clone()?,
-            gate: self.gate.clone(),
-            clock: self.clock,
-        })
-    }
-
     /// What may make this node start again.
     pub(crate) fn contradiction(&self) -> Contradiction {
         Contradiction {
             clock: self.clock,
-            role: self.role(),
+            role: self.roles.first().cloned(),
             state: self.cluster.state.clone(),
             drift: self.drift.clone(),
         }
@@ -219,8 +211,8 @@ impl ops::Node for Desk {
         Box::pin(self.maintenance(order, by))
     }
 
-    fn drill(&self, kind: Drill, by: String) -> Answer<'_, DrillReply> {
-        Box::pin(self.lend_role(kind, by))
+    fn drill(&self, order: Drill, by: String) -> Answer<'_, DrillReply> {
+        Box::pin(self.lend_role(order, by))
     }
 
     fn drop_candidates(&self, names: Vec<String>) -> Answer<'_, DropCandidatesReply> {

@@ -72,7 +72,7 @@ impl Desk {
     }
 
     fn heartbeats(&self) -> String {
-        let status = self.redundancy.as_ref().map(::vrrp::Handle::status);
+        let status = self.roles.status();
         status.map_or_else(String::new, |status| status.scheduling.to_string())
     }
 }

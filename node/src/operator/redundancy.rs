@@ -9,34 +9,38 @@ use proto::ops::{
 use types::Instant;
 
 use super::Desk;
-use crate::words;
+use crate::{placing, words};
 
 impl Desk {
     pub(super) fn answer_redundancy_groups(&self) -> RedundancyGroupsReply {
-        let status = self.redundancy.as_ref().map(::vrrp::Handle::status);
+        let statuses = self.roles.statuses();
         RedundancyGroupsReply {
-            groups: status
+            groups: statuses
                 .iter()
-                .map(|status| self.redundancy_group(status))
+                .zip(&self.placements)
+                .map(|(status, placement)| self.redundancy_group(status, *placement.borrow()))
                 .collect(),
             ..RedundancyGroupsReply::default()
         }
     }
 
-    fn redundancy_group(&self, status: &GroupStatus) -> RedundancyGroup {
-        let mut interfaces: Vec<_> = status
-            .members
-            .iter()
+    /// The interfaces of a group.
+    pub(super) fn interfaces_of(&self, status: &GroupStatus) -> Vec<String> {
+        let members = status.members.iter();
+        let mut interfaces: Vec<_> = members
             .map(|member| self.interface_name(member.giid))
             .collect();
         // Once for both families.
         interfaces.dedup();
+        interfaces
+    }
+
+    fn redundancy_group(&self, status: &GroupStatus, placement: placing::View) -> RedundancyGroup {
         let peer = status.peer.map(|peer| self.of_peer(peer));
-        let placement = *self.placement.borrow();
         RedundancyGroup {
             name: status.group.to_string(),
             preempt: status.preempt,
-            interfaces,
+            interfaces: self.interfaces_of(status),
             nodes: std::iter::once(self.of_this(status)).chain(peer).collect(),
             revert_policy: placement.policy.to_string(),
             placement: placement.outlook.to_string(),

@@ -14,6 +14,7 @@ use types::{Instant, NodeId, Parting, PeerState};
 use super::Desk;
 use super::ha::check;
 use crate::handover::{Obstacle, Outcome, Role, heir, would_lose_something};
+use crate::health::Verdict;
 use crate::placing::{worth_here, worth_there};
 
 /// For the other node to take the role. It needs one message, and its answer one more.
@@ -34,8 +35,6 @@ pub(super) struct Way {
     pub(super) to: NodeId,
     /// All that is not as it should be, the gravest first.
     pub(super) checks: Vec<FailedCheck>,
-    /// Nobody else moves it meanwhile.
-    _turn: OwnedMutexGuard<()>,
 }
 
 impl Desk {
@@ -45,28 +44,51 @@ impl Desk {
         order: SwitchOver,
         by: String,
     ) -> Result<SwitchoverReply, Unanswered> {
-        let way = self.way(order.force, self.take_turn()?)?;
-        if !order.force {
-            may_stay_there(&way.role.redundancy.status())?;
+        let _turn = self.take_turn()?;
+        let mut ways = Vec::new();
+        for role in self.meant(order.group.as_deref())? {
+            let way = self.way(role, order.force)?;
+            if !order.force {
+                may_stay_there(&way.role.redundancy.status())?;
+            }
+            ways.push(way);
         }
-        let reply = SwitchoverReply {
-            to: self.site.name(way.to),
+        let mut reply = SwitchoverReply {
             dry_run: order.dry_run,
             sessions: self.data_plane.counts().sessions,
-            checks: way.checks.clone(),
             ..SwitchoverReply::default()
         };
-        if order.dry_run {
-            return Ok(reply);
+        for way in ways {
+            reply.to = self.site.name(way.to);
+            if !order.dry_run {
+                tracing::info!(by, to = reply.to, group = %way.role.name, "an operator gives the role away");
+                let taken = self.hand_over(&way, self.clock.now(), Parting::Order).await;
+                let taken = taken.map_err(|error| in_part(error, &reply.groups))?;
+                reply.taken_after_us = reply.taken_after_us.max(Some(taken));
+            }
+            reply.groups.extend(self.roles.label(&way.role));
+            reply.checks = way.checks;
         }
-        tracing::info!(by, to = reply.to, "an operator gives the role away");
-        let taken = self
-            .hand_over(&way, self.clock.now(), Parting::Order)
-            .await?;
-        Ok(SwitchoverReply {
-            taken_after_us: Some(taken),
-            ..reply
-        })
+        Ok(reply)
+    }
+
+    /// The roles that an order is about: that of the `group` that it names, else all that are here. One at least.
+    pub(super) fn meant(&self, group: Option<&str>) -> Result<Vec<&Role>, Unanswered> {
+        let refused = |reason: String| Unanswered::Refused { reason };
+        let first = self.roles.first();
+        let first = first.ok_or_else(|| refused(NOTHING_SHARED.to_owned()))?;
+        let is_meant =
+            |role: &&Role| group.map_or(role.is_ours(), |name| role.name.as_str() == name);
+        let meant: Vec<_> = self.roles.iter().filter(is_meant).collect();
+        match group {
+            _ if !meant.is_empty() => Ok(meant),
+            // It will be said where that one is.
+            None => Ok(vec![first]),
+            Some(_) => Err(refused(format!(
+                "this node runs no such redundancy-group; it has {}",
+                names(self.roles.iter())
+            ))),
+        }
     }
 
     /// For whoever wants the role to move: nobody else does until what this returns is dropped.
@@ -78,13 +100,11 @@ impl Desk {
     }
 
     /// Whether there is a role here that somebody would take, and nothing is lost by it, or it is forced.
-    pub(super) fn way(&self, force: bool, turn: OwnedMutexGuard<()>) -> Result<Way, Unanswered> {
-        let refused = |reason: String| Unanswered::Refused { reason };
-        let Some(role) = self.role() else {
-            return Err(refused(NOTHING_SHARED.to_owned()));
-        };
-        let heir = heir(&role.redundancy.status());
-        let heir = heir.map_err(|obstacle| refused(self.obstacle(obstacle)))?;
+    pub(super) fn way(&self, role: &Role, force: bool) -> Result<Way, Unanswered> {
+        let status = role.redundancy.status();
+        let heir = heir(&status).map_err(|obstacle| Unanswered::Refused {
+            reason: self.obstacle(obstacle, &status),
+        })?;
         let failed = self.verdict.borrow().judgement.failed.clone();
         // A link that this node alone lacks is a reason to go.
         let is_reason_to_go =
@@ -96,10 +116,9 @@ impl Desk {
             loses_nothing(&grave)?;
         }
         Ok(Way {
-            role,
+            role: role.clone(),
             to: heir.node,
             checks: grave.into_iter().chain(light).map(check).collect(),
-            _turn: turn,
         })
     }
 
@@ -114,7 +133,7 @@ impl Desk {
         let to = self.site.name(way.to);
         let outcome = way.role.hand_over_since(begun, parting, PATIENCE).await;
         if matches!(outcome, Outcome::Taken(_)) {
-            self.see_role(false).await;
+            self.see_role(&way.role, false).await;
         }
         match outcome {
             Outcome::Taken(handover) if !way.role.is_ours() => {
@@ -134,26 +153,29 @@ impl Desk {
     }
 
     /// Until `show ha` says the same: whoever has ordered it looks there next.
-    pub(super) async fn see_role(&self, is_here: bool) {
+    pub(super) async fn see_role(&self, role: &Role, is_here: bool) {
+        let is_seen_here = |verdict: &Verdict| {
+            let mut groups = verdict.pair.iter().flat_map(|pair| &pair.groups);
+            let group = groups.find(|group| group.name == role.name);
+            let is_active = verdict.assessment.role == NodeRole::Active;
+            group.map_or(is_active, |group| group.here.is_some())
+        };
         let mut verdict = self.verdict.clone();
         let given_up = Some(self.clock.now() + SEEN);
         // Cancel safe: both only wait.
         tokio::select! {
-            _ = verdict.wait_for(|verdict| (verdict.assessment.role == NodeRole::Active) == is_here) => {}
+            _ = verdict.wait_for(|verdict| is_seen_here(verdict) == is_here) => {}
             () = self.clock.wait_until(given_up) => {}
         }
     }
 
-    fn is_active_there(&self) -> bool {
-        let status = self.redundancy.as_ref().map(::vrrp::Handle::status);
-        let peer = status.and_then(|status| status.peer);
-        peer.is_some_and(|peer| peer.state == PeerState::Active)
-    }
-
-    fn obstacle(&self, obstacle: Obstacle) -> String {
+    fn obstacle(&self, obstacle: Obstacle, status: &GroupStatus) -> String {
+        let is_active_there = status
+            .peer
+            .is_some_and(|peer| peer.state == PeerState::Active);
         let peer = self.site.peer().map(|peer| peer.name);
         match (obstacle, peer) {
-            (Obstacle::NotActive, Some(peer)) if self.is_active_there() => {
+            (Obstacle::NotActive, Some(peer)) if is_active_there => {
                 format!("{obstacle}: ask node {peer}, at its own socket")
             }
             (Obstacle::NotActive, Some(_)) => {
@@ -166,6 +188,24 @@ impl Desk {
             }
         }
     }
+}
+
+/// The names of these groups, for a sentence.
+pub(super) fn names<'a>(roles: impl Iterator<Item = &'a Role>) -> String {
+    let names: Vec<_> = roles.map(|role| role.name.as_str()).collect();
+    names.join(", ")
+}
+
+/// An order has failed after these groups had `moved`.
+fn in_part(error: Unanswered, moved: &[String]) -> Unanswered {
+    if moved.is_empty() {
+        return error;
+    }
+    let reason = format!(
+        "{} has moved, and the next group has not: {error}",
+        moved.join(" and ")
+    );
+    Unanswered::OutcomeUnknown { reason }
 }
 
 /// A node that takes the role from whoever has less weight would have it again at once.

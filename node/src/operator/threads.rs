@@ -59,6 +59,7 @@ impl Desk {
             Family::Sessions => {
                 let counts = self.data_plane.counts();
                 let figures = [
+                    ("fabric-packets-crossed", exact(counts.crossed)),
                     ("modify-queue-depth", exact(counts.to_modify)),
                     ("session-arrival-rate", census.arrivals),
                     ("session-count", exact(counts.sessions)),
@@ -98,8 +99,12 @@ fn cost(failure: &HaConsequence) -> impl Iterator<Item = Stat> {
         ("sessions-lost", failure.sessions_lost),
     ];
     let figures = figures.into_iter();
-    figures.filter_map(|(metric, value)| {
-        Some(stat(metric, &[&failure.kind, &failure.name], exact(value?)))
+    let name = match &failure.group {
+        Some(group) => format!("{}/{group}", failure.name),
+        None => failure.name.clone(),
+    };
+    figures.filter_map(move |(metric, value)| {
+        Some(stat(metric, &[&failure.kind, &name], exact(value?)))
     })
 }
 

@@ -13,7 +13,7 @@ use super::ha::millis;
 
 impl Desk {
     pub(super) fn answer_vrrp(&self) -> VrrpReply {
-        let status = self.redundancy.as_ref().map(::vrrp::Handle::status);
+        let status = self.roles.statuses();
         let routers = status.iter().flat_map(|status| {
             let members = status.members.iter();
             members.map(|member| self.virtual_router(status.priority, member))

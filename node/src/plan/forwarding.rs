@@ -9,8 +9,9 @@ use config::valid::{
 };
 use forwarding::{InterfacePlan, Plan, PortKind, Vlans};
 use routing::Unresolved;
-use types::{InterfaceAddress, NodeId};
+use types::{GroupId, InterfaceAddress, NodeId};
 
+use super::redundancy::Grouping;
 use super::{policy, routes};
 
 /// Sessions that a node holds at most; at some 300 bytes each this is half a gigabyte.
@@ -37,7 +38,7 @@ pub(crate) struct Process {
 
 /// The plan, and the static routes that are not in its FIB.
 pub(crate) fn compile(
-    process: Process,
+    (process, grouping): (Process, &Grouping),
     authority: &Authority,
     router: &Router,
     node: &Node,
@@ -56,7 +57,7 @@ pub(crate) fn compile(
             FastPathChoice::Untagged => Some(Vlans::Absent),
             FastPathChoice::Off => None,
         },
-        interfaces: interfaces(node).collect(),
+        interfaces: interfaces(node, grouping).collect(),
         policy: Arc::new(policy::compile(authority, router, node)),
         fib: Arc::new(computed.fib),
         max_sessions: MAX_SESSIONS,
@@ -88,19 +89,27 @@ pub(crate) fn cores() -> usize {
 }
 
 /// All network-interfaces of a node.
-pub(crate) fn interfaces(node: &Node) -> impl Iterator<Item = InterfacePlan> + '_ {
-    node.device_interfaces.iter().flat_map(|device| {
+pub(crate) fn interfaces<'a>(
+    node: &'a Node,
+    grouping: &'a Grouping,
+) -> impl Iterator<Item = InterfacePlan> + 'a {
+    node.device_interfaces.iter().flat_map(move |device| {
         let networks = device.network_interfaces.iter();
-        networks.map(|network| interface(device, network))
+        networks.map(move |network| interface(device, network, grouping.group(network.giid)))
     })
 }
 
-fn interface(device: &DeviceInterface, network: &NetworkInterface) -> InterfacePlan {
+fn interface(
+    device: &DeviceInterface,
+    network: &NetworkInterface,
+    group: GroupId,
+) -> InterfacePlan {
     InterfacePlan {
         giid: network.giid,
         name: network.name.clone(),
         device: device.interface_name.clone(),
         shared: device.is_shared(),
+        group,
         accept_mode: device.vrrp.is_none_or(|vrrp| vrrp.accept_mode),
         virtual_mac_v4: device.virtual_mac_v4(),
         virtual_mac_v6: device.virtual_mac_v6(),

@@ -1,14 +1,16 @@
 //! What this node's redundancy group is made of.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use config::bootstrap::Bootstrap;
-use config::valid::{DeviceInterface, NetworkInterface, Node, RevertPolicy, Router, Vrrp};
+use config::valid::{
+    DeviceInterface, NetworkInterface, Node, RedundancyGroup, RevertPolicy, Router, Vrrp,
+};
 use forwarding::{Device, FabricLink, FabricPlan};
 use ha::placement::{Hours, Policy};
-use types::{Epoch, Giid, Name, NodeId};
+use types::{Epoch, Giid, GroupId, Name, NodeId};
 use vrrp::{Addresses, BfdPlan, GroupPlan, LinkPlan, MemberPlan, NeighborPlan};
 use wire::PairKey;
 use wire::vrrp::ChecksumForm;
@@ -22,19 +24,63 @@ const SHORTEST_START_HOLD: Duration = Duration::from_millis(200);
 /// The devices that the data plane has in service, by network-interface.
 pub(crate) type Found = BTreeMap<Giid, Device>;
 
-/// The group's plan; `None` on a router whose interfaces are not shared.
+/// Which redundancy group moves each interface. It is fixed when the node starts, as the virtual routers are.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Grouping(BTreeMap<Giid, GroupId>);
+
+impl Grouping {
+    pub(crate) fn of(router: &Router, node: &Node) -> Self {
+        let mut grouping = BTreeMap::new();
+        for (id, group) in groups(router) {
+            let interfaces = devices(group, node).flat_map(|device| &device.network_interfaces);
+            grouping.extend(interfaces.map(|interface| (interface.giid, id)));
+        }
+        Self(grouping)
+    }
+
+    /// An interface that has come since, or is not shared, goes with the first group.
+    pub(crate) fn group(&self, interface: Giid) -> GroupId {
+        self.0.get(&interface).copied().unwrap_or_default()
+    }
+}
+
+/// The redundancy groups of a router.
+pub(crate) fn groups(router: &Router) -> impl Iterator<Item = (GroupId, &RedundancyGroup)> {
+    GroupId::ALL.into_iter().zip(&router.redundancy_groups)
+}
+
+/// What a configuration says of a group that runs; one that was renamed is known by its place.
+pub(crate) fn configured<'a>(
+    router: &'a Router,
+    (place, name): (GroupId, &Name),
+) -> Option<&'a RedundancyGroup> {
+    let named = groups(router).find(|(_, group)| group.name == *name);
+    let found = named.or_else(|| groups(router).find(|(id, _)| *id == place));
+    found.map(|(_, group)| group)
+}
+
+/// The members of `group` on `node`.
+pub(crate) fn devices<'a>(
+    group: &'a RedundancyGroup,
+    node: &'a Node,
+) -> impl Iterator<Item = &'a DeviceInterface> {
+    node.device_interfaces.iter().filter(|device| {
+        let mut members = group.members.iter();
+        members.any(|member| member.node == node.name && member.device_interface == device.name)
+    })
+}
+
+/// A group's plan; `None` if it has no member on this node.
 pub(crate) fn compile(
     bootstrap: &Bootstrap,
-    router: &Router,
-    node: &Node,
+    (router, node): (&Router, &Node),
+    (place, group): (GroupId, &RedundancyGroup),
     found: &Found,
     initial_epoch: Epoch,
     (peer, heartbeat_key): (Option<NodeId>, &PairKey),
 ) -> Option<GroupPlan> {
-    let group = router.redundancy_groups.first()?;
     // Validation made these equal for all members of the group on one node.
-    let mut shared = node.device_interfaces.iter();
-    let vrrp = shared.find_map(|device| device.vrrp)?;
+    let vrrp = devices(group, node).find_map(|device| device.vrrp)?;
     // RFC 9568 §6.4.1: an owner does not listen first.
     let is_owner = vrrp.priority == Vrrp::OWNER;
     let listens = if is_owner {
@@ -45,15 +91,16 @@ pub(crate) fn compile(
     Some(GroupPlan {
         node: bootstrap.local,
         group: group.name.clone(),
+        place,
         priority: vrrp.priority,
         preempt: vrrp.preempt || is_owner,
         uptime_tiebreaker: vrrp.use_uptime_tiebreaker,
         interval: vrrp.interval,
-        members: members(node, found),
-        neighbors: neighbors(router, node, found),
+        members: members(devices(group, node), found),
+        neighbors: neighbors(group, node, found),
         peer_sources: peer_sources(router, &node.name),
         peer,
-        links: links(bootstrap),
+        links: links(bootstrap, place),
         heartbeat_interval: None,
         heartbeat_key: heartbeat_key.clone(),
         cluster: bootstrap.cluster.to_string(),
@@ -65,9 +112,8 @@ pub(crate) fn compile(
 }
 
 /// The neighbours that this node should reach while it is active, and the way to each.
-pub(crate) fn neighbors(router: &Router, node: &Node, found: &Found) -> Vec<NeighborPlan> {
-    let groups = router.redundancy_groups.iter();
-    let tracked = groups.flat_map(|group| &group.tracked);
+pub(crate) fn neighbors(group: &RedundancyGroup, node: &Node, found: &Found) -> Vec<NeighborPlan> {
+    let tracked = group.tracked.iter();
     tracked
         .filter_map(|tracked| {
             let neighbour = tracked.gateway.unwrap_or(tracked.address);
@@ -113,18 +159,20 @@ fn found_for(interface: &NetworkInterface, found: &Found) -> Option<vrrp::Device
     })
 }
 
-/// All virtual routers of a node.
-pub(crate) fn members(node: &Node, found: &Found) -> Vec<MemberPlan> {
-    let shared = node.device_interfaces.iter();
-    let shared = shared.filter_map(|device| Some((device, device.vrrp?)));
+/// All virtual routers on these devices.
+pub(crate) fn members<'a>(
+    devices: impl Iterator<Item = &'a DeviceInterface>,
+    found: &Found,
+) -> Vec<MemberPlan> {
+    let shared = devices.filter_map(|device| Some((device, device.vrrp?)));
     shared
         .flat_map(|(device, vrrp)| members_on(device, vrrp, found))
         .collect()
 }
 
 /// When the role goes back to the better node.
-pub(crate) fn revert(router: &Router) -> Option<(Policy, Duration)> {
-    let revert = router.redundancy_groups.first()?.revert?;
+pub(crate) fn revert(group: &RedundancyGroup) -> Option<(Policy, Duration)> {
+    let revert = group.revert?;
     let policy = match revert.policy {
         RevertPolicy::Never => Policy::Never,
         RevertPolicy::Manual => Policy::Manual,
@@ -249,13 +297,19 @@ pub(crate) fn fabric(
     }
 }
 
-fn links(bootstrap: &Bootstrap) -> Vec<LinkPlan> {
+/// The first group has the ports of `node.toml`, the fabric those above them, and further groups those above these.
+fn links(bootstrap: &Bootstrap, group: GroupId) -> Vec<LinkPlan> {
+    let above = match group.place() {
+        0 => 0,
+        place => u16::from(place) + 1,
+    };
+    let of_group = |end: SocketAddr| SocketAddr::new(end.ip(), end.port().saturating_add(above));
     let links = bootstrap.ha_links.iter();
     links
         .map(|link| LinkPlan {
             name: link.name.clone(),
-            local: link.local,
-            remote: link.remote,
+            local: of_group(link.local),
+            remote: of_group(link.remote),
             device: link.device.clone(),
         })
         .collect()

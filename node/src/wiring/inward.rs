@@ -31,7 +31,7 @@ use crate::trace::Trace;
 pub(super) fn start(
     parts: &Parts,
     running: Running,
-    (films, traces): (watch::Receiver<Timeline>, Mailbox<Trace>),
+    (films, traces): (Vec<watch::Receiver<Timeline>>, Mailbox<Trace>),
     without_quorum: (Policy, Vec<IpAddr>),
     subsystem: &mut Subsystem,
 ) -> Desk {
@@ -41,14 +41,15 @@ pub(super) fn start(
     let (census_sender, census) = watch::channel(Census::default());
     let drift = start_programming(parts, traces, subsystem);
     let kernel_addresses = start_devices(parts, &running, subsystem);
-    let (reached_sender, reached) = watch::channel(Vec::new());
+    let groups = parts.roles.iter();
+    let placers = groups.map(|role| start_placer(parts, role, (&running, &verdict), subsystem));
+    let (placements, reached) = placers.unzip();
     let watchman = Watchman {
         site: parts.site.clone(),
         clock: parts.clock,
-        gate: parts.gate.clone(),
         cluster: parts.cluster.clone(),
         data_plane: parts.data_plane.clone(),
-        redundancy: parts.redundancy_handle(),
+        roles: parts.roles.clone(),
         running: running.clone(),
         drift: drift.clone(),
         verdict: verdict_sender,
@@ -60,14 +61,12 @@ pub(super) fn start(
     };
     let shutdown = subsystem.shutdown();
     subsystem.spawn("health", watchman.run(shutdown.clone()));
-    let placement = start_placer(parts, (&running, &verdict), reached_sender, subsystem);
     let survivor = start_judge(parts, running.clone(), without_quorum, subsystem);
     let surveyor = Surveyor {
         site: parts.site.clone(),
         clock: parts.clock,
-        gate: parts.gate.clone(),
         state: parts.cluster.state.clone(),
-        redundancy: parts.redundancy_handle(),
+        roles: parts.roles.clone(),
         data_plane: parts.data_plane.clone(),
     };
     subsystem.spawn("coverage", surveyor.run(shutdown));
@@ -75,10 +74,9 @@ pub(super) fn start(
     Desk {
         site: parts.site.clone(),
         clock: parts.clock,
-        gate: parts.gate.clone(),
         cluster: parts.cluster.clone(),
         data_plane: parts.data_plane.clone(),
-        redundancy: parts.redundancy_handle(),
+        roles: parts.roles.clone(),
         running,
         started_with,
         verdict,
@@ -86,7 +84,7 @@ pub(super) fn start(
         films,
         census,
         survivor,
-        placement,
+        placements,
         turn: Arc::default(),
     }
 }
@@ -102,7 +100,7 @@ fn start_devices(
         site: parts.site.clone(),
         clock: parts.clock,
         data_plane: parts.data_plane.clone(),
-        redundancy: parts.redundancy_handle(),
+        roles: parts.roles.clone(),
         running: running.clone(),
         kernel_addresses: sender,
     };
@@ -120,13 +118,14 @@ fn start_follow(
     subsystem.spawn("running.conf", copy);
     let follow = Follow {
         process: parts.process,
+        grouping: parts.grouping.clone(),
         site: parts.site.clone(),
         nodes: Vec::new(),
         granted_in: None,
         clock: parts.clock,
         control: parts.cluster.control.clone(),
         data_plane: parts.data_plane.clone(),
-        redundancy: parts.redundancy_handle(),
+        roles: parts.roles.clone(),
         running: sender,
         refused: None,
         shutdown: subsystem.shutdown(),
@@ -134,45 +133,42 @@ fn start_follow(
     subsystem.spawn("reconcile", follow.run());
 }
 
-/// Gives the role to the node that should have it, where addresses are shared.
+/// Gives a role to the node that should have it. Gives what operators see of that, and where hosts answer while the other
+/// node's advertisements are missed.
 fn start_placer(
     parts: &Parts,
+    role: &Role,
     (running, verdict): (&watch::Receiver<Running>, &watch::Receiver<Verdict>),
-    reached: watch::Sender<Vec<Name>>,
     subsystem: &mut Subsystem,
-) -> watch::Receiver<placing::View> {
+) -> (watch::Receiver<placing::View>, watch::Receiver<Vec<Name>>) {
     let (view, shown) = watch::channel(placing::View::default());
-    if let Some(redundancy) = parts.redundancy_handle() {
-        let role = Role {
-            redundancy,
-            gate: parts.gate.clone(),
-            clock: parts.clock,
-        };
-        let (found, cut_off) = watch::channel(BTreeSet::new());
-        let scout = Scout {
-            site: parts.site.clone(),
-            clock: parts.clock,
-            role: role.clone(),
-            data_plane: parts.data_plane.clone(),
-            running: running.clone(),
-            verdict: verdict.clone(),
-            cut_off: found,
-            reached,
-        };
-        subsystem.spawn("isolation", scout.run(subsystem.shutdown()));
-        let placer = Placer {
-            site: parts.site.clone(),
-            control: parts.cluster.control.clone(),
-            clock: parts.clock,
-            role,
-            running: running.clone(),
-            verdict: verdict.clone(),
-            cut_off,
-            view,
-        };
-        subsystem.spawn("placement", placer.run(subsystem.shutdown()));
-    }
-    shown
+    let (found, cut_off) = watch::channel(BTreeSet::new());
+    let (answered, reached) = watch::channel(Vec::new());
+    let scout = Scout {
+        site: parts.site.clone(),
+        clock: parts.clock,
+        role: role.clone(),
+        data_plane: parts.data_plane.clone(),
+        running: running.clone(),
+        verdict: verdict.clone(),
+        cut_off: found,
+        reached: answered,
+    };
+    subsystem.spawn("isolation", scout.run(subsystem.shutdown()));
+    let placer = Placer {
+        site: parts.site.clone(),
+        control: parts.cluster.control.clone(),
+        clock: parts.clock,
+        role: role.clone(),
+        roles: parts.roles.clone(),
+        data_plane: parts.data_plane.clone(),
+        running: running.clone(),
+        verdict: verdict.clone(),
+        cut_off,
+        view,
+    };
+    subsystem.spawn("placement", placer.run(subsystem.shutdown()));
+    (shown, reached)
 }
 
 /// Agreed sessions → processors, and whoever looks whether they arrive.
@@ -194,7 +190,7 @@ fn start_programming(
     let auditor = Auditor {
         site: parts.site.clone(),
         clock: parts.clock,
-        gate: parts.gate.clone(),
+        roles: parts.roles.clone(),
         cluster: parts.cluster.clone(),
         data_plane: parts.data_plane.clone(),
         audits,
@@ -215,7 +211,7 @@ fn start_judge(
     let judge = Judge {
         clock: parts.clock,
         control: parts.cluster.control.clone(),
-        redundancy: parts.redundancy_handle(),
+        roles: parts.roles.clone(),
         running,
         site: parts.site.clone(),
         policy,

@@ -2,13 +2,18 @@
 
 use anyhow::Context;
 use config::valid::{Node, SessionProcessors};
-use runtime::{Clock, Outlet, Subsystem};
-use types::{Epoch, EpochGate, Name, NodeId};
+use runtime::mailbox::mailbox;
+use runtime::{Clock, Mailbox, Outlet, Subsystem};
+use types::{Epoch, Gates, GroupId};
 use vrrp::GroupPlan;
+
+use crate::handover::Role;
+use crate::roles::Roles;
+use crate::takeover;
 
 pub(super) fn start_data_plane(
     (plan, unresolved): (forwarding::Plan, Vec<routing::Unresolved>),
-    gate: &EpochGate,
+    gates: &Gates,
     clock: Clock,
     events: Outlet<forwarding::Event>,
     subsystem: &mut Subsystem,
@@ -16,7 +21,7 @@ pub(super) fn start_data_plane(
     for route in unresolved {
         tracing::warn!(reason = %route.reason, prefix = %route.route.prefix, "static route");
     }
-    forwarding::start(plan, gate.clone(), clock, events, subsystem)
+    forwarding::start(plan, gates.clone(), clock, events, subsystem)
         .context("the data plane cannot be started")
 }
 
@@ -32,21 +37,34 @@ pub(super) fn warn_about_cores(node: &Node, cores: usize) {
     }
 }
 
+/// Starts a heartbeat thread for each group; gives what they tell as well, in the same order. Without any group the node
+/// forwards under the epoch `alone`.
 pub(super) fn start_redundancy(
-    plan: Option<GroupPlan>,
-    (node, seen): (NodeId, Epoch),
-    gate: &EpochGate,
+    plans: impl Iterator<Item = GroupPlan>,
+    alone: Epoch,
+    gates: Gates,
     clock: Clock,
-    events: Outlet<vrrp::Event>,
     subsystem: &mut Subsystem,
-) -> anyhow::Result<Option<(Name, vrrp::Handle)>> {
-    let Some(plan) = plan else {
+) -> anyhow::Result<(Roles, Vec<Mailbox<vrrp::Event>>)> {
+    let (mut roles, mut told) = (Vec::new(), Vec::new());
+    for plan in plans {
+        let (id, name) = (plan.place, plan.group.clone());
+        let gate = gates.of(id).clone();
+        let (outlet, events) = mailbox(takeover::BOUND);
+        let redundancy = vrrp::start(plan, gate.clone(), clock, outlet, subsystem)
+            .with_context(|| format!("redundancy group {name} cannot be started"))?;
+        told.push(events);
+        roles.push(Role {
+            id,
+            name,
+            redundancy,
+            gate,
+            clock,
+        });
+    }
+    if roles.is_empty() {
         // Nothing is shared, so nobody else can be active: this node forwards from the first packet.
-        gate.open(seen.next_for(node));
-        return Ok(None);
-    };
-    let group = plan.group.clone();
-    let handle = vrrp::start(plan, gate.clone(), clock, events, subsystem)
-        .context("the redundancy group cannot be started")?;
-    Ok(Some((group, handle)))
+        gates.of(GroupId::First).open(alone);
+    }
+    Ok((Roles::new(roles, gates), told))
 }

@@ -8,7 +8,8 @@ use types::Instant;
 
 use super::Parts;
 use crate::chronicle::Chronicler;
-use crate::film::Scene;
+use crate::film::{self, Scene};
+use crate::handover::Role;
 use crate::port_blocks::PortBlocks;
 use crate::replicate::Replicate;
 use crate::takeover::{self, Takeover};
@@ -17,21 +18,22 @@ use crate::trace::Trace;
 /// Claims for port blocks that wait; more than one an address is never needed.
 const CLAIMS: usize = 16;
 
-/// Starts what listens to the data plane and to the heartbeat thread.
+/// Starts what listens to the data plane and to the heartbeat threads; gives the films of each group.
 pub(super) fn start(
     parts: &Parts,
     (packets, traces): (Mailbox<forwarding::Event>, Outlet<Trace>),
-    roles: Mailbox<vrrp::Event>,
-    (film, films): (Outlet<Scene>, watch::Receiver<Timeline>),
+    role_events: Vec<Mailbox<vrrp::Event>>,
     subsystem: &mut Subsystem,
-) {
-    let node = parts.process.node;
+) -> Vec<watch::Receiver<Timeline>> {
+    let groups = parts.roles.iter().zip(role_events);
+    let started = groups.map(|(role, events)| start_group(parts, role, events, subsystem));
+    let (scenes, films) = started.unzip();
     let (claims, claimed) = mailbox(CLAIMS);
     let replicate = Replicate {
         events: packets,
         cluster: parts.cluster.clone(),
         clock: parts.clock,
-        film: film.clone(),
+        films: scenes,
         claims,
         traces,
         next_trace: Instant::START,
@@ -55,29 +57,41 @@ pub(super) fn start(
             () = shutdown.requested() => {}
         }
     });
-    if let Some((group, redundancy)) = &parts.redundancy {
-        let (role_sender, role) = watch::channel(None);
-        let takeover = Takeover {
-            site: parts.site.clone(),
-            clock: parts.clock,
-            redundancy: redundancy.clone(),
-            control: parts.cluster.control.clone(),
-            events: roles,
-            data_plane: parts.data_plane.clone(),
-            film,
-            role: role_sender,
-        };
-        subsystem.spawn("takeover", takeover.run());
-        let control = parts.cluster.control.clone();
-        let chronicler = Chronicler {
-            node,
-            group: group.clone(),
-            control: control.clone(),
-            clock: parts.clock,
-            films,
-        };
-        subsystem.spawn("chronicle", chronicler.run());
-        let recording = takeover::record_roles(node, group.clone(), control, parts.clock, role);
-        subsystem.spawn("roles", recording);
-    }
+    films
+}
+
+/// What follows the changes of one role; gives the way into its films, and the films.
+fn start_group(
+    parts: &Parts,
+    group: &Role,
+    events: Mailbox<vrrp::Event>,
+    subsystem: &mut Subsystem,
+) -> (Outlet<Scene>, watch::Receiver<Timeline>) {
+    let (node, control) = (parts.process.node, parts.cluster.control.clone());
+    let (film, scenes) = mailbox(film::BOUND);
+    let (films_sender, films) = watch::channel(Timeline::default());
+    subsystem.spawn("film", film::run(scenes, films_sender));
+    let (role_sender, role) = watch::channel(None);
+    let takeover = Takeover {
+        site: parts.site.clone(),
+        clock: parts.clock,
+        group: group.clone(),
+        control: control.clone(),
+        events,
+        data_plane: parts.data_plane.clone(),
+        film: film.clone(),
+        role: role_sender,
+    };
+    subsystem.spawn("takeover", takeover.run());
+    let chronicler = Chronicler {
+        node,
+        group: group.name.clone(),
+        control: control.clone(),
+        clock: parts.clock,
+        films: films.clone(),
+    };
+    subsystem.spawn("chronicle", chronicler.run());
+    let recording = takeover::record_roles(node, group.name.clone(), control, parts.clock, role);
+    subsystem.spawn("roles", recording);
+    (film, films)
 }

@@ -44,6 +44,7 @@ pub async fn request(command: &RequestCommand) -> Result<Page, Failure> {
         RequestCommand::Ha(HaRequest::Switchover(args)) => tell!(
             switchover,
             SwitchoverRequest {
+                group: args.group.clone(),
                 dry_run: args.dry_run,
                 force: args.force,
             }
@@ -59,7 +60,8 @@ pub async fn request(command: &RequestCommand) -> Result<Page, Failure> {
         ),
         RequestCommand::Ha(HaRequest::Drill(args)) => {
             let plays_dead = args.kind == DrillKind::Node;
-            let mut page = pin!(async { tell!(drill, DrillRequest { plays_dead }) });
+            let group = args.group.clone();
+            let mut page = pin!(async { tell!(drill, DrillRequest { plays_dead, group }) });
             // Whoever is refused hears so at once, and nothing of this. Cancel safe: both are kept, or only wait.
             tokio::select! {
                 page = &mut page => page,

@@ -246,6 +246,7 @@ impl Node for Sample {
                 to: "a".to_owned(),
                 dry_run: order.dry_run,
                 sessions: 2,
+                groups: order.group.into_iter().collect(),
                 taken_after_us: (!order.dry_run && by.starts_with("uid ")).then_some(312),
                 checks: vec![FailedCheck {
                     name: "witness".to_owned(),
@@ -279,7 +280,7 @@ impl Node for Sample {
         Box::pin(async { answer })
     }
 
-    fn drill(&self, kind: Drill, by: String) -> Answer<'_, DrillReply> {
+    fn drill(&self, order: Drill, by: String) -> Answer<'_, DrillReply> {
         Box::pin(async move {
             Ok(DrillReply {
                 to: "a".to_owned(),
@@ -288,7 +289,7 @@ impl Node for Sample {
                 away_ms: if by.starts_with("uid ") { 10_432 } else { 0 },
                 sessions_before: 2,
                 sessions_after: 3,
-                played_dead: kind == Drill::NodeFailure,
+                played_dead: order.kind == ops::DrillKind::NodeFailure,
                 ..DrillReply::default()
             })
         })

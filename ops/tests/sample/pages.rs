@@ -94,6 +94,7 @@ pub(super) fn ha() -> HaReply {
             received: 120,
         }],
         failovers: vec![Failover {
+            group: None,
             epoch: "8.2".to_owned(),
             cause: "peer silent".to_owned(),
             last_heard_unix_ns: Some(at(0)),

@@ -30,6 +30,7 @@ pub(super) fn ha_links() -> HaLinksReply {
 
 pub(super) fn ha_explain() -> HaExplainReply {
     let told = |kind: &str, name: &str, effect: &str, gap_ms, sessions_lost| HaConsequence {
+        group: None,
         kind: kind.to_owned(),
         name: name.to_owned(),
         effect: effect.to_owned(),

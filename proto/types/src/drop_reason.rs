@@ -78,6 +78,7 @@ drop_reasons! {
     EgressDown "egress-down" "The egress interface is down.",
     IcmpRateLimited "icmp-rate-limited" "An ICMP error that was due was not sent: the limiter said no.",
     NotAccepted "not-accepted" "Sent to a virtual address itself, whose accept-mode is false.",
+    FabricDown "fabric-down" "The other node owns the packet's session, and no HA link took the packet there.",
 }
 
 impl fmt::Display for DropReason {

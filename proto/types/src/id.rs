@@ -66,6 +66,16 @@ impl fmt::Display for Giid {
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct SessionId(pub u128);
 
+impl SessionId {
+    /// The lower one of the two bits that name its group.
+    pub const GROUP_BIT: u32 = 38;
+
+    /// The redundancy group whose active node owns the session.
+    pub const fn group(self) -> crate::GroupId {
+        crate::GroupId::from_bits(self.0 >> Self::GROUP_BIT)
+    }
+}
+
 impl fmt::Display for SessionId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = format!("{:032x}", self.0);

@@ -134,6 +134,47 @@ impl EpochGate {
     pub fn role(&self) -> Option<Epoch> {
         self.epoch().filter(|_| !self.lingers())
     }
+
+    /// All of that in one word.
+    pub fn part(&self) -> Part {
+        match self.epoch() {
+            None => Part::Standby,
+            Some(epoch) if self.lingers() => Part::Leaving(epoch),
+            Some(epoch) => Part::Active(epoch),
+        }
+    }
+}
+
+/// A node's part in a redundancy group at one moment.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub enum Part {
+    /// It has the role.
+    Active(Epoch),
+    /// It has given the role away, and still forwards what comes: see [`EpochGate::linger`].
+    Leaving(Epoch),
+    /// Neither.
+    #[default]
+    Standby,
+}
+
+impl Part {
+    /// The epoch under which it forwards.
+    pub const fn epoch(self) -> Option<Epoch> {
+        match self {
+            Self::Active(epoch) | Self::Leaving(epoch) => Some(epoch),
+            Self::Standby => None,
+        }
+    }
+
+    /// Whether it does.
+    pub const fn forwards(self) -> bool {
+        self.epoch().is_some()
+    }
+
+    /// Whether the virtual addresses are its own to show.
+    pub const fn has_role(self) -> bool {
+        matches!(self, Self::Active(_))
+    }
 }
 
 impl GateCopy {
@@ -192,6 +233,8 @@ pub enum Parting {
     Maintenance,
     /// To see that the peer can take it; this node wants it back.
     Drill,
+    /// The peer has the router's first group, and packets cannot cross between the nodes.
+    Apart,
 }
 
 impl Parting {
@@ -199,7 +242,7 @@ impl Parting {
     pub const fn is_for_anybody(self) -> bool {
         match self {
             Self::Order | Self::Stop | Self::Maintenance | Self::Drill => true,
-            Self::OutOfReach | Self::Revert => false,
+            Self::OutOfReach | Self::Revert | Self::Apart => false,
         }
     }
 }

@@ -1,8 +1,10 @@
-//! What crosses the fabric: the HA links of a pair, where one node has the role and the other one the link that it needs.
+//! What crosses the fabric: the HA links of a pair, where one node has the role and the other one the link that it needs, or the
+//! session that a packet belongs to.
 //!
 //! ```text
 //!  0xf3 │ node 1 │ cluster 8 │ life 4 │ number 8 │ interface 2 │ offload 10 │ an Ethernet frame
 //!  0xf4 │ node 1 │ cluster 8 │ life 4 │ number 8 │ hears 1 │ wanted: count 1, interfaces 2 each │ lent: the same
+//!  0xf5 │ as 0xf3: a frame for the owner of its session
 //!  HMAC-SHA256 over all of it, first 16 bytes (only with a key)
 //! ```
 //! All numbers are big-endian. Anything else is refused as a whole, and so is what a node has said itself. A node numbers what it
@@ -20,16 +22,28 @@ mod seen;
 
 const FRAME: u8 = 0xf3;
 const TERMS: u8 = 0xf4;
+const CROSSING: u8 = 0xf5;
 /// What the kernel left undone, as the data plane says it.
 pub const OFFLOAD_LEN: usize = 10;
 /// The largest UDP payload, without what stands around the frame.
 pub const MAX_FRAME: usize = 65_507 - 2 - 8 - 4 - 8 - 2 - OFFLOAD_LEN - TAG_LEN;
+
+/// Why a frame goes to the other node.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Errand {
+    /// One of the two uses the other one's link.
+    Link,
+    /// The other one owns its session.
+    Session,
+}
 
 /// A message of the other node.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Message<'a> {
     /// A frame that came in by its interface, or is to leave by it.
     Frame {
+        /// What for.
+        errand: Errand,
         /// Which interface, the same number on both nodes.
         interface: Giid,
         /// What the kernel left undone.
@@ -83,12 +97,16 @@ impl Codec {
     /// Writes a frame into `out`, which is cleared first. One that is longer than [`MAX_FRAME`] fits no datagram.
     pub fn encode_frame(
         &self,
-        interface: Giid,
+        (errand, interface): (Errand, Giid),
         offload: [u8; OFFLOAD_LEN],
         frame: &[u8],
         out: &mut Vec<u8>,
     ) {
-        self.begin(FRAME, out);
+        let kind = match errand {
+            Errand::Link => FRAME,
+            Errand::Session => CROSSING,
+        };
+        self.begin(kind, out);
         out.extend(interface.0.to_be_bytes());
         out.extend(offload);
         out.extend_from_slice(frame);
@@ -133,10 +151,15 @@ impl Codec {
             number: u64::from_be_bytes(number),
         };
         let message = match kind {
-            FRAME => {
+            FRAME | CROSSING => {
                 let (interface, body) = take(body)?;
                 let (offload, frame) = take(body)?;
                 Message::Frame {
+                    errand: if kind == FRAME {
+                        Errand::Link
+                    } else {
+                        Errand::Session
+                    },
                     interface: Giid(u16::from_be_bytes(interface)),
                     offload,
                     frame,
@@ -204,14 +227,15 @@ mod tests {
             offload in any::<[u8; OFFLOAD_LEN]>(),
             frame in proptest::collection::vec(any::<u8>(), 0..2_000),
             signed in any::<bool>(),
+            errand in prop_oneof![Just(Errand::Link), Just(Errand::Session)],
         ) {
             let [here, there] = codecs(signed.then_some(KEY));
             let interface = Giid(interface);
             let mut bytes = Vec::new();
-            here.encode_frame(interface, offload, &frame, &mut bytes);
-            let expected = Message::Frame { interface, offload, frame: &frame };
+            here.encode_frame((errand, interface), offload, &frame, &mut bytes);
+            let expected = Message::Frame { errand, interface, offload, frame: &frame };
             prop_assert_eq!(there.decode(&bytes), Ok((Mark { life: 7, number: 1 }, expected)));
-            here.encode_frame(interface, offload, &frame, &mut bytes);
+            here.encode_frame((errand, interface), offload, &frame, &mut bytes);
             let (mark, _) = there.decode(&bytes).unwrap();
             prop_assert_eq!(mark, Mark { life: 7, number: 2 });
         }
@@ -252,7 +276,12 @@ mod tests {
     fn the_longest_frame_fits_a_datagram() {
         let [codec, _] = codecs(Some(KEY));
         let mut bytes = Vec::new();
-        codec.encode_frame(Giid(1), [0; OFFLOAD_LEN], &vec![0; MAX_FRAME], &mut bytes);
+        codec.encode_frame(
+            (Errand::Link, Giid(1)),
+            [0; OFFLOAD_LEN],
+            &vec![0; MAX_FRAME],
+            &mut bytes,
+        );
         assert_eq!(bytes.len(), 65_507);
     }
 

@@ -200,6 +200,7 @@ const fn number_of(parting: Parting) -> u8 {
         Parting::Revert => 4,
         Parting::Maintenance => 5,
         Parting::Drill => 6,
+        Parting::Apart => 7,
     }
 }
 
@@ -211,7 +212,8 @@ const fn parting_of(number: u8) -> Result<Parting, DecodeError> {
         4 => Parting::Revert,
         5 => Parting::Maintenance,
         6 => Parting::Drill,
-        0 | 7.. => return Err(DecodeError::Field("parting")),
+        7 => Parting::Apart,
+        0 | 8.. => return Err(DecodeError::Field("parting")),
     })
 }
 

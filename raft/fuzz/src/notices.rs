@@ -32,6 +32,8 @@ pub fn run(data: &[u8]) {
     assert!(again.len() <= bytes.len(), "more was read than was there");
     assert_eq!(Notice::decode(&again).unwrap().0, notice.0);
     let judgement = judge(&PairFacts {
+        groups: Vec::new(),
+        lacks_fabric: false,
         maintenance: Vec::new(),
         here: facts("a", NodeRole::Active),
         peer: Some(PeerFacts {

@@ -19,6 +19,7 @@ mod action;
 mod active;
 mod backup;
 mod event;
+mod heartbeat;
 mod link;
 mod member;
 mod peer;
@@ -34,7 +35,7 @@ pub use self::weight::{LINK, links_down};
 
 use self::backup::Backup;
 use self::member::Member;
-use self::peer::{Hearing, Peer};
+use self::peer::Peer;
 use self::rehearsal::Silence;
 use self::weight::Weight;
 use crate::advert::{Advert, Priority};
@@ -79,6 +80,8 @@ pub struct Group {
     silence: Option<Silence>,
     /// The highest epoch that anybody has claimed, as far as this node knows.
     highest: Epoch,
+    /// The same of the router's other groups.
+    elsewhere: Epoch,
     /// The epoch that this node claimed last.
     claimed: Epoch,
     /// The end of the start hold.
@@ -111,6 +114,7 @@ impl Group {
             weight: Weight::of(plan.priority),
             silence: None,
             highest: plan.initial_epoch,
+            elsewhere: Epoch::NONE,
             claimed: Epoch::NONE,
             ready_at: Instant::FAR_FUTURE,
             active_heard_at: None,
@@ -225,6 +229,10 @@ impl Group {
             Event::PeerHeartbeat(claim) => self.heartbeat(claim, now),
             Event::PeerSilent => self.peer_silent(now),
             Event::SeenEpoch(epoch) => self.seen_epoch(epoch, now),
+            Event::OtherGroupsEpoch(epoch) => {
+                self.elsewhere = self.elsewhere.max(epoch);
+                Vec::new()
+            }
             Event::PlayDead => self.play_dead(now),
             Event::Release(parting) => {
                 let down = self.plan.interval.active_down_interval(self.plan.priority);
@@ -323,42 +331,6 @@ impl Group {
         actions.push(Action::Heartbeat);
         actions.push(self.transition(from, Cause::Shutdown, now, now));
         actions
-    }
-
-    fn heartbeat(&mut self, claim: PeerClaim, now: Instant) -> Vec<Action> {
-        if claim.node == self.plan.node {
-            return Vec::new();
-        }
-        let was_active = self.peer.claimed_active();
-        self.peer.hearing = Hearing::Audible(claim);
-        if claim.state == PeerState::Active {
-            self.active_heard_at = Some(now);
-        }
-        match self.role {
-            Role::Initialize => {
-                self.highest = self.highest.max(claim.epoch);
-                Vec::new()
-            }
-            Role::Backup(_) => {
-                self.highest = self.highest.max(claim.epoch);
-                self.heartbeat_as_backup(claim, was_active, now)
-            }
-            Role::Active { epoch } => self.heartbeat_as_active(claim, epoch, now),
-        }
-    }
-
-    fn peer_silent(&mut self, now: Instant) -> Vec<Action> {
-        let Some(claim) = self.peer.audible() else {
-            return Vec::new();
-        };
-        self.peer.hearing = Hearing::Silent(claim);
-        self.peer.in_conflict = false;
-        match self.role {
-            Role::Initialize => Vec::new(),
-            Role::Backup(_) => self.peer_silent_as_backup(claim, now),
-            // Nobody is left for whom it could play dead.
-            Role::Active { .. } => self.speak_again(),
-        }
     }
 
     /// Those whose link is down stay in Initialize.

@@ -14,6 +14,9 @@ impl Driver {
             self.seen_epoch = seen;
             self.give(MachineEvent::SeenEpoch(seen), now);
         }
+        if let Some(epoch) = self.orders.take_other_groups_epoch() {
+            self.give(MachineEvent::OtherGroupsEpoch(epoch), now);
+        }
         let in_maintenance = self.orders.in_maintenance();
         if in_maintenance != self.in_maintenance {
             self.in_maintenance = in_maintenance;

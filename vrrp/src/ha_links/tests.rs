@@ -16,6 +16,7 @@ fn link() -> (UdpSocket, HaLinks) {
     let far = UdpSocket::bind("127.0.0.1:0").unwrap();
     far.set_nonblocking(true).unwrap();
     let plan = GroupPlan {
+        place: types::GroupId::First,
         node: NodeId(1),
         group: "lan".into(),
         priority: 100,

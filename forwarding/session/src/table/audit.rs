@@ -92,7 +92,7 @@ impl Table {
         if held != repair.held || waits || held == agreed.map(SessionRecord::rank) {
             return Repaired::Outdated;
         }
-        if self.active {
+        if self.owns(repair.id) {
             self.repair_active(place, agreed, now, gone)
         } else {
             self.repair_standby(place, agreed, now, gone)
@@ -149,7 +149,7 @@ impl Table {
                 Repaired::ToldAgain
             }
             // Written under this node's present epoch, so it was here, and has ended.
-            (None, Some(record)) if self.epoch == Some(record.epoch) => {
+            (None, Some(record)) if self.tenure(record.id).epoch == Some(record.epoch) => {
                 self.changes.removed(record);
                 Repaired::EndedAgain
             }

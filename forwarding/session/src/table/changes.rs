@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use types::{Epoch, SessionChange, SessionId, SessionRecord};
+use types::{Epoch, GroupId, PerGroup, SessionChange, SessionId, SessionRecord};
 
 use super::{Stamp, Table};
 use crate::slab::Chunked;
@@ -117,24 +117,28 @@ impl Changes {
 }
 
 impl Table {
-    /// Appends up to `max` changes since the last call, stamped as written by `stamp`; returns how many.
-    /// The epoch is that of this node's open gate, or of the last one when it has just closed.
+    /// Appends up to `max` changes since the last call, each with the stamp of its group; returns how many.
+    /// An epoch is that of this node's open gate, or of the last one when it has just closed.
     ///
     /// Removals come first: a new session may have the keys and the port of one that has just ended.
     pub fn take_changes(
         &mut self,
-        stamp: Stamp,
+        stamps: &PerGroup<Stamp>,
         max: usize,
         out: &mut Vec<SessionChange>,
     ) -> usize {
         let before = out.len();
-        self.epoch = self.active.then_some(stamp.epoch);
+        for group in GroupId::ALL {
+            let tenure = &mut self.tenures[group];
+            tenure.epoch = tenure.is_running.then_some(stamps[group].epoch);
+        }
         while out.len() - before < max {
             let Some(removal) = self.changes.removals.pop_front() else {
                 break;
             };
             // The other node was active in between and kept the session alive.
             if self.find(removal.id).is_none() {
+                let stamp = stamps[removal.id.group()];
                 out.extend(removal.change(stamp));
             }
         }
@@ -144,7 +148,7 @@ impl Table {
             };
             if let Some(session) = self.sessions.get_mut(place) {
                 let old = session.fingerprint();
-                if session.stamp(stamp) {
+                if session.stamp(stamps[session.id().group()]) {
                     self.digest.remove(session.id(), old);
                     self.digest.add(session.id(), session.fingerprint());
                     out.push(SessionChange::Put(session.record()));

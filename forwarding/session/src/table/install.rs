@@ -1,6 +1,8 @@
 //! What the other node did, applied here: the newest rank of a session wins, and applying a change
 //! twice changes nothing.
 
+use core::cmp::Ordering;
+
 use types::{Direction, Epoch, FlowKey, Instant, SessionChange, SessionRecord};
 
 use super::session::{Hops, Session};
@@ -58,7 +60,7 @@ impl Table {
     /// not rise again. (On standby the log alone decides, also about this node's own old words.)
     pub(super) fn is_echo(&self, change: &SessionChange) -> bool {
         let (epoch, _) = change.rank();
-        self.epoch == Some(epoch)
+        self.tenure(change.id()).epoch == Some(epoch)
     }
 
     pub(super) fn install_new(
@@ -74,9 +76,10 @@ impl Table {
             .iter()
             .flatten()
             .filter_map(|hit| self.get(hit.slot))
-            .any(|holder| self.epoch_of(holder) > record.epoch);
-        if outranked || self.active && self.graves.outlived(record) {
-            if self.active {
+            .any(|holder| self.outranks(holder, record));
+        let owns = self.owns(record.id);
+        if outranked || owns && self.graves.outlived(record) {
+            if owns {
                 // Nobody else would ever tell the cluster that this session is void.
                 self.changes.removed(record);
             }
@@ -84,6 +87,13 @@ impl Table {
         }
         for hit in holders.into_iter().flatten() {
             let ended = self.take_out(hit.slot.0);
+            // The owner of the new one cannot end what is of another group.
+            let is_ours_to_end = |ended: &&SessionRecord| {
+                ended.id.group() != record.id.group() && self.owns(ended.id)
+            };
+            if let Some(ended) = ended.as_ref().filter(is_ours_to_end) {
+                self.changes.removed(ended);
+            }
             // The same conversation only gets another number.
             let is_another = |ended: &SessionRecord| ended.forward != record.forward;
             self.collisions += u64::from(ended.as_ref().is_some_and(is_another));
@@ -93,7 +103,7 @@ impl Table {
             return Installed::Full;
         }
         let slot = self.insert(Session::replicated(record.clone(), now), now);
-        if self.active {
+        if owns {
             // A late word, which the other node may have given up meanwhile for one of ours: as the
             // active one this node vouches for what it takes.
             self.changes.mark(slot.0);
@@ -106,12 +116,23 @@ impl Table {
         self.collisions
     }
 
+    /// Whether `holder` keeps keys that `record` claims as well. Two groups have no epochs in common, and their owners may open
+    /// the same conversation from both ends at once: then the first group is right, on both nodes and in any order.
+    fn outranks(&self, holder: &Session, record: &SessionRecord) -> bool {
+        match holder.id().group().cmp(&record.id.group()) {
+            Ordering::Less => true,
+            Ordering::Equal => self.epoch_of(holder) > record.epoch,
+            Ordering::Greater => false,
+        }
+    }
+
     /// The epoch whose word a session is. One that has not been told yet is this node's, if it is active:
     /// under the epoch of its gate, which is the highest there is until changes have been stamped with it.
     fn epoch_of(&self, session: &Session) -> Epoch {
         let (epoch, _) = session.rank();
+        let tenure = self.tenure(session.id());
         match epoch {
-            Epoch::NONE if self.active => self.epoch.unwrap_or(Epoch(u64::MAX)),
+            Epoch::NONE if tenure.is_running => tenure.epoch.unwrap_or(Epoch(u64::MAX)),
             told => told,
         }
     }
@@ -147,7 +168,7 @@ impl Table {
         self.digest.add(record.id, session.fingerprint());
         let deadline = now + session.idle_timeout();
         self.wheel.arm(slot.0, deadline, now);
-        if self.active {
+        if self.owns(record.id) {
             self.changes.mark(slot.0);
         } else {
             // Whatever this node wanted to tell about the session is outdated by the newer word.

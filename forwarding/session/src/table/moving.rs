@@ -4,7 +4,7 @@
 //! the former one is emptied, whenever there is time. A session goes as it stands: counters, what the cluster has not been
 //! told yet, and what the fast path repeats.
 
-use types::{Direction, Epoch, FlowKey, Instant, SessionRecord};
+use types::{Direction, Epoch, FlowKey, GroupId, Instant, PerGroup, SessionRecord};
 
 use super::session::Session;
 use super::{Slot, Table};
@@ -26,15 +26,21 @@ impl Moving {
 
 impl Table {
     /// Begins anew, for up to `max_sessions`, and returns the table that there was, whose sessions are to go elsewhere.
-    /// The role and the ends of sessions that the cluster has not been told stay here. `epoch` is that of this node's open
-    /// gate: other processors may have spoken under it of sessions that are this one's now.
+    /// The role and the ends of sessions that the cluster has not been told stay here. `epochs` are those of this node's open
+    /// gates: other processors may have spoken under them of sessions that are this one's now.
     #[must_use]
-    pub fn begin_anew(&mut self, max_sessions: usize, epoch: Option<Epoch>, now: Instant) -> Self {
+    pub fn begin_anew(
+        &mut self,
+        max_sessions: usize,
+        epochs: PerGroup<Option<Epoch>>,
+        now: Instant,
+    ) -> Self {
         let mut next = Self::new(max_sessions, self.hasher.clone());
-        next.adopted_at = self.adopted_at;
-        next.active = self.active;
-        next.epoch = epoch;
-        if self.active {
+        next.tenures = self.tenures;
+        for group in GroupId::ALL {
+            next.tenures[group].epoch = epochs[group];
+        }
+        if self.owns_any() {
             next.wheel.resume(now);
         }
         next.changes.inherit(&mut self.changes);
@@ -94,7 +100,8 @@ impl Table {
                 gone.extend(record);
             }
         }
-        let deadline = session.last_seen().max(self.adopted_at) + session.idle_timeout();
+        let since = self.tenure(session.id()).since;
+        let deadline = session.last_seen().max(since) + session.idle_timeout();
         let slot = self.insert(session, now);
         self.wheel.arm(slot.0, deadline, now);
         if is_changed {
@@ -105,7 +112,7 @@ impl Table {
 
     /// Tells the cluster that a session has ended, unless it is for another node to say.
     fn bury(&mut self, record: &SessionRecord) {
-        if self.active {
+        if self.owns(record.id) {
             self.changes.removed(record);
             self.graves.bury(record);
         }

@@ -1,5 +1,6 @@
 //! One table by itself: states, ages, ranks and limits.
 
+mod groups;
 mod hearing;
 mod lifetime;
 mod lookup;
@@ -9,7 +10,7 @@ mod telling;
 
 use core::time::Duration;
 
-use types::{Endpoint, Giid, Hop, Name, Protocol, SessionChange, TcpState};
+use types::{Endpoint, Giid, GroupId, Hop, Name, PerGroup, Protocol, SessionChange, TcpState};
 
 use super::*;
 use crate::policy::Timeouts;
@@ -26,7 +27,7 @@ const B: Stamp = Stamp {
 
 fn active() -> Table {
     let mut table = Table::new(1000, hasher());
-    table.adopt(at(0));
+    table.adopt(GroupId::First, at(0));
     table
 }
 
@@ -123,7 +124,7 @@ const fn remove(number: u128, stamp: Stamp, version: u32) -> SessionChange {
 
 fn take(table: &mut Table, stamp: Stamp) -> Vec<SessionChange> {
     let mut changes = Vec::new();
-    let count = table.take_changes(stamp, usize::MAX, &mut changes);
+    let count = table.take_changes(&PerGroup::all(stamp), usize::MAX, &mut changes);
     assert_eq!(count, changes.len());
     changes
 }

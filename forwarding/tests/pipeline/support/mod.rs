@@ -20,7 +20,10 @@ use forwarding::steering::ShardIndex;
 use forwarding::{NeighborMap, Outcome, Plan, Shortcut};
 use frames::Build;
 use nat::{Block, Nat};
-use types::{DropReason, Epoch, Giid, Instant, MacAddr, NeighborRecord, NodeId, SessionChange};
+use types::{
+    DropReason, Epoch, Giid, Instant, MacAddr, NeighborRecord, NodeId, Part, PerGroup,
+    SessionChange,
+};
 
 pub(crate) use out::{FakeOut, Handed};
 pub(crate) use plan::plan;
@@ -60,8 +63,7 @@ pub(crate) struct Bench {
     pub counters: Vec<Arc<WorkerCounters>>,
     pub out: FakeOut,
     pub now: Instant,
-    pub epoch: Option<Epoch>,
-    pub lingers: bool,
+    pub parts: PerGroup<Part>,
     /// The configuration of the fast path.
     pub generation: u16,
 }
@@ -107,8 +109,7 @@ impl Bench {
             counters,
             out: FakeOut::default(),
             now: Instant::START + Duration::from_secs(1),
-            epoch: None,
-            lingers: false,
+            parts: PerGroup::default(),
             generation: 1,
         };
         bench.know(&[
@@ -134,19 +135,19 @@ impl Bench {
     }
 
     pub(crate) fn open(&mut self, epoch: Epoch) {
-        self.epoch = Some(epoch);
+        self.parts = PerGroup::all(Part::Active(epoch));
         self.begin();
     }
 
     /// Another node takes over.
     pub(crate) fn linger(&mut self) {
-        self.lingers = true;
+        let leaving = |part: Part| part.epoch().map_or(part, Part::Leaving);
+        self.parts = PerGroup(self.parts.0.map(leaving));
         self.begin();
     }
 
     pub(crate) fn close(&mut self) {
-        self.epoch = None;
-        self.lingers = false;
+        self.parts = PerGroup::default();
         self.begin();
     }
 
@@ -159,8 +160,7 @@ impl Bench {
         let moment = Moment {
             now: self.now,
             unix_ms: 1_700_000_000_000,
-            epoch: self.epoch,
-            lingers: self.lingers,
+            parts: self.parts,
             generation: Some(self.generation),
         };
         self.out.now = self.now;

@@ -8,7 +8,7 @@ use forwarding::port::Offload;
 use forwarding::steering::ShardIndex;
 use forwarding::{Claim, Shortcut};
 use session::table::{Moving, Repeated};
-use types::{Epoch, FlowKey, Giid, Instant};
+use types::{Epoch, FlowKey, Giid, GroupId, Instant};
 
 /// What a shard gives another one.
 pub(crate) enum Handed {
@@ -24,6 +24,8 @@ pub(crate) struct FakeOut {
     pub claimed: Vec<Claim>,
     /// In order, as every shard gets them.
     pub handed: VecDeque<(ShardIndex, Handed)>,
+    /// What was given to the other node.
+    pub crossed: Vec<(Giid, Vec<u8>)>,
     pub first: Vec<Epoch>,
     pub offloads: Vec<Offload>,
     pub full: bool,
@@ -56,6 +58,13 @@ impl Outbox for FakeOut {
         Ok(())
     }
 
+    fn cross(&mut self, ingress: Giid, frame: &[u8], _offload: Offload) -> bool {
+        if !self.full {
+            self.crossed.push((ingress, frame.to_vec()));
+        }
+        !self.full
+    }
+
     fn hand_sessions(&mut self, to: ShardIndex, sessions: Vec<Moving>) -> Result<(), Vec<Moving>> {
         if self.full {
             return Err(sessions);
@@ -72,7 +81,7 @@ impl Outbox for FakeOut {
         self.claimed.push(claim);
     }
 
-    fn first_packet(&mut self, epoch: Epoch) {
+    fn first_packet(&mut self, _group: GroupId, epoch: Epoch) {
         self.first.push(epoch);
     }
 

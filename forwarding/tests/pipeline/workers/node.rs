@@ -39,7 +39,7 @@ impl Node {
         let handle = start_on(
             Box::new(devices.clone()),
             plan(node, workers),
-            gate.clone(),
+            gate.clone().into(),
             clock,
             outlet,
             &mut subsystem,

@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use nix::sched::{CloneFlags, unshare};
 use proptest::test_runner::{Config, TestRunner};
-use types::{Endpoint, Epoch, EpochGate, FlowKey, Instant, MacAddr, Protocol};
+use types::{Endpoint, Epoch, EpochGate, FlowKey, GroupId, Instant, MacAddr, Protocol};
 use wire::packet::{Frame, parse};
 use wire::{IpPacket, Payload, rewrite};
-use xdp::{Control, DevicePlace, Flow, Flows, Mode, NextHop, NextHops, Place, Program, Takes};
+use xdp::{
+    Control, DevicePlace, Flow, Flows, Groups, Mode, NextHop, NextHops, Place, Program, Takes,
+};
 
 use crate::naive::{Spec, Transport};
 use crate::partial;
@@ -46,7 +48,11 @@ impl Bench {
             .attach(DEVICE, Mode::Generic)
             .expect("every device takes a generic program");
         let gate = EpochGate::closed();
-        gate.copy_to(control.gate(Instant::START + AN_HOUR).unwrap());
+        gate.copy_to(
+            control
+                .gate(GroupId::First, Instant::START + AN_HOUR)
+                .unwrap(),
+        );
         gate.open(Epoch(EPOCH));
         control.set_generation(GENERATION);
         let neighbor = Place::all().nth(5).unwrap();
@@ -71,6 +77,7 @@ impl Bench {
             leaves,
             next_hop: self.neighbor,
             generation: GENERATION,
+            groups: Groups::default(),
         }
     }
 

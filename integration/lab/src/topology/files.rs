@@ -3,14 +3,14 @@
 //! Both speak the operators' own formats; a node reads them as it would anybody's.
 
 use std::fmt::Write as _;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::Path;
 use std::time::Duration;
 
-use super::Side;
 use super::pair_witness::{
-    CLIENT, LAN_GATEWAY, LAN_GATEWAY_V6, SERVER, SERVER_V6, WAN_ADDRESS, WAN_ADDRESS_V6, WITNESS,
+    CLIENT, LAN_GATEWAY, LAN_GATEWAY_V6, SERVER, WAN_ADDRESS, WAN_ADDRESS_V6, WITNESS,
 };
+use super::{Groups, Side};
 use crate::cluster::{Member, MemberFile};
 
 /// What may differ from lab to lab.
@@ -18,7 +18,7 @@ use crate::cluster::{Member, MemberFile};
 pub struct SiteOptions {
     /// Interval of VRRP advertisements.
     pub advertisement_ms: u16,
-    /// Election weight of node a; node b has 100.
+    /// Election weight of node a, or of the node on which a group belongs; the other one has 100.
     pub priority_of_a: u8,
     /// `election-timeout-ms` of every member; `None` leaves it to the product.
     pub election_timeout_ms: Option<u16>,
@@ -30,6 +30,8 @@ pub struct SiteOptions {
     pub tracks_server: bool,
     /// Where the nodes listen for other members.
     pub listening: Listening,
+    /// Which interfaces move together.
+    pub groups: Groups,
 }
 
 /// Where nodes listen for other members; heartbeats go over both HA links anyway.
@@ -89,6 +91,7 @@ impl Default for SiteOptions {
             udp_timeout: None,
             tracks_server: false,
             listening: Listening::BesideTheWitness,
+            groups: Groups::One,
         }
     }
 }
@@ -166,13 +169,9 @@ fn bootstrap(member: Member, home: &Path, options: SiteOptions) -> String {
 fn site(options: SiteOptions) -> String {
     let [a, b] = Side::BOTH.map(|side| node(side, options));
     let timeouts = options.udp_timeout.map(session_type).unwrap_or_default();
-    let tracked = if options.tracks_server {
-        tracked()
-    } else {
-        String::new()
-    };
+    let groups = options.groups.text(options.tracks_server);
     format!(
-        "{BEGINNING}{timeouts}{AUTHORITY}{tracked}{DELIVERY}{a}{b}        exit\n    exit\nexit\n"
+        "{BEGINNING}{timeouts}{AUTHORITY}{groups}{DELIVERY}{a}{b}        exit\n    exit\nexit\n"
     )
 }
 
@@ -198,17 +197,7 @@ fn session_type(timeout: Duration) -> String {
     )
 }
 
-/// The provider's end of the WAN, as far as this network has one.
-fn tracked() -> String {
-    let track = |server: IpAddr| {
-        format!(
-            "                track  {server}\n                    weight  100\n                exit\n"
-        )
-    };
-    [SERVER.into(), SERVER_V6.into()].map(track).concat()
-}
-
-/// Tenants, services and the router's redundancy-group, up to its last member.
+/// Tenants, services, and the router's beginning.
 const AUTHORITY: &str = "\
         tenant  lan
             name  lan
@@ -232,21 +221,10 @@ const AUTHORITY: &str = "\
         exit
         router  pair
             name  pair
-            redundancy-group  pair
-                name  pair
-                member  a lan
-                exit
-                member  a wan
-                exit
-                member  b lan
-                exit
-                member  b wan
-                exit
 ";
 
-/// What ends the group, and how services are delivered.
+/// How services are delivered.
 const DELIVERY: &str = "\
-            exit
             service-route  internet
                 name  internet
                 service-name  internet
@@ -309,9 +287,10 @@ impl Shared {
             v4,
             v6,
         } = self;
-        let priority = match side {
-            Side::A => options.priority_of_a,
-            Side::B => 100,
+        let priority = if side == options.groups.home_of(name) {
+            options.priority_of_a
+        } else {
+            100
         };
         let interval = options.advertisement_ms;
         format!(

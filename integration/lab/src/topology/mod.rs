@@ -1,9 +1,11 @@
 //! The usual shapes: which hosts, which links, which addresses.
 
 pub mod files;
+mod groups;
 pub mod pair_witness;
 pub mod single;
 
 pub use files::{Arbiter, SiteOptions};
+pub use groups::Groups;
 pub use pair_witness::{PairWitness, Side};
 pub use single::Single;

@@ -31,6 +31,10 @@ pub enum Outlook {
     Leaves,
     /// The other node is not heard, and may have the role now if it wants it.
     IsOffered,
+    /// The role goes to the other node now, because that has the first group and the fabric is lost.
+    Joins,
+    /// It should, and the other node does not take it.
+    IsStranded,
     /// The role goes back to the other node now, because that has the higher priority.
     GoesBack,
 }
@@ -66,6 +70,10 @@ impl fmt::Display for Outlook {
                 f,
                 "the role has gone to the other node {BUDGET} times within an hour, and stays here for {} min",
                 rest.as_secs() / 60 + 1
+            ),
+            Self::Joins => f.write_str("the fabric is lost, and the role goes to the node that has the first group"),
+            Self::IsStranded => f.write_str(
+                "the fabric is lost, and the node that has the first group does not take this one: nothing passes between them",
             ),
             Self::GoesBack => f.write_str("the role goes back now"),
         }

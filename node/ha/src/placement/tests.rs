@@ -1,5 +1,6 @@
 //! Both reasons to give the role away, and everything that speaks against them.
 
+mod company;
 mod wishes;
 
 use super::*;
@@ -10,6 +11,7 @@ const DOUBT: Duration = Duration::from_millis(25);
 /// This node has 100, the other one 110 and everything.
 fn facts() -> Facts {
     Facts {
+        company: Company::Kept,
         active_since: Some(Instant::START),
         ours: worth(100, 0),
         theirs: Some(worth(110, 0)),

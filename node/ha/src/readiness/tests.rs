@@ -9,6 +9,7 @@ const HEALTHY: GroupFacts = GroupFacts {
 
 fn standby() -> Facts {
     Facts {
+        groups_elsewhere: 0,
         revision: Revision(3),
         running: Revision(3),
         active: None,

@@ -1,13 +1,14 @@
 //! The checks, one function each: what fails, and what to do about it.
 
 mod node;
+mod role;
 
 use core::time::Duration;
 
 use super::{
     Check, Failed, Maintenance, NodeFacts, PairFacts, PeerFacts, Quorum, Untried, Verdict,
 };
-use crate::readiness::NodeRole;
+use role::{lent, of_each_group, roles, standby};
 use types::Name;
 
 /// An HA link that loses so many of a hundred heartbeats, with which it counts as up, is as good as missing.
@@ -22,12 +23,12 @@ pub const DISK_LOW_PERCENT: u8 = 5;
 pub(super) fn failed(facts: &PairFacts) -> Vec<Failed> {
     let mut failed = Vec::new();
     failed.extend(facts.maintenance.iter().map(maintenance));
-    roles(facts, &mut failed);
+    of_each_group(facts, &mut failed, roles);
     quorum(facts, &mut failed);
     match &facts.peer {
         Some(peer) => {
             heard(&facts.here, peer, &mut failed);
-            standby(facts, peer, &mut failed);
+            of_each_group(facts, &mut failed, standby);
             failed.extend(node::clocks(&facts.here, peer));
         }
         None => failed.push(Failed {
@@ -56,10 +57,7 @@ pub(super) fn failed(facts: &PairFacts) -> Vec<Failed> {
     let reports = facts.peer.iter().filter_map(|peer| peer.report.as_ref());
     let nodes: Vec<_> = core::iter::once(&facts.here).chain(reports).collect();
     node::stopped(&nodes, &mut failed);
-    if let [here, there] = nodes.as_slice() {
-        node::lent([here, there], &mut failed);
-        node::lent([there, here], &mut failed);
-    }
+    of_each_group(facts, &mut failed, lent);
     for facts in &nodes {
         node::each_node(facts, &mut failed);
         // Nobody hears an active node where it has no link; that has been said.
@@ -112,35 +110,6 @@ fn in_words(time: Duration) -> String {
         seconds @ 0..120 => format!("{} s", seconds + 1),
         seconds @ 120..7_200 => format!("{} min", seconds.div_ceil(60)),
         seconds => format!("{} h", seconds.div_ceil(3_600)),
-    }
-}
-
-fn roles(facts: &PairFacts, failed: &mut Vec<Failed>) {
-    let here = facts.here.active;
-    let peer = facts.peer.as_ref();
-    let there = peer.and_then(|peer| peer.active);
-    match (here, there) {
-        (Some(here), Some(there)) => failed.push(Failed {
-            may_go: false,
-            check: Check::Roles,
-            verdict: Verdict::SplitBrain,
-            found: format!("both nodes are active, under the epochs {here} and {there}"),
-            next_step: "one of them gives way as soon as both hear each other: look for what \
-                        separates the nodes on the shared interfaces"
-                .to_owned(),
-        }),
-        (None, None) if peer.is_none_or(|peer| peer.heard) => failed.push(Failed {
-            may_go: false,
-            check: Check::Roles,
-            verdict: Verdict::Unprotected,
-            found: "no node is active".to_owned(),
-            next_step:
-                "see show vrrp: no node has the role without a single shared interface that is up, nor while another \
-                 router has it, such as a node that was removed from this cluster and runs on"
-                    .to_owned(),
-        }),
-        // Silent, the peer may be active: that is the next check's business.
-        (Some(_), None) | (None, Some(_) | None) => {}
     }
 }
 
@@ -240,39 +209,21 @@ fn heard(here: &NodeFacts, peer: &PeerFacts, failed: &mut Vec<Failed>) {
     }
 }
 
-/// The one that is not active.
-fn standby(facts: &PairFacts, peer: &PeerFacts, failed: &mut Vec<Failed>) {
-    let report = peer.report.as_ref();
-    let standby = if facts.here.active.is_some() {
-        report
-    } else {
-        Some(&facts.here)
-    };
-    let Some(standby) = standby.filter(|node| node.active.is_none()) else {
-        return;
-    };
-    let verdict = match standby.role {
-        NodeRole::StandbyReady | NodeRole::Active => return,
-        NodeRole::Syncing | NodeRole::StandbyNotReady => Verdict::Degraded,
-        NodeRole::Joining | NodeRole::Isolated | NodeRole::Failed => Verdict::Unprotected,
-    };
-    failed.push(Failed {
-        may_go: false,
-        check: Check::Standby,
-        verdict,
-        found: format!("node {} is {}", standby.name, standby.role),
-        next_step: if facts.here.active.is_some() {
-            format!("see show ha on node {} for its own reasons", standby.name)
-        } else {
-            "the reasons stand below".to_owned()
-        },
-    });
-}
-
 fn links(facts: &PairFacts, failed: &mut Vec<Failed>) {
     // All of them silent is the peer's silence, which has been said.
     if !facts.links.iter().any(|link| link.up) {
         return;
+    }
+    if facts.lacks_fabric {
+        failed.push(Failed {
+            may_go: false,
+            check: Check::HaLinks,
+            verdict: Verdict::Degraded,
+            found: "heartbeats pass and the fabric does not: all redundancy-groups keep to the node that has the first one".to_owned(),
+            next_step: "let UDP pass between the nodes at the port above that of the HA links; if the groups have changed, start both \
+                        nodes again, one after the other"
+                .to_owned(),
+        });
     }
     for link in &facts.links {
         let found = match (link.up, link.peer_hears_us) {

@@ -50,6 +50,8 @@ pub(crate) fn healthy() -> PairFacts {
         loses_percent: 0,
     };
     PairFacts {
+        groups: Vec::new(),
+        lacks_fabric: false,
         maintenance: Vec::new(),
         here: node("a", NodeRole::Active),
         peer: Some(PeerFacts {

@@ -38,6 +38,7 @@ pub enum HaRequest {
 Examples:
   tandem request ha switchover --dry-run    could the other node take over now?
   tandem request ha switchover              before this machine is worked on
+  tandem request ha switchover --group west one of several redundancy groups
   tandem request ha switchover --json | jq .taken_after_us")]
     Switchover(SwitchoverArgs),
     /// Say that somebody works on this machine: the other node has the role meanwhile.
@@ -122,6 +123,9 @@ pub struct DrillArgs {
     /// How the other node comes by the role.
     #[arg(long, value_enum, default_value = "switchover")]
     pub kind: DrillKind,
+    /// The redundancy group to lend; needed where this node is active for several.
+    #[arg(long, value_name = "NAME")]
+    pub group: Option<String>,
     /// What all orders have in common.
     #[command(flatten)]
     pub options: RequestOptions,
@@ -139,6 +143,9 @@ pub enum DrillKind {
 /// `tandem request ha switchover`.
 #[derive(Args, Clone, Debug)]
 pub struct SwitchoverArgs {
+    /// Move this redundancy group only, and not all that this node is active for.
+    #[arg(long, value_name = "NAME")]
+    pub group: Option<String>,
     /// Say what would come of it, and do nothing.
     #[arg(long)]
     pub dry_run: bool,

@@ -2,7 +2,7 @@
 
 use core::fmt::Write as _;
 
-use proto::ops::{FailedCheck, Failover, HaLink, HaPeer, HaReply, HaStorage, Leaders};
+use proto::ops::{FailedCheck, Failover, HaGroup, HaLink, HaPeer, HaReply, HaStorage, Leaders};
 
 use crate::args::Rows;
 use crate::render::{Table, UNKNOWN, elapsed_ns, moment, or_unknown, size, span};
@@ -17,6 +17,10 @@ impl View for HaReply {
             for (number, reason) in (1..).zip(&self.reasons) {
                 let _infallible = writeln!(text, " {number}. {reason}");
             }
+        }
+        if !self.groups.is_empty() {
+            text.push_str("\nRedundancy groups\n");
+            text.push_str(&groups(&self.groups));
         }
         text.push_str("\nSessions\n");
         text.push_str(&sessions(self));
@@ -122,6 +126,20 @@ fn leader_of(leaders: Option<&Leaders>, node: &str) -> String {
     }
 }
 
+fn groups(groups: &[HaGroup]) -> String {
+    let row = |group: &HaGroup| {
+        let active_on = Some(group.active_on.join(", ")).filter(|nodes| !nodes.is_empty());
+        [
+            group.name.clone(),
+            or_unknown(active_on),
+            group.epoch.clone(),
+            group.interfaces.join(", "),
+        ]
+    };
+    let titles = ["Group", "Active on", "Epoch", "Interfaces"];
+    Table::with_rows(titles, groups.iter().map(row)).render(Rows::All)
+}
+
 fn sessions(reply: &HaReply) -> String {
     let mut table = Table::new(["Table", "Sessions", "Checksum"]);
     table.push([
@@ -176,7 +194,10 @@ fn failovers(films: &[Failover], rows: Rows) -> String {
         let since = |at: &str| or_unknown(elapsed_ns(start, at));
         let perhaps = |at: &Option<String>| at.as_deref().map_or(UNKNOWN.to_owned(), since);
         [
-            film.epoch.clone(),
+            match &film.group {
+                Some(group) => format!("{} of {group}", film.epoch),
+                None => film.epoch.clone(),
+            },
             or_unknown(wall_time(&film.decided_unix_ns)),
             film.cause.clone(),
             since(&film.detected_unix_ns),

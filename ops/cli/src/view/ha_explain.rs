@@ -16,7 +16,10 @@ impl View for HaExplainReply {
                 None => "until mended".to_owned(),
             };
             [
-                format!("{} {}", told.kind, told.name),
+                match &told.group {
+                    Some(group) => format!("{} {}, for {group}", told.kind, told.name),
+                    None => format!("{} {}", told.kind, told.name),
+                },
                 told.effect.clone(),
                 gap,
                 told.sessions_lost

@@ -22,13 +22,17 @@ impl View for SwitchoverReply {
         let Self {
             node, to, sessions, ..
         } = self;
+        let groups = match self.groups.as_slice() {
+            [] => String::new(),
+            groups => format!(" for {}", groups.join(" and ")),
+        };
         let done = match self.taken_after_us {
             Some(after) => format!(
-                "Node {to} is active: it took over {after} us after node {node} had given the role away, with {sessions} \
+                "Node {to} is active{groups}: it took over {after} us after node {node} had given the role away, with {sessions} \
                  sessions.\nPackets went on through node {node} meanwhile.\n"
             ),
             None => format!(
-                "Node {to} could take over now, with {sessions} sessions. Nothing was done.\n"
+                "Node {to} could take over{groups} now, with {sessions} sessions. Nothing was done.\n"
             ),
         };
         done + &complaints(&self.checks)
@@ -42,7 +46,7 @@ impl View for MaintenanceReply {
             return format!("Node {node} is not in maintenance any more.\n");
         };
         let role = match (&self.to, self.taken_after_us) {
-            (Some(to), Some(after)) => {
+            (Some(to), Some(after)) if !self.still_active => {
                 format!(
                     "Node {to} took the role over after {after} us; packets went on meanwhile.\n"
                 )

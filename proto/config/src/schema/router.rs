@@ -217,7 +217,7 @@ pub static REDUNDANCY_GROUP: Branch = Branch {
         Item::Branch(&REVERT),
     ],
     since: "0.1",
-    help: "Shared device-interfaces that move together: one node is active for all of them.",
+    help: "Shared device-interfaces that move together: one node is active for all of them. A router has up to four groups, which may be active on different nodes.",
 };
 
 /// The service that a route delivers.

@@ -1,5 +1,7 @@
 //! Redundancy-groups: whole, not half, and of one mind.
 
+use types::MAX_GROUPS;
+
 use super::view::{Device, Router};
 use super::{revert, tracking};
 use crate::candidate::Block;
@@ -11,15 +13,11 @@ use crate::value::same;
 
 pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
     let groups: Vec<&Block> = router.block.blocks(&REDUNDANCY_GROUP).collect();
-    for group in groups.iter().skip(1) {
-        findings.error(group.complain(
-            "this release has one redundancy-group a router: one node is active for all of it",
-            "put its members into the first group",
-        ));
-    }
+    check_several(router, &groups, findings);
     let mut grouped: Vec<&Device<'_>> = Vec::new();
     for group in groups {
         let members = members(router, group, findings);
+        check_once(&members, &grouped, findings);
         check_whole(router, group, &members, findings);
         check_agreement(&members, findings);
         let devices = members.iter().map(|(_, device)| *device);
@@ -47,6 +45,48 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
                     "add member {} {} to a redundancy-group",
                     device.node, device.name
                 ),
+            ));
+        }
+    }
+}
+
+/// Groups that may be active on different nodes: packets cross to the node that owns their session, which has to have every
+/// interface that they may have come in by.
+fn check_several(router: &Router<'_>, groups: &[&Block], findings: &mut Findings) {
+    let Some(second) = groups.get(1) else {
+        return;
+    };
+    for group in groups.iter().skip(MAX_GROUPS) {
+        findings.error(group.complain(
+            format!("a router has {MAX_GROUPS} redundancy-groups at most"),
+            "put its members into another group: two are enough to use both nodes",
+        ));
+    }
+    if router.nodes.len() < 2 {
+        findings.error(second.complain(
+            "a router of one node has one redundancy-group",
+            "put its members into the first group, or add the other node",
+        ));
+    }
+    let unshared = router.devices().filter(|device| device.vrrp.is_none());
+    for device in unshared.filter(|device| !device.interfaces.is_empty()) {
+        findings.error(device.block.complain(
+            "it is not shared, and with several redundancy-groups every interface has to be in one",
+            "enable vrrp on it and its other half and make them members, or keep to one group",
+        ));
+    }
+}
+
+/// An interface moves with one group.
+fn check_once(members: &[(&Block, &Device<'_>)], grouped: &[&Device<'_>], findings: &mut Findings) {
+    for (member, device) in members {
+        if grouped
+            .iter()
+            .any(|other| core::ptr::eq(other.block, device.block))
+        {
+            findings.error(member.complain(
+                "it is a member of another redundancy-group already",
+                "take it out of one of the two",
             ));
         }
     }

@@ -59,13 +59,44 @@ fn members_exist_and_can_move() {
 }
 
 #[test]
-fn there_is_one_group_and_it_has_members() {
+fn a_group_has_members() {
     Site::good()
         .with("R redundancy-group empty name empty")
+        .fails(&[(" redundancy-group empty", "it has no member")]);
+}
+
+/// The WAN in a group of its own.
+fn apart() -> Site {
+    Site::good()
+        .without("R redundancy-group pair member a wan")
+        .without("R redundancy-group pair member b wan")
+        .with("R redundancy-group west member a wan node a")
+        .with("R redundancy-group west member b wan node b")
+}
+
+#[test]
+fn each_group_has_priorities_of_its_own() {
+    apart()
+        .with("A device-interface lan vrrp priority 110")
+        .with("B device-interface wan vrrp priority 110")
+        .is_good();
+}
+
+#[test]
+fn with_several_groups_every_interface_is_in_exactly_one() {
+    let twice = "it is a member of another redundancy-group already";
+    apart()
+        .with("R redundancy-group west member a lan node a")
+        .with("R redundancy-group west member b lan node b")
         .fails(&[
-            (" redundancy-group empty", "one redundancy-group a router"),
-            (" redundancy-group empty", "it has no member"),
+            (" redundancy-group west member a lan", twice),
+            (" redundancy-group west member b lan", twice),
         ]);
+    apart()
+        .with("A device-interface dmz interface-name dmz0")
+        .with("A device-interface dmz network-interface dmz global-id 3")
+        .with("A device-interface dmz network-interface dmz address 198.51.100.1 prefix-length 24")
+        .fails(&[(" node a device-interface dmz", "it is not shared")]);
 }
 
 #[test]

@@ -28,10 +28,11 @@ pub fn run(data: &[u8]) {
     let mut again = Vec::new();
     match &heard {
         Message::Frame {
+            errand,
             interface,
             offload,
             frame,
-        } => sender.encode_frame(*interface, *offload, frame, &mut again),
+        } => sender.encode_frame((*errand, *interface), *offload, frame, &mut again),
         Message::Terms { terms, hears_us } => sender.encode_terms(terms, *hears_us, &mut again),
     }
     let read = signed.decode(&again).map(|(_, message)| message);

@@ -19,7 +19,7 @@ fn who_reaches_all_neighbours_says_nothing_about_them() {
     codec.encode(&lost, &mut handicapped);
     assert_eq!(handicapped.strip_prefix(&*whole), Some(&[1, 0x32][..]));
     assert_eq!(codec.decode(&handicapped), Ok(lost));
-    handicapped.push(7);
+    handicapped.push(8);
     let unknown = Err(DecodeError::Field("parting"));
     assert_eq!(codec.decode(&handicapped), unknown);
     handicapped.push(1);
@@ -74,6 +74,7 @@ fn any_parting() -> impl Strategy<Value = Option<Parting>> {
         Just(Parting::Stop),
         Just(Parting::OutOfReach),
         Just(Parting::Revert),
+        Just(Parting::Apart),
         Just(Parting::Maintenance),
         Just(Parting::Drill),
     ])

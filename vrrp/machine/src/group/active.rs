@@ -177,13 +177,19 @@ impl Group {
         actions
     }
 
+    /// From now on this node is Active under an epoch above every one ever seen.
+    pub(super) fn claim_next_epoch(&mut self) -> Epoch {
+        let epoch = self.highest.max(self.elsewhere).next_for(self.plan.node);
+        self.highest = epoch;
+        self.claimed = epoch;
+        self.role = Role::Active { epoch };
+        epoch
+    }
+
     /// A higher epoch than ours was used by somebody who is not Active, or who took over with fewer links while we were not
     /// heard. Without a newer one our records would lose against that one's.
     pub(super) fn raise_epoch(&mut self, from: Epoch) -> Vec<Action> {
-        let to = self.highest.next_for(self.plan.node);
-        self.highest = to;
-        self.claimed = to;
-        self.role = Role::Active { epoch: to };
+        let to = self.claim_next_epoch();
         let mut actions = vec![
             Action::OpenGate(to),
             Action::Heartbeat,

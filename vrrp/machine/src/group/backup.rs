@@ -287,10 +287,7 @@ impl Group {
             evidence.cause(peer.and_then(|claim| claim.parting))
         };
         let from = self.state_name();
-        let epoch = self.highest.next_for(self.plan.node);
-        self.highest = epoch;
-        self.claimed = epoch;
-        self.role = Role::Active { epoch };
+        let epoch = self.claim_next_epoch();
         self.weigh(now);
         let mut actions = vec![Action::OpenGate(epoch)];
         let (adverts, announcements): (Vec<_>, Vec<_>) = self

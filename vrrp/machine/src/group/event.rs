@@ -135,6 +135,9 @@ pub enum Event {
     PeerSilent,
     /// Somebody else (the cluster's log) knows of this epoch.
     SeenEpoch(Epoch),
+    /// Another group of the router has got as far as this epoch. That moves nothing; the next claim is above it, so that the
+    /// epochs of all groups tell in which order things happened.
+    OtherGroupsEpoch(Epoch),
     /// The peer is to take over as if this node were dead.
     PlayDead,
     /// The role is handed over.

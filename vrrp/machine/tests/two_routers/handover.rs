@@ -307,3 +307,17 @@ fn a_node_that_starts_leaves_the_role_to_others_for_its_start_hold() {
     world.run_until(ms(300));
     assert_eq!(world.active(), [1]);
 }
+
+#[test]
+fn another_groups_epoch_moves_nothing_and_the_next_claim_is_above_it() {
+    let mut world = World::settled(&Setup::default());
+    let (before, elsewhere) = (world.nodes[0].gate, types::Epoch(0x902));
+    for node in [0, 1] {
+        world.give(node, Event::OtherGroupsEpoch(elsewhere));
+    }
+    world.run_for(Duration::from_millis(100));
+    assert_eq!(world.nodes[0].gate, before);
+    world.give(0, Event::Release(Parting::Order));
+    world.run_for(Duration::from_millis(100));
+    assert!(world.nodes[1].gate > Some(elsewhere));
+}

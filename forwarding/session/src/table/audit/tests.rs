@@ -2,7 +2,9 @@
 
 use core::time::Duration;
 
-use types::{Digest, Endpoint, FlowKey, Giid, Hop, Name, NodeId, Protocol, SessionChange};
+use types::{
+    Digest, Endpoint, FlowKey, Giid, GroupId, Hop, Name, NodeId, PerGroup, Protocol, SessionChange,
+};
 
 use super::*;
 use crate::table::Stamp;
@@ -162,7 +164,7 @@ fn mend(
 
 fn take(table: &mut Table) -> Vec<SessionChange> {
     let mut changes = Vec::new();
-    table.take_changes(B, usize::MAX, &mut changes);
+    table.take_changes(&PerGroup::all(B), usize::MAX, &mut changes);
     changes
 }
 
@@ -172,7 +174,7 @@ fn standby() -> Table {
 
 fn active() -> Table {
     let mut table = standby();
-    table.adopt(at(0));
+    table.adopt(GroupId::First, at(0));
     table
 }
 

@@ -10,11 +10,11 @@ fn an_untold_end_is_void_once_the_other_node_has_kept_the_session_alive() {
         let slot = table.open(udp(1), at(0)).unwrap();
         take(&mut table, A);
         table.remove(slot);
-        table.pause();
+        table.pause(GroupId::First);
         if kept_alive {
             table.install(&put(1, B, 1), at(1), &mut Vec::new());
         }
-        table.adopt(at(2));
+        table.adopt(GroupId::First, at(2));
         let again = Stamp {
             epoch: B.epoch.next_for(A.owner),
             ..A
@@ -205,7 +205,7 @@ fn a_newer_word_outdates_what_this_node_wanted_to_tell() {
     let slot = table.open(udp(1), at(0)).unwrap();
     let changes = take(&mut table, A);
     table.touch(hit(slot, Direction::Reverse), None, 60, at(1));
-    table.pause();
+    table.pause(GroupId::First);
     let SessionChange::Put(record) = &changes[0] else {
         panic!("{changes:?}")
     };

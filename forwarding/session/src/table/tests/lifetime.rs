@@ -198,7 +198,7 @@ fn on_standby_nothing_ends_and_a_takeover_counts_every_session_as_seen_now() {
         !table.expire(at(10_000), usize::MAX, &mut gone, |_| None),
         "timers stand still on standby"
     );
-    table.adopt(at(10_000));
+    table.adopt(GroupId::First, at(10_000));
     assert!(
         !table.expire(at(10_000), 1000, &mut gone, |_| None),
         "nothing is due at the takeover"

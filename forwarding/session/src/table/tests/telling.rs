@@ -91,7 +91,7 @@ fn what_ended_is_told_before_what_began() {
         )
         .unwrap();
     let mut changes = Vec::new();
-    assert_eq!(table.take_changes(A, 1, &mut changes), 1);
+    assert_eq!(table.take_changes(&PerGroup::all(A), 1, &mut changes), 1);
     assert!(matches!(
         changes[0],
         SessionChange::Remove {
@@ -99,14 +99,14 @@ fn what_ended_is_told_before_what_began() {
             ..
         }
     ));
-    assert_eq!(table.take_changes(A, 10, &mut changes), 1);
+    assert_eq!(table.take_changes(&PerGroup::all(A), 10, &mut changes), 1);
     assert!(matches!(&changes[1], SessionChange::Put(record) if record.id == SessionId(77)));
 }
 
 #[test]
 fn removals_that_nobody_takes_stay_within_bounds() {
     let mut table = Table::new(10, hasher());
-    table.adopt(at(0));
+    table.adopt(GroupId::First, at(0));
     for number in 0..25 {
         let installed = table.install(&put(number, A, 1), at(0), &mut Vec::new());
         let Installed::Added(slot) = installed else {

@@ -190,7 +190,7 @@ impl Node {
         let data_plane = forwarding::start_on(
             Box::new(Generated(Arc::clone(&load))),
             site::plan(id, seed, args.workers),
-            gate.clone(),
+            gate.clone().into(),
             clock,
             events,
             subsystem,

@@ -3,9 +3,9 @@
 use anyhow::Context as _;
 use forwarding::port::{Offload, Port as _, RawSocket, RxBatch};
 use nix::net::if_::if_nametoindex;
-use types::{Epoch, EpochGate, Instant, MacAddr};
+use types::{Epoch, EpochGate, GroupId, Instant, MacAddr};
 use wire::packet::{Frame, parse};
-use xdp::{DevicePlace, Flow, Flows, Mode, Place, Program, Receiver};
+use xdp::{DevicePlace, Flow, Flows, Groups, Mode, Place, Program, Receiver};
 
 use crate::sys::PacketRing;
 
@@ -59,7 +59,7 @@ impl Relay {
         let (mut program, control, _next_hops) = Program::load(FLOWS)?;
         let device = program.attach(lan, Mode::Driver)?;
         let gate = EpochGate::closed();
-        gate.copy_to(control.gate(Instant::START)?);
+        gate.copy_to(control.gate(GroupId::First, Instant::START)?);
         gate.open(Epoch(1));
         program.take_for(lan, [mac; 3])?;
         let entrance = match way {
@@ -126,5 +126,6 @@ fn both_ways(frame: &[u8], ingress: DevicePlace) -> Option<[Flow; 2]> {
         leaves: key,
         next_hop,
         generation: 0,
+        groups: Groups::default(),
     }))
 }

@@ -1,0 +1,54 @@
+//! Whose word counts: this node is active for the sessions of some redundancy groups, and stands by for the others.
+
+use types::{Epoch, GroupId, Instant, SessionId};
+
+use super::Table;
+
+/// This node's time as the active one of a group.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Tenure {
+    pub(super) is_running: bool,
+    /// When it began: until then no session of the group was idle in this node's eyes.
+    pub(super) since: Instant,
+    /// The epoch that changes have been stamped with since.
+    pub(super) epoch: Option<Epoch>,
+}
+
+impl Table {
+    /// This node became active for `group`: from now on its sessions' timers run, and none counts as idle before `now`.
+    /// Touches no session, however many there are.
+    pub fn adopt(&mut self, group: GroupId, now: Instant) {
+        if !self.owns_any() {
+            self.wheel.resume(now);
+        }
+        self.tenures[group] = Tenure {
+            is_running: true,
+            since: now,
+            epoch: None,
+        };
+    }
+
+    /// This node became standby for `group`: the other one says from now on which sessions it has. What is still to be told
+    /// may be taken under the old epoch.
+    pub fn pause(&mut self, group: GroupId) {
+        self.tenures[group].is_running = false;
+        self.tenures[group].epoch = None;
+        if !self.owns_any() {
+            self.wheel.pause();
+        }
+    }
+
+    /// Of the group that a session belongs to.
+    pub(super) fn tenure(&self, id: SessionId) -> Tenure {
+        self.tenures[id.group()]
+    }
+
+    /// Whether it is for this node to say what becomes of a session.
+    pub(super) fn owns(&self, id: SessionId) -> bool {
+        self.tenure(id).is_running
+    }
+
+    pub(super) fn owns_any(&self) -> bool {
+        self.tenures.any(|tenure| tenure.is_running)
+    }
+}

@@ -1,0 +1,52 @@
+//! Where redundancy groups are active on different nodes: to the node that owns the session.
+//!
+//! A session is of the group by which its first packet leaves. Answers come in there, so that the first of them finds its
+//! session however fast it is; and whoever gets packets of the other direction knows by policy and FIB alone where they
+//! belong, before it has heard of the session.
+//!
+//! ```text
+//!  LAN ─► node a (first group) ── HA link ──► node b (second group): session, NAT ─► WAN
+//!  LAN ◄──────────── by its own link, under its own MAC address ─┘◄───────────────── WAN
+//! ```
+
+use session::table::Hit;
+use types::{DropReason, FlowKey, GroupId};
+
+use super::{Outcome, Packet, Pipeline};
+use crate::outbox::Outbox;
+use crate::plan::Interface;
+
+impl<O: Outbox> Pipeline<'_, O> {
+    /// Whether it is for the other node to handle packets of this session.
+    pub(super) fn is_foreign(&self, hit: Hit) -> bool {
+        let session = self.state.table.get(hit.slot);
+        session.is_some_and(|session| !self.env.parts[session.id().group()].forwards())
+    }
+
+    /// Whether it is for the other node to open a session for `key`.
+    pub(super) fn begins_elsewhere(&self, interface: &Interface, key: &FlowKey) -> bool {
+        let parts = &self.env.parts;
+        let is_elsewhere = |group: GroupId| !parts[group].forwards();
+        parts.stands_by() && self.group_for(interface, key).is_some_and(is_elsewhere)
+    }
+
+    /// Gives the other node a packet as it came. One that has crossed does not go back: nobody has its group just now.
+    pub(super) fn cross(
+        &mut self,
+        interface: &Interface,
+        packet: &Packet<'_>,
+    ) -> Result<Outcome, DropReason> {
+        if !self.env.part(interface).forwards() && packet.ip.dst_mac != interface.mac {
+            return Err(DropReason::Standby);
+        }
+        if !self
+            .out
+            .cross(interface.plan.giid, packet.frame, packet.offload)
+        {
+            return Err(DropReason::FabricDown);
+        }
+        self.env.counters.crossed.add(1);
+        self.note_first(interface.port);
+        Ok(Outcome::Crossed)
+    }
+}

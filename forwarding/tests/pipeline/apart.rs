@@ -1,0 +1,140 @@
+//! Two redundancy groups on two nodes: the LAN is active on one, the WAN on the other.
+
+use std::time::Duration;
+
+use forwarding::Outcome;
+use forwarding::outbox::{Parcel, Stage};
+use forwarding::port::Offload;
+use types::{DropReason, Epoch, GroupId, NodeId, Part, SessionChange};
+
+use crate::support::frames::Build;
+use crate::support::{
+    Bench, CLIENT, CLIENT_MAC, EXTERNAL, LAN, LAN_DEVICE, LAN_VIRTUAL, SERVER, SERVER_MAC, WAN,
+    WAN_VIRTUAL, from_client, from_server, plan, source_port,
+};
+
+const OF_LAN: GroupId = GroupId::First;
+const OF_WAN: GroupId = GroupId::Second;
+
+/// A node that has one of the two groups.
+fn node(number: u8, group: GroupId) -> Bench {
+    let mut plan = plan(NodeId(number), 1);
+    plan.interfaces[WAN.0].group = OF_WAN;
+    let mut bench = Bench::with(plan);
+    bench.parts[group] = Part::Active(Epoch::NONE.next_for(NodeId(number)));
+    bench.begin();
+    bench
+}
+
+/// Who has the LAN, and who the WAN.
+fn pair() -> (Bench, Bench) {
+    (node(1, OF_LAN), node(2, OF_WAN))
+}
+
+/// What came of the one frame that has crossed.
+fn carry(from: &mut Bench, to: &mut Bench) -> Result<Outcome, DropReason> {
+    assert_eq!(from.out.crossed.len(), 1);
+    let (interface, mut frame) = from.out.crossed.remove(0);
+    let parcel = Parcel {
+        ingress: to.topology.by_giid(interface).unwrap().port,
+        frame: &mut frame,
+        offload: Offload::None,
+        stage: Stage::Crossed,
+    };
+    to.shards[0].process(parcel, &mut to.out)
+}
+
+fn replicate(from: &mut Bench, to: &mut Bench) -> Vec<SessionChange> {
+    let changes = from.changes();
+    to.shards[0].install(&changes, &mut to.out);
+    changes
+}
+
+fn question() -> Vec<u8> {
+    from_client(SERVER).udp(40_000, 53, b"question")
+}
+
+/// Opens a session, and gives its port.
+fn ask(inside: &mut Bench, outside: &mut Bench) -> u16 {
+    assert_eq!(inside.receive(LAN, question()), Ok(Outcome::Crossed));
+    assert_eq!(carry(inside, outside), Ok(Outcome::Sent));
+    source_port(&outside.only_sent().1)
+}
+
+#[test]
+fn the_first_answer_finds_its_session_before_anything_is_replicated() {
+    let (mut inside, mut outside) = pair();
+    assert_eq!(inside.receive(LAN, question()), Ok(Outcome::Crossed));
+    assert_eq!(inside.out.crossed[0].1, question(), "it crosses as it came");
+    assert_eq!(carry(&mut inside, &mut outside), Ok(Outcome::Sent));
+    let (egress, frame) = outside.only_sent();
+    let port = source_port(&frame);
+    let sent = Build::new(WAN_VIRTUAL, SERVER_MAC, EXTERNAL, SERVER).ttl(63);
+    assert_eq!((egress, frame), (WAN, sent.udp(port, 53, b"question")));
+    assert_eq!((inside.sessions(), outside.sessions()), (0, 1));
+
+    outside
+        .receive(WAN, from_server().udp(53, port, b"answer"))
+        .unwrap();
+    // The LAN's virtual MAC address would draw the LAN to this node.
+    let sent = Build::new(LAN_DEVICE, CLIENT_MAC, SERVER, CLIENT).ttl(63);
+    assert_eq!(outside.only_sent(), (LAN, sent.udp(53, 40_000, b"answer")));
+}
+
+#[test]
+fn only_the_owner_changes_a_session_and_ends_it() {
+    let (mut inside, mut outside) = pair();
+    ask(&mut inside, &mut outside);
+    replicate(&mut outside, &mut inside);
+    ask(&mut inside, &mut outside);
+    assert_eq!((inside.sent(), inside.changes()), (Vec::new(), Vec::new()));
+
+    for bench in [&mut inside, &mut outside] {
+        bench.advance(Duration::from_hours(1));
+        while bench.shards[0].expire(&mut bench.out) {}
+    }
+    assert_eq!((inside.sessions(), outside.sessions()), (1, 0));
+    replicate(&mut outside, &mut inside);
+    assert_eq!(inside.sessions(), 0);
+}
+
+#[test]
+fn sessions_go_with_their_group_and_then_nothing_crosses() {
+    let (mut inside, mut outside) = pair();
+    let port = ask(&mut inside, &mut outside);
+    replicate(&mut outside, &mut inside);
+    let epoch = Epoch(0x201);
+    inside.parts[OF_WAN] = Part::Active(epoch);
+    inside.begin();
+
+    assert_eq!(inside.receive(LAN, question()), Ok(Outcome::Sent));
+    assert_eq!(source_port(&inside.only_sent().1), port);
+    inside
+        .receive(WAN, from_server().udp(53, port, b"answer"))
+        .unwrap();
+    assert_eq!(inside.only_sent().1[6..12], LAN_VIRTUAL.0);
+    let ranks: Vec<_> = inside.changes().iter().map(SessionChange::rank).collect();
+    assert_eq!(
+        ranks,
+        [(epoch, 1)],
+        "the epoch is that of the session's group"
+    );
+}
+
+#[test]
+fn a_packet_crosses_once_or_ends_for_a_reason() {
+    let (mut inside, mut elsewhere) = (node(1, OF_LAN), node(2, GroupId::Third));
+    inside.receive(LAN, question()).unwrap();
+    assert_eq!(carry(&mut inside, &mut elsewhere), Err(DropReason::Standby));
+    assert_eq!(elsewhere.out.crossed, []);
+
+    inside.out.full = true;
+    assert_eq!(inside.receive(LAN, question()), Err(DropReason::FabricDown));
+}
+
+#[test]
+fn frames_for_the_other_nodes_group_are_not_taken() {
+    let (_, mut outside) = pair();
+    assert_eq!(outside.receive(LAN, question()), Err(DropReason::Standby));
+    assert_eq!(outside.sessions(), 0);
+}

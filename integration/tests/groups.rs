@@ -1,0 +1,171 @@
+//! Active/active: the LAN is a redundancy group that belongs on node a, the WAN one that belongs on node b.
+
+mod support;
+
+use std::net::{IpAddr, SocketAddr};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use integration::sockets::{bulk, tcp_pair};
+use integration::{Files, Pair, wait};
+use lab::cluster::Member;
+use lab::harness::{self, Case};
+use lab::link::Cut;
+use lab::sandbox::Sandbox;
+use lab::topology::pair_witness::{SERVER, SERVER_V6};
+use lab::topology::{Groups, Side};
+use lab::traffic::UdpProbe;
+use serde_json::{Value, json};
+use support::{ECHO, Load};
+
+const TANDEM: &str = env!("CARGO_BIN_EXE_tandem");
+
+const CASES: &[(&str, Case)] = &[
+    (
+        "either_node_goes_on_with_the_sessions_of_both",
+        either_node_goes_on_with_the_sessions_of_both,
+    ),
+    (
+        "groups_move_one_by_one_and_nothing_is_lost",
+        groups_move_one_by_one_and_nothing_is_lost,
+    ),
+    (
+        "groups_come_together_when_the_fabric_is_lost",
+        groups_come_together_when_the_fabric_is_lost,
+    ),
+    (
+        "answers_leave_by_the_other_node_when_the_owner_has_no_link",
+        answers_leave_by_the_other_node_when_the_owner_has_no_link,
+    ),
+];
+
+fn main() -> ExitCode {
+    harness::main(CASES)
+}
+
+const CONNECTIONS: u32 = 30;
+const APART: [Side; 2] = [Side::A, Side::B];
+/// A busy machine loses a packet of a thousand a second now and then; a gap would lose dozens.
+const STRAYS: u64 = 5;
+
+/// A pair whose groups are where they belong, under traffic that has to cross.
+fn apart(sandbox: &Sandbox, advertisement_ms: u16) -> Result<(Pair, Load)> {
+    let files = Files {
+        advertisement_ms,
+        groups: Groups::Apart,
+        ..Files::default()
+    };
+    let mut pair = Pair::prepare(sandbox, TANDEM, files)?;
+    for member in Member::ALL {
+        pair.start(member)?;
+    }
+    protected(&pair, APART)?;
+    let load = Load::start(&pair, CONNECTIONS)?;
+    pair.copied(load.sessions())?;
+    Ok((pair, load))
+}
+
+/// Waits until `asked` says that the LAN and the WAN are on these nodes; gives all that it says.
+fn placed(pair: &Pair, asked: Side, [lan, wan]: [Side; 2]) -> Result<Value> {
+    let placed = wait::until("the groups to be in their places", || {
+        let view = pair.show(asked, "ha")?;
+        let found = ["/groups/0/active_on", "/groups/1/active_on"].map(|at| view.pointer(at));
+        let wanted = [lan, wan].map(|side| json!([side.name()]));
+        ensure!(found == wanted.each_ref().map(Some), "{view}");
+        Ok(Some(view))
+    });
+    placed.with_context(|| pair.last_words(Member::Node(asked), 20))
+}
+
+/// The same by the word of both nodes, and either may fail.
+fn protected(pair: &Pair, places: [Side; 2]) -> Result<()> {
+    for side in Side::BOTH {
+        placed(pair, side, places)?;
+        pair.verdict(side, "protected")?;
+    }
+    Ok(())
+}
+
+/// New connections of both families, with frames that the HA links carry in pieces only.
+fn bulk_passes(pair: &Pair) -> Result<()> {
+    for server in [IpAddr::from(SERVER), SERVER_V6.into()] {
+        let (mut client, mut server, _) = tcp_pair(&pair.network, server)?;
+        bulk(&mut client, &mut server)?;
+    }
+    Ok(())
+}
+
+fn either_node_goes_on_with_the_sessions_of_both(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, mut load) = apart(sandbox, 100)?;
+    bulk_passes(&pair)?;
+    ensure!(pair.of_sessions(Side::A, "fabric-packets-crossed")? > 0.0);
+    for lost in [Side::B, Side::A] {
+        pair.copied(load.sessions())?;
+        pair.fail(lost)?;
+        placed(&pair, lost.other(), [lost.other(); 2])?;
+        load.everything_goes_on()?;
+        load.open(&pair, CONNECTIONS)?;
+
+        pair.network.plug_in(lost)?;
+        pair.start(Member::Node(lost))?;
+        protected(&pair, APART)?;
+        load.everything_goes_on()?;
+    }
+    load.stop_unharmed()
+}
+
+fn groups_move_one_by_one_and_nothing_is_lost(sandbox: &Sandbox) -> Result<()> {
+    let (pair, load) = apart(sandbox, 100)?;
+    let target = SocketAddr::from((SERVER, ECHO));
+    let probe = UdpProbe::start(&pair.network.client, target, Duration::from_millis(1))?;
+    pair.copied(load.sessions() + 1)?;
+    let order = |side, words: &[&str]| pair.tell(side, &[&["request", "ha"], words].concat());
+
+    order(Side::A, &["switchover", "--group", "wan"])?.is(1, &["ask node b"])?;
+    order(Side::A, &["switchover", "--group", "dmz"])?.is(1, &["it has lan, wan"])?;
+    order(Side::A, &["switchover"])?.did("Node b is active for lan:")?;
+    protected(&pair, [Side::B; 2])?;
+    order(Side::B, &["drill"])?.is(1, &["name one of them with --group"])?;
+    order(Side::B, &["switchover", "--group", "wan"])?.did("Node a is active for wan:")?;
+    protected(&pair, [Side::B, Side::A])?;
+    order(Side::A, &["maintenance"])?.did("Node b took the role over")?;
+    placed(&pair, Side::B, [Side::B; 2])?;
+
+    load.everything_goes_on()?;
+    let report = probe.stop().whole();
+    ensure!(report.sent > 0 && report.lost <= STRAYS, "{report:?}");
+    load.stop_unharmed()
+}
+
+fn groups_come_together_when_the_fabric_is_lost(sandbox: &Sandbox) -> Result<()> {
+    let (pair, load) = apart(sandbox, integration::ALONE_ON_THE_LAN_MS)?;
+    pair.network.cut_ha(Side::B)?;
+    placed(&pair, Side::A, [Side::A; 2])?;
+    load.everything_goes_on()?;
+    wait::throughout(Duration::from_secs(3), || {
+        ensure!(!pair.ha(Side::B)?.is_active(), "node b has a group again");
+        Ok(())
+    })?;
+
+    pair.network.restore_ha(Side::B)?;
+    protected(&pair, APART)?;
+    load.everything_goes_on()?;
+    load.stop_unharmed()
+}
+
+fn answers_leave_by_the_other_node_when_the_owner_has_no_link(sandbox: &Sandbox) -> Result<()> {
+    let (pair, load) = apart(sandbox, 100)?;
+    let port = pair.network.node(Side::B).lan.clone();
+    pair.network.cut(Side::B, &port, Cut::Carrier)?;
+    pair.verdict(Side::B, "unprotected")?;
+    load.everything_goes_on()?;
+    // Nobody knows the client's IPv6 address yet.
+    bulk_passes(&pair)?;
+    placed(&pair, Side::B, APART)?;
+
+    pair.network.restore(Side::B, &port)?;
+    protected(&pair, APART)?;
+    load.everything_goes_on()?;
+    load.stop_unharmed()
+}

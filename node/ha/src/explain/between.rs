@@ -1,0 +1,77 @@
+//! Failures of what stands between the nodes: HA links, and the witness.
+
+use core::time::Duration;
+
+use types::Name;
+
+use super::{Consequence, Part, Site};
+use crate::placement::STRAY;
+use crate::verdict::{NodeFacts, Quorum, WITNESS_SILENT, WitnessFacts};
+
+impl Site<'_> {
+    pub(super) fn witness_fails(&self, witness: &WitnessFacts) -> Consequence {
+        let peer = self.facts.peer.as_ref();
+        let reports = peer.and_then(|peer| peer.report.as_ref());
+        let mut nodes = core::iter::once(&self.facts.here).chain(reports);
+        let has_stopped = |node: &&NodeFacts| {
+            let groups = [&node.control, &node.state];
+            groups
+                .iter()
+                .any(|group| matches!(group, Quorum::Stopped { .. }))
+        };
+        let effect = if let Some(node) = nodes.find(has_stopped) {
+            &*format!(
+                "nothing can be agreed on, because a group has stopped on node {}; packets go on",
+                node.name
+            )
+        } else if witness.heard_ago.is_none_or(|ago| ago > WITNESS_SILENT) {
+            "nothing changes: it is not heard now"
+        } else if peer.is_some_and(|peer| peer.heard) {
+            "nothing now; the loss of a node would then cost the quorum"
+        } else {
+            "the configuration is read-only until it is back, or the other node; packets go on"
+        };
+        Consequence {
+            part: Part::Witness(witness.name.clone()),
+            effect: effect.to_owned(),
+            gap: Some(Duration::ZERO),
+            sessions_lost: Some(0),
+        }
+    }
+
+    pub(super) fn link_fails(&self, name: &Name) -> Consequence {
+        let (this, others): (Vec<_>, Vec<_>) =
+            self.facts.links.iter().partition(|link| link.name == *name);
+        let mut others = others.into_iter();
+        let is_last = !others.clone().any(|link| link.up && link.peer_hears_us);
+        if is_last && self.facts.are_apart() {
+            return self.fabric_fails(name);
+        }
+        let effect = match others.find(|link| link.up && link.peer_hears_us) {
+            _ if this.iter().any(|link| !link.up) => {
+                "nothing changes: nothing is heard on it now".to_owned()
+            }
+            Some(other) => format!("nothing: {} carries the heartbeats", other.name),
+            None => "the nodes hear each other by VRRP only: a dead node is replaced more slowly, and none gives its role \
+                     away"
+                .to_owned(),
+        };
+        Consequence {
+            part: Part::HaLink(name.clone()),
+            effect,
+            gap: Some(Duration::ZERO),
+            sessions_lost: Some(0),
+        }
+    }
+
+    /// The last HA link, while redundancy groups are apart.
+    fn fabric_fails(&self, name: &Name) -> Consequence {
+        let Site { timers, .. } = self;
+        Consequence {
+            part: Part::HaLink(name.clone()),
+            effect: "packets between groups cannot cross until all groups are on the node that has the first one".to_owned(),
+            gap: Some(STRAY.max(timers.advertisement * 2) + timers.skew),
+            sessions_lost: None,
+        }
+    }
+}

@@ -1,0 +1,24 @@
+//! Several groups, and no fabric between them.
+
+use super::*;
+
+#[test]
+fn a_group_that_is_cut_off_from_the_first_one_follows_it_and_does_not_insist() {
+    let stray = Facts {
+        company: Company::Lost,
+        theirs: None,
+        successor: Successor::Nobody,
+        ..facts()
+    };
+    let mut placement = Placement::default();
+    let outlooks = [0, 9_000, 10_000].map(|at| look(&mut placement, Policy::Never, &stray, at));
+    assert_eq!(
+        outlooks,
+        [Outlook::Joins, Outlook::IsStranded, Outlook::Joins]
+    );
+    let heard = Facts {
+        theirs: Some(cut_off(110)),
+        ..stray
+    };
+    assert_eq!(later(heard), Outlook::IsStranded);
+}

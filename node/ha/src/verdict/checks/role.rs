@@ -1,0 +1,90 @@
+//! Who has the role, and who could take it: asked of each redundancy group.
+
+use super::node;
+use crate::readiness::NodeRole;
+use crate::verdict::{Check, Failed, PairFacts, Verdict};
+
+/// Makes a check of the router's only group, or of each of several, which is named then.
+pub(super) fn of_each_group(
+    facts: &PairFacts,
+    failed: &mut Vec<Failed>,
+    check: fn(&PairFacts, &mut Vec<Failed>),
+) {
+    if facts.groups.is_empty() {
+        check(facts, failed);
+    }
+    for group in &facts.groups {
+        let mut found = Vec::new();
+        check(&facts.of_group(group), &mut found);
+        failed.extend(found.into_iter().map(|found| Failed {
+            found: format!("redundancy-group {}: {}", group.name, found.found),
+            ..found
+        }));
+    }
+}
+
+pub(super) fn roles(facts: &PairFacts, failed: &mut Vec<Failed>) {
+    let here = facts.here.active;
+    let peer = facts.peer.as_ref();
+    let there = peer.and_then(|peer| peer.active);
+    match (here, there) {
+        (Some(here), Some(there)) => failed.push(Failed {
+            may_go: false,
+            check: Check::Roles,
+            verdict: Verdict::SplitBrain,
+            found: format!("both nodes are active, under the epochs {here} and {there}"),
+            next_step: "one of them gives way as soon as both hear each other: look for what \
+                        separates the nodes on the shared interfaces"
+                .to_owned(),
+        }),
+        (None, None) if peer.is_none_or(|peer| peer.heard) => failed.push(Failed {
+            may_go: false,
+            check: Check::Roles,
+            verdict: Verdict::Unprotected,
+            found: "no node is active".to_owned(),
+            next_step:
+                "see show vrrp: no node has the role without a single shared interface that is up, nor while another \
+                 router has it, such as a node that was removed from this cluster and runs on"
+                    .to_owned(),
+        }),
+        // Silent, the peer may be active: that is the next check's business.
+        (Some(_), None) | (None, Some(_) | None) => {}
+    }
+}
+
+/// The one that is not active.
+pub(super) fn standby(facts: &PairFacts, failed: &mut Vec<Failed>) {
+    let report = facts.peer.as_ref().and_then(|peer| peer.report.as_ref());
+    let standby = if facts.here.active.is_some() {
+        report
+    } else {
+        Some(&facts.here)
+    };
+    let Some(standby) = standby.filter(|node| node.active.is_none()) else {
+        return;
+    };
+    let verdict = match standby.role {
+        NodeRole::StandbyReady | NodeRole::Active => return,
+        NodeRole::Syncing | NodeRole::StandbyNotReady => Verdict::Degraded,
+        NodeRole::Joining | NodeRole::Isolated | NodeRole::Failed => Verdict::Unprotected,
+    };
+    failed.push(Failed {
+        may_go: false,
+        check: Check::Standby,
+        verdict,
+        found: format!("node {} is {}", standby.name, standby.role),
+        next_step: if facts.here.active.is_some() {
+            format!("see show ha on node {} for its own reasons", standby.name)
+        } else {
+            "the reasons stand below".to_owned()
+        },
+    });
+}
+
+/// Links that either node uses on the other one.
+pub(super) fn lent(facts: &PairFacts, failed: &mut Vec<Failed>) {
+    if let Some(there) = facts.peer.as_ref().and_then(|peer| peer.report.as_ref()) {
+        node::lent([&facts.here, there], failed);
+        node::lent([there, &facts.here], failed);
+    }
+}

@@ -1,0 +1,76 @@
+//! What the verdict needs of each redundancy group.
+
+use std::sync::Arc;
+
+use ha::verdict::{GroupFacts, Untried};
+use types::Name;
+use vrrp::{GroupStatus, MemberStatus};
+
+use super::pair::claimed;
+use super::{Watchman, drill};
+use crate::handover::Role;
+use crate::plan;
+use crate::site::Peer;
+
+impl Watchman {
+    /// The shared interfaces without a link.
+    pub(super) fn interfaces_down(&self, statuses: &[Arc<GroupStatus>]) -> Vec<Name> {
+        let members = statuses.iter().flat_map(|status| &status.members);
+        self.names(members.filter(|member| !member.link_up))
+    }
+
+    /// Who has which group, where there are several.
+    pub(super) fn groups(&self, statuses: &[Arc<GroupStatus>]) -> Vec<GroupFacts> {
+        let groups = self.roles.several().iter().zip(statuses);
+        let facts = groups.map(|(role, status)| GroupFacts {
+            name: role.name.clone(),
+            interfaces: self.names(status.members.iter()),
+            here: role.gate.role(),
+            there: claimed(status),
+        });
+        facts.collect()
+    }
+
+    /// A node that stands by for a group, if it has done nothing else for longer than the configuration allows.
+    pub(super) fn untried(
+        &self,
+        statuses: &[Arc<GroupStatus>],
+        peer: Option<&Peer>,
+    ) -> Option<Untried> {
+        let mut groups = self.roles.iter().zip(statuses);
+        groups.find_map(|(role, status)| self.untried_in(role, status, peer))
+    }
+
+    fn untried_in(
+        &self,
+        role: &Role,
+        status: &GroupStatus,
+        peer: Option<&Peer>,
+    ) -> Option<Untried> {
+        let standby = match (role.gate.role(), claimed(status)) {
+            (Some(_), None) => peer.map(|peer| (peer.id, peer.name.as_str()))?,
+            (None, Some(_)) => (self.site.id, self.site.node.as_str()),
+            (Some(_), Some(_)) | (None, None) => return None,
+        };
+        let running = self.running.borrow();
+        let (router, _) = plan::locate(&running.valid, &self.site.router, &self.site.node).ok()?;
+        let interval = role.configured(router)?.drill_interval?;
+        let state = self.cluster.control.state();
+        let group = self.roles.label(role);
+        let now = self.clock.unix_millis();
+        drill::untried(&state, group.as_deref(), standby, interval, now)
+    }
+
+    /// The interfaces of these virtual routers, by the names that both nodes have for them.
+    fn names<'a>(&self, members: impl Iterator<Item = &'a MemberStatus>) -> Vec<Name> {
+        let interfaces = self.data_plane.interfaces();
+        let name = |member: &MemberStatus| {
+            let found = interfaces.iter().find(|found| found.giid == member.giid);
+            found.map_or_else(|| member.device.as_str().into(), |found| found.name.clone())
+        };
+        let mut names: Vec<_> = members.map(name).collect();
+        // Once for both families.
+        names.dedup();
+        names
+    }
+}

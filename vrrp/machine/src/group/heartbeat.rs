@@ -1,0 +1,46 @@
+//! What the peer says on the HA links, and its silence there.
+
+use types::{Instant, PeerState};
+
+use super::action::Action;
+use super::event::PeerClaim;
+use super::peer::Hearing;
+use super::{Group, Role};
+
+impl Group {
+    pub(super) fn heartbeat(&mut self, claim: PeerClaim, now: Instant) -> Vec<Action> {
+        if claim.node == self.plan.node {
+            return Vec::new();
+        }
+        let was_active = self.peer.claimed_active();
+        self.peer.hearing = Hearing::Audible(claim);
+        if claim.state == PeerState::Active {
+            self.active_heard_at = Some(now);
+        }
+        match self.role {
+            Role::Initialize => {
+                self.highest = self.highest.max(claim.epoch);
+                Vec::new()
+            }
+            Role::Backup(_) => {
+                self.highest = self.highest.max(claim.epoch);
+                self.heartbeat_as_backup(claim, was_active, now)
+            }
+            Role::Active { epoch } => self.heartbeat_as_active(claim, epoch, now),
+        }
+    }
+
+    pub(super) fn peer_silent(&mut self, now: Instant) -> Vec<Action> {
+        let Some(claim) = self.peer.audible() else {
+            return Vec::new();
+        };
+        self.peer.hearing = Hearing::Silent(claim);
+        self.peer.in_conflict = false;
+        match self.role {
+            Role::Initialize => Vec::new(),
+            Role::Backup(_) => self.peer_silent_as_backup(claim, now),
+            // Nobody is left for whom it could play dead.
+            Role::Active { .. } => self.speak_again(),
+        }
+    }
+}
