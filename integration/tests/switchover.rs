@@ -3,7 +3,7 @@
 mod support;
 
 use std::net::SocketAddr;
-use std::process::ExitCode;
+use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -35,6 +35,14 @@ const CASES: &[(&str, Case)] = &[
         who_plays_dead_is_replaced_and_nothing_is_lost,
     ),
     (
+        "who_feigns_a_lost_link_is_replaced_and_the_report_is_kept",
+        who_feigns_a_lost_link_is_replaced_and_the_report_is_kept,
+    ),
+    (
+        "a_drill_that_costs_packets_is_aborted_and_alarmed",
+        a_drill_that_costs_packets_is_aborted_and_alarmed,
+    ),
+    (
         "maintenance_keeps_the_role_away_but_not_from_the_last_node",
         maintenance_keeps_the_role_away_but_not_from_the_last_node,
     ),
@@ -48,6 +56,8 @@ fn main() -> ExitCode {
     harness::main(CASES)
 }
 
+/// The traffic of a test is as uneven as the machine that makes it.
+const DRILL: [&str; 5] = ["request", "ha", "drill", "--loss-limit", "85"];
 const SWITCHOVER: [&str; 3] = ["request", "ha", "switchover"];
 /// A busy machine loses a packet of a thousand a second now and then; a gap would lose dozens.
 const STRAYS: u64 = 5;
@@ -108,7 +118,7 @@ fn packets_pass_while_the_role_moves_on_request(sandbox: &Sandbox) -> Result<()>
 
 fn a_drill_brings_the_role_back(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active, load, probe) = under_load(sandbox)?;
-    let told = pair.tell(active, &["request", "ha", "drill"])?;
+    let told = pair.tell(active, &DRILL)?;
     told.did(&format!("node {} has it again", active.name()))?;
     ensure!(pair.ready()? == active);
     load.everything_goes_on()?;
@@ -118,7 +128,7 @@ fn a_drill_brings_the_role_back(sandbox: &Sandbox) -> Result<()> {
 
 fn who_plays_dead_is_replaced_and_nothing_is_lost(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active, load, probe) = under_load(sandbox)?;
-    let order = ["request", "ha", "drill", "--kind", "node"];
+    let order = [&DRILL[..], &["--kind", "node"]].concat();
     let told = pair.tell(active, &order)?;
     told.did("so long nobody would have forwarded")?;
     ensure!(pair.ready()? == active);
@@ -129,6 +139,62 @@ fn who_plays_dead_is_replaced_and_nothing_is_lost(sandbox: &Sandbox) -> Result<(
     );
     load.everything_goes_on()?;
     nothing_was_missed(probe)?;
+    load.stop_unharmed()
+}
+
+/// The newest report of a drill, once `side` has it.
+fn report(pair: &Pair, side: Side) -> Result<Value> {
+    wait::until("the report of the drill", || {
+        Ok(pair.show(side, "ha history")?.pointer("/drills/0").cloned())
+    })
+}
+
+fn who_feigns_a_lost_link_is_replaced_and_the_report_is_kept(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active, load, probe) = under_load(sandbox)?;
+    let order = |interface| {
+        let link = ["--kind", "link", "--interface", interface];
+        pair.tell(active, &[&DRILL[..], &link].concat())
+    };
+    order("dmz")?.is(1, &["it has lan, wan"])?;
+    order("wan")?.did("said that its link on wan was down")?;
+    ensure!(pair.ready()? == active);
+    let report = report(&pair, active.other())?;
+    let told = ["/kind", "/outcome"].map(|at| report.pointer(at).and_then(Value::as_str));
+    ensure!(told == [Some("link wan"), Some("passed")], "{report}");
+    ensure!(
+        report.get("loss_percent").is_some_and(Value::is_u64),
+        "{report}"
+    );
+    load.everything_goes_on()?;
+    nothing_was_missed(probe)?;
+    load.stop_unharmed()
+}
+
+fn a_drill_that_costs_packets_is_aborted_and_alarmed(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active, load, _probe) = under_load(sandbox)?;
+    let standby = active.other();
+    let socket = pair.socket(active).display().to_string();
+    let mut order = pair.client(&[&DRILL[..], &["--socket", &socket]].concat());
+    let mut operator = order.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+    let lent = pair.active(standby);
+    // It is watched although nobody waits for it.
+    operator.kill()?;
+    operator.wait()?;
+    lent?;
+    let port = pair.network.node(standby).wan.clone();
+    pair.network.cut(standby, &port, Cut::Silent)?;
+
+    let report = report(&pair, active)?;
+    let finding = report.get("finding").and_then(Value::as_str);
+    let is_recalled = finding.is_some_and(|it| it.contains("on wan") && it.contains("called back"));
+    ensure!(
+        is_recalled && report.get("outcome") == Some(&"failed".into()),
+        "{report}"
+    );
+    load.everything_goes_on()?;
+    pair.network.restore(standby, &port)?;
+    let view = pair.verdict(active, "degraded")?.to_string();
+    ensure!(view.contains("the last drill of node"), "{view}");
     load.stop_unharmed()
 }
 

@@ -6,9 +6,10 @@
 use std::time::Duration;
 
 use config::valid::{RedundancyGroup, Router};
+use ha::placement::Wish;
 use ha::verdict::{Check, Failed, Verdict};
 use runtime::Clock;
-use types::{EpochGate, GroupId, Instant, Name, NodeId, Parting, PeerState};
+use types::{EpochGate, Giid, GroupId, Instant, Name, NodeId, Parting, PeerState};
 use vrrp::{GroupState, GroupStatus, Handover, PeerStatus};
 
 use crate::plan;
@@ -121,6 +122,28 @@ impl Role {
     /// Whether it is this node's.
     pub(crate) fn is_ours(&self) -> bool {
         self.gate.role().is_some()
+    }
+
+    /// Whether the other node wants back what this one has, now or soon.
+    pub(crate) fn is_lent(&self) -> bool {
+        let status = self.redundancy.status();
+        let had_for = status
+            .last_transition
+            .map(|last| self.clock.now() - last.decided_at);
+        let parting = status.peer.and_then(|peer| peer.parting);
+        let wish = Wish::told_by(parting, had_for.unwrap_or_default());
+        matches!(wish, Wish::HereForNow | Wish::Back | Wish::Recalled)
+    }
+
+    /// Behaves as if `interface` had no link, and looks for at most `patience` whether the other node takes over.
+    pub(crate) async fn feign_link_loss(
+        &self,
+        interface: Giid,
+        begun: Instant,
+        patience: Duration,
+    ) -> Outcome {
+        self.redundancy.feign_link_loss(interface);
+        self.watch(begun, patience, |_| true).await
     }
 
     /// Gives the role away, and looks for at most `patience` what becomes of it.

@@ -22,6 +22,7 @@ use tokio::sync::watch;
 use types::{Instant, Name, Revision};
 
 use crate::drift::DriftStatus;
+use crate::drill::tally;
 use crate::notice;
 use crate::roles::Roles;
 use crate::running::Running;
@@ -132,14 +133,14 @@ impl Watchman {
         loop {
             let now = self.clock.now();
             let (verdict, facts) = self.look(&mut memory);
-            if memory.is_news(&facts) {
-                // Whoever has the role decides by it.
-                notice::post(
-                    &self.cluster.state,
-                    pair::report(facts.clone(), &self.drift.borrow()),
-                );
+            let is_metered = now - metered >= METERED;
+            // Whoever has the role decides by what is news.
+            if memory.is_news(&facts) || is_metered || self.is_tried() {
+                let tally = tally(&self.data_plane, self.clock);
+                let report = pair::report(facts, &self.drift.borrow(), tally);
+                notice::post(&self.cluster.state, report);
             }
-            if now - metered >= METERED {
+            if is_metered {
                 memory.damaged_stores = raft::damaged_stores(&self.data_directory);
                 let (processors, opened) = (
                     self.data_plane.processors(),
@@ -147,8 +148,6 @@ impl Watchman {
                 );
                 self.census
                     .send_replace(meter.sample(now, processors, opened));
-                let report = pair::report(facts, &self.drift.borrow());
-                notice::post(&self.cluster.state, report);
                 metered = now;
             }
             self.report(&verdict);

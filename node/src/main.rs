@@ -15,6 +15,7 @@ mod chronicle;
 mod coverage;
 mod devices;
 mod drift;
+mod drill;
 mod film;
 mod handover;
 mod health;

@@ -8,6 +8,7 @@
 //! through the port [`ports::Node`], and [`view`] turns what other crates keep into replies.
 
 mod door;
+mod drill;
 mod members;
 mod place;
 pub mod ports;

@@ -147,15 +147,24 @@ pub struct Drill {
     pub kind: DrillKind,
     /// With this redundancy group; `None` for the only one that the node is active for.
     pub group: Option<String>,
+    /// It is aborted when an interface lacks more than so many of a hundred packets; 100 for never.
+    pub loss_limit_percent: u8,
+}
+
+impl Drill {
+    /// Traffic varies by itself: a node that cannot serve lacks far more.
+    pub const LOSS_LIMIT_PERCENT: u8 = 50;
 }
 
 /// How the other node comes by the role in a drill.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq)]
 pub enum DrillKind {
     /// It is given.
     Switchover,
     /// As from a dead node.
     NodeFailure,
+    /// As from a node that has lost the link of this interface; `None` for the group's first one.
+    LinkFailure(Option<String>),
 }
 
 /// How an operator ends the lack of a quorum.

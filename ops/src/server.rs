@@ -26,9 +26,7 @@ use types::{MAX_CONFIGURATION_BYTES, Revision};
 use crate::door;
 use crate::members::MembersApi;
 use crate::place::Place;
-use crate::ports::{
-    Answer, Commit, Drill, DrillKind, GoOn, Maintain, Node, SwitchOver, Unanswered,
-};
+use crate::ports::{Answer, Commit, GoOn, Maintain, Node, SwitchOver, Unanswered};
 use crate::refusal;
 use crate::socket::{self, ServeError};
 use crate::stats::Selection;
@@ -43,7 +41,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const ORDER_PATIENCE: Duration = Duration::from_secs(12);
 
 /// Longest that a drill may take: the other node notices that this one is silent, has the role for ten seconds, and gives it back.
-const DRILL_PATIENCE: Duration = Duration::from_secs(28);
+const DRILL_PATIENCE: Duration = Duration::from_secs(29);
 
 /// Largest request: a configuration, and room for what surrounds it.
 const LARGEST_REQUEST: usize = MAX_CONFIGURATION_BYTES + 64 * 1024;
@@ -331,13 +329,9 @@ impl Operator for Api {
     }
 
     async fn drill(&self, request: Request<DrillRequest>) -> Result<Response<DrillReply>, Status> {
-        let kind = if request.get_ref().plays_dead {
-            DrillKind::NodeFailure
-        } else {
-            DrillKind::Switchover
-        };
-        let group = request.get_ref().group.clone();
-        let asked = self.node()?.drill(Drill { kind, group }, caller(&request));
+        let by = caller(&request);
+        let order = crate::drill::order(request.into_inner()).map_err(Status::invalid_argument)?;
+        let asked = self.node()?.drill(order, by);
         self.answer_within(DRILL_PATIENCE, asked).await
     }
 

@@ -199,6 +199,7 @@ impl Group for ControlGroup {
             | ControlOutcome::SurvivalRecorded
             | ControlOutcome::RoleChangeRecorded
             | ControlOutcome::MaintenanceKnown
+            | ControlOutcome::DrillRecorded
             | ControlOutcome::Members(
                 MembersOutcome::TokenAdded
                 | MembersOutcome::TokensRevoked { .. }

@@ -6,7 +6,9 @@
 
 mod act;
 mod devices;
+mod feint;
 mod orders;
+mod snapshot;
 mod tracking;
 
 use std::collections::VecDeque;
@@ -22,7 +24,7 @@ use nix::sys::time::TimeSpec;
 use runtime::scheduling::{run_in_real_time, run_in_short_slices};
 use runtime::{Clock, Outlet, Shutdown};
 use types::{Epoch, EpochGate, Instant};
-use vrrp_machine::{Event as MachineEvent, Group, Handicap, MemberId, PeerClaim};
+use vrrp_machine::{Cause, Event as MachineEvent, Group, Handicap, MemberId, PeerClaim};
 
 use crate::event::{Event, Transition};
 use crate::ha_links::{self, HaLinks};
@@ -65,6 +67,7 @@ pub(crate) struct Driver {
     /// What the machine knows of them.
     handicap: Handicap,
     in_maintenance: bool,
+    feint: Option<feint::Feint>,
     /// What the members follow.
     followed: Arc<Vec<Placed>>,
     monitor: Monitor,
@@ -78,6 +81,7 @@ pub(crate) struct Driver {
     status: Arc<ArcSwap<GroupStatus>>,
     next_status_at: Instant,
     last_transition: Option<Transition>,
+    last_departure: Option<Cause>,
     last_handover: Option<Handover>,
     conflict_over_at: Option<Instant>,
     transitions: u64,
@@ -110,37 +114,13 @@ impl Driver {
         let scheduling = Scheduling::Normal {
             refusal: "not asked yet".to_owned(),
         };
-        let status = GroupStatus {
-            group: plan.group.clone(),
-            node: plan.node,
-            state: group.state(),
-            is_silent: false,
-            epoch: group.highest_epoch(),
-            priority: plan.priority,
-            effective_priority: group.effective_priority().get(),
-            lost: 0,
-            doubt: Duration::ZERO,
-            preempt: plan.preempt,
-            interval: plan.interval,
-            heartbeat: plan.heartbeat_interval(),
-            last_transition: None,
-            last_handover: None,
-            conflict_over_at: None,
-            transitions: 0,
-            peer: None,
-            members: Vec::new(),
-            neighbors: Vec::new(),
-            links: Vec::new(),
-            scheduling: scheduling.clone(),
-            late: 0,
-            worst_lateness: Duration::ZERO,
-            at: now,
-        };
+        let status = snapshot::first(&plan, &group, scheduling.clone(), now);
         Ok(Self {
             neighbors: Neighbors::new(group.question_interval(), number_of(boot)),
             tracked: Arc::default(),
             handicap: Handicap::default(),
             in_maintenance: false,
+            feint: None,
             followed: orders.members(),
             seen_epoch: plan.initial_epoch,
             plan,
@@ -155,6 +135,7 @@ impl Driver {
             status: Arc::new(ArcSwap::from_pointee(status)),
             next_status_at: now,
             last_transition: None,
+            last_departure: None,
             last_handover: None,
             conflict_over_at: None,
             transitions: 0,
@@ -207,6 +188,7 @@ impl Driver {
         }
         self.drain_members(now);
         self.drain_links(now);
+        self.end_feint_if_over(now);
         self.look_at_neighbors(now);
         self.note_lateness(late, now);
         self.check_links(now);

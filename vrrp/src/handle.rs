@@ -1,12 +1,12 @@
 //! Starting the heartbeat thread, and what the rest of the node may ask of it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU32, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use runtime::{Clock, Outlet, Subsystem};
-use types::{Epoch, EpochGate, NodeId, Parting, PerGroup};
+use types::{Epoch, EpochGate, Giid, NodeId, Parting, PerGroup};
 use vrrp_machine::{AdvertInterval, Group, InvalidGroup, MemberId, Priority};
 
 use crate::driver::{Driver, Outputs};
@@ -50,6 +50,9 @@ pub(crate) struct Orders {
     in_maintenance: AtomicBool,
     announce: AtomicBool,
     play_dead: AtomicBool,
+    /// The number of an interface, or one that none has.
+    feint: AtomicU32,
+    recall: AtomicBool,
     pub(crate) wake: EventFd,
 }
 
@@ -95,6 +98,17 @@ impl Orders {
     /// Whether the peer is to take over as if this node were dead.
     pub(crate) fn take_play_dead(&self) -> bool {
         self.play_dead.swap(false, Ordering::AcqRel)
+    }
+
+    /// The interface whose link is to seem down.
+    pub(crate) fn take_feint(&self) -> Option<Giid> {
+        let number = self.feint.swap(u32::MAX, Ordering::AcqRel);
+        u16::try_from(number).ok().map(Giid)
+    }
+
+    /// Whether a lent role is wanted back.
+    pub(crate) fn take_recall(&self) -> bool {
+        self.recall.swap(false, Ordering::AcqRel)
     }
 
     /// The neighbours that are to be tracked; another list is another `Arc`.
@@ -195,6 +209,23 @@ impl Handle {
         self.wake();
     }
 
+    /// Behaves as if `interface` had lost its carrier until the other node has taken over, for
+    /// [`REHEARSAL`](crate::REHEARSAL) advertisement intervals at most, and forwards meanwhile. A node that is not Active does
+    /// nothing.
+    pub fn feign_link_loss(&self, interface: Giid) {
+        tracing::info!(%interface, "redundancy group is asked to do without a link");
+        self.orders
+            .feint
+            .store(interface.0.into(), Ordering::Release);
+        self.wake();
+    }
+
+    /// Tells the other node that a role which it has for a drill is wanted back now.
+    pub fn recall(&self) {
+        self.orders.recall.store(true, Ordering::Release);
+        self.wake();
+    }
+
     /// The newest snapshot, at most a tenth of a second old.
     pub fn status(&self) -> Arc<GroupStatus> {
         self.status.load_full()
@@ -234,6 +265,8 @@ pub fn start(
         in_maintenance: AtomicBool::new(false),
         announce: AtomicBool::new(false),
         play_dead: AtomicBool::new(false),
+        feint: AtomicU32::new(u32::MAX),
+        recall: AtomicBool::new(false),
         wake: EventFd::from_value_and_flags(0, flags).map_err(thread)?,
     });
     let monitor = Monitor::open().map_err(StartError::Thread)?;

@@ -79,6 +79,8 @@ pub struct GroupStatus {
     pub heartbeat: Duration,
     /// The last change of state.
     pub last_transition: Option<Transition>,
+    /// Why this node left the role last.
+    pub last_departure: Option<vrrp_machine::Cause>,
     /// The last time that this node gave the role away and another one took it.
     pub last_handover: Option<Handover>,
     /// When both nodes were last active at the same time, and no more.

@@ -59,6 +59,8 @@ pub enum Wish {
     HereForNow,
     /// The other node has lent the role for a drill, and wants it back.
     Back,
+    /// It wants it back at once, because packets get lost.
+    Recalled,
 }
 
 impl Wish {
@@ -69,8 +71,10 @@ impl Wish {
             Some(Parting::Drill) if had_for < LENT => Self::HereForNow,
             // Who does not give it back by then has a reason that may hold for hours.
             Some(Parting::Drill) if had_for < LENT + RETURN => Self::Back,
+            Some(Parting::Recall) if had_for < LENT + RETURN => Self::Recalled,
             Some(
                 Parting::Stop
+                | Parting::Recall
                 | Parting::OutOfReach
                 | Parting::Revert
                 | Parting::Apart
@@ -194,10 +198,13 @@ impl Placement {
             return self.unheard(arrival, facts, now);
         };
         self.surpassed_since = None;
-        if facts.wish == Wish::Back
-            && facts.successor >= Successor::Fit
-            && !facts.ours.reaches_more_than(theirs)
-        {
+        let is_due = match facts.wish {
+            Wish::Back => facts.successor >= Successor::Fit,
+            // That it does not hear this node somewhere may be the very fault that the drill has found.
+            Wish::Recalled => facts.successor >= Successor::Able,
+            Wish::Nothing | Wish::Here | Wish::HereForNow => false,
+        };
+        if is_due && !facts.ours.reaches_more_than(theirs) {
             return Outlook::GoesBack;
         }
         if theirs.reaches_more_than(facts.ours) {

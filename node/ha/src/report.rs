@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use types::{Digest, ShardDigest};
 
 use crate::drift::{Equality, Found};
+use crate::drill::Tally;
 use crate::lag::Lag;
 use crate::verdict::NodeFacts;
 
@@ -30,6 +31,8 @@ pub struct Report {
     pub outbound: Direction,
     /// From agreement to its processors.
     pub inbound: Direction,
+    /// What has come in.
+    pub tally: Tally,
 }
 
 /// The agreed table at one place of the log.

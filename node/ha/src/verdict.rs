@@ -358,6 +358,8 @@ pub struct PairFacts {
     pub candidates: Vec<Name>,
     /// The standby, if it has not had the role for too long.
     pub untried: Option<Untried>,
+    /// Nodes whose last drill has failed, each with what was found.
+    pub failed_drills: Vec<(String, String)>,
     /// The redundancy groups, where there are several. Then a node counts as active in the rest if it is for any.
     pub groups: Vec<GroupFacts>,
     /// Packets could not cross between the nodes, as they have to while such groups are apart.

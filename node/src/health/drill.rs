@@ -1,8 +1,8 @@
 //! Whether the standby has had the role lately: a takeover that nobody has tried for long is a hope.
 
 use ha::verdict::Untried;
-use raft_state::ControlState;
-use types::NodeId;
+use raft_state::{ControlState, DrillOutcome, DrillReport, RoleChange};
+use types::{Name, NodeId};
 
 /// Milliseconds.
 const DAY: u64 = 86_400_000;
@@ -19,7 +19,13 @@ pub(super) fn untried(
     let changes = state.role_changes();
     let taken = changes.iter().filter(|change| change.takeover.is_some());
     let taken = taken.filter(|change| group.is_none_or(|group| change.group.as_str() == group));
+    let proves_nothing = |change: &RoleChange| {
+        let mut drills = state.drills().iter();
+        drills
+            .any(|it| it.outcome != DrillOutcome::Passed && it.covers(&change.group, change.epoch))
+    };
     let last = taken
+        .filter(|change| !proves_nothing(change))
         .filter(|change| change.node == standby)
         .map(|change| change.at_unix_ms)
         .max();
@@ -32,9 +38,22 @@ pub(super) fn untried(
     })
 }
 
+/// The last drill of `node` for `group` that proves anything, if it has failed.
+pub(super) fn failed<'a>(
+    state: &'a ControlState,
+    group: &Name,
+    node: NodeId,
+) -> Option<&'a DrillReport> {
+    let mut drills = state.drills().iter().rev();
+    let last = drills.find(|it| {
+        (&it.group, it.tried) == (group, node) && it.outcome != DrillOutcome::Inconclusive
+    });
+    last.filter(|last| last.outcome == DrillOutcome::Failed)
+}
+
 #[cfg(test)]
 mod tests {
-    use raft_state::{ControlCommand, RoleChange, TakeoverPhases};
+    use raft_state::{ControlCommand, TakeoverPhases};
     use types::Epoch;
 
     use super::*;
@@ -74,5 +93,33 @@ mod tests {
         assert_eq!(days(&drilled, 159), None);
         assert_eq!(days(&drilled, 171), Some((41, false)));
         assert_eq!(days(&drilled, 90), None, "a clock was set back");
+    }
+
+    #[test]
+    fn a_failed_drill_is_no_proof_and_stands_until_one_passes() {
+        let mut state = record(&[(A, 100), (B, 130), (A, 130)]);
+        let mut drill = |outcome, epochs| {
+            state.apply(&ControlCommand::RecordDrill(DrillReport {
+                group: "pair".into(),
+                tried: B,
+                epochs,
+                at_unix_ms: 130 * DAY,
+                by: String::new(),
+                kind: String::new(),
+                outcome,
+                finding: String::new(),
+                taken_after_us: None,
+                loss_percent: None,
+            }));
+            let untried = untried(&state, None, (B, "b"), 30, 131 * DAY);
+            (
+                untried.is_some(),
+                failed(&state, &"pair".into(), B).is_some(),
+            )
+        };
+        let (first, later) = ((Epoch(0x101), Epoch(0x301)), (Epoch(0x301), Epoch(0x301)));
+        assert_eq!(drill(DrillOutcome::Failed, first), (true, true));
+        assert!(drill(DrillOutcome::Inconclusive, later).1);
+        assert!(!drill(DrillOutcome::Passed, later).1);
     }
 }

@@ -61,6 +61,26 @@ impl Watchman {
         drill::untried(&state, group.as_deref(), standby, interval, now)
     }
 
+    /// Nodes whose last drill for a group has failed, each with what was found.
+    pub(super) fn failed_drills(&self) -> Vec<(String, String)> {
+        let (state, nodes) = (self.cluster.control.state(), self.site.nodes());
+        let pairs = self
+            .roles
+            .iter()
+            .flat_map(|role| nodes.iter().map(move |node| (role, *node)));
+        let failed = pairs.filter_map(|(role, node)| drill::failed(&state, &role.name, node));
+        failed
+            .map(|report| (self.site.name(report.tried), report.finding.clone()))
+            .collect()
+    }
+
+    /// Whether this node has a role for a drill: then the other one wants to know all the time what comes in here.
+    pub(super) fn is_tried(&self) -> bool {
+        self.roles
+            .iter()
+            .any(|role| role.is_ours() && role.is_lent())
+    }
+
     /// The interfaces of these virtual routers, by the names that both nodes have for them.
     fn names<'a>(&self, members: impl Iterator<Item = &'a MemberStatus>) -> Vec<Name> {
         let interfaces = self.data_plane.interfaces();

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ha::drill::Tally;
 use ha::readiness::{Assessment, Facts};
 use ha::report::Report;
 use ha::verdict::{
@@ -117,6 +118,7 @@ impl Watchman {
         PairFacts {
             maintenance: self.maintenance(),
             untried: self.untried(redundancy, peer.as_ref()),
+            failed_drills: self.failed_drills(),
             groups: self.groups(redundancy),
             lacks_fabric: self
                 .roles
@@ -205,8 +207,9 @@ impl Memory {
 }
 
 /// What this node tells the other one.
-pub(super) fn report(facts: NodeFacts, drift: &DriftStatus) -> Report {
+pub(super) fn report(facts: NodeFacts, drift: &DriftStatus, tally: Tally) -> Report {
     Report {
+        tally,
         facts,
         agreed: drift.agreed,
         programmed: drift.programmed.clone(),

@@ -1,6 +1,6 @@
 //! `show ha history`.
 
-use proto::ops::{HaHistoryReply, Takeover};
+use proto::ops::{DrillReport, HaHistoryReply, Takeover};
 use raft_state::{RoleChange, TakeoverPhases};
 
 use super::Desk;
@@ -11,7 +11,27 @@ impl Desk {
         let changes = state.role_changes().iter().rev();
         HaHistoryReply {
             changes: changes.map(|change| self.role_change(change)).collect(),
+            drills: state
+                .drills()
+                .iter()
+                .rev()
+                .map(|report| self.drill_report(report))
+                .collect(),
             ..HaHistoryReply::default()
+        }
+    }
+
+    fn drill_report(&self, report: &raft_state::DrillReport) -> DrillReport {
+        DrillReport {
+            at_unix_ms: report.at_unix_ms,
+            name: self.site.name(report.tried),
+            group: report.group.to_string(),
+            kind: report.kind.clone(),
+            by: report.by.clone(),
+            outcome: report.outcome.as_str().to_owned(),
+            finding: report.finding.clone(),
+            taken_after_us: report.taken_after_us,
+            loss_percent: report.loss_percent.map(u32::from),
         }
     }
 

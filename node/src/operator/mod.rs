@@ -37,7 +37,7 @@ use proto::ops::{
     RedundancyGroupsReply, Route, SessionsReply, Stat, SwitchoverReply, VersionReply, VrrpReply,
 };
 use raft::Cluster;
-use runtime::Clock;
+use runtime::{Clock, Outlet};
 use tokio::sync::watch;
 use types::Giid;
 
@@ -71,6 +71,7 @@ pub(crate) struct Desk {
     pub(crate) survivor: watch::Receiver<Option<survivor::View>>,
     /// Of each redundancy group, too.
     pub(crate) placements: Vec<watch::Receiver<placing::View>>,
+    pub(crate) drills: Outlet<crate::drill::Job>,
     /// Whoever wants the role to move has it for as long as that takes.
     pub(crate) turn: Arc<tokio::sync::Mutex<()>>,
 }

@@ -26,7 +26,7 @@ const SEEN: Duration = Duration::from_secs(1);
 const NOTHING_SHARED: &str =
     "this router shares no addresses with another node: there is no role to give away";
 const BUSY: &str = "another order or a drill is moving the role just now: try again when 'tandem show ha' says who has it";
-pub(super) const OVERTAKEN: &str =
+const OVERTAKEN: &str =
     "this node stops, and the role went with it: 'tandem show ha' says who has it";
 
 /// A role that can be given away now, and to whom.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ha::Timeline;
 use ha::survivor::Policy;
 use runtime::mailbox::mailbox;
-use runtime::{Mailbox, Subsystem};
+use runtime::{Mailbox, Outlet, Subsystem};
 use tokio::sync::watch;
 use types::Name;
 
@@ -15,6 +15,7 @@ use super::Parts;
 use crate::coverage::Surveyor;
 use crate::devices;
 use crate::drift::{Auditor, DriftStatus};
+use crate::drill::{self, Instructor};
 use crate::handover::Role;
 use crate::health::{Verdict, Watchman};
 use crate::isolation::Scout;
@@ -85,8 +86,22 @@ pub(super) fn start(
         census,
         survivor,
         placements,
+        drills: start_instructor(parts, subsystem),
         turn: Arc::default(),
     }
+}
+
+/// Runs drills; gives the way to order one.
+fn start_instructor(parts: &Parts, subsystem: &mut Subsystem) -> Outlet<drill::Job> {
+    let (orders, jobs) = mailbox(drill::BOUND);
+    let instructor = Instructor {
+        site: parts.site.clone(),
+        clock: parts.clock,
+        cluster: parts.cluster.clone(),
+        data_plane: parts.data_plane.clone(),
+    };
+    subsystem.spawn("drill", instructor.run(jobs, subsystem.shutdown()));
+    orders
 }
 
 /// Follows network devices; gives virtual addresses that the kernel has as well.

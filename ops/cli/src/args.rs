@@ -19,11 +19,11 @@ pub use members::{
     ClusterCommand, HaLinkArg, InitArgs, JoinArgs, Kind, Life, MachineArgs, MembersOptions,
     RemoveArgs, ReplaceArgs, RevokeArgs, TokenArgs,
 };
-pub(crate) use order::DrillKind;
 pub use order::{
     CandidateArgs, ClusterRequest, HaRequest, MaintenanceArgs, RequestCommand, RequestOptions,
     SurviveArgs, SwitchoverArgs,
 };
+pub(crate) use order::{DrillArgs, DrillKind};
 
 /// Where a node listens unless its node.toml says otherwise.
 pub(crate) const DEFAULT_SOCKET: &str = "/var/lib/tandem/tandem.sock";

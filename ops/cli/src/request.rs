@@ -10,7 +10,7 @@ use proto::ops::{
     SwitchoverRequest, ThawClusterRequest,
 };
 
-use crate::args::{ClusterRequest, DrillKind, HaRequest, RequestCommand, Rows};
+use crate::args::{ClusterRequest, DrillArgs, DrillKind, HaRequest, RequestCommand, Rows};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::show::{Page, print, status};
@@ -59,9 +59,7 @@ pub async fn request(command: &RequestCommand) -> Result<Page, Failure> {
             }
         ),
         RequestCommand::Ha(HaRequest::Drill(args)) => {
-            let plays_dead = args.kind == DrillKind::Node;
-            let group = args.group.clone();
-            let mut page = pin!(async { tell!(drill, DrillRequest { plays_dead, group }) });
+            let mut page = pin!(async { tell!(drill, drill(args)) });
             // Whoever is refused hears so at once, and nothing of this. Cancel safe: both are kept, or only wait.
             tokio::select! {
                 page = &mut page => page,
@@ -86,10 +84,20 @@ pub async fn request(command: &RequestCommand) -> Result<Page, Failure> {
     }
 }
 
+fn drill(args: &DrillArgs) -> DrillRequest {
+    DrillRequest {
+        plays_dead: args.kind == DrillKind::Node,
+        group: args.group.clone(),
+        loses_link: args.kind == DrillKind::Link,
+        interface: args.interface.clone(),
+        loss_limit_percent: Some(args.loss_limit),
+    }
+}
+
 /// For whoever waits for the end of a drill.
 const fn meanwhile(kind: DrillKind) -> &'static str {
     match kind {
-        DrillKind::Switchover => "The other node has the role for ten seconds …",
+        DrillKind::Switchover | DrillKind::Link => "The other node has the role for ten seconds …",
         DrillKind::Node => {
             "This node says nothing until the other one takes over, which then has the role for ten seconds …"
         }

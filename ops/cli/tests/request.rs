@@ -81,11 +81,13 @@ async fn a_drill_reports_both_ways() {
     let page = tell("ha drill").await.unwrap();
     let said = "Node a had the role for 10.4 s, and node b has it again.\n\
                 It took it after 0.312 ms, and gave it back within 1.004 ms.\n\
+                Loss was not measured: that takes 50 packets a second.\n\
                 Sessions: 2 before, 3 now.\n";
     assert!(page.out.ends_with(said), "{}", page.out);
     let page = tell("ha drill --kind node").await.unwrap();
     let said = "Node b said nothing, and node a took over after 0.312 ms: so long nobody would have forwarded if node b had died.\n\
                 Packets went on meanwhile. Node a had the role for 10.4 s, and gave it back within 1.004 ms.\n\
+                Loss was not measured: that takes 50 packets a second.\n\
                 Sessions: 2 before, 3 now.\n";
     assert!(page.out.ends_with(said), "{}", page.out);
 }

@@ -235,13 +235,15 @@ pub enum Parting {
     Drill,
     /// The peer has the router's first group, and packets cannot cross between the nodes.
     Apart,
+    /// As for a drill, which has done harm: this node wants it back now.
+    Recall,
 }
 
 impl Parting {
     /// Whether the role is meant for the peer whatever that lacks: whoever gives it for such a reason knows.
     pub const fn is_for_anybody(self) -> bool {
         match self {
-            Self::Order | Self::Stop | Self::Maintenance | Self::Drill => true,
+            Self::Order | Self::Stop | Self::Maintenance | Self::Drill | Self::Recall => true,
             Self::OutOfReach | Self::Revert | Self::Apart => false,
         }
     }

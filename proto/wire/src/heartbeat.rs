@@ -201,6 +201,7 @@ const fn number_of(parting: Parting) -> u8 {
         Parting::Maintenance => 5,
         Parting::Drill => 6,
         Parting::Apart => 7,
+        Parting::Recall => 8,
     }
 }
 
@@ -213,7 +214,8 @@ const fn parting_of(number: u8) -> Result<Parting, DecodeError> {
         5 => Parting::Maintenance,
         6 => Parting::Drill,
         7 => Parting::Apart,
-        0 | 8.. => return Err(DecodeError::Field("parting")),
+        8 => Parting::Recall,
+        0 | 9.. => return Err(DecodeError::Field("parting")),
     })
 }
 

@@ -33,6 +33,7 @@ pub fn run(data: &[u8]) {
     assert_eq!(Notice::decode(&again).unwrap().0, notice.0);
     let judgement = judge(&PairFacts {
         groups: Vec::new(),
+        failed_drills: Vec::new(),
         lacks_fabric: false,
         maintenance: Vec::new(),
         here: facts("a", NodeRole::Active),
@@ -77,6 +78,7 @@ fn report(how: u8, input: &mut Input<'_>) -> Report {
         facts.storage.lacks_room = Some(String::from_utf8_lossy(&input.bytes()).into_owned());
     }
     Report {
+        tally: ha::drill::Tally::default(),
         facts,
         agreed: Agreed {
             generation: input.number(),

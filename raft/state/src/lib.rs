@@ -16,10 +16,10 @@ pub use cluster::{
 };
 pub use control::{
     Candidate, Candidates, CertificateRecord, Certificates, ConfigRecord, ControlCommand,
-    ControlLineage, ControlOutcome, ControlState, Dismissal, DismissalCause, History, Judgement,
-    Lineage, Maintenance, Maintenances, MemberRecord, MemberStanding, Members, MembersCommand,
-    MembersOutcome, Newcomer, PortBlocks, Role, RoleChange, RoleChanges, Standing, Survival,
-    SurvivalReason, Survivals, TakeoverPhases, TokenRecord, TokenRefusal, TokenUse, candidates_of,
-    forgotten, survivals_of, yielding,
+    ControlLineage, ControlOutcome, ControlState, Dismissal, DismissalCause, DrillOutcome,
+    DrillReport, DrillReports, History, Judgement, Lineage, Maintenance, Maintenances,
+    MemberRecord, MemberStanding, Members, MembersCommand, MembersOutcome, Newcomer, PortBlocks,
+    Role, RoleChange, RoleChanges, Standing, Survival, SurvivalReason, Survivals, TakeoverPhases,
+    TokenRecord, TokenRefusal, TokenUse, candidates_of, forgotten, survivals_of, yielding,
 };
 pub use snapshot::{SnapshotError, Versioned};

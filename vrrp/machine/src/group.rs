@@ -78,6 +78,8 @@ pub struct Group {
     weight: Weight,
     /// Others are to take this node for dead.
     silence: Option<Silence>,
+    /// See [`Event::Feint`].
+    is_feint: bool,
     /// The highest epoch that anybody has claimed, as far as this node knows.
     highest: Epoch,
     /// The same of the router's other groups.
@@ -113,6 +115,7 @@ impl Group {
             peer: Peer::new(plan.peer_sources.clone()),
             weight: Weight::of(plan.priority),
             silence: None,
+            is_feint: false,
             highest: plan.initial_epoch,
             elsewhere: Epoch::NONE,
             claimed: Epoch::NONE,
@@ -234,6 +237,11 @@ impl Group {
                 Vec::new()
             }
             Event::PlayDead => self.play_dead(now),
+            Event::Feint(begins) => {
+                self.is_feint = begins;
+                Vec::new()
+            }
+            Event::Recall => self.recall(),
             Event::Release(parting) => {
                 let down = self.plan.interval.active_down_interval(self.plan.priority);
                 // Who is not heard may be dead.

@@ -1,20 +1,17 @@
 //! What the machine wants done, done: the gate first and last, frames and datagrams between, and the
 //! reports once everything has happened.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use nix::poll::ppoll;
 use nix::sys::time::TimeSpec;
 use types::Instant;
-use vrrp_machine::{Action, Event as MachineEvent, MemberId, Priority, Report};
+use vrrp_machine::{Action, Event as MachineEvent, MemberId, Priority, Report, StateName};
 
 use super::Driver;
 use crate::event::{Event, Transition};
-use crate::status::{GroupStatus, Handover, PeerStatus};
+use crate::status::Handover;
 
-/// The snapshot's age at most.
-const STATUS_EVERY: Duration = Duration::from_millis(100);
 /// A resignation is said three times, this far apart: one lost frame must not cost a down interval.
 const RESIGN_AGAIN: Duration = Duration::from_millis(1);
 const RESIGN_COPIES: u32 = 2;
@@ -113,6 +110,9 @@ impl Driver {
                     announced_at: done.announced_at,
                 };
                 self.last_transition = Some(transition);
+                if change.from == StateName::Active {
+                    self.last_departure = Some(change.cause);
+                }
                 self.transitions += 1;
                 self.next_status_at = now;
                 Event::Transition(transition)
@@ -158,48 +158,5 @@ impl Driver {
             self.resign_again(now);
             self.send_heartbeats(now);
         }
-    }
-
-    pub(super) fn publish(&mut self, now: Instant) {
-        self.next_status_at = now + STATUS_EVERY;
-        let routers = self.group.routers().map(|(_, router)| router);
-        self.status.store(Arc::new(GroupStatus {
-            group: self.plan.group.clone(),
-            node: self.plan.node,
-            state: self.group.state(),
-            is_silent: self.group.is_silent(),
-            epoch: self.group.highest_epoch(),
-            priority: self.plan.priority,
-            effective_priority: self.group.effective_priority().get(),
-            lost: self.group.lost(),
-            doubt: self.neighbors.doubt(),
-            preempt: self.plan.preempt,
-            interval: self.plan.interval,
-            heartbeat: self.plan.heartbeat_interval(),
-            last_transition: self.last_transition,
-            last_handover: self.last_handover,
-            conflict_over_at: self.conflict_over_at,
-            transitions: self.transitions,
-            peer: self.peer.map(|claim| PeerStatus {
-                node: claim.node,
-                state: claim.state,
-                epoch: claim.epoch,
-                priority: claim.priority.get(),
-                lost: claim.lost,
-                parting: claim.parting,
-            }),
-            members: self
-                .members
-                .iter()
-                .zip(routers)
-                .map(|(member, router)| member.status(router))
-                .collect(),
-            neighbors: self.neighbors.status(),
-            links: self.links.status(),
-            scheduling: self.scheduling.clone(),
-            late: self.lateness.count,
-            worst_lateness: self.lateness.worst,
-            at: now,
-        }));
     }
 }

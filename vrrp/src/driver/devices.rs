@@ -14,8 +14,9 @@ impl Driver {
     /// so that nothing is sent to a device that is down as well.
     pub(super) fn check_devices(&mut self, now: Instant) {
         let mut changed = Vec::new();
-        for member in &mut self.members {
-            let up = member.port().is_some_and(FramePort::has_device)
+        for (member, plan) in self.members.iter_mut().zip(&self.plan.members) {
+            let up = self.feint.is_none_or(|feint| feint.interface != plan.giid)
+                && member.port().is_some_and(FramePort::has_device)
                 && self.monitor.is_up(member.device());
             if member.look(up) {
                 changed.push((member.id, member.device().to_owned(), member.link_up));

@@ -35,6 +35,12 @@ impl Driver {
                 }
             }
         }
+        if let Some(interface) = self.orders.take_feint() {
+            self.begin_feint(interface, now);
+        }
+        if self.orders.take_recall() {
+            self.give(MachineEvent::Recall, now);
+        }
         if self.orders.take_announce() && self.speaks() {
             for member in self.members.iter_mut().filter(|member| member.link_up) {
                 member.announcer.start(now);

@@ -54,6 +54,7 @@ pub(super) fn failed(facts: &PairFacts) -> Vec<Failed> {
     witness(facts, &mut failed);
     candidates(facts, &mut failed);
     failed.extend(facts.untried.as_ref().map(untried));
+    failed.extend(facts.failed_drills.iter().map(failed_drill));
     let reports = facts.peer.iter().filter_map(|peer| peer.report.as_ref());
     let nodes: Vec<_> = core::iter::once(&facts.here).chain(reports).collect();
     node::stopped(&nodes, &mut failed);
@@ -321,5 +322,17 @@ fn untried(standby: &Untried) -> Failed {
         },
         next_step: "'tandem request ha drill' shows within ten seconds whether it can serve"
             .to_owned(),
+    }
+}
+
+fn failed_drill((name, finding): &(String, String)) -> Failed {
+    Failed {
+        may_go: false,
+        check: Check::Drill,
+        verdict: Verdict::Degraded,
+        found: format!("the last drill of node {name} has failed: {finding}"),
+        next_step:
+            "mend that, and let another drill pass; 'tandem show ha history' has the reports"
+                .to_owned(),
     }
 }

@@ -51,6 +51,7 @@ pub(crate) fn healthy() -> PairFacts {
     };
     PairFacts {
         groups: Vec::new(),
+        failed_drills: Vec::new(),
         lacks_fabric: false,
         maintenance: Vec::new(),
         here: node("a", NodeRole::Active),

@@ -53,12 +53,13 @@ Examples:
     Maintenance(MaintenanceArgs),
     /// Lend the role to the other node for ten seconds, and report how it went.
     ///
-    /// Packets go on all the time. Refused on a node that is not active, and while the other node might not go on with
-    /// everything.
+    /// Packets go on all the time; if too many are missing at the other node, the role is called back at once. Refused on a node
+    /// that is not active, and while the other node might not go on with everything. 'tandem show ha history' keeps the report.
     #[command(after_help = "\
 Examples:
   tandem request ha drill                              is the other node really able to?
   tandem request ha drill --kind node                  and does it notice when this one dies?
+  tandem request ha drill --kind link --interface wan  or loses a link?
   tandem request ha drill --json | jq .taken_after_us")]
     Drill(DrillArgs),
 }
@@ -123,6 +124,12 @@ pub struct DrillArgs {
     /// How the other node comes by the role.
     #[arg(long, value_enum, default_value = "switchover")]
     pub kind: DrillKind,
+    /// With the kind link: the network-interface that seems to be down [default: the first one of the group].
+    #[arg(long, value_name = "NAME")]
+    pub interface: Option<String>,
+    /// Call the role back when an interface of the other node lacks more than this share of the packets that it had here.
+    #[arg(long, value_name = "PERCENT", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=100))]
+    pub loss_limit: u32,
     /// The redundancy group to lend; needed where this node is active for several.
     #[arg(long, value_name = "NAME")]
     pub group: Option<String>,
@@ -138,6 +145,8 @@ pub enum DrillKind {
     Switchover,
     /// This node says nothing any more, and the other one takes over as from a dead one.
     Node,
+    /// This node behaves as if one of its links were down.
+    Link,
 }
 
 /// `tandem request ha switchover`.

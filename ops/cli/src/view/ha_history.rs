@@ -1,6 +1,6 @@
 //! `show ha history`: the role's way through the nodes, the newest change first.
 
-use proto::ops::{HaHistoryReply, RoleChange, Takeover};
+use proto::ops::{DrillReport, HaHistoryReply, RoleChange, Takeover};
 
 use crate::render::{Table, UNKNOWN, micros, moment, or_unknown};
 use crate::view::{Look, View};
@@ -25,8 +25,38 @@ impl View for HaHistoryReply {
         ];
         let mut text = "Phases of a takeover since the other node was last heard\n".to_owned();
         text.push_str(&Table::with_rows(titles, self.changes.iter().map(row)).render(look.rows));
+        if !self.drills.is_empty() {
+            let titles = [
+                "Time",
+                "Tried",
+                "Kind",
+                "By",
+                "Taken after",
+                "Loss",
+                "Outcome",
+            ];
+            text.push_str("\nDrills\n");
+            text.push_str(
+                &Table::with_rows(titles, self.drills.iter().map(drill)).render(look.rows),
+            );
+        }
         text
     }
+}
+
+fn drill(report: &DrillReport) -> [String; 7] {
+    [
+        moment(report.at_unix_ms),
+        format!("{} for {}", report.name, report.group),
+        report.kind.clone(),
+        report.by.clone(),
+        or_unknown(report.taken_after_us.map(micros)),
+        or_unknown(report.loss_percent.map(|loss| format!("{loss} %"))),
+        match report.finding.as_str() {
+            "" => report.outcome.clone(),
+            finding => format!("{}: {finding}", report.outcome),
+        },
+    ]
 }
 
 fn row(change: &RoleChange) -> [String; 11] {

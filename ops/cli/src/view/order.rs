@@ -88,8 +88,20 @@ impl View for DrillReply {
                  It took it after {taken}, and gave it back within {returned}.\n"
             )
         };
+        let why = self
+            .lost_link
+            .as_ref()
+            .map(|link| format!("Node {node} said that its link on {link} was down.\n"));
+        let why = why.unwrap_or_default();
+        let loss = match self.loss_percent {
+            Some(0) => format!("Node {to} got as many packets as node {node} before."),
+            Some(loss) => {
+                format!("Node {to} got up to {loss} % fewer packets than node {node} before.")
+            }
+            None => "Loss was not measured: that takes 50 packets a second.".to_owned(),
+        };
         format!(
-            "{went}Sessions: {sessions_before} before, {sessions_after} now.\n{}",
+            "{why}{went}{loss}\nSessions: {sessions_before} before, {sessions_after} now.\n{}",
             complaints(&self.checks)
         )
     }

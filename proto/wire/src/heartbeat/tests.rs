@@ -19,7 +19,7 @@ fn who_reaches_all_neighbours_says_nothing_about_them() {
     codec.encode(&lost, &mut handicapped);
     assert_eq!(handicapped.strip_prefix(&*whole), Some(&[1, 0x32][..]));
     assert_eq!(codec.decode(&handicapped), Ok(lost));
-    handicapped.push(8);
+    handicapped.push(9);
     let unknown = Err(DecodeError::Field("parting"));
     assert_eq!(codec.decode(&handicapped), unknown);
     handicapped.push(1);
@@ -75,6 +75,7 @@ fn any_parting() -> impl Strategy<Value = Option<Parting>> {
         Just(Parting::OutOfReach),
         Just(Parting::Revert),
         Just(Parting::Apart),
+        Just(Parting::Recall),
         Just(Parting::Maintenance),
         Just(Parting::Drill),
     ])

@@ -66,6 +66,10 @@ impl ControlState {
                 self.maintenances.set(*node, work.as_ref());
                 ControlOutcome::MaintenanceKnown
             }
+            ControlCommand::RecordDrill(report) => {
+                self.drills.record(report);
+                ControlOutcome::DrillRecorded
+            }
             ControlCommand::KeepSurvival(survival) => self.keep_survival(survival),
         }
     }

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use types::{Epoch, Name, NodeId, Revision};
 
 use super::candidate::Candidate;
+use super::drill::DrillReport;
 use super::maintenance::Maintenance;
 use super::members::{MembersCommand, MembersOutcome};
 use super::role_change::RoleChange;
@@ -112,6 +113,8 @@ pub enum ControlCommand {
     },
     /// Keep on record that a node had gone on without the other one, in a lineage that gave way.
     KeepSurvival(Survival),
+    /// Keep how a drill went.
+    RecordDrill(DrillReport),
 }
 
 impl ControlCommand {
@@ -129,6 +132,7 @@ impl ControlCommand {
             | Self::Survived(_)
             | Self::Members(_)
             | Self::RecordRoleChange(_)
+            | Self::RecordDrill(_)
             | Self::Maintain { .. }
             | Self::KeepSurvival(_) => 0,
         }
@@ -148,6 +152,7 @@ impl ControlCommand {
             | Self::DropCandidate { .. }
             | Self::Survived(_)
             | Self::RecordRoleChange(_)
+            | Self::RecordDrill(_)
             | Self::Maintain { .. }
             | Self::KeepSurvival(_)
             | Self::Members(_) => *self = Self::Stripped,
@@ -195,6 +200,7 @@ impl fmt::Display for ControlCommand {
             Self::RecordRoleChange(RoleChange { node, epoch, .. }) => {
                 write!(f, "record what node {node} saw of epoch {epoch}")
             }
+            Self::RecordDrill(report) => write!(f, "record a drill of node {}", report.tried),
             Self::Maintain { node, work } => {
                 let change = if work.is_some() { "begins" } else { "ends" };
                 write!(f, "maintenance of node {node} {change}")
@@ -289,6 +295,8 @@ pub enum ControlOutcome {
     RoleChangeRecorded,
     /// It is known on which nodes somebody works.
     MaintenanceKnown,
+    /// The report of a drill is kept.
+    DrillRecorded,
 }
 
 impl fmt::Display for ControlOutcome {
@@ -322,6 +330,7 @@ impl fmt::Display for ControlOutcome {
             Self::SurvivalRecorded => f.write_str("survival recorded"),
             Self::Members(outcome) => outcome.fmt(f),
             Self::RoleChangeRecorded => f.write_str("role change recorded"),
+            Self::DrillRecorded => f.write_str("drill recorded"),
             Self::MaintenanceKnown => f.write_str("maintenance known"),
             Self::HistoryFull { count } => write!(
                 f,

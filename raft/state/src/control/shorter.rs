@@ -1,4 +1,4 @@
-//! The control group's state as versions 3 to 5 wrote it: without the parts that came later.
+//! The control group's state as versions 3 to 6 wrote it: without the parts that came later.
 
 use super::state::ControlState;
 use crate::snapshot::SnapshotError;
@@ -8,12 +8,12 @@ use crate::snapshot::SnapshotError;
 pub(super) fn decode(version: u8, content: &[u8]) -> Option<Result<ControlState, SnapshotError>> {
     const NOTHING: u8 = 0;
     let missing: &[u8] = match version {
-        // Changes of roles, maintenance, and who gave way.
-        3 => &[NOTHING; 3],
-        // Maintenance, and who gave way.
-        4 => &[NOTHING; 2],
-        // Who gave way.
-        5 => &[NOTHING],
+        // Changes of roles, maintenance, who gave way, and drills.
+        3 => &[NOTHING; 4],
+        // The last three of these.
+        4 => &[NOTHING; 3],
+        5 => &[NOTHING; 2],
+        6 => &[NOTHING],
         _ => return None,
     };
     let whole = [content, missing].concat();
@@ -38,7 +38,7 @@ mod tests {
             at_unix_ms: 9,
         });
         let mut written = state.encode().unwrap();
-        for version in [5, 4, 3] {
+        for version in [6, 5, 4, 3] {
             assert_eq!(written.pop(), Some(0), "there is none");
             written[0] = version;
             assert_eq!(ControlState::decode(&written), Ok(state.clone()));

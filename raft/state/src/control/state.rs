@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use types::{Epoch, Name, NodeId, Revision};
 
 use super::candidate::Candidates;
+use super::drill::DrillReports;
 use super::history::History;
 use super::maintenance::Maintenances;
 use super::members::Members;
@@ -90,6 +91,7 @@ pub struct ControlState {
     pub(super) role_changes: Sealed<RoleChanges>,
     pub(super) maintenances: Maintenances,
     pub(super) given_way: Survivals,
+    pub(super) drills: DrillReports,
 }
 
 impl ControlState {
@@ -129,6 +131,11 @@ impl ControlState {
     /// Who took the roles and who left them.
     pub fn role_changes(&self) -> &RoleChanges {
         &self.role_changes
+    }
+
+    /// How the last drills went.
+    pub const fn drills(&self) -> &DrillReports {
+        &self.drills
     }
 
     /// Which nodes somebody works on.
@@ -218,6 +225,7 @@ impl ControlState {
             role_changes,
             maintenances,
             given_way,
+            drills,
         } = self;
         let blocks = port_blocks.iter();
         let blocks: Vec<_> = blocks
@@ -234,12 +242,13 @@ impl ControlState {
             role_changes.digest(),
             maintenances,
             given_way,
+            drills,
         ))
     }
 }
 
 impl Versioned for ControlState {
-    const VERSION: u8 = 6;
+    const VERSION: u8 = 7;
 
     fn convert(version: u8, content: &[u8]) -> Option<Result<Self, SnapshotError>> {
         match version {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use types::Name;
 
 use super::candidate::Candidates;
+use super::drill::DrillReports;
 use super::history::History;
 use super::maintenance::Maintenances;
 use super::members::Members;
@@ -40,6 +41,7 @@ pub(super) fn decode(content: &[u8]) -> Result<ControlState, SnapshotError> {
         role_changes: Sealed::default(),
         maintenances: Maintenances::default(),
         given_way: Survivals::default(),
+        drills: DrillReports::default(),
     })
 }
 

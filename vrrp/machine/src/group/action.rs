@@ -170,7 +170,7 @@ impl fmt::Display for Cause {
                     Some(Parting::OutOfReach) => ": this node reaches more",
                     Some(Parting::Revert) => ": the role belongs here",
                     Some(Parting::Maintenance) => ": somebody works on it",
-                    Some(Parting::Drill) => " for a drill",
+                    Some(Parting::Drill | Parting::Recall) => " for a drill",
                     Some(Parting::Apart) => ": the fabric is lost, and the first group is here",
                 })
             }
@@ -186,7 +186,7 @@ impl fmt::Display for Cause {
             }
             Self::Release(Parting::Revert) => f.write_str("the role belongs to the peer"),
             Self::Release(Parting::Maintenance) => f.write_str("maintenance of this node"),
-            Self::Release(Parting::Drill) => f.write_str("a drill"),
+            Self::Release(Parting::Drill | Parting::Recall) => f.write_str("a drill"),
             Self::Release(Parting::Apart) => {
                 f.write_str("the fabric is lost, and the peer has the first group")
             }

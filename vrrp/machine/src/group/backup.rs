@@ -61,7 +61,7 @@ pub(super) struct Backup {
     /// Not before, whatever happens.
     hold_until: Instant,
     /// What the peer hears meanwhile: that the role is offered, or that we leave.
-    told: PeerState,
+    pub(super) told: PeerState,
     /// Why this node has given the role away, unless it has lost it otherwise.
     pub(super) parting: Option<Parting>,
     /// We still forward.

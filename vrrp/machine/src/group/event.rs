@@ -140,6 +140,10 @@ pub enum Event {
     OtherGroupsEpoch(Epoch),
     /// The peer is to take over as if this node were dead.
     PlayDead,
+    /// Links that are said to be down from now on are so for a drill, or no longer: packets still pass there.
+    Feint(bool),
+    /// A role that was lent for a drill is wanted back now.
+    Recall,
     /// The role is handed over.
     Release(Parting),
     /// Tracked neighbours answer no longer, or again.

@@ -48,7 +48,7 @@ impl Group {
             Role::Initialize => Vec::new(),
             Role::Backup(mut backup) => {
                 let mut actions = Vec::new();
-                if backup.lingers() && !self.has_link() {
+                if backup.lingers() && !self.has_link() && !self.is_feint {
                     backup.stop_lingering();
                     self.role = Role::Backup(backup);
                     actions.push(Action::CloseGate);
@@ -56,6 +56,7 @@ impl Group {
                 actions.extend(self.tell_if_other_than(from, cause, now));
                 actions
             }
+            Role::Active { .. } if self.is_feint => self.lend_for_a_link(now),
             Role::Active { .. } if !self.has_link() => self.step_down(cause, now),
             Role::Active { .. } if self.is_unsurpassed() => vec![Action::Heartbeat],
             Role::Active { .. } => {
@@ -67,7 +68,7 @@ impl Group {
     }
 
     /// Whether the peer is heard, and has no more links than this node or is not ready.
-    fn is_unsurpassed(&self) -> bool {
+    pub(super) fn is_unsurpassed(&self) -> bool {
         self.peer.audible().is_some_and(|claim| {
             let is_ready = matches!(claim.state, PeerState::Backup | PeerState::Fault);
             !is_ready || claim.links_down() >= self.links_down()

@@ -7,6 +7,9 @@
 //! ```
 //! The peer cannot tell the difference, and takes over as it would from a dead node. So the silence lasts as long as nobody
 //! would have forwarded, and no packet is lost by it.
+//!
+//! The loss of a link is rehearsed in the same spirit: its virtual routers fall silent, heartbeats say that it is down, and what
+//! comes there is forwarded until the other node has the role.
 
 use types::{Instant, Parting, PeerState};
 
@@ -54,6 +57,30 @@ impl Group {
             }
             PeerState::Initialize | PeerState::Released => false,
         })
+    }
+
+    /// A link is said to be down. The role is offered as it would be then, and wanted back as after any drill.
+    pub(super) fn lend_for_a_link(&mut self, now: Instant) -> Vec<Action> {
+        if self.is_unsurpassed() {
+            return vec![Action::Heartbeat];
+        }
+        let down = self.plan.interval.active_down_interval(self.plan.priority);
+        let actions = self.hand_over(Cause::Release(Parting::Drill), now + down, now);
+        if let Role::Backup(backup) = &mut self.role {
+            backup.told = PeerState::Released;
+        }
+        actions
+    }
+
+    /// The peer hears at once that a drill is over.
+    pub(super) fn recall(&mut self) -> Vec<Action> {
+        match &mut self.role {
+            Role::Backup(backup) if backup.parting == Some(Parting::Drill) => {
+                backup.parting = Some(Parting::Recall);
+                vec![Action::Heartbeat]
+            }
+            Role::Initialize | Role::Backup(_) | Role::Active { .. } => Vec::new(),
+        }
     }
 
     /// What of `actions` a dead node would have done. A silence ends with the role.

@@ -7,6 +7,7 @@
     reason = "tests"
 )]
 
+mod drill;
 mod faults;
 mod handover;
 mod links;

@@ -161,3 +161,18 @@ fn a_node_that_is_cut_off_offers_the_role_however_often_it_went_back() {
     let offered = look(&mut placement, Policy::Immediate, &cut_off, 62_000);
     assert_eq!(offered, Outlook::IsOffered);
 }
+
+#[test]
+fn a_role_that_is_recalled_goes_back_to_a_node_that_misses_advertisements() {
+    let look = |wish| {
+        let facts = Facts {
+            wish,
+            successor: Successor::Able,
+            ..facts()
+        };
+        let now = Instant::START + Duration::from_secs(1);
+        Placement::default().look((Policy::Never, Duration::ZERO), &facts, now)
+    };
+    assert_eq!(look(Wish::Recalled), Outlook::GoesBack);
+    assert_ne!(look(Wish::Back), Outlook::GoesBack);
+}

@@ -1,0 +1,57 @@
+//! A request for a drill, as an order that makes sense.
+
+use proto::ops::DrillRequest;
+
+use crate::ports::{Drill, DrillKind};
+
+/// The error says what is wrong with it.
+pub(crate) fn order(request: DrillRequest) -> Result<Drill, &'static str> {
+    let kind = match (request.plays_dead, request.loses_link, request.interface) {
+        (false, false, None) => DrillKind::Switchover,
+        (true, false, None) => DrillKind::NodeFailure,
+        (false, true, interface) => DrillKind::LinkFailure(interface),
+        (true, true, _) => return Err("a drill is of a node or of a link, not of both"),
+        (_, false, Some(_)) => return Err("only a drill of the kind 'link' names an interface"),
+    };
+    let limit = request
+        .loss_limit_percent
+        .map_or(Ok(Drill::LOSS_LIMIT_PERCENT), u8::try_from);
+    let limit = limit.ok().filter(|limit| (1..=100).contains(limit));
+    Ok(Drill {
+        kind,
+        group: request.group,
+        loss_limit_percent: limit.ok_or("the limit of a drill's loss is 1 to 100 percent")?,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_contradicts_itself_or_is_no_percentage_is_refused() {
+        let usual = DrillRequest::default;
+        assert_eq!(order(usual()).map(|it| it.loss_limit_percent), Ok(50));
+        for request in [
+            DrillRequest {
+                plays_dead: true,
+                loses_link: true,
+                ..usual()
+            },
+            DrillRequest {
+                interface: Some("wan".to_owned()),
+                ..usual()
+            },
+            DrillRequest {
+                loss_limit_percent: Some(0),
+                ..usual()
+            },
+            DrillRequest {
+                loss_limit_percent: Some(356),
+                ..usual()
+            },
+        ] {
+            assert!(order(request.clone()).is_err(), "{request:?}");
+        }
+    }
+}

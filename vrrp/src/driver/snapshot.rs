@@ -1,0 +1,96 @@
+//! What the rest of the node sees of the thread.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use types::Instant;
+use vrrp_machine::Group;
+
+use super::Driver;
+use crate::plan::GroupPlan;
+use crate::status::{GroupStatus, PeerStatus, Scheduling};
+
+/// The snapshot's age at most.
+const STATUS_EVERY: Duration = Duration::from_millis(100);
+
+/// Before the thread runs.
+pub(super) fn first(
+    plan: &GroupPlan,
+    group: &Group,
+    scheduling: Scheduling,
+    now: Instant,
+) -> GroupStatus {
+    GroupStatus {
+        group: plan.group.clone(),
+        node: plan.node,
+        state: group.state(),
+        is_silent: false,
+        epoch: group.highest_epoch(),
+        priority: plan.priority,
+        effective_priority: group.effective_priority().get(),
+        lost: 0,
+        doubt: Duration::ZERO,
+        preempt: plan.preempt,
+        interval: plan.interval,
+        heartbeat: plan.heartbeat_interval(),
+        last_transition: None,
+        last_departure: None,
+        last_handover: None,
+        conflict_over_at: None,
+        transitions: 0,
+        peer: None,
+        members: Vec::new(),
+        neighbors: Vec::new(),
+        links: Vec::new(),
+        scheduling,
+        late: 0,
+        worst_lateness: Duration::ZERO,
+        at: now,
+    }
+}
+
+impl Driver {
+    pub(super) fn publish(&mut self, now: Instant) {
+        self.next_status_at = now + STATUS_EVERY;
+        let routers = self.group.routers().map(|(_, router)| router);
+        self.status.store(Arc::new(GroupStatus {
+            group: self.plan.group.clone(),
+            node: self.plan.node,
+            state: self.group.state(),
+            is_silent: self.group.is_silent(),
+            epoch: self.group.highest_epoch(),
+            priority: self.plan.priority,
+            effective_priority: self.group.effective_priority().get(),
+            lost: self.group.lost(),
+            doubt: self.neighbors.doubt(),
+            preempt: self.plan.preempt,
+            interval: self.plan.interval,
+            heartbeat: self.plan.heartbeat_interval(),
+            last_transition: self.last_transition,
+            last_departure: self.last_departure,
+            last_handover: self.last_handover,
+            conflict_over_at: self.conflict_over_at,
+            transitions: self.transitions,
+            peer: self.peer.map(|claim| PeerStatus {
+                node: claim.node,
+                state: claim.state,
+                epoch: claim.epoch,
+                priority: claim.priority.get(),
+                lost: claim.lost,
+                parting: claim.parting,
+            }),
+            members: self
+                .members
+                .iter()
+                .zip(routers)
+                .map(|(member, router)| member.status(router))
+                .collect(),
+            neighbors: self.neighbors.status(),
+            links: self.links.status(),
+            scheduling: self.scheduling.clone(),
+            late: self.lateness.count,
+            worst_lateness: self.lateness.worst,
+            at: now,
+        }));
+    }
+}
