@@ -95,6 +95,15 @@ fn process(file: &Path, kind: Kind) -> ExitCode {
         .with_ansi(std::io::stderr().is_terminal())
         .with_writer(std::io::stderr)
         .init();
+    if matches!(kind, Kind::Node)
+        && let Err(refusal) = runtime::resident::stay_in_memory()
+    {
+        tracing::warn!(
+            %refusal,
+            "memory cannot be locked: where it is short, heartbeats may wait for the disk, and the role may move. Grant \
+             CAP_IPC_LOCK, or LimitMEMLOCK=infinity in a systemd unit"
+        );
+    }
     match run(file, kind) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -4,6 +4,7 @@
 pub mod clock;
 pub mod mailbox;
 pub mod memory;
+pub mod resident;
 pub mod scheduling;
 pub mod subsystem;
 
