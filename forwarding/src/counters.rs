@@ -74,6 +74,12 @@ pub struct WorkerCounters {
     pub to_modify: Counter,
     /// Session changes taken over from the cluster.
     pub installed: Counter,
+    /// Those of them for which the table had no room.
+    pub unheld: Counter,
+    /// Sessions that ended because the other node had given their ports to others.
+    pub collisions: Counter,
+    /// TCP connections that came without a session, when none was on its way.
+    pub orphans: Counter,
     /// Frames waiting for a neighbour's MAC address.
     pub waiting: Counter,
     /// First packets waiting for their session to be opened.

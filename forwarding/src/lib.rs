@@ -37,6 +37,7 @@ mod moving;
 mod neighbors;
 mod offload;
 mod opening;
+mod orphans;
 mod pending;
 mod pipeline;
 mod pool;

@@ -25,6 +25,7 @@ use crate::fragments::HeldFragments;
 use crate::limiter::Limiter;
 use crate::modifying::Modifying;
 use crate::moving::Former;
+use crate::orphans::Orphans;
 use crate::outbox::{Outbox, OwnedParcel, Parcel, Stage};
 use crate::pending::{Held, NeighborKey, Pending};
 use crate::pipeline::{Outcome, Packet, Pipeline};
@@ -67,6 +68,7 @@ pub(crate) struct State {
     /// More frames wait than this shard keeps up with: first packets are set aside.
     pub(crate) is_crowded: bool,
     pub(crate) ids: SessionIds,
+    pub(crate) orphans: Orphans,
     pub(crate) limiter: Limiter,
     /// Where frames of our own are built.
     pub(crate) scratch: Vec<u8>,
@@ -117,6 +119,7 @@ impl Shard {
             first_packets: FirstPackets::default(),
             is_crowded: false,
             ids: SessionIds::new(plan.node, shared.count_shard(), plan.seed),
+            orphans: Orphans::new(hasher(3)),
             limiter: Limiter::new(ICMP_INTERVAL, ICMP_BURST),
             scratch: Vec::with_capacity(2048),
             next: VecDeque::new(),

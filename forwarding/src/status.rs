@@ -147,6 +147,12 @@ pub struct Counts {
     pub to_modify: u64,
     /// Session changes taken over from the cluster.
     pub installed: u64,
+    /// Those of them for which the table had no room.
+    pub unheld: u64,
+    /// Sessions that ended because the other node had given their ports to others.
+    pub collisions: u64,
+    /// TCP connections that came without a session, when none was on its way.
+    pub orphans: u64,
     /// Frames processed.
     pub packets: u64,
     /// Packets of sessions sent on.

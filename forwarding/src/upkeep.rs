@@ -24,6 +24,7 @@ impl Shard {
     /// is not newer than this shard's own knowledge changes nothing.
     pub fn install(&mut self, changes: &[SessionChange], out: &mut impl Outbox) {
         let now = self.env.now;
+        let collisions = self.state.table.collisions();
         let mut nat = None;
         let mut ahead = changes.chunks(PREFETCHED);
         for (number, change) in changes.iter().enumerate() {
@@ -42,6 +43,7 @@ impl Shard {
                 Installed::Added(slot) => self.state.table.get(slot),
                 Installed::Updated(_) | Installed::Removed | Installed::Stale => None,
                 Installed::Full => {
+                    self.env.counters.unheld.add(1);
                     self.env.counters.drops.count(DropReason::SessionTableFull);
                     None
                 }
@@ -68,6 +70,8 @@ impl Shard {
             }
         }
         drop(nat);
+        let collisions = self.state.table.collisions() - collisions;
+        self.env.counters.collisions.add(collisions);
         self.env.counters.installed.add(changes.len() as u64);
         self.count_sessions();
     }

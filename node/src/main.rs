@@ -8,6 +8,7 @@
 //!              └─ show, request, configure, validate ─ the operator's client
 //! ```
 
+mod aftermath;
 mod anchors;
 mod anew;
 mod args;

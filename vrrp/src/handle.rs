@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU32, AtomicU64, O
 use arc_swap::ArcSwap;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use runtime::{Clock, Outlet, Subsystem};
-use types::{Epoch, EpochGate, Giid, NodeId, Parting, PerGroup};
+use types::{Epoch, EpochGate, Giid, Instant, NodeId, Parting, PerGroup};
 use vrrp_machine::{AdvertInterval, Group, InvalidGroup, MemberId, Priority};
 
 use crate::driver::{Driver, Outputs};
@@ -250,8 +250,8 @@ pub fn start(
     let placed = plan.members.iter().cloned();
     let placed: Vec<_> = placed.map(|member| Placed::open(member, None)).collect();
     let members = new_members(&plan, &placed)?;
-    // Wall time makes later runs greater without a file that counts them.
-    let boot = clock.unix_nanos(clock.now()).max(1);
+    // Wall time makes later runs greater without a file that counts them. With the time since, it tells the peer this clock.
+    let boot = clock.unix_nanos(Instant::START).max(1);
     let group = group(&plan, &members, boot)?;
     let thread = |errno: nix::errno::Errno| StartError::Thread(errno.into());
     let flags = EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC;

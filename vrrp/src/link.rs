@@ -226,6 +226,16 @@ impl LinkTracker {
         self.rtt
     }
 
+    /// By how many microseconds the peer's wall clock was ahead of ours at its last heartbeat, if that echoed one of ours: right
+    /// to half a round trip. The number of a run is the wall time at which its clock began.
+    pub fn clock_ahead_us(&self) -> Option<i64> {
+        let last = self.last.filter(|last| last.echoed.is_some())?;
+        let way = i128::try_from(self.rtt?.as_nanos() / 2).ok()?;
+        let theirs = i128::from(last.boot) + i128::from(last.sent_at) + way;
+        let ours = i128::from(self.own_boot) + i128::from(last.at.as_nanos());
+        i64::try_from((theirs - ours) / 1_000).ok()
+    }
+
     /// Heartbeats taken.
     pub const fn received(&self) -> u64 {
         self.received

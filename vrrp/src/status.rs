@@ -257,6 +257,8 @@ pub struct LinkStatus {
     pub peer_hears_us: bool,
     /// The smoothed round trip.
     pub rtt: Option<Duration>,
+    /// By how many microseconds the peer's wall clock was ahead of ours when it was last heard here.
+    pub clock_ahead_us: Option<i64>,
     /// Heartbeats sent.
     pub sent: u64,
     /// Heartbeats that could not be sent.

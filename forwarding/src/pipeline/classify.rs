@@ -122,6 +122,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         } else {
             Coverage::CatchingUp
         };
+        if coverage != Coverage::CatchingUp && self.state.orphans.is_new(key) {
+            self.env.counters.orphans.add(1);
+        }
         match (verdict.enforcement, coverage) {
             // A session opened now would be another one, with another port; a reset would end it for good.
             (TransportEnforcement::Allow | TransportEnforcement::Reset, Coverage::CatchingUp)

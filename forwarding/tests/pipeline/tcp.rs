@@ -102,3 +102,21 @@ fn flags_that_no_connection_sends_are_refused() {
         assert_eq!(bench.receive(LAN, frame), Err(DropReason::InvalidTcp));
     }
 }
+
+#[test]
+fn a_connection_without_a_session_counts_once_and_not_while_that_may_come() {
+    let mut bench = Bench::active();
+    let mut orphans = |coverage, ports: &[u16]| {
+        bench.shared.cover(GroupId::First, coverage);
+        for port in ports {
+            let segment = from_client(SERVER).tcp((*port, 443), ACK, 1, 1, b"");
+            bench.receive(LAN, segment).unwrap_err();
+        }
+        bench.counters[0].orphans.get()
+    };
+    assert_eq!(orphans(Coverage::CatchingUp, &[40_000, 40_001]), 0);
+    assert_eq!(
+        orphans(Coverage::Complete, &[40_000, 40_000, 40_002, 40_000]),
+        2
+    );
+}

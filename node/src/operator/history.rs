@@ -1,7 +1,7 @@
 //! `show ha history`.
 
-use proto::ops::{DrillReport, HaHistoryReply, Takeover};
-use raft_state::{RoleChange, TakeoverPhases};
+use proto::ops::{DrillReport, HaHistoryReply, LostSessions, Takeover};
+use raft_state::{ControlState, RoleChange, TakeoverPhases};
 
 use super::Desk;
 
@@ -10,7 +10,9 @@ impl Desk {
         let state = self.cluster.control.state();
         let changes = state.role_changes().iter().rev();
         HaHistoryReply {
-            changes: changes.map(|change| self.role_change(change)).collect(),
+            changes: changes
+                .map(|change| self.role_change(change, &state))
+                .collect(),
             drills: state
                 .drills()
                 .iter()
@@ -35,7 +37,7 @@ impl Desk {
         }
     }
 
-    fn role_change(&self, change: &RoleChange) -> proto::ops::RoleChange {
+    fn role_change(&self, change: &RoleChange, state: &ControlState) -> proto::ops::RoleChange {
         let takeover = change.takeover;
         proto::ops::RoleChange {
             name: self.site.name(change.node),
@@ -44,8 +46,33 @@ impl Desk {
             epoch: change.epoch.to_string(),
             cause: change.cause.clone(),
             at_unix_ms: change.at_unix_ms,
-            takeover: takeover.map(phases),
+            takeover: takeover.map(|taken| film(change, taken, state)),
         }
+    }
+}
+
+/// All that is on record of one takeover, from both nodes.
+fn film(taken: &RoleChange, own: TakeoverPhases, state: &ControlState) -> Takeover {
+    let aftermath = state.aftermaths().of(&taken.group, taken.epoch);
+    let clock_ahead_us = aftermath.and_then(|told| told.clock_ahead_us);
+    let mut earlier = state.role_changes().iter().rev();
+    let before = earlier.find(|other| other.group == taken.group && other.epoch < taken.epoch);
+    let left = before.filter(|before| before.takeover.is_none() && before.node != taken.node);
+    let left_unix_ms = left.map(|left| left.at_unix_ms);
+    let after = |(left, ahead): (u64, i64)| {
+        let apart_ms = i128::from(left) - i128::from(taken.at_unix_ms);
+        i64::try_from(apart_ms * 1_000 - i128::from(ahead)).ok()
+    };
+    Takeover {
+        lost: aftermath.map(|told| LostSessions {
+            not_replicated: told.lost.not_replicated,
+            no_room: told.lost.no_room,
+            port_collision: told.lost.port_collision,
+        }),
+        clock_ahead_us,
+        left_unix_ms,
+        left_after_us: left_unix_ms.zip(clock_ahead_us).and_then(after),
+        ..phases(own)
     }
 }
 
@@ -59,5 +86,50 @@ fn phases(phases: TakeoverPhases) -> Takeover {
         announced_us: phases.announced_us.map(|us| decided + us),
         first_packet_us: phases.first_packet_us.map(|us| decided + us),
         sessions: phases.sessions,
+        ..Takeover::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_state::{Aftermath, ControlCommand};
+    use types::{Epoch, NodeId};
+
+    use super::*;
+
+    #[test]
+    fn the_other_nodes_part_is_put_on_this_nodes_clock() {
+        let change = |node, epoch, at_unix_ms, takeover| RoleChange {
+            group: "pair".into(),
+            epoch: Epoch(epoch),
+            node: NodeId(node),
+            at_unix_ms,
+            cause: String::new(),
+            takeover,
+        };
+        let phases = TakeoverPhases::default();
+        let taken = change(2, 0x202, 50_000, Some(phases));
+        let mut state = ControlState::default();
+        state.apply(&ControlCommand::RecordRoleChange(change(
+            1,
+            0x101,
+            9,
+            Some(phases),
+        )));
+        state.apply(&ControlCommand::RecordAftermath(Aftermath {
+            group: "pair".into(),
+            epoch: taken.epoch,
+            clock_ahead_us: Some(3_000_000),
+            lost: raft_state::LostSessions::default(),
+        }));
+        assert_eq!(
+            film(&taken, phases, &state).left_after_us,
+            None,
+            "it has died"
+        );
+        state.apply(&ControlCommand::RecordRoleChange(change(
+            1, 0x101, 52_998, None,
+        )));
+        assert_eq!(film(&taken, phases, &state).left_after_us, Some(-2_000));
     }
 }

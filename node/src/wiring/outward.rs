@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use types::Instant;
 
 use super::Parts;
+use crate::aftermath::Assessor;
 use crate::chronicle::Chronicler;
 use crate::film::{self, Scene};
 use crate::handover::Role;
@@ -91,6 +92,14 @@ fn start_group(
         films: films.clone(),
     };
     subsystem.spawn("chronicle", chronicler.run());
+    let assessor = Assessor {
+        group: group.clone(),
+        clock: parts.clock,
+        cluster: parts.cluster.clone(),
+        data_plane: parts.data_plane.clone(),
+        role: role.clone(),
+    };
+    subsystem.spawn("aftermath", assessor.run());
     let recording = takeover::record_roles(node, group.name.clone(), control, parts.clock, role);
     subsystem.spawn("roles", recording);
     (film, films)

@@ -77,6 +77,11 @@ pub(super) fn ha_history() -> HaHistoryReply {
         announced_us: Some(21_095),
         first_packet_us: None,
         sessions: 1200,
+        lost: Some(proto::ops::LostSessions {
+            not_replicated: 2,
+            ..Default::default()
+        }),
+        ..Takeover::default()
     };
     HaHistoryReply {
         changes: vec![
@@ -86,6 +91,17 @@ pub(super) fn ha_history() -> HaHistoryReply {
             },
             change("a", "left", "6.1", "released by an operator", 90_001),
         ],
+        drills: vec![proto::ops::DrillReport {
+            at_unix_ms: NOW_MS - 600_000,
+            name: "b".to_owned(),
+            group: "pair".to_owned(),
+            kind: "link wan".to_owned(),
+            by: "uid 0".to_owned(),
+            outcome: "failed".to_owned(),
+            finding: "node b has not kept the role".to_owned(),
+            taken_after_us: Some(312),
+            loss_percent: None,
+        }],
         ..HaHistoryReply::default()
     }
 }

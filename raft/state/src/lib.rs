@@ -15,11 +15,12 @@ pub use cluster::{
     Batch, ClusterState, Incarnation, Names, Packed, PackedChange, StateCommand, StateOutcome,
 };
 pub use control::{
-    Candidate, Candidates, CertificateRecord, Certificates, ConfigRecord, ControlCommand,
-    ControlLineage, ControlOutcome, ControlState, Dismissal, DismissalCause, DrillOutcome,
-    DrillReport, DrillReports, History, Judgement, Lineage, Maintenance, Maintenances,
-    MemberRecord, MemberStanding, Members, MembersCommand, MembersOutcome, Newcomer, PortBlocks,
-    Role, RoleChange, RoleChanges, Standing, Survival, SurvivalReason, Survivals, TakeoverPhases,
-    TokenRecord, TokenRefusal, TokenUse, candidates_of, forgotten, survivals_of, yielding,
+    Aftermath, Aftermaths, Candidate, Candidates, CertificateRecord, Certificates, ConfigRecord,
+    ControlCommand, ControlLineage, ControlOutcome, ControlState, Dismissal, DismissalCause,
+    DrillOutcome, DrillReport, DrillReports, History, Judgement, Lineage, LostSessions,
+    Maintenance, Maintenances, MemberRecord, MemberStanding, Members, MembersCommand,
+    MembersOutcome, Newcomer, PortBlocks, Role, RoleChange, RoleChanges, Standing, Survival,
+    SurvivalReason, Survivals, TakeoverPhases, TokenRecord, TokenRefusal, TokenUse, candidates_of,
+    forgotten, survivals_of, yielding,
 };
 pub use snapshot::{SnapshotError, Versioned};

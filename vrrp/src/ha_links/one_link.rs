@@ -211,6 +211,7 @@ impl Link {
             up: self.tracker.is_up(),
             peer_hears_us: self.tracker.peer_hears_us(),
             rtt: self.tracker.rtt(),
+            clock_ahead_us: self.tracker.clock_ahead_us(),
             sent: self.sent,
             send_errors: self.send_errors,
             received,

@@ -158,3 +158,23 @@ fn a_refusal_silences_the_link_at_once() {
     assert!(!link.check(at(100)));
     assert_eq!(link.echo(at(100)), None);
 }
+
+#[test]
+fn the_peers_clock_is_known_from_a_heartbeat_that_echoes_ours() {
+    let mut link = LinkTracker::new(OWN);
+    // Its process began a minute after ours by the clocks, and 20 ms after it in truth; each way takes a millisecond.
+    let boot = OWN + 60_000_000_000;
+    let echo = Echo {
+        boot: OWN,
+        sent_at: at(98).as_nanos(),
+        held: 0,
+    };
+    let told = |sequence, echo| Datagram {
+        sent_at: at(79).as_nanos(),
+        ..heartbeat(boot, sequence, echo)
+    };
+    link.take(&told(1, None), at(100)).unwrap();
+    assert_eq!(link.clock_ahead_us(), None);
+    link.take(&told(2, Some(echo)), at(100)).unwrap();
+    assert_eq!(link.clock_ahead_us(), Some(59_980_000));
+}

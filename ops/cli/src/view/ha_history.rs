@@ -1,6 +1,6 @@
 //! `show ha history`: the role's way through the nodes, the newest change first.
 
-use proto::ops::{DrillReport, HaHistoryReply, RoleChange, Takeover};
+use proto::ops::{DrillReport, HaHistoryReply, LostSessions, RoleChange, Takeover};
 
 use crate::render::{Table, UNKNOWN, micros, moment, or_unknown};
 use crate::view::{Look, View};
@@ -22,6 +22,7 @@ impl View for HaHistoryReply {
             "Announced",
             "First packet",
             "Sessions",
+            "Lost",
         ];
         let mut text = "Phases of a takeover since the other node was last heard\n".to_owned();
         text.push_str(&Table::with_rows(titles, self.changes.iter().map(row)).render(look.rows));
@@ -59,7 +60,7 @@ fn drill(report: &DrillReport) -> [String; 7] {
     ]
 }
 
-fn row(change: &RoleChange) -> [String; 11] {
+fn row(change: &RoleChange) -> [String; 12] {
     let takeover = change.takeover.as_ref();
     let phase = |of: fn(&Takeover) -> Option<u64>| or_unknown(takeover.and_then(of).map(micros));
     [
@@ -77,5 +78,23 @@ fn row(change: &RoleChange) -> [String; 11] {
             || UNKNOWN.to_owned(),
             |takeover| takeover.sessions.to_string(),
         ),
+        or_unknown(takeover.and_then(|takeover| takeover.lost).map(lost)),
     ]
+}
+
+fn lost(lost: LostSessions) -> String {
+    let reasons = [
+        (lost.not_replicated, "not replicated"),
+        (lost.no_room, "without room"),
+        (lost.port_collision, "by port collision"),
+    ];
+    let found = reasons.iter().filter(|(sessions, _)| *sessions > 0);
+    let found: Vec<_> = found
+        .map(|(sessions, why)| format!("{sessions} {why}"))
+        .collect();
+    if found.is_empty() {
+        "0".to_owned()
+    } else {
+        found.join(", ")
+    }
 }

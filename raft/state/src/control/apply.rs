@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use types::{Epoch, Name, NodeId, Revision};
 
+use super::aftermath::Aftermath;
 use super::candidate::{Candidate, Kept};
 use super::command::{ControlCommand, ControlOutcome};
 use super::lineage::ControlLineage;
@@ -67,9 +68,10 @@ impl ControlState {
                 ControlOutcome::MaintenanceKnown
             }
             ControlCommand::RecordDrill(report) => {
-                self.drills.record(report);
+                self.drills.change(|kept| kept.record(report));
                 ControlOutcome::DrillRecorded
             }
+            ControlCommand::RecordAftermath(aftermath) => self.record_aftermath(aftermath),
             ControlCommand::KeepSurvival(survival) => self.keep_survival(survival),
         }
     }
@@ -130,6 +132,11 @@ impl ControlState {
                 ControlOutcome::RoleTaken
             }
         }
+    }
+
+    fn record_aftermath(&mut self, aftermath: &Aftermath) -> ControlOutcome {
+        self.aftermaths.change(|kept| kept.record(aftermath));
+        ControlOutcome::RoleChangeRecorded
     }
 
     fn record_role_change(&mut self, change: &RoleChange) -> ControlOutcome {

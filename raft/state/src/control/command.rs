@@ -9,6 +9,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 use types::{Epoch, Name, NodeId, Revision};
 
+use super::aftermath::Aftermath;
 use super::candidate::Candidate;
 use super::drill::DrillReport;
 use super::maintenance::Maintenance;
@@ -115,6 +116,8 @@ pub enum ControlCommand {
     KeepSurvival(Survival),
     /// Keep how a drill went.
     RecordDrill(DrillReport),
+    /// Keep what came of a takeover.
+    RecordAftermath(Aftermath),
 }
 
 impl ControlCommand {
@@ -133,6 +136,7 @@ impl ControlCommand {
             | Self::Members(_)
             | Self::RecordRoleChange(_)
             | Self::RecordDrill(_)
+            | Self::RecordAftermath(_)
             | Self::Maintain { .. }
             | Self::KeepSurvival(_) => 0,
         }
@@ -153,6 +157,7 @@ impl ControlCommand {
             | Self::Survived(_)
             | Self::RecordRoleChange(_)
             | Self::RecordDrill(_)
+            | Self::RecordAftermath(_)
             | Self::Maintain { .. }
             | Self::KeepSurvival(_)
             | Self::Members(_) => *self = Self::Stripped,
@@ -201,6 +206,7 @@ impl fmt::Display for ControlCommand {
                 write!(f, "record what node {node} saw of epoch {epoch}")
             }
             Self::RecordDrill(report) => write!(f, "record a drill of node {}", report.tried),
+            Self::RecordAftermath(told) => write!(f, "record what came of epoch {}", told.epoch),
             Self::Maintain { node, work } => {
                 let change = if work.is_some() { "begins" } else { "ends" };
                 write!(f, "maintenance of node {node} {change}")

@@ -1,5 +1,6 @@
 //! The durable group: what must survive everything (configuration, roles, port blocks).
 
+mod aftermath;
 mod apply;
 mod candidate;
 mod command;
@@ -19,6 +20,7 @@ mod version1;
 mod version2;
 pub mod yielding;
 
+pub use aftermath::{Aftermath, Aftermaths, LostSessions};
 pub use candidate::{Candidate, Candidates};
 pub use command::{ControlCommand, ControlOutcome};
 pub use divergence::{candidates_of, survivals_of};

@@ -8,12 +8,12 @@ use crate::snapshot::SnapshotError;
 pub(super) fn decode(version: u8, content: &[u8]) -> Option<Result<ControlState, SnapshotError>> {
     const NOTHING: u8 = 0;
     let missing: &[u8] = match version {
-        // Changes of roles, maintenance, who gave way, and drills.
-        3 => &[NOTHING; 4],
-        // The last three of these.
-        4 => &[NOTHING; 3],
-        5 => &[NOTHING; 2],
-        6 => &[NOTHING],
+        // Changes of roles, maintenance, who gave way, drills, and what came of takeovers.
+        3 => &[NOTHING; 5],
+        // The last four of these.
+        4 => &[NOTHING; 4],
+        5 => &[NOTHING; 3],
+        6 => &[NOTHING; 2],
         _ => return None,
     };
     let whole = [content, missing].concat();
@@ -38,6 +38,7 @@ mod tests {
             at_unix_ms: 9,
         });
         let mut written = state.encode().unwrap();
+        assert_eq!(written.pop(), Some(0), "two came with the last version");
         for version in [6, 5, 4, 3] {
             assert_eq!(written.pop(), Some(0), "there is none");
             written[0] = version;

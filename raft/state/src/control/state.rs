@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 use types::{Epoch, Name, NodeId, Revision};
 
+use super::aftermath::Aftermaths;
 use super::candidate::Candidates;
 use super::drill::DrillReports;
 use super::history::History;
@@ -91,7 +92,8 @@ pub struct ControlState {
     pub(super) role_changes: Sealed<RoleChanges>,
     pub(super) maintenances: Maintenances,
     pub(super) given_way: Survivals,
-    pub(super) drills: DrillReports,
+    pub(super) drills: Sealed<DrillReports>,
+    pub(super) aftermaths: Sealed<Aftermaths>,
 }
 
 impl ControlState {
@@ -133,8 +135,13 @@ impl ControlState {
         &self.role_changes
     }
 
+    /// What came of the last takeovers.
+    pub fn aftermaths(&self) -> &Aftermaths {
+        &self.aftermaths
+    }
+
     /// How the last drills went.
-    pub const fn drills(&self) -> &DrillReports {
+    pub fn drills(&self) -> &DrillReports {
         &self.drills
     }
 
@@ -226,6 +233,7 @@ impl ControlState {
             maintenances,
             given_way,
             drills,
+            aftermaths,
         } = self;
         let blocks = port_blocks.iter();
         let blocks: Vec<_> = blocks
@@ -242,7 +250,8 @@ impl ControlState {
             role_changes.digest(),
             maintenances,
             given_way,
-            drills,
+            drills.digest(),
+            aftermaths.digest(),
         ))
     }
 }

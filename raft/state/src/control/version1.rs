@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 use types::Name;
 
 use super::candidate::Candidates;
-use super::drill::DrillReports;
 use super::history::History;
 use super::maintenance::Maintenances;
 use super::members::Members;
@@ -41,7 +40,8 @@ pub(super) fn decode(content: &[u8]) -> Result<ControlState, SnapshotError> {
         role_changes: Sealed::default(),
         maintenances: Maintenances::default(),
         given_way: Survivals::default(),
-        drills: DrillReports::default(),
+        drills: Sealed::default(),
+        aftermaths: Sealed::default(),
     })
 }
 

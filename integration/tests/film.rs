@@ -1,0 +1,63 @@
+//! What the record of a takeover says of its cost.
+
+mod support;
+
+use std::process::ExitCode;
+
+use anyhow::{Result, ensure};
+use integration::{ALONE_ON_THE_LAN_MS, Files, Pair, wait};
+use lab::cluster::Member;
+use lab::harness::{self, Case};
+use lab::sandbox::Sandbox;
+use serde_json::Value;
+use support::Load;
+
+const TANDEM: &str = env!("CARGO_BIN_EXE_tandem");
+
+const CASES: &[(&str, Case)] = &[(
+    "connections_that_the_standby_never_heard_of_are_counted_as_lost",
+    connections_that_the_standby_never_heard_of_are_counted_as_lost,
+)];
+
+fn main() -> ExitCode {
+    harness::main(CASES)
+}
+
+const KNOWN: u32 = 20;
+const UNTOLD: u32 = 7;
+
+fn connections_that_the_standby_never_heard_of_are_counted_as_lost(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let files = Files {
+        advertisement_ms: ALONE_ON_THE_LAN_MS,
+        ..Files::default()
+    };
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
+    let mut load = Load::start(&pair, KNOWN)?;
+    pair.copied(load.sessions())?;
+    load.everything_goes_on()?;
+    pair.network.cut_ha(active)?;
+    load.open(&pair, UNTOLD)?;
+    pair.kill(Member::Node(active))?;
+
+    let film = wait::until("the film to be whole", || {
+        let history = pair.show(active.other(), "ha history")?;
+        let film = history.pointer("/changes/0/takeover").cloned();
+        let is_its = history.pointer("/changes/0/name") == Some(&active.other().name().into());
+        Ok(film.filter(|film| is_its && film.get("lost").is_some_and(Value::is_object)))
+    })?;
+    let number = |at| film.pointer(at).and_then(Value::as_i64);
+    ensure!(
+        number("/lost/not_replicated") == Some(UNTOLD.into()),
+        "{film}"
+    );
+    ensure!(number("/sessions") > Some(KNOWN.into()), "{film}");
+    // Both have the clock of this machine.
+    ensure!(
+        number("/clock_ahead_us").is_some_and(|us| us.abs() < 250_000),
+        "{film}"
+    );
+    ensure!(load.stop_unharmed().is_err(), "nothing was lost");
+    Ok(())
+}

@@ -1,0 +1,114 @@
+//! What came of a takeover: which sessions turn out to be missing, as their packets come. Told to the control group, where it
+//! completes the film.
+
+use std::time::Duration;
+
+use forwarding::Counts;
+use raft::Cluster;
+use raft_state::{Aftermath, ControlCommand, LostSessions};
+use runtime::Clock;
+use tokio::sync::watch;
+use types::{Epoch, Instant};
+
+use crate::handover::Role;
+
+/// A connection that had something to say has tried five times by then, and sessions that were on their way have come.
+const WATCHED: Duration = Duration::from_secs(10);
+/// Between two attempts to have it agreed on.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Takeovers that wait for that, at most: the oldest is given up.
+const WAITING: usize = 32;
+
+/// Watches the time after each takeover of one group.
+pub(crate) struct Assessor {
+    pub(crate) group: Role,
+    pub(crate) clock: Clock,
+    pub(crate) cluster: Cluster,
+    pub(crate) data_plane: forwarding::Handle,
+    /// The epoch under which this node has the role.
+    pub(crate) role: watch::Receiver<Option<Epoch>>,
+}
+
+/// A takeover that is being watched.
+struct Begun {
+    epoch: Epoch,
+    clock_ahead_us: Option<i64>,
+    counts: Counts,
+    until: Instant,
+}
+
+impl Assessor {
+    /// Until the role is told no more.
+    pub(crate) async fn run(mut self) {
+        let mut begun: Option<Begun> = None;
+        let mut untold = Vec::new();
+        loop {
+            let retry = (!untold.is_empty()).then(|| self.clock.now() + PATIENCE);
+            let due = begun.as_ref().map(|begun| begun.until).or(retry);
+            // Cancel safe: both only wait.
+            let has_moved = tokio::select! {
+                changed = self.role.changed() => match changed {
+                    Ok(()) => true,
+                    Err(_) => return,
+                },
+                () = self.clock.wait_until(due) => false,
+            };
+            untold.extend(begun.take().map(|begun| self.end(&begun)));
+            untold.drain(..untold.len().saturating_sub(WAITING));
+            if has_moved {
+                let epoch = *self.role.borrow_and_update();
+                begun = epoch.map(|epoch| self.begin(epoch));
+            }
+            // A proposal may take long, and what begins meanwhile would be watched late.
+            if !has_moved || begun.is_none() {
+                self.tell(&mut untold).await;
+            }
+        }
+    }
+
+    fn begin(&self, epoch: Epoch) -> Begun {
+        let status = self.group.redundancy.status();
+        let told = status
+            .links
+            .iter()
+            .filter(|link| link.clock_ahead_us.is_some());
+        let best = told.min_by_key(|link| (!link.up, link.rtt));
+        Begun {
+            epoch,
+            clock_ahead_us: best.and_then(|link| link.clock_ahead_us),
+            counts: self.data_plane.counts(),
+            until: self.clock.now() + WATCHED,
+        }
+    }
+
+    fn end(&self, begun: &Begun) -> Aftermath {
+        let (before, now) = (&begun.counts, self.data_plane.counts());
+        let lacking = self
+            .cluster
+            .state
+            .total()
+            .sessions
+            .saturating_sub(now.sessions);
+        Aftermath {
+            group: self.group.name.clone(),
+            epoch: begun.epoch,
+            clock_ahead_us: begun.clock_ahead_us,
+            lost: LostSessions {
+                not_replicated: now.orphans.saturating_sub(before.orphans),
+                no_room: lacking.min(now.unheld),
+                port_collision: now.collisions.saturating_sub(before.collisions),
+            },
+        }
+    }
+
+    /// As far as there is a quorum.
+    async fn tell(&self, untold: &mut Vec<Aftermath>) {
+        while let Some(first) = untold.first() {
+            let command = ControlCommand::RecordAftermath(first.clone());
+            if let Err(error) = self.cluster.control.propose(command).await {
+                return tracing::debug!(%error, "what came of a takeover waits to be recorded");
+            }
+            untold.remove(0);
+        }
+    }
+}
