@@ -38,6 +38,18 @@ const CASES: &[(&str, Case)] = &[
         "answers_leave_by_the_other_node_when_the_owner_has_no_link",
         answers_leave_by_the_other_node_when_the_owner_has_no_link,
     ),
+    (
+        "answers_avoid_a_link_that_leads_nowhere",
+        answers_avoid_a_link_that_leads_nowhere,
+    ),
+    (
+        "a_group_is_not_given_to_a_node_that_is_cut_off_from_it",
+        a_group_is_not_given_to_a_node_that_is_cut_off_from_it,
+    ),
+    (
+        "a_node_without_a_link_to_the_first_group_follows_it_too",
+        a_node_without_a_link_to_the_first_group_follows_it_too,
+    ),
 ];
 
 fn main() -> ExitCode {
@@ -166,6 +178,46 @@ fn answers_leave_by_the_other_node_when_the_owner_has_no_link(sandbox: &Sandbox)
 
     pair.network.restore(Side::B, &port)?;
     protected(&pair, APART)?;
+    load.everything_goes_on()?;
+    load.stop_unharmed()
+}
+
+fn answers_avoid_a_link_that_leads_nowhere(sandbox: &Sandbox) -> Result<()> {
+    let (pair, load) = apart(sandbox, 100)?;
+    let port = pair.network.node(Side::B).lan.clone();
+    pair.network.cut(Side::B, &port, Cut::Silent)?;
+    load.everything_goes_on()?;
+    placed(&pair, Side::B, APART)?;
+    load.stop_unharmed()
+}
+
+fn a_group_is_not_given_to_a_node_that_is_cut_off_from_it(sandbox: &Sandbox) -> Result<()> {
+    let (pair, _load) = apart(sandbox, integration::ALONE_ON_THE_LAN_MS)?;
+    let port = pair.network.node(Side::A).wan.clone();
+    pair.network.cut(Side::A, &port, Cut::Silent)?;
+    let says = |view, words| {
+        wait::until_true(words, || {
+            Ok(pair.show(Side::B, view)?.to_string().contains(words))
+        })
+    };
+    says("ha", "advertisements do not arrive on wan0")?;
+    says("ha explain", "may not reach the network on wan0")?;
+    pair.network.cut_ha(Side::B)?;
+    says("redundancy-groups", "cannot take this one")?;
+    let history = pair.show(Side::B, "redundancy-groups")?.to_string();
+    ensure!(
+        !history.contains("the peer has the first group"),
+        "{history}"
+    );
+    Ok(())
+}
+
+fn a_node_without_a_link_to_the_first_group_follows_it_too(sandbox: &Sandbox) -> Result<()> {
+    let (pair, load) = apart(sandbox, integration::ALONE_ON_THE_LAN_MS)?;
+    let port = pair.network.node(Side::B).lan.clone();
+    pair.network.cut(Side::B, &port, Cut::Carrier)?;
+    pair.network.cut_ha(Side::B)?;
+    placed(&pair, Side::A, [Side::A; 2])?;
     load.everything_goes_on()?;
     load.stop_unharmed()
 }

@@ -43,6 +43,10 @@ const CASES: &[(&str, Case)] = &[
         a_drill_that_costs_packets_is_aborted_and_alarmed,
     ),
     (
+        "a_drill_without_traffic_fails_where_the_other_node_is_not_heard",
+        a_drill_without_traffic_fails_where_the_other_node_is_not_heard,
+    ),
+    (
         "maintenance_keeps_the_role_away_but_not_from_the_last_node",
         maintenance_keeps_the_role_away_but_not_from_the_last_node,
     ),
@@ -170,9 +174,15 @@ fn who_feigns_a_lost_link_is_replaced_and_the_report_is_kept(sandbox: &Sandbox) 
     load.stop_unharmed()
 }
 
-fn a_drill_that_costs_packets_is_aborted_and_alarmed(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active, load, _probe) = under_load(sandbox)?;
+/// Begins a drill, and cuts the other node off from the WAN as soon as it has the role. Gives what the drill has found.
+fn spoil_drill(pair: &Pair, active: Side) -> Result<String> {
     let standby = active.other();
+    let dry_run = [&SWITCHOVER[..], &["--dry-run"]].concat();
+    wait::until("nothing to speak against a drill", || {
+        pair.tell(active, &dry_run)?
+            .did("could take over")
+            .map(Some)
+    })?;
     let socket = pair.socket(active).display().to_string();
     let mut order = pair.client(&[&DRILL[..], &["--socket", &socket]].concat());
     let mut operator = order.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
@@ -183,19 +193,39 @@ fn a_drill_that_costs_packets_is_aborted_and_alarmed(sandbox: &Sandbox) -> Resul
     lent?;
     let port = pair.network.node(standby).wan.clone();
     pair.network.cut(standby, &port, Cut::Silent)?;
-
-    let report = report(&pair, active)?;
-    let finding = report.get("finding").and_then(Value::as_str);
-    let is_recalled = finding.is_some_and(|it| it.contains("on wan") && it.contains("called back"));
-    ensure!(
-        is_recalled && report.get("outcome") == Some(&"failed".into()),
-        "{report}"
-    );
-    load.everything_goes_on()?;
+    let report = report(pair, active)?;
     pair.network.restore(standby, &port)?;
+    ensure!(report.get("outcome") == Some(&"failed".into()), "{report}");
+    Ok(report
+        .get("finding")
+        .map(Value::to_string)
+        .unwrap_or_default())
+}
+
+fn a_drill_that_costs_packets_is_aborted_and_alarmed(sandbox: &Sandbox) -> Result<()> {
+    // Advertisements are missed after five intervals: the loss is known before.
+    let files = Files {
+        advertisement_ms: 1_000,
+        ..Files::default()
+    };
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
+    let load = Load::start(&pair, CONNECTIONS)?;
+    pair.copied(load.sessions())?;
+    let finding = spoil_drill(&pair, active)?;
+    ensure!(finding.contains("fewer packets on"), "{finding}");
+    load.everything_goes_on()?;
     let view = pair.verdict(active, "degraded")?.to_string();
     ensure!(view.contains("the last drill of node"), "{view}");
     load.stop_unharmed()
+}
+
+fn a_drill_without_traffic_fails_where_the_other_node_is_not_heard(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let finding = spoil_drill(&pair, active)?;
+    ensure!(finding.contains("did not arrive on wan"), "{finding}");
+    pair.active(active).map(drop)
 }
 
 fn maintenance_keeps_the_role_away_but_not_from_the_last_node(sandbox: &Sandbox) -> Result<()> {

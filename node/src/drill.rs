@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  usual rates ─► the role is lent ─► the other node's tallies ─► it comes back ─► report ─► control group
-//!                 (drill/lending.rs)        └─ loss ─► recall ─► did the packets come back with it?
+//!                 (drill/lending.rs)        └─ alarm ─► recall ─► did the packets come back with it?
 //! ```
 //! A drill is watched and reported whatever becomes of the operator who ordered it.
 
@@ -17,7 +17,7 @@ use raft_state::{ControlCommand, DrillOutcome, DrillReport};
 use runtime::{Clock, Mailbox, Shutdown};
 use tokio::sync::{OwnedMutexGuard, oneshot};
 use types::{Giid, Instant, NodeId};
-use vrrp::{GroupState, StateName, Transition};
+use vrrp::{GroupState, GroupStatus, StateName, Transition};
 
 use crate::handover::Role;
 use crate::site::Site;
@@ -30,6 +30,11 @@ pub(crate) const BOUND: usize = 1;
 const LOOK: Duration = Duration::from_millis(10);
 /// What this node may have noticed late of the other one's role.
 const NOTICED: Duration = Duration::from_millis(200);
+/// After its time, for the other node to give the role back by itself.
+const GRACE: Duration = Duration::from_secs(2);
+/// Advertisements that may be missing in a row, and the least time for that.
+const MISSED: u32 = 5;
+const SILENCE: Duration = Duration::from_secs(2);
 /// For the report to be agreed on.
 const RECORDED: Duration = Duration::from_secs(2);
 
@@ -54,6 +59,19 @@ pub(crate) struct Figures {
     pub(crate) returned_after: Duration,
     /// The most that was missing there.
     pub(crate) loss: Option<Loss>,
+    /// Why the role was called back, if it was.
+    alarm: Option<Alarm>,
+}
+
+/// A reason to call the role back.
+#[derive(Clone, Copy, Debug)]
+enum Alarm {
+    /// More is missing than may be.
+    Loss(Loss),
+    /// The other node's advertisements do not arrive there: nor may anything else that it sends as the virtual router.
+    Unheard(Giid),
+    /// Its time is over, and it sees a reason to keep the role.
+    Overdue,
 }
 
 /// Why a drill has not passed.
@@ -143,34 +161,12 @@ impl Instructor {
         let mut gauge = Gauge::new(&interfaces, self.window().await.each_ref());
         let lent = order.rehearsal.lend(role, &to).await?;
         figures.taken_after = Some(lent.after);
-        let back = self
-            .comes_back(order, lent.at, &mut gauge, &mut figures.loss)
-            .await?;
+        let back = self.comes_back(order, lent.at, &mut gauge, figures).await?;
         figures.away = back.decided_at - lent.at;
         let announced = back.announced_at.unwrap_or(back.decided_at);
         figures.returned_after = announced.saturating_since(back.detected_at);
-        let is_too_much = |loss: &Loss| loss.percent > order.loss_limit_percent;
-        if let Some(loss) = figures.loss.filter(is_too_much) {
-            let interface = words::interface(&self.data_plane, loss.interface);
-            let found = format!(
-                "node {to} got {} % fewer packets on {interface} than this node before, and the role was called back after {:.1} s",
-                loss.percent,
-                figures.away.as_secs_f32()
-            );
-            let still = gauge
-                .only(loss.interface)
-                .between(self.window().await.each_ref());
-            return Err(
-                if still.is_some_and(|still| still.percent > loss.percent / 2) {
-                    Setback::CutShort(format!(
-                        "{found}. They have not come back with it, so the traffic may have ended by itself: try again, or raise --loss-limit"
-                    ))
-                } else {
-                    Setback::Failed(format!(
-                        "{found}. They have come back with it: see 'tandem show drops' on node {to}, and its switch ports"
-                    ))
-                },
-            );
+        if let Some(alarm) = figures.alarm {
+            return Err(self.finding(alarm, (&to, figures.away), gauge).await);
         }
         // Two clocks have measured it.
         if figures.away + NOTICED < LENT {
@@ -184,6 +180,43 @@ impl Instructor {
         Ok(())
     }
 
+    /// What it means that the role was called back from node `to`, and is here again after it was `away`.
+    async fn finding(&self, alarm: Alarm, (to, away): (&str, Duration), gauge: Gauge) -> Setback {
+        let name = |interface| words::interface(&self.data_plane, interface);
+        let recalled = format!("the role was called back after {:.1} s", away.as_secs_f32());
+        let loss = match alarm {
+            Alarm::Loss(loss) => loss,
+            Alarm::Unheard(interface) => {
+                return Setback::Failed(format!(
+                    "the advertisements of node {to} did not arrive on {}, and {recalled}: see whether its switch port lets it send \
+                     from the virtual MAC address",
+                    name(interface)
+                ));
+            }
+            Alarm::Overdue => {
+                return Setback::Failed(format!(
+                    "node {to} did not give the role back by itself, and {recalled}: see its log for what spoke against this node"
+                ));
+            }
+        };
+        let (percent, interface) = (loss.percent, name(loss.interface));
+        let found = format!(
+            "node {to} got {percent} % fewer packets on {interface} than this node before, and {recalled}"
+        );
+        let still = gauge
+            .only(loss.interface)
+            .between(self.window().await.each_ref());
+        if still.is_some_and(|still| still.percent > percent / 2) {
+            Setback::CutShort(format!(
+                "{found}. They have not come back with it, so the traffic may have ended by itself: try again, or raise --loss-limit"
+            ))
+        } else {
+            Setback::Failed(format!(
+                "{found}. They have come back with it: see 'tandem show drops' on node {to}, and its switch ports"
+            ))
+        }
+    }
+
     /// What has come in here, now and a window later.
     async fn window(&self) -> [Tally; 2] {
         let first = tally(&self.data_plane, self.clock);
@@ -191,14 +224,14 @@ impl Instructor {
         [first, tally(&self.data_plane, self.clock)]
     }
 
-    /// How this node got the role back that was taken at `lent_at`. Meanwhile notes the `worst` loss, and calls the role back if
-    /// that is too much.
+    /// How this node got the role back that was taken at `lent_at`. Meanwhile notes the worst loss, and calls the role back if
+    /// there is a reason.
     async fn comes_back(
         &self,
         order: &Order,
         lent_at: Instant,
         gauge: &mut Gauge,
-        worst: &mut Option<Loss>,
+        figures: &mut Figures,
     ) -> Result<Transition, Setback> {
         let (to, redundancy) = (self.site.name(order.to), &order.role.redundancy);
         let mut heard_at = None;
@@ -219,14 +252,20 @@ impl Instructor {
                 heard_at = Some(at);
                 // An earlier one may have been counted before it had the role.
                 let loss = (at > lent_at + WINDOW).then(|| gauge.see(&report.tally));
-                *worst = worst
-                    .iter()
-                    .copied()
-                    .chain(loss.flatten())
-                    .max_by_key(|loss| loss.percent);
-                if worst.is_some_and(|loss| loss.percent > order.loss_limit_percent) {
-                    redundancy.recall();
-                }
+                let losses = figures.loss.into_iter().chain(loss.flatten());
+                figures.loss = losses.max_by_key(|loss| loss.percent);
+            }
+            let too_much = figures
+                .loss
+                .filter(|loss| loss.percent > order.loss_limit_percent);
+            let is_overdue = self.clock.now() > lent_at + LENT + GRACE;
+            figures.alarm = figures
+                .alarm
+                .or(too_much.map(Alarm::Loss))
+                .or_else(|| unheard(&status, lent_at).map(Alarm::Unheard))
+                .or(is_overdue.then_some(Alarm::Overdue));
+            if figures.alarm.is_some() {
+                redundancy.recall();
             }
             self.clock.wait_until(Some(self.clock.now() + LOOK)).await;
         }
@@ -236,6 +275,18 @@ impl Instructor {
             RETURN.as_secs()
         )))
     }
+}
+
+/// An interface on which nothing is heard of the node that has had the role since `lent_at`.
+fn unheard(status: &GroupStatus, lent_at: Instant) -> Option<Giid> {
+    let patience = (status.interval * MISSED).max(SILENCE);
+    let mut members = status
+        .members
+        .iter()
+        .filter(|member| member.link_up && !member.is_retired);
+    let found = members
+        .find(|member| status.at > member.heard_at.unwrap_or_default().max(lent_at) + patience);
+    found.map(|member| member.giid)
 }
 
 /// What has come in by each interface of this node, and did not end here.

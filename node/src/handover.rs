@@ -187,7 +187,7 @@ impl Role {
     }
 
     /// What becomes of a role that may go from `begun` on, as long as that `goes_on`.
-    async fn watch(
+    pub(crate) async fn watch(
         &self,
         begun: Instant,
         patience: Duration,
@@ -207,14 +207,6 @@ impl Role {
             }
         }
         Outcome::Open
-    }
-
-    /// Before this process ends: whoever stands by goes on without a gap.
-    pub(crate) async fn leave(&self, patience: Duration) {
-        if heir(&self.redundancy.status()).is_ok() {
-            let outcome = self.hand_over(Parting::Stop, patience).await;
-            tracing::info!(?outcome, "the role was handed over");
-        }
     }
 }
 

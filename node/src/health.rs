@@ -150,6 +150,7 @@ impl Watchman {
                     .send_replace(meter.sample(now, processors, opened));
                 metered = now;
             }
+            self.avoid_deaf_links();
             self.report(&verdict);
             memory.tell(&verdict.judgement);
             self.verdict.send_replace(verdict);

@@ -52,9 +52,15 @@ impl Placer {
     /// Looks until the subsystem stops.
     pub(crate) async fn run(self, mut shutdown: Shutdown) {
         let mut placement = Placement::default();
+        let mut is_deaf_there = false;
         loop {
+            is_deaf_there = self.is_deaf_there().unwrap_or(is_deaf_there);
             let worked_at = self.data_plane.fabric_worked_at();
-            let company = self.roles.company(&self.role, worked_at, self.clock.now());
+            let company = match self.roles.is_stray(&self.role, worked_at, self.clock.now()) {
+                false => Company::Kept,
+                true if is_deaf_there => Company::Useless,
+                true => Company::Lost,
+            };
             // Either way the role had better be elsewhere, whatever the priorities say.
             self.role
                 .redundancy
@@ -115,6 +121,22 @@ impl Placer {
             | Outlook::IsOffered
             | Outlook::GoesBack => tracing::debug!(node = self.site.node, "{outlook}"),
         }
+    }
+
+    /// Whether the other node misses advertisements on a network of this group; `None` while it says nothing.
+    fn is_deaf_there(&self) -> Option<bool> {
+        let pair = self.verdict.borrow().pair.clone()?;
+        let told = pair.peer.as_ref()?.report.as_ref()?;
+        let running = self.running.borrow();
+        let (router, here) =
+            plan::locate(&running.valid, &self.site.router, &self.site.node).ok()?;
+        let mut devices =
+            plan::redundancy::devices(self.role.configured(router)?, other_node(router, here)?);
+        Some(devices.any(|device| {
+            told.interfaces_deaf
+                .iter()
+                .any(|deaf| deaf.as_str() == device.interface_name)
+        }))
     }
 
     /// Work on this node begins and ends by the cluster's word and this node's clock.

@@ -11,7 +11,7 @@ use crate::plan;
 use crate::site::Site;
 
 /// What an operator hears of it.
-pub(crate) const WHAT: &str = "VRRP's timers, priorities and VRIDs, or what is shared, are not those that this node started with";
+pub(crate) const WHAT: &str = "VRRP's timers, priorities and VRIDs, or what is shared or moves together, are not those that this node started with";
 
 /// What a node that started with one configuration does not do of the next one until it starts again.
 pub(crate) fn needed(started_with: &Valid, next: &Valid, site: &Site) -> Option<Outdated> {
@@ -24,6 +24,8 @@ pub(crate) fn needed(started_with: &Valid, next: &Valid, site: &Site) -> Option<
     let mut wanted = routers(&next);
     if wanted.any(|router| !served.contains(&router)) {
         Some(Outdated::Addresses)
+    } else if then.0 != next.0 && then.0.len().max(next.0.len()) > 1 {
+        Some(Outdated::Groups)
     } else {
         (then != next).then_some(Outdated::Settings)
     }

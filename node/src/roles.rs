@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ha::placement::{Company, STRAY};
+use ha::placement::STRAY;
 use raft_state::ControlState;
-use types::{Epoch, Gates, GroupId, Instant, Name};
+use types::{Epoch, Gates, GroupId, Instant, Name, Parting, PeerState};
 use vrrp::GroupStatus;
 
-use crate::handover::Role;
+use crate::handover::{Role, heir};
 
 /// For the fabric to come back while heartbeats pass: its thread is an ordinary one, and may be kept waiting.
 const FILTERED: Duration = Duration::from_secs(2);
@@ -106,25 +106,36 @@ impl Roles {
     }
 
     /// Whether `role` is cut off from the first group. A node that has died is no reason to go anywhere: so the other one must
-    /// have advertised that group since the fabric fell silent.
-    pub(crate) fn company(&self, role: &Role, worked_at: Instant, now: Instant) -> Company {
+    /// have been heard with that group since the fabric fell silent, unless there is no link to hear it by.
+    pub(crate) fn is_stray(&self, role: &Role, worked_at: Instant, now: Instant) -> bool {
         let is_there = |first: &Role| {
             let status = first.redundancy.status();
             let mut heard = status.members.iter().filter_map(|member| member.heard_at);
-            !first.is_ours() && heard.any(|at| at > worked_at + LAST_WORDS)
+            let is_heard = status
+                .peer
+                .is_some_and(|peer| peer.state == PeerState::Active)
+                || heard.any(|at| at > worked_at + LAST_WORDS);
+            let has_link = status.members.iter().any(|member| member.link_up);
+            !first.is_ours() && (is_heard || !has_link)
         };
         let is_apart = role.id != GroupId::First && self.first().is_some_and(is_there);
-        if is_apart && self.lack_fabric(worked_at, now) {
-            Company::Lost
-        } else {
-            Company::Kept
-        }
+        is_apart && self.lack_fabric(worked_at, now)
     }
 
-    /// Before this process ends: whoever stands by goes on without a gap.
+    /// Before this process ends: whoever stands by goes on without a gap. All go at once: the other node may have them in one
+    /// group already, and take none before it can have all.
     pub(crate) async fn leave(&self, patience: Duration) {
-        for role in self.iter() {
-            role.leave(patience).await;
+        if !self.statuses().iter().any(|status| heir(status).is_ok()) {
+            return;
+        }
+        let ours = self.iter().filter(|role| role.is_ours());
+        let leaving: Vec<_> = ours.map(|role| (role, role.clock.now())).collect();
+        for (role, _) in &leaving {
+            role.redundancy.release(Parting::Stop);
+        }
+        for (role, begun) in leaving {
+            let outcome = role.watch(begun, patience, |_| true).await;
+            tracing::info!(?outcome, group = %role.name, "the role was handed over");
         }
     }
 }

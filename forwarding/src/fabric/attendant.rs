@@ -15,7 +15,7 @@ use wire::fabric::{Errand, Message, OFFLOAD_LEN, Seen, Terms};
 use wire::{arp, build, ndp};
 
 use super::choice::Choice;
-use super::terms::{Facts, HOLDS, Others};
+use super::terms::{Facts, HOLDS, Link, Others};
 use super::{Use, Way};
 use crate::device::Device;
 use crate::handle::{Handle, Live};
@@ -263,13 +263,18 @@ impl Attendant {
             }
             let is_wanted = heard.wants.contains(&id);
             let is_of_interest = parts.has_role() || is_wanted;
-            let devices = &self.handle.0.devices;
+            let inner = &self.handle.0;
+            let has_link = is_of_interest
+                && *device != Device::NONE
+                && inner.devices.link_state(&interface.plan).oper_up;
             let facts = Facts {
                 part: parts[interface.plan.group],
                 others,
-                has_link: is_of_interest
-                    && *device != Device::NONE
-                    && devices.link_state(&interface.plan).oper_up,
+                link: match (has_link, inner.shared.fabric.deaf.lock().contains(&id)) {
+                    (true, false) => Link::Up,
+                    (true, true) => Link::Deaf,
+                    (false, _) => Link::Down,
+                },
                 is_wanted,
                 is_offered: heard.lends.contains(&id),
             };

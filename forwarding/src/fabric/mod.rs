@@ -74,6 +74,8 @@ pub struct FabricLink {
 #[derive(Default)]
 pub(crate) struct Fabric {
     lanes: Mutex<HashMap<Giid, Arc<Lane>>>,
+    /// See [`Handle::deaf_on`].
+    deaf: Mutex<Vec<Giid>>,
     /// Set once, on a node that has a peer.
     way: OnceLock<Way>,
 }
@@ -239,6 +241,12 @@ impl Handle {
             link.is_dead.store(is_dead, Ordering::Relaxed);
         }
         self.look_at_links();
+    }
+
+    /// The other node has the role on these interfaces, and is not heard there: what this one has to send there goes by that
+    /// one's link, from the fabric's next look on.
+    pub fn deaf_on(&self, interfaces: Vec<Giid>) {
+        *self.0.shared.fabric.deaf.lock() = interfaces;
     }
 
     /// Tells hosts beyond borrowed links again where the virtual addresses are.

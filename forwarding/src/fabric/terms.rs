@@ -40,12 +40,21 @@ pub(super) enum Others {
     Here,
 }
 
+/// A node's own link.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Link {
+    Up,
+    /// It has a carrier, and the node that has the role there is not heard by it.
+    Deaf,
+    Down,
+}
+
 /// What a node knows about one of its shared interfaces.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Facts {
     pub(super) part: Part,
     pub(super) others: Others,
-    pub(super) has_link: bool,
+    pub(super) link: Link,
     /// The other node forwards, and has no link there.
     pub(super) is_wanted: bool,
     /// The other node lends its own.
@@ -55,11 +64,17 @@ pub(super) struct Facts {
 impl Facts {
     /// Whether the other node's link is needed.
     pub(super) fn wants(self) -> bool {
-        (self.part.has_role() || self.others == Others::Here) && !self.has_link
+        let is_guest = !self.part.has_role() && self.others == Others::Here;
+        match self.link {
+            Link::Up => false,
+            // Hosts that reach the virtual router are where the other node's link leads.
+            Link::Deaf => is_guest,
+            Link::Down => is_guest || self.part.has_role(),
+        }
     }
 
     pub(super) fn decide(self) -> Use {
-        let is_asked = self.has_link && self.is_wanted;
+        let is_asked = self.link != Link::Down && self.is_wanted;
         match self.part {
             Part::Standby if is_asked => Use::Lent,
             Part::Active(_) if is_asked && self.others != Others::None => Use::Shared,
@@ -83,7 +98,7 @@ mod tests {
         let facts = |(part, has_link)| Facts {
             part,
             others,
-            has_link,
+            link: if has_link { Link::Up } else { Link::Down },
             is_wanted: false,
             is_offered: false,
         };
@@ -133,5 +148,22 @@ mod tests {
         }
         let idle = both(Others::Elsewhere, (Part::Standby, false), (ACTIVE, true));
         assert_eq!(idle, (Use::Own, Use::Own));
+    }
+
+    #[test]
+    fn a_link_that_seems_to_lead_nowhere_is_avoided_and_still_lent() {
+        let deaf = |is_wanted| Facts {
+            part: Part::Standby,
+            others: Others::Here,
+            link: Link::Deaf,
+            is_wanted,
+            is_offered: true,
+        };
+        assert_eq!(deaf(false).decide(), Use::Borrowed);
+        assert_eq!(
+            deaf(true).decide(),
+            Use::Lent,
+            "the active node has no link there"
+        );
     }
 }

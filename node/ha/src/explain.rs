@@ -125,7 +125,7 @@ struct Heir {
     lacks: Option<NodeRole>,
     /// Interfaces that are down there.
     without: Vec<Name>,
-    /// Tracked neighbours that it alone does not reach.
+    /// Tracked neighbours and networks that it alone does not reach.
     unreached: Vec<String>,
     /// Who forwards now, and the interfaces that are down there.
     before: (String, Vec<Name>),
@@ -167,8 +167,16 @@ impl Heir {
         let lost_here: Vec<_> = lost_here.map(address).collect();
         let reached = |neighbor: &&String| !lost_here.contains(&address(neighbor));
         let without_a_way = standby.iter().flat_map(|node| &node.neighbors_lost);
+        // Nobody hears an active node where it has no link.
+        let deaf = standby.iter().flat_map(|node| &node.interfaces_deaf);
+        let deaf = deaf.filter(|_| down(active).is_empty());
+        let networks = deaf.map(|device| format!("the network on {device}"));
         Self {
-            unreached: without_a_way.filter(reached).cloned().collect(),
+            unreached: without_a_way
+                .filter(reached)
+                .cloned()
+                .chain(networks)
+                .collect(),
             name: name.to_owned(),
             serves,
             lost,

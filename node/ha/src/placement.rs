@@ -107,6 +107,8 @@ pub enum Company {
     Kept,
     /// The other node has it, and no packet crosses.
     Lost,
+    /// The same, and by its last word that node is cut off from a network of this group: what works here stays here.
+    Useless,
 }
 
 /// What a node knows that has the role.
@@ -188,7 +190,7 @@ impl Placement {
             return Outlook::AtHome;
         };
         let arrival = self.arrival(since, facts, now);
-        if facts.company == Company::Lost {
+        if facts.company != Company::Kept {
             return self.stray(facts, now);
         }
         let Some(theirs) = facts.theirs else {
@@ -254,6 +256,7 @@ impl Placement {
     /// What is for sessions of the other node vanishes here.
     fn stray(&mut self, facts: &Facts, now: Instant) -> Outlook {
         let is_able = facts.theirs.is_none() || facts.successor >= Successor::Able;
+        let is_able = is_able && facts.company == Company::Lost;
         if !is_able || self.joined_at.is_some_and(|at| now - at < JOINS_EVERY) {
             return Outlook::IsStranded;
         }

@@ -158,6 +158,8 @@ pub enum Outdated {
     Settings,
     /// Shared addresses of a family that an interface had none of.
     Addresses,
+    /// Which interfaces move together.
+    Groups,
 }
 
 /// Verdict and reasons.

@@ -38,17 +38,26 @@ pub(super) fn untried(
     })
 }
 
-/// The last drill of `node` for `group` that proves anything, if it has failed.
+/// The last drill of `node` for `group` that has failed, unless one has passed since. Where loss was measured, that takes one
+/// in which it was measured, too.
 pub(super) fn failed<'a>(
     state: &'a ControlState,
     group: &Name,
     node: NodeId,
 ) -> Option<&'a DrillReport> {
-    let mut drills = state.drills().iter().rev();
-    let last = drills.find(|it| {
-        (&it.group, it.tried) == (group, node) && it.outcome != DrillOutcome::Inconclusive
-    });
-    last.filter(|last| last.outcome == DrillOutcome::Failed)
+    let drills = state
+        .drills()
+        .iter()
+        .filter(|it| (&it.group, it.tried) == (group, node));
+    drills.fold(None, |failed: Option<&DrillReport>, next| {
+        match next.outcome {
+            DrillOutcome::Failed => Some(next),
+            DrillOutcome::Inconclusive => failed,
+            DrillOutcome::Passed => {
+                failed.filter(|failed| failed.loss_percent.is_some() && next.loss_percent.is_none())
+            }
+        }
+    })
 }
 
 #[cfg(test)]
@@ -98,7 +107,7 @@ mod tests {
     #[test]
     fn a_failed_drill_is_no_proof_and_stands_until_one_passes() {
         let mut state = record(&[(A, 100), (B, 130), (A, 130)]);
-        let mut drill = |outcome, epochs| {
+        let mut drill = |outcome, epochs, loss_percent| {
             state.apply(&ControlCommand::RecordDrill(DrillReport {
                 group: "pair".into(),
                 tried: B,
@@ -109,7 +118,7 @@ mod tests {
                 outcome,
                 finding: String::new(),
                 taken_after_us: None,
-                loss_percent: None,
+                loss_percent,
             }));
             let untried = untried(&state, None, (B, "b"), 30, 131 * DAY);
             (
@@ -118,8 +127,12 @@ mod tests {
             )
         };
         let (first, later) = ((Epoch(0x101), Epoch(0x301)), (Epoch(0x301), Epoch(0x301)));
-        assert_eq!(drill(DrillOutcome::Failed, first), (true, true));
-        assert!(drill(DrillOutcome::Inconclusive, later).1);
-        assert!(!drill(DrillOutcome::Passed, later).1);
+        assert_eq!(drill(DrillOutcome::Failed, first, Some(90)), (true, true));
+        assert!(drill(DrillOutcome::Inconclusive, later, Some(0)).1);
+        assert!(
+            drill(DrillOutcome::Passed, later, None).1,
+            "without traffic"
+        );
+        assert!(!drill(DrillOutcome::Passed, later, Some(0)).1);
     }
 }

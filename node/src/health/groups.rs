@@ -1,10 +1,11 @@
 //! What the verdict needs of each redundancy group.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ha::verdict::{GroupFacts, Untried};
-use types::Name;
-use vrrp::{GroupStatus, MemberStatus};
+use types::{Instant, Name};
+use vrrp::{GroupStatus, MemberStatus, StateName};
 
 use super::pair::claimed;
 use super::{Watchman, drill};
@@ -12,7 +13,19 @@ use crate::handover::Role;
 use crate::plan;
 use crate::site::Peer;
 
+/// Advertisements that are missed before an interface counts as deaf, and the least time: a takeover is no silence.
+const MISSED: u32 = 5;
+const SILENCE: Duration = Duration::from_secs(2);
+
 impl Watchman {
+    /// Keeps the data plane from sending by links that seem to lead nowhere.
+    pub(super) fn avoid_deaf_links(&self) {
+        let (statuses, now) = (self.roles.statuses(), self.clock.now());
+        let members = statuses.iter().flat_map(|status| deaf(status, now));
+        self.data_plane
+            .deaf_on(members.map(|member| member.giid).collect());
+    }
+
     /// The shared interfaces without a link.
     pub(super) fn interfaces_down(&self, statuses: &[Arc<GroupStatus>]) -> Vec<Name> {
         let members = statuses.iter().flat_map(|status| &status.members);
@@ -27,6 +40,7 @@ impl Watchman {
             interfaces: self.names(status.members.iter()),
             here: role.gate.role(),
             there: claimed(status),
+            unheard_at: unheard_at(status),
         });
         facts.collect()
     }
@@ -93,4 +107,35 @@ impl Watchman {
         names.dedup();
         names
     }
+}
+
+/// Virtual routers on which nothing of an active node is heard that is heard on the HA links.
+fn deaf(status: &GroupStatus, now: Instant) -> impl Iterator<Item = &MemberStatus> {
+    let is_active_there = claimed(status).is_some();
+    status.members.iter().filter(move |member| {
+        let listens = !member.is_retired && member.state == StateName::Backup && member.link_up;
+        let patience = (member.interval.duration() * MISSED).max(SILENCE);
+        let since = member.heard_at.max(member.last_change);
+        is_active_there && listens && now.saturating_since(since.unwrap_or_default()) > patience
+    })
+}
+
+/// Their devices.
+pub(super) fn deaf_devices(status: &GroupStatus, now: Instant) -> Vec<Name> {
+    let mut devices: Vec<_> = deaf(status, now)
+        .map(|member| Name::from(member.device.as_str()))
+        .collect();
+    // Once for both families.
+    devices.dedup();
+    devices
+}
+
+/// The UDP port of a group's heartbeats, if they pass both ways on no HA link.
+fn unheard_at(status: &GroupStatus) -> Option<u16> {
+    let passes = status
+        .links
+        .iter()
+        .any(|link| link.up && link.peer_hears_us);
+    let link = status.links.first().filter(|_| !passes)?;
+    Some(link.local.port())
 }

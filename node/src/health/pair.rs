@@ -10,17 +10,15 @@ use ha::verdict::{
     LinkFacts, Maintenance, NodeFacts, PairFacts, PeerFacts, Quorum, StorageFacts, WitnessFacts,
 };
 use raft::{GroupStatus, Health, MemberKind, MemberRole, MemberStatus, StorageHealth};
-use types::{Epoch, Instant, Name, PeerState, Revision};
-use vrrp::{GroupStatus as Redundancy, Standing, StateName};
+use types::{Epoch, Instant, PeerState, Revision};
+use vrrp::{GroupStatus as Redundancy, Standing};
 
+use super::groups::deaf_devices;
 use super::{Memory, Watchman};
 use crate::drift::DriftStatus;
 use crate::restart;
 use crate::site::Peer;
 
-/// Advertisements that are missed before an interface counts as deaf, and the least time: a takeover is no silence.
-const MISSED: u32 = 5;
-const SILENCE: Duration = Duration::from_secs(2);
 /// A member is heard several times a second.
 const MUTE: Duration = Duration::from_secs(2);
 
@@ -53,7 +51,7 @@ impl Watchman {
             interfaces_down: facts.interfaces_down.clone(),
             interfaces_deaf: redundancy
                 .iter()
-                .flat_map(|status| deaf(status, now))
+                .flat_map(|status| deaf_devices(status, now))
                 .collect(),
             interfaces_reached: self
                 .reached
@@ -236,27 +234,6 @@ fn witness(groups: [&GroupStatus; 2]) -> Option<WitnessFacts> {
         trouble: witness.trouble,
         too_far: witness.too_far,
     })
-}
-
-/// Interfaces on which nothing of an active node is heard that is heard on the HA links.
-fn deaf(status: &Redundancy, now: Instant) -> Vec<Name> {
-    if claimed(status).is_none() {
-        return Vec::new();
-    }
-    let members = status.members.iter();
-    let members = members.filter(|member| !member.is_retired);
-    let backups = members.filter(|member| member.state == StateName::Backup && member.link_up);
-    let silent = backups.filter(|member| {
-        let patience = (member.interval.duration() * MISSED).max(SILENCE);
-        let since = member.heard_at.max(member.last_change);
-        now.saturating_since(since.unwrap_or_default()) > patience
-    });
-    let mut devices: Vec<_> = silent
-        .map(|member| Name::from(member.device.as_str()))
-        .collect();
-    // Once for both families.
-    devices.dedup();
-    devices
 }
 
 /// Whether the other node forwards, by its heartbeats, while its part in agreement has been silent for longer than an

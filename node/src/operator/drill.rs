@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ::ha::verdict::Check;
 use ::vrrp::{GroupStatus, REHEARSAL};
 use ops::{Drill, DrillKind, Unanswered};
 use proto::ops::DrillReply;
@@ -55,7 +56,12 @@ impl Desk {
             away_ms: super::ha::millis(figures.away),
             sessions_before,
             sessions_after: self.data_plane.counts().sessions,
-            checks: way.checks,
+            // What was to be said of earlier drills may be over by this one.
+            checks: way
+                .checks
+                .into_iter()
+                .filter(|it| it.name != Check::Drill.as_str())
+                .collect(),
             played_dead: rehearsal == Rehearsal::NodeFailure,
             lost_link: match rehearsal {
                 Rehearsal::LinkFailure(interface) => Some(self.interface_name(interface)),

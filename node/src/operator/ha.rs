@@ -92,6 +92,7 @@ impl Desk {
     fn peer(&self, statuses: &[Arc<GroupStatus>]) -> Option<HaPeer> {
         let peer = self.site.peer()?;
         let mut heard = statuses.iter().filter_map(|status| status.peer);
+        let epoch = heard.clone().map(|peer| peer.epoch).max();
         let active = heard.clone().find(|peer| peer.state == PeerState::Active);
         let heard = active.or_else(|| heard.next());
         let control = self.cluster.control.status();
@@ -103,7 +104,7 @@ impl Desk {
         Some(HaPeer {
             name: peer.name.to_string(),
             role: heard.map(|peer| peer.state.to_string()),
-            epoch: heard.map(|peer| peer.epoch.to_string()),
+            epoch: epoch.map(|epoch| epoch.to_string()),
             last_heard_ms: heard_ago.map(millis),
         })
     }

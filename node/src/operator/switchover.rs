@@ -175,6 +175,12 @@ impl Desk {
             .is_some_and(|peer| peer.state == PeerState::Active);
         let peer = self.site.peer().map(|peer| peer.name);
         match (obstacle, peer) {
+            (Obstacle::NotActive, Some(peer)) if is_active_there && self.roles.is_active() => {
+                format!(
+                    "redundancy-group {} is not active here: ask node {peer}, at its own socket",
+                    status.group
+                )
+            }
             (Obstacle::NotActive, Some(peer)) if is_active_there => {
                 format!("{obstacle}: ask node {peer}, at its own socket")
             }

@@ -73,7 +73,7 @@ impl fmt::Display for Outlook {
             ),
             Self::Joins => f.write_str("the fabric is lost, and the role goes to the node that has the first group"),
             Self::IsStranded => f.write_str(
-                "the fabric is lost, and the node that has the first group does not take this one: nothing passes between them",
+                "the fabric is lost, and the node that has the first group cannot take this one: nothing passes between them",
             ),
             Self::GoesBack => f.write_str("the role goes back now"),
         }

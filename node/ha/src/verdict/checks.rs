@@ -158,7 +158,8 @@ fn heard(here: &NodeFacts, peer: &PeerFacts, failed: &mut Vec<Failed>) {
                 "datagrams arrive from node {}, and none is a heartbeat of this pair",
                 peer.name
             ),
-            next_step: "compare identity/heartbeat.key of both nodes: it is the same file on each; then the versions that they run"
+            next_step: "compare identity/heartbeat.key of both nodes: it is the same file on each; then the versions that they run. If \
+                        the first redundancy-group is another one since one of them started, start that one again"
                 .to_owned(),
         });
     } else if !peer.heard && peer.answers {
@@ -215,12 +216,16 @@ fn links(facts: &PairFacts, failed: &mut Vec<Failed>) {
     if !facts.links.iter().any(|link| link.up) {
         return;
     }
+    let passes = facts.links.iter().any(|link| link.up && link.peer_hears_us);
+    if passes {
+        failed.extend(facts.groups.iter().filter_map(role::unheard));
+    }
     if facts.lacks_fabric {
         failed.push(Failed {
             may_go: false,
             check: Check::HaLinks,
             verdict: Verdict::Degraded,
-            found: "heartbeats pass and the fabric does not: all redundancy-groups keep to the node that has the first one".to_owned(),
+            found: "heartbeats pass and the fabric does not: redundancy-groups cannot work on different nodes".to_owned(),
             next_step: "let UDP pass between the nodes at the port above that of the HA links; if the groups have changed, start both \
                         nodes again, one after the other"
                 .to_owned(),
@@ -332,7 +337,7 @@ fn failed_drill((name, finding): &(String, String)) -> Failed {
         verdict: Verdict::Degraded,
         found: format!("the last drill of node {name} has failed: {finding}"),
         next_step:
-            "mend that, and let another drill pass; 'tandem show ha history' has the reports"
+            "mend that, and let another drill pass, with traffic if there was some; 'tandem show ha history' has the reports"
                 .to_owned(),
     }
 }

@@ -16,6 +16,8 @@ pub struct GroupFacts {
     pub here: Option<Epoch>,
     /// The epoch under which the other node says that it has, while that is heard.
     pub there: Option<Epoch>,
+    /// The UDP port of its heartbeats, if they do not pass both ways.
+    pub unheard_at: Option<u16>,
 }
 
 impl PairFacts {
@@ -26,6 +28,7 @@ impl PairFacts {
         facts.here.keep_to(group, group.here);
         if let Some(peer) = &mut facts.peer {
             peer.active = group.there;
+            peer.heard &= group.unheard_at.is_none();
             if let Some(report) = &mut peer.report {
                 report.keep_to(group, group.there);
             }
@@ -76,6 +79,7 @@ mod tests {
             interfaces: vec![name.into()],
             here,
             there,
+            unheard_at: None,
         };
         let mut facts = healthy();
         facts.groups = vec![group("lan", EPOCH, None), group("wan", None, EPOCH)];
@@ -131,5 +135,16 @@ mod tests {
         facts.lacks_fabric = true;
         let (verdict, check, _) = worst(&facts);
         assert_eq!((verdict, check), (Verdict::Degraded, Check::HaLinks));
+    }
+
+    #[test]
+    fn a_closed_port_is_named_and_not_taken_for_a_group_without_an_active_node() {
+        let mut facts = apart();
+        (facts.groups[1].there, facts.groups[1].unheard_at) = (None, Some(7403));
+        let failed = judge(&facts).failed;
+        assert!(
+            matches!(&failed[..], [only] if only.next_step.contains("7403")),
+            "{failed:?}"
+        );
     }
 }

@@ -228,3 +228,29 @@ fn wall_time(unix_ns: &str) -> Option<String> {
         .ok()
         .map(|nanos| moment(nanos / 1_000_000))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_group_is_shown_with_whoever_has_it() {
+        let group = |name: &str, active_on: &[&str]| HaGroup {
+            name: name.to_owned(),
+            active_on: active_on.iter().map(ToString::to_string).collect(),
+            epoch: "3.2".to_owned(),
+            interfaces: vec![format!("lan-{name}"), format!("wan-{name}")],
+        };
+        let expected = "\
+======= =========== ======= ====================
+ Group   Active on   Epoch   Interfaces
+======= =========== ======= ====================
+ east    a, b        3.2     lan-east, wan-east
+ west    --          3.2     lan-west, wan-west
+";
+        assert_eq!(
+            groups(&[group("east", &["a", "b"]), group("west", &[])]),
+            expected
+        );
+    }
+}

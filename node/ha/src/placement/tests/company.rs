@@ -16,6 +16,12 @@ fn a_group_that_is_cut_off_from_the_first_one_follows_it_and_does_not_insist() {
         outlooks,
         [Outlook::Joins, Outlook::IsStranded, Outlook::Joins]
     );
+    let useless = Facts {
+        company: Company::Useless,
+        ..stray
+    };
+    let outlook = look(&mut Placement::default(), Policy::Never, &useless, 0);
+    assert_eq!(outlook, Outlook::IsStranded);
     let heard = Facts {
         theirs: Some(cut_off(110)),
         ..stray

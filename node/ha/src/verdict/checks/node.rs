@@ -69,6 +69,10 @@ fn suits(node: &NodeFacts, failed: &mut Vec<Failed>) {
                 "start that node again when it suits, the standby first. Where VRIDs have changed, only the HA links tell the nodes of \
                  each other until both have; an interface that is shared no more keeps its device until then",
             ),
+            Outdated::Groups => (
+                "the redundancy-groups have changed since it started, and the former ones count",
+                "start both nodes again, one after the other: until then their groups do not match, and none goes back by itself",
+            ),
             Outdated::Addresses => (
                 "an interface is shared, or has addresses of a family, only since it started, and it does not serve them",
                 "start that node again, the standby first",
@@ -76,7 +80,11 @@ fn suits(node: &NodeFacts, failed: &mut Vec<Failed>) {
         };
         let lacks = node.lacks_while_active(Check::Configuration, found, next_step);
         failed.push(Failed {
-            may_go: lacks.may_go || outdated == Outdated::Settings,
+            may_go: match outdated {
+                Outdated::Settings => true,
+                Outdated::Addresses => lacks.may_go,
+                Outdated::Groups => false,
+            },
             ..lacks
         });
     }

@@ -2,7 +2,7 @@
 
 use super::node;
 use crate::readiness::NodeRole;
-use crate::verdict::{Check, Failed, PairFacts, Verdict};
+use crate::verdict::{Check, Failed, GroupFacts, PairFacts, Verdict};
 
 /// Makes a check of the router's only group, or of each of several, which is named then.
 pub(super) fn of_each_group(
@@ -87,4 +87,21 @@ pub(super) fn lent(facts: &PairFacts, failed: &mut Vec<Failed>) {
         node::lent([&facts.here, there], failed);
         node::lent([there, &facts.here], failed);
     }
+}
+
+/// A group whose heartbeats do not pass, while those of the first one do.
+pub(super) fn unheard(group: &GroupFacts) -> Option<Failed> {
+    let port = group.unheard_at?;
+    Some(Failed {
+        may_go: false,
+        check: Check::HaLinks,
+        verdict: Verdict::Degraded,
+        found: format!(
+            "the heartbeats of redundancy-group {} do not pass both ways",
+            group.name
+        ),
+        next_step: format!(
+            "let UDP port {port} pass on the HA links; if the groups have changed since the other node started, start it again"
+        ),
+    })
 }
