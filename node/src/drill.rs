@@ -35,6 +35,8 @@ const GRACE: Duration = Duration::from_secs(2);
 /// Advertisements that may be missing in a row, and the least time for that.
 const MISSED: u32 = 5;
 const SILENCE: Duration = Duration::from_secs(2);
+/// For traffic to come back: TCP waits as long again as it has waited in vain.
+const RECOVERY: Duration = Duration::from_secs(5);
 /// For the report to be agreed on.
 const RECORDED: Duration = Duration::from_secs(2);
 
@@ -203,10 +205,7 @@ impl Instructor {
         let found = format!(
             "node {to} got {percent} % fewer packets on {interface} than this node before, and {recalled}"
         );
-        let still = gauge
-            .only(loss.interface)
-            .between(self.window().await.each_ref());
-        if still.is_some_and(|still| still.percent > percent / 2) {
+        if self.stays_away(loss, gauge).await {
             Setback::CutShort(format!(
                 "{found}. They have not come back with it, so the traffic may have ended by itself: try again, or raise --loss-limit"
             ))
@@ -215,6 +214,18 @@ impl Instructor {
                 "{found}. They have come back with it: see 'tandem show drops' on node {to}, and its switch ports"
             ))
         }
+    }
+
+    /// Whether most of what was missing there is still missing here.
+    async fn stays_away(&self, loss: Loss, gauge: Gauge) -> bool {
+        let (gauge, given_up) = (gauge.only(loss.interface), self.clock.now() + RECOVERY);
+        while self.clock.now() < given_up {
+            let still = gauge.between(self.window().await.each_ref());
+            if still.is_none_or(|still| still.percent <= loss.percent / 2) {
+                return false;
+            }
+        }
+        true
     }
 
     /// What has come in here, now and a window later.
