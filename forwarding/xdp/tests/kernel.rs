@@ -42,8 +42,9 @@ fn every_packet_leaves_as_its_session_processor_would_send_it() {
             bench.teach(&flow);
             let (expected, sent) = (expected(&frame, &leaves), bench.run(&frame));
             forwarded.set(forwarded.get() + u32::from(sent.is_some()));
-            prop_assert_eq!(sent, expected);
+            // First: cases that fail would fill the map while they are shrunk.
             bench.forget(&key);
+            prop_assert_eq!(sent, expected);
             prop_assert_eq!(bench.run(&frame), None);
         }
         Ok(())

@@ -115,6 +115,8 @@ pub(crate) fn expected(frame: &[u8], leaves: &FlowKey) -> Option<Vec<u8>> {
     let plain = ip.fragment.is_none() && !has_extras(frame, &ip) && is_data(&ip) && ip.ttl > 1;
     // Who sent the ping that this answers hears it by a socket of the kernel's.
     let is_ours = matches!(ip.payload, Payload::Echo { .. }) && wire::presence::is_ours(&ip);
+    // So does whoever speaks BFD.
+    let is_ours = is_ours || wire::bfd::is_control(&ip);
     if !plain || is_ours || ip.ip_len() > 1500 || partial::looks_left_to_card(frame) {
         return None;
     }
