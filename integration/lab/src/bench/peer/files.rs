@@ -130,6 +130,8 @@ General {{
 /// What Debian's conntrackd package tells to do at each change of role. Keepalived writes the
 /// changes into a FIFO: to run scripts itself it would have to change its groups, which a user
 /// namespace of an ordinary user forbids.
+///
+/// But for `-t`, which empties the kernel's table a minute later: without the external cache, the copies are there.
 fn roles(home: &Path) -> String {
     let home = home.display();
     format!(
@@ -138,8 +140,7 @@ while read -r kind name role priority; do
     echo \"$kind $name $role\"
     case \"$kind $role\" in
     'GROUP MASTER') for step in -c -f -R -B; do $C $step; done ;;
-    'GROUP BACKUP') $C -t; $C -n ;;
-    'GROUP FAULT') $C -t ;;
+    'GROUP BACKUP') $C -n ;;
     esac
 done <>{home}/roles
 "
