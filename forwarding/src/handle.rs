@@ -319,12 +319,6 @@ impl Handle {
         }
     }
 
-    /// The routes of the FIB in force.
-    pub fn fib(&self) -> Vec<fib::Route> {
-        let live = self.0.live.load();
-        live.topology.plan.fib.iter().copied().collect()
-    }
-
     /// Neighbours whose MAC address is known.
     pub fn neighbors(&self) -> Vec<NeighborRecord> {
         let mut records: Vec<_> = self.0.shared.neighbors.load().records().collect();

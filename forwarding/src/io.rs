@@ -17,7 +17,8 @@ use crate::claims::Claim;
 use crate::counters::WorkerCounters;
 use crate::driver::neighbor::Message;
 use crate::fast_path::{FastPath, Shortcut, Teacher};
-use crate::outbox::{Full, Outbox, OwnedParcel, Parcel};
+use crate::handle::Handle;
+use crate::outbox::{Full, Outbox, OwnedParcel, Parcel, Stage};
 use crate::plan::PortIndex;
 use crate::port::{Offload, RxBatch};
 use crate::ports::{PortChange, WorkerPort};
@@ -35,7 +36,7 @@ const SESSIONS: usize = 256;
 pub(crate) enum HandOver {
     /// A frame for the other one's shard.
     Frame(OwnedParcel),
-    /// A frame that came in by that interface's link on the other node.
+    /// A frame that came in by that interface's link on the other node, or by its twin.
     Carried(Giid, OwnedParcel),
     /// Sessions that belong to the other one's shard.
     Sessions(Vec<Moving>),
@@ -63,6 +64,36 @@ pub(crate) struct WorkerIo {
     pub(crate) teacher: Option<Teacher>,
     /// Peers that got frames since the last flush.
     pub(crate) to_wake: Vec<bool>,
+}
+
+impl Handle {
+    /// Gives the first session processor a frame of `interface` that did not come by its port.
+    pub(crate) fn carry_in(
+        &self,
+        (interface, stage): (Giid, Stage),
+        (frame, offload): (&[u8], Offload),
+        now: Instant,
+    ) {
+        let inner = &self.0;
+        let crew = inner.crew.load();
+        let Some(worker) = crew.workers.first() else {
+            return;
+        };
+        let parcel = OwnedParcel {
+            // It goes by the plan that the session processor has by then.
+            ingress: PortIndex(usize::MAX),
+            frame: inner.shared.pool.copy(frame),
+            offload,
+            stage,
+            queued_at: now,
+        };
+        let queue = &worker.peer.queue;
+        let carried = HandOver::Carried(interface, parcel);
+        if queue.len() >= HAND_OVERS || queue.push(carried).is_err() {
+            worker.counters.drops.count(DropReason::QueueFull);
+        }
+        worker.peer.waker.wake();
+    }
 }
 
 impl Peer {
@@ -236,6 +267,12 @@ impl Outbox for WorkerIo {
         let errand = (Errand::Session, ingress);
         let fabric = &self.shared.fabric;
         fabric.carry(errand, (frame, offload), &mut self.datagram)
+    }
+
+    fn punt(&mut self, ingress: Giid, frame: &[u8], offload: Offload) -> Result<(), Full> {
+        let twins = self.shared.twins.load();
+        let twin = twins.get(&ingress).ok_or(Full)?;
+        twin.offer((frame.to_vec(), offload)).map_err(|_| Full)
     }
 
     fn hand_sessions(&mut self, to: ShardIndex, sessions: Vec<Moving>) -> Result<(), Vec<Moving>> {

@@ -44,10 +44,12 @@ mod pool;
 mod premiere;
 mod reconfigure;
 mod resharding;
+mod routing;
 mod start;
 mod status;
 mod step;
 mod timers;
+mod twin;
 mod upkeep;
 mod waker;
 mod worker;
@@ -76,7 +78,9 @@ pub use pipeline::Outcome;
 pub use plan::{InterfacePlan, Plan, Vlans};
 pub use port::PortKind;
 pub use reconfigure::ReconfigureError;
+pub use routing::{Routing, Speaker};
 pub use start::{start, start_on};
 pub use status::{
     Counts, DropCount, InterfaceRole, InterfaceStatus, ProcessorStatus, Traffic, Work,
 };
+pub use twin::Twin;

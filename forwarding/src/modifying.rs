@@ -9,6 +9,7 @@
 //! queue of their own, the table itself, which neither packets nor new sessions wait behind. Only the node that forwards
 //! does this; the other one is told, and goes on with it when it takes over in the middle.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use session::table::Slot;
@@ -22,6 +23,9 @@ use crate::shard::Shard;
 const PLACES_A_TURN: u32 = 256;
 /// For each session that was modified: fifty thousand a second leave the cluster room for new ones.
 const PACE: Duration = Duration::from_micros(20);
+/// For each place of the table, between two passes that routes ask for. A full table changes all the time, and gets a quarter of
+/// a processor at most that way.
+const REST: Duration = Duration::from_micros(1);
 /// By then the active node has done it, and a standby that takes over need not.
 const DONE: Duration = Duration::from_mins(1);
 
@@ -34,9 +38,20 @@ pub(crate) struct Modifying {
     next: u32,
     /// When it goes on.
     due: Instant,
+    /// Routes have changed since it began.
+    is_outdated: bool,
 }
 
 impl Modifying {
+    const fn new(begun: Instant, due: Instant) -> Self {
+        Self {
+            begun,
+            next: 0,
+            due,
+            is_outdated: false,
+        }
+    }
+
     /// Whether the session in `slot` is one of them.
     pub(crate) const fn is_ahead(self, slot: Slot) -> bool {
         slot.place() >= self.next
@@ -47,21 +62,34 @@ impl Shard {
     /// From now on every session may have to be modified.
     pub(crate) fn modify_all(&mut self) {
         self.state.replanned_at = Some(self.env.now);
-        self.state.modifying = Some(Modifying {
-            begun: self.env.now,
-            next: 0,
-            due: self.env.now,
-        });
+        self.state.modifying = Some(Modifying::new(self.env.now, self.env.now));
         self.count_unmodified();
+    }
+
+    /// Takes over the routes as they are now. A pass that is under way goes on, or it might never come to the last sessions.
+    pub(crate) fn follow_routes(&mut self) {
+        let routing = self.env.shared.routing.load();
+        if Arc::ptr_eq(&routing, &self.env.routing) {
+            return;
+        }
+        let before = std::mem::replace(&mut self.env.routing, Arc::clone(&routing));
+        if before.fib.checksum() == routing.fib.checksum() {
+            return;
+        }
+        let Some(modifying) = &mut self.state.modifying else {
+            return self.modify_all();
+        };
+        modifying.begun = self.env.now;
+        modifying.is_outdated = modifying.next > 0;
+        self.state.replanned_at = Some(self.env.now);
     }
 
     /// Another group has come to this node, whose sessions were passed over.
     pub(crate) fn modify_inherited(&mut self) {
-        self.state.modifying = self.state.replanned_at.map(|begun| Modifying {
-            begun,
-            next: 0,
-            due: self.env.now,
-        });
+        self.state.modifying = self
+            .state
+            .replanned_at
+            .map(|begun| Modifying::new(begun, self.env.now));
     }
 
     /// The role has changed.
@@ -108,11 +136,16 @@ impl Shard {
             slot.is_some_and(|slot| pipeline.modify(slot) != Fate::Stays)
         });
         let modified = u32::try_from(modified.count()).unwrap_or(u32::MAX);
-        self.state.modifying = (until < places).then(|| Modifying {
-            next: until,
-            due: now + PACE * modified,
-            ..modifying
-        });
+        self.state.modifying = if until < places {
+            Some(Modifying {
+                next: until,
+                due: now + PACE * modified,
+                ..modifying
+            })
+        } else {
+            let again = Modifying::new(modifying.begun, now + REST * places);
+            modifying.is_outdated.then_some(again)
+        };
         self.count_unmodified();
         self.count_sessions();
         until < places && modified == 0

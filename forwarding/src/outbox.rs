@@ -26,6 +26,8 @@ pub enum Stage {
     Hairpin,
     /// Received by the other node, which has found that it is for the router, and that this node owns its session.
     Crossed,
+    /// Sent by the routing stack: its interface is the one to leave by.
+    Spoken,
 }
 
 /// A frame on its way into a shard.
@@ -82,6 +84,9 @@ pub trait Outbox {
 
     /// Gives the other node a frame that came in by `ingress`; `false` when no HA link took it.
     fn cross(&mut self, ingress: Giid, frame: &[u8], offload: Offload) -> bool;
+
+    /// Gives the routing stack a frame that came in by `ingress`.
+    fn punt(&mut self, ingress: Giid, frame: &[u8], offload: Offload) -> Result<(), Full>;
 
     /// Gives sessions to another shard, before all frames that it is handed after them. Refused, they come back.
     fn hand_sessions(&mut self, to: ShardIndex, sessions: Vec<Moving>) -> Result<(), Vec<Moving>>;

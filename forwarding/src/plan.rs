@@ -26,7 +26,7 @@ pub struct Plan {
     pub interfaces: Vec<InterfacePlan>,
     /// Tenants, services, access policies, service-routes.
     pub policy: Arc<session::Policy>,
-    /// Where destinations are.
+    /// Where destinations are, as far as the configuration says it.
     pub fib: Arc<fib::Fib>,
     /// Sessions that the node holds at most, over all processors.
     pub max_sessions: usize,

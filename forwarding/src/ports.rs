@@ -104,7 +104,7 @@ impl Devices for HostDevices {
     }
 }
 
-/// The MAC addresses, besides the device's own, that an interface must receive: virtual routers', and
+/// The MAC addresses, besides the device's own, that an interface must receive: virtual routers', OSPF's, and
 /// the groups of its IPv6 addresses (RFC 4291 §2.8), which the kernel joins for nobody here.
 pub fn accepted_macs(plan: &InterfacePlan) -> Vec<MacAddr> {
     let all_nodes = MacAddr([0x33, 0x33, 0, 0, 0, 1]);
@@ -113,6 +113,11 @@ pub fn accepted_macs(plan: &InterfacePlan) -> Vec<MacAddr> {
         .into_iter()
         .chain(plan.virtual_mac_v6)
         .collect();
+    // AllSPFRouters and AllDRouters (RFC 2328 §A.1, RFC 5340 §A.1), whether the routing stack runs here now or after a takeover.
+    for group in [5, 6] {
+        macs.push(MacAddr([0x01, 0x00, 0x5e, 0, 0, group]));
+        macs.push(MacAddr([0x33, 0x33, 0, 0, 0, group]));
+    }
     let addresses = plan
         .addresses
         .iter()
@@ -154,7 +159,11 @@ mod tests {
             macs,
             [
                 "00:00:5e:00:01:07",
+                "01:00:5e:00:00:05",
+                "01:00:5e:00:00:06",
                 "33:33:00:00:00:01",
+                "33:33:00:00:00:05",
+                "33:33:00:00:00:06",
                 "33:33:ff:00:00:01",
                 "33:33:ff:00:00:02"
             ]

@@ -133,6 +133,7 @@ impl Shard {
         let env = Env {
             index,
             neighbors: shared.neighbors.load_full(),
+            routing: shared.routing.load_full(),
             shared,
             topology,
             counters,
@@ -157,6 +158,7 @@ impl Shard {
             self.change_roles(moment.parts);
         }
         self.follow_cut();
+        self.follow_routes();
         let neighbors = self.env.shared.neighbors.load();
         if !Arc::ptr_eq(&neighbors, &self.env.neighbors) {
             self.env.neighbors = Arc::clone(&neighbors);

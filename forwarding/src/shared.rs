@@ -1,11 +1,12 @@
 //! What all shards of a node share.
 //!
-//! Three things, and only one of them has a lock: NAT's mappings, because endpoint-independent mapping
+//! Only one thing has a lock that packets take: NAT's mappings, because endpoint-independent mapping
 //! (RFC 4787 REQ-1) gives one inside endpoint the same outside one for peers of every shard. Its lock
-//! is taken when a session begins or ends, never for a packet of a known session. Steering and the
+//! is taken when a session begins or ends, never for a packet of a known session. Steering, routes and the
 //! neighbour map are read by swapping in whole values.
 
 use core::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU64, AtomicUsize, Ordering};
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use ::nat::Nat;
@@ -19,7 +20,9 @@ use crate::fast_path::{FastPath, Way};
 use crate::neighbors::NeighborMap;
 use crate::pool::BufferPool;
 use crate::ports::WorkerPort;
+use crate::routing::Routing;
 use crate::steering::Steering;
+use crate::twin::ToTwin;
 
 /// Shared by workers, handle and neighbour actor.
 pub struct Shared {
@@ -29,6 +32,10 @@ pub struct Shared {
     pub steering: Steering,
     /// Known neighbours, as the actor last published them.
     pub neighbors: ArcSwap<NeighborMap>,
+    /// Routes and routing protocols, as the node last published them.
+    pub routing: ArcSwap<Routing>,
+    /// The ways to the routing stack.
+    pub(crate) twins: ArcSwap<BTreeMap<Giid, ToTwin>>,
     /// Buffers for frames between workers.
     pub pool: BufferPool,
     /// Who else says that it has our addresses.
@@ -59,6 +66,8 @@ impl Shared {
             nat: Mutex::new(nat),
             steering,
             neighbors: ArcSwap::default(),
+            routing: ArcSwap::default(),
+            twins: ArcSwap::default(),
             pool: BufferPool::default(),
             claims: Mutex::default(),
             first_packet: PerGroup::default(),

@@ -8,6 +8,7 @@ use lab::cluster::Member;
 use lab::topology::Side;
 use serde_json::Value;
 
+use crate::reply::{list, number, word};
 use crate::{Pair, wait};
 
 /// `show cluster`, as far as it speaks of lineages.
@@ -202,18 +203,4 @@ impl Pair {
             Ok(Some(reply))
         })
     }
-}
-
-fn word(object: &Value, name: &str) -> String {
-    let word = object.get(name).and_then(Value::as_str);
-    word.unwrap_or_default().to_owned()
-}
-
-fn number(object: &Value, name: &str) -> u64 {
-    object.get(name).and_then(Value::as_u64).unwrap_or_default()
-}
-
-fn list<'a>(object: &'a Value, name: &str) -> &'a [Value] {
-    let list = object.get(name).and_then(Value::as_array);
-    list.map(Vec::as_slice).unwrap_or_default()
 }

@@ -52,13 +52,19 @@ impl Frr {
 
     /// The list that `show WHAT json` prints.
     pub fn show(&self, what: &str) -> Result<Vec<Value>> {
+        let output = self.tell(&[&format!("show {what} json")])?;
+        serde_json::from_slice(&output).with_context(|| self.daemon.last_words(5))
+    }
+
+    /// What these commands print.
+    pub fn tell(&self, commands: &[&str]) -> Result<Vec<u8>> {
         let output = Command::new(program("vtysh")?)
             .arg("--vty_socket")
             .arg(&self.home)
-            .args(["-c", &format!("show {what} json")])
+            .args(commands.iter().flat_map(|command| ["-c", command]))
             .stdin(Stdio::null())
             .output()?;
-        serde_json::from_slice(&output.stdout).with_context(|| self.daemon.last_words(5))
+        Ok(output.stdout)
     }
 }
 

@@ -13,6 +13,8 @@ pub mod memory;
 pub mod packages;
 pub mod pair;
 pub mod partition;
+pub mod reply;
+pub mod routes;
 pub mod sockets;
 pub mod wait;
 

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use lab::cluster::Member;
+use lab::cluster::{Member, MemberFile};
 use lab::host::Host;
 use lab::observe::{HaView, Observer};
 use lab::process::Process;
@@ -101,6 +101,26 @@ impl Pair {
         }
         let active = pair.ready()?;
         Ok((pair, active))
+    }
+
+    /// Builds the network for two routers instead, and starts them with their `files`; gives the active one.
+    pub fn of_two_routers(
+        sandbox: &Sandbox,
+        program: &str,
+        files: impl Fn(Side, &Path) -> Vec<MemberFile>,
+    ) -> Result<(Self, Side)> {
+        let mut pair = Self::prepare(sandbox, program, Files::default())?;
+        for side in Side::BOTH {
+            let home = pair.home(Member::Node(side));
+            for file in files(side, &home) {
+                std::fs::write(home.join(file.name), file.text)?;
+            }
+            pair.start(Member::Node(side))?;
+            wait::until_true("the router to be ready", || Ok(pair.ha(side)?.ready))?;
+            // The second one is not to take the role for want of a first.
+            pair.active(Side::A)?;
+        }
+        Ok((pair, Side::A))
     }
 
     /// A member's directory.

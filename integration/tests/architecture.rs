@@ -24,11 +24,11 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("session", &["types"]),
     ("nat", &["types"]),
     ("fib", &["types"]),
-    ("routing", &["types", "fib"]),
+    ("routing", &["types", "wire", "fib"]),
     ("neighbor", &["types"]),
     ("bfd", &["types"]),
     ("vrrp-machine", &["types"]),
-    ("raft-state", &["types"]),
+    ("raft-state", &["types", "fib"]),
     ("identity", &["types"]),
     ("ha", &["types"]),
     // what shells share
@@ -45,7 +45,11 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("vrrp", &["types", "wire", "bfd", "vrrp-machine", "runtime"]),
     (
         "raft",
-        &["types", "proto", "raft-state", "identity", "runtime"],
+        &["types", "proto", "fib", "raft-state", "identity", "runtime"],
+    ),
+    (
+        "frr",
+        &["types", "wire", "config", "fib", "routing", "runtime"],
     ),
     ("ops", &["types", "proto", "runtime"]),
     ("cli", &["types", "proto", "config"]),

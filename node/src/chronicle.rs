@@ -9,6 +9,8 @@ use runtime::Clock;
 use tokio::sync::watch;
 use types::{Instant, Name, NodeId};
 
+use crate::words::micros;
+
 /// For the first packet to come: with it the record of a takeover is whole.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// Between two looks at whether all is on record: a lineage that lost takes its records with it.
@@ -108,10 +110,6 @@ impl Chronicler {
 /// Whether nothing more is to come, or not soon.
 fn is_whole(film: &Failover, now: Instant) -> bool {
     film.first_packet.is_some() || now - film.decided >= PATIENCE
-}
-
-fn micros(time: Duration) -> u64 {
-    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
 /// Longer causes are no records.

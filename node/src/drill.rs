@@ -21,6 +21,7 @@ use vrrp::{GroupState, GroupStatus, StateName, Transition};
 
 use crate::handover::Role;
 use crate::site::Site;
+use crate::words::micros;
 use crate::{notice, words};
 pub(crate) use lending::Rehearsal;
 
@@ -313,9 +314,4 @@ pub(crate) fn tally(data_plane: &forwarding::Handle, clock: Clock) -> Tally {
         packets: interfaces.map(taken).collect(),
         at: clock.now(),
     }
-}
-
-/// For reports.
-pub(crate) fn micros(time: Duration) -> u64 {
-    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }

@@ -36,6 +36,7 @@ mod removed;
 mod replicate;
 mod restart;
 mod roles;
+mod routing;
 mod running;
 mod site;
 mod survivor;

@@ -14,6 +14,7 @@
 //!  placer: looks at what both nodes are worth, and at readiness ──release──► heartbeat thread
 //!  judge: looks at quorum, HA links, advertisements and anchors ──survive──► control group
 //!  watchman: looks at all of them ten times a second ──► verdict ──► operators, the other node
+//!  routing: FRR ──► RIB ──learnt routes──► forwarding, state group ──► the other node's routing ──► its forwarding
 //!  surveyor: is what the state group knows all here? ──► forwarding
 //! ```
 //! Heartbeat thread, takeover, film and placer are there once for each redundancy group.
@@ -21,6 +22,7 @@
 mod inward;
 mod local;
 mod outward;
+mod routing;
 
 use std::path::{Path, PathBuf};
 
@@ -100,6 +102,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
 /// What was started, and what everybody has in common.
 struct Parts {
     data_directory: PathBuf,
+    frr_directory: PathBuf,
     process: Process,
     site: Site,
     clock: Clock,
@@ -146,6 +149,7 @@ fn start(
     }
     let parts = Parts {
         data_directory: bootstrap.data_directory.clone(),
+        frr_directory: bootstrap.frr_directory.clone(),
         process,
         site,
         clock,
@@ -157,13 +161,8 @@ fn start(
     let (traces, followed) = mailbox(trace::BOUND);
     let films = outward::start(&parts, (packet_events, traces), role_events, subsystem);
     let without_quorum = survivor::policy(&bootstrap.without_quorum);
-    Ok(inward::start(
-        &parts,
-        running,
-        (films, followed),
-        without_quorum,
-        subsystem,
-    ))
+    let told = (films, followed);
+    inward::start(&parts, running, told, without_quorum, subsystem)
 }
 
 fn process(bootstrap: &Bootstrap, cluster: &Cluster) -> Process {

@@ -1,5 +1,7 @@
 //! What operators read about the role's moves: nodes and interfaces by their names, where machines have numbers.
 
+use std::time::Duration;
+
 use types::Giid;
 use vrrp::{Cause, GroupStatus};
 
@@ -43,4 +45,14 @@ pub(crate) fn cause(
         | Cause::LinkRestored
         | Cause::Release(_) => cause.to_string(),
     }
+}
+
+/// Whole milliseconds, as replies and records have them.
+pub(crate) fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Whole microseconds.
+pub(crate) fn micros(time: Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }

@@ -26,4 +26,4 @@ pub use ports::{
 pub use refusal::is_unseen;
 pub use server::serve;
 pub use socket::ServeError;
-pub use view::SessionFilter;
+pub use view::{FibFilter, RibFilter, SessionFilter};

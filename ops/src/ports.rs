@@ -9,13 +9,14 @@ use proto::ops::{
     ClusterReply, CommitConfigReply, ConfigReply, DrillReply, DropCandidatesReply, DropsReply,
     FibReply, HaDriftReply, HaExplainReply, HaHistoryReply, HaLinksReply, HaReply, InterfacesReply,
     LineageReply, MaintenanceReply, NeighborsReply, PlatformReply, ProcessorsReply,
-    RedundancyGroupsReply, SessionsReply, Stat, SwitchoverReply, VersionReply, VrrpReply,
+    RedundancyGroupsReply, RestartRoutingReply, RibReply, RoutingReply, SessionsReply, Stat,
+    SwitchoverReply, VersionReply, VrrpReply,
 };
 use types::Revision;
 
 use crate::members::MembersPort;
 use crate::stats::Family;
-use crate::view::SessionFilter;
+use crate::view::{FibFilter, RibFilter, SessionFilter};
 
 /// A reply that is being put together. Boxed, so that [`Node`] can be a `dyn` port.
 pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, Unanswered>> + Send + 'a>>;
@@ -70,7 +71,13 @@ pub trait Node: Send + Sync + 'static {
     /// Raft groups and their members.
     fn cluster(&self) -> Answer<'_, ClusterReply>;
     /// Routes that packets follow.
-    fn fib(&self) -> Answer<'_, FibReply>;
+    fn fib(&self, filter: FibFilter) -> Answer<'_, FibReply>;
+    /// Routes that this node knows of itself.
+    fn rib(&self, filter: RibFilter) -> Answer<'_, RibReply>;
+    /// The routing stack.
+    fn routing(&self) -> Answer<'_, RoutingReply>;
+    /// Starts the routing stack anew, in the name of `by`.
+    fn restart_routing(&self, by: String) -> Answer<'_, RestartRoutingReply>;
     /// Drop counters; [`crate::view::drops`] makes the reply from them.
     fn drops(&self) -> Answer<'_, DropsReply>;
     /// The running configuration as text, or the candidate of that name.

@@ -11,12 +11,13 @@ use proto::ops::{
     DropCandidatesReply, DropCandidatesRequest, DropsReply, FibReply, HaDriftReply, HaExplainReply,
     HaHistoryReply, HaLinksReply, HaReply, InterfacesReply, LineageReply, MaintenanceReply,
     MaintenanceRequest, NeighborsReply, PlatformReply, ProcessorsReply, RedundancyGroupsReply,
-    SessionsReply, ShowClusterRequest, ShowConfigRequest, ShowDropsRequest, ShowFibRequest,
-    ShowHaDriftRequest, ShowHaExplainRequest, ShowHaHistoryRequest, ShowHaLinksRequest,
-    ShowHaRequest, ShowInterfacesRequest, ShowNeighborsRequest, ShowPlatformRequest,
-    ShowProcessorsRequest, ShowRedundancyGroupsRequest, ShowSessionsRequest, ShowStatsRequest,
-    ShowVersionRequest, ShowVrrpRequest, StatsReply, SurviveClusterRequest, SwitchoverReply,
-    SwitchoverRequest, ThawClusterRequest, VersionReply, VrrpReply,
+    RestartRoutingReply, RestartRoutingRequest, RibReply, RoutingReply, SessionsReply,
+    ShowClusterRequest, ShowConfigRequest, ShowDropsRequest, ShowFibRequest, ShowHaDriftRequest,
+    ShowHaExplainRequest, ShowHaHistoryRequest, ShowHaLinksRequest, ShowHaRequest,
+    ShowInterfacesRequest, ShowNeighborsRequest, ShowPlatformRequest, ShowProcessorsRequest,
+    ShowRedundancyGroupsRequest, ShowRibRequest, ShowRoutingRequest, ShowSessionsRequest,
+    ShowStatsRequest, ShowVersionRequest, ShowVrrpRequest, StatsReply, SurviveClusterRequest,
+    SwitchoverReply, SwitchoverRequest, ThawClusterRequest, VersionReply, VrrpReply,
 };
 use runtime::Subsystem;
 use tonic::transport::server::UdsConnectInfo;
@@ -30,7 +31,7 @@ use crate::ports::{Answer, Commit, GoOn, Maintain, Node, SwitchOver, Unanswered}
 use crate::refusal;
 use crate::socket::{self, ServeError};
 use crate::stats::Selection;
-use crate::view::SessionFilter;
+use crate::view::{FibFilter, SessionFilter};
 
 /// Longest that a question may stay open: a person is waiting, and a stuck actor must not pile up
 /// questions behind it.
@@ -93,6 +94,8 @@ pub async fn serve(
     Ok(())
 }
 
+type Reply<T> = Result<Response<T>, Status>;
+
 struct Api {
     place: Place,
 }
@@ -102,7 +105,7 @@ impl Api {
         self.place.node()
     }
 
-    async fn answer<T: Stamped>(&self, asked: Answer<'_, T>) -> Result<Response<T>, Status> {
+    async fn answer<T: Stamped>(&self, asked: Answer<'_, T>) -> Reply<T> {
         let late = |_| Unanswered::Late {
             part: "node",
             waited: PATIENCE,
@@ -119,7 +122,7 @@ impl Api {
         &self,
         patience: Duration,
         asked: Answer<'_, T>,
-    ) -> Result<Response<T>, Status> {
+    ) -> Reply<T> {
         let late = |_| Unanswered::OutcomeUnknown {
             reason: format!("the node did not say within {patience:?} what became of it"),
         };
@@ -127,7 +130,7 @@ impl Api {
         self.reply(answered.map_err(late).flatten())
     }
 
-    fn reply<T: Stamped>(&self, answered: Result<T, Unanswered>) -> Result<Response<T>, Status> {
+    fn reply<T: Stamped>(&self, answered: Result<T, Unanswered>) -> Reply<T> {
         let mut reply = answered.map_err(|error| refusal::status(&error))?;
         reply.set_stamp(self.node()?.header().stamp());
         Ok(Response::new(reply))
@@ -136,109 +139,92 @@ impl Api {
 
 #[tonic::async_trait]
 impl Operator for Api {
-    async fn show_ha(&self, _: Request<ShowHaRequest>) -> Result<Response<HaReply>, Status> {
+    async fn show_ha(&self, _: Request<ShowHaRequest>) -> Reply<HaReply> {
         self.answer(self.node()?.ha()).await
     }
 
-    async fn show_ha_drift(
-        &self,
-        _: Request<ShowHaDriftRequest>,
-    ) -> Result<Response<HaDriftReply>, Status> {
+    async fn show_ha_drift(&self, _: Request<ShowHaDriftRequest>) -> Reply<HaDriftReply> {
         self.answer(self.node()?.ha_drift()).await
     }
 
-    async fn show_ha_links(
-        &self,
-        _: Request<ShowHaLinksRequest>,
-    ) -> Result<Response<HaLinksReply>, Status> {
+    async fn show_ha_links(&self, _: Request<ShowHaLinksRequest>) -> Reply<HaLinksReply> {
         self.answer(self.node()?.ha_links()).await
     }
 
-    async fn show_ha_explain(
-        &self,
-        _: Request<ShowHaExplainRequest>,
-    ) -> Result<Response<HaExplainReply>, Status> {
+    async fn show_ha_explain(&self, _: Request<ShowHaExplainRequest>) -> Reply<HaExplainReply> {
         self.answer(self.node()?.ha_explain()).await
     }
 
-    async fn show_ha_history(
-        &self,
-        _: Request<ShowHaHistoryRequest>,
-    ) -> Result<Response<HaHistoryReply>, Status> {
+    async fn show_ha_history(&self, _: Request<ShowHaHistoryRequest>) -> Reply<HaHistoryReply> {
         self.answer(self.node()?.ha_history()).await
     }
 
-    async fn show_vrrp(&self, _: Request<ShowVrrpRequest>) -> Result<Response<VrrpReply>, Status> {
+    async fn show_vrrp(&self, _: Request<ShowVrrpRequest>) -> Reply<VrrpReply> {
         self.answer(self.node()?.vrrp()).await
     }
 
     async fn show_redundancy_groups(
         &self,
         _: Request<ShowRedundancyGroupsRequest>,
-    ) -> Result<Response<RedundancyGroupsReply>, Status> {
+    ) -> Reply<RedundancyGroupsReply> {
         self.answer(self.node()?.redundancy_groups()).await
     }
 
-    async fn show_interfaces(
-        &self,
-        _: Request<ShowInterfacesRequest>,
-    ) -> Result<Response<InterfacesReply>, Status> {
+    async fn show_interfaces(&self, _: Request<ShowInterfacesRequest>) -> Reply<InterfacesReply> {
         self.answer(self.node()?.interfaces()).await
     }
 
-    async fn show_sessions(
-        &self,
-        request: Request<ShowSessionsRequest>,
-    ) -> Result<Response<SessionsReply>, Status> {
+    async fn show_sessions(&self, request: Request<ShowSessionsRequest>) -> Reply<SessionsReply> {
         let filter = SessionFilter::try_from(request.into_inner())
             .map_err(|error| refusal::invalid(&error))?;
         self.answer(self.node()?.sessions(filter)).await
     }
 
-    async fn show_cluster(
-        &self,
-        _: Request<ShowClusterRequest>,
-    ) -> Result<Response<ClusterReply>, Status> {
+    async fn show_cluster(&self, _: Request<ShowClusterRequest>) -> Reply<ClusterReply> {
         self.answer(self.node()?.cluster()).await
     }
 
-    async fn show_fib(&self, _: Request<ShowFibRequest>) -> Result<Response<FibReply>, Status> {
-        self.answer(self.node()?.fib()).await
+    async fn show_fib(&self, request: Request<ShowFibRequest>) -> Reply<FibReply> {
+        let filter = FibFilter::try_from(request.into_inner());
+        let filter = filter.map_err(|error| refusal::invalid(&error))?;
+        self.answer(self.node()?.fib(filter)).await
     }
 
-    async fn show_drops(
+    async fn show_rib(&self, request: Request<ShowRibRequest>) -> Reply<RibReply> {
+        self.answer(self.node()?.rib(request.into_inner().into()))
+            .await
+    }
+
+    async fn show_routing(&self, _: Request<ShowRoutingRequest>) -> Reply<RoutingReply> {
+        self.answer(self.node()?.routing()).await
+    }
+
+    async fn restart_routing(
         &self,
-        _: Request<ShowDropsRequest>,
-    ) -> Result<Response<DropsReply>, Status> {
+        request: Request<RestartRoutingRequest>,
+    ) -> Reply<RestartRoutingReply> {
+        self.answer(self.node()?.restart_routing(caller(&request)))
+            .await
+    }
+
+    async fn show_drops(&self, _: Request<ShowDropsRequest>) -> Reply<DropsReply> {
         self.answer(self.node()?.drops()).await
     }
 
-    async fn show_config(
-        &self,
-        request: Request<ShowConfigRequest>,
-    ) -> Result<Response<ConfigReply>, Status> {
+    async fn show_config(&self, request: Request<ShowConfigRequest>) -> Reply<ConfigReply> {
         let candidate = request.into_inner().candidate;
         self.answer(self.node()?.config(candidate)).await
     }
 
-    async fn show_neighbors(
-        &self,
-        _: Request<ShowNeighborsRequest>,
-    ) -> Result<Response<NeighborsReply>, Status> {
+    async fn show_neighbors(&self, _: Request<ShowNeighborsRequest>) -> Reply<NeighborsReply> {
         self.answer(self.node()?.neighbors()).await
     }
 
-    async fn show_processors(
-        &self,
-        _: Request<ShowProcessorsRequest>,
-    ) -> Result<Response<ProcessorsReply>, Status> {
+    async fn show_processors(&self, _: Request<ShowProcessorsRequest>) -> Reply<ProcessorsReply> {
         self.answer(self.node()?.processors()).await
     }
 
-    async fn show_stats(
-        &self,
-        request: Request<ShowStatsRequest>,
-    ) -> Result<Response<StatsReply>, Status> {
+    async fn show_stats(&self, request: Request<ShowStatsRequest>) -> Reply<StatsReply> {
         let selection = Selection::parse(&request.into_inner().words)
             .map_err(|error| refusal::invalid(&error))?;
         let asked = self.node()?.stats(selection.family);
@@ -251,24 +237,18 @@ impl Operator for Api {
         self.answer(Box::pin(answer)).await
     }
 
-    async fn show_platform(
-        &self,
-        _: Request<ShowPlatformRequest>,
-    ) -> Result<Response<PlatformReply>, Status> {
+    async fn show_platform(&self, _: Request<ShowPlatformRequest>) -> Reply<PlatformReply> {
         self.answer(self.node()?.platform()).await
     }
 
-    async fn show_version(
-        &self,
-        _: Request<ShowVersionRequest>,
-    ) -> Result<Response<VersionReply>, Status> {
+    async fn show_version(&self, _: Request<ShowVersionRequest>) -> Reply<VersionReply> {
         self.answer(self.node()?.version()).await
     }
 
     async fn survive_cluster(
         &self,
         request: Request<SurviveClusterRequest>,
-    ) -> Result<Response<LineageReply>, Status> {
+    ) -> Reply<LineageReply> {
         let order = if request.get_ref().force {
             GoOn::SurviveForced
         } else {
@@ -278,19 +258,13 @@ impl Operator for Api {
         self.answer_within(ORDER_PATIENCE, asked).await
     }
 
-    async fn thaw_cluster(
-        &self,
-        request: Request<ThawClusterRequest>,
-    ) -> Result<Response<LineageReply>, Status> {
+    async fn thaw_cluster(&self, request: Request<ThawClusterRequest>) -> Reply<LineageReply> {
         let by = caller(&request);
         let asked = self.node()?.go_on(GoOn::Thaw, by);
         self.answer_within(ORDER_PATIENCE, asked).await
     }
 
-    async fn switchover(
-        &self,
-        request: Request<SwitchoverRequest>,
-    ) -> Result<Response<SwitchoverReply>, Status> {
+    async fn switchover(&self, request: Request<SwitchoverRequest>) -> Reply<SwitchoverReply> {
         let by = caller(&request);
         let SwitchoverRequest {
             dry_run,
@@ -306,10 +280,7 @@ impl Operator for Api {
         self.answer_within(ORDER_PATIENCE, asked).await
     }
 
-    async fn maintain(
-        &self,
-        request: Request<MaintenanceRequest>,
-    ) -> Result<Response<MaintenanceReply>, Status> {
+    async fn maintain(&self, request: Request<MaintenanceRequest>) -> Reply<MaintenanceReply> {
         let by = caller(&request);
         let MaintenanceRequest {
             end,
@@ -328,7 +299,7 @@ impl Operator for Api {
         self.answer_within(ORDER_PATIENCE, asked).await
     }
 
-    async fn drill(&self, request: Request<DrillRequest>) -> Result<Response<DrillReply>, Status> {
+    async fn drill(&self, request: Request<DrillRequest>) -> Reply<DrillReply> {
         let by = caller(&request);
         let order = crate::drill::order(request.into_inner()).map_err(Status::invalid_argument)?;
         let asked = self.node()?.drill(order, by);
@@ -338,7 +309,7 @@ impl Operator for Api {
     async fn drop_candidates(
         &self,
         request: Request<DropCandidatesRequest>,
-    ) -> Result<Response<DropCandidatesReply>, Status> {
+    ) -> Reply<DropCandidatesReply> {
         let names = request.into_inner().names;
         self.answer_within(ORDER_PATIENCE, self.node()?.drop_candidates(names))
             .await
@@ -347,7 +318,7 @@ impl Operator for Api {
     async fn commit_config(
         &self,
         request: Request<CommitConfigRequest>,
-    ) -> Result<Response<CommitConfigReply>, Status> {
+    ) -> Reply<CommitConfigReply> {
         let by = caller(&request);
         let CommitConfigRequest { text, base } = request.into_inner();
         let base = base.map(Revision);

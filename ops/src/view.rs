@@ -6,7 +6,7 @@ mod session;
 use proto::ops::{Drop as DropLine, DropsReply, Neighbor, NeighborsReply};
 use types::{DropReason, Giid, NeighborRecord};
 
-pub use filter::{InvalidFilter, SessionFilter};
+pub use filter::{FibFilter, InvalidFilter, RibFilter, SessionFilter};
 pub use session::Selection;
 
 /// Drop counters as a reply, every reason in the order it came.

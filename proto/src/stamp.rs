@@ -4,8 +4,9 @@ use crate::ops::{
     ClusterReply, CommitConfigReply, ConfigReply, DrillReply, DropCandidatesReply, DropsReply,
     FibReply, HaDriftReply, HaExplainReply, HaHistoryReply, HaLinksReply, HaReply, InterfacesReply,
     InvitationReply, LineageReply, MaintenanceReply, MembersReply, NeighborsReply, PlatformReply,
-    ProcessorsReply, RedundancyGroupsReply, RemovedReply, RevokedReply, RotatedReply,
-    SessionsReply, StatsReply, SwitchoverReply, VersionReply, VrrpReply,
+    ProcessorsReply, RedundancyGroupsReply, RemovedReply, RestartRoutingReply, RevokedReply,
+    RibReply, RotatedReply, RoutingReply, SessionsReply, StatsReply, SwitchoverReply, VersionReply,
+    VrrpReply,
 };
 
 /// The three fields that every reply has.
@@ -68,8 +69,11 @@ stamped!(
     ProcessorsReply,
     RedundancyGroupsReply,
     RemovedReply,
+    RestartRoutingReply,
     RevokedReply,
+    RibReply,
     RotatedReply,
+    RoutingReply,
     SessionsReply,
     StatsReply,
     SwitchoverReply,

@@ -217,7 +217,8 @@ fn start_state(
     inner.spawn("publisher", until(inner.shutdown(), publisher.run()));
     StateGroup {
         local,
-        seat: state.seat,
+        seat: Arc::clone(&state.seat),
+        proposer: state,
         hub,
         pending,
     }

@@ -24,7 +24,7 @@ use crate::local::Local;
 use crate::members::Membership;
 use crate::pending::Pending;
 use crate::plan::Member;
-use crate::propose::Counter;
+use crate::propose::{Counter, Proposer};
 use crate::roster::View;
 use crate::seat::Seat;
 use crate::status::{self, GroupStatus};
@@ -192,11 +192,12 @@ impl Control {
     }
 }
 
-/// The group in memory: sessions, neighbours.
+/// The group in memory: sessions, neighbours, learnt routes.
 #[derive(Clone)]
 pub struct StateGroup {
     pub(crate) local: Arc<Local>,
     pub(crate) seat: Arc<Seat<MemoryGroup>>,
+    pub(crate) proposer: Proposer<MemoryGroup>,
     pub(crate) hub: Arc<Hub>,
     pub(crate) pending: Arc<Pending>,
 }

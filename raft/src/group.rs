@@ -303,7 +303,7 @@ impl Group for MemoryGroup {
                 node: batch.proposer,
                 incarnation: batch.incarnation,
             }),
-            StateCommand::Stripped => None,
+            StateCommand::Stripped | StateCommand::Routes(_) => None,
         }
     }
 

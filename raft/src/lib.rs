@@ -36,6 +36,7 @@ mod probe;
 mod propose;
 mod publisher;
 mod roster;
+mod routes;
 pub mod seam;
 mod seat;
 mod signer;

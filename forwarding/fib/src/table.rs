@@ -1,57 +1,140 @@
-//! The built table: two prefix tries and a checksum that both nodes can compare.
+//! The table: a tree for each family, and a checksum that both nodes can compare.
 
+use core::cmp::{Ordering, Reverse};
+use core::fmt;
 use std::net::IpAddr;
+use std::sync::Arc;
 
-use ipnet::{IpNet, Ipv4Net, Ipv6Net};
-use prefix_trie::PrefixMap;
+use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
 
-use crate::route::{Origin, Route, Target};
+use crate::delta::Delta;
+use crate::node::Node;
+use crate::path::{Origin, Path, hash, mix};
+use crate::place::{Trail, network};
+use crate::walk::Walk;
 
-/// Longest-prefix match over IPv4 and IPv6; immutable.
-#[derive(Clone, Debug, Default)]
+/// Longest-prefix match over IPv4 and IPv6. A clone is cheap, and stays as it is.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(from = "Delta", into = "Delta")]
 pub struct Fib {
-    v4: PrefixMap<Ipv4Net, Route>,
-    v6: PrefixMap<Ipv6Net, Route>,
-    checksum: u64,
+    pub(crate) v4: Arc<Node>,
+    pub(crate) v6: Arc<Node>,
+    /// Routes by their origin.
+    counts: [usize; Origin::ALL.len()],
+}
+
+/// One entry.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct Route<'a> {
+    /// The destinations; host bits are zero.
+    pub prefix: IpNet,
+    /// Where their packets go.
+    pub path: &'a Arc<Path>,
 }
 
 impl Fib {
-    /// A table without routes.
-    pub fn empty() -> Self {
-        Self::default()
-    }
-
-    /// Builds from one route a prefix.
-    pub(crate) fn from_best(routes: impl IntoIterator<Item = Route>) -> Self {
-        let mut fib = Self::default();
-        for route in routes {
-            // Addition does not depend on the order, so the sum equals wherever the set is the same.
-            fib.checksum = fib.checksum.wrapping_add(fingerprint(&route));
-            match route.prefix {
-                IpNet::V4(prefix) => fib.v4.insert(prefix, route),
-                IpNet::V6(prefix) => fib.v6.insert(prefix, route),
-            };
-        }
-        fib
-    }
-
     /// The most specific route of a destination. Allocates nothing.
     #[inline]
-    pub fn lookup(&self, destination: IpAddr) -> Option<&Route> {
-        match destination {
-            IpAddr::V4(ip) => self.v4.get_lpm(&Ipv4Net::from(ip)).map(|(_, route)| route),
-            IpAddr::V6(ip) => self.v6.get_lpm(&Ipv6Net::from(ip)).map(|(_, route)| route),
+    pub fn lookup(&self, destination: IpAddr) -> Option<Route<'_>> {
+        let (length, path) = match destination {
+            IpAddr::V4(ip) => self.v4.longest(&ip.octets()),
+            IpAddr::V6(ip) => self.v6.longest(&ip.octets()),
+        }?;
+        let prefix = network(destination, length);
+        Some(Route { prefix, path })
+    }
+
+    /// The same in this table and `other` as if they were one.
+    #[inline]
+    pub fn lookup_with<'a>(&'a self, other: &'a Self, destination: IpAddr) -> Option<Route<'a>> {
+        let found = [self.lookup(destination), other.lookup(destination)];
+        let found = found.into_iter().flatten();
+        found.min_by_key(|route| (Reverse(route.prefix.prefix_len()), route.path.rank()))
+    }
+
+    /// The path of exactly this prefix.
+    pub fn get(&self, prefix: IpNet) -> Option<&Arc<Path>> {
+        let (trail, slot) = Trail::to(prefix);
+        let root = match prefix {
+            IpNet::V4(_) => &self.v4,
+            IpNet::V6(_) => &self.v6,
+        };
+        root.get(trail.steps(), slot)
+    }
+
+    /// From now on `prefix` has this path, or none. Gives the one before.
+    pub fn set(&mut self, prefix: IpNet, path: Option<Arc<Path>>) -> Option<Arc<Path>> {
+        let before = self.get(prefix).cloned();
+        if before.is_none() && path.is_none() {
+            return None;
+        }
+        let mut change = 0_u64;
+        if let Some(before) = &before {
+            change = change.wrapping_sub(fingerprint(prefix, before));
+            self.count(before.origin(), -1);
+        }
+        if let Some(path) = &path {
+            change = change.wrapping_add(fingerprint(prefix, path));
+            self.count(path.origin(), 1);
+        }
+        let (trail, slot) = Trail::to(prefix);
+        let root = match prefix {
+            IpNet::V4(_) => &mut self.v4,
+            IpNet::V6(_) => &mut self.v6,
+        };
+        Arc::make_mut(root).set(trail.steps(), slot, path, change);
+        before
+    }
+
+    /// Takes `path` unless `prefix` has a better one: by distance, then by origin, then by target.
+    pub fn offer(&mut self, prefix: IpNet, path: Path) {
+        let known = self.get(prefix);
+        if known.is_none_or(|known| path.rank() < known.rank()) {
+            self.set(prefix, Some(Arc::new(path)));
+        }
+    }
+
+    fn count(&mut self, origin: Origin, change: isize) {
+        if let Some(count) = self.counts.get_mut(origin as usize) {
+            *count = count.wrapping_add_signed(change);
         }
     }
 
     /// All routes, IPv4 first, each family in the order of its prefixes.
-    pub fn iter(&self) -> impl Iterator<Item = &Route> {
-        self.v4.values().chain(self.v6.values())
+    pub fn iter(&self) -> impl Iterator<Item = Route<'_>> {
+        let [v4, v6] = Trail::ROOTS;
+        Walk::new(v4, &self.v4).chain(Walk::new(v6, &self.v6))
+    }
+
+    /// The same of this table and `other` as if they were one.
+    pub fn iter_with<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = Route<'a>> {
+        let (mut ours, mut others) = (self.iter().peekable(), other.iter().peekable());
+        core::iter::from_fn(move || {
+            let order = match (ours.peek(), others.peek()) {
+                (Some(one), Some(other)) => one.prefix.cmp(&other.prefix),
+                (Some(_), None) => Ordering::Less,
+                (None, _) => Ordering::Greater,
+            };
+            match order {
+                Ordering::Less => ours.next(),
+                Ordering::Greater => others.next(),
+                Ordering::Equal => {
+                    let both = ours.next().into_iter().chain(others.next());
+                    both.min_by_key(|route| route.path.rank())
+                }
+            }
+        })
     }
 
     /// How many routes there are.
     pub fn len(&self) -> usize {
-        self.v4.len() + self.v6.len()
+        self.counts.iter().sum()
+    }
+
+    /// How many of them are of `origin`.
+    pub fn len_of(&self, origin: Origin) -> usize {
+        self.counts.get(origin as usize).map_or(0, |count| *count)
     }
 
     /// Whether there is no route at all.
@@ -59,61 +142,26 @@ impl Fib {
         self.len() == 0
     }
 
-    /// Equal on two nodes when their routes are equal, whatever order they were learned in.
-    pub const fn checksum(&self) -> u64 {
-        self.checksum
+    /// Equal on two nodes when their routes are equal, whenever and in whatever order they were learnt; 0 without routes.
+    pub fn checksum(&self) -> u64 {
+        self.v4.sum.wrapping_add(self.v6.sum)
     }
 }
 
-/// Two nodes must agree on this number, so it uses no random seed and no standard hasher.
-fn fingerprint(route: &Route) -> u64 {
-    let mut sum = Fnv(0xcbf2_9ce4_8422_2325);
-    sum.address(route.prefix.addr());
-    sum.byte(route.prefix.prefix_len());
-    sum.byte(route.distance);
-    sum.byte(match route.origin {
-        Origin::Connected => 0,
-        Origin::Static => 1,
-    });
-    match route.target {
-        Target::Blackhole => sum.byte(0),
-        Target::Hop { interface, gateway } => {
-            sum.byte(1);
-            for byte in interface.0.to_be_bytes() {
-                sum.byte(byte);
-            }
-            match gateway {
-                None => sum.byte(0),
-                Some(gateway) => sum.address(gateway),
-            }
-        }
-    }
-    sum.finish()
+fn fingerprint(prefix: IpNet, path: &Path) -> u64 {
+    mix(mix(hash(prefix.network()) ^ u64::from(prefix.prefix_len())) ^ path.fingerprint())
 }
 
-/// FNV-1a with a final mix, so that sums of many fingerprints do not cancel out.
-struct Fnv(u64);
-
-impl Fnv {
-    fn byte(&mut self, byte: u8) {
-        self.0 = (self.0 ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+impl PartialEq for Fib {
+    fn eq(&self, other: &Self) -> bool {
+        self.checksum() == other.checksum() && self.iter().eq(other.iter())
     }
+}
 
-    fn address(&mut self, address: IpAddr) {
-        match address {
-            IpAddr::V4(ip) => {
-                self.byte(4);
-                ip.octets().into_iter().for_each(|byte| self.byte(byte));
-            }
-            IpAddr::V6(ip) => {
-                self.byte(6);
-                ip.octets().into_iter().for_each(|byte| self.byte(byte));
-            }
-        }
-    }
+impl Eq for Fib {}
 
-    const fn finish(self) -> u64 {
-        let mixed = (self.0 ^ (self.0 >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        mixed ^ (mixed >> 29)
+impl fmt::Debug for Fib {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Fib({} routes, {:016x})", self.len(), self.checksum())
     }
 }

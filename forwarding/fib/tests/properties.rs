@@ -1,136 +1,206 @@
-//! The FIB against a list that is searched from end to end.
+//! The FIB against a map that is searched from end to end.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
 
-use fib::{Fib, FibBuilder, Origin, Route, Target};
+use fib::{Fib, NextHop, Origin, Path, Route, Target};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use proptest::prelude::*;
-use types::Giid;
+use types::{Endpoint, FlowKey, Giid, Protocol};
 
-fn address() -> impl Strategy<Value = IpAddr> {
-    // Few bits vary, so that prefixes nest and meet.
-    prop_oneof![
-        any::<u8>().prop_map(|low| Ipv4Addr::from_bits(0xc633_6400 | u32::from(low)).into()),
-        any::<u32>().prop_map(|bits| Ipv4Addr::from_bits(bits).into()),
-        any::<u8>()
-            .prop_map(|low| { Ipv6Addr::from_bits(0x2001_0db8 << 96 | u128::from(low)).into() }),
-    ]
-}
-
-fn prefix() -> impl Strategy<Value = IpNet> {
-    (address(), 0..=40_u8).prop_map(|(address, from_end)| match address {
-        IpAddr::V4(ip) => Ipv4Net::new_assert(ip, 32_u8.saturating_sub(from_end)).into(),
-        IpAddr::V6(ip) => Ipv6Net::new_assert(ip, 128 - from_end * 3).into(),
-    })
-}
-
-fn route() -> impl Strategy<Value = Route> {
-    let target = prop_oneof![
-        Just(Target::Blackhole),
-        (0..3_u16, prop::option::of(address())).prop_map(|(interface, gateway)| Target::Hop {
-            interface: Giid(interface),
-            gateway,
-        }),
-    ];
-    let origin = prop_oneof![Just(Origin::Connected), Just(Origin::Static)];
-    (prefix(), target, origin, 0..3_u8).prop_map(|(prefix, target, origin, distance)| Route {
-        prefix,
-        target,
-        origin,
-        distance,
-    })
-}
-
-fn build<'a>(routes: impl IntoIterator<Item = &'a Route>) -> Fib {
-    let mut builder = FibBuilder::new();
-    for route in routes {
-        builder.offer(*route);
-    }
-    builder.build()
-}
+type Change = (IpNet, Option<Path>);
+type Model = BTreeMap<IpNet, Path>;
 
 proptest! {
     #[test]
     fn lookups_find_what_a_search_of_all_routes_finds(
-        routes in prop::collection::vec(route(), 0..40),
-        destinations in prop::collection::vec(address(), 20),
+        changes in changes(),
+        destinations in prop::collection::vec(address(), 30),
     ) {
-        let fib = build(&routes);
-        for destination in destinations {
-            let best = routes
-                .iter()
-                .filter(|route| route.prefix.contains(&destination))
-                .min_by_key(|route| {
-                    let length = core::cmp::Reverse(route.prefix.prefix_len());
-                    (length, route.distance, route.origin, route.target)
-                })
-                .map(|route| Route { prefix: route.prefix.trunc(), ..*route });
-            prop_assert_eq!(fib.lookup(destination).copied(), best);
+        let (fib, model) = build(&changes);
+        let edges = model.keys().flat_map(|prefix| [prefix.network(), prefix.broadcast()]);
+        for destination in edges.chain(destinations) {
+            prop_assert_eq!(fib.lookup(destination).map(owned), longest(&model, destination));
+        }
+        prop_assert!(fib.iter().map(owned).eq(model.clone()));
+        for origin in Origin::ALL {
+            let count = model.values().filter(|path| path.origin() == origin).count();
+            prop_assert_eq!(fib.len_of(origin), count);
         }
     }
 
     #[test]
-    fn the_order_of_offers_changes_neither_the_table_nor_its_checksum(
-        routes in prop::collection::vec(route(), 0..40),
-    ) {
-        let fib = build(&routes);
-        let turned = build(routes.iter().rev());
-        prop_assert!(fib.iter().eq(turned.iter()));
-        prop_assert_eq!(fib.checksum(), turned.checksum());
-        prop_assert_eq!(fib.len(), fib.iter().count());
-        // Built again from what it shows, it is the same.
-        let copied: Vec<_> = fib.iter().copied().collect();
-        prop_assert_eq!(build(&copied).checksum(), fib.checksum());
+    fn a_version_stays_as_it_is_whatever_becomes_of_the_next(first in changes(), then in changes()) {
+        let (version, model) = build(&first);
+        let mut next = version.clone();
+        for (prefix, path) in then.into_iter().chain(first.into_iter().map(|(prefix, _)| (prefix, None))) {
+            next.set(prefix, path.map(Arc::new));
+        }
+        prop_assert!(version.iter().map(owned).eq(model));
     }
 
     #[test]
-    fn any_difference_changes_the_checksum(
-        routes in prop::collection::vec(route(), 1..40),
-        at: prop::sample::Index,
+    fn two_tables_are_read_as_one_with_the_better_path_of_each_prefix(
+        one in changes(),
+        other in changes(),
+        destinations in prop::collection::vec(address(), 30),
     ) {
-        let routes: Vec<_> = build(&routes).iter().copied().collect();
-        let checksum = build(&routes).checksum();
-        let changed = at.index(routes.len());
-        let mut fewer = routes.clone();
-        fewer.remove(changed);
-        prop_assert_ne!(build(&fewer).checksum(), checksum);
-        let mut other = routes;
-        other[changed].distance ^= 128;
-        prop_assert_ne!(build(&other).checksum(), checksum);
+        let ((one, mut model), (other, others)) = (build(&one), build(&other));
+        let rank = |path: &Path| (path.distance(), path.origin(), path.target().clone());
+        let mut offered = one.clone();
+        for (prefix, path) in others {
+            offered.offer(prefix, path.clone());
+            if model.get(&prefix).is_none_or(|known| rank(&path) < rank(known)) {
+                model.insert(prefix, path);
+            }
+        }
+        for destination in destinations {
+            prop_assert_eq!(one.lookup_with(&other, destination).map(owned), longest(&model, destination));
+        }
+        prop_assert!(one.iter_with(&other).map(owned).eq(model.clone()));
+        prop_assert!(offered.iter().map(owned).eq(model));
+    }
+
+    #[test]
+    fn the_checksum_is_of_the_routes_and_not_of_how_they_came(changes in changes(), at: prop::sample::Index) {
+        let (fib, model) = build(&changes);
+        let later = |(prefix, path): (IpNet, Path)| (prefix, Some(path.learnt_at(7)));
+        let mut anew: Vec<_> = model.into_iter().rev().map(later).collect();
+        prop_assert_eq!(build(&anew).0.checksum(), fib.checksum());
+        prop_assume!(!anew.is_empty());
+        let (prefix, _) = anew.swap_remove(at.index(anew.len()));
+        prop_assert_ne!(build(&anew).0.checksum(), fib.checksum());
+        anew.push((prefix, Some(Path::new(Origin::Rip, 120, Target::Blackhole))));
+        prop_assert_ne!(build(&anew).0.checksum(), fib.checksum());
+    }
+
+    #[test]
+    fn deltas_of_any_size_lead_to_the_wanted_table_and_touch_nothing_else(
+        known in changes(),
+        then in changes(),
+        most in 1..20_usize,
+        first_turn: u8,
+    ) {
+        let (mut fib, before) = build(&known);
+        let (wanted, after) = build(&[known, then].concat());
+        let prefixes: std::collections::BTreeSet<_> = before.keys().chain(after.keys()).collect();
+        let different = prefixes.into_iter().filter(|prefix| before.get(prefix) != after.get(prefix)).count();
+        let mut told = 0;
+        for turn in (first_turn..=u8::MAX).chain(0..first_turn) {
+            let (delta, is_all) = fib.delta_to(&wanted, most, turn);
+            let written = postcard::to_stdvec(&delta)?;
+            prop_assert!(delta.len() <= most && written.len() <= delta.written_len() + 2);
+            fib.apply(&postcard::from_bytes(&written)?);
+            told += delta.len();
+            prop_assert_eq!(is_all, fib == wanted);
+        }
+        prop_assert_eq!(told, different);
+        prop_assert_eq!(postcard::from_bytes::<Fib>(&postcard::to_stdvec(&fib)?)?, wanted);
     }
 }
 
 #[test]
 fn a_default_route_catches_its_own_family_only() {
-    let fib = build(&[Route {
-        prefix: Ipv4Net::default().into(),
-        target: Target::Blackhole,
-        origin: Origin::Static,
-        distance: 1,
-    }]);
+    let mut fib = Fib::default();
+    let nowhere = Path::new(Origin::Static, 1, Target::Blackhole);
+    fib.offer(Ipv4Net::default().into(), nowhere);
     assert!(fib.lookup([203, 0, 113, 1].into()).is_some());
     assert!(fib.lookup(IpAddr::from([0_u16; 8])).is_none());
-    assert!(Fib::empty().lookup([203, 0, 113, 1].into()).is_none() && Fib::empty().is_empty());
 }
 
 #[test]
 fn a_hop_names_the_gateway_or_the_destination_itself() {
-    let destination = IpAddr::from([198, 51, 100, 9]);
-    let gateway = IpAddr::from([192, 0, 2, 1]);
-    let neighbor = |gateway| {
-        let route = Route {
-            prefix: destination.into(),
-            target: Target::Hop {
-                interface: Giid(4),
-                gateway,
-            },
-            origin: Origin::Static,
-            distance: 1,
-        };
-        route
-            .hop(destination)
-            .map(|hop| (hop.interface, hop.neighbor))
+    let (key, gateway) = (session(1), IpAddr::from([192, 0, 2, 1]));
+    let neighbor = |target| {
+        let hop = Path::new(Origin::Static, 1, target).hop(key.dst.ip, &key, |_| true);
+        hop.map(|hop| hop.neighbor)
     };
-    assert_eq!(neighbor(Some(gateway)), Some((Giid(4), gateway)));
-    assert_eq!(neighbor(None), Some((Giid(4), destination)));
+    assert_eq!(neighbor(Target::hop(Giid(4), Some(gateway))), Some(gateway));
+    assert_eq!(neighbor(Target::hop(Giid(4), None)), Some(key.dst.ip));
+    assert_eq!(neighbor(Target::Blackhole), None);
+}
+
+#[test]
+fn sessions_spread_by_weight_and_only_those_of_a_lost_next_hop_move() {
+    let hops = [(1, 1), (2, 3), (3, 4)].map(|(interface, weight)| NextHop {
+        interface: Giid(interface),
+        gateway: None,
+        weight,
+    });
+    let path = Path::new(Origin::Bgp, 20, Target::Hops(hops.to_vec()));
+    let way = |port, without| {
+        let key = session(port);
+        let hop = path.hop(key.dst.ip, &key, |interface| interface != Giid(without));
+        hop.map(|hop| hop.interface.0)
+    };
+    for (interface, share) in [(1, 1_000), (2, 3_000), (3, 4_000)] {
+        let ports = (0..8_000).filter(|port| way(*port, 0) == Some(interface));
+        assert!(ports.count().abs_diff(share) < 150, "{interface}");
+    }
+    for port in 0..8_000 {
+        let (before, after) = (way(port, 0), way(port, 3));
+        assert!(after != Some(3) && (before == after || before == Some(3)));
+    }
+}
+
+fn session(port: u16) -> FlowKey {
+    FlowKey {
+        src: Endpoint::new([192, 0, 2, 100].into(), port),
+        dst: Endpoint::new([198, 51, 100, 9].into(), 443),
+        protocol: Protocol::TCP,
+    }
+}
+
+fn address() -> impl Strategy<Value = IpAddr> {
+    // Few bits vary, so that prefixes nest and meet.
+    prop_oneof![
+        any::<u32>().prop_map(|bits| Ipv4Addr::from_bits(0xc612_0000 | bits & 0x0001_8187).into()),
+        any::<u32>().prop_map(|bits| Ipv4Addr::from_bits(bits).into()),
+        any::<u8>().prop_map(|low| Ipv6Addr::from_bits(0x2001_0db8 << 96 | u128::from(low)).into()),
+    ]
+}
+
+fn prefix() -> impl Strategy<Value = IpNet> {
+    (address(), 0..=44_u8).prop_map(|(address, from_end)| match address {
+        IpAddr::V4(ip) => Ipv4Net::new_assert(ip, 32_u8.saturating_sub(from_end)).into(),
+        IpAddr::V6(ip) => Ipv6Net::new_assert(ip, 128_u8.saturating_sub(from_end * 3)).into(),
+    })
+}
+
+fn changes() -> impl Strategy<Value = Vec<Change>> {
+    let hop = (0..3_u16, prop::option::of(address()));
+    let target = prop_oneof![
+        Just(Target::Blackhole),
+        hop.prop_map(|(interface, gateway)| Target::hop(Giid(interface), gateway)),
+    ];
+    let origin = prop::sample::select(&[Origin::Connected, Origin::Static, Origin::Bgp][..]);
+    let path = (origin, 0..3_u8, target)
+        .prop_map(|(origin, distance, target)| Path::new(origin, distance, target));
+    prop::collection::vec((prefix(), prop::option::weighted(0.7, path)), 0..80)
+}
+
+fn build(changes: &[Change]) -> (Fib, Model) {
+    let (mut fib, mut model) = (Fib::default(), Model::new());
+    for (prefix, path) in changes {
+        let before = match path {
+            Some(path) => model.insert(prefix.trunc(), path.clone()),
+            None => model.remove(&prefix.trunc()),
+        };
+        let replaced = fib.set(*prefix, path.clone().map(Arc::new));
+        assert_eq!(replaced.as_deref(), before.as_ref());
+    }
+    (fib, model)
+}
+
+fn longest(model: &Model, destination: IpAddr) -> Option<(IpNet, Path)> {
+    let covering = model
+        .iter()
+        .filter(|(prefix, _)| prefix.contains(&destination));
+    let best = covering.max_by_key(|(prefix, _)| prefix.prefix_len());
+    best.map(|(prefix, path)| (*prefix, path.clone()))
+}
+
+fn owned(route: Route<'_>) -> (IpNet, Path) {
+    (route.prefix, Path::clone(route.path))
 }

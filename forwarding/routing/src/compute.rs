@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use fib::{Fib, FibBuilder, Origin, Route, Target};
+use fib::{Fib, Origin, Path, Target};
 use ipnet::IpNet;
 use types::Giid;
 
@@ -12,7 +12,7 @@ use crate::input::{ConnectedInterface, StaticRoute, StaticTarget};
 const CONNECTED_DISTANCE: u8 = 0;
 
 /// What routing found.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Computed {
     /// The table to forward by.
     pub fib: Fib,
@@ -44,43 +44,43 @@ pub enum UnresolvedReason {
     /// The interface is not there (not configured on this node, or down).
     #[error("interface {0} is not available")]
     NoInterface(Giid),
+    /// A recursive gateway needs a route that is neither the default route nor this one.
+    #[error("no other route leads to gateway {0}")]
+    NoRouteToGateway(IpAddr),
+    /// The gateway is tracked.
+    #[error("gateway {0} does not answer")]
+    GatewayLost(IpAddr),
 }
 
 /// The FIB of these interfaces and static routes. Pass only interfaces that are usable: a subnet of an
 /// interface that is down leads nowhere.
 pub fn compute(interfaces: &[ConnectedInterface], statics: &[StaticRoute]) -> Computed {
-    let mut builder = FibBuilder::new();
+    let mut computed = Computed::default();
     for interface in interfaces {
+        let on_link = Target::hop(interface.interface, None);
+        let path = Path::new(Origin::Connected, CONNECTED_DISTANCE, on_link);
         for subnet in &interface.subnets {
-            builder.offer(Route {
-                prefix: *subnet,
-                target: Target::Hop {
-                    interface: interface.interface,
-                    gateway: None,
-                },
-                origin: Origin::Connected,
-                distance: CONNECTED_DISTANCE,
-            });
+            computed.fib.offer(*subnet, path.clone());
         }
     }
-    let mut unresolved = Vec::new();
     for route in statics {
-        match resolve(route, interfaces) {
-            Ok(target) => builder.offer(Route {
-                prefix: route.prefix,
-                target,
-                origin: Origin::Static,
-                distance: route.distance,
-            }),
-            Err(reason) => unresolved.push(Unresolved {
+        computed.take(route, resolve(route, interfaces));
+    }
+    computed
+}
+
+impl Computed {
+    pub(crate) fn take(&mut self, route: &StaticRoute, found: Result<Target, UnresolvedReason>) {
+        match found {
+            Ok(target) => {
+                let path = Path::new(Origin::Static, route.distance, target);
+                self.fib.offer(route.prefix, path);
+            }
+            Err(reason) => self.unresolved.push(Unresolved {
                 route: route.clone(),
                 reason,
             }),
         }
-    }
-    Computed {
-        fib: builder.build(),
-        unresolved,
     }
 }
 
@@ -90,10 +90,7 @@ fn resolve(
 ) -> Result<Target, UnresolvedReason> {
     match route.target {
         StaticTarget::Blackhole => Ok(Target::Blackhole),
-        StaticTarget::OnLink(giid) => find(interfaces, giid).map(|interface| Target::Hop {
-            interface: interface.interface,
-            gateway: None,
-        }),
+        StaticTarget::OnLink(giid) => find(interfaces, giid).map(|_| Target::hop(giid, None)),
         StaticTarget::Gateway { gateway, via } => {
             if gateway.is_ipv4() != matches!(route.prefix, IpNet::V4(_)) {
                 return Err(UnresolvedReason::OtherFamily(gateway));
@@ -106,10 +103,7 @@ fn resolve(
                 None => nearest(interfaces, gateway),
             };
             interface
-                .map(|interface| Target::Hop {
-                    interface,
-                    gateway: Some(gateway),
-                })
+                .map(|interface| Target::hop(interface, Some(gateway)))
                 .ok_or(UnresolvedReason::GatewayNotConnected(gateway))
         }
     }

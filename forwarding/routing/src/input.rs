@@ -41,3 +41,29 @@ pub enum StaticTarget {
     /// Nowhere, on purpose.
     Blackhole,
 }
+
+/// A static route that holds only while its gateway answers, or while another route leads there.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct DependentRoute {
+    /// The destinations.
+    pub prefix: IpNet,
+    /// Administrative distance, 1 to 255.
+    pub distance: u8,
+    /// A neighbour, or a host behind one.
+    pub gateway: IpAddr,
+    /// It is tracked, and does not answer.
+    pub is_lost: bool,
+}
+
+impl From<DependentRoute> for StaticRoute {
+    fn from(route: DependentRoute) -> Self {
+        Self {
+            prefix: route.prefix,
+            distance: route.distance,
+            target: StaticTarget::Gateway {
+                gateway: route.gateway,
+                via: None,
+            },
+        }
+    }
+}

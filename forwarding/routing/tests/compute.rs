@@ -30,7 +30,7 @@ fn connected_subnets_are_on_link() {
         computed
             .fib
             .iter()
-            .all(|route| route.origin == Origin::Connected)
+            .all(|route| route.path.origin() == Origin::Connected)
     );
 }
 
@@ -102,10 +102,7 @@ fn a_blackhole_is_a_route_without_a_hop() {
         ],
     );
     let route = computed.fib.lookup("203.0.113.9".parse().unwrap()).unwrap();
-    assert_eq!(
-        (route.target, route.hop(route.prefix.addr())),
-        (Target::Blackhole, None)
-    );
+    assert_eq!(route.path.target(), &Target::Blackhole);
     assert!(hop(&computed, "203.0.113.16").is_some());
 }
 
@@ -213,8 +210,12 @@ fn to(prefix: &str, target: StaticTarget) -> StaticRoute {
 
 fn hop(computed: &Computed, destination: &str) -> Option<(Giid, String)> {
     let destination = destination.parse().unwrap();
-    let hop = computed.fib.lookup(destination)?.hop(destination)?;
-    Some((hop.interface, hop.neighbor.to_string()))
+    let route = computed.fib.lookup(destination)?;
+    let hop = route.path.target().hops().first()?;
+    Some((
+        hop.interface,
+        hop.gateway.unwrap_or(destination).to_string(),
+    ))
 }
 
 fn reasons(computed: &Computed) -> Vec<UnresolvedReason> {

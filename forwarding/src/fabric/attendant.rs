@@ -19,9 +19,8 @@ use super::terms::{Facts, HOLDS, Link, Others};
 use super::{Use, Way};
 use crate::device::Device;
 use crate::handle::{Handle, Live};
-use crate::io::{HAND_OVERS, HandOver};
-use crate::outbox::{OwnedParcel, Stage};
-use crate::plan::{Interface, PortIndex};
+use crate::outbox::Stage;
+use crate::plan::Interface;
 use crate::port::{Offload, Port, VnetHeader};
 
 /// Between two looks at links and role while a link is borrowed or lent. Otherwise news come by themselves.
@@ -174,25 +173,8 @@ impl Attendant {
             // The last ones of a link that is not used any more.
             (Errand::Link, _) => return self.count(DropReason::EgressDown, 1),
         };
-        let inner = &self.handle.0;
-        let crew = inner.crew.load();
-        let Some(worker) = crew.workers.first() else {
-            return;
-        };
-        let parcel = OwnedParcel {
-            // It goes by the plan that the session processor has by then.
-            ingress: PortIndex(usize::MAX),
-            frame: inner.shared.pool.copy(frame),
-            offload,
-            stage,
-            queued_at: now,
-        };
-        let queue = &worker.peer.queue;
-        let carried = HandOver::Carried(interface, parcel);
-        if queue.len() >= HAND_OVERS || queue.push(carried).is_err() {
-            worker.counters.drops.count(DropReason::QueueFull);
-        }
-        worker.peer.waker.wake();
+        self.handle
+            .carry_in((interface, stage), (frame, offload), now);
     }
 
     /// Hands what the other node has sent to the devices of lent links.

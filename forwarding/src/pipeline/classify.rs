@@ -145,21 +145,22 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// How the session of `key`, whose packets come in by `interface`, would leave if it began now, and the address that
-    /// would hide its source from the outside.
+    /// would hide its source from the outside; `None` if it may be, and a route is missing there or back.
     pub(super) fn decide(
         &self,
         interface: &Interface,
         key: &FlowKey,
-    ) -> Result<(Hops, Option<IpAddr>), DropReason> {
+    ) -> Result<Option<(Hops, Option<IpAddr>)>, DropReason> {
         let verdict = self
             .env
             .topology
             .plan
             .policy
             .classify(&ingress(interface), key)?;
-        let forward = self.forward_hop(&verdict, key).ok_or(DropReason::NoRoute)?;
-        let hops = self.both_ways(interface, key, forward)?;
-        Ok((hops, self.external(&verdict, forward)?))
+        let forward = self.forward_hop(&verdict, key);
+        let hops = forward.and_then(|forward| self.both_ways(interface, key, forward).ok());
+        let whole = |hops: Hops| Ok((hops, self.external(&verdict, hops.forward)?));
+        hops.map(whole).transpose()
     }
 
     /// The group that a session of `key` would be of; `None` if there would be no session.
@@ -236,18 +237,19 @@ impl<O: Outbox> Pipeline<'_, O> {
                     interface: hop.interface,
                     neighbor: hop.neighbor(key.dst.ip),
                 }),
-            Route::Learned => topology.plan.fib.lookup(key.dst.ip)?.hop(key.dst.ip),
+            Route::Learned => {
+                let is_ours = |interface| topology.by_giid(interface).is_some();
+                self.env.route(key.dst.ip, key, is_ours)
+            }
         }
     }
 
     /// The way back must leave where the packet came in: else its source is forged, or our routes are
     /// asymmetric in a way that no session survives.
     fn reverse_hop(&self, interface: &Interface, key: &FlowKey) -> Result<Hop, DropReason> {
-        let route = self.env.topology.plan.fib.lookup(key.src.ip);
-        route
-            .and_then(|route| route.hop(key.src.ip))
-            .filter(|hop| hop.interface == interface.plan.giid)
-            .ok_or(DropReason::MartianSource)
+        let is_ingress = |giid| giid == interface.plan.giid;
+        let hop = self.env.route(key.src.ip, key, is_ingress);
+        hop.ok_or(DropReason::MartianSource)
     }
 }
 

@@ -105,6 +105,10 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.tell_sender(packet, Cause::TtlExceeded);
             return Err(DropReason::TtlExceeded);
         }
+        if hop.is_closed() {
+            self.tell_sender(packet, Cause::NoRoute);
+            return Err(DropReason::NoRoute);
+        }
         let own = egress.plan.source_nat.then(|| env.topology.own(dst));
         if own.flatten().is_some_and(|own| own.translated) {
             return Ok(Way::Hairpin {
@@ -133,7 +137,11 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// Holds a copy of the packet as it arrived until `neighbor` has answered.
-    fn wait_for(&mut self, neighbor: NeighborKey, packet: &Packet<'_>) -> Result<(), DropReason> {
+    pub(super) fn wait_for(
+        &mut self,
+        neighbor: NeighborKey,
+        packet: &Packet<'_>,
+    ) -> Result<(), DropReason> {
         let held = Held {
             ingress: packet.ingress,
             frame: packet.frame.to_vec(),

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  frame ─► parse ─► ingress ─► arp_nd          (is it for us, may it be, is it the link's own talk?)
-//!                       │
+//!                       ├─► protocols           (what the routing stack hears, and what it says)
 //!                       ├─► steer               (fragments find their flow, flows their shard)
 //!                       │                      (moving: a flow fetches its session from its former shard)
 //!                       ├─► session_lookup ──hit───────────────┐     (modify: the plan has changed since it began)
@@ -27,6 +27,7 @@ mod local;
 mod modify;
 mod moving;
 mod nat;
+mod protocols;
 mod session_lookup;
 mod steer;
 mod teach;
@@ -96,6 +97,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             .interface(ingress)
             .ok_or(DropReason::NotForUs)?;
         let ip = match parse(frame)? {
+            Frame::Arp(_) if stage == Stage::Spoken => return Ok(Outcome::Consumed),
             Frame::Arp(packet) => return Ok(self.arp(interface, packet)),
             Frame::Ip(ip) => ip,
         };
@@ -107,6 +109,10 @@ impl<O: Outbox> Pipeline<'_, O> {
             stage,
         };
         match stage {
+            Stage::Spoken => self.speak(interface, &mut packet),
+            Stage::Arrived if self.is_for_the_stack(interface, &packet.ip) => {
+                self.punt(interface, &mut packet)
+            }
             Stage::Arrived => {
                 self.check_ingress(interface, &packet.ip)?;
                 match packet.ip.payload {

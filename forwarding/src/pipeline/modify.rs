@@ -1,6 +1,7 @@
 //! A known session under a changed plan: what was decided when it began is decided again.
 //!
-//! - *It may not be any more, or has no route*: it ends, and its next packet hears what a first one would.
+//! - *It may not be any more*: it ends, and its next packet hears what a first one would.
+//! - *It has no route*: its packets end, and it waits. Routes come back, and a connection outlives minutes without them.
 //! - *Another way, and the outside knows it by the same address*: it goes on there.
 //! - *Another address*: whoever is outside would not know it again. So it stays where it is, like a guest who finishes
 //!   his meal in a room that takes no new ones, until that way is gone or its next hop does not answer.
@@ -53,20 +54,22 @@ impl<O: Outbox> Pipeline<'_, O> {
         let Some(interface) = topology.by_giid(session.arrives_at(Direction::Forward)) else {
             return Fate::Ends;
         };
-        let Ok((wanted, external)) = self.decide(interface, &session.key(Direction::Forward))
-        else {
+        let Ok(wanted) = self.decide(interface, &session.key(Direction::Forward)) else {
             return Fate::Ends;
         };
         let now = session.hops();
-        let hops = if external == hidden_by(session) {
-            wanted
-        } else if self.is_open(now.forward, hidden_by(session)) {
-            Hops {
+        let hops = match wanted {
+            Some((wanted, external)) if external == hidden_by(session) => wanted,
+            Some(_) | None if !self.is_open(now.forward, hidden_by(session)) => return Fate::Ends,
+            Some(_) if now.forward.is_closed() => return Fate::Ends,
+            Some((wanted, _)) => Hops {
                 forward: now.forward,
                 ..wanted
-            }
-        } else {
-            return Fate::Ends;
+            },
+            None => Hops {
+                forward: now.forward.closed(),
+                reverse: now.reverse.closed(),
+            },
         };
         if hops == now {
             Fate::Stays
@@ -105,7 +108,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             return false;
         }
         let ingress = self.env.topology.interface(packet.ingress);
-        let wanted = ingress.and_then(|ingress| self.decide(ingress, &key).ok());
+        let wanted = ingress.and_then(|ingress| self.decide(ingress, &key).ok()?);
         let leaves = wanted.is_some_and(|(hops, _)| !is_dead(hops.forward));
         if let Some(hit) = known.filter(|_| leaves) {
             self.end(hit.slot);

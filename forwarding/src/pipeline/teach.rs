@@ -60,7 +60,7 @@ impl State {
             };
             // An address of ours means another inside behind it, which the session processor finds.
             let turns_back = env.topology.own(leaves.dst.ip).is_some();
-            if turns_back {
+            if turns_back || hop.is_closed() {
                 continue;
             }
             if self.table.teach_known(slot, direction, generation) {

@@ -1,12 +1,14 @@
 //! What is true for a whole batch of packets.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
-use types::{Instant, MacAddr, Part, PerGroup};
+use types::{FlowKey, Giid, Hop, Instant, MacAddr, Part, PerGroup};
 
 use crate::counters::WorkerCounters;
 use crate::neighbors::NeighborMap;
 use crate::plan::{Interface, Topology};
+use crate::routing::Routing;
 use crate::shared::Shared;
 use crate::steering::ShardIndex;
 
@@ -29,6 +31,7 @@ pub(crate) struct Env {
     pub(crate) shared: Arc<Shared>,
     pub(crate) topology: Arc<Topology>,
     pub(crate) neighbors: Arc<NeighborMap>,
+    pub(crate) routing: Arc<Routing>,
     pub(crate) counters: Arc<WorkerCounters>,
     /// This node's part in each redundancy group.
     pub(crate) parts: PerGroup<Part>,
@@ -39,6 +42,18 @@ pub(crate) struct Env {
 }
 
 impl Env {
+    /// The way of the session `key` to `destination`, by an interface that `suits`.
+    pub(crate) fn route(
+        &self,
+        destination: IpAddr,
+        key: &FlowKey,
+        suits: impl Fn(Giid) -> bool,
+    ) -> Option<Hop> {
+        let configured = &self.topology.plan.fib;
+        let route = configured.lookup_with(&self.routing.fib, destination)?;
+        route.path.hop(destination, key, suits)
+    }
+
     /// This node's part on `interface`.
     pub(crate) fn part(&self, interface: &Interface) -> Part {
         self.parts[interface.plan.group]

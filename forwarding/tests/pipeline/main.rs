@@ -17,6 +17,7 @@ mod modify;
 mod moving;
 mod nat;
 mod path;
+mod routing;
 mod steering;
 mod support;
 mod takeover;

@@ -298,7 +298,7 @@ async fn operators_see_interfaces_drops_and_routes() {
     assert_eq!(lan.virtual_mac, Some(LAN_VIRTUAL));
     assert_eq!((lan.traffic.rx_packets, lan.traffic.rx_drops), (2, 1));
     assert!(lan.traffic.rx_bytes > length);
-    assert_eq!(node.handle.fib().len(), 5);
+    assert_eq!(node.handle.fib().map(|fib| fib.len()), [5, 0]);
     let accepted = node.devices.wire("fake-lan").accepted();
     assert!(accepted.contains(&LAN_VIRTUAL), "{accepted:?}");
     node.stop().await;

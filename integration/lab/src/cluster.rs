@@ -215,10 +215,15 @@ impl Cluster {
 
     /// Memory that a member's process has now, in bytes.
     pub fn memory(&self, member: Member) -> anyhow::Result<u64> {
+        memory_of(self.process_id(member)?)
+    }
+
+    /// The id of a member's process.
+    pub fn process_id(&self, member: Member) -> anyhow::Result<u32> {
         let mut members = self.members.iter();
         let found = members.find(|(name, _)| *name == member);
         let (_, process) = found.with_context(|| format!("{} does not run", member.name()))?;
-        memory_of(process.id())
+        Ok(process.id())
     }
 
     /// Asks a node about its readiness, as an operator would.

@@ -22,3 +22,4 @@ pub mod sandbox;
 mod sys;
 pub mod topology;
 pub mod traffic;
+pub mod zebra;

@@ -6,7 +6,7 @@
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::thread::{self, JoinHandle};
 
 use nix::sched::{CloneFlags, setns, unshare};
@@ -40,6 +40,12 @@ impl NetNs {
         };
         // The thread that unshares is spent: it never comes back from the new namespace.
         let descriptor = on_thread(make)?.map_err(NamespaceError::Make)?;
+        Ok(Self { descriptor })
+    }
+
+    /// The one that a file such as `/proc/PID/ns/net` stands for.
+    pub fn open(path: &Path) -> Result<Self, NamespaceError> {
+        let descriptor = File::open(path).map_err(NamespaceError::Enter)?.into();
         Ok(Self { descriptor })
     }
 

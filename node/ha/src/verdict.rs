@@ -13,10 +13,12 @@
 
 mod checks;
 mod groups;
+mod routing;
 
 pub use checks::DISK_LOW_PERCENT;
 pub(crate) use checks::WITNESS_SILENT;
 pub use groups::GroupFacts;
+pub use routing::RoutingLack;
 
 use core::fmt;
 use core::time::Duration;
@@ -106,6 +108,8 @@ pub enum Check {
     Drill,
     /// The clocks of both nodes say the same.
     Clocks,
+    /// The routing stack runs where it should and has converged, and the standby has what it has learnt.
+    Routing,
 }
 
 impl Check {
@@ -132,6 +136,7 @@ impl Check {
             Self::Candidates => "candidates",
             Self::Drill => "drill",
             Self::Clocks => "clocks",
+            Self::Routing => "routing",
         }
     }
 }
@@ -249,6 +254,8 @@ pub struct NodeFacts {
     pub storage: StorageFacts,
     /// Configurations of a lineage that lost wait there because the cluster has no room for them.
     pub keeps_candidates: bool,
+    /// What its routing lacks.
+    pub routing: Vec<RoutingLack>,
 }
 
 /// The disk under a node's store.

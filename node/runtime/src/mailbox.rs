@@ -89,6 +89,11 @@ impl<T> Mailbox<T> {
         self.queue.recv().await
     }
 
+    /// The same for a thread of its own.
+    pub fn next_blocking(&mut self) -> Option<T> {
+        self.queue.blocking_recv()
+    }
+
     /// The next message if one waits already.
     pub fn try_next(&mut self) -> Option<T> {
         self.queue.try_recv().ok()

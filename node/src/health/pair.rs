@@ -83,6 +83,7 @@ impl Watchman {
                 .map(|(since_look, ago)| since_look + ago),
             storage,
             keeps_candidates: self.cluster.control.lineage().no_room,
+            routing: self.routing.borrow().lacks.clone(),
         }
     }
 

@@ -6,7 +6,7 @@ use raft_state::ControlState;
 use types::NodeId;
 
 use super::Desk;
-use super::ha::millis;
+use crate::words::millis;
 
 impl Desk {
     pub(super) fn answer_cluster(&self) -> ClusterReply {

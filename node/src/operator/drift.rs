@@ -8,7 +8,7 @@ use proto::ops::{DriftRepairs, HaDriftReply, ReplicationDirection, TableComparis
 use types::{DIGEST_SHARDS, Instant};
 
 use super::Desk;
-use super::ha::millis;
+use crate::words::millis;
 
 impl Desk {
     pub(super) fn answer_drift(&self) -> HaDriftReply {

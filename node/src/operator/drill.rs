@@ -10,8 +10,9 @@ use tokio::sync::oneshot;
 
 use super::Desk;
 use super::switchover::{may_stay_there, names};
-use crate::drill::{Order, Rehearsal, micros};
+use crate::drill::{Order, Rehearsal};
 use crate::handover::Role;
+use crate::words::micros;
 
 /// For the other node to notice that this one says nothing.
 const LONGEST_SILENCE: Duration = Duration::from_secs(8);
@@ -53,7 +54,7 @@ impl Desk {
             to: self.site.name(way.to),
             taken_after_us: micros(figures.taken_after.unwrap_or_default()),
             returned_after_us: micros(figures.returned_after),
-            away_ms: super::ha::millis(figures.away),
+            away_ms: crate::words::millis(figures.away),
             sessions_before,
             sessions_after: self.data_plane.counts().sessions,
             // What was to be said of earlier drills may be over by this one.

@@ -122,7 +122,7 @@ fn consequence(consequence: Consequence, group: Option<String>) -> HaConsequence
         name,
         group,
         effect: consequence.effect,
-        gap_ms: consequence.gap.map(super::ha::millis),
+        gap_ms: consequence.gap.map(crate::words::millis),
         sessions_lost: consequence.sessions_lost,
     }
 }

@@ -1,7 +1,6 @@
 //! `show ha`.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use ::ha::Failover;
 use ::ha::verdict::{Check, Failed};
@@ -12,6 +11,7 @@ use types::{Epoch, PeerState};
 
 use super::{Desk, links};
 use crate::handover::Role;
+use crate::words::millis;
 
 impl Desk {
     pub(super) fn answer_ha(&self) -> HaReply {
@@ -184,8 +184,4 @@ fn link(link: &LinkStatus, has_peer: bool) -> HaLink {
         sent: link.sent,
         received: link.received,
     }
-}
-
-pub(super) fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -63,12 +63,16 @@ fn film(taken: &RoleChange, own: TakeoverPhases, state: &ControlState) -> Takeov
         let apart_ms = i128::from(left) - i128::from(taken.at_unix_ms);
         i64::try_from(apart_ms * 1_000 - i128::from(ahead)).ok()
     };
+    let back = state.convergences().of(&taken.group, taken.epoch);
     Takeover {
         lost: aftermath.map(|told| LostSessions {
             not_replicated: told.lost.not_replicated,
             no_room: told.lost.no_room,
             port_collision: told.lost.port_collision,
         }),
+        routing: back
+            .map(|told| super::routing::on_record(told, taken.at_unix_ms))
+            .collect(),
         clock_ahead_us,
         left_unix_ms,
         left_after_us: left_unix_ms.zip(clock_ahead_us).and_then(after),

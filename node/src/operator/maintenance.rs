@@ -28,7 +28,7 @@ impl Desk {
             self.see_maintenance(false).await;
             return Ok(MaintenanceReply::default());
         };
-        let time = super::ha::millis(time);
+        let time = crate::words::millis(time);
         if !(1..=Maintenances::LONGEST_MS).contains(&time) {
             let reason = "maintenance lasts for seven days at most".to_owned();
             return Err(Unanswered::Refused { reason });

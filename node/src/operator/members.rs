@@ -14,7 +14,7 @@ use raft_state::MemberRecord;
 use types::NodeId;
 
 use super::Desk;
-use super::ha::millis;
+use crate::words::millis;
 
 impl MembersPort for Desk {
     fn invite(&self, kind: String, life: Duration) -> Answer<'_, InvitationReply> {

@@ -1,6 +1,6 @@
 //! What operators may ask of this node: the port of `ops`, filled with what the parts say.
 //!
-//! Everything but `order`, `switchover`, `drill`, `maintenance` and `configure` only looks. Every answer is made from snapshots, so that no question can hold
+//! Everything but `order`, `switchover`, `drill`, `maintenance`, `configure` and a restart of routing only looks. Every answer is made from snapshots, so that no question can hold
 //! up the node.
 
 mod cluster;
@@ -18,6 +18,8 @@ mod order;
 mod platform;
 mod quorum;
 mod redundancy;
+mod routes;
+mod routing;
 mod sessions;
 mod switchover;
 mod threads;
@@ -29,12 +31,13 @@ use ::ha::Timeline;
 use config::Valid;
 use ops::ports::Answer;
 use ops::stats::Family;
-use ops::{Commit, Drill, GoOn, Header, Maintain, SessionFilter, SwitchOver};
+use ops::{Commit, Drill, FibFilter, GoOn, Header, Maintain, RibFilter, SessionFilter, SwitchOver};
 use proto::ops::{
     ClusterReply, CommitConfigReply, ConfigReply, DrillReply, DropCandidatesReply, DropsReply,
     FibReply, HaDriftReply, HaExplainReply, HaHistoryReply, HaLinksReply, HaReply, InterfacesReply,
     LineageReply, MaintenanceReply, NeighborsReply, PlatformReply, ProcessorsReply,
-    RedundancyGroupsReply, Route, SessionsReply, Stat, SwitchoverReply, VersionReply, VrrpReply,
+    RedundancyGroupsReply, RestartRoutingReply, RibReply, RoutingReply, SessionsReply, Stat,
+    SwitchoverReply, VersionReply, VrrpReply,
 };
 use raft::Cluster;
 use runtime::{Clock, Outlet};
@@ -72,6 +75,8 @@ pub(crate) struct Desk {
     /// Of each redundancy group, too.
     pub(crate) placements: Vec<watch::Receiver<placing::View>>,
     pub(crate) drills: Outlet<crate::drill::Job>,
+    pub(crate) routing: watch::Receiver<crate::routing::View>,
+    pub(crate) restart_routing: Outlet<()>,
     /// Whoever wants the role to move has it for as long as that takes.
     pub(crate) turn: Arc<tokio::sync::Mutex<()>>,
 }
@@ -94,35 +99,6 @@ impl Desk {
 
     fn unix_string(&self, at: types::Instant) -> String {
         self.clock.unix_nanos(at).to_string()
-    }
-
-    fn answer_fib(&self) -> FibReply {
-        let routes = self.data_plane.fib();
-        FibReply {
-            routes: routes.iter().map(|route| self.route(route)).collect(),
-            ..FibReply::default()
-        }
-    }
-
-    fn route(&self, route: &fib::Route) -> Route {
-        let (via, interface) = match route.target {
-            fib::Target::Hop { interface, gateway } => (
-                gateway.map_or_else(|| "connected".to_owned(), |gateway| gateway.to_string()),
-                Some(self.interface_name(interface)),
-            ),
-            fib::Target::Blackhole => ("blackhole".to_owned(), None),
-        };
-        Route {
-            prefix: route.prefix.to_string(),
-            via,
-            interface,
-            origin: match route.origin {
-                fib::Origin::Connected => "connected",
-                fib::Origin::Static => "static",
-            }
-            .to_owned(),
-            distance: u32::from(route.distance),
-        }
     }
 }
 
@@ -179,8 +155,20 @@ impl ops::Node for Desk {
         Box::pin(async { Ok(self.answer_cluster()) })
     }
 
-    fn fib(&self) -> Answer<'_, FibReply> {
-        Box::pin(async { Ok(self.answer_fib()) })
+    fn fib(&self, filter: FibFilter) -> Answer<'_, FibReply> {
+        Box::pin(self.read_routes(move |routes| routes.fib(filter)))
+    }
+
+    fn rib(&self, filter: RibFilter) -> Answer<'_, RibReply> {
+        Box::pin(self.read_routes(move |routes| routes.rib(&filter)))
+    }
+
+    fn routing(&self) -> Answer<'_, RoutingReply> {
+        Box::pin(async { Ok(self.answer_routing()) })
+    }
+
+    fn restart_routing(&self, by: String) -> Answer<'_, RestartRoutingReply> {
+        Box::pin(async move { self.start_routing_anew(&by) })
     }
 
     fn drops(&self) -> Answer<'_, DropsReply> {

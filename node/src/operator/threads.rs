@@ -4,8 +4,8 @@ use ops::stats::Family;
 use proto::ops::{HaConsequence, Processor, ProcessorsReply, Stat};
 
 use super::Desk;
-use super::ha::millis;
 use crate::threads::{PROCESSOR, Tasks, Thread};
+use crate::words::millis;
 
 /// The process as operators of session-smart routers know it.
 const PROCESS: &str = "highway";

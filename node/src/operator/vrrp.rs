@@ -9,7 +9,8 @@ use proto::ops::{InvalidAdverts, VirtualRouter, VrrpReply};
 use types::MacAddr;
 
 use super::Desk;
-use super::ha::millis;
+use crate::words::micros;
+use crate::words::millis;
 
 impl Desk {
     pub(super) fn answer_vrrp(&self) -> VrrpReply {
@@ -69,10 +70,6 @@ const fn mac(member: &MemberStatus) -> MacAddr {
 fn down_interval(member: &MemberStatus) -> Duration {
     let priority = Priority::received(member.priority);
     member.interval.active_down_interval(priority)
-}
-
-fn micros(time: Duration) -> u64 {
-    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
 fn invalid((reason, count): &(Invalid, u64)) -> InvalidAdverts {

@@ -1,6 +1,6 @@
 //! What this node's data plane is to do.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
 use config::bootstrap::{FastPathChoice, PortChoice};
@@ -43,7 +43,7 @@ pub(crate) fn compile(
     router: &Router,
     node: &Node,
 ) -> (Plan, Vec<Unresolved>) {
-    let computed = routes::compile(router, node);
+    let computed = routes::Intent::of(router, node).configured;
     let plan = Plan {
         node: process.node,
         seed: process.seed,
@@ -57,7 +57,7 @@ pub(crate) fn compile(
             FastPathChoice::Untagged => Some(Vlans::Absent),
             FastPathChoice::Off => None,
         },
-        interfaces: interfaces(node, grouping).collect(),
+        interfaces: spoken(router, node, grouping),
         policy: Arc::new(policy::compile(authority, router, node)),
         fib: Arc::new(computed.fib),
         max_sessions: MAX_SESSIONS,
@@ -97,6 +97,31 @@ pub(crate) fn interfaces<'a>(
         let networks = device.network_interfaces.iter();
         networks.map(move |network| interface(device, network, grouping.group(network.giid)))
     })
+}
+
+/// The same on a router that may speak routing protocols, which need a link-local address wherever there is IPv6. An interface
+/// without one gets the one that ends like its first address.
+pub(super) fn spoken(router: &Router, node: &Node, grouping: &Grouping) -> Vec<InterfacePlan> {
+    let mut all: Vec<_> = interfaces(node, grouping).collect();
+    for interface in all.iter_mut().filter(|_| router.protocols.is_some()) {
+        let mut v6 = interface
+            .addresses
+            .iter()
+            .filter_map(|address| match address.ip {
+                IpAddr::V4(_) => None,
+                IpAddr::V6(ip) => Some(ip),
+            });
+        let lacks_one = !v6.clone().any(|ip| ip.is_unicast_link_local());
+        if let Some(first) = v6.next().filter(|_| lacks_one) {
+            let ip = Ipv6Addr::from_bits(0xfe80 << 112 | first.to_bits() & u128::from(u64::MAX));
+            interface.addresses.push(InterfaceAddress {
+                ip: ip.into(),
+                prefix_len: 64,
+                utility: None,
+            });
+        }
+    }
+    all
 }
 
 fn interface(

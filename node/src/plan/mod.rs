@@ -3,6 +3,7 @@
 //! ```text
 //! config::Valid ─┬─ policy ──► session::Policy ─┐
 //!                ├─ routes ──► fib::Fib ────────┴─► forwarding::Plan
+//!                │     └──────────────────────────► routes::Intent ──► frr::Plan
 //!                └─ redundancy ───────────────────► vrrp::GroupPlan
 //! Bootstrap ─────── cluster ──────────────────────► raft::ClusterPlan
 //! ```
@@ -14,7 +15,7 @@ pub(crate) mod cluster;
 pub(crate) mod forwarding;
 mod policy;
 pub(crate) mod redundancy;
-mod routes;
+pub(crate) mod routes;
 
 use config::valid::{Node, Router, Valid};
 use types::Vrid;

@@ -1,13 +1,66 @@
-//! Connected and static routes of one node.
+//! The routes of one node: those that the configuration alone decides, and how others come about.
 
-use config::valid::{Node, NodeInterface, Router, StaticRoute, StaticTarget};
-use routing::{Computed, ConnectedInterface};
-use types::{Giid, Name};
+use std::net::IpAddr;
 
-/// The FIB of `node`, and the static routes that lead nowhere from it.
-pub(super) fn compile(router: &Router, node: &Node) -> Computed {
-    let interfaces: Vec<_> = node
-        .device_interfaces
+use config::valid::{Node, NodeInterface, Placement, Protocols, Router, StaticRoute, StaticTarget};
+use forwarding::InterfacePlan;
+use ipnet::IpNet;
+use routing::{Computed, ConnectedInterface, DependentRoute};
+use types::{Giid, InterfaceAddress, Name};
+
+use super::redundancy::Grouping;
+
+/// What the configuration wants of a node's routing.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Intent {
+    pub(crate) protocols: Option<Protocols>,
+    /// The interfaces as the routing stack is to see them.
+    pub(crate) twins: Vec<frr::Twin>,
+    pub(crate) connected: Vec<ConnectedInterface>,
+    /// Interfaces that only the other node has.
+    pub(crate) foreign: Vec<Giid>,
+    /// Static routes that hold whatever happens.
+    pub(crate) fixed: Vec<routing::StaticRoute>,
+    /// The others, each with whether its gateway is tracked.
+    pub(crate) dependent: Vec<(DependentRoute, bool)>,
+    /// Of the connected and the fixed ones.
+    pub(crate) configured: Computed,
+}
+
+impl Intent {
+    pub(crate) fn of(router: &Router, node: &Node) -> Self {
+        let interfaces = super::forwarding::spoken(router, node, &Grouping::default());
+        let placement = router.protocols.as_ref().map(|it| it.placement);
+        let statics = router.static_routes.iter();
+        let fixed = statics.clone().filter(|route| dependent(route).is_none());
+        let fixed: Vec<_> = fixed
+            .filter_map(|route| static_route(route, &node.name))
+            .collect();
+        let others = super::other_node(router, node)
+            .into_iter()
+            .flat_map(connected);
+        let connected = connected(node);
+        let is_foreign = |giid: &Giid| connected.iter().all(|ours| ours.interface != *giid);
+        let foreign = others.map(|it| it.interface).filter(is_foreign).collect();
+        Self {
+            protocols: router.protocols.clone(),
+            twins: interfaces
+                .iter()
+                .filter_map(|it| Some(twin(it, placement?)))
+                .collect(),
+            configured: routing::compute(&connected, &fixed),
+            connected,
+            foreign,
+            fixed,
+            dependent: statics
+                .filter_map(|it| Some((dependent(it)?, it.is_tracked)))
+                .collect(),
+        }
+    }
+}
+
+fn connected(node: &Node) -> Vec<ConnectedInterface> {
+    node.device_interfaces
         .iter()
         .flat_map(|device| &device.network_interfaces)
         .map(|interface| ConnectedInterface {
@@ -18,13 +71,47 @@ pub(super) fn compile(router: &Router, node: &Node) -> Computed {
                 .filter_map(|address| address.interface.subnet())
                 .collect(),
         })
-        .collect();
-    let statics: Vec<_> = router
-        .static_routes
-        .iter()
-        .filter_map(|route| static_route(route, &node.name))
-        .collect();
-    routing::compute(&interfaces, &statics)
+        .collect()
+}
+
+fn twin(interface: &InterfacePlan, placement: Placement) -> frr::Twin {
+    let mut twin = frr::Twin {
+        giid: interface.giid,
+        mtu: interface.mtu,
+        addresses: Vec::new(),
+        next_hops: Vec::new(),
+    };
+    for &InterfaceAddress {
+        ip,
+        prefix_len,
+        utility,
+    } in &interface.addresses
+    {
+        let net = |ip| IpNet::new(ip, prefix_len).ok();
+        // Nothing is spoken from it then, and BGP names it as a next hop.
+        let is_link_local = matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
+        if placement == Placement::Active || !interface.shared || is_link_local {
+            twin.addresses.extend(net(ip));
+        } else {
+            twin.addresses.extend(utility.and_then(net));
+            twin.next_hops.extend(net(ip));
+        }
+    }
+    twin
+}
+
+fn dependent(route: &StaticRoute) -> Option<DependentRoute> {
+    let gateway = match route.target {
+        StaticTarget::Recursive(gateway) => Some(gateway),
+        StaticTarget::Gateway { gateway, .. } => route.is_tracked.then_some(gateway),
+        StaticTarget::OnLink(_) | StaticTarget::Blackhole => None,
+    };
+    Some(DependentRoute {
+        prefix: route.prefix,
+        distance: route.distance,
+        gateway: gateway?,
+        is_lost: false,
+    })
 }
 
 /// `None` for a route whose interfaces are all on the other node.
@@ -34,6 +121,7 @@ fn static_route(from: &StaticRoute, node: &Name) -> Option<routing::StaticRoute>
             gateway: *gateway,
             via: local(via, node),
         },
+        StaticTarget::Recursive(_) => return None,
         StaticTarget::OnLink(via) => routing::StaticTarget::OnLink(local(via, node)?),
         StaticTarget::Blackhole => routing::StaticTarget::Blackhole,
     };

@@ -35,13 +35,14 @@ pub(super) fn start(
     (films, traces): (Vec<watch::Receiver<Timeline>>, Mailbox<Trace>),
     without_quorum: (Policy, Vec<IpAddr>),
     subsystem: &mut Subsystem,
-) -> Desk {
+) -> anyhow::Result<Desk> {
     let started_with = Arc::clone(&running.valid);
     let (running_sender, running) = watch::channel(running);
     let (verdict_sender, verdict) = watch::channel(Verdict::default());
     let (census_sender, census) = watch::channel(Census::default());
     let drift = start_programming(parts, traces, subsystem);
     let kernel_addresses = start_devices(parts, &running, subsystem);
+    let (routing, restart_routing) = super::routing::start(parts, running.clone(), subsystem)?;
     let groups = parts.roles.iter();
     let placers = groups.map(|role| start_placer(parts, role, (&running, &verdict), subsystem));
     let (placements, reached) = placers.unzip();
@@ -53,6 +54,7 @@ pub(super) fn start(
         roles: parts.roles.clone(),
         running: running.clone(),
         drift: drift.clone(),
+        routing: routing.clone(),
         verdict: verdict_sender,
         census: census_sender,
         data_directory: parts.data_directory.clone(),
@@ -60,19 +62,11 @@ pub(super) fn start(
         kernel_addresses,
         reached,
     };
-    let shutdown = subsystem.shutdown();
-    subsystem.spawn("health", watchman.run(shutdown.clone()));
+    subsystem.spawn("health", watchman.run(subsystem.shutdown()));
     let survivor = start_judge(parts, running.clone(), without_quorum, subsystem);
-    let surveyor = Surveyor {
-        site: parts.site.clone(),
-        clock: parts.clock,
-        state: parts.cluster.state.clone(),
-        roles: parts.roles.clone(),
-        data_plane: parts.data_plane.clone(),
-    };
-    subsystem.spawn("coverage", surveyor.run(shutdown));
+    start_surveyor(parts, subsystem);
     start_follow(parts, (running_sender, &running), subsystem);
-    Desk {
+    Ok(Desk {
         site: parts.site.clone(),
         clock: parts.clock,
         cluster: parts.cluster.clone(),
@@ -87,8 +81,21 @@ pub(super) fn start(
         survivor,
         placements,
         drills: start_instructor(parts, subsystem),
+        routing,
+        restart_routing,
         turn: Arc::default(),
-    }
+    })
+}
+
+fn start_surveyor(parts: &Parts, subsystem: &mut Subsystem) {
+    let surveyor = Surveyor {
+        site: parts.site.clone(),
+        clock: parts.clock,
+        state: parts.cluster.state.clone(),
+        roles: parts.roles.clone(),
+        data_plane: parts.data_plane.clone(),
+    };
+    subsystem.spawn("coverage", surveyor.run(subsystem.shutdown()));
 }
 
 /// Runs drills; gives the way to order one.

@@ -3,7 +3,6 @@
 
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::str::FromStr;
 
 use clap::{Args, Subcommand};
 use types::Protocol;
@@ -12,6 +11,8 @@ mod configure;
 mod ha;
 mod members;
 mod order;
+mod routing;
+mod rows;
 
 pub use configure::{CommitArgs, ConfigureCommand};
 pub use ha::{Event, ExplainArgs, HaArgs, HaView, WhatIf};
@@ -24,6 +25,10 @@ pub use order::{
     SurviveArgs, SwitchoverArgs,
 };
 pub(crate) use order::{DrillArgs, DrillKind};
+pub use routing::{
+    BgpView, FibArgs, FibView, OspfView, RibArgs, RibPart, RoutingRequest, RoutingView,
+};
+pub use rows::Rows;
 
 /// Where a node listens unless its node.toml says otherwise.
 pub(crate) const DEFAULT_SOCKET: &str = "/var/lib/tandem/tandem.sock";
@@ -88,8 +93,27 @@ Examples:
     #[command(after_help = "\
 Examples:
   tandem show fib
-  tandem show fib --rows all")]
-    Fib(ShowOptions),
+  tandem show fib --rows all
+  tandem show fib lookup 198.51.100.7")]
+    Fib(FibArgs),
+    /// All routes that this node knows of itself, whether packets follow them or not.
+    #[command(after_help = "\
+Examples:
+  tandem show rib summary
+  tandem show rib static           and why one of them is not used")]
+    Rib(RibArgs),
+    /// BGP.
+    #[command(subcommand, after_help = "Examples:\n  tandem show bgp summary")]
+    Bgp(BgpView),
+    /// OSPF.
+    #[command(subcommand, after_help = "Examples:\n  tandem show ospf neighbors")]
+    Ospf(OspfView),
+    /// The routing stack.
+    #[command(
+        subcommand,
+        after_help = "Examples:\n  tandem show routing convergence --watch 1"
+    )]
+    Routing(RoutingView),
     /// Packets that ended on this node, by reason.
     #[command(after_help = "\
 Examples:
@@ -238,11 +262,15 @@ impl ShowCommand {
             Self::RedundancyGroups(options)
             | Self::Interfaces(options)
             | Self::Cluster(options)
-            | Self::Fib(options)
+            | Self::Bgp(BgpView::Summary(options))
+            | Self::Ospf(OspfView::Neighbors(options))
+            | Self::Routing(RoutingView::Convergence(options))
             | Self::Neighbors(options)
             | Self::Platform(options)
             | Self::Processors(options)
             | Self::Version(options) => options,
+            Self::Fib(args) => args.options(),
+            Self::Rib(args) => &args.options,
             Self::Sessions(args) => &args.options,
             Self::Drops(args) => &args.options,
             Self::Config(args) => &args.options,
@@ -261,7 +289,7 @@ pub struct ShowOptions {
     /// Socket of the node to ask: `api-socket` in its node.toml.
     #[arg(long, value_name = "PATH", env = "TANDEM_SOCKET", default_value = DEFAULT_SOCKET)]
     pub socket: PathBuf,
-    /// Longest table to print, a number or `all`. JSON is cut only for sessions.
+    /// Longest table to print, a number or `all`. JSON is cut only for sessions and routes.
     #[arg(long, value_name = "N|all", default_value_t = Rows::At(50))]
     pub rows: Rows,
     /// Ask again every so many seconds, until interrupted.
@@ -333,46 +361,6 @@ pub struct ValidateArgs {
     /// Print one JSON object: valid, how many problems, and the first thousand of them.
     #[arg(long)]
     pub json: bool,
-}
-
-/// How many rows of a table to print.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Rows {
-    /// Every row.
-    All,
-    /// At most so many, at least one.
-    At(u32),
-}
-
-impl Rows {
-    /// As the API says it: 0 means no limit of the client's own.
-    pub(crate) const fn limit(self) -> u32 {
-        match self {
-            Self::All => 0,
-            Self::At(count) => count,
-        }
-    }
-}
-
-impl FromStr for Rows {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        match text.parse() {
-            _ if text == "all" => Ok(Self::All),
-            Ok(count) if count > 0 => Ok(Self::At(count)),
-            Ok(_) | Err(_) => Err("give a number from 1, or 'all'".to_owned()),
-        }
-    }
-}
-
-impl core::fmt::Display for Rows {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        match self {
-            Self::All => f.write_str("all"),
-            Self::At(count) => count.fmt(f),
-        }
-    }
 }
 
 fn protocol(text: &str) -> Result<Protocol, String> {

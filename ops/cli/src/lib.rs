@@ -23,6 +23,9 @@ mod validate;
 mod view;
 
 pub use args::{
+    BgpView, FibArgs, FibView, OspfView, RibArgs, RibPart, RoutingRequest, RoutingView,
+};
+pub use args::{
     CandidateArgs, ClusterRequest, CommitArgs, ConfigArgs, ConfigureCommand, DropsArgs, Event,
     ExplainArgs, HaArgs, HaRequest, HaView, MaintenanceArgs, RequestCommand, RequestOptions, Rows,
     SessionsArgs, ShowCommand, ShowOptions, SurviveArgs, SwitchoverArgs, ValidateArgs, WhatIf,

@@ -6,11 +6,14 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use proto::ops::{
-    DrillRequest, DropCandidatesRequest, MaintenanceRequest, SurviveClusterRequest,
-    SwitchoverRequest, ThawClusterRequest,
+    DrillRequest, DropCandidatesRequest, MaintenanceRequest, RestartRoutingRequest,
+    SurviveClusterRequest, SwitchoverRequest, ThawClusterRequest,
 };
 
-use crate::args::{ClusterRequest, DrillArgs, DrillKind, HaRequest, RequestCommand, Rows};
+use crate::args::{
+    ClusterRequest, DrillArgs, DrillKind, HaRequest, MaintenanceArgs, RequestCommand,
+    RoutingRequest, Rows,
+};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::show::{Page, print, status};
@@ -49,15 +52,7 @@ pub async fn request(command: &RequestCommand) -> Result<Page, Failure> {
                 force: args.force,
             }
         ),
-        RequestCommand::Ha(HaRequest::Maintenance(args)) => tell!(
-            maintain,
-            MaintenanceRequest {
-                end: args.end,
-                time_ms: u64::try_from(args.time.0.as_millis()).unwrap_or(u64::MAX),
-                why: args.why.clone(),
-                force: args.force,
-            }
-        ),
+        RequestCommand::Ha(HaRequest::Maintenance(args)) => tell!(maintain, maintenance(args)),
         RequestCommand::Ha(HaRequest::Drill(args)) => {
             let mut page = pin!(async { tell!(drill, drill(args)) });
             // Whoever is refused hears so at once, and nothing of this. Cancel safe: both are kept, or only wait.
@@ -72,6 +67,9 @@ pub async fn request(command: &RequestCommand) -> Result<Page, Failure> {
         RequestCommand::Cluster(ClusterRequest::Survive(args)) => {
             tell!(survive_cluster, SurviveClusterRequest { force: args.force })
         }
+        RequestCommand::Routing(RoutingRequest::Restart(_)) => {
+            tell!(restart_routing, RestartRoutingRequest {})
+        }
         RequestCommand::Cluster(ClusterRequest::Thaw(_)) => {
             tell!(thaw_cluster, ThawClusterRequest {})
         }
@@ -81,6 +79,15 @@ pub async fn request(command: &RequestCommand) -> Result<Page, Failure> {
                 names: args.names.clone()
             }
         ),
+    }
+}
+
+fn maintenance(args: &MaintenanceArgs) -> MaintenanceRequest {
+    MaintenanceRequest {
+        end: args.end,
+        time_ms: u64::try_from(args.time.0.as_millis()).unwrap_or(u64::MAX),
+        why: args.why.clone(),
+        force: args.force,
     }
 }
 
@@ -109,6 +116,7 @@ const fn look_at(command: &RequestCommand) -> &'static str {
     match command {
         RequestCommand::Ha(_) => "tandem show ha",
         RequestCommand::Cluster(_) => "tandem show cluster",
+        RequestCommand::Routing(_) => "tandem show routing convergence",
     }
 }
 

@@ -8,15 +8,19 @@ use proto::ops::{
     ShowClusterRequest, ShowConfigRequest, ShowDropsRequest, ShowFibRequest, ShowHaDriftRequest,
     ShowHaExplainRequest, ShowHaHistoryRequest, ShowHaLinksRequest, ShowHaRequest,
     ShowInterfacesRequest, ShowNeighborsRequest, ShowPlatformRequest, ShowProcessorsRequest,
-    ShowRedundancyGroupsRequest, ShowSessionsRequest, ShowStatsRequest, ShowVersionRequest,
-    ShowVrrpRequest,
+    ShowRedundancyGroupsRequest, ShowRibRequest, ShowRoutingRequest, ShowSessionsRequest,
+    ShowStatsRequest, ShowVersionRequest, ShowVrrpRequest,
 };
 
-use crate::args::{ConfigArgs, HaView, SessionsArgs, ShowCommand};
+use crate::args::{
+    ConfigArgs, FibArgs, FibView, HaView, RibArgs, RibPart, SessionsArgs, ShowCommand,
+};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::stopwatch::Stopwatch;
-use crate::view::{Look, Utilization, View, explained, heading};
+use crate::view::{
+    Look, Part, Utilization, View, bgp_summary, explained, heading, ospf_neighbors, rib_summary,
+};
 
 /// Moves the cursor home and clears the screen, so that a watched page stays in its place.
 const CLEAR: &str = "\x1b[H\x1b[2J";
@@ -48,6 +52,7 @@ pub(crate) fn status(done: Result<(), Failure>, json: bool) -> ExitCode {
 }
 
 /// Asks the node once and returns what to print.
+#[expect(clippy::too_many_lines, reason = "a table with a row for each command")]
 pub async fn show(command: &ShowCommand) -> Result<Page, Failure> {
     /// One call, one reply, one page: the calls differ in their types alone.
     macro_rules! ask {
@@ -65,12 +70,10 @@ pub async fn show(command: &ShowCommand) -> Result<Page, Failure> {
         }};
     }
     match command {
-        ShowCommand::Stats(args) => ask!(
-            show_stats,
-            ShowStatsRequest {
-                words: args.words.clone(),
-            }
-        ),
+        ShowCommand::Stats(args) => {
+            let words = args.words.clone();
+            ask!(show_stats, ShowStatsRequest { words })
+        }
         ShowCommand::System(args) => {
             let detail = args.processors().detail;
             ask!(show_processors, ShowProcessorsRequest {}, |reply| {
@@ -95,7 +98,20 @@ pub async fn show(command: &ShowCommand) -> Result<Page, Failure> {
         ShowCommand::Interfaces(_) => ask!(show_interfaces, ShowInterfacesRequest {}),
         ShowCommand::Sessions(args) => ask!(show_sessions, sessions_request(args)),
         ShowCommand::Cluster(_) => ask!(show_cluster, ShowClusterRequest {}),
-        ShowCommand::Fib(_) => ask!(show_fib, ShowFibRequest {}),
+        ShowCommand::Fib(args) => ask!(show_fib, fib_request(args)),
+        ShowCommand::Rib(args) if args.part == Some(RibPart::Summary) => {
+            ask!(show_rib, rib_request(args), |it| Part(it, rib_summary))
+        }
+        ShowCommand::Rib(args) => ask!(show_rib, rib_request(args)),
+        ShowCommand::Routing(_) => ask!(show_routing, ShowRoutingRequest {}),
+        ShowCommand::Bgp(_) => ask!(show_routing, ShowRoutingRequest {}, |it| Part(
+            it,
+            bgp_summary
+        )),
+        ShowCommand::Ospf(_) => ask!(show_routing, ShowRoutingRequest {}, |it| Part(
+            it,
+            ospf_neighbors
+        )),
         ShowCommand::Drops(_) => ask!(show_drops, ShowDropsRequest {}),
         ShowCommand::Config(args) => ask!(show_config, config_request(args)),
         ShowCommand::Neighbors(_) => ask!(show_neighbors, ShowNeighborsRequest {}),
@@ -163,6 +179,28 @@ pub(crate) fn print(page: &Page) -> Result<(), Failure> {
     out.flush()?;
     io::stderr().lock().write_all(page.err.as_bytes())?;
     Ok(())
+}
+
+fn fib_request(args: &FibArgs) -> ShowFibRequest {
+    let address = |FibView::Lookup { address, .. }: &FibView| address.to_string();
+    ShowFibRequest {
+        limit: args.options.rows.limit(),
+        address: args.view.as_ref().map(address),
+    }
+}
+
+fn rib_request(args: &RibArgs) -> ShowRibRequest {
+    let origin = args.part.and_then(|part| match part {
+        RibPart::Connected => Some("connected"),
+        RibPart::Static => Some("static"),
+        RibPart::Bgp => Some("bgp"),
+        RibPart::Ospf => Some("ospf"),
+        RibPart::Summary => None,
+    });
+    ShowRibRequest {
+        limit: args.options.rows.limit(),
+        origin: origin.map(str::to_owned),
+    }
 }
 
 fn config_request(args: &ConfigArgs) -> ShowConfigRequest {

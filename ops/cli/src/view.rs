@@ -17,6 +17,7 @@ mod order;
 mod platform;
 mod processors;
 mod redundancy_groups;
+mod routing;
 mod sessions;
 mod stats;
 mod utilization;
@@ -24,11 +25,13 @@ mod version;
 mod vrrp;
 
 use proto::{Stamp, Stamped};
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use crate::args::Rows;
 use crate::render::date_line;
+pub(crate) use fib::rib_summary;
 pub(crate) use ha_explain::explained;
+pub(crate) use routing::{bgp_summary, ospf_neighbors};
 pub(crate) use utilization::Utilization;
 
 /// What the operator wants to see of a reply.
@@ -62,4 +65,29 @@ pub(crate) trait View: Serialize + Stamped {
 
     /// Its tables, each line complete.
     fn body(&self, look: Look) -> String;
+}
+
+/// A reply of which people read one part, by this function.
+pub(crate) struct Part<R>(pub(crate) R, pub(crate) fn(&R, Look) -> String);
+
+impl<R: Serialize> Serialize for Part<R> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.0.serialize(serializer)
+    }
+}
+
+impl<R: Stamped> Stamped for Part<R> {
+    fn set_stamp(&mut self, stamp: Stamp<'_>) {
+        self.0.set_stamp(stamp);
+    }
+
+    fn stamp(&self) -> Stamp<'_> {
+        self.0.stamp()
+    }
+}
+
+impl<R: Serialize + Stamped> View for Part<R> {
+    fn body(&self, look: Look) -> String {
+        self.1(&self.0, look)
+    }
 }

@@ -17,7 +17,7 @@ use serde_json::Value;
 use site::{Line, Site, assert_page, show};
 use tokio::net::UnixListener;
 
-const VIEWS: [&str; 19] = [
+const VIEWS: [&str; 25] = [
     "ha",
     "ha drift",
     "ha explain",
@@ -29,6 +29,12 @@ const VIEWS: [&str; 19] = [
     "sessions",
     "cluster",
     "fib",
+    "fib lookup 198.18.0.1",
+    "rib",
+    "rib summary",
+    "bgp summary",
+    "ospf neighbors",
+    "routing convergence",
     "drops",
     "config",
     "neighbors",
@@ -133,6 +139,17 @@ async fn cluster_shows_groups_and_members() {
 #[tokio::test]
 async fn fib_shows_where_packets_go() {
     assert_page("fib", page!("fib")).await;
+    assert_page("fib lookup 198.18.0.1", page!("fib_lookup")).await;
+    assert_page("fib lookup 2001:db8::1", page!("fib_nowhere")).await;
+}
+
+#[tokio::test]
+async fn routing_shows_what_is_known_and_what_is_waited_for() {
+    assert_page("rib", page!("rib")).await;
+    assert_page("rib summary", page!("rib_summary")).await;
+    assert_page("bgp summary", page!("bgp_summary")).await;
+    assert_page("ospf neighbors", page!("ospf_neighbors")).await;
+    assert_page("routing convergence", page!("routing_convergence")).await;
 }
 
 #[tokio::test]

@@ -1,11 +1,11 @@
-//! Which sessions an operator wants to see.
+//! Which sessions and routes an operator wants to see.
 
 use std::net::{AddrParseError, IpAddr};
 
-use proto::ops::ShowSessionsRequest;
+use proto::ops::{ShowFibRequest, ShowRibRequest, ShowSessionsRequest};
 use types::{Name, Protocol, SessionRecord};
 
-/// Most sessions in one reply, about 30 MB of it. A table of a million is for `total`, not for reading.
+/// Most sessions or routes in one reply, about 30 MB of it. A table of a million is for `total`, not for reading.
 const LIMIT: usize = 100_000;
 
 /// Which sessions an operator wants to see. Absent filters admit everything.
@@ -45,14 +45,58 @@ pub enum InvalidFilter {
     Protocol(u32),
 }
 
+/// Which routes of the FIB.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum FibFilter {
+    /// So many prefixes.
+    First(usize),
+    /// The one that packets to this address follow.
+    Lookup(IpAddr),
+}
+
+/// Which routes of the RIB.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct RibFilter {
+    /// Most routes to list.
+    pub limit: usize,
+    /// Name of their origin.
+    pub origin: Option<String>,
+}
+
+impl TryFrom<ShowFibRequest> for FibFilter {
+    type Error = InvalidFilter;
+
+    fn try_from(request: ShowFibRequest) -> Result<Self, InvalidFilter> {
+        let asked = request.address.map(address).transpose()?;
+        Ok(asked.map_or(Self::First(limit(request.limit)), Self::Lookup))
+    }
+}
+
+impl From<ShowRibRequest> for RibFilter {
+    fn from(request: ShowRibRequest) -> Self {
+        Self {
+            limit: limit(request.limit),
+            origin: request.origin,
+        }
+    }
+}
+
+fn limit(wanted: u32) -> usize {
+    match usize::try_from(wanted) {
+        Ok(0) | Err(_) => LIMIT,
+        Ok(limit) => limit.min(LIMIT),
+    }
+}
+
+fn address(text: String) -> Result<IpAddr, InvalidFilter> {
+    text.parse()
+        .map_err(|cause| InvalidFilter::Address { text, cause })
+}
+
 impl TryFrom<ShowSessionsRequest> for SessionFilter {
     type Error = InvalidFilter;
 
     fn try_from(request: ShowSessionsRequest) -> Result<Self, InvalidFilter> {
-        let address = |text: String| {
-            text.parse()
-                .map_err(|cause| InvalidFilter::Address { text, cause })
-        };
         let port = |port| u16::try_from(port).map_err(|_| InvalidFilter::Port(port));
         let protocol = |number| {
             u8::try_from(number)
@@ -60,10 +104,7 @@ impl TryFrom<ShowSessionsRequest> for SessionFilter {
                 .map_err(|_| InvalidFilter::Protocol(number))
         };
         Ok(Self {
-            limit: match usize::try_from(request.limit) {
-                Ok(0) | Err(_) => LIMIT,
-                Ok(limit) => limit.min(LIMIT),
-            },
+            limit: limit(request.limit),
             service: request.service.map(Name::from),
             tenant: request.tenant.map(Name::from),
             protocol: request.protocol.map(protocol).transpose()?,

@@ -5,6 +5,7 @@
 mod members;
 mod pages;
 mod redundancy;
+mod routing;
 
 use ops::stats::Family;
 use ops::{
@@ -15,7 +16,7 @@ use proto::ops::{
     ClusterReply, CommitConfigReply, ConfigReply, DrillReply, DropCandidatesReply, DropsReply,
     FailedCheck, FibReply, HaDriftReply, HaExplainReply, HaHistoryReply, HaLinksReply, HaReply,
     Interface, InterfacesReply, LineageReply, MaintenanceReply, NeighborsReply, PlatformReply,
-    Processor, ProcessorsReply, RedundancyGroupsReply, Route, SessionsReply, Stat, SwitchoverReply,
+    Processor, ProcessorsReply, RedundancyGroupsReply, SessionsReply, Stat, SwitchoverReply,
     VersionReply, VrrpReply,
 };
 use types::{Direction, DropReason, Giid, MacAddr, NeighborRecord, SessionId, Volume};
@@ -138,26 +139,20 @@ impl Node for Sample {
         Box::pin(async { answer })
     }
 
-    fn fib(&self) -> Answer<'_, FibReply> {
-        let route =
-            |prefix: &str, via: &str, interface: Option<&str>, origin: &str, distance| Route {
-                prefix: prefix.to_owned(),
-                via: via.to_owned(),
-                interface: interface.map(str::to_owned),
-                origin: origin.to_owned(),
-                distance,
-            };
-        let routes = vec![
-            route("0.0.0.0/0", "198.51.100.254", Some("wan"), "static", 1),
-            route("192.0.2.0/24", "connected", Some("lan"), "connected", 0),
-            route("203.0.113.128/25", "blackhole", None, "static", 5),
-        ];
-        Box::pin(async {
-            Ok(FibReply {
-                routes,
-                ..FibReply::default()
-            })
-        })
+    fn fib(&self, filter: ops::FibFilter) -> Answer<'_, FibReply> {
+        Box::pin(async move { Ok(routing::fib(filter)) })
+    }
+
+    fn rib(&self, _: ops::RibFilter) -> Answer<'_, proto::ops::RibReply> {
+        Box::pin(async { Ok(routing::rib()) })
+    }
+
+    fn routing(&self) -> Answer<'_, proto::ops::RoutingReply> {
+        Box::pin(async { Ok(routing::stack()) })
+    }
+
+    fn restart_routing(&self, _: String) -> Answer<'_, proto::ops::RestartRoutingReply> {
+        Box::pin(async { Ok(routing::restarted()) })
     }
 
     fn drops(&self) -> Answer<'_, DropsReply> {

@@ -38,6 +38,8 @@ pub struct Bootstrap {
     pub configuration: Option<PathBuf>,
     /// Where the operators' tools connect.
     pub api_socket: PathBuf,
+    /// Where FRR's daemons are.
+    pub frr_directory: PathBuf,
     /// Heartbeat paths to the other node; none on the witness and on a single node.
     pub ha_links: Vec<HaLink>,
     /// What the cluster does when it has no quorum.
@@ -73,6 +75,7 @@ impl Bootstrap {
             data_directory: root(self.data_directory),
             configuration: self.configuration.map(root),
             api_socket: root(self.api_socket),
+            frr_directory: root(self.frr_directory),
             security: match self.security {
                 Security::Tls {
                     ca,

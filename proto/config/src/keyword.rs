@@ -2,8 +2,8 @@
 
 use crate::bootstrap::{FastPathChoice, MemberKind, PortChoice, StoreChoice};
 use crate::valid::{
-    InterfaceKind, Permission, RevertPolicy, Scope, SourceNat, TransportProtocol,
-    TransportStateEnforcement,
+    InterfaceKind, NetworkType, OspfVersion, Permission, Placement, RestartMode, RevertPolicy,
+    RouteSource, Scope, SourceNat, TransportProtocol, TransportStateEnforcement,
 };
 
 /// A type whose values operators type as words.
@@ -77,6 +77,39 @@ impl Keyword for RevertPolicy {
         ("immediate", Self::Immediate),
         ("when-ready", Self::WhenReady),
         ("at-window", Self::AtWindow),
+    ];
+}
+
+impl Keyword for Placement {
+    const WORDS: &'static [(&'static str, Self)] =
+        &[("active", Self::Active), ("both", Self::Both)];
+}
+
+impl Keyword for RouteSource {
+    const WORDS: &'static [(&'static str, Self)] = &[
+        ("connected", Self::Connected),
+        ("static", Self::Static),
+        ("bgp", Self::Bgp),
+        ("ospf", Self::Ospf),
+    ];
+}
+
+impl Keyword for RestartMode {
+    const WORDS: &'static [(&'static str, Self)] = &[
+        ("disabled", Self::Disabled),
+        ("helper", Self::Helper),
+        ("enabled", Self::Enabled),
+    ];
+}
+
+impl Keyword for OspfVersion {
+    const WORDS: &'static [(&'static str, Self)] = &[("ospfv2", Self::V2), ("ospfv3", Self::V3)];
+}
+
+impl Keyword for NetworkType {
+    const WORDS: &'static [(&'static str, Self)] = &[
+        ("broadcast", Self::Broadcast),
+        ("point-to-point", Self::PointToPoint),
     ];
 }
 

@@ -11,10 +11,14 @@
 use core::fmt;
 
 pub mod authority;
+pub mod bgp;
 pub mod interface;
 pub mod kind;
 pub mod node;
+pub mod ospf;
+pub mod policy;
 pub mod router;
+pub mod routing;
 
 pub use kind::{Fault, Kind};
 

@@ -7,6 +7,7 @@
 mod authority;
 mod interface;
 mod router;
+mod routing;
 
 use crate::problem::Problem;
 
@@ -19,6 +20,11 @@ pub use interface::{Address, DeviceInterface, InterfaceKind, NetworkInterface, V
 pub use router::{
     Bfd, Delivery, Member, NextHop, Node, NodeInterface, RedundancyGroup, Revert, RevertPolicy,
     Router, ServiceRoute, SessionProcessors, StaticRoute, StaticTarget, Tracked,
+};
+
+pub use routing::{
+    Attributes, Bgp, BgpNeighbor, NetworkType, Ospf, OspfInterface, OspfVersion, Placement,
+    Protocols, RestartMode, RouteSource, Statement,
 };
 
 /// The whole tree, checked.

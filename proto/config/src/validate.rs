@@ -9,6 +9,7 @@ mod device;
 mod group;
 mod node;
 mod pair;
+mod protocols;
 mod revert;
 mod service;
 mod service_route;
@@ -99,6 +100,7 @@ fn check_rules(authority: &Block, routers: &[view::Router<'_>], findings: &mut F
         group::check(router, findings);
         service_route::check(authority, router, findings);
         static_route::check(router, findings);
+        protocols::check(router, findings);
     }
     device::check_macs(routers, findings);
 }

@@ -1,6 +1,6 @@
 //! Typed values of a block: a word, or the schema's default, as the type that code works with.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
 use types::{MacAddr, Name};
@@ -8,7 +8,7 @@ use types::{MacAddr, Name};
 use crate::candidate::{Block, Word};
 use crate::keyword::{self, Keyword};
 use crate::problem::{Problem, Severity};
-use crate::schema::{Fault, Kind, Leaf, Presence};
+use crate::schema::{Branch, Fault, Kind, Leaf, Presence};
 use crate::text::{self, excerpt};
 use crate::valid::Source;
 
@@ -41,6 +41,12 @@ impl Block {
             (None, Some(default)) => T::read(default).map(Some).ok_or_else(|| self.missing(leaf)),
             (None, None) => Ok(None),
         }
+    }
+
+    /// Where to read the leaves of a container that may have been left out. This block has none of them, so that they have
+    /// their defaults then.
+    pub(crate) fn within(&self, container: &'static Branch) -> &Self {
+        self.block(container).unwrap_or(self)
     }
 
     /// Every value of `leaf`.
@@ -194,6 +200,7 @@ fn canonical(leaf: &Leaf, text: &str) -> String {
         | Kind::Reference(_)
         | Kind::Device
         | Kind::Path
+        | Kind::Password
         | Kind::Source => None,
     };
     parsed.unwrap_or_else(|| text.to_owned())
@@ -253,4 +260,4 @@ macro_rules! parsed {
     };
 }
 
-parsed! { bool u8 u16 u64 IpAddr MacAddr }
+parsed! { bool u8 u16 u32 u64 IpAddr Ipv4Addr MacAddr }

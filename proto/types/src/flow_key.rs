@@ -19,6 +19,8 @@ impl Protocol {
     pub const UDP: Self = Self(17);
     /// ICMP for IPv6 (RFC 4443).
     pub const ICMPV6: Self = Self(58);
+    /// OSPF of both versions.
+    pub const OSPF: Self = Self(89);
     /// VRRP (RFC 9568).
     pub const VRRP: Self = Self(112);
 }

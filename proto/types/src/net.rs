@@ -19,6 +19,8 @@ impl MacAddr {
     pub const BROADCAST: Self = Self([0xff; 6]);
     /// 00:00:00:00:00:00, "unknown" in ARP.
     pub const ZERO: Self = Self([0; 6]);
+    /// Of the devices by which the routing stack knows the network-interfaces; never seen on a wire.
+    pub const TWIN: Self = Self([0x02, 0x74, 0x77, 0x69, 0x6e, 0x00]);
 
     /// Virtual router MAC of an IPv4 virtual router (RFC 9568 §7.3).
     pub const fn virtual_v4(vrid: Vrid) -> Self {

@@ -26,6 +26,23 @@ pub struct Hop {
     pub neighbor: IpAddr,
 }
 
+impl Hop {
+    /// By the same interface to nobody: for a session that waits for a route.
+    #[must_use]
+    pub const fn closed(self) -> Self {
+        let neighbor = match self.neighbor {
+            IpAddr::V4(_) => IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED),
+            IpAddr::V6(_) => IpAddr::V6(std::net::Ipv6Addr::UNSPECIFIED),
+        };
+        Self { neighbor, ..self }
+    }
+
+    /// Whether it leads to nobody.
+    pub const fn is_closed(self) -> bool {
+        self.neighbor.is_unspecified()
+    }
+}
+
 /// A TCP connection as a middle box follows it: RFC 9293 §3.3.2's states, merged where both sides
 /// together are what matters.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]

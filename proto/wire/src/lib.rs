@@ -4,7 +4,7 @@
 //! in place and keeps its checksums right by RFC 1624. [`build`] writes whole frames into a buffer
 //! that the caller keeps. [`vrrp`] reads advertisements with RFC 9568's receive checks,
 //! [`heartbeat`] what the nodes of a pair tell each other beside it, [`fabric`] frames that one of them carries for the other; [`presence`] asks a neighbour whether
-//! it is there. Nothing here panics on any input, allocates while packets flow, or decides where a packet goes.
+//! it is there; [`fpm`] reads the routes that a routing stack sends. Nothing here panics on any input, allocates while packets flow, or decides where a packet goes.
 
 #![forbid(unsafe_code)]
 
@@ -17,6 +17,7 @@ pub mod build;
 pub mod checksum;
 pub mod ethernet;
 pub mod fabric;
+pub mod fpm;
 pub mod heartbeat;
 pub mod icmp;
 pub mod ipv4;

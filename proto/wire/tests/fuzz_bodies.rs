@@ -19,6 +19,8 @@ mod arp;
 mod bfd;
 #[path = "../fuzz/src/fabric.rs"]
 mod fabric;
+#[path = "../fuzz/src/fpm.rs"]
+mod fpm;
 #[path = "../fuzz/src/heartbeat.rs"]
 mod heartbeat;
 #[path = "../fuzz/src/icmp_error.rs"]
@@ -74,4 +76,9 @@ fn heartbeats_hold_their_claims_on_changed_seeds() {
 #[test]
 fn what_crosses_the_fabric_holds_its_claims_on_changed_seeds() {
     mutation::on_changed_seeds("fabric", COUNT, fabric::run);
+}
+
+#[test]
+fn routes_of_a_routing_stack_hold_their_claims_on_changed_seeds() {
+    mutation::on_changed_seeds("fpm", COUNT, fpm::run);
 }

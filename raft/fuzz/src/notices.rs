@@ -111,6 +111,7 @@ fn facts(name: &str, role: NodeRole) -> NodeFacts {
         needs_start: None,
         holds_everything: true,
         keeps_candidates: false,
+        routing: Vec::new(),
         lag: Duration::ZERO,
         pending: 0,
         capacity: 1_000,

@@ -12,15 +12,16 @@ pub mod snapshot;
 
 pub use checksum::Checksum;
 pub use cluster::{
-    Batch, ClusterState, Incarnation, Names, Packed, PackedChange, StateCommand, StateOutcome,
+    AgreedRoutes, Batch, ClusterState, Incarnation, Names, Packed, PackedChange, RouteChanges,
+    StateCommand, StateOutcome,
 };
 pub use control::{
     Aftermath, Aftermaths, Candidate, Candidates, CertificateRecord, Certificates, ConfigRecord,
-    ControlCommand, ControlLineage, ControlOutcome, ControlState, Dismissal, DismissalCause,
-    DrillOutcome, DrillReport, DrillReports, History, Judgement, Lineage, LostSessions,
-    Maintenance, Maintenances, MemberRecord, MemberStanding, Members, MembersCommand,
-    MembersOutcome, Newcomer, PortBlocks, Role, RoleChange, RoleChanges, Standing, Survival,
-    SurvivalReason, Survivals, TakeoverPhases, TokenRecord, TokenRefusal, TokenUse, candidates_of,
-    forgotten, survivals_of, yielding,
+    ControlCommand, ControlLineage, ControlOutcome, ControlState, Convergence, Convergences,
+    Dismissal, DismissalCause, DrillOutcome, DrillReport, DrillReports, History, Judgement,
+    Lineage, LostSessions, Maintenance, Maintenances, MemberRecord, MemberStanding, Members,
+    MembersCommand, MembersOutcome, Newcomer, PortBlocks, Role, RoleChange, RoleChanges, Standing,
+    Survival, SurvivalReason, Survivals, TakeoverPhases, TokenRecord, TokenRefusal, TokenUse,
+    candidates_of, forgotten, survivals_of, yielding,
 };
 pub use snapshot::{SnapshotError, Versioned};

@@ -26,6 +26,8 @@ pub(crate) struct FakeOut {
     pub handed: VecDeque<(ShardIndex, Handed)>,
     /// What was given to the other node.
     pub crossed: Vec<(Giid, Vec<u8>)>,
+    /// What was given to the routing stack.
+    pub punted: Vec<(Giid, Vec<u8>)>,
     pub first: Vec<Epoch>,
     pub offloads: Vec<Offload>,
     pub full: bool,
@@ -63,6 +65,14 @@ impl Outbox for FakeOut {
             self.crossed.push((ingress, frame.to_vec()));
         }
         !self.full
+    }
+
+    fn punt(&mut self, ingress: Giid, frame: &[u8], _offload: Offload) -> Result<(), Full> {
+        if self.full {
+            return Err(Full);
+        }
+        self.punted.push((ingress, frame.to_vec()));
+        Ok(())
     }
 
     fn hand_sessions(&mut self, to: ShardIndex, sessions: Vec<Moving>) -> Result<(), Vec<Moving>> {

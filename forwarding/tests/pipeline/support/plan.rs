@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fib::{FibBuilder, Origin, Route, Target};
+use fib::{Origin, Path, Target};
 use forwarding::{InterfacePlan, Plan, PortKind};
 use session::policy::{
     DefaultTimeouts, PolicyInput, Route as ServiceRoute, Scope, ServiceInput, TransportEnforcement,
@@ -105,17 +105,13 @@ fn policy(enforcement: TransportEnforcement) -> session::Policy {
 
 /// The bench's routes, and `more` of them: prefix, interface, gateway.
 pub(crate) fn routes(more: &[(&str, u16, &str)]) -> fib::Fib {
-    let mut builder = FibBuilder::new();
+    let mut fib = fib::Fib::default();
     for (prefix, giid, gateway) in more {
-        builder.offer(Route {
-            prefix: prefix.parse().unwrap(),
-            target: Target::Hop {
-                interface: Giid(*giid),
-                gateway: Some(gateway.parse().unwrap()),
-            },
-            origin: Origin::Static,
-            distance: 5,
-        });
+        let target = Target::hop(Giid(*giid), Some(gateway.parse().unwrap()));
+        fib.offer(
+            prefix.parse().unwrap(),
+            Path::new(Origin::Static, 5, target),
+        );
     }
     for (prefix, giid) in [
         ("192.0.2.0/24", 1),
@@ -124,15 +120,11 @@ pub(crate) fn routes(more: &[(&str, u16, &str)]) -> fib::Fib {
         ("2001:db8:1::/64", 1),
         ("2001:db8:3::/64", 3),
     ] {
-        builder.offer(Route {
-            prefix: prefix.parse().unwrap(),
-            target: Target::Hop {
-                interface: Giid(giid),
-                gateway: None,
-            },
-            origin: Origin::Connected,
-            distance: 0,
-        });
+        let target = Target::hop(Giid(giid), None);
+        fib.offer(
+            prefix.parse().unwrap(),
+            Path::new(Origin::Connected, 0, target),
+        );
     }
-    builder.build()
+    fib
 }

@@ -9,6 +9,7 @@ mod crowd;
 pub mod elections;
 pub mod failover;
 mod fast_path;
+pub mod fib;
 pub mod forwarding;
 pub mod links;
 mod operators;
@@ -30,6 +31,7 @@ pub use elections::ElectionsArgs;
 pub use failover::FailoverArgs;
 pub use fast_path::ports::PortsArgs;
 pub use fast_path::setup::SessionSetupArgs;
+pub use fib::FibArgs;
 pub use forwarding::ForwardingArgs;
 pub use links::LinksArgs;
 pub use raft::RaftArgs;
@@ -64,6 +66,8 @@ pub enum BenchCommand {
     Elections(ElectionsArgs),
     /// A node's failure: Tandem beside keepalived and conntrackd.
     Failover(FailoverArgs),
+    /// A full table of routes: loaded, copied to the standby, changed and looked up, beside Linux and a published crate.
+    Fib(FibArgs),
     /// Established UDP sessions with source NAT through one node, on one core: Tandem beside Linux.
     Forwarding(ForwardingArgs),
     /// One HA link after the other cut under load: what operators feel of it.
@@ -88,6 +92,7 @@ pub fn run(command: &LabCommand) -> ExitCode {
         LabCommand::Bench(BenchCommand::Churn(args)) => churn::run(args),
         LabCommand::Bench(BenchCommand::Elections(args)) => elections::run(args),
         LabCommand::Bench(BenchCommand::Failover(args)) => failover::run(args),
+        LabCommand::Bench(BenchCommand::Fib(args)) => fib::run(args),
         LabCommand::Bench(BenchCommand::Forwarding(args)) => forwarding::run(args),
         LabCommand::Bench(BenchCommand::Links(args)) => links::run(args),
         LabCommand::Bench(BenchCommand::Ports(args)) => fast_path::ports::run(args),

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Context as _;
-use clap::Args;
+use clap::{Args, ValueEnum};
 use runtime::Clock;
 
 use crate::failure::Audience;
@@ -34,9 +34,13 @@ Exit status:
 Examples:
   tandem demo
   tandem demo --connections 2000 --rounds 4
+  tandem demo --topology dual-router
   tandem demo --json demo.json
   tandem demo --keep                 leave the lab up, with instructions how to look around")]
 pub struct DemoArgs {
+    /// What stands between clients and servers.
+    #[arg(long, value_enum, default_value_t)]
+    pub topology: Deployment,
     /// TCP connections through the router, each exchanging checked bytes ten times a second.
     #[arg(long, value_name = "N", default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..=20_000))]
     pub connections: u32,
@@ -54,6 +58,16 @@ pub struct DemoArgs {
     pub keep: bool,
 }
 
+/// The two ways to be highly available.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, ValueEnum)]
+pub enum Deployment {
+    /// One router of two nodes, which keep each other's sessions, and a witness.
+    #[default]
+    DualNode,
+    /// Two routers that share nothing but VRRP, and take connections up in mid-flow.
+    DualRouter,
+}
+
 /// Runs the demonstration; to be called before the process starts any thread.
 pub fn run(args: &DemoArgs) -> ExitCode {
     sandbox::perform(Audience::of(args.json.is_some()), |sandbox| {
@@ -68,7 +82,10 @@ fn perform(args: &DemoArgs, sandbox: &Sandbox) -> anyhow::Result<DemoReport> {
         advertisement_ms: args.advertisement_interval,
         ..SiteOptions::default()
     };
-    let mut stage = Stage::build(sandbox, options, clock, &progress)?;
+    let mut stage = match args.topology {
+        Deployment::DualNode => Stage::build(sandbox, options, clock, &progress)?,
+        Deployment::DualRouter => Stage::of_two_routers(sandbox, options, clock, &progress)?,
+    };
     stage.wait_until_ready(&progress)?;
     let network = stage.cluster.network();
     let traffic = Load::start(network, args.connections, clock, &progress)?;

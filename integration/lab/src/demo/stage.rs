@@ -5,13 +5,14 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use runtime::Clock;
 
+use super::Deployment;
 use crate::cluster::{Cluster, Member};
 use crate::host::Unknown;
 use crate::observe::HaView;
 use crate::progress::Progress;
 use crate::sandbox::Sandbox;
 use crate::topology::files::{self, SiteOptions};
-use crate::topology::{PairWitness, Side};
+use crate::topology::{PairWitness, Side, dual_router};
 
 /// How long the cluster may take to become ready, at the start and after a node's return.
 pub(crate) const READY_DEADLINE: Duration = Duration::from_secs(30);
@@ -23,6 +24,7 @@ const LOOK: Duration = Duration::from_millis(100);
 pub(crate) struct Stage {
     pub(crate) cluster: Cluster,
     pub(crate) clock: Clock,
+    pub(crate) deployment: Deployment,
 }
 
 impl Stage {
@@ -59,7 +61,37 @@ impl Stage {
         for member in Member::ALL {
             cluster.start(member)?;
         }
-        Ok(Self { cluster, clock })
+        Ok(Self {
+            cluster,
+            clock,
+            deployment: Deployment::DualNode,
+        })
+    }
+
+    /// The same network with two routers in it.
+    pub(super) fn of_two_routers(
+        sandbox: &Sandbox,
+        options: SiteOptions,
+        clock: Clock,
+        progress: &Progress,
+    ) -> anyhow::Result<Self> {
+        progress.step("building the lab: client, server, two switches, two routers");
+        let network = PairWitness::build()?;
+        dual_router::route_back(&network)?;
+        let files = |member, home: &std::path::Path| match member {
+            Member::Node(side) => dual_router::files(side, home, options, "allow"),
+            Member::Witness => Vec::new(),
+        };
+        let mut cluster = Cluster::prepare(network, sandbox.program(), sandbox.directory(), files)?;
+        progress.step("starting both routers");
+        for side in Side::BOTH {
+            cluster.start(Member::Node(side))?;
+        }
+        Ok(Self {
+            cluster,
+            clock,
+            deployment: Deployment::DualRouter,
+        })
     }
 
     /// Waits until one node is active, the other stands by, and any member may fail.
@@ -73,17 +105,21 @@ impl Stage {
         patience: Duration,
         progress: &Progress,
     ) -> anyhow::Result<Side> {
+        let is_whole = match self.deployment {
+            Deployment::DualNode => HaView::is_whole,
+            Deployment::DualRouter => |view: &HaView| view.ready,
+        };
         self.wait(patience, progress, |views| {
             let active = Side::BOTH
                 .into_iter()
                 .find(|side| view(views, *side).is_active())?;
             let standby = view(views, active.other());
-            let whole = view(views, active).is_whole() && standby.is_whole();
+            let whole = is_whole(view(views, active)) && is_whole(standby);
             (whole && !standby.is_active()).then_some(active)
         })
     }
 
-    /// Waits until the active node has at least `sessions` sessions, and the standby as many as it.
+    /// Waits until the active node has at least `sessions` sessions, and the standby as many as it, if it gets any.
     pub(crate) fn wait_for_copies(
         &mut self,
         active: Side,
@@ -91,9 +127,11 @@ impl Stage {
         patience: Duration,
         progress: &Progress,
     ) -> anyhow::Result<[HaView; 2]> {
+        let gets_none = self.deployment == Deployment::DualRouter;
         self.wait(patience, progress, |views| {
             let (active, standby) = (view(views, active), view(views, active.other()));
-            let same = active.sessions >= sessions && standby.sessions >= active.sessions;
+            let same =
+                active.sessions >= sessions && (gets_none || standby.sessions >= active.sessions);
             (same && standby.ready).then(|| views.clone())
         })
     }

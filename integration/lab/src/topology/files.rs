@@ -110,7 +110,7 @@ pub fn files(member: Member, home: &Path, options: SiteOptions) -> Vec<MemberFil
     if let Member::Node(_) = member {
         files.push(MemberFile {
             name: "site.conf",
-            text: site(options),
+            text: site("pair", &Side::BOTH, options),
         });
     }
     files
@@ -166,12 +166,14 @@ fn bootstrap(member: Member, home: &Path, options: SiteOptions) -> String {
     text + &options.arbiter.policy()
 }
 
-fn site(options: SiteOptions) -> String {
-    let [a, b] = Side::BOTH.map(|side| node(side, options));
+/// The configuration of a `router` that has the nodes on these `sides`.
+pub(super) fn site(router: &str, sides: &[Side], options: SiteOptions) -> String {
+    let nodes: String = sides.iter().map(|side| node(*side, options)).collect();
     let timeouts = options.udp_timeout.map(session_type).unwrap_or_default();
-    let groups = options.groups.text(options.tracks_server);
+    let router = format!("        router  {router}\n            name  {router}\n");
+    let groups = options.groups.text(sides, options.tracks_server);
     format!(
-        "{BEGINNING}{timeouts}{AUTHORITY}{groups}{DELIVERY}{a}{b}        exit\n    exit\nexit\n"
+        "{BEGINNING}{timeouts}{AUTHORITY}{router}{groups}{DELIVERY}{nodes}        exit\n    exit\nexit\n"
     )
 }
 
@@ -197,7 +199,7 @@ fn session_type(timeout: Duration) -> String {
     )
 }
 
-/// Tenants, services, and the router's beginning.
+/// Tenants and services.
 const AUTHORITY: &str = "\
         tenant  lan
             name  lan
@@ -219,8 +221,6 @@ const AUTHORITY: &str = "\
             exit
             source-nat  disabled
         exit
-        router  pair
-            name  pair
 ";
 
 /// How services are delivered.

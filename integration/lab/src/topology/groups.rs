@@ -31,7 +31,7 @@ impl Groups {
     }
 
     /// Their blocks. The provider's end of the WAN, as far as this network has one, may be tracked.
-    pub(super) fn text(self, tracks_server: bool) -> String {
+    pub(super) fn text(self, sides: &[Side], tracks_server: bool) -> String {
         let track = |server: IpAddr| {
             format!(
                 "                track  {server}\n                    weight  100\n                exit\n"
@@ -43,15 +43,16 @@ impl Groups {
             String::new()
         };
         match self {
-            Self::One => group("pair", &["lan", "wan"], &tracked),
+            Self::One => group("pair", sides, &["lan", "wan"], &tracked),
             Self::Apart => {
-                group("lan", &["lan"], REVERT) + &group("wan", &["wan"], &(tracked + REVERT))
+                group("lan", sides, &["lan"], REVERT)
+                    + &group("wan", sides, &["wan"], &(tracked + REVERT))
             }
         }
     }
 }
 
-fn group(name: &str, interfaces: &[&str], rest: &str) -> String {
+fn group(name: &str, sides: &[Side], interfaces: &[&str], rest: &str) -> String {
     let of_node = |side: Side| {
         let member = move |interface| {
             format!(
@@ -61,7 +62,7 @@ fn group(name: &str, interfaces: &[&str], rest: &str) -> String {
         };
         interfaces.iter().map(member)
     };
-    let members: String = Side::BOTH.into_iter().flat_map(of_node).collect();
+    let members: String = sides.iter().copied().flat_map(of_node).collect();
     format!(
         "            redundancy-group  {name}\n                name  {name}\n{members}{rest}            exit\n"
     )

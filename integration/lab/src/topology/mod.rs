@@ -1,5 +1,6 @@
 //! The usual shapes: which hosts, which links, which addresses.
 
+pub mod dual_router;
 pub mod files;
 mod groups;
 pub mod pair_witness;

@@ -134,6 +134,16 @@ impl Timeline {
         }
     }
 
+    /// How long the answers took to the probes sent between `from` and `to`, in milliseconds, the shortest first.
+    pub fn round_trips(&self, from: u64, to: u64) -> Vec<f64> {
+        let probes = self.probes().filter(|(sent, _)| (from..=to).contains(sent));
+        let mut times: Vec<_> = probes
+            .filter_map(|(sent, answered)| answered.checked_sub(sent))
+            .collect();
+        times.sort_unstable();
+        times.into_iter().map(milliseconds).collect()
+    }
+
     /// The first answer at or after `from`.
     pub fn first_answer_after(&self, from: u64) -> Option<u64> {
         self.probes()

@@ -25,6 +25,7 @@ fn node(name: &str, role: NodeRole) -> NodeFacts {
         needs_start: None,
         holds_everything: true,
         keeps_candidates: false,
+        routing: Vec::new(),
         lag: Duration::from_millis(5),
         pending: 10,
         capacity: 1_000,

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::{DEFAULT_SOCKET, Life};
+use super::{DEFAULT_SOCKET, Life, RoutingRequest};
 
 /// What to do on a running node.
 #[derive(Clone, Debug, Subcommand)]
@@ -25,6 +25,9 @@ pub enum RequestCommand {
     /// The cluster's agreement: going on without the other node, and what was left behind.
     #[command(subcommand)]
     Cluster(ClusterRequest),
+    /// The routing stack.
+    #[command(subcommand)]
+    Routing(RoutingRequest),
 }
 
 /// `tandem request ha`.
@@ -101,7 +104,8 @@ impl RequestCommand {
             Self::Ha(HaRequest::Maintenance(args)) => &args.options,
             Self::Cluster(ClusterRequest::Survive(args)) => &args.options,
             Self::Ha(HaRequest::Drill(args)) => &args.options,
-            Self::Cluster(ClusterRequest::Thaw(options)) => options,
+            Self::Cluster(ClusterRequest::Thaw(options))
+            | Self::Routing(RoutingRequest::Restart(options)) => options,
             Self::Cluster(ClusterRequest::DropCandidate(args)) => &args.options,
         }
     }

@@ -1,22 +1,88 @@
-//! `show fib`: the routes that packets follow.
+//! `show fib`: the routes that packets follow; `show rib`: all that the node knows.
 
-use proto::ops::{FibReply, Route};
+use proto::ops::{FibReply, RibReply, Route, RouteSource};
 
-use crate::render::{Table, or_unknown};
+use crate::args::Rows;
+use crate::render::{Table, moment, or_unknown};
 use crate::view::{Look, View};
 
 impl View for FibReply {
-    fn body(&self, look: Look) -> String {
-        let row = |route: &Route| {
-            [
-                route.prefix.clone(),
-                route.via.clone(),
-                or_unknown(route.interface.as_ref()),
-                route.origin.clone(),
-                route.distance.to_string(),
-            ]
-        };
-        let titles = ["Prefix", "Via", "Interface", "Origin", "Distance"];
-        Table::with_rows(titles, self.routes.iter().map(row)).render(look.rows)
+    fn body(&self, _: Look) -> String {
+        match (&self.address, self.routes.as_slice()) {
+            (Some(address), []) => format!("No route leads to {address}.\n"),
+            (Some(_), routes) => table(routes),
+            (None, routes) => {
+                let shown = routes.chunk_by(|one, next| one.prefix == next.prefix);
+                table(routes) + &rest(shown.count(), self.total)
+            }
+        }
     }
+}
+
+impl View for RibReply {
+    fn body(&self, _: Look) -> String {
+        let is_one = |one: &Route, next: &Route| {
+            (&one.prefix, &one.origin, one.distance) == (&next.prefix, &next.origin, next.distance)
+        };
+        let shown = self.routes.chunk_by(is_one).count();
+        table(&self.routes) + &rest(shown, self.total) + elsewhere(self)
+    }
+}
+
+/// `show rib summary`.
+pub(crate) fn rib_summary(reply: &RibReply, look: Look) -> String {
+    let row = |source: &RouteSource| {
+        let [routes, in_fib, stale] =
+            [source.routes, source.in_fib, source.stale].map(|it| it.to_string());
+        [source.origin.clone(), routes, in_fib, stale]
+    };
+    let titles = ["Route Source", "Routes", "FIB", "Stale"];
+    Table::with_rows(titles, reply.sources.iter().map(row)).render(look.rows) + elsewhere(reply)
+}
+
+const fn elsewhere(reply: &RibReply) -> &'static str {
+    if reply.is_elsewhere {
+        "The routing stack runs on the active node; 'tandem show fib' has this node's copy of what it has learnt.\n"
+    } else {
+        ""
+    }
+}
+
+/// The node has cut it already.
+fn table(routes: &[Route]) -> String {
+    let row = |route: &Route| {
+        let weight = if route.weight > 1 {
+            format!(" (weight {})", route.weight)
+        } else {
+            String::new()
+        };
+        [
+            route.prefix.clone(),
+            format!("{}{weight}", route.via),
+            or_unknown(route.interface.as_ref()),
+            route.origin.clone(),
+            route.distance.to_string(),
+            or_unknown(route.since_unix_ms.map(moment)),
+            route.state.clone(),
+        ]
+    };
+    let titles = [
+        "Prefix",
+        "Via",
+        "Interface",
+        "Origin",
+        "Distance",
+        "Learnt",
+        "State",
+    ];
+    Table::with_rows(titles, routes.iter().map(row)).render(Rows::All)
+}
+
+fn rest(shown: usize, total: u64) -> String {
+    if shown as u64 >= total {
+        return String::new();
+    }
+    format!(
+        "{shown} of {total} routes are shown: --rows shows more, 'tandem show fib lookup ADDRESS' any one\n"
+    )
 }

@@ -26,6 +26,12 @@ impl View for HaHistoryReply {
         ];
         let mut text = "Phases of a takeover since the other node was last heard\n".to_owned();
         text.push_str(&Table::with_rows(titles, self.changes.iter().map(row)).render(look.rows));
+        let takeovers = self.changes.iter().filter_map(|it| it.takeover.as_ref());
+        let mut routing = takeovers.flat_map(|it| it.routing.iter().rev()).peekable();
+        if routing.peek().is_some() {
+            text.push_str("\nRouting protocols after these takeovers\n");
+            text.push_str(&super::routing::sweeps(routing, look));
+        }
         if !self.drills.is_empty() {
             let titles = [
                 "Time",

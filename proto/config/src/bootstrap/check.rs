@@ -17,6 +17,9 @@ use crate::text::{excerpt, without_mark};
 /// Longest path of a Unix socket: `sun_path` without its closing zero.
 const MAX_SOCKET_PATH: usize = 107;
 
+/// Where Debian's package has the daemons.
+const DEBIANS_FRR: &str = "/usr/lib/frr";
+
 /// Reads a file's text. Relative paths stay so: [`Bootstrap::rooted_in`] completes them.
 pub fn read(text: &str) -> Result<Bootstrap, Vec<Problem>> {
     let text = without_mark(text);
@@ -46,6 +49,7 @@ fn document_to_bootstrap(document: &DeTable<'_>, file: &mut File<'_>) -> Option<
     }
     let configuration = part::path(&mut root, file, "configuration");
     let api_socket = part::path(&mut root, file, "api-socket");
+    let frr_directory = part::path(&mut root, file, "frr-directory");
     let store: Option<StoreChoice> = part::choice(&mut root, file, "store");
     let port: Option<PortChoice> = part::choice(&mut root, file, "port");
     let fast_path: Option<FastPathChoice> = part::choice(&mut root, file, "fast-path");
@@ -79,6 +83,7 @@ fn document_to_bootstrap(document: &DeTable<'_>, file: &mut File<'_>) -> Option<
         api_socket: socket_path(api_socket, &data_directory.as_ref()?.value, file),
         data_directory: data_directory?.value,
         configuration: configuration.map(|path| path.value),
+        frr_directory: frr_directory.map_or_else(|| DEBIANS_FRR.into(), |path| path.value),
         members: ordered(members),
         edition: edition.unwrap_or_default(),
         ha_links: links.into_iter().map(|link| link.value).collect(),

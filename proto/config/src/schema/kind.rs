@@ -43,6 +43,8 @@ pub enum Kind {
     Source,
     /// What follows the host in a URL (RFC 9112 §3.2.1).
     Path,
+    /// A word that both ends of a connection know.
+    Password,
 }
 
 /// Why a text is not a value of its kind, and what would be one.
@@ -100,6 +102,7 @@ impl Kind {
             Self::Mac => check_mac(text),
             Self::Source => check_source(text),
             Self::Path => check_path(text),
+            Self::Password => check_password(text),
         }
     }
 
@@ -120,6 +123,7 @@ impl Kind {
             Self::Mac => "MAC address".to_owned(),
             Self::Source => "tenant, prefix, tenant@prefix".to_owned(),
             Self::Path => "path of a URL".to_owned(),
+            Self::Password => "password".to_owned(),
         }
     }
 }
@@ -133,6 +137,18 @@ fn check_path(text: &str) -> Result<(), Fault> {
     Err(Fault::new(
         "it is not the path of a URL",
         "type one such as /health: up to 255 characters of ASCII, with %20 for a space",
+    ))
+}
+
+/// The kernel takes 80 bytes; FRR's command line has no quotes, and other plans for some characters.
+fn check_password(text: &str) -> Result<(), Fault> {
+    let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"?|".contains(&byte);
+    if (1..=80).contains(&text.len()) && text.bytes().all(is_plain) {
+        return Ok(());
+    }
+    Err(Fault::new(
+        "it cannot be a password",
+        "type up to 80 characters of ASCII, without space, '?' and '|'",
     ))
 }
 

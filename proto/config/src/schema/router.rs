@@ -1,7 +1,8 @@
-//! `authority router`: redundancy, delivery of services, routes by hand.
+//! `authority router`: redundancy, delivery of services.
 
 use super::authority::NAME;
 use super::node::NODE;
+use super::routing::{HA, ROUTING};
 use super::{Branch, Disturbs, Item, Kind, Leaf};
 use crate::keyword::words;
 use crate::valid::RevertPolicy;
@@ -233,7 +234,7 @@ pub static SERVICE_NAME: Leaf = Leaf::new(
 pub static USE_LEARNED_ROUTES: Leaf = Leaf::new(
     "use-learned-routes",
     Kind::Flag,
-    "Deliver as the FIB says: connected and static routes.",
+    "Deliver as the FIB says: connected, static and learnt routes.",
 )
 .default("false")
 .disturbs(Disturbs::Flow);
@@ -284,78 +285,6 @@ pub static SERVICE_ROUTE: Branch = Branch {
     help: "How this router delivers a service: by next-hops or by the FIB, never both.",
 };
 
-/// Key of a static route: the destination.
-pub static DESTINATION_PREFIX: Leaf =
-    Leaf::new("destination-prefix", Kind::Prefix, "Where the packets go.").disturbs(Disturbs::Flow);
-
-/// Key of a static route: the distance.
-pub static DISTANCE: Leaf = Leaf::new(
-    "distance",
-    Kind::number(1, 255),
-    "Administrative distance; of several routes to one prefix the lowest wins.",
-)
-.disturbs(Disturbs::Flow);
-
-/// The neighbour of a static route.
-pub static STATIC_NEXT_HOP: Leaf = Leaf::new(
-    "next-hop",
-    Kind::Address,
-    "The neighbour that gets the packets; it must be in the subnet of an interface.",
-)
-.disturbs(Disturbs::Flow);
-
-/// A static route that ends here.
-pub static BLACKHOLE: Leaf = Leaf::new("blackhole", Kind::Flag, "Drop the packets and count them.")
-    .default("false")
-    .disturbs(Disturbs::Flow);
-
-/// Key of a next-hop-interface: the node.
-pub static HOP_INTERFACE_NODE: Leaf = Leaf::new(
-    "node",
-    Kind::Reference("node"),
-    "The node that has the network-interface.",
-)
-.disturbs(Disturbs::Flow);
-
-/// A static route onto a link.
-pub static NEXT_HOP_INTERFACE: Branch = Branch {
-    name: "next-hop-interface",
-    keys: &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
-    items: &[],
-    since: "0.1",
-    help: "The destinations are neighbours on this interface's link; one entry for each node.",
-};
-
-/// A route typed by hand.
-pub static STATIC_ROUTE: Branch = Branch {
-    name: "static-route",
-    keys: &[&DESTINATION_PREFIX, &DISTANCE],
-    items: &[
-        Item::Leaf(&STATIC_NEXT_HOP),
-        Item::Branch(&NEXT_HOP_INTERFACE),
-        Item::Leaf(&BLACKHOLE),
-    ],
-    since: "0.1",
-    help: "A route typed by hand: next-hop, next-hop-interface or blackhole, exactly one of them.",
-};
-
-/// Key of the routing instance.
-pub static ROUTING_TYPE: Leaf = Leaf::new(
-    "type",
-    Kind::Only("default-instance"),
-    "The routing instance; there is one.",
-)
-.disturbs(Disturbs::Flow);
-
-/// The routing instance.
-pub static ROUTING: Branch = Branch {
-    name: "routing",
-    keys: &[&ROUTING_TYPE],
-    items: &[Item::Branch(&STATIC_ROUTE)],
-    since: "0.1",
-    help: "Routes beside those of the connected subnets.",
-};
-
 /// Somebody works on the router.
 pub static MAINTENANCE_MODE: Leaf = Leaf::new(
     "maintenance-mode",
@@ -373,6 +302,7 @@ pub static ROUTER: Branch = Branch {
         Item::Branch(&REDUNDANCY_GROUP),
         Item::Branch(&SERVICE_ROUTE),
         Item::Branch(&ROUTING),
+        Item::Branch(&HA),
         Item::Branch(&NODE),
     ],
     since: "0.1",

@@ -7,6 +7,7 @@ use ipnet::IpNet;
 use types::{Giid, Name};
 
 use super::interface::DeviceInterface;
+use super::routing::Protocols;
 
 /// One logical router: one node, or two of them acting as one.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -22,6 +23,8 @@ pub struct Router {
     pub service_routes: Vec<ServiceRoute>,
     /// Routes typed by hand.
     pub static_routes: Vec<StaticRoute>,
+    /// The routing protocols; `None` if it speaks none.
+    pub protocols: Option<Protocols>,
     /// One or two nodes.
     pub nodes: Vec<Node>,
 }
@@ -174,6 +177,8 @@ pub struct StaticRoute {
     pub distance: u8,
     /// Where its packets go.
     pub target: StaticTarget,
+    /// It holds only while its gateway, which a redundancy-group tracks, answers.
+    pub is_tracked: bool,
 }
 
 /// Where a static route's packets go.
@@ -186,6 +191,8 @@ pub enum StaticTarget {
         /// The interface whose subnet it is in, one for each node that has one.
         via: Vec<NodeInterface>,
     },
+    /// To where another route to this host leads.
+    Recursive(IpAddr),
     /// To the destination itself, on this interface's link, one for each node.
     OnLink(Vec<NodeInterface>),
     /// Nowhere.

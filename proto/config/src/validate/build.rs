@@ -5,6 +5,7 @@
 mod authority;
 mod interface;
 mod router;
+mod routing;
 
 use super::view;
 use crate::candidate::Block;

@@ -8,9 +8,10 @@ use ipnet::IpNet;
 use super::view::Router;
 use crate::candidate::Block;
 use crate::findings::Findings;
-use crate::schema::router::{
-    BLACKHOLE, DESTINATION_PREFIX, HOP_INTERFACE, HOP_INTERFACE_NODE, NEXT_HOP_INTERFACE, ROUTING,
-    STATIC_NEXT_HOP, STATIC_ROUTE,
+use crate::schema::router::{HOP_INTERFACE, REDUNDANCY_GROUP, TRACK, TRACK_ADDRESS};
+use crate::schema::routing::{
+    BLACKHOLE, DESTINATION_PREFIX, HOP_INTERFACE_NODE, NEXT_HOP_INTERFACE, RECURSIVE, ROUTING,
+    STATIC_NEXT_HOP, STATIC_ROUTE, TRACKED,
 };
 use crate::value::canonical_keys;
 
@@ -51,7 +52,29 @@ fn check_route(router: &Router<'_>, route: &Block, findings: &mut Findings) {
     if let Some(next_hop) = route.peek(&STATIC_NEXT_HOP) {
         check_gateway(router, route, next_hop, findings);
     }
+    for leaf in [&RECURSIVE, &TRACKED] {
+        if !gateway && route.peek(leaf) == Some(true) {
+            findings.error(route.blame(leaf, "there is no next-hop", "add one, or leave this out"));
+        }
+    }
+    check_tracked(router, route, findings);
     check_on_link(router, route, findings);
+}
+
+fn check_tracked(router: &Router<'_>, route: &Block, findings: &mut Findings) {
+    let next_hop: Option<IpAddr> = route.peek(&STATIC_NEXT_HOP);
+    let Some(next_hop) = next_hop.filter(|_| route.peek(&TRACKED) == Some(true)) else {
+        return;
+    };
+    let groups = router.block.blocks(&REDUNDANCY_GROUP);
+    let mut tracked = groups.flat_map(|group| group.blocks(&TRACK));
+    if !tracked.any(|track| track.peek(&TRACK_ADDRESS) == Some(next_hop)) {
+        findings.error(route.blame(
+            &TRACKED,
+            format!("nobody asks {next_hop} whether it is there"),
+            format!("add track {next_hop} to the redundancy-group of its interface"),
+        ));
+    }
 }
 
 fn check_gateway(router: &Router<'_>, route: &Block, next_hop: IpAddr, findings: &mut Findings) {
@@ -75,6 +98,9 @@ fn check_gateway(router: &Router<'_>, route: &Block, next_hop: IpAddr, findings:
         ));
         return;
     }
+    if route.peek(&RECURSIVE) == Some(true) {
+        return;
+    }
     let (able, unable): (Vec<_>, Vec<_>) = router.nodes.iter().partition(|node| {
         let mut interfaces = node.interfaces();
         interfaces.any(|interface| interface.subnet_of(next_hop).is_some())
@@ -83,7 +109,7 @@ fn check_gateway(router: &Router<'_>, route: &Block, next_hop: IpAddr, findings:
         findings.error(route.blame(
             &STATIC_NEXT_HOP,
             "it is in no subnet of any interface",
-            "type the address of a neighbour on a connected subnet",
+            "type the address of a neighbour on a connected subnet, or add recursive true",
         ));
         return;
     }

@@ -15,6 +15,7 @@ mod device;
 mod group;
 mod node;
 mod pair;
+mod protocols;
 mod route;
 mod support;
 mod value;

@@ -4,6 +4,7 @@
 pub mod arp;
 pub mod bfd;
 pub mod fabric;
+pub mod fpm;
 pub mod heartbeat;
 pub mod icmp_error;
 pub mod mutation;

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use types::{NeighborRecord, NodeId};
 
 use super::packed::Packed;
+use super::routes::RouteChanges;
 use crate::snapshot::Versioned;
 
 /// Which life of a node: counted up at each start, never used again.
@@ -44,6 +45,8 @@ pub enum StateCommand {
     Batch(Arc<Batch>),
     /// What a witness stores instead.
     Stripped,
+    /// What the routing stack has learnt.
+    Routes(Arc<RouteChanges>),
 }
 
 impl StateCommand {
@@ -54,6 +57,7 @@ impl StateCommand {
                 batch.sessions.bytes_len() + batch.neighbors.len() * size_of::<NeighborRecord>()
             }
             Self::Stripped => 0,
+            Self::Routes(changes) => changes.delta.written_len(),
         }
     }
 }
@@ -82,6 +86,7 @@ impl fmt::Display for StateCommand {
                 batch.neighbors.len()
             ),
             Self::Stripped => f.write_str("stripped"),
+            Self::Routes(changes) => write!(f, "{} routes", changes.delta.len()),
         }
     }
 }

@@ -11,6 +11,7 @@ use types::{
 
 use super::command::{Batch, Incarnation, StateCommand, StateOutcome};
 use super::names::Names;
+use super::routes::AgreedRoutes;
 use super::table::Table;
 use crate::checksum::Checksum;
 use crate::snapshot::{SnapshotError, Versioned};
@@ -25,6 +26,7 @@ pub struct ClusterState {
     neighbor_sum: Checksum,
     /// The last batch of each node.
     proposers: BTreeMap<NodeId, (Incarnation, u64)>,
+    routes: AgreedRoutes,
 }
 
 impl ClusterState {
@@ -36,6 +38,10 @@ impl ClusterState {
         match command {
             StateCommand::Batch(batch) => self.apply_batch(batch),
             StateCommand::Stripped => StateOutcome::Nothing,
+            StateCommand::Routes(changes) => {
+                self.routes.apply(changes);
+                StateOutcome::Applied { stale: Vec::new() }
+            }
         }
     }
 
@@ -75,6 +81,11 @@ impl ClusterState {
     /// The last batch of `proposer` that is part of this state: its life and its number.
     pub fn last_batch(&self, proposer: NodeId) -> Option<(Incarnation, u64)> {
         self.proposers.get(&proposer).copied()
+    }
+
+    /// What the routing stack has learnt.
+    pub const fn routes(&self) -> &AgreedRoutes {
+        &self.routes
     }
 
     /// One session.
@@ -184,17 +195,18 @@ impl ClusterState {
         neighbors == self.neighbor_sum && self.sessions.adds_up()
     }
 
-    /// Equal on nodes that hold the same sessions and neighbours; kept up to date with every change.
+    /// Equal on nodes that hold the same sessions, neighbours and routes; kept up to date with every change.
     pub fn checksum(&self) -> Checksum {
         let mut sum = self.sessions.checksum();
         sum += self.neighbor_sum;
+        sum += Checksum(self.routes.fib.checksum());
         sum
     }
 }
 
 impl Versioned for ClusterState {
-    /// 2: sessions are packed.
-    const VERSION: u8 = 2;
+    /// 2: sessions are packed. 3: routes.
+    const VERSION: u8 = 3;
 
     fn completed(mut self) -> Result<Self, SnapshotError> {
         for (key, mac) in &self.neighbors {

@@ -7,6 +7,7 @@ use types::{Epoch, Name, NodeId, Revision};
 use super::aftermath::Aftermath;
 use super::candidate::{Candidate, Kept};
 use super::command::{ControlCommand, ControlOutcome};
+use super::convergence::Convergence;
 use super::lineage::ControlLineage;
 use super::role_change::RoleChange;
 use super::state::{ConfigRecord, ControlState, Lineage, Role};
@@ -72,6 +73,7 @@ impl ControlState {
                 ControlOutcome::DrillRecorded
             }
             ControlCommand::RecordAftermath(aftermath) => self.record_aftermath(aftermath),
+            ControlCommand::RecordConvergence(told) => self.record_convergence(told),
             ControlCommand::KeepSurvival(survival) => self.keep_survival(survival),
         }
     }
@@ -136,6 +138,11 @@ impl ControlState {
 
     fn record_aftermath(&mut self, aftermath: &Aftermath) -> ControlOutcome {
         self.aftermaths.change(|kept| kept.record(aftermath));
+        ControlOutcome::RoleChangeRecorded
+    }
+
+    fn record_convergence(&mut self, told: &Convergence) -> ControlOutcome {
+        self.convergences.change(|kept| kept.record(told));
         ControlOutcome::RoleChangeRecorded
     }
 

@@ -11,6 +11,7 @@ use types::{Epoch, Name, NodeId, Revision};
 
 use super::aftermath::Aftermath;
 use super::candidate::Candidate;
+use super::convergence::Convergence;
 use super::drill::DrillReport;
 use super::maintenance::Maintenance;
 use super::members::{MembersCommand, MembersOutcome};
@@ -118,6 +119,8 @@ pub enum ControlCommand {
     RecordDrill(DrillReport),
     /// Keep what came of a takeover.
     RecordAftermath(Aftermath),
+    /// A routing protocol is back after a takeover.
+    RecordConvergence(Convergence),
 }
 
 impl ControlCommand {
@@ -137,6 +140,7 @@ impl ControlCommand {
             | Self::RecordRoleChange(_)
             | Self::RecordDrill(_)
             | Self::RecordAftermath(_)
+            | Self::RecordConvergence(_)
             | Self::Maintain { .. }
             | Self::KeepSurvival(_) => 0,
         }
@@ -158,6 +162,7 @@ impl ControlCommand {
             | Self::RecordRoleChange(_)
             | Self::RecordDrill(_)
             | Self::RecordAftermath(_)
+            | Self::RecordConvergence(_)
             | Self::Maintain { .. }
             | Self::KeepSurvival(_)
             | Self::Members(_) => *self = Self::Stripped,
@@ -207,6 +212,7 @@ impl fmt::Display for ControlCommand {
             }
             Self::RecordDrill(report) => write!(f, "record a drill of node {}", report.tried),
             Self::RecordAftermath(told) => write!(f, "record what came of epoch {}", told.epoch),
+            Self::RecordConvergence(told) => write!(f, "record that {} is back", told.protocol),
             Self::Maintain { node, work } => {
                 let change = if work.is_some() { "begins" } else { "ends" };
                 write!(f, "maintenance of node {node} {change}")

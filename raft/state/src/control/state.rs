@@ -8,6 +8,7 @@ use types::{Epoch, Name, NodeId, Revision};
 
 use super::aftermath::Aftermaths;
 use super::candidate::Candidates;
+use super::convergence::Convergences;
 use super::drill::DrillReports;
 use super::history::History;
 use super::maintenance::Maintenances;
@@ -94,6 +95,7 @@ pub struct ControlState {
     pub(super) given_way: Survivals,
     pub(super) drills: Sealed<DrillReports>,
     pub(super) aftermaths: Sealed<Aftermaths>,
+    pub(super) convergences: Sealed<Convergences>,
 }
 
 impl ControlState {
@@ -138,6 +140,11 @@ impl ControlState {
     /// What came of the last takeovers.
     pub fn aftermaths(&self) -> &Aftermaths {
         &self.aftermaths
+    }
+
+    /// When routing protocols were back after the last takeovers.
+    pub fn convergences(&self) -> &Convergences {
+        &self.convergences
     }
 
     /// How the last drills went.
@@ -234,6 +241,7 @@ impl ControlState {
             given_way,
             drills,
             aftermaths,
+            convergences,
         } = self;
         let blocks = port_blocks.iter();
         let blocks: Vec<_> = blocks
@@ -252,12 +260,13 @@ impl ControlState {
             given_way,
             drills.digest(),
             aftermaths.digest(),
+            convergences.digest(),
         ))
     }
 }
 
 impl Versioned for ControlState {
-    const VERSION: u8 = 7;
+    const VERSION: u8 = 8;
 
     fn convert(version: u8, content: &[u8]) -> Option<Result<Self, SnapshotError>> {
         match version {

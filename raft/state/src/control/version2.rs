@@ -72,6 +72,7 @@ pub(super) fn decode(content: &[u8]) -> Result<ControlState, SnapshotError> {
         given_way: Survivals::default(),
         drills: Sealed::default(),
         aftermaths: Sealed::default(),
+        convergences: Sealed::default(),
     })
 }
 

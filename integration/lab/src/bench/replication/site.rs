@@ -7,7 +7,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use fib::{Fib, FibBuilder, Origin, Route, Target};
+use fib::{Fib, Origin, Path, Target};
 use forwarding::{InterfacePlan, Plan, PortKind};
 use ipnet::{IpNet, Ipv4Net};
 use session::policy::{
@@ -146,21 +146,16 @@ fn policy() -> PolicyInput {
 }
 
 fn routes() -> Fib {
-    let mut builder = FibBuilder::new();
+    let mut fib = Fib::default();
     let lan = (IpNet::V4(LAN_NET), Giid(1));
     let wans = (0..WANS).map(|wan| (Ipv4Net::new_assert(host_of(wan, 0), 28).into(), giid(wan)));
     for (prefix, interface) in std::iter::once(lan).chain(wans) {
-        builder.offer(Route {
+        fib.offer(
             prefix,
-            target: Target::Hop {
-                interface,
-                gateway: None,
-            },
-            origin: Origin::Connected,
-            distance: 0,
-        });
+            Path::new(Origin::Connected, 0, Target::hop(interface, None)),
+        );
     }
-    builder.build()
+    fib
 }
 
 /// The servers, as neighbour resolution would find them.

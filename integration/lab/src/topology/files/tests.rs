@@ -14,7 +14,7 @@ fn nodes_propose_the_same_configuration_and_the_witness_none() {
 
 #[test]
 fn each_node_has_its_own_utility_addresses() {
-    let text = site(SiteOptions::default());
+    let text = site("pair", &Side::BOTH, SiteOptions::default());
     for address in ["192.0.2.2", "192.0.2.3", "2001:db8:2::2", "2001:db8:2::3"] {
         assert_eq!(
             text.matches(&format!("utility-ip-address  {address}\n"))

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use super::{DISK_LOW_PERCENT, VERIFICATION_HOLDS, in_words};
 use crate::readiness::MAX_LAG;
-use crate::verdict::{Check, Failed, NodeFacts, Outdated, PeerFacts, Quorum, Verdict};
+use crate::verdict::{Check, Failed, NodeFacts, Outdated, PeerFacts, Quorum, RoutingLack, Verdict};
 
 /// Wall clocks that differ by more are not both right; members tell theirs in whole seconds.
 const CLOCKS_APART: Duration = Duration::from_secs(5);
@@ -41,9 +41,23 @@ pub(super) fn each_node(node: &NodeFacts, failed: &mut Vec<Failed>) {
         ));
     }
     suits(node, failed);
+    routing(node, failed);
     replication(node, failed);
     drift(node, failed);
     storage(node, failed);
+}
+
+/// A stack that cannot run will not converge either: that keeps the role nowhere.
+fn routing(node: &NodeFacts, failed: &mut Vec<Failed>) {
+    let is_broken = node.routing.iter().any(RoutingLack::is_local);
+    for lack in &node.routing {
+        let (found, next_step) = (lack.to_string(), lack.next_step());
+        failed.push(if is_broken {
+            node.lacks_while_active(Check::Routing, &found, next_step)
+        } else {
+            node.lacks(Check::Routing, &found, next_step)
+        });
+    }
 }
 
 /// Whether it does what the configuration says.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::authority::each;
-use super::interface;
+use super::{interface, routing};
 use crate::candidate::Block;
 use crate::keyword::ProcessorMode;
 use crate::problem::Problem;
@@ -13,12 +13,15 @@ use crate::schema::authority::{NAME, SERVICE, SERVICE_ENABLED};
 use crate::schema::interface::GLOBAL_ID;
 use crate::schema::node::{SESSION_PROCESSOR_COUNT, SESSION_PROCESSOR_MODE, SESSION_SETUP_SCALING};
 use crate::schema::router::{
-    BFD, BFD_ENABLED, BLACKHOLE, DESIRED_TX_INTERVAL, DESTINATION_PREFIX, DISTANCE, DRILL_INTERVAL,
-    GATEWAY_IP, HOLD_TIME, HOP_INTERFACE, HOP_INTERFACE_NODE, HOP_NODE, MAINTENANCE_MODE, MEMBER,
-    MEMBER_DEVICE, MEMBER_NODE, MULTIPLIER, NEXT_HOP, NEXT_HOP_INTERFACE, REDUNDANCY_GROUP,
-    REQUIRED_MIN_RX_INTERVAL, REVERT, REVERT_POLICY, ROUTING, SERVICE_NAME, SERVICE_ROUTE,
-    STATIC_NEXT_HOP, STATIC_ROUTE, TRACK, TRACK_ADDRESS, TRACK_GATEWAY, TRACK_HTTP_PATH,
-    TRACK_TCP_PORT, TRACK_WEIGHT, USE_LEARNED_ROUTES, WINDOW_HOURS, WINDOW_START,
+    BFD, BFD_ENABLED, DESIRED_TX_INTERVAL, DRILL_INTERVAL, GATEWAY_IP, HOLD_TIME, HOP_INTERFACE,
+    HOP_NODE, MAINTENANCE_MODE, MEMBER, MEMBER_DEVICE, MEMBER_NODE, MULTIPLIER, NEXT_HOP,
+    REDUNDANCY_GROUP, REQUIRED_MIN_RX_INTERVAL, REVERT, REVERT_POLICY, SERVICE_NAME, SERVICE_ROUTE,
+    TRACK, TRACK_ADDRESS, TRACK_GATEWAY, TRACK_HTTP_PATH, TRACK_TCP_PORT, TRACK_WEIGHT,
+    USE_LEARNED_ROUTES, WINDOW_HOURS, WINDOW_START,
+};
+use crate::schema::routing::{
+    BLACKHOLE, DESTINATION_PREFIX, DISTANCE, HOP_INTERFACE_NODE, NEXT_HOP_INTERFACE, RECURSIVE,
+    ROUTING, STATIC_NEXT_HOP, STATIC_ROUTE, TRACKED,
 };
 use crate::valid::{
     Bfd, Delivery, Member, NextHop, Node, NodeInterface, RedundancyGroup, Revert, Router,
@@ -48,6 +51,7 @@ pub(super) fn router(authority: &Block, view: &view::Router<'_>) -> Result<Route
         redundancy_groups: each(block.blocks(&REDUNDANCY_GROUP), group)?,
         service_routes: each(routes, |route| service_route(view, route))?,
         static_routes: each(static_routes, |route| static_route(view, route))?,
+        protocols: routing::protocols(view)?,
         nodes: view.nodes.iter().map(node).collect::<Result<_, _>>()?,
     })
 }
@@ -161,6 +165,8 @@ fn v6(ip: &IpAddr) -> Option<Ipv6Addr> {
 fn static_route(router: &view::Router<'_>, block: &Block) -> Result<StaticRoute, Problem> {
     let target = if block.get(&BLACKHOLE)? {
         StaticTarget::Blackhole
+    } else if block.get(&RECURSIVE)? {
+        StaticTarget::Recursive(block.get(&STATIC_NEXT_HOP)?)
     } else if let Some(gateway) = block.find(&STATIC_NEXT_HOP)? {
         let by_node = router.nodes.iter().filter_map(|node| {
             let mut interfaces = node.interfaces();
@@ -177,10 +183,11 @@ fn static_route(router: &view::Router<'_>, block: &Block) -> Result<StaticRoute,
         prefix: block.get(&DESTINATION_PREFIX)?,
         distance: block.get(&DISTANCE)?,
         target,
+        is_tracked: block.get(&TRACKED)?,
     })
 }
 
-fn reference(interface: &view::Interface<'_>) -> Result<NodeInterface, Problem> {
+pub(super) fn reference(interface: &view::Interface<'_>) -> Result<NodeInterface, Problem> {
     interface
         .reference()
         .ok_or_else(|| interface.block.missing(&GLOBAL_ID))

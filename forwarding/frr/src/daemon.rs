@@ -1,0 +1,270 @@
+//! One of FRR's processes: how it is started, and when again.
+
+use core::fmt;
+use std::io::{self, Write as _};
+use std::os::unix::fs::{OpenOptionsExt, fchown};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use config::valid::{OspfVersion, Protocols};
+use fib::Origin;
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::net::unix::pipe;
+use tokio::process::{Child, Command};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use types::Instant;
+
+use crate::namespace::{Namespace, PRIVATE};
+use crate::plan::{Stanza, lines};
+
+/// Before a daemon that has ended is started again; twice as long each time that it ends young.
+const FIRST_PAUSE: Duration = Duration::from_millis(250);
+const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+
+/// One that has not answered for so long hangs. FRR's own watchman waits as long: a full table keeps them busy.
+const HANGS: Duration = Duration::from_secs(90);
+
+/// The daemons that are used, in the order in which they start.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub enum Daemon {
+    /// Selects among the routes of the others.
+    Zebra,
+    /// Static routes.
+    Static,
+    /// BFD.
+    Bfd,
+    /// BGP.
+    Bgp,
+    /// OSPF for IPv4.
+    Ospf,
+    /// OSPF for IPv6.
+    Ospf6,
+}
+
+/// How one of them is.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct DaemonState {
+    /// Its process and since when it runs; `None` while it does not.
+    pub running: Option<(u32, Instant)>,
+    /// How often it has ended by itself, or could not be started.
+    pub failures: u32,
+    /// When that was last, and what is known of it.
+    pub last_failure: Option<(Instant, String)>,
+}
+
+impl Daemon {
+    /// Those without which `protocols` are not spoken.
+    pub fn needed_for(protocols: &Protocols) -> impl Iterator<Item = Self> {
+        let bgp = protocols.bgp.iter().map(|_| Self::Bgp);
+        let ospf = protocols.ospf.iter().map(|ospf| Self::of(ospf.version));
+        [Self::Zebra, Self::Static]
+            .into_iter()
+            .chain(bgp)
+            .chain(ospf)
+    }
+
+    pub(crate) const fn of(version: OspfVersion) -> Self {
+        match version {
+            OspfVersion::V2 => Self::Ospf,
+            OspfVersion::V3 => Self::Ospf6,
+        }
+    }
+
+    /// The protocol whose routes go when it does.
+    pub(crate) const fn origin(self) -> Option<Origin> {
+        match self {
+            Self::Bgp => Some(Origin::Bgp),
+            Self::Ospf | Self::Ospf6 => Some(Origin::Ospf),
+            Self::Zebra | Self::Static | Self::Bfd => None,
+        }
+    }
+}
+
+impl fmt::Display for Daemon {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Zebra => "zebra",
+            Self::Static => "staticd",
+            Self::Bfd => "bfdd",
+            Self::Bgp => "bgpd",
+            Self::Ospf => "ospfd",
+            Self::Ospf6 => "ospf6d",
+        })
+    }
+}
+
+/// The first of `daemons` that is not among `programs`.
+pub fn missing(programs: &Path, daemons: impl Iterator<Item = Daemon>) -> Option<PathBuf> {
+    let mut files = daemons.map(|daemon| programs.join(daemon.to_string()));
+    files.find(|file| !file.is_file())
+}
+
+/// A daemon that is wanted, whether it runs or not.
+#[derive(Default)]
+pub(crate) struct Supervised {
+    pub(crate) state: DaemonState,
+    process: Option<Process>,
+    /// Not before then.
+    due: Instant,
+    pause: Duration,
+}
+
+/// Killed when it is dropped.
+struct Process {
+    child: Child,
+    /// What it has been told.
+    text: Vec<Stanza>,
+    heard_at: Instant,
+    last_words: watch::Receiver<String>,
+    _log: JoinSet<()>,
+}
+
+impl Supervised {
+    pub(crate) fn is_due(&self, now: Instant) -> bool {
+        self.process.is_none() && now >= self.due
+    }
+
+    /// What it has been told, if it runs.
+    pub(crate) fn text(&mut self) -> Option<&mut Vec<Stanza>> {
+        self.process.as_mut().map(|process| &mut process.text)
+    }
+
+    pub(crate) async fn start(
+        &mut self,
+        (namespace, programs): (&Namespace, &Path),
+        (daemon, text): (Daemon, &[Stanza]),
+        now: Instant,
+    ) {
+        let (program, user) = (programs.join(daemon.to_string()), namespace.user);
+        let file = lines(text).join("\n") + "\n";
+        match namespace
+            .run(move || spawn(daemon, &program, &file, user))
+            .await
+        {
+            Ok((child, output)) => {
+                let (words, last_words) = watch::channel(String::new());
+                let mut log = JoinSet::new();
+                log.spawn(repeat(daemon, output, words));
+                self.state.running = child.id().map(|id| (id, now));
+                self.process = Some(Process {
+                    child,
+                    text: text.to_vec(),
+                    heard_at: now,
+                    last_words,
+                    _log: log,
+                });
+            }
+            Err(error) => self.fail(daemon, format!("cannot be started: {error}"), now),
+        }
+    }
+
+    /// Whether it has ended since this was asked last.
+    pub(crate) fn has_ended(&mut self, daemon: Daemon, now: Instant) -> bool {
+        let Some(process) = &mut self.process else {
+            return false;
+        };
+        let Ok(Some(status)) = process.child.try_wait() else {
+            return false;
+        };
+        let why = match status.code() {
+            Some(_) => format!("has ended with {status}: {}", *process.last_words.borrow()),
+            None => format!("has ended by {status}"),
+        };
+        self.fail(daemon, why, now);
+        true
+    }
+
+    /// It was asked, and `has_answered` or not. Whether it hangs, and has been killed for it.
+    pub(crate) fn hangs(&mut self, daemon: Daemon, has_answered: bool, now: Instant) -> bool {
+        let Some(process) = &mut self.process else {
+            return false;
+        };
+        if has_answered {
+            process.heard_at = now;
+        }
+        let hangs = now - process.heard_at > HANGS;
+        if hangs {
+            self.fail(daemon, format!("has not answered for {HANGS:?}"), now);
+        }
+        hangs
+    }
+
+    /// Kills it; it is started again when that has been done.
+    pub(crate) fn kill(&mut self, now: Instant) {
+        if self.process.take().is_some() {
+            self.state.running = None;
+            self.due = now + FIRST_PAUSE;
+        }
+    }
+
+    fn fail(&mut self, daemon: Daemon, why: String, now: Instant) {
+        let lived = self.state.running.take().map(|(_, since)| now - since);
+        self.pause = match lived {
+            Some(lived) if lived > LONGEST_PAUSE => FIRST_PAUSE,
+            Some(_) | None => (self.pause * 2).clamp(FIRST_PAUSE, LONGEST_PAUSE),
+        };
+        if self
+            .state
+            .last_failure
+            .as_ref()
+            .is_none_or(|(_, last)| lived.is_some() || *last != why)
+        {
+            tracing::warn!(event = "routing-daemon", again_in = ?self.pause, "{daemon} {why}");
+        }
+        (self.process, self.due) = (None, now + self.pause);
+        self.state.failures += 1;
+        self.state.last_failure = Some((now, why));
+    }
+}
+
+/// Inside the namespaces. Gives the process and all that it prints.
+fn spawn(
+    daemon: Daemon,
+    program: &Path,
+    text: &str,
+    (user, group): (&str, u32),
+) -> io::Result<(Child, pipe::Receiver)> {
+    let [configuration, pid] = ["conf", "pid"].map(|kind| format!("{PRIVATE}/{daemon}.{kind}"));
+    // Made anew: another daemon may have put a link there, and the last one may not have let go of its lock yet.
+    for file in [&configuration, &pid] {
+        let _there_or_not = std::fs::remove_file(file);
+    }
+    let mut options = std::fs::File::options();
+    let mut file = options
+        .write(true)
+        .create_new(true)
+        .mode(0o640)
+        .open(&configuration)?;
+    fchown(&file, None, Some(group))?;
+    file.write_all(text.as_bytes())?;
+    let (output, input) = io::pipe()?;
+    let mut command = Command::new(program);
+    command.args(["-u", user, "-g", user, "-f", &configuration, "-i", &pid]);
+    // No command line by TCP.
+    command.args(["-P", "0", "--log", "stdout", "--log-level", "informational"]);
+    if daemon == Daemon::Zebra {
+        // The kernel's news of a full table have to fit.
+        command.args(["-M", "dplane_fpm_nl", "-s", "90000000"]);
+    }
+    command
+        .stdin(std::process::Stdio::null())
+        .stderr(input.try_clone()?)
+        .stdout(input);
+    let child = command.kill_on_drop(true).spawn()?;
+    Ok((child, pipe::Receiver::from_owned_fd(output.into())?))
+}
+
+/// Its log goes into ours, without the time that each line begins with.
+async fn repeat(daemon: Daemon, output: pipe::Receiver, last: watch::Sender<String>) {
+    let mut lines = BufReader::new(output).split(b'\n');
+    while let Ok(Some(line)) = lines.next_segment().await {
+        let line = String::from_utf8_lossy(&line);
+        let words = line.split_once("] ").map_or(&*line, |(_, words)| words);
+        let words = words.split(" password ").next().unwrap_or_default().trim();
+        if !words.is_empty() {
+            tracing::info!("{daemon}: {words}");
+            last.send_replace(words.to_owned());
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! From the configuration tree to what each daemon is told, and from one such text to the next.
+
+mod bgp;
+mod ospf;
+mod route_map;
+mod stanza;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use config::valid::{BgpNeighbor, OspfVersion, Protocols};
+use ipnet::IpNet;
+use routing::{StaticRoute, StaticTarget};
+use types::Giid;
+
+use crate::daemon::Daemon;
+pub(crate) use stanza::{Stanza, changes, lines};
+
+/// A network-interface as FRR is to see it.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Twin {
+    /// The interface; the device is `g` and this number.
+    pub giid: Giid,
+    /// The largest IP packet that leaves.
+    pub mtu: u16,
+    /// The addresses that it speaks from, each with the length of its subnet.
+    pub addresses: Vec<IpNet>,
+    /// Where neighbours in these subnets are to send packets instead: the virtual addresses, if it speaks from others.
+    pub next_hops: Vec<IpNet>,
+}
+
+/// All that FRR's configuration depends on.
+#[derive(Clone, Copy, Debug)]
+pub struct Setting<'a> {
+    /// What the router speaks.
+    pub protocols: &'a Protocols,
+    /// The interfaces of this node.
+    pub twins: &'a [Twin],
+    /// Its static routes, but for those whose gateway is lost.
+    pub statics: &'a [StaticRoute],
+    /// The node is not the active one.
+    pub stands_by: bool,
+}
+
+/// Which daemons run, what each is told, and who is waited for.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct Plan {
+    pub(crate) texts: BTreeMap<Daemon, Vec<Stanza>>,
+    /// Where each version of OSPF is spoken.
+    pub(crate) adjacent: BTreeSet<(OspfVersion, Giid)>,
+}
+
+impl Plan {
+    /// The plan of `setting`.
+    pub fn new(setting: Setting<'_>) -> Self {
+        let mut plan = Self::default();
+        let manager = format!("fpm address 127.0.0.1 port {}", wire::fpm::PORT);
+        let zebra = [manager.as_str(), "no ip forwarding", "no ipv6 forwarding"];
+        plan.texts
+            .insert(Daemon::Zebra, zebra.map(Stanza::line).into());
+        let statics = setting.statics.iter().map(static_route);
+        plan.texts.insert(Daemon::Static, statics.collect());
+        if let Some(config) = &setting.protocols.bgp {
+            plan.texts.insert(Daemon::Bgp, bgp::text(setting, config));
+            plan.texts
+                .extend(bgp::bfd(setting).map(|text| (Daemon::Bfd, text)));
+        }
+        for config in &setting.protocols.ospf {
+            let text = ospf::text(setting, config);
+            plan.texts.insert(Daemon::of(config.version), text);
+        }
+        plan.adjacent = setting.adjacent().collect();
+        plan
+    }
+
+    /// The daemons that it needs.
+    pub(crate) fn daemons(&self) -> impl Iterator<Item = Daemon> {
+        self.texts.keys().copied()
+    }
+}
+
+impl<'a> Setting<'a> {
+    /// The BGP neighbours that this node has a way to.
+    pub fn neighbors(self) -> impl Iterator<Item = &'a BgpNeighbor> {
+        let all = self.protocols.bgp.iter().flat_map(|bgp| &bgp.neighbors);
+        all.filter(move |it| it.multihop_ttl.is_some() || self.twin_towards(it.address).is_some())
+    }
+
+    /// Where each version of OSPF is spoken on this node.
+    pub fn adjacent(self) -> impl Iterator<Item = (OspfVersion, Giid)> {
+        self.protocols.ospf.iter().flat_map(move |ospf| {
+            let interfaces = ospf.interfaces.iter();
+            let spoken = interfaces.filter(move |it| !it.is_passive && self.has(it.giid));
+            spoken.map(|interface| (ospf.version, interface.giid))
+        })
+    }
+
+    fn has(self, giid: Giid) -> bool {
+        self.twins.iter().any(|twin| twin.giid == giid)
+    }
+
+    fn twin_towards(self, neighbor: IpAddr) -> Option<&'a Twin> {
+        let is_near = |twin: &&Twin| twin.addresses.iter().any(|net| net.contains(&neighbor));
+        self.twins.iter().find(is_near)
+    }
+}
+
+/// FRR's name for an interface.
+pub(crate) fn device(giid: Giid) -> String {
+    format!("g{}", giid.0)
+}
+
+fn static_route(route: &StaticRoute) -> Stanza {
+    let target = match route.target {
+        StaticTarget::Gateway { gateway, via: None } => gateway.to_string(),
+        StaticTarget::Gateway {
+            gateway,
+            via: Some(via),
+        } => format!("{gateway} {}", device(via)),
+        StaticTarget::OnLink(via) => device(via),
+        StaticTarget::Blackhole => "blackhole".to_owned(),
+    };
+    let (ip, prefix) = (ip(route.prefix.addr()), route.prefix);
+    Stanza::line(format!("{ip} route {prefix} {target} {}", route.distance)).lingering()
+}
+
+/// The word that commands about this family begin with.
+const fn ip(family: IpAddr) -> &'static str {
+    match family {
+        IpAddr::V4(_) => "ip",
+        IpAddr::V6(_) => "ipv6",
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,128 @@
+//! What bgpd is told, and bfdd on its behalf.
+
+use config::valid::{Bgp, BgpNeighbor, RestartMode, RouteSource};
+
+use super::route_map::{OWN, RouteMap};
+use super::{Setting, Stanza};
+
+pub(super) fn text(setting: Setting<'_>, bgp: &Bgp) -> Vec<Stanza> {
+    let own = format!("bgp as-path access-list {OWN} seq 5 permit ^$");
+    let (mut text, mut router) = (vec![Stanza::line(own)], general(setting, bgp));
+    let mut families = [family(bgp, false), family(bgp, true)];
+    for neighbor in setting.neighbors() {
+        router.extend(session(bgp, neighbor));
+        let (address, [v4, v6]) = (neighbor.address, &mut families);
+        let family = if address.is_ipv4() { v4 } else { v6 };
+        let line = |words: String| Stanza::line(format!("neighbor {address} {words}"));
+        for (way, map) in [
+            ("in", RouteMap::inbound(bgp, neighbor)),
+            ("out", RouteMap::outbound(setting, bgp, neighbor)),
+        ] {
+            let name = map.name(way);
+            text.extend(map.text(&name).into_iter().map(Stanza::lingering));
+            family.push(line(format!("route-map {name} {way}")).replaceable());
+        }
+        let most = neighbor.maximum_prefixes;
+        family.extend(most.map(|most| line(format!("maximum-prefix {most}"))));
+        family.push(line("activate".to_owned()));
+    }
+    for (name, inner) in ["ipv4", "ipv6"].into_iter().zip(families) {
+        router.push(Stanza::block(
+            format!("address-family {name} unicast"),
+            inner,
+        ));
+    }
+    text.push(Stanza::block(
+        format!("router bgp {}", bgp.local_as),
+        router,
+    ));
+    text
+}
+
+/// A profile for each neighbour that BFD is spoken with; `None` if there is no such neighbour.
+pub(super) fn bfd(setting: Setting<'_>) -> Option<Vec<Stanza>> {
+    let profiles = setting.neighbors().filter_map(|neighbor| {
+        let (interval, multiplier) = neighbor.bfd?;
+        let inner = [
+            format!("transmit-interval {}", interval.as_millis()),
+            format!("receive-interval {}", interval.as_millis()),
+            format!("detect-multiplier {multiplier}"),
+        ];
+        let name = format!("profile {}", neighbor.address);
+        Some(Stanza::block(name, inner.map(Stanza::line)))
+    });
+    let profiles: Vec<_> = profiles.collect();
+    (!profiles.is_empty()).then(|| vec![Stanza::block("bfd", profiles)])
+}
+
+fn general(setting: Setting<'_>, bgp: &Bgp) -> Vec<Stanza> {
+    let hold = bgp.hold_time_s;
+    let mut lines = vec![
+        format!("bgp router-id {}", setting.protocols.router_id),
+        "bgp log-neighbor-changes".to_owned(),
+        "no bgp default ipv4-unicast".to_owned(),
+        // Or End-of-RIB might be sent before zebra has said that there is a route.
+        "no bgp network import-check".to_owned(),
+        format!("timers bgp {} {hold}", hold / 3),
+    ];
+    let restart = "bgp graceful-restart";
+    match bgp.restart {
+        RestartMode::Disabled => lines.push(format!("{restart}-disable")),
+        RestartMode::Helper => {}
+        // The FIB is always preserved: the data plane holds it, whatever becomes of FRR.
+        RestartMode::Enabled => {
+            lines.extend([restart.to_owned(), format!("{restart} preserve-fw-state")]);
+        }
+    }
+    // Half of the time is left for the routes to reach us, after a neighbour that does not come back.
+    let defer = setting
+        .protocols
+        .hold_fib_time
+        .as_secs()
+        .min(bgp.restart_time_s.into())
+        / 2;
+    lines.extend([
+        format!("{restart} restart-time {}", bgp.restart_time_s),
+        format!("{restart} stalepath-time {}", bgp.stale_routes_time_s),
+        format!("{restart} select-defer-time {defer}"),
+    ]);
+    lines.into_iter().map(Stanza::line).collect()
+}
+
+fn session(bgp: &Bgp, neighbor: &BgpNeighbor) -> impl Iterator<Item = Stanza> {
+    let (address, is_external) = (neighbor.address, neighbor.remote_as != bgp.local_as);
+    let hops = neighbor.multihop_ttl.filter(|_| is_external);
+    let words = [
+        Some(format!("remote-as {}", neighbor.remote_as)),
+        Some(format!("timers connect {}", bgp.connect_retry_s)),
+        neighbor
+            .password
+            .as_ref()
+            .map(|it| format!("password {it}")),
+        hops.map(|hops| format!("ebgp-multihop {hops}")),
+        neighbor.bfd.map(|_| "bfd".to_owned()),
+        neighbor.bfd.map(|_| format!("bfd profile {address}")),
+        neighbor.is_shut_down.then(|| "shutdown".to_owned()),
+    ];
+    let words = words.into_iter().flatten();
+    words.map(move |words| Stanza::line(format!("neighbor {address} {words}")))
+}
+
+fn family(bgp: &Bgp, is_v6: bool) -> Vec<Stanza> {
+    let networks = bgp
+        .networks
+        .iter()
+        .filter(|it| it.addr().is_ipv6() == is_v6);
+    let sources = bgp.redistribute.iter().filter_map(|source| match source {
+        RouteSource::Connected => Some("connected"),
+        RouteSource::Static => Some("static"),
+        RouteSource::Ospf => Some(if is_v6 { "ospf6" } else { "ospf" }),
+        RouteSource::Bgp => None,
+    });
+    let own = networks
+        .map(|it| format!("network {it}"))
+        .chain(sources.map(|it| format!("redistribute {it}")));
+    let paths = ["", "ibgp "].map(|kind| format!("maximum-paths {kind}{}", bgp.maximum_paths));
+    let paths = paths.map(|line| Stanza::line(line).replaceable());
+    own.map(Stanza::line).chain(paths).collect()
+}

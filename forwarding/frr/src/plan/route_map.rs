@@ -1,0 +1,128 @@
+//! Policies in FRR's words: a route-map for each neighbour and direction, with its prefix-lists.
+
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::net::IpAddr;
+
+use config::valid::{Attributes, Bgp, BgpNeighbor, Permission, Statement};
+
+use super::{Setting, Stanza, ip};
+
+/// The list of AS paths that have passed no other autonomous system.
+pub(super) const OWN: &str = "own";
+
+/// What becomes of routes from or to one neighbour.
+pub(super) struct RouteMap<'a> {
+    neighbor: IpAddr,
+    local_as: u32,
+    policy: Option<&'a [Statement]>,
+    /// The condition where there is no policy.
+    otherwise: Option<String>,
+    /// Goes before what the policy sets.
+    by_role: Attributes,
+    next_hop: Option<IpAddr>,
+}
+
+impl<'a> RouteMap<'a> {
+    pub(super) fn inbound(bgp: &Bgp, neighbor: &'a BgpNeighbor) -> Self {
+        Self {
+            neighbor: neighbor.address,
+            local_as: bgp.local_as,
+            policy: neighbor.inbound.as_deref(),
+            otherwise: None,
+            by_role: Attributes::default(),
+            next_hop: None,
+        }
+    }
+
+    pub(super) fn outbound(setting: Setting<'_>, bgp: &Bgp, neighbor: &'a BgpNeighbor) -> Self {
+        let twin = setting.twin_towards(neighbor.address).into_iter();
+        let mut next_hops = twin.flat_map(|twin| &twin.next_hops);
+        let next_hop = next_hops.find(|it| it.contains(&neighbor.address));
+        Self {
+            policy: neighbor.outbound.as_deref(),
+            otherwise: Some(format!("match as-path {OWN}")),
+            by_role: if setting.stands_by {
+                bgp.standby
+            } else {
+                Attributes::default()
+            },
+            next_hop: next_hop.map(ipnet::IpNet::addr),
+            ..Self::inbound(bgp, neighbor)
+        }
+    }
+
+    /// Another one for every other content. So no route-map is ever changed: a neighbour is given its successor when that is
+    /// whole, and no route passes one that is half made.
+    pub(super) fn name(&self, way: &str) -> String {
+        let content = BuildHasherDefault::<DefaultHasher>::default().hash_one(self.text(""));
+        format!("{way}-{}-{:08x}", self.neighbor, content >> 32)
+    }
+
+    pub(super) fn text(&self, name: &str) -> Vec<Stanza> {
+        let Some(policy) = self.policy else {
+            let all = self.entry(
+                &format!("{name} permit 1"),
+                self.otherwise.clone(),
+                Attributes::default(),
+            );
+            return vec![all];
+        };
+        let mut text: Vec<_> = policy
+            .iter()
+            .flat_map(|it| self.statement(name, it))
+            .collect();
+        // There is a route-map then even if no statement is about this family.
+        text.push(Stanza::block(format!("route-map {name} deny 65535"), []));
+        text
+    }
+
+    fn statement(&self, name: &str, statement: &Statement) -> Vec<Stanza> {
+        let (ip, list) = (ip(self.neighbor), format!("{name}-{}", statement.sequence));
+        let prefixes = statement.prefixes.iter();
+        let prefixes =
+            prefixes.filter(|(prefix, _)| prefix.addr().is_ipv6() == self.neighbor.is_ipv6());
+        let entries = prefixes.zip(1_u32..).map(|((prefix, up_to), number)| {
+            let longer = if *up_to > prefix.prefix_len() {
+                format!(" le {up_to}")
+            } else {
+                String::new()
+            };
+            Stanza::line(format!(
+                "{ip} prefix-list {list} seq {number} permit {prefix}{longer}"
+            ))
+        });
+        let mut text: Vec<_> = entries.collect();
+        if text.is_empty() && !statement.prefixes.is_empty() {
+            return text;
+        }
+        let condition =
+            (!text.is_empty()).then(|| format!("match {ip} address prefix-list {list}"));
+        let head = match statement.permission {
+            Permission::Allow => format!("{name} permit {}", statement.sequence),
+            Permission::Deny => format!("{name} deny {}", statement.sequence),
+        };
+        text.push(self.entry(&head, condition, statement.set));
+        text
+    }
+
+    fn entry(&self, head: &str, condition: Option<String>, set: Attributes) -> Stanza {
+        let preference = self.by_role.local_preference.or(set.local_preference);
+        let prepended =
+            format!(" {}", self.local_as).repeat((set.prepend + self.by_role.prepend).into());
+        let inner = [
+            condition,
+            preference.map(|value| format!("set local-preference {value}")),
+            self.by_role
+                .med
+                .or(set.med)
+                .map(|value| format!("set metric {value}")),
+            (!prepended.is_empty()).then(|| format!("set as-path prepend{prepended}")),
+            self.next_hop.map(|next_hop| match next_hop {
+                IpAddr::V4(ip) => format!("set ip next-hop {ip}"),
+                IpAddr::V6(ip) => format!("set ipv6 next-hop global {ip}"),
+            }),
+        ];
+        let inner = inner.into_iter().flatten().map(Stanza::line);
+        Stanza::block(format!("route-map {head}"), inner)
+    }
+}

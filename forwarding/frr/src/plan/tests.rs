@@ -1,0 +1,107 @@
+use super::*;
+
+const SITE: &str = "
+A name example
+R node a device-interface wan interface-name wan0
+R node a device-interface wan network-interface wan global-id 2
+R node a device-interface wan network-interface wan address 203.0.113.2 prefix-length 24
+I router-id 203.0.113.1
+I policy some statement 20 match 198.18.0.0/15 up-to 24
+I policy some statement 20 set prepend 1
+I policy some statement 10 match 2001:db8::/32 up-to 48
+I policy some statement 5 match 198.18.5.0/24 up-to 24
+I policy some statement 5 permission deny
+B local-as 64500
+B standby prepend 2
+B standby med 50
+B neighbor 203.0.113.10 neighbor-as 64510
+";
+
+#[test]
+fn without_a_policy_only_our_own_routes_are_given_and_they_lead_to_the_virtual_address() {
+    let text = short(&lines(&bgp("", false))).join("\n");
+    let out = "route-map out permit 1\nmatch as-path own\nset ip next-hop 203.0.113.1\nexit";
+    assert!(text.contains(out), "{text}");
+}
+
+#[test]
+fn a_policy_is_asked_in_order_and_a_statement_about_the_other_family_lets_nothing_pass() {
+    let mut text = short(&lines(&bgp(
+        "B neighbor 203.0.113.10 outbound-policy some",
+        true,
+    )));
+    text.retain(|line| line.contains(" out") || line.starts_with("set as-path"));
+    let expected = [
+        "ip prefix-list out seq 1 permit 198.18.5.0/24",
+        "route-map out deny 5",
+        "match ip address prefix-list out",
+        "set as-path prepend 64500 64500",
+        "ip prefix-list out seq 1 permit 198.18.0.0/15 le 24",
+        "route-map out permit 20",
+        "match ip address prefix-list out",
+        "set as-path prepend 64500 64500 64500",
+        "route-map out deny 65535",
+        "neighbor 203.0.113.10 route-map out out",
+    ];
+    assert_eq!(text, expected);
+}
+
+#[test]
+fn who_becomes_active_gets_a_whole_new_route_map_before_the_old_one_goes() {
+    let (standby, active) = (bgp("", true), bgp("", false));
+    let told = changes(&standby, &active);
+    let (last, rest) = told.split_last().unwrap();
+    assert_eq!(rest, lines(&active));
+    let old = last.strip_prefix("no ").unwrap().to_owned();
+    assert!(
+        old.starts_with("route-map out-") && lines(&standby).contains(&old),
+        "{last}"
+    );
+}
+
+#[test]
+fn a_neighbour_goes_before_its_route_maps_so_that_nothing_passes_unfiltered() {
+    let old = bgp("B neighbor 203.0.113.11 neighbor-as 64511", false);
+    let mut told = short(&changes(&old, &bgp("", false)));
+    told.retain(|line| line.starts_with("no neighbor") || line.starts_with("no route-map"));
+    let expected = [
+        "no neighbor 203.0.113.11 activate",
+        "no neighbor 203.0.113.11 timers connect 2",
+        "no neighbor 203.0.113.11 remote-as 64511",
+        "no route-map out permit 1",
+        "no route-map in permit 1",
+    ];
+    assert_eq!(told, expected);
+}
+
+/// Route-maps and their lists are called by their direction alone.
+fn short(lines: &[String]) -> Vec<String> {
+    let line = |line: &String| {
+        let words = line.split(' ');
+        let words = words.map(|word| word.split("-203.").next().unwrap_or(word));
+        words.collect::<Vec<_>>().join(" ")
+    };
+    lines.iter().map(line).collect()
+}
+
+fn bgp(more: &str, stands_by: bool) -> Vec<Stanza> {
+    let text = format!("{SITE}{more}\n")
+        .replace("\nB ", "\nI routing-protocol bgp ")
+        .replace("\nI ", "\nR routing default-instance ")
+        .replace("\nR ", "\nA router edge ")
+        .replace("\nA ", "\nconfig authority ");
+    let valid = config::check(&text).unwrap();
+    let twin = Twin {
+        giid: Giid(2),
+        mtu: 1500,
+        addresses: vec!["203.0.113.2/24".parse().unwrap()],
+        next_hops: vec!["203.0.113.1/24".parse().unwrap()],
+    };
+    let plan = Plan::new(Setting {
+        protocols: valid.routers()[0].protocols.as_ref().unwrap(),
+        twins: &[twin],
+        statics: &[],
+        stands_by,
+    });
+    plan.texts[&Daemon::Bgp].clone()
+}

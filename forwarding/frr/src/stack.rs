@@ -1,0 +1,276 @@
+//! The actor that keeps the daemons running as planned, and turns all that they do into events of the RIB, in the order in
+//! which it happened.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use fib::Origin;
+use routing::{Event, Progress};
+use runtime::{Clock, Outlet};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use types::{Giid, Instant};
+
+use crate::daemon::{Daemon, DaemonState, Supervised};
+use crate::fpm::{Manager, News};
+use crate::namespace::{Namespace, NamespaceError};
+use crate::observation::Observation;
+use crate::plan::{Plan, Twin, changes};
+use crate::twins::{Ends, Twins};
+use crate::vty::{Vty, VtyError};
+
+/// Between two looks at the processes.
+const LOOK: Duration = Duration::from_millis(50);
+/// Between two questions to the daemons while a protocol converges, and afterwards.
+const EAGER: Duration = Duration::from_millis(250);
+const CALM: Duration = Duration::from_secs(1);
+/// For a daemon to read its file and answer.
+const START: Duration = Duration::from_secs(5);
+
+/// What the stack is to be.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct Orders {
+    /// Which daemons run, and how.
+    pub plan: Arc<Plan>,
+    /// Interfaces without a link.
+    pub down: BTreeSet<Giid>,
+    /// Protocols whose progress is wanted.
+    pub converging: Vec<Origin>,
+}
+
+/// What it is.
+#[derive(Clone, Debug, Default)]
+pub struct Status {
+    /// Each daemon of the plan.
+    pub daemons: BTreeMap<Daemon, DaemonState>,
+    /// What they said last.
+    pub observation: Observation,
+}
+
+/// FRR's namespaces, and everything in them. Dropped, they are gone.
+pub struct Stack {
+    namespace: Namespace,
+    twins: Twins,
+    manager: Manager,
+    programs: PathBuf,
+    home: PathBuf,
+    clock: Clock,
+    daemons: BTreeMap<Daemon, Supervised>,
+    down: BTreeSet<Giid>,
+    /// At most one. What it finds is of the daemons that ran when it began: it goes when one of them does.
+    observing: JoinSet<(Observation, Vec<(Origin, Progress)>)>,
+    observe_at: Instant,
+    observation: Observation,
+    /// For the RIB.
+    events: Vec<Event>,
+}
+
+impl Stack {
+    /// Makes the namespaces with `twins`; starts nothing yet. The daemons are among `programs`, their sockets will be in `home`.
+    pub async fn prepare(
+        (programs, home): (&Path, &Path),
+        twins: &[Twin],
+        clock: Clock,
+    ) -> Result<Self, NamespaceError> {
+        let namespace = Namespace::new(home).await?;
+        Ok(Self {
+            twins: Twins::make(&namespace, twins).await?,
+            manager: Manager::listen(&namespace).await?,
+            namespace,
+            programs: programs.to_owned(),
+            home: home.to_owned(),
+            clock,
+            daemons: BTreeMap::new(),
+            down: BTreeSet::new(),
+            observing: JoinSet::new(),
+            observe_at: Instant::START,
+            observation: Observation::default(),
+            events: Vec::new(),
+        })
+    }
+
+    /// Where the data plane finds its ends of the twins.
+    pub fn twins(&self) -> (&Namespace, &[Ends]) {
+        (&self.namespace, &self.twins.ends)
+    }
+
+    /// Until nobody takes `events`. They wait for room, and zebra for them.
+    pub async fn run(
+        mut self,
+        orders: watch::Receiver<Orders>,
+        events: Outlet<Event>,
+        status: watch::Sender<Status>,
+    ) {
+        let mut look_at = Instant::START;
+        loop {
+            // Cancel safe: each only waits, and takes nothing unless it wins.
+            tokio::select! {
+                news = self.manager.next() => self.hear(news),
+                Some(Ok((observation, progress))) = self.observing.join_next() => {
+                    self.observe(observation, progress);
+                }
+                () = self.clock.wait_until(Some(look_at)) => {
+                    let orders = orders.borrow().clone();
+                    self.follow(orders).await;
+                    status.send_replace(self.status());
+                    look_at = self.clock.now() + LOOK;
+                }
+            }
+            for event in std::mem::take(&mut self.events) {
+                if events.send(event).await.is_err() {
+                    return;
+                }
+            }
+        }
+    }
+
+    fn hear(&mut self, news: News) {
+        let event = match news {
+            News::Connected => {
+                let devices = self.twins.ends.iter().map(|ends| (ends.inner, ends.giid));
+                Event::Connected(devices.collect())
+            }
+            News::Said(messages) => {
+                // Zebra withdraws the routes of a daemon that has ended: the RIB has to know of that first.
+                self.bury();
+                let second = u32::try_from(self.clock.unix_millis() / 1000);
+                Event::Told(messages, second.unwrap_or(u32::MAX))
+            }
+            News::Closed(None) => Event::Disconnected,
+            News::Closed(Some(why)) => {
+                tracing::warn!(event = "fpm-malformed", %why, "zebra's connection is closed; the FIB stays");
+                Event::Disconnected
+            }
+        };
+        self.events.push(event);
+    }
+
+    fn observe(&mut self, observation: Observation, progress: Vec<(Origin, Progress)>) {
+        if self.bury() {
+            return;
+        }
+        let (now, mut daemons) = (self.clock.now(), self.daemons.iter_mut());
+        let hung = daemons.find_map(|(daemon, it)| {
+            let has_answered = observation.awake.contains(daemon);
+            it.hangs(*daemon, has_answered, now).then_some(*daemon)
+        });
+        if let Some(daemon) = hung {
+            return self.end(daemon);
+        }
+        self.observation = observation;
+        let events = progress
+            .into_iter()
+            .map(|(origin, it)| Event::Observed(origin, it));
+        self.events.extend(events);
+    }
+
+    /// Notices the daemons that have ended; whether there are any.
+    fn bury(&mut self) -> bool {
+        let now = self.clock.now();
+        let daemons = self.daemons.iter_mut();
+        let ended =
+            daemons.filter_map(|(daemon, it)| it.has_ended(*daemon, now).then_some(*daemon));
+        let ended: Vec<_> = ended.collect();
+        for daemon in &ended {
+            self.end(*daemon);
+        }
+        !ended.is_empty()
+    }
+
+    /// Kills a daemon, unless it has ended, with those that would go wrong without it.
+    fn end(&mut self, gone: Daemon) {
+        let now = self.clock.now();
+        // Only one that starts tells zebra all it has. And routes over several hops go with the static ones to their next hops.
+        let goes = |daemon| daemon == gone || matches!(gone, Daemon::Zebra | Daemon::Static);
+        for (daemon, supervised) in self.daemons.iter_mut().filter(|(it, _)| goes(**it)) {
+            supervised.kill(now);
+            self.events.extend(daemon.origin().map(Event::Ended));
+        }
+        if goes(Daemon::Zebra) && self.manager.close() {
+            self.events.push(Event::Disconnected);
+        }
+        (self.observing, self.observation) = Default::default();
+    }
+
+    async fn follow(&mut self, orders: Orders) {
+        self.bury();
+        self.daemons
+            .retain(|daemon, _| orders.plan.texts.contains_key(daemon));
+        for &daemon in orders.plan.texts.keys() {
+            self.start_if_due(daemon, &orders.plan).await;
+            if let Err(error) = self.reconfigure(daemon, &orders.plan).await {
+                tracing::warn!(%error, "{daemon} is started again with its new configuration");
+                self.end(daemon);
+            }
+        }
+        if orders.down != self.down && self.twins.cut(&orders.down).await.is_ok() {
+            self.down.clone_from(&orders.down);
+        }
+        let now = self.clock.now();
+        if self.observing.is_empty() && now >= self.observe_at {
+            self.observe_at = now
+                + if orders.converging.is_empty() {
+                    CALM
+                } else {
+                    EAGER
+                };
+            let home = self.home.clone();
+            self.observing.spawn(async move {
+                Observation::make(&home, &orders.plan, &orders.converging).await
+            });
+        }
+    }
+
+    async fn start_if_due(&mut self, daemon: Daemon, plan: &Plan) {
+        let now = self.clock.now();
+        let has_zebra = self
+            .daemons
+            .get(&Daemon::Zebra)
+            .is_some_and(|it| it.state.running.is_some());
+        let supervised = self.daemons.entry(daemon).or_default();
+        let Some(text) = plan.texts.get(&daemon).filter(|_| supervised.is_due(now)) else {
+            return;
+        };
+        // Who finds no zebra tries again only after seconds.
+        let socket = self.home.join("zserv.api");
+        if daemon == Daemon::Zebra {
+            let _there_or_not = std::fs::remove_file(socket);
+        } else if !(has_zebra && socket.exists()) {
+            return;
+        }
+        let place = (&self.namespace, self.programs.as_path());
+        supervised.start(place, (daemon, text), now).await;
+    }
+
+    /// Tells a daemon that runs what has changed, so that its sessions go on.
+    async fn reconfigure(&mut self, daemon: Daemon, plan: &Plan) -> Result<(), VtyError> {
+        let Some((supervised, new)) = self.daemons.get_mut(&daemon).zip(plan.texts.get(&daemon))
+        else {
+            return Ok(());
+        };
+        let running = supervised.state.running;
+        let is_young = running.is_some_and(|(_, since)| self.clock.now() < since + START);
+        let Some(old) = supervised.text().filter(|old| *old != new) else {
+            return Ok(());
+        };
+        match Vty::open(&self.home, daemon).await {
+            Ok(mut vty) => vty.configure(&changes(old, new)).await?,
+            Err(_) if is_young => return Ok(()),
+            Err(error) => return Err(error),
+        }
+        old.clone_from(new);
+        Ok(())
+    }
+
+    fn status(&self) -> Status {
+        let daemons = self.daemons.iter();
+        Status {
+            daemons: daemons
+                .map(|(daemon, it)| (*daemon, it.state.clone()))
+                .collect(),
+            observation: self.observation.clone(),
+        }
+    }
+}

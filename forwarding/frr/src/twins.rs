@@ -1,0 +1,102 @@
+//! The devices by which FRR knows the network-interfaces: a veth pair for each, with the addresses at one end and the data plane
+//! at the other. While the interface has no link, that other end is down.
+
+use std::collections::BTreeSet;
+use std::io;
+
+use nix::net::if_::if_nametoindex;
+use rtnetlink::{Handle, LinkUnspec, LinkVeth};
+use tokio::task::JoinSet;
+use types::{Giid, MacAddr};
+
+use crate::namespace::{Namespace, NamespaceError, during};
+use crate::plan::{Twin, device};
+
+/// The first device of every namespace.
+const LOOPBACK: u32 = 1;
+
+/// The indexes of a twin's devices.
+#[derive(Clone, Copy, Debug)]
+pub struct Ends {
+    /// The interface.
+    pub giid: Giid,
+    /// The end that FRR speaks by.
+    pub(crate) inner: u32,
+    /// The data plane's.
+    pub outer: u32,
+}
+
+/// All of them.
+pub(crate) struct Twins {
+    pub(crate) ends: Vec<Ends>,
+    netlink: Handle,
+    _connection: JoinSet<()>,
+}
+
+impl Twins {
+    pub(crate) async fn make(
+        namespace: &Namespace,
+        twins: &[Twin],
+    ) -> Result<Self, NamespaceError> {
+        let opened = namespace.run(rtnetlink::new_connection).await;
+        let (socket, netlink, _) = opened.map_err(during("open a netlink socket"))?;
+        let mut connection = JoinSet::new();
+        connection.spawn(socket);
+        let mut all = Self {
+            ends: Vec::new(),
+            netlink,
+            _connection: connection,
+        };
+        all.set(LOOPBACK, true)
+            .await
+            .map_err(during("set FRR's loopback up"))?;
+        for twin in twins {
+            let made = all.add(namespace, twin).await;
+            all.ends
+                .push(made.map_err(during("make a veth pair for FRR"))?);
+        }
+        Ok(all)
+    }
+
+    async fn add(&self, namespace: &Namespace, twin: &Twin) -> io::Result<Ends> {
+        let names = [device(twin.giid), format!("t{}", twin.giid.0)];
+        let pair = LinkVeth::new(&names[0], &names[1]).build();
+        let link = || self.netlink.link();
+        link().add(pair).execute().await.map_err(io::Error::other)?;
+        let indexes = move || Ok((if_nametoindex(&*names[0])?, if_nametoindex(&*names[1])?));
+        let (inner, outer) = namespace.run(indexes).await?;
+        let ours = LinkUnspec::new_with_index(inner).address(MacAddr::TWIN.0.to_vec());
+        let ends = [
+            ours.mtu(twin.mtu.into()).arp(false),
+            LinkUnspec::new_with_index(outer).mtu(u16::MAX.into()),
+        ];
+        for end in ends {
+            let set = link().set(end.up().build()).execute().await;
+            set.map_err(io::Error::other)?;
+        }
+        for address in &twin.addresses {
+            let request = self
+                .netlink
+                .address()
+                .add(inner, address.addr(), address.prefix_len());
+            request.execute().await.map_err(io::Error::other)?;
+        }
+        let giid = twin.giid;
+        Ok(Ends { giid, inner, outer })
+    }
+
+    /// From now on these have no carrier, and all others have.
+    pub(crate) async fn cut(&self, down: &BTreeSet<Giid>) -> io::Result<()> {
+        for ends in &self.ends {
+            self.set(ends.outer, !down.contains(&ends.giid)).await?;
+        }
+        Ok(())
+    }
+
+    async fn set(&self, index: u32, is_up: bool) -> io::Result<()> {
+        let link = LinkUnspec::new_with_index(index);
+        let link = if is_up { link.up() } else { link.down() };
+        let request = self.netlink.link().set(link.build());
+        request.execute().await.map_err(io::Error::other)
+    }
+}

@@ -1,0 +1,90 @@
+//! The daemons' command line, as `vtysh` speaks it: a command and a zero byte; the answer, three zero bytes and a status.
+
+use std::fs::File;
+use std::io;
+use std::os::fd::AsRawFd;
+use std::path::Path;
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::UnixStream;
+
+use crate::daemon::Daemon;
+
+/// For one command. A daemon with a full table may be busy for seconds.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// Bytes of an answer; some kilobytes for each neighbour are asked for.
+const LONGEST: usize = 16 << 20;
+
+/// Why a daemon did not do as it was told.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum VtyError {
+    #[error("it does not answer: {0}")]
+    Silent(#[from] io::Error),
+    #[error("it refuses a command: {0}")]
+    Refused(String),
+    #[error("its answer is not understood: {0}")]
+    Garbled(#[from] serde_json::Error),
+}
+
+/// A connection to one daemon.
+pub(crate) struct Vty(UnixStream);
+
+impl Vty {
+    pub(crate) async fn open(home: &Path, daemon: Daemon) -> Result<Self, VtyError> {
+        // The path of a socket has 107 bytes at most, and that of the folder any number.
+        let folder = File::open(home)?;
+        let path = format!("/proc/self/fd/{}/{daemon}.vty", folder.as_raw_fd());
+        let mut vty = Self(UnixStream::connect(path).await?);
+        vty.tell("enable").await?;
+        Ok(vty)
+    }
+
+    /// What `show WHAT json` prints; `null` if that is nothing.
+    pub(crate) async fn show(&mut self, what: &str) -> Result<Value, VtyError> {
+        match self.tell(&format!("show {what} json")).await?.trim() {
+            "" => Ok(Value::Null),
+            text => Ok(serde_json::from_str(text)?),
+        }
+    }
+
+    /// Changes the configuration; ends at the first line that is refused.
+    pub(crate) async fn configure(&mut self, lines: &[String]) -> Result<(), VtyError> {
+        self.tell("configure terminal").await?;
+        for line in lines {
+            self.tell(line).await?;
+        }
+        self.tell("end").await.map(drop)
+    }
+
+    async fn tell(&mut self, command: &str) -> Result<String, VtyError> {
+        let exchange = tokio::time::timeout(PATIENCE, self.exchange(command)).await;
+        let (answer, status) = exchange.map_err(io::Error::from)??;
+        // 1 is a warning, as of what is so already.
+        if status <= 1 {
+            return Ok(answer);
+        }
+        // An answer may quote the line.
+        let is_secret = command.contains(" password ");
+        Err(VtyError::Refused(if is_secret {
+            "a password".to_owned()
+        } else {
+            format!("'{command}': {}", answer.trim())
+        }))
+    }
+
+    async fn exchange(&mut self, command: &str) -> io::Result<(String, u8)> {
+        self.0.write_all(format!("{command}\0").as_bytes()).await?;
+        let mut answer = Vec::new();
+        loop {
+            if let [text @ .., 0, 0, 0, status] = answer.as_slice() {
+                return Ok((String::from_utf8_lossy(text).into_owned(), *status));
+            }
+            answer.reserve(4096);
+            if answer.len() > LONGEST || self.0.read_buf(&mut answer).await? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+    }
+}

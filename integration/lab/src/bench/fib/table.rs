@@ -1,0 +1,77 @@
+//! A table shaped like the Internet's, within the laboratory's addresses: the same lengths, one byte further down in
+//! `127.0.0.0/8`, and three in `2001:db8::/32`. A tree has a level more for it, and no less.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use ipnet::IpNet;
+use sim::random::Random;
+
+/// Lengths of prefixes on the Internet, each with roughly its share in a thousand.
+const LENGTHS_V4: [(u8, u64); 10] = [
+    (24, 620),
+    (23, 105),
+    (22, 115),
+    (21, 52),
+    (20, 45),
+    (19, 25),
+    (18, 14),
+    (17, 8),
+    (16, 13),
+    (14, 3),
+];
+const LENGTHS_V6: [(u8, u64); 7] = [
+    (48, 500),
+    (46, 50),
+    (44, 110),
+    (40, 110),
+    (36, 50),
+    (32, 150),
+    (29, 30),
+];
+/// IPv6 prefixes lie in so many allocations.
+const ALLOCATIONS: u64 = 30_000;
+
+/// Prefixes of both families in no order, the same in every run.
+pub(super) fn prefixes(v4: usize, v6: usize) -> Vec<IpNet> {
+    let (mut random, mut seen, mut all) = (Random::new(1), BTreeSet::new(), Vec::new());
+    while all.len() < v4 + v6 {
+        let (address, length) = if all.len() < v4 {
+            (
+                address_v4(&mut random),
+                length(&LENGTHS_V4, &mut random) + 8,
+            )
+        } else {
+            (
+                address_v6(&mut random),
+                length(&LENGTHS_V6, &mut random) + 24,
+            )
+        };
+        let prefix = IpNet::new(address, length).map(|prefix| prefix.trunc());
+        all.extend(prefix.ok().filter(|prefix| seen.insert(*prefix)));
+    }
+    all
+}
+
+/// Any address of the table's space.
+pub(super) fn address_v4(random: &mut Random) -> IpAddr {
+    let [a, b, c, ..] = random.next().to_le_bytes();
+    Ipv4Addr::new(127, a, b, c).into()
+}
+
+/// Any address of an allocation.
+pub(super) fn address_v6(random: &mut Random) -> IpAddr {
+    let allocation = Random::new(random.below(ALLOCATIONS)).next() >> 40;
+    let bits = 0x2001_0db8 << 96 | u128::from(allocation) << 72 | u128::from(random.next()) << 8;
+    Ipv6Addr::from_bits(bits).into()
+}
+
+fn length(shares: &[(u8, u64)], random: &mut Random) -> u8 {
+    let mut lot = random.below(shares.iter().map(|(_, share)| share).sum());
+    let drawn = shares.iter().find(|(_, share)| {
+        let is_it = lot < *share;
+        lot = lot.saturating_sub(*share);
+        is_it
+    });
+    drawn.map_or(0, |(length, _)| *length)
+}

@@ -1,0 +1,57 @@
+//! Two routers of one node each, in the places of the pair's nodes. They share nothing but VRRP on both networks: no HA link,
+//! no witness, no session. So nothing is translated, and the server has a route back.
+
+use std::path::Path;
+
+use super::files::{SiteOptions, site};
+use super::pair_witness::{CLIENT, WAN_ADDRESS, net};
+use super::{Groups, PairWitness, Side};
+use crate::cluster::MemberFile;
+use crate::host::{Change, HostError};
+
+/// Gives the server its way to the LAN.
+pub fn route_back(network: &PairWitness) -> Result<(), HostError> {
+    network.server.apply(&[Change::Route {
+        to: net(CLIENT, 24).trunc(),
+        via: WAN_ADDRESS.into(),
+    }])
+}
+
+/// `node.toml` of the router on one `side`, whose directory is `home`: a cluster of its own.
+pub fn bootstrap(side: Side, home: &Path) -> MemberFile {
+    let (name, home) = (side.name(), home.display());
+    let text = format!(
+        "cluster = \"{name}\"\nrouter = \"edge-{name}\"\nnode = \"{name}\"\ninsecure-lab = true\n\
+         data-directory = \"{home}/data\"\napi-socket = \"{home}/tandem.sock\"\nconfiguration = \"{home}/site.conf\"\n\n\
+         [[member]]\nid = 1\nname = \"{name}\"\nkind = \"node\"\naddresses = [\"127.0.0.1:7400\"]\n"
+    );
+    MemberFile {
+        name: "node.toml",
+        text,
+    }
+}
+
+/// Both files of that router. TCP that it meets in mid-flow is treated as `enforcement` says.
+pub fn files(side: Side, home: &Path, options: SiteOptions, enforcement: &str) -> Vec<MemberFile> {
+    let authority = "config authority";
+    let policy = format!(
+        "{authority} service-policy adopted transport-state-enforcement {enforcement}\n\
+         {authority} service internet source-nat disabled\n\
+         {authority} service internet service-policy adopted\n\
+         {authority} service internet6 service-policy adopted\n"
+    );
+    let router = format!("edge-{}", side.name());
+    let text = site(
+        &router,
+        &[side],
+        SiteOptions {
+            groups: Groups::One,
+            ..options
+        },
+    ) + &policy;
+    let configuration = MemberFile {
+        name: "site.conf",
+        text,
+    };
+    vec![bootstrap(side, home), configuration]
+}

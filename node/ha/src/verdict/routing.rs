@@ -1,0 +1,72 @@
+//! What a node's routing may lack, and whether the role may move all the same.
+
+use core::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// One such thing.
+#[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
+pub enum RoutingLack {
+    /// The program at this path.
+    Program(String),
+    /// A place to run FRR, for this reason.
+    Namespace(String),
+    /// A daemon that runs, and has done so for a while: its name, and what became of the last one.
+    Daemon(String),
+    /// Convergence of a protocol, which waits for this.
+    Convergence {
+        /// Its name.
+        protocol: String,
+        /// In words.
+        awaited: String,
+    },
+    /// A copy of its routes in the cluster.
+    Copy,
+}
+
+impl RoutingLack {
+    /// What to do about it.
+    pub const fn next_step(&self) -> &'static str {
+        match self {
+            Self::Program(_) => {
+                "install the package frr ('apt-get install frr'), or correct frr-directory in node.toml; connected and static \
+                 routes work without it"
+            }
+            Self::Namespace(_) => {
+                "run the node as root, with the right to make namespaces; it tries again by itself"
+            }
+            Self::Daemon(_) => {
+                "it is started again by itself; its last words are in the node's log"
+            }
+            Self::Convergence { .. } => {
+                "wait, or see 'tandem show routing convergence' there: neighbors may forget this router's routes if it \
+                 restarts again meanwhile"
+            }
+            Self::Copy => {
+                "see 'tandem show cluster': after a takeover now, packets would follow older routes at first"
+            }
+        }
+    }
+
+    /// Whether the other node may do better, so that this is no reason to keep the role here.
+    pub(super) const fn is_local(&self) -> bool {
+        match self {
+            Self::Program(_) | Self::Namespace(_) | Self::Daemon(_) => true,
+            Self::Convergence { .. } | Self::Copy => false,
+        }
+    }
+}
+
+impl fmt::Display for RoutingLack {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Program(path) => write!(f, "FRR is not installed: there is no {path}"),
+            Self::Namespace(why) => write!(f, "FRR cannot run: {why}"),
+            Self::Daemon(what) => f.write_str(what),
+            Self::Convergence { protocol, awaited } => {
+                write!(f, "{protocol} has not converged: it waits for {awaited}")
+            }
+            Self::Copy => f.write_str("the cluster's copy of its learnt routes is seconds behind"),
+        }
+    }
+}

@@ -1,0 +1,287 @@
+//! The routing actor: runs the routing stack while that is this node's to do, and holds a copy of the other node's routes
+//! while it is not.
+//!
+//! ```text
+//!  here:       FRR ──► Rib ──learnt──┬──► overlay ──► data plane
+//!                                    └──► state group
+//!  elsewhere:  state group ──learnt─────► overlay ──► data plane
+//! ```
+//! At a takeover the data plane has the routes already, and goes on with the same. The actor has a thread of its own: a full
+//! table keeps it busy for seconds.
+
+pub(crate) mod film;
+mod here;
+mod replica;
+mod view;
+
+use std::collections::{BTreeSet, VecDeque};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::routing::{DependentRoute, Event};
+use config::valid::Placement;
+use fib::Fib;
+use forwarding::Routing;
+use raft::StateGroup;
+use runtime::{Clock, Mailbox, Outlet, Shutdown};
+use tokio::sync::watch;
+use types::{GroupId, Instant};
+use vrrp::Standing;
+
+use crate::plan::{self, routes::Intent};
+use crate::roles::Roles;
+use crate::running::Running;
+use crate::site::Site;
+use here::Here;
+pub(crate) use view::{StackView, Swept, View};
+
+/// Between two looks at the role, at tracked gateways and at the agreed routes; and when none of them counts.
+const LOOK: Duration = Duration::from_millis(20);
+const IDLE: Duration = Duration::from_secs(1);
+/// Between two versions for the data plane: each costs a copy of the nodes that change after it.
+const VERSIONS: Duration = Duration::from_millis(10);
+/// Sweeps that are remembered.
+const SWEEPS: usize = 20;
+
+/// What the actor works with.
+pub(crate) struct Surroundings {
+    pub(crate) site: Site,
+    pub(crate) clock: Clock,
+    pub(crate) state: StateGroup,
+    pub(crate) data_plane: forwarding::Handle,
+    pub(crate) roles: Roles,
+    /// Where FRR's daemons are.
+    pub(crate) programs: PathBuf,
+    /// Where their sockets are to be.
+    pub(crate) home: PathBuf,
+    /// The routes that the cluster is to have.
+    pub(crate) shared: watch::Sender<Option<Fib>>,
+    pub(crate) view: watch::Sender<View>,
+    pub(crate) film: Outlet<raft_state::Convergence>,
+}
+
+/// The actor.
+pub(crate) struct Router {
+    around: Surroundings,
+    intent: Arc<Intent>,
+    dependent: Vec<DependentRoute>,
+    /// `None` while the stack is not this node's to run.
+    here: Option<Here>,
+    /// What the other node has learnt.
+    copy: Fib,
+    sweeps: VecDeque<Swept>,
+    /// Versions that session processors may still read.
+    retired: Vec<Arc<Routing>>,
+    look_at: Instant,
+}
+
+impl Router {
+    pub(crate) fn new(around: Surroundings) -> Self {
+        Self {
+            around,
+            intent: Arc::default(),
+            dependent: Vec::new(),
+            here: None,
+            copy: Fib::default(),
+            sweeps: VecDeque::new(),
+            retired: Vec::new(),
+            look_at: Instant::START,
+        }
+    }
+
+    /// Until the node stops. Each of `restarts` starts the stack anew.
+    pub(crate) async fn run(
+        mut self,
+        mut running: watch::Receiver<Running>,
+        mut restarts: Mailbox<()>,
+        mut shutdown: Shutdown,
+    ) {
+        running.mark_changed();
+        let (clock, mut looked_at) = (self.around.clock, Instant::START);
+        loop {
+            // Cancel safe: all only wait, and take nothing unless they win.
+            tokio::select! {
+                biased;
+                () = shutdown.requested() => return,
+                Ok(()) = running.changed() => {
+                    let running = running.borrow_and_update().clone();
+                    self.configure(&running);
+                    self.look_at = clock.now();
+                }
+                Some(()) = restarts.next() => {
+                    let here = self.here.iter_mut();
+                    here.for_each(|here| here.stop(clock.now()));
+                }
+                () = clock.wait_until(Some(self.look_at)) => {}
+                event = next(self.here.as_mut()) => {
+                    self.handle(event);
+                    self.look_at = self.look_at.min(looked_at + VERSIONS);
+                }
+            }
+            if clock.now() >= self.look_at {
+                self.look().await;
+                looked_at = clock.now();
+                let is_idle = self.intent.protocols.is_none() && self.dependent.is_empty();
+                self.look_at = looked_at + if is_idle { IDLE } else { LOOK };
+            }
+        }
+    }
+
+    fn configure(&mut self, running: &Running) {
+        let site = &self.around.site;
+        if let Ok((router, node)) = plan::locate(&running.valid, &site.router, &site.node) {
+            self.intent = Arc::new(Intent::of(router, node));
+        }
+    }
+
+    fn has_role(&self) -> bool {
+        self.around
+            .roles
+            .gates()
+            .of(GroupId::First)
+            .role()
+            .is_some()
+    }
+
+    /// Whether one node learns routes for both.
+    fn is_shared(&self) -> bool {
+        let placement = self.intent.protocols.as_ref().map(|it| it.placement);
+        placement == Some(Placement::Active) && self.around.roles.first().is_some()
+    }
+
+    fn is_placed(&self) -> bool {
+        self.intent.protocols.is_some() && (self.has_role() || !self.is_shared())
+    }
+
+    fn handle(&mut self, event: Event) {
+        // What a stack says that has been cut off from its neighbours is nobody's.
+        let (is_placed, is_shared) = (self.is_placed(), self.is_shared());
+        let Some(here) = self.here.as_mut().filter(|_| is_placed) else {
+            return;
+        };
+        for swept in here.handle(event, &self.intent, self.around.clock) {
+            let is_first = here.has_swept.insert(swept.sweep.origin);
+            let role = self.around.roles.first().filter(|_| is_shared && is_first);
+            if let Some(record) = role.and_then(|role| film::of(&swept, role)) {
+                let _logged_anyway = self.around.film.offer(record);
+            }
+            self.sweeps.push_back(swept);
+        }
+        let surplus = self.sweeps.len().saturating_sub(SWEEPS);
+        self.sweeps.drain(..surplus);
+    }
+
+    async fn look(&mut self) {
+        self.track();
+        self.place();
+        self.publish();
+        let stands_by = !self.has_role();
+        if let Some(here) = &mut self.here {
+            here.follow(&self.around, (&self.intent, &self.dependent), stands_by)
+                .await;
+        }
+    }
+
+    fn track(&mut self) {
+        let statuses = self.around.roles.statuses();
+        let neighbors = statuses.iter().flat_map(|status| &status.neighbors);
+        let lost = neighbors.filter(|neighbor| neighbor.standing != Standing::Reached);
+        let lost: BTreeSet<_> = lost.map(|neighbor| neighbor.address).collect();
+        let routes = self.intent.dependent.iter();
+        let routes = routes.map(|&(route, is_tracked)| DependentRoute {
+            is_lost: is_tracked && lost.contains(&route.gateway),
+            ..route
+        });
+        self.dependent = routes.collect();
+    }
+
+    fn place(&mut self) {
+        let intent = Arc::clone(&self.intent);
+        let Some(protocols) = intent.protocols.as_ref().filter(|_| self.is_placed()) else {
+            if let Some(here) = self.here.take() {
+                tracing::info!("the routing stack is not this node's to run any more");
+                self.copy = here.rib.learnt().clone();
+            }
+            let agreed = self.around.state.routes();
+            if !self.is_shared() {
+                self.copy = Fib::default();
+            } else if agreed.was_whole {
+                self.copy = agreed.fib;
+            }
+            return;
+        };
+        let is_new = self.here.is_none();
+        let here = self.here.get_or_insert_default();
+        let configured = here.configure(protocols);
+        self.handle(configured.unwrap_or(Event::Tick));
+        if is_new {
+            let copy = std::mem::take(&mut self.copy);
+            tracing::info!(held = copy.len(), "the routing stack starts here");
+            self.inherit(&copy);
+        }
+        // A node that has only just started may have the role before it has heard what the other one had learnt.
+        let (is_shared, around) = (self.is_shared(), &self.around);
+        let here = self.here.as_mut().filter(|_| is_shared);
+        if let Some(agreed) = here.and_then(|here| here.replica.hear(around)) {
+            self.inherit(&agreed);
+        }
+    }
+
+    /// But for routes by interfaces that only the other node has.
+    fn inherit(&mut self, routes: &Fib) {
+        let (foreign, mut usable) = (&self.intent.foreign, routes.clone());
+        if !foreign.is_empty() {
+            for route in routes.iter() {
+                let hops = route.path.target().hops();
+                if !hops.is_empty() && hops.iter().all(|hop| foreign.contains(&hop.interface)) {
+                    usable.set(route.prefix, None);
+                }
+            }
+        }
+        self.handle(Event::Inherited(usable));
+    }
+
+    fn publish(&mut self) {
+        let (is_shared, has_role) = (self.is_shared(), self.has_role());
+        let learnt = self
+            .here
+            .as_ref()
+            .map_or(&self.copy, |here| here.rib.learnt());
+        let learnt = learnt.clone();
+        let shared = match &mut self.here {
+            Some(here) if is_shared => here.replica.offer(&learnt, &self.around),
+            // Or they would be held as stale if the protocols came back next year.
+            Some(_) | None if !is_shared && has_role => {
+                (!self.around.state.routes().fib.is_empty()).then(Fib::default)
+            }
+            Some(_) | None => None,
+        };
+        self.around.shared.send_if_modified(|before| {
+            let is_news = before.as_ref().map(Fib::checksum) != shared.as_ref().map(Fib::checksum);
+            *before = shared;
+            is_news
+        });
+        let mut view = View::of(self, learnt);
+        let before = self.around.view.borrow().routing.clone();
+        if (before.fib.checksum(), &before.speaker)
+            == (view.routing.fib.checksum(), &view.routing.speaker)
+        {
+            view.routing = before;
+        } else {
+            self.retired
+                .push(self.around.data_plane.route(view.routing.clone()));
+        }
+        self.retired
+            .retain(|version| Arc::strong_count(version) > 1);
+        self.around.view.send_replace(view);
+    }
+}
+
+/// Cancel safe.
+async fn next(here: Option<&mut Here>) -> Event {
+    match here {
+        Some(here) => here.next().await,
+        None => std::future::pending().await,
+    }
+}

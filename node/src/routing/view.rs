@@ -1,0 +1,130 @@
+//! What the routing actor shows of itself: to the data plane, to the watchman and to operators.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fib::{Fib, Origin};
+use forwarding::Routing;
+use ha::verdict::RoutingLack;
+use routing::{Computed, Convergence, DependentRoute, Sweep, Unresolved};
+use types::Instant;
+
+use super::Router;
+use super::here::Here;
+use crate::plan::routes::Intent;
+
+/// A daemon that has ended counts as well again when the next one has run for so long.
+const RECOVERED: Duration = Duration::from_secs(5);
+
+/// One moment. A clone is cheap.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct View {
+    pub(crate) intent: Arc<Intent>,
+    pub(crate) dependent: Vec<DependentRoute>,
+    /// Those of them that lead nowhere.
+    pub(crate) unresolved: Vec<Unresolved>,
+    /// By this node or by the other one.
+    pub(crate) learnt: Fib,
+    /// What the data plane has.
+    pub(crate) routing: Routing,
+    /// `None` while the stack is not this node's to run.
+    pub(crate) stack: Option<StackView>,
+    pub(crate) sweeps: Vec<Swept>,
+    pub(crate) lacks: Vec<RoutingLack>,
+}
+
+/// The stack and its RIB.
+#[derive(Clone, Debug)]
+pub(crate) struct StackView {
+    pub(crate) is_connected: bool,
+    pub(crate) stale: Fib,
+    /// How many routes zebra has selected.
+    pub(crate) selected: BTreeMap<Origin, usize>,
+    pub(crate) protocols: BTreeMap<Origin, Convergence>,
+    pub(crate) status: frr::Status,
+}
+
+/// A sweep as it is remembered.
+#[derive(Clone, Debug)]
+pub(crate) struct Swept {
+    pub(crate) unix_ms: u64,
+    pub(crate) sweep: Sweep,
+    /// BGP neighbours that did not keep our routes meanwhile, each with the milliseconds until it was sent them again.
+    pub(crate) away_ms: Vec<(IpAddr, u64)>,
+}
+
+impl View {
+    pub(super) fn of(router: &Router, learnt: Fib) -> Self {
+        let (intent, here) = (&router.intent, router.here.as_ref());
+        let before = router.around.view.borrow().clone();
+        let is_as_before = Arc::ptr_eq(&before.intent, intent)
+            && before.learnt.checksum() == learnt.checksum()
+            && before.dependent == router.dependent;
+        let moment = if is_as_before {
+            Computed {
+                fib: before.routing.fib,
+                unresolved: before.unresolved,
+            }
+        } else {
+            routing::overlay(&intent.configured.fib, &learnt, &router.dependent)
+        };
+        let stack = here.map(|here| StackView {
+            is_connected: here.rib.is_connected(),
+            stale: here.rib.stale().clone(),
+            selected: Origin::ALL
+                .map(|origin| (origin, here.rib.len_of(origin)))
+                .into(),
+            protocols: here.rib.protocols().clone(),
+            status: here.status(),
+        });
+        let needed = intent.protocols.iter().flat_map(frr::Daemon::needed_for);
+        let now = router.around.clock.now();
+        let lacks = match frr::missing(&router.around.programs, needed) {
+            Some(program) => vec![RoutingLack::Program(program.display().to_string())],
+            None => here
+                .zip(stack.as_ref())
+                .map(|(here, stack)| stack.lacks(here, now))
+                .unwrap_or_default(),
+        };
+        Self {
+            intent: Arc::clone(intent),
+            dependent: router.dependent.clone(),
+            unresolved: moment.unresolved,
+            learnt,
+            routing: Routing {
+                fib: moment.fib,
+                speaker: here.and_then(Here::speaker),
+            },
+            stack,
+            sweeps: router.sweeps.iter().cloned().collect(),
+            lacks,
+        }
+    }
+}
+
+impl StackView {
+    fn lacks(&self, here: &Here, now: Instant) -> Vec<RoutingLack> {
+        if let Some((why, _)) = &here.failure {
+            return vec![RoutingLack::Namespace(why.clone())];
+        }
+        let daemons = self.status.daemons.iter().filter_map(|(daemon, state)| {
+            let (_, why) = state.last_failure.as_ref()?;
+            let is_well = state
+                .running
+                .is_some_and(|(_, since)| now.saturating_since(since) > RECOVERED);
+            (!is_well).then(|| RoutingLack::Daemon(format!("{daemon} {why}")))
+        });
+        let holding = self
+            .protocols
+            .iter()
+            .filter(|(_, it)| it.holds_since().is_some());
+        let protocols = holding.map(|(origin, protocol)| RoutingLack::Convergence {
+            protocol: origin.as_str().to_owned(),
+            awaited: protocol.awaited().join(" and "),
+        });
+        let copy = here.replica.is_behind(now).then_some(RoutingLack::Copy);
+        daemons.chain(protocols).chain(copy).collect()
+    }
+}

@@ -1,0 +1,51 @@
+//! The routing actor, and the task that tells the cluster what it has learnt.
+
+use anyhow::Context as _;
+use runtime::mailbox::mailbox;
+use runtime::{Outlet, Subsystem};
+use tokio::sync::watch;
+
+use super::Parts;
+use crate::routing::{Router, Surroundings, View, film};
+use crate::running::Running;
+
+/// Gives what the actor shows of itself, and the way to have it start the stack anew: one order waits, and a second one would
+/// add nothing.
+pub(super) fn start(
+    parts: &Parts,
+    running: watch::Receiver<Running>,
+    subsystem: &mut Subsystem,
+) -> anyhow::Result<(watch::Receiver<View>, Outlet<()>)> {
+    let (shared, wanted) = watch::channel(None);
+    let (view, shown) = watch::channel(View::default());
+    let (restart, restarts) = mailbox(1);
+    let (film, records) = mailbox(film::BOUND);
+    let router = Router::new(Surroundings {
+        site: parts.site.clone(),
+        clock: parts.clock,
+        state: parts.cluster.state.clone(),
+        data_plane: parts.data_plane.clone(),
+        roles: parts.roles.clone(),
+        programs: parts.frr_directory.clone(),
+        home: parts.data_directory.join("frr"),
+        shared,
+        view,
+        film,
+    });
+    let runtime = tokio::runtime::Handle::current();
+    let route = move |shutdown| runtime.block_on(router.run(running, restarts, shutdown));
+    let started = subsystem.spawn_thread("routing", route);
+    started.context("the routing actor cannot be started")?;
+    let sharing = parts.cluster.state.clone().share_routes(wanted);
+    let recording = film::record(records, parts.cluster.control.clone(), parts.clock);
+    let mut shutdown = subsystem.shutdown();
+    subsystem.spawn("routes", async move {
+        // Cancel safe: whoever learns routes next compares again.
+        tokio::select! {
+            () = sharing => {}
+            () = recording => {}
+            () = shutdown.requested() => {}
+        }
+    });
+    Ok((shown, restart))
+}

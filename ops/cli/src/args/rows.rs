@@ -1,0 +1,43 @@
+//! The value of `--rows`.
+
+use std::str::FromStr;
+
+/// How many rows of a table to print.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Rows {
+    /// Every row.
+    All,
+    /// At most so many, at least one.
+    At(u32),
+}
+
+impl Rows {
+    /// As the API says it: 0 means no limit of the client's own.
+    pub(crate) const fn limit(self) -> u32 {
+        match self {
+            Self::All => 0,
+            Self::At(count) => count,
+        }
+    }
+}
+
+impl FromStr for Rows {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text.parse() {
+            _ if text == "all" => Ok(Self::All),
+            Ok(count) if count > 0 => Ok(Self::At(count)),
+            Ok(_) | Err(_) => Err("give a number from 1, or 'all'".to_owned()),
+        }
+    }
+}
+
+impl core::fmt::Display for Rows {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        match self {
+            Self::All => f.write_str("all"),
+            Self::At(count) => count.fmt(f),
+        }
+    }
+}

@@ -1,0 +1,227 @@
+//! `authority router routing routing-protocol bgp` (RFC 4271, RFC 4724).
+
+use super::policy::{LOCAL_PREFERENCE, MED, PREFIX, PREPEND};
+use super::routing::REDISTRIBUTE;
+use super::{Branch, Disturbs, Item, Kind, Leaf};
+use crate::keyword::words;
+use crate::valid::RestartMode;
+
+/// Key of a routing protocol.
+pub static PROTOCOL: Leaf =
+    Leaf::new("type", Kind::Only("bgp"), "The protocol.").disturbs(Disturbs::Flow);
+
+/// Who we are.
+pub static LOCAL_AS: Leaf = Leaf::new(
+    "local-as",
+    Kind::number(1, 4_294_967_294),
+    "The number of this autonomous system.",
+)
+.required()
+.disturbs(Disturbs::Flow);
+
+/// Equal-cost multipath.
+pub static MAXIMUM_PATHS: Leaf = Leaf::new(
+    "maximum-paths",
+    Kind::number(1, 64),
+    "Sessions are spread over so many equal paths, by their link bandwidth if all name one.",
+)
+.default("1")
+.disturbs(Disturbs::Flow);
+
+/// RFC 4271 §10.
+pub static HOLD_TIME: Leaf = Leaf::new(
+    "hold-time",
+    Kind::number(3, 65_535),
+    "A neighbor that says nothing for so long is gone; it is told something three times as often.",
+)
+.default("90")
+.unit("s")
+.disturbs(Disturbs::Flow);
+
+/// RFC 4271 §10.
+pub static CONNECT_RETRY: Leaf = Leaf::new(
+    "connect-retry",
+    Kind::number(1, 65_535),
+    "Time between two attempts to connect. After a takeover most neighbors refuse the first one.",
+)
+.default("2")
+.unit("s")
+.disturbs(Disturbs::Flow);
+
+/// How patient BGP is.
+pub static TIMERS: Branch = Branch {
+    name: "timers",
+    keys: &[],
+    items: &[Item::Leaf(&HOLD_TIME), Item::Leaf(&CONNECT_RETRY)],
+    since: "0.1",
+    help: "Timers of all neighbors.",
+};
+
+/// RFC 4724 §4.
+pub static RESTART_MODE: Leaf = Leaf::new("mode", Kind::Choice(words::<RestartMode>), "Whether the routes of a neighbor that restarts are kept (helper), and neighbors are asked to keep ours as well \
+     (enabled), which a takeover without loss needs.").default("helper").disturbs(Disturbs::Flow);
+
+/// RFC 4724 §3.
+pub static RESTART_TIME: Leaf = Leaf::new(
+    "restart-time",
+    Kind::number(1, 4_095),
+    "How long neighbors are asked to wait for this router.",
+)
+.default("120")
+.unit("s")
+.disturbs(Disturbs::Flow);
+
+/// RFC 4724 §4.2.
+pub static STALE_ROUTES_TIME: Leaf = Leaf::new(
+    "stale-routes-time",
+    Kind::number(1, 4_095),
+    "How long the routes of a neighbor that is back are kept without its End-of-RIB.",
+)
+.default("360")
+.unit("s")
+.disturbs(Disturbs::Flow);
+
+/// Graceful restart.
+pub static GRACEFUL_RESTART: Branch = Branch {
+    name: "graceful-restart",
+    keys: &[],
+    items: &[
+        Item::Leaf(&RESTART_MODE),
+        Item::Leaf(&RESTART_TIME),
+        Item::Leaf(&STALE_ROUTES_TIME),
+    ],
+    since: "0.1",
+    help: "Packets go on while BGP begins anew (RFC 4724).",
+};
+
+/// A prefix of our own.
+pub static NETWORK: Branch = Branch {
+    name: "network",
+    keys: &[&PREFIX],
+    items: &[],
+    since: "0.1",
+    help: "Announce this prefix, whether a route leads there or not.",
+};
+
+/// Attributes by role.
+pub static STANDBY: Branch = Branch {
+    name: "standby",
+    keys: &[],
+    items: &[
+        Item::Leaf(&LOCAL_PREFERENCE),
+        Item::Leaf(&MED),
+        Item::Leaf(&PREPEND),
+    ],
+    since: "0.1",
+    help: "Attributes of all that a node announces while it is not active: with ha routing prefer both, and on each of two routers.",
+};
+
+/// Key of a neighbour.
+pub static NEIGHBOR_ADDRESS: Leaf = Leaf::new("neighbor-address", Kind::Address, "The neighbor; routes of its IP version are exchanged with it. No other host can speak BGP with this router.").disturbs(Disturbs::Flow);
+
+/// Who it is.
+pub static NEIGHBOR_AS: Leaf = Leaf::new(
+    "neighbor-as",
+    Kind::number(1, 4_294_967_294),
+    "The number of its autonomous system.",
+)
+.required()
+.disturbs(Disturbs::Flow);
+
+/// A neighbour that rests.
+pub static SHUTDOWN: Leaf = Leaf::new("shutdown", Kind::Flag, "No session with it for now.")
+    .default("false")
+    .disturbs(Disturbs::Flow);
+
+/// RFC 2385.
+pub static PASSWORD: Leaf = Leaf::new(
+    "auth-password",
+    Kind::Password,
+    "Signs the connection (TCP MD5, RFC 2385). Whoever may read the configuration reads it.",
+)
+.disturbs(Disturbs::Flow);
+
+/// A neighbour behind others.
+pub static MULTIHOP: Leaf = Leaf::new(
+    "multihop-ttl",
+    Kind::number(2, 255),
+    "It is not on a connected subnet, but so many hops away at most.",
+)
+.disturbs(Disturbs::Flow);
+
+/// RFC 4486 §4.
+pub static MAXIMUM_PREFIXES: Leaf = Leaf::new(
+    "maximum-prefixes",
+    Kind::number(1, 4_294_967_295),
+    "The session ends when it announces more.",
+)
+.disturbs(Disturbs::Flow);
+
+/// What is taken.
+pub static INBOUND_POLICY: Leaf = Leaf::new(
+    "inbound-policy",
+    Kind::Reference("policy"),
+    "Which of its routes are taken; left out, all.",
+)
+.disturbs(Disturbs::Flow);
+
+/// What is given.
+pub static OUTBOUND_POLICY: Leaf = Leaf::new("outbound-policy", Kind::Reference("policy"), "Which routes it is given; left out, those of this autonomous system, so that the site carries nobody else's traffic.").disturbs(Disturbs::Flow);
+
+/// RFC 5880 §6.8.2.
+pub static BFD_INTERVAL: Leaf = Leaf::new(
+    "interval",
+    Kind::number(50, 60_000),
+    "Time between two packets, in both directions.",
+)
+.default("1000")
+.unit("ms")
+.disturbs(Disturbs::Flow);
+
+/// RFC 5880 §6.8.4.
+pub static BFD_MULTIPLIER: Leaf = Leaf::new("multiplier", Kind::number(2, 255), "Packets that may be missed in a row. Together they have to outlast a takeover and the start of FRR.").default("8").disturbs(Disturbs::Flow);
+
+/// BFD for a BGP session.
+pub static BFD: Branch = Branch {
+    name: "bfd",
+    keys: &[],
+    items: &[Item::Leaf(&BFD_INTERVAL), Item::Leaf(&BFD_MULTIPLIER)],
+    since: "0.1",
+    help: "The session ends as soon as Bidirectional Forwarding Detection (RFC 5880) misses the neighbor.",
+};
+
+/// A neighbour.
+pub static NEIGHBOR: Branch = Branch {
+    name: "neighbor",
+    keys: &[&NEIGHBOR_ADDRESS],
+    items: &[
+        Item::Leaf(&NEIGHBOR_AS),
+        Item::Leaf(&SHUTDOWN),
+        Item::Leaf(&PASSWORD),
+        Item::Leaf(&MULTIHOP),
+        Item::Leaf(&MAXIMUM_PREFIXES),
+        Item::Leaf(&INBOUND_POLICY),
+        Item::Leaf(&OUTBOUND_POLICY),
+        Item::Branch(&BFD),
+    ],
+    since: "0.1",
+    help: "A router that BGP is spoken with.",
+};
+
+/// BGP.
+pub static BGP: Branch = Branch {
+    name: "routing-protocol",
+    keys: &[&PROTOCOL],
+    items: &[
+        Item::Leaf(&LOCAL_AS),
+        Item::Leaf(&MAXIMUM_PATHS),
+        Item::Branch(&TIMERS),
+        Item::Branch(&GRACEFUL_RESTART),
+        Item::Branch(&NETWORK),
+        Item::Branch(&REDISTRIBUTE),
+        Item::Branch(&STANDBY),
+        Item::Branch(&NEIGHBOR),
+    ],
+    since: "0.1",
+    help: "The Border Gateway Protocol (RFC 4271), for IPv4 and IPv6.",
+};

@@ -1,0 +1,126 @@
+//! `authority router routing ospf` (RFC 2328, RFC 5340).
+
+use super::router::HOP_INTERFACE;
+use super::routing::{HOP_INTERFACE_NODE, REDISTRIBUTE};
+use super::{Branch, Disturbs, Item, Kind, Leaf};
+use crate::keyword::words;
+use crate::valid::{NetworkType, OspfVersion};
+
+/// Key of an instance.
+pub static VERSION: Leaf = Leaf::new(
+    "version",
+    Kind::Choice(words::<OspfVersion>),
+    "For IPv4 (ospfv2) or for IPv6 (ospfv3).",
+)
+.disturbs(Disturbs::Flow);
+
+/// This router is the way out.
+pub static ADVERTISE_DEFAULT: Leaf = Leaf::new(
+    "advertise-default",
+    Kind::Flag,
+    "Announce a default route, whether this router has one or not.",
+)
+.default("false")
+.disturbs(Disturbs::Flow);
+
+/// Key of an area.
+pub static AREA_ID: Leaf = Leaf::new(
+    "id",
+    Kind::Address,
+    "The area, written as an IPv4 address; the backbone is 0.0.0.0.",
+)
+.disturbs(Disturbs::Flow);
+
+/// RFC 2328 §9.
+pub static COST: Leaf = Leaf::new(
+    "cost",
+    Kind::number(1, 65_535),
+    "What it costs to leave by it.",
+)
+.default("10")
+.disturbs(Disturbs::Flow);
+
+/// RFC 2328 §9.
+pub static HELLO_INTERVAL: Leaf = Leaf::new(
+    "hello-interval",
+    Kind::number(1, 65_535),
+    "Time between two hellos; the same for all routers on the link.",
+)
+.default("10")
+.unit("s")
+.disturbs(Disturbs::Flow);
+
+/// RFC 2328 §9.
+pub static DEAD_INTERVAL: Leaf = Leaf::new(
+    "dead-interval",
+    Kind::number(2, 65_535),
+    "A neighbor without a hello for so long is gone; the same for all routers on the link.",
+)
+.default("40")
+.unit("s")
+.disturbs(Disturbs::Flow);
+
+/// RFC 2328 §9.
+pub static PRIORITY: Leaf = Leaf::new(
+    "priority",
+    Kind::number(0, 255),
+    "In the election of the designated router; with 0 this one never is.",
+)
+.default("1")
+.disturbs(Disturbs::Flow);
+
+/// RFC 2328 §1.2.
+pub static NETWORK_TYPE: Leaf = Leaf::new(
+    "network-type",
+    Kind::Choice(words::<NetworkType>),
+    "Whether there may be several other routers on the link, or one.",
+)
+.default("broadcast")
+.disturbs(Disturbs::Flow);
+
+/// A link without other routers.
+pub static PASSIVE: Leaf = Leaf::new(
+    "passive",
+    Kind::Flag,
+    "Its subnets are announced, and OSPF is not spoken there.",
+)
+.default("false")
+.disturbs(Disturbs::Flow);
+
+/// An interface that OSPF knows.
+pub static INTERFACE: Branch = Branch {
+    name: "interface",
+    keys: &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
+    items: &[
+        Item::Leaf(&COST),
+        Item::Leaf(&HELLO_INTERVAL),
+        Item::Leaf(&DEAD_INTERVAL),
+        Item::Leaf(&PRIORITY),
+        Item::Leaf(&NETWORK_TYPE),
+        Item::Leaf(&PASSIVE),
+    ],
+    since: "0.1",
+    help: "A network-interface in the area; of a shared one, name either half.",
+};
+
+/// An area.
+pub static AREA: Branch = Branch {
+    name: "area",
+    keys: &[&AREA_ID],
+    items: &[Item::Branch(&INTERFACE)],
+    since: "0.1",
+    help: "Interfaces whose routers share one map.",
+};
+
+/// OSPF.
+pub static OSPF: Branch = Branch {
+    name: "ospf",
+    keys: &[&VERSION],
+    items: &[
+        Item::Leaf(&ADVERTISE_DEFAULT),
+        Item::Branch(&REDISTRIBUTE),
+        Item::Branch(&AREA),
+    ],
+    since: "0.1",
+    help: "Open Shortest Path First (RFC 2328, RFC 5340).",
+};

@@ -1,0 +1,143 @@
+//! `authority router routing`: routes by hand, what the protocols have in common, and where they are spoken (ssr-model.md
+//! section 4.8).
+
+use super::bgp::BGP;
+use super::ospf::OSPF;
+use super::policy::POLICY;
+use super::router::HOP_INTERFACE;
+use super::{Branch, Disturbs, Item, Kind, Leaf};
+use crate::keyword::words;
+use crate::valid::{Placement, RouteSource};
+
+/// Key of a static route: the destination.
+pub static DESTINATION_PREFIX: Leaf =
+    Leaf::new("destination-prefix", Kind::Prefix, "Where the packets go.").disturbs(Disturbs::Flow);
+
+/// Key of a static route: the distance.
+pub static DISTANCE: Leaf = Leaf::new(
+    "distance",
+    Kind::number(1, 255),
+    "Administrative distance; of several routes to one prefix the lowest wins.",
+)
+.disturbs(Disturbs::Flow);
+
+/// The neighbour of a static route.
+pub static STATIC_NEXT_HOP: Leaf = Leaf::new(
+    "next-hop",
+    Kind::Address,
+    "The neighbour that gets the packets; it must be in the subnet of an interface, unless the route is recursive.",
+)
+.disturbs(Disturbs::Flow);
+
+/// A static route by way of another one.
+pub static RECURSIVE: Leaf = Leaf::new("recursive", Kind::Flag, "The next-hop is looked up among the other routes, static or learnt, but for the default route; without one there is no \
+     such route.").default("false").disturbs(Disturbs::Flow);
+
+/// A static route that goes with its neighbour.
+pub static TRACKED: Leaf = Leaf::new("tracked", Kind::Flag, "The route holds only while the next-hop answers, as a redundancy-group tracks it: by ARP, ping or BFD.").default("false").disturbs(Disturbs::Flow);
+
+/// A static route that ends here.
+pub static BLACKHOLE: Leaf = Leaf::new("blackhole", Kind::Flag, "Drop the packets and count them.")
+    .default("false")
+    .disturbs(Disturbs::Flow);
+
+/// Key of a next-hop-interface: the node.
+pub static HOP_INTERFACE_NODE: Leaf = Leaf::new(
+    "node",
+    Kind::Reference("node"),
+    "The node that has the network-interface.",
+)
+.disturbs(Disturbs::Flow);
+
+/// A static route onto a link.
+pub static NEXT_HOP_INTERFACE: Branch = Branch {
+    name: "next-hop-interface",
+    keys: &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
+    items: &[],
+    since: "0.1",
+    help: "The destinations are neighbours on this interface's link; one entry for each node.",
+};
+
+/// A route typed by hand.
+pub static STATIC_ROUTE: Branch = Branch {
+    name: "static-route",
+    keys: &[&DESTINATION_PREFIX, &DISTANCE],
+    items: &[
+        Item::Leaf(&STATIC_NEXT_HOP),
+        Item::Leaf(&RECURSIVE),
+        Item::Leaf(&TRACKED),
+        Item::Branch(&NEXT_HOP_INTERFACE),
+        Item::Leaf(&BLACKHOLE),
+    ],
+    since: "0.1",
+    help: "A route typed by hand: next-hop, next-hop-interface or blackhole, exactly one of them.",
+};
+
+/// Key of the routing instance.
+pub static ROUTING_TYPE: Leaf = Leaf::new(
+    "type",
+    Kind::Only("default-instance"),
+    "The routing instance; there is one.",
+)
+.disturbs(Disturbs::Flow);
+
+/// The name of the router in routing protocols.
+pub static ROUTER_ID: Leaf = Leaf::new("router-id", Kind::Address, "What BGP and OSPF call this router: an IPv4 address, the same on both nodes. Required with either.").disturbs(Disturbs::Flow);
+
+/// Key of what is redistributed.
+pub static SOURCE: Leaf = Leaf::new(
+    "protocol",
+    Kind::Choice(words::<RouteSource>),
+    "Whose routes are announced.",
+)
+.disturbs(Disturbs::Flow);
+
+/// Routes from one protocol into another.
+pub static REDISTRIBUTE: Branch = Branch {
+    name: "redistribute",
+    keys: &[&SOURCE],
+    items: &[],
+    since: "0.1",
+    help: "Announce the routes of another source.",
+};
+
+/// The routing instance.
+pub static ROUTING: Branch = Branch {
+    name: "routing",
+    keys: &[&ROUTING_TYPE],
+    items: &[
+        Item::Leaf(&ROUTER_ID),
+        Item::Branch(&STATIC_ROUTE),
+        Item::Branch(&POLICY),
+        Item::Branch(&BGP),
+        Item::Branch(&OSPF),
+    ],
+    since: "0.1",
+    help: "Routes beside those of the connected subnets. BGP and OSPF need FRR on both nodes, which they start themselves.",
+};
+
+/// Where the routing stack runs.
+pub static PREFER: Leaf = Leaf::new("prefer", Kind::Choice(words::<Placement>), "Who runs the routing stack: the node that is active for the first redundancy-group, from the virtual addresses, while \
+     the other one holds a copy of its FIB (active); or each node its own, from its utility addresses (both).").default("active").disturbs(Disturbs::Flow);
+
+/// How long stale routes forward.
+pub static HOLD_FIB_TIME: Leaf = Leaf::new("hold-fib-time", Kind::number(5, 3_600), "After a takeover or the end of a daemon, learnt routes are held until their protocol has converged, and for so long at \
+     most.").default("120").unit("s");
+
+/// Routing in a pair.
+pub static HA_ROUTING: Branch = Branch {
+    name: "routing",
+    keys: &[],
+    items: &[Item::Leaf(&PREFER), Item::Leaf(&HOLD_FIB_TIME)],
+    since: "0.1",
+    help: "What becomes of routing protocols when a node fails.",
+};
+
+/// What the pair does as a whole.
+pub static HA: Branch = Branch {
+    name: "ha",
+    keys: &[],
+    items: &[Item::Branch(&HA_ROUTING)],
+    since: "0.1",
+    help: "High availability beyond the redundancy-groups.",
+};

@@ -1,0 +1,190 @@
+//! The routing protocols of a router.
+
+use core::time::Duration;
+use std::net::{IpAddr, Ipv4Addr};
+
+use ipnet::IpNet;
+use types::Giid;
+
+use super::authority::Permission;
+
+/// At least one of BGP and OSPF, and where they are spoken.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Protocols {
+    /// What they call this router.
+    pub router_id: Ipv4Addr,
+    /// Who speaks them.
+    pub placement: Placement,
+    /// How long stale routes are held at most.
+    pub hold_fib_time: Duration,
+    /// BGP.
+    pub bgp: Option<Bgp>,
+    /// OSPF, each version once at most.
+    pub ospf: Vec<Ospf>,
+}
+
+/// Who runs the routing stack.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Placement {
+    /// The node that is active for the first redundancy group, from the virtual addresses; any node if there is no group.
+    Active,
+    /// Each node its own, from addresses of its own.
+    Both,
+}
+
+/// Where routes come from that a protocol announces.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum RouteSource {
+    /// The subnets of the interfaces.
+    Connected,
+    /// Static routes.
+    Static,
+    /// BGP.
+    Bgp,
+    /// OSPF.
+    Ospf,
+}
+
+/// BGP (RFC 4271).
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Bgp {
+    /// This autonomous system.
+    pub local_as: u32,
+    /// Equal paths that are used together.
+    pub maximum_paths: u8,
+    /// In seconds, from 3.
+    pub hold_time_s: u16,
+    /// In seconds.
+    pub connect_retry_s: u16,
+    /// Which part it takes in graceful restart.
+    pub restart: RestartMode,
+    /// How long neighbours are to wait for it, in seconds.
+    pub restart_time_s: u16,
+    /// How long it waits for their End-of-RIB, in seconds.
+    pub stale_routes_time_s: u16,
+    /// Prefixes that are announced in any case.
+    pub networks: Vec<IpNet>,
+    /// Whose routes are announced as well.
+    pub redistribute: Vec<RouteSource>,
+    /// What a node that is not active announces everything with.
+    pub standby: Attributes,
+    /// Those that are shut down as well.
+    pub neighbors: Vec<BgpNeighbor>,
+}
+
+/// Parts in graceful restart (RFC 4724 §4).
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum RestartMode {
+    /// Neither.
+    Disabled,
+    /// The Receiving Speaker's.
+    Helper,
+    /// The Restarting Speaker's as well.
+    Enabled,
+}
+
+/// A router that BGP is spoken with.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct BgpNeighbor {
+    /// On a connected subnet of some node, unless it is multihop.
+    pub address: IpAddr,
+    /// Its autonomous system.
+    pub remote_as: u32,
+    /// There is to be no session.
+    pub is_shut_down: bool,
+    /// For TCP MD5.
+    pub password: Option<String>,
+    /// How many hops away it may be; `None` if it is on link.
+    pub multihop_ttl: Option<u8>,
+    /// The session ends beyond this.
+    pub maximum_prefixes: Option<u32>,
+    /// Which of its routes are taken; `None` for all.
+    pub inbound: Option<Vec<Statement>>,
+    /// Which routes it is given; `None` for those of this autonomous system.
+    pub outbound: Option<Vec<Statement>>,
+    /// Interval and multiplier of BFD with it.
+    pub bfd: Option<(Duration, u8)>,
+}
+
+/// One rule of a policy, which has them by rising sequence.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Statement {
+    /// From 1.
+    pub sequence: u16,
+    /// What becomes of the routes.
+    pub permission: Permission,
+    /// Each prefix with the longest length within it that is meant too; none for all routes.
+    pub prefixes: Vec<(IpNet, u8)>,
+    /// What they get.
+    pub set: Attributes,
+}
+
+/// Path attributes that are changed (RFC 4271 §5.1).
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Attributes {
+    /// `LOCAL_PREF`.
+    pub local_preference: Option<u32>,
+    /// `MULTI_EXIT_DISC`.
+    pub med: Option<u32>,
+    /// How often the own number is put before `AS_PATH` in addition.
+    pub prepend: u8,
+}
+
+/// One version of OSPF.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Ospf {
+    /// Which.
+    pub version: OspfVersion,
+    /// A default route is announced.
+    pub advertises_default: bool,
+    /// Whose routes are announced as well.
+    pub redistribute: Vec<RouteSource>,
+    /// Of all nodes, each once.
+    pub interfaces: Vec<OspfInterface>,
+}
+
+/// OSPF for one IP version.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub enum OspfVersion {
+    /// RFC 2328, for IPv4.
+    V2,
+    /// RFC 5340, for IPv6.
+    V3,
+}
+
+/// An interface that OSPF knows (RFC 2328 §9).
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct OspfInterface {
+    /// Which.
+    pub giid: Giid,
+    /// Its area.
+    pub area: Ipv4Addr,
+    /// What it costs to leave by it.
+    pub cost: u16,
+    /// In seconds.
+    pub hello_interval_s: u16,
+    /// In seconds; longer.
+    pub dead_interval_s: u16,
+    /// In the election of the designated router.
+    pub priority: u8,
+    /// What kind of link it is on.
+    pub network_type: NetworkType,
+    /// OSPF is not spoken there.
+    pub is_passive: bool,
+}
+
+/// Kinds of links (RFC 2328 §1.2).
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum NetworkType {
+    /// With a designated router.
+    Broadcast,
+    /// Between two routers.
+    PointToPoint,
+}

@@ -1,0 +1,258 @@
+//! Routing protocols: spoken where the node that runs them can be heard, and in a way that outlives a takeover.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+
+use super::view::{Interface, Router};
+use crate::candidate::Block;
+use crate::findings::Findings;
+use crate::schema::router::{HOP_INTERFACE, MEMBER, MEMBER_DEVICE, MEMBER_NODE, REDUNDANCY_GROUP};
+use crate::schema::routing::{
+    HA, HA_ROUTING, HOP_INTERFACE_NODE, PREFER, REDISTRIBUTE, ROUTER_ID, ROUTING, SOURCE,
+};
+use crate::schema::{Branch, Leaf, bgp, ospf, policy};
+use crate::valid::{OspfVersion, Placement, RestartMode, RouteSource};
+use crate::value::canonical_keys;
+
+/// A router with its routing instance.
+struct Rules<'a> {
+    router: &'a Router<'a>,
+    routing: &'a Block,
+    placement: Placement,
+}
+
+pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
+    let Some(routing) = router.block.block(&ROUTING) else {
+        return;
+    };
+    let placement = router.block.within(&HA).within(&HA_ROUTING).peek(&PREFER);
+    let rules = Rules {
+        router,
+        routing,
+        placement: placement.unwrap_or(Placement::Active),
+    };
+    for policy in routing.blocks(&policy::POLICY) {
+        check_policy(policy, findings);
+    }
+    let mut protocols = routing.blocks(&bgp::BGP).chain(routing.blocks(&ospf::OSPF));
+    if protocols.next().is_some() && routing.words(&ROUTER_ID).next().is_none() {
+        findings.error(routing.missing(&ROUTER_ID));
+    }
+    check_dotted(routing, &ROUTER_ID, findings);
+    if routing.peek(&ROUTER_ID) == Some(IpAddr::from([0; 4])) {
+        findings.error(routing.blame(
+            &ROUTER_ID,
+            "it is no router's",
+            "type an address of this one",
+        ));
+    }
+    for block in routing.blocks(&bgp::BGP) {
+        rules.check_bgp(block, findings);
+    }
+    for block in routing.blocks(&ospf::OSPF) {
+        rules.check_ospf(block, findings);
+    }
+}
+
+impl Rules<'_> {
+    fn check_bgp(&self, block: &Block, findings: &mut Findings) {
+        check_sources(block, RouteSource::Bgp, findings);
+        check_once(block, &bgp::NEIGHBOR, findings);
+        for neighbor in block.blocks(&bgp::NEIGHBOR) {
+            self.check_neighbor(neighbor, findings);
+        }
+        let mode = block
+            .within(&bgp::GRACEFUL_RESTART)
+            .peek(&bgp::RESTART_MODE);
+        let moves = self.placement == Placement::Active && self.router.nodes.len() > 1;
+        if moves && mode.is_some_and(|mode: RestartMode| mode != RestartMode::Enabled) {
+            findings.warning(block.complain(
+                "at a takeover its neighbors would withdraw all that it has announced",
+                "add graceful-restart mode enabled",
+            ));
+        }
+    }
+
+    fn check_neighbor(&self, neighbor: &Block, findings: &mut Findings) {
+        for leaf in [&bgp::INBOUND_POLICY, &bgp::OUTBOUND_POLICY] {
+            let known = || self.routing.blocks(&policy::POLICY).map(Block::key);
+            let mut named = neighbor.words(leaf);
+            if named.any(|name| !known().any(|known| known == name.text)) {
+                findings.error_with(|| neighbor.unknown(leaf, "policy", known()));
+            }
+        }
+        let Some(address) = neighbor.peek::<IpAddr>(&bgp::NEIGHBOR_ADDRESS) else {
+            return;
+        };
+        let is_link_local = matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local());
+        let is_own = self.router.interfaces().any(|it| it.owns(address));
+        if is_own || is_link_local || address.is_multicast() || address.is_unspecified() {
+            return findings.error(neighbor.complain(
+                "it is this router's own address, a link-local one or no host's",
+                "type the neighbor's address",
+            ));
+        }
+        let interfaces = self.router.interfaces();
+        let mut near = interfaces
+            .filter(|it| it.subnet_of(address).is_some())
+            .peekable();
+        if near.peek().is_none() && neighbor.words(&bgp::MULTIHOP).next().is_none() {
+            findings.error(neighbor.complain(
+                "it is in no subnet of any interface",
+                "type the address of a neighbour on a connected subnet, or add multihop-ttl",
+            ));
+        }
+        for interface in near {
+            if self.placement == Placement::Active {
+                self.check_group(neighbor, interface, findings);
+            } else if interface.shared && interface.lacks_own_address(address) {
+                findings.error(neighbor.complain(
+                    format!(
+                        "node {} has no address of its own on {}",
+                        interface.node, interface.name
+                    ),
+                    "add utility-ip-address there, or take ha routing prefer active",
+                ));
+            }
+        }
+    }
+
+    fn check_ospf(&self, block: &Block, findings: &mut Findings) {
+        check_sources(block, RouteSource::Ospf, findings);
+        let is_v6 = block.peek(&ospf::VERSION) == Some(OspfVersion::V3);
+        let mut seen = BTreeSet::new();
+        for area in block.blocks(&ospf::AREA) {
+            check_dotted(area, &ospf::AREA_ID, findings);
+            for entry in area.blocks(&ospf::INTERFACE) {
+                match self
+                    .router
+                    .named_interface(entry, &HOP_INTERFACE_NODE, &HOP_INTERFACE)
+                {
+                    Ok(interface) if !seen.insert(interface.giid) => {
+                        findings.error(entry.complain(
+                            "it is in an area already, itself or by its other half",
+                            "keep one entry",
+                        ));
+                    }
+                    Ok(interface) => self.check_interface(entry, interface, is_v6, findings),
+                    Err(problem) => findings.error(problem),
+                }
+            }
+        }
+    }
+
+    fn check_interface(
+        &self,
+        entry: &Block,
+        interface: &Interface<'_>,
+        is_v6: bool,
+        findings: &mut Findings,
+    ) {
+        let mut addresses = interface.addresses.iter().filter_map(|it| it.ip);
+        if !addresses.any(|ip| ip.is_ipv6() == is_v6) {
+            findings.error(entry.complain(
+                "it has no address of the IP version that this OSPF is for",
+                "give it one, or take the other version",
+            ));
+        }
+        let [hello, dead] =
+            [&ospf::HELLO_INTERVAL, &ospf::DEAD_INTERVAL].map(|it| entry.peek::<u16>(it));
+        if hello.zip(dead).is_some_and(|(hello, dead)| dead <= hello) {
+            findings.error(entry.blame(
+                &ospf::DEAD_INTERVAL,
+                "it is over before the next hello",
+                "type four times the hello-interval",
+            ));
+        }
+        match self.placement {
+            Placement::Both if self.router.nodes.len() > 1 => findings.error(entry.complain(
+                "both nodes would speak OSPF under one router-id",
+                "take ha routing prefer active",
+            )),
+            _ if entry.peek(&ospf::PASSIVE) == Some(true) => {}
+            Placement::Both if interface.shared => findings.error(entry.complain(
+                "neighbors would send packets to this router while it stands by",
+                "add passive true, or take ha routing prefer active",
+            )),
+            Placement::Both => {}
+            Placement::Active => self.check_group(entry, interface, findings),
+        }
+    }
+
+    /// The routing stack is where the first group is, and has no say on the interfaces of another one.
+    fn check_group(&self, block: &Block, interface: &Interface<'_>, findings: &mut Findings) {
+        let mut devices = self.router.devices();
+        let Some(device) = devices.find(|it| {
+            it.interfaces
+                .iter()
+                .any(|own| core::ptr::eq(own.block, interface.block))
+        }) else {
+            return;
+        };
+        let is_its = |member: &Block| {
+            let [node, name] = [&MEMBER_NODE, &MEMBER_DEVICE].map(|it| member.peek::<String>(it));
+            (node.as_deref(), name.as_deref()) == (Some(device.node), Some(device.name))
+        };
+        let mut later = self.router.block.blocks(&REDUNDANCY_GROUP).skip(1);
+        if let Some(group) = later.find(|group| group.blocks(&MEMBER).any(is_its)) {
+            findings.error(block.complain(
+                format!(
+                    "{} of node {} moves with redundancy-group {}, and the routing stack with the first one",
+                    interface.name,
+                    interface.node,
+                    group.key()
+                ),
+                "put that group first, or take ha routing prefer both",
+            ));
+        }
+    }
+}
+
+fn check_policy(block: &Block, findings: &mut Findings) {
+    check_once(block, &policy::STATEMENT, findings);
+    let statements = block.blocks(&policy::STATEMENT);
+    for matched in statements.flat_map(|statement| statement.blocks(&policy::MATCH)) {
+        let prefix: Option<IpNet> = matched.peek(&policy::PREFIX);
+        let Some((prefix, up_to)) = prefix.zip(matched.peek(&policy::UP_TO)) else {
+            continue;
+        };
+        let (least, most) = (prefix.prefix_len(), prefix.max_prefix_len());
+        if !(least..=most).contains(&up_to) {
+            findings.error(matched.blame(
+                &policy::UP_TO,
+                format!("no prefix within {prefix} has this length"),
+                format!("type a number from {least} to {most}"),
+            ));
+        }
+    }
+}
+
+fn check_sources(block: &Block, own: RouteSource, findings: &mut Findings) {
+    let sources = block.blocks(&REDISTRIBUTE);
+    for source in sources.filter(|source| source.peek(&SOURCE) == Some(own)) {
+        findings.error(source.complain("it is this protocol itself", "leave it out"));
+    }
+}
+
+/// Two spellings of one key are one entry to FRR.
+fn check_once(block: &Block, list: &'static Branch, findings: &mut Findings) {
+    let mut seen = BTreeSet::new();
+    for entry in block
+        .blocks(list)
+        .filter(|it| !seen.insert(canonical_keys(it)))
+    {
+        findings.error(entry.complain(
+            "it is there already, spelt otherwise",
+            "keep one of the two",
+        ));
+    }
+}
+
+/// Thirty-two bits that are written as an IPv4 address.
+fn check_dotted(block: &Block, leaf: &'static Leaf, findings: &mut Findings) {
+    if block.peek(leaf).is_some_and(|id: IpAddr| id.is_ipv6()) {
+        findings.error(block.blame(leaf, "it has more than 32 bits", "type an IPv4 address"));
+    }
+}

@@ -1,0 +1,172 @@
+//! Routing protocols, and static routes that depend on something.
+
+use std::time::Duration;
+
+use config::valid::{Placement, StaticTarget};
+
+use crate::support::Site;
+
+const I: &str = " routing default-instance";
+const BGP: &str = " routing default-instance routing-protocol bgp";
+const WAN: &str = "ospf ospfv2 area 0.0.0.0 interface a wan";
+
+fn speaking() -> Site {
+    Site::good()
+        .with(&format!("R{I} router-id 203.0.113.1"))
+        .with(&format!("R{BGP} local-as 64500"))
+        .with(&format!("R{BGP} graceful-restart mode enabled"))
+        .with(&format!("R{BGP} neighbor 203.0.113.10 neighbor-as 64510"))
+}
+
+/// Each of these lines of the routing instance makes this one error there.
+fn each_fails(site: impl Fn() -> Site, cases: &[(&str, &str, &str)]) {
+    for (line, path, reason) in cases {
+        site()
+            .with(&format!("R{I} {line}"))
+            .fails(&[(&format!("{I} {path}"), reason)]);
+    }
+}
+
+#[test]
+fn what_is_left_out_has_its_default_also_where_its_container_is() {
+    assert_eq!(Site::good().is_good().routers()[0].protocols, None);
+    let valid = speaking().is_good();
+    let protocols = valid.routers()[0].protocols.as_ref().unwrap();
+    assert_eq!(
+        (protocols.placement, protocols.hold_fib_time),
+        (Placement::Active, Duration::from_mins(2))
+    );
+    assert_eq!(protocols.bgp.as_ref().unwrap().hold_time_s, 90);
+}
+
+#[test]
+fn a_pair_is_warned_whose_takeover_would_end_its_announcements() {
+    let site = speaking().without(&format!("R{BGP} graceful-restart"));
+    site.warns(&[(BGP, "would withdraw")]);
+    site.with("R ha routing prefer both").is_good();
+}
+
+#[test]
+fn a_router_that_speaks_has_a_name_of_32_bits() {
+    let nameless = || speaking().without(&format!("R{I} router-id"));
+    nameless().fails(&[(&format!("{I} router-id"), "required")]);
+    let cases = [
+        ("router-id 2001:db8::1", "router-id", "32 bits"),
+        ("router-id 0.0.0.0", "router-id", "no router's"),
+    ];
+    each_fails(nameless, &cases);
+}
+
+#[test]
+fn neighbours_are_other_hosts_that_can_be_reached() {
+    for (address, reason) in [
+        ("203.0.113.2", "own address"),
+        ("fe80::1", "link-local"),
+        ("198.51.100.1", "in no subnet"),
+    ] {
+        let neighbor = format!("{BGP} neighbor {address}");
+        speaking()
+            .with(&format!("R{neighbor} neighbor-as 1"))
+            .fails(&[(&neighbor, reason)]);
+    }
+    let far = format!("R{BGP} neighbor 198.51.100.1");
+    speaking()
+        .with(&format!("{far} neighbor-as 1"))
+        .with(&format!("{far} multihop-ttl 3"))
+        .is_good();
+    let neighbor = format!("{BGP} neighbor 2001:db8:2::10");
+    let address = "device-interface wan network-interface wan address 2001:db8:2::1";
+    speaking()
+        .with("R ha routing prefer both")
+        .with(&format!("R{neighbor} neighbor-as 1"))
+        .with(&format!("A {address} prefix-length 64"))
+        .with(&format!("A {address} utility-ip-address 2001:db8:2::2"))
+        .with(&format!("B {address} prefix-length 64"))
+        .fails(&[(&neighbor, "node b has no address of its own")]);
+}
+
+#[test]
+fn nothing_reaches_frr_that_it_would_read_otherwise() {
+    let neighbor = "routing-protocol bgp neighbor 203.0.113.10";
+    let (policy, password) = (
+        format!("{neighbor} inbound-policy"),
+        format!("{neighbor} auth-password"),
+    );
+    let matched = "policy p statement 1 match 192.0.2.0/24 up-to";
+    let itself = "routing-protocol bgp redistribute bgp";
+    let cases = [
+        (&*format!("{policy} none"), &*policy, "no policy"),
+        (
+            &*format!("{password} what?"),
+            &*password,
+            "cannot be a password",
+        ),
+        (&*format!("{matched} 16"), matched, "no prefix within"),
+        (&*format!("{matched} 33"), matched, "no prefix within"),
+        (&*format!("{itself} protocol bgp"), itself, "itself"),
+    ];
+    each_fails(speaking, &cases);
+}
+
+#[test]
+fn ospf_is_spoken_once_on_an_interface_that_has_its_family() {
+    let site = || speaking().with(&format!("R{I} {WAN} cost 5"));
+    site().is_good();
+    let (other_half, v3) = (WAN.replace(" a ", " b "), WAN.replace("v2", "v3"));
+    let dead = format!("{WAN} dead-interval");
+    let cases = [
+        (
+            &*format!("{other_half} cost 5"),
+            &*other_half,
+            "in an area already",
+        ),
+        (
+            &*format!("{v3} cost 5"),
+            &*v3,
+            "no address of the IP version",
+        ),
+        (&*format!("{dead} 10"), &*dead, "before the next hello"),
+    ];
+    each_fails(site, &cases);
+    site()
+        .with("R ha routing prefer both")
+        .fails(&[(&format!("{I} {WAN}"), "one router-id")]);
+}
+
+#[test]
+fn the_stack_has_no_say_on_the_interfaces_of_a_later_group() {
+    let mut site = speaking();
+    for node in ["a", "b"] {
+        let member = format!("member {node} wan node {node}");
+        site = site.instead(
+            &format!("R redundancy-group pair {member}"),
+            &format!("R redundancy-group west {member}"),
+        );
+    }
+    let neighbor = format!("{BGP} neighbor 203.0.113.10");
+    site.fails(&[
+        (&neighbor, "of node a moves with"),
+        (&neighbor, "of node b moves with"),
+    ]);
+}
+
+#[test]
+fn a_recursive_gateway_may_be_anywhere_and_a_tracked_one_has_to_be_asked() {
+    let route = "static-route 198.18.0.0/15 1";
+    let far = Site::good()
+        .with(&format!("R{I} {route} next-hop 198.51.100.1"))
+        .with(&format!("R{I} {route} recursive true"));
+    let target = StaticTarget::Recursive([198, 51, 100, 1].into());
+    assert_eq!(far.is_good().routers()[0].static_routes[0].target, target);
+    let near = || Site::good().with(&format!("R{I} {route} next-hop 203.0.113.10"));
+    let tracked = format!("{route} tracked");
+    each_fails(
+        near,
+        &[(&format!("{tracked} true"), &tracked, "nobody asks")],
+    );
+    near()
+        .with(&format!("R{I} {tracked} true"))
+        .with("R redundancy-group pair track 203.0.113.10 weight 1")
+        .validate()
+        .unwrap();
+}

@@ -1,0 +1,164 @@
+//! Frames to messages. What is not about unicast routes of the main table is passed over.
+
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+
+use super::netlink::{self as nl, Attributes, take, u16_at, u32_at};
+use super::{Hop, Malformed, Message, Object, Protocol, Via};
+
+/// Appends what the frame at the front of `bytes` says, and gives its length; `None` while it is not all there.
+///
+/// A frame counts as a whole: nothing is appended of one that is malformed, and a route that it withdraws and gives again is
+/// never missing.
+pub fn read(bytes: &[u8], messages: &mut Vec<Message>) -> Result<Option<usize>, Malformed> {
+    let Some(&[version, encoding, high, low]) = bytes.first_chunk() else {
+        return Ok(None);
+    };
+    let length = usize::from(u16::from_be_bytes([high, low]));
+    if version != nl::VERSION {
+        return Err(Malformed::Version(version));
+    } else if encoding != nl::NETLINK {
+        return Err(Malformed::Encoding(encoding));
+    } else if length < nl::FRAME_HEADER {
+        return Err(Malformed::Length("a frame"));
+    }
+    let Some(content) = bytes.get(nl::FRAME_HEADER..length) else {
+        return Ok(None);
+    };
+    let before = messages.len();
+    frame(content, messages).inspect_err(|_| messages.truncate(before))?;
+    Ok(Some(length))
+}
+
+fn frame(mut rest: &[u8], messages: &mut Vec<Message>) -> Result<(), Malformed> {
+    let before = messages.len();
+    while !rest.is_empty() {
+        let length = u32_at(rest, 0).map(|length| length as usize);
+        let (header, body) = take::<{ nl::MESSAGE_HEADER }>(&mut rest, length, "a message")?;
+        let message = match u16_at(header, 4) {
+            Some(kind @ (nl::RTM_NEWROUTE | nl::RTM_DELROUTE)) => route(kind, body)?,
+            Some(kind @ (nl::RTM_NEWNEXTHOP | nl::RTM_DELNEXTHOP)) => Some(object(kind, body)?),
+            Some(_) | None => None,
+        };
+        if let Some(Message::Route { prefix, .. }) = &message
+            && messages.len() > before
+        {
+            messages.pop_if(|last| *last == Message::Withdrawal(*prefix));
+        }
+        messages.extend(message);
+    }
+    Ok(())
+}
+
+fn route(kind: u16, body: &[u8]) -> Result<Option<Message>, Malformed> {
+    let parts = body.split_first_chunk::<{ nl::ROUTE_HEADER }>();
+    let (header, rest) = parts.ok_or(Malformed::Length("a route"))?;
+    let [
+        family,
+        length,
+        source_length,
+        _,
+        table,
+        protocol,
+        _,
+        what,
+        ..,
+    ] = *header;
+    let attributes = Attributes::read(rest)?;
+    let table = attributes.number(nl::RTA_TABLE)?.unwrap_or(table.into());
+    // The older module numbers the main table 0.
+    let is_main = [0, u32::from(nl::RT_TABLE_MAIN)].contains(&table);
+    let everywhere = match family {
+        nl::AF_INET if is_main && source_length == 0 => IpAddr::from([0; 4]),
+        nl::AF_INET6 if is_main && source_length == 0 => IpAddr::from([0_u8; 16]),
+        _ => return Ok(None),
+    };
+    let destination = address(attributes.get(nl::RTA_DST))?;
+    let prefix = destination
+        .or((length == 0).then_some(everywhere))
+        .filter(|destination| destination.is_ipv4() == everywhere.is_ipv4())
+        .and_then(|destination| IpNet::new(destination, length).ok())
+        .ok_or(Malformed::Field("a route's prefix"))?
+        .trunc();
+    let via = match (kind, what, attributes.number(nl::RTA_NH_ID)?) {
+        (nl::RTM_DELROUTE, ..) => return Ok(Some(Message::Withdrawal(prefix))),
+        (_, nl::RTN_BLACKHOLE..=nl::RTN_PROHIBIT, _) => Via::Blackhole,
+        (_, nl::RTN_UNICAST, Some(id)) => Via::Object(id),
+        (_, nl::RTN_UNICAST, None) => Via::Hops(hops(&attributes)?),
+        _ => return Ok(None),
+    };
+    Ok(Some(Message::Route {
+        prefix,
+        protocol: Protocol(protocol),
+        via,
+    }))
+}
+
+fn hops(attributes: &Attributes<'_>) -> Result<Vec<Hop>, Malformed> {
+    let Some(mut rest) = attributes.get(nl::RTA_MULTIPATH) else {
+        let device = attributes.number(nl::RTA_OIF)?.unwrap_or_default();
+        return Ok(Vec::from_iter(hop(attributes, device, 1)?));
+    };
+    let mut hops = Vec::new();
+    while !rest.is_empty() {
+        let length = u16_at(rest, 0).map(usize::from);
+        let (header, more) = take::<{ nl::HOP_HEADER }>(&mut rest, length, "a next hop")?;
+        let [_, _, _, weight, device @ ..] = *header;
+        let (device, weight) = (u32::from_ne_bytes(device), u16::from(weight) + 1);
+        hops.extend(hop(&Attributes::read(more)?, device, weight)?);
+    }
+    Ok(hops)
+}
+
+fn hop(attributes: &Attributes<'_>, device: u32, weight: u16) -> Result<Option<Hop>, Malformed> {
+    // Behind the number of its family.
+    let other_family = attributes.get(nl::RTA_VIA);
+    let other_family = other_family.map(|via| via.get(2..).unwrap_or_default());
+    let gateway = address(attributes.get(nl::RTA_GATEWAY).or(other_family))?;
+    let wrapping = attributes
+        .get(nl::RTA_ENCAP)
+        .or(attributes.get(nl::RTA_NEWDST));
+    Ok(wrapping.is_none().then_some(Hop {
+        device,
+        gateway,
+        weight,
+    }))
+}
+
+fn object(kind: u16, body: &[u8]) -> Result<Message, Malformed> {
+    let rest = body.get(nl::OBJECT_HEADER..);
+    let attributes = Attributes::read(rest.ok_or(Malformed::Length("a next-hop object"))?)?;
+    let id = attributes.number(nl::NHA_ID)?;
+    let id = id.ok_or(Malformed::Field("a next-hop object's number"))?;
+    let object = if kind == nl::RTM_DELNEXTHOP || attributes.get(nl::NHA_ENCAP).is_some() {
+        None
+    } else if let Some(members) = attributes.get(nl::NHA_GROUP) {
+        let (members, []) = members.as_chunks() else {
+            return Err(Malformed::Length("a group"));
+        };
+        let member = |&[a, b, c, d, low, high, _, _]: &[u8; 8]| {
+            let weight = u16::from_le_bytes([low, high]).saturating_add(1);
+            (u32::from_ne_bytes([a, b, c, d]), weight)
+        };
+        Some(Object::Group(members.iter().map(member).collect()))
+    } else if attributes.get(nl::NHA_BLACKHOLE).is_some() {
+        Some(Object::Blackhole)
+    } else {
+        Some(Object::Hop(Hop {
+            device: attributes.number(nl::NHA_OIF)?.unwrap_or_default(),
+            gateway: address(attributes.get(nl::NHA_GATEWAY))?,
+            weight: 1,
+        }))
+    };
+    Ok(Message::Object(id, object))
+}
+
+fn address(value: Option<&[u8]>) -> Result<Option<IpAddr>, Malformed> {
+    let read = |value: &[u8]| {
+        let v4 = <[u8; 4]>::try_from(value).map(IpAddr::from);
+        v4.or_else(|_| <[u8; 16]>::try_from(value).map(IpAddr::from))
+    };
+    let address = value.map(read).transpose();
+    address.map_err(|_| Malformed::Length("an address"))
+}
