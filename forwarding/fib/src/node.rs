@@ -48,6 +48,9 @@ impl Node {
     /// Bits of the longest route here that covers `byte`. All eight are asked: a branch for each would be guessed wrong.
     #[inline]
     fn covering(&self, byte: u8) -> Option<u32> {
+        if self.routes.is_empty() {
+            return None;
+        }
         let mut lengths = 0;
         for bits in 1..9 {
             lengths |= u32::from(self.routes.has(slot(byte, bits))) << bits;

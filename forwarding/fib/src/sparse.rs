@@ -1,12 +1,15 @@
 //! An array of which few places are taken: a bit for each place, and the items side by side.
 
+use smallvec::SmallVec;
+
 /// `64 * WORDS` places. Whatever lies beyond them is empty, and stays so.
 #[derive(Clone, Debug)]
 pub(crate) struct Sparse<T, const WORDS: usize> {
     taken: [u64; WORDS],
     /// Items before each word: one count of bits finds an item, and not one for each word.
     before: [u16; WORDS],
-    items: Vec<T>,
+    /// Most of the nodes of IPv6 have one, which is not fetched from elsewhere.
+    items: SmallVec<[T; 2]>,
 }
 
 impl<T, const WORDS: usize> Default for Sparse<T, WORDS> {
@@ -20,11 +23,12 @@ impl<T, const WORDS: usize> Sparse<T, WORDS> {
         Self {
             taken: [0; WORDS],
             before: [0; WORDS],
-            items: Vec::new(),
+            items: SmallVec::new_const(),
         }
     }
 
-    pub(crate) const fn is_empty(&self) -> bool {
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
         self.items.is_empty()
     }
 

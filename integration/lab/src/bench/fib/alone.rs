@@ -23,7 +23,7 @@ use crate::topology::pair_witness::{CLIENT, SERVER, net};
 use crate::zebra::route;
 
 /// Of each table and family.
-const LOOKUPS: usize = 20_000_000;
+const LOOKUPS: usize = 10_000_000;
 /// Of which so many are compared first.
 const COMPARED: usize = 200_000;
 /// Routes in one system call.
