@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use fib::Fib;
-use types::{Giid, Protocol};
+use types::{FlowKey, Giid, Protocol};
 use wire::{IpPacket, Payload};
 
 use crate::handle::Handle;
@@ -45,11 +45,13 @@ impl Speaker {
             Payload::Other | Payload::LaterFragment => {
                 ip.protocol == Protocol::OSPF && self.ospf.contains(&interface)
             }
-            Payload::Echo { .. }
-            | Payload::IcmpError(_)
-            | Payload::Ndp(_)
-            | Payload::OtherIcmp
-            | Payload::Vrrp => false,
+            // For the path's MTU.
+            Payload::IcmpError(error) => {
+                let FlowKey { src, dst, protocol } = error.embedded.key;
+                let is_bgp = protocol == Protocol::TCP && (src.port == BGP || dst.port == BGP);
+                is_bgp && src.ip == ip.dst && self.bgp.contains(&dst.ip)
+            }
+            Payload::Echo { .. } | Payload::Ndp(_) | Payload::OtherIcmp | Payload::Vrrp => false,
         }
     }
 }

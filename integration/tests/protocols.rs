@@ -2,6 +2,10 @@
 //!
 //! Needs packages, therefore the feature `peers`: `cargo test -p node --features peers --test protocols`.
 
+#[path = "protocols/both.rs"]
+mod both;
+#[path = "protocols/commits.rs"]
+mod commits;
 mod provider;
 
 use std::process::ExitCode;
@@ -12,12 +16,11 @@ use integration::packages::installed;
 use integration::reply::{list, number, word};
 use integration::routes::{FAR, FAR_V6, Probe};
 use integration::{Files, Pair, wait};
-use lab::cluster::{Member, MemberFile};
+use lab::cluster::Member;
 use lab::harness::{self, Case};
-use lab::link::Cut;
 use lab::sandbox::Sandbox;
+use lab::topology::Side;
 use lab::topology::pair_witness::SERVER;
-use lab::topology::{Side, dual_router};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use provider::{Make, Provider, Speech};
@@ -48,15 +51,23 @@ const CASES: &[(&str, Case)] = &[
     ),
     (
         "a_commit_changes_policy_and_the_sessions_go_on",
-        a_commit_changes_policy_and_the_sessions_go_on,
+        commits::a_commit_changes_policy_and_the_sessions_go_on,
+    ),
+    (
+        "graceful_restart_holds_when_it_is_committed_later",
+        commits::graceful_restart_holds_when_it_is_committed_later,
+    ),
+    (
+        "protocols_that_are_taken_away_say_so",
+        commits::protocols_that_are_taken_away_say_so,
     ),
     (
         "each_node_has_its_own_sessions_where_both_are_preferred",
-        each_node_has_its_own_sessions_where_both_are_preferred,
+        both::each_node_has_its_own_sessions_where_both_are_preferred,
     ),
     (
         "the_provider_follows_the_role_from_one_router_to_the_other",
-        the_provider_follows_the_role_from_one_router_to_the_other,
+        both::the_provider_follows_the_role_from_one_router_to_the_other,
     ),
 ];
 
@@ -294,95 +305,6 @@ fn a_neighbour_without_graceful_restart_is_named(sandbox: &Sandbox) -> Result<()
         "{absence}"
     );
     Ok(())
-}
-
-fn a_commit_changes_policy_and_the_sessions_go_on(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active, provider) = site(sandbox, &[BGP], Make::Frr, Speech::Bgp)?;
-    pair.converged(active, 1)?;
-    let before = pair.runs(active)?;
-    let more = "I policy few statement 10 match 198.19.0.0/16 up-to 24
-I policy few statement 10 permission deny
-I policy few statement 20 set local-preference 200
-I static-route 198.18.7.0/24 1 blackhole true
-B redistribute static protocol static
-B neighbor 203.0.113.10 inbound-policy few";
-    pair.commit(active, &(before.clone() + &spelt(more)))?
-        .is(0, &["is committed"])?;
-    pair.routes(active.other(), "198.19.1.1", "")?;
-    pair.routes(active, "198.51.100.7", LEARNT)?;
-    provider.learns("198.18.7.0/24 ")?;
-    pair.commit(active, &before)?.is(0, &["is committed"])?;
-    pair.routes(active, "198.19.1.1", LEARNT)?;
-    wait::until_true("the static route to be withdrawn", || {
-        Ok(provider.has_withdrawn("198.18.7.0/24"))
-    })?;
-    undisturbed(&pair, active)?;
-    ensure!(!provider.has_withdrawn(OURS), "{}", provider.log());
-
-    // And a planned switchover is a restart like any other.
-    pair.verdict(active, "protected")?;
-    pair.tell(active, &["request", "ha", "switchover"])?
-        .is(0, &["is active"])?;
-    pair.converged(active.other(), 1)?;
-    ensure!(!provider.has_withdrawn(OURS), "{}", provider.log());
-    pair.have_the_same_routes()
-}
-
-fn each_node_has_its_own_sessions_where_both_are_preferred(sandbox: &Sandbox) -> Result<()> {
-    let both = "R ha routing prefer both
-B standby prepend 2
-B neighbor 203.0.113.10 auth-password s3cr3t!
-B neighbor 203.0.113.10 bfd interval 200
-";
-    let (mut pair, first, provider) = site(sandbox, &[BGP, both], Make::Bird, Speech::BgpWithBoth)?;
-    let second = first.other();
-    for side in Side::BOTH {
-        pair.converged(side, 1)?;
-        pair.routes(side, "198.51.100.7", LEARNT)?;
-    }
-    provider.learns("192.0.2.0/24 via 203.0.113.1 ")?;
-    let probe = Probe::start(&pair, FAR.into())?;
-    pair.fail(first)?;
-    pair.active(second)?;
-    probe.is_answered()?;
-    // Its path goes long before BGP's own hold time is over.
-    wait::until("BFD to miss the dead node", || {
-        ensure!(provider.has_withdrawn(OURS), "{}", provider.log());
-        Ok(Some(()))
-    })?;
-    ensure!(pair.route(second, "198.51.100.7")? == LEARNT);
-    undisturbed(&pair, second)
-}
-
-/// The example that the README walks through.
-fn the_provider_follows_the_role_from_one_router_to_the_other(sandbox: &Sandbox) -> Result<()> {
-    let files = |side, home: &_| {
-        let text = include_str!("../../proto/config/examples/dual-router.conf").to_owned();
-        vec![
-            dual_router::bootstrap(side, home),
-            MemberFile {
-                name: "site.conf",
-                text,
-            },
-        ]
-    };
-    let (pair, first) = Pair::of_two_routers(sandbox, TANDEM, files)?;
-    let provider = Provider::start(&pair, Make::Bird, Speech::BgpWithBoth)?;
-    for side in Side::BOTH {
-        pair.converged(side, 1)?;
-        pair.routes(side, "198.51.100.7", LEARNT)?;
-    }
-    provider.learns("192.0.2.0/24 via 203.0.113.2 ")?;
-    let probe = Probe::start(&pair, FAR.into())?;
-    probe.is_answered()?;
-    // Its BGP goes on: only the longer path can tell the provider.
-    pair.network
-        .cut(first, &pair.network.node(first).lan, Cut::Carrier)?;
-    pair.active(first.other())?;
-    probe.is_answered()?;
-    Side::BOTH
-        .into_iter()
-        .try_for_each(|side| undisturbed(&pair, side))
 }
 
 /// No daemon of a node was started a second time, and none has refused a line.

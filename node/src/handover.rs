@@ -105,6 +105,7 @@ pub(crate) fn would_lose_something(failed: &Failed) -> bool {
         | Check::Witness
         // Of the other node: what becomes of the role then has been looked at.
         | Check::Neighbors
+        | Check::Conditions
         | Check::Addresses
         | Check::Refusals
         | Check::Storage

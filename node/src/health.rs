@@ -81,6 +81,7 @@ pub(crate) struct Watchman {
     pub(crate) running: watch::Receiver<Running>,
     pub(crate) drift: watch::Receiver<DriftStatus>,
     pub(crate) routing: watch::Receiver<crate::routing::View>,
+    pub(crate) conditions: watch::Receiver<Vec<crate::conditions::Found>>,
     pub(crate) verdict: watch::Sender<Verdict>,
     pub(crate) census: watch::Sender<Census>,
     pub(crate) data_directory: PathBuf,

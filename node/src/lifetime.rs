@@ -3,12 +3,15 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use runtime::{Subsystem, SubsystemEnd};
+use runtime::{Outlet, Subsystem, SubsystemEnd};
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::{oneshot, watch};
+use types::Parting;
 
 use crate::anew::{Contradicted, Contradiction};
 use crate::removed::{Farewell, Removed};
 use crate::roles::Roles;
+use crate::routing;
 
 /// What the parts get to drain: the redundancy group resigns within one of its intervals, the stores
 /// have nothing that is not on disk.
@@ -16,6 +19,40 @@ const PATIENCE: Duration = Duration::from_secs(3);
 
 /// For the other node to take the role. One message is enough, and packets go on through this node meanwhile.
 const HAND_OVER: Duration = Duration::from_millis(500);
+
+/// For the routing stack to tell its neighbours.
+const LAST_WORDS: Duration = Duration::from_secs(2);
+
+/// What a node does before it stops.
+pub(crate) struct Departure {
+    pub(crate) roles: Roles,
+    /// Its router has no other node.
+    pub(crate) is_alone: bool,
+    pub(crate) routing: (watch::Receiver<routing::View>, Outlet<routing::Order>),
+}
+
+impl Departure {
+    /// The role goes first: until then neighbours are right to send their packets here.
+    async fn take_leave(self) {
+        let (view, orders) = self.routing;
+        self.roles.leave(HAND_OVER).await;
+        if !view.borrow().speaks_for_itself {
+            return;
+        }
+        let role = self.roles.first();
+        if let Some(role) = role.filter(|role| self.is_alone && role.is_ours()) {
+            // Another router, if there is one, takes over after its skew time (RFC 9568 §6.4.2).
+            let skew = role.redundancy.status().interval.min(LAST_WORDS);
+            role.hand_over(Parting::Stop, skew).await;
+        }
+        let (done, is_done) = oneshot::channel();
+        let told = async {
+            orders.send(routing::Order::Leave(done)).await.ok()?;
+            is_done.await.ok()
+        };
+        let _in_time = tokio::time::timeout(LAST_WORDS, told).await;
+    }
+}
 
 /// Why a process ends.
 enum End {
@@ -35,7 +72,7 @@ pub(crate) async fn until_the_end(
     mut subsystem: Subsystem,
     mut farewell: Farewell,
     contradiction: Option<Contradiction>,
-    roles: Option<Roles>,
+    departure: Option<Departure>,
 ) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
@@ -49,8 +86,8 @@ pub(crate) async fn until_the_end(
         end = subsystem.first_end() => End::Part(end),
     };
     tracing::info!("stopping");
-    if let Some(roles) = roles.filter(|_| !matches!(end, End::Part(_))) {
-        roles.leave(HAND_OVER).await;
+    if let Some(departure) = departure.filter(|_| !matches!(end, End::Part(_))) {
+        departure.take_leave().await;
     }
     let late = subsystem.stop(PATIENCE).await;
     if !late.is_empty() {

@@ -13,6 +13,7 @@ mod anchors;
 mod anew;
 mod args;
 mod chronicle;
+mod conditions;
 mod coverage;
 mod devices;
 mod drift;

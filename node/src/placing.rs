@@ -188,7 +188,9 @@ impl Placer {
             wish: self.wish(parting, active_since),
             reaches_all: !is_unsaid
                 && told.is_some_and(|told| {
-                    told.neighbors_lost.is_empty() && told.interfaces_deaf.is_empty()
+                    told.neighbors_lost.is_empty()
+                        && told.conditions_failed.is_empty()
+                        && told.interfaces_deaf.is_empty()
                 }),
             in_maintenance: judgement.is_maintenance(),
             is_worked_on: self.is_worked_on(),

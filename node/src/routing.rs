@@ -21,11 +21,11 @@ use std::time::Duration;
 
 use ::routing::{DependentRoute, Event};
 use config::valid::Placement;
-use fib::Fib;
+use fib::{Fib, Origin};
 use forwarding::Routing;
 use raft::StateGroup;
 use runtime::{Clock, Mailbox, Outlet, Shutdown};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use types::{GroupId, Instant};
 use vrrp::Standing;
 
@@ -61,6 +61,14 @@ pub(crate) struct Surroundings {
     pub(crate) film: Outlet<raft_state::Convergence>,
 }
 
+/// What it may be told.
+pub(crate) enum Order {
+    /// To start the stack anew.
+    Restart,
+    /// That the node stops, and nobody goes on in its name. It answers when the neighbours know.
+    Leave(oneshot::Sender<()>),
+}
+
 /// The actor.
 pub(crate) struct Router {
     around: Surroundings,
@@ -70,6 +78,8 @@ pub(crate) struct Router {
     here: Option<Here>,
     /// What the other node has learnt.
     copy: Fib,
+    /// The protocols that the other node spoke, until their first hold here is over.
+    taken_over: BTreeSet<Origin>,
     sweeps: VecDeque<Swept>,
     /// Versions that session processors may still read.
     retired: Vec<Arc<Routing>>,
@@ -84,17 +94,18 @@ impl Router {
             dependent: Vec::new(),
             here: None,
             copy: Fib::default(),
+            taken_over: BTreeSet::new(),
             sweeps: VecDeque::new(),
             retired: Vec::new(),
             look_at: Instant::START,
         }
     }
 
-    /// Until the node stops. Each of `restarts` starts the stack anew.
+    /// Until the node stops.
     pub(crate) async fn run(
         mut self,
         mut running: watch::Receiver<Running>,
-        mut restarts: Mailbox<()>,
+        mut orders: Mailbox<Order>,
         mut shutdown: Shutdown,
     ) {
         running.mark_changed();
@@ -109,10 +120,14 @@ impl Router {
                     self.configure(&running);
                     self.look_at = clock.now();
                 }
-                Some(()) = restarts.next() => {
-                    let here = self.here.iter_mut();
-                    here.for_each(|here| here.stop(clock.now()));
-                }
+                Some(order) = orders.next() => match order {
+                    Order::Restart => self.here.iter_mut().for_each(|here| here.stop(clock.now())),
+                    Order::Leave(done) => {
+                        self.take_leave().await;
+                        let _waits_or_not = done.send(());
+                        return shutdown.requested().await;
+                    }
+                },
                 () = clock.wait_until(Some(self.look_at)) => {}
                 event = next(self.here.as_mut()) => {
                     self.handle(event);
@@ -150,6 +165,11 @@ impl Router {
         placement == Some(Placement::Active) && self.around.roles.first().is_some()
     }
 
+    /// Whether another node would go on with this one's sessions.
+    fn has_heir(&self) -> bool {
+        self.is_shared() && self.around.site.peer().is_some()
+    }
+
     fn is_placed(&self) -> bool {
         self.intent.protocols.is_some() && (self.has_role() || !self.is_shared())
     }
@@ -161,8 +181,12 @@ impl Router {
             return;
         };
         for swept in here.handle(event, &self.intent, self.around.clock) {
-            let is_first = here.has_swept.insert(swept.sweep.origin);
-            let role = self.around.roles.first().filter(|_| is_shared && is_first);
+            let ends_takeover = self.taken_over.remove(&swept.sweep.origin);
+            let role = self
+                .around
+                .roles
+                .first()
+                .filter(|_| is_shared && ends_takeover);
             if let Some(record) = role.and_then(|role| film::of(&swept, role)) {
                 let _logged_anyway = self.around.film.offer(record);
             }
@@ -172,7 +196,19 @@ impl Router {
         self.sweeps.drain(..surplus);
     }
 
+    async fn take_leave(&mut self) {
+        let daemons = self
+            .here
+            .iter()
+            .flat_map(|here| here.status().daemons.into_keys());
+        let daemons: Vec<_> = daemons.collect();
+        frr::take_leave(&self.around.home, &daemons, self.around.clock).await;
+    }
+
     async fn look(&mut self) {
+        if !self.is_placed() && !self.has_heir() {
+            self.take_leave().await;
+        }
         self.track();
         self.place();
         self.publish();
@@ -203,6 +239,7 @@ impl Router {
                 tracing::info!("the routing stack is not this node's to run any more");
                 self.copy = here.rib.learnt().clone();
             }
+            self.taken_over = intent.protocols.iter().flat_map(here::spoken).collect();
             let agreed = self.around.state.routes();
             if !self.is_shared() {
                 self.copy = Fib::default();

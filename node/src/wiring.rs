@@ -12,6 +12,7 @@
 //!                                       │                     ▲ audits, once a second
 //!                                       └──list, repair─── auditor ──► watchman
 //!  placer: looks at what both nodes are worth, and at readiness ──release──► heartbeat thread
+//!  inspector: looks at own links, routing, sessions and programs ──handicap──► heartbeat thread
 //!  judge: looks at quorum, HA links, advertisements and anchors ──survive──► control group
 //!  watchman: looks at all of them ten times a second ──► verdict ──► operators, the other node
 //!  routing: FRR ──► RIB ──learnt routes──► forwarding, state group ──► the other node's routing ──► its forwarding
@@ -90,13 +91,12 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
         &mut subsystem,
     )?;
     heartbeat_key::follow(bootstrap, &parts.cluster, heartbeat_key, &mut subsystem);
-    let roles = parts.roles.clone();
-    let contradiction = parts.contradiction();
+    let (contradiction, departure) = (parts.contradiction(), parts.departure());
     operators.take(parts);
     // Whoever holds on to the desk keeps the parts from ending, which have to hear that nobody asks them any more.
     drop(operators);
     tracing::info!(socket = %bootstrap.api_socket.display(), "node runs");
-    lifetime::until_the_end(subsystem, farewell, Some(contradiction), Some(roles)).await
+    lifetime::until_the_end(subsystem, farewell, Some(contradiction), Some(departure)).await
 }
 
 /// What was started, and what everybody has in common.

@@ -7,7 +7,7 @@ use arc_swap::ArcSwap;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use runtime::{Clock, Outlet, Subsystem};
 use types::{Epoch, EpochGate, Giid, Instant, NodeId, Parting, PerGroup};
-use vrrp_machine::{AdvertInterval, Group, InvalidGroup, MemberId, Priority};
+use vrrp_machine::{AdvertInterval, Group, Handicap, InvalidGroup, MemberId, Priority};
 
 use crate::driver::{Driver, Outputs};
 use crate::event::Event;
@@ -47,6 +47,7 @@ pub(crate) struct Orders {
     peer: AtomicU16,
     neighbors: ArcSwap<Vec<NeighborPlan>>,
     members: ArcSwap<Vec<Placed>>,
+    handicap: ArcSwap<Handicap>,
     in_maintenance: AtomicBool,
     announce: AtomicBool,
     play_dead: AtomicBool,
@@ -83,6 +84,11 @@ impl Orders {
     /// What the virtual routers are to be like, in the order of the start; another list is another `Arc`.
     pub(crate) fn members(&self) -> Arc<Vec<Placed>> {
         self.members.load_full()
+    }
+
+    /// What the node lacks beside neighbours.
+    pub(crate) fn handicap(&self) -> Handicap {
+        **self.handicap.load()
     }
 
     /// Whether somebody works on this node.
@@ -156,6 +162,14 @@ impl Handle {
     pub fn track(&self, neighbors: Vec<NeighborPlan>) {
         if *self.orders.neighbors() != neighbors {
             self.orders.neighbors.store(Arc::new(neighbors));
+            self.wake();
+        }
+    }
+
+    /// What else the node lacks counts like tracked neighbours.
+    pub fn weigh(&self, handicap: Handicap) {
+        if self.orders.handicap() != handicap {
+            self.orders.handicap.store(Arc::new(handicap));
             self.wake();
         }
     }
@@ -262,6 +276,7 @@ pub fn start(
         peer: AtomicU16::new(number_of(plan.peer)),
         neighbors: ArcSwap::from_pointee(plan.neighbors.clone()),
         members: ArcSwap::from_pointee(placed),
+        handicap: ArcSwap::default(),
         in_maintenance: AtomicBool::new(false),
         announce: AtomicBool::new(false),
         play_dead: AtomicBool::new(false),

@@ -46,5 +46,6 @@ pub use status::{
     Scheduling,
 };
 pub use vrrp_machine::{
-    Cause, Family, GroupState, MemberId, Priority, REHEARSAL, Standing, StateName,
+    Cause, Family, GroupState, Handicap, MemberId, Priority, REHEARSAL, Standing, StateName,
+    Tracked, Tracker,
 };

@@ -9,10 +9,12 @@
 //!        the data plane carries their packets
 //! ```
 //! FRR sees neither the machine's devices nor its processes. What zebra installs is in a kernel that forwards nothing, and
-//! whatever ends the node ends FRR. Its daemons are killed and never stopped: a BGP that takes its leave is not waited for.
+//! whatever ends the node ends FRR. Its daemons are killed and never stopped, which neighbours take for a restart; where it
+//! is none, they [`take_leave`] first.
 
 mod daemon;
 mod fpm;
+mod leave;
 mod namespace;
 mod observation;
 mod plan;
@@ -21,6 +23,7 @@ mod twins;
 mod vty;
 
 pub use daemon::{Daemon, DaemonState, missing};
+pub use leave::take_leave;
 pub use namespace::{Namespace, NamespaceError, THREAD};
 pub use observation::{BgpSession, Observation, OspfAdjacency};
 pub use plan::{Plan, Setting, Twin};

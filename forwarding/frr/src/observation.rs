@@ -16,6 +16,8 @@ use crate::vty::{Vty, VtyError};
 
 /// A neighbour without graceful restart need not send End-of-RIB: it has said everything when it has been there for so long.
 const WITHOUT_MARKER: Duration = Duration::from_secs(5);
+/// The state of a session that is not wanted.
+const SHUTDOWN: &str = "Shutdown";
 
 /// One look at all daemons.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -24,6 +26,8 @@ pub struct Observation {
     pub sessions: Vec<BgpSession>,
     /// Of both versions of OSPF.
     pub adjacencies: Vec<OspfAdjacency>,
+    /// Neighbours that should be there and are not, in words.
+    pub absent: Vec<(Origin, String)>,
     /// The daemons that have answered.
     pub(crate) awake: Vec<Daemon>,
 }
@@ -62,6 +66,20 @@ pub struct OspfAdjacency {
     pub interface: Giid,
     /// As RFC 2328 §10.1 names it.
     pub state: String,
+}
+
+impl BgpSession {
+    /// Whether it is established, and the neighbour has said all that it had.
+    pub fn is_whole(&self) -> bool {
+        let is_unmarked = |time| !self.helps && time >= WITHOUT_MARKER;
+        self.up_for
+            .is_some_and(|time| self.has_sent_end_of_rib || is_unmarked(time))
+    }
+
+    fn absence(&self) -> Option<String> {
+        let is_missed = self.up_for.is_none() && self.state != SHUTDOWN;
+        is_missed.then(|| format!("there is no session with BGP neighbor {}", self.neighbor))
+    }
 }
 
 impl Observation {
@@ -111,6 +129,8 @@ impl Observation {
                 let answer = vty.show("bgp neighbors").await?;
                 let (sessions, awaited): (_, Vec<_>) = members(&answer).filter_map(session).unzip();
                 self.sessions = sessions;
+                let absent = self.sessions.iter().filter_map(BgpSession::absence);
+                self.absent.extend(absent.map(|it| (Origin::Bgp, it)));
                 return Ok(awaited.into_iter().flatten().collect());
             }
             Daemon::Zebra | Daemon::Static | Daemon::Bfd => return Ok(Vec::new()),
@@ -123,6 +143,10 @@ impl Observation {
             // Routers of which neither is designated go no further.
             let is_done =
                 |it: &OspfAdjacency| is_full(it) || ["2-Way", "Twoway"].contains(&&*it.state);
+            if !there.clone().any(is_full) {
+                let words = format!("{daemon} has no full adjacency on {}", device(*interface));
+                self.absent.push((Origin::Ospf, words));
+            }
             let is_whole = there.clone().any(is_full) && there.clone().all(is_done);
             (!is_whole).then(|| format!("a full adjacency of {daemon} on {}", device(*interface)))
         });
@@ -159,7 +183,7 @@ fn session((address, said): (&String, &Value)) -> Option<(BgpSession, Option<Str
             .filter(|_| state == "Established")
             .map(Duration::from_millis),
         state: if is_shut_down {
-            "Shutdown".to_owned()
+            SHUTDOWN.to_owned()
         } else {
             state
         },
@@ -173,9 +197,7 @@ fn session((address, said): (&String, &Value)) -> Option<(BgpSession, Option<Str
     let defers = families().any(|(family, _)| of_restart(family, deferral).is_some());
     let awaited = match session.up_for {
         None => (!is_shut_down).then(|| format!("a session with {address}")),
-        Some(time) if !session.has_sent_end_of_rib && (session.helps || time < WITHOUT_MARKER) => {
-            Some(format!("End-of-RIB from {address}"))
-        }
+        Some(_) if !session.is_whole() => Some(format!("End-of-RIB from {address}")),
         Some(_) => defers.then(|| "the selection of paths".to_owned()),
     };
     Some((session, awaited))

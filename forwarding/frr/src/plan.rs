@@ -55,11 +55,18 @@ impl Plan {
     pub fn new(setting: Setting<'_>) -> Self {
         let mut plan = Self::default();
         let manager = format!("fpm address 127.0.0.1 port {}", wire::fpm::PORT);
-        let zebra = [manager.as_str(), "no ip forwarding", "no ipv6 forwarding"];
+        let zebra = [
+            manager.as_str(),
+            "no ip forwarding",
+            "no ipv6 forwarding",
+            // Neighbours over several hops may be behind the default route.
+            "ip nht resolve-via-default",
+            "ipv6 nht resolve-via-default",
+        ];
         plan.texts
             .insert(Daemon::Zebra, zebra.map(Stanza::line).into());
-        let statics = setting.statics.iter().map(static_route);
-        plan.texts.insert(Daemon::Static, statics.collect());
+        plan.texts
+            .insert(Daemon::Static, static_routes(setting.statics));
         if let Some(config) = &setting.protocols.bgp {
             plan.texts.insert(Daemon::Bgp, bgp::text(setting, config));
             plan.texts
@@ -110,7 +117,18 @@ pub(crate) fn device(giid: Giid) -> String {
     format!("g{}", giid.0)
 }
 
-fn static_route(route: &StaticRoute) -> Stanza {
+/// FRR keeps one distance for each prefix and next hop, which has to be the lowest.
+fn static_routes(routes: &[StaticRoute]) -> Vec<Stanza> {
+    let mut lowest = BTreeMap::new();
+    for route in routes {
+        let distance = lowest.entry(static_route(route)).or_insert(route.distance);
+        *distance = route.distance.min(*distance);
+    }
+    let line = |(line, distance)| Stanza::line(line).valued(&distance).lingering();
+    lowest.into_iter().map(line).collect()
+}
+
+fn static_route(route: &StaticRoute) -> String {
     let target = match route.target {
         StaticTarget::Gateway { gateway, via: None } => gateway.to_string(),
         StaticTarget::Gateway {
@@ -121,7 +139,7 @@ fn static_route(route: &StaticRoute) -> Stanza {
         StaticTarget::Blackhole => "blackhole".to_owned(),
     };
     let (ip, prefix) = (ip(route.prefix.addr()), route.prefix);
-    Stanza::line(format!("{ip} route {prefix} {target} {}", route.distance)).lingering()
+    format!("{ip} route {prefix} {target}")
 }
 
 /// The word that commands about this family begin with.

@@ -15,6 +15,7 @@ use types::{Giid, Instant};
 
 use crate::daemon::{Daemon, DaemonState, Supervised};
 use crate::fpm::{Manager, News};
+use crate::leave::take_leave;
 use crate::namespace::{Namespace, NamespaceError};
 use crate::observation::Observation;
 use crate::plan::{Plan, Twin, changes};
@@ -25,7 +26,7 @@ use crate::vty::{Vty, VtyError};
 const LOOK: Duration = Duration::from_millis(50);
 /// Between two questions to the daemons while a protocol converges, and afterwards.
 const EAGER: Duration = Duration::from_millis(250);
-const CALM: Duration = Duration::from_secs(1);
+const CALM: Duration = Duration::from_millis(500);
 /// For a daemon to read its file and answer.
 const START: Duration = Duration::from_secs(5);
 
@@ -196,8 +197,15 @@ impl Stack {
 
     async fn follow(&mut self, orders: Orders) {
         self.bury();
-        self.daemons
-            .retain(|daemon, _| orders.plan.texts.contains_key(daemon));
+        let is_wanted = |daemon: &Daemon| orders.plan.texts.contains_key(daemon);
+        let unwanted: Vec<_> = self
+            .daemons
+            .keys()
+            .copied()
+            .filter(|it| !is_wanted(it))
+            .collect();
+        take_leave(&self.home, &unwanted, self.clock).await;
+        self.daemons.retain(|daemon, _| is_wanted(daemon));
         for &daemon in orders.plan.texts.keys() {
             self.start_if_due(daemon, &orders.plan).await;
             if let Err(error) = self.reconfigure(daemon, &orders.plan).await {
@@ -255,8 +263,9 @@ impl Stack {
         let Some(old) = supervised.text().filter(|old| *old != new) else {
             return Ok(());
         };
+        let changes = changes(old, new).ok_or(VtyError::TooLate)?;
         match Vty::open(&self.home, daemon).await {
-            Ok(mut vty) => vty.configure(&changes(old, new)).await?,
+            Ok(mut vty) => vty.configure(&changes).await?,
             Err(_) if is_young => return Ok(()),
             Err(error) => return Err(error),
         }

@@ -24,6 +24,8 @@ pub(crate) enum VtyError {
     Silent(#[from] io::Error),
     #[error("it refuses a command: {0}")]
     Refused(String),
+    #[error("it heeds a setting only when it starts")]
+    TooLate,
     #[error("its answer is not understood: {0}")]
     Garbled(#[from] serde_json::Error),
 }
@@ -53,7 +55,10 @@ impl Vty {
     pub(crate) async fn configure(&mut self, lines: &[String]) -> Result<(), VtyError> {
         self.tell("configure terminal").await?;
         for line in lines {
-            self.tell(line).await?;
+            let answer = self.tell(line).await?;
+            if !answer.trim().is_empty() && !is_secret(line) {
+                tracing::info!(line, answer = answer.trim(), "FRR has a remark");
+            }
         }
         self.tell("end").await.map(drop)
     }
@@ -65,9 +70,7 @@ impl Vty {
         if status <= 1 {
             return Ok(answer);
         }
-        // An answer may quote the line.
-        let is_secret = command.contains(" password ");
-        Err(VtyError::Refused(if is_secret {
+        Err(VtyError::Refused(if is_secret(command) {
             "a password".to_owned()
         } else {
             format!("'{command}': {}", answer.trim())
@@ -87,4 +90,9 @@ impl Vty {
             }
         }
     }
+}
+
+/// An answer may quote the line.
+fn is_secret(command: &str) -> bool {
+    command.contains(" password ")
 }

@@ -3,8 +3,8 @@
 
 use std::net::IpAddr;
 
-use types::{DropReason, Endpoint, FlowKey, MacAddr};
-use wire::{IpPacket, rewrite};
+use types::{DropReason, Endpoint, FlowKey, MacAddr, Protocol};
+use wire::{IpPacket, Payload, rewrite};
 
 use super::{Outcome, Packet, Pipeline};
 use crate::outbox::Outbox;
@@ -28,6 +28,14 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<Outcome, DropReason> {
         if !packet.ip.dst.is_multicast() {
             self.check_ingress(interface, &packet.ip)?;
+            // A host elsewhere could say that it is the neighbour, or that the way there is too narrow.
+            let neighbor = if let Payload::IcmpError(error) = packet.ip.payload {
+                error.embedded.key.dst.ip
+            } else {
+                packet.ip.src
+            };
+            let back = self.next_hop(interface, (packet.ip.dst, neighbor), packet.ip.protocol);
+            back.map_err(|_| DropReason::MartianSource)?;
             rewrite::set_macs(packet.frame, MacAddr::TWIN, packet.ip.src_mac);
         }
         let (frame, offload) = finished(packet)?;
@@ -54,7 +62,11 @@ impl<O: Outbox> Pipeline<'_, O> {
             IpAddr::V4(group) if group.is_multicast() => MacAddr::multicast_v4(group),
             IpAddr::V6(group) if group.is_multicast() => MacAddr::multicast_v6(group),
             IpAddr::V4(_) | IpAddr::V6(_) => {
-                let neighbor = self.next_hop(interface, &packet.ip)?;
+                let neighbor = self.next_hop(
+                    interface,
+                    (packet.ip.src, packet.ip.dst),
+                    packet.ip.protocol,
+                )?;
                 match self.env.neighbors.get(&neighbor) {
                     Some(known) => known.use_mac(),
                     None => return self.wait_for(neighbor, packet).map(|()| Outcome::Waiting),
@@ -71,17 +83,23 @@ impl<O: Outbox> Pipeline<'_, O> {
         Ok(Outcome::Sent)
     }
 
-    fn next_hop(&self, interface: &Interface, ip: &IpPacket) -> Result<NeighborKey, DropReason> {
+    /// On the way from an address of ours to `dst`, if that leaves by `interface`.
+    fn next_hop(
+        &self,
+        interface: &Interface,
+        (src, dst): (IpAddr, IpAddr),
+        protocol: Protocol,
+    ) -> Result<NeighborKey, DropReason> {
         let giid = interface.plan.giid;
         let key = FlowKey {
-            src: Endpoint::new(ip.src, 0),
-            dst: Endpoint::new(ip.dst, 0),
-            protocol: ip.protocol,
+            src: Endpoint::new(src, 0),
+            dst: Endpoint::new(dst, 0),
+            protocol,
         };
-        let neighbor = if matches!(ip.dst, IpAddr::V6(dst) if dst.is_unicast_link_local()) {
-            ip.dst
+        let neighbor = if matches!(dst, IpAddr::V6(dst) if dst.is_unicast_link_local()) {
+            dst
         } else {
-            let hop = self.env.route(ip.dst, &key, |egress| egress == giid);
+            let hop = self.env.route(dst, &key, |egress| egress == giid);
             hop.ok_or(DropReason::NoRoute)?.neighbor
         };
         Ok(NeighborKey {

@@ -10,8 +10,8 @@ use types::{DropReason, Giid, MacAddr};
 
 use crate::support::frames::Build;
 use crate::support::{
-    Bench, EXTERNAL, LAN, SERVER, SERVER_MAC, WAN, WAN_VIRTUAL, from_client, from_server,
-    source_port,
+    Bench, EXTERNAL, LAN, LAN_VIRTUAL, SERVER, SERVER_MAC, WAN, WAN_VIRTUAL, from_client,
+    from_server, source_port,
 };
 
 const FAR: &str = "198.18.0.7";
@@ -65,6 +65,7 @@ fn the_stack_hears_its_neighbours_and_nobody_else() {
     let stranger = Build::new(SERVER_MAC, WAN_VIRTUAL, "203.0.113.66", EXTERNAL);
     let hello = |src| Build::new(SERVER_MAC, ALL_ROUTERS, src, "224.0.0.5").ip(OSPF, &[2; 44]);
     let through = Build::new(SERVER_MAC, WAN_VIRTUAL, SERVER, "192.0.2.9");
+    let forged = Build::new(SERVER_MAC, LAN_VIRTUAL, SERVER, EXTERNAL);
     for (port, frame, is_heard) in [
         (WAN, from_server().tcp((50_000, 179), SYN, 1, 0, b""), true),
         (WAN, from_server().tcp((179, 50_000), 0x12, 1, 1, b""), true),
@@ -74,6 +75,7 @@ fn the_stack_hears_its_neighbours_and_nobody_else() {
         (WAN, stranger.tcp((50_000, 179), SYN, 1, 0, b""), false),
         (WAN, through.tcp((50_000, 179), SYN, 1, 0, b""), false),
         (LAN, hello("192.0.2.9"), false),
+        (LAN, forged.tcp((50_000, 179), SYN, 1, 0, b""), false),
     ] {
         let _whatever = bench.receive(port, frame.clone());
         assert_eq!(bench.out.punted.pop().is_some(), is_heard, "{frame:?}");

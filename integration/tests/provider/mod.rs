@@ -30,6 +30,7 @@ pub(crate) enum Speech {
     BgpWithBoth,
     Ospf,
     BgpAndOspf,
+    BgpAndOspfv3,
 }
 
 pub(crate) struct Provider {
@@ -97,6 +98,30 @@ impl Provider {
         }
     }
 
+    /// BIRD has no sessions with these neighbours from now on, and with all others.
+    pub(crate) fn refuse(&self, neighbors: &[&str]) -> Result<()> {
+        let Router::Bird(_, file) = &self.router else {
+            anyhow::bail!("only BIRD is told so");
+        };
+        let mut text = std::fs::read_to_string(file)?.replace("disabled; ", "");
+        for neighbor in neighbors {
+            let words = format!("neighbor {neighbor} ");
+            text = text.replace(&words, &format!("disabled; {words}"));
+        }
+        std::fs::write(file, text)?;
+        self.signal(Signal::SIGHUP)
+    }
+
+    /// Waits until the newest word of its kernel about `prefix` has these `words`.
+    pub(crate) fn ends_with(&self, prefix: &str, words: &str) -> Result<()> {
+        wait::until(&format!("{prefix} to be {words} at the provider"), || {
+            let routes = self.monitor.last_words(1_000);
+            let last = routes.lines().rfind(|line| line.contains(prefix));
+            ensure!(last.is_some_and(|line| line.contains(words)), "{routes}");
+            Ok(Some(()))
+        })
+    }
+
     /// To its routing daemon; its kernel goes on.
     pub(crate) fn signal(&self, signal: Signal) -> Result<()> {
         Ok(kill(Pid::from_raw(self.daemon().id().try_into()?), signal)?)
@@ -114,16 +139,23 @@ impl Provider {
         })
     }
 
-    /// Whether `prefix` has ever been taken away from it, by the log of its daemon or by its kernel.
+    /// Whether `prefix` has ever been taken away from it.
     pub(crate) fn has_withdrawn(&self, prefix: &str) -> bool {
+        self.withdrawals(prefix) > 0
+    }
+
+    /// How often the log of its daemon and its kernel say so.
+    pub(crate) fn withdrawals(&self, prefix: &str) -> usize {
         let logs = [
             self.daemon().last_words(10_000),
             self.monitor.last_words(1_000),
         ]
         .join("\n");
         let words = ["Tx route delete", "> removed", "Deleted "];
-        let mut lines = logs.lines().filter(|line| line.contains(prefix));
-        lines.any(|line| words.iter().any(|words| line.contains(words)))
+        let lines = logs.lines().filter(|line| line.contains(prefix));
+        lines
+            .filter(|line| words.iter().any(|words| line.contains(words)))
+            .count()
     }
 
     /// The end of its daemon's log.
@@ -221,6 +253,7 @@ fn bird(speech: Speech) -> String {
         Speech::Ospf => {
             ospf("v2", "ipv4", "source = RTS_STATIC") + &ospf("v3", "ipv6", "source = RTS_STATIC")
         }
+        Speech::BgpAndOspfv3 => sessions("") + &ospf("v3", "ipv6", "source = RTS_STATIC"),
         Speech::BgpAndOspf => sessions("") + &ospf("v2", "ipv4", "net = 198.19.3.0/24"),
     };
     let by_ospf = if speech == Speech::BgpAndOspf {

@@ -90,6 +90,8 @@ pub enum Check {
     Devices,
     /// Tracked neighbours are reached.
     Neighbors,
+    /// What is tracked of the nodes themselves is in order.
+    Conditions,
     /// Nobody else says that it has the virtual addresses.
     Addresses,
     /// The committed configuration runs.
@@ -127,6 +129,7 @@ impl Check {
             Self::Interfaces => "interfaces",
             Self::Devices => "devices",
             Self::Neighbors => "neighbors",
+            Self::Conditions => "conditions",
             Self::Addresses => "addresses",
             Self::Configuration => "configuration",
             Self::Replication => "replication",
@@ -224,6 +227,8 @@ pub struct NodeFacts {
     pub interfaces_reached: Vec<Name>,
     /// Tracked neighbours that do not answer it, or not for long yet, each with the interface that leads there.
     pub neighbors_lost: Vec<String>,
+    /// What else is tracked and not relied on, such as `process dnsmasq`.
+    pub conditions_failed: Vec<String>,
     /// Who else says that it has a virtual address, or the same virtual router: a sentence for each.
     pub contested: Vec<String>,
     /// Virtual addresses that the kernel of its machine has as well, with what to do about each.
@@ -373,6 +378,8 @@ pub struct PairFacts {
     pub groups: Vec<GroupFacts>,
     /// Packets could not cross between the nodes, as they have to while such groups are apart.
     pub lacks_fabric: bool,
+    /// A router that is not of this cluster is heard with the virtual addresses.
+    pub hears_other_router: bool,
 }
 
 /// Judges the facts. Total and pure.

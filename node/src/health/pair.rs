@@ -62,6 +62,13 @@ impl Watchman {
                 .iter()
                 .flat_map(|status| out_of_reach(status))
                 .collect(),
+            conditions_failed: self
+                .conditions
+                .borrow()
+                .iter()
+                .filter(|it| it.tracked.standing != Standing::Reached)
+                .map(|it| it.name.clone())
+                .collect(),
             contested,
             kernel_addresses,
             out_of_service: self.data_plane.out_of_service(),
@@ -122,6 +129,7 @@ impl Watchman {
             lacks_fabric: self
                 .roles
                 .lack_fabric(self.data_plane.fabric_worked_at(), now),
+            hears_other_router: redundancy.iter().any(|status| is_advertised(status, now)),
             here,
             peer: peer.map(|peer| PeerFacts {
                 name: peer.name.to_string(),
@@ -261,6 +269,14 @@ fn answers(peer: &Peer, group: &GroupStatus) -> bool {
 fn apart(peer: &Peer, group: &GroupStatus) -> Duration {
     let member = group.member(peer.id).filter(|_| answers(peer, group));
     member.map_or(Duration::ZERO, |member| member.apart)
+}
+
+/// Whether somebody else is heard as the Active router.
+fn is_advertised(status: &Redundancy, now: Instant) -> bool {
+    status.members.iter().any(|member| {
+        let down = member.interval.duration() * 4;
+        member.heard_at.is_some_and(|at| now < at + down)
+    })
 }
 
 /// Tracked neighbours that are not relied on.

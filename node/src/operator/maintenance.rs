@@ -56,9 +56,20 @@ impl Desk {
         for way in ways {
             reply = self.leave(way, begun, reply).await?;
         }
+        if self.site.peer().is_none() {
+            self.await_another_router(begun).await;
+        }
         reply.still_active = self.roles.is_active();
         self.see_maintenance(true).await;
         Ok(reply)
+    }
+
+    /// One that preempts takes over when it has not heard a better priority for three advertisements.
+    async fn await_another_router(&self, begun: Instant) {
+        for role in self.roles.iter().filter(|role| role.is_ours()) {
+            let patience = (role.redundancy.status().interval * 4 + KNOWN * 2).min(KNOWN * 6);
+            role.watch(begun, patience, |_| role.is_ours()).await;
+        }
     }
 
     /// Until `show ha` says the same.
@@ -116,7 +127,9 @@ impl Desk {
             .then(|| self.take_turn())
             .transpose()?;
         let mut ways = Vec::new();
-        for role in self.roles.iter().filter(|role| role.is_ours()) {
+        // Another router takes the role by itself, when it hears of the lower priority.
+        let has_peer = self.site.peer().is_some();
+        for role in self.roles.iter().filter(|role| role.is_ours() && has_peer) {
             match self.way(role, force) {
                 Ok(way) => ways.push(way),
                 // The role stays until somebody can take it.

@@ -47,6 +47,7 @@ use types::Giid;
 use crate::anew::Contradiction;
 use crate::drift::DriftStatus;
 use crate::health::Verdict;
+use crate::lifetime::Departure;
 use crate::placing;
 use crate::roles::Roles;
 use crate::running::Running;
@@ -76,7 +77,8 @@ pub(crate) struct Desk {
     pub(crate) placements: Vec<watch::Receiver<placing::View>>,
     pub(crate) drills: Outlet<crate::drill::Job>,
     pub(crate) routing: watch::Receiver<crate::routing::View>,
-    pub(crate) restart_routing: Outlet<()>,
+    pub(crate) routing_orders: Outlet<crate::routing::Order>,
+    pub(crate) conditions: watch::Receiver<Vec<crate::conditions::Found>>,
     /// Whoever wants the role to move has it for as long as that takes.
     pub(crate) turn: Arc<tokio::sync::Mutex<()>>,
 }
@@ -89,6 +91,15 @@ impl Desk {
             role: self.roles.first().cloned(),
             state: self.cluster.state.clone(),
             drift: self.drift.clone(),
+        }
+    }
+
+    /// What it has to do before it stops.
+    pub(crate) fn departure(&self) -> Departure {
+        Departure {
+            roles: self.roles.clone(),
+            is_alone: self.site.peer().is_none(),
+            routing: (self.routing.clone(), self.routing_orders.clone()),
         }
     }
 

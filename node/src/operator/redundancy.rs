@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use ::vrrp::{BfdStatus, GroupState, GroupStatus, NeighborStatus, PeerStatus};
+use ::vrrp::{BfdStatus, GroupState, GroupStatus, NeighborStatus, PeerStatus, Standing};
 use proto::ops::{
-    BfdSession, GroupMember, RedundancyGroup, RedundancyGroupsReply, TrackedNeighbor,
+    BfdSession, GroupMember, RedundancyGroup, RedundancyGroupsReply, TrackedCondition,
+    TrackedNeighbor,
 };
 use types::Instant;
 
 use super::Desk;
+use crate::conditions::Found;
 use crate::{placing, words};
 
 impl Desk {
@@ -48,6 +50,13 @@ impl Desk {
                 .neighbors
                 .iter()
                 .map(|neighbor| self.tracked(neighbor))
+                .collect(),
+            conditions: self
+                .conditions
+                .borrow()
+                .iter()
+                .filter(|it| it.group == status.group)
+                .map(condition)
                 .collect(),
         }
     }
@@ -104,6 +113,19 @@ impl Desk {
 
     fn unix_ms(&self, at: Instant) -> u64 {
         self.clock.unix_nanos(at) / 1_000_000
+    }
+}
+
+fn condition(found: &Found) -> TrackedCondition {
+    TrackedCondition {
+        name: found.name.clone(),
+        weight: found.tracked.weight.into(),
+        state: match found.tracked.standing {
+            Standing::Reached => "holds",
+            Standing::Lost => "fails",
+            Standing::Returning => "returning",
+        }
+        .to_owned(),
     }
 }
 

@@ -12,7 +12,7 @@ use proto::ops::{
 use routing::{Convergence, SweepCause};
 
 use super::Desk;
-use crate::routing::{StackView, Swept, View};
+use crate::routing::{Order, StackView, Swept, View};
 use crate::words::millis;
 
 /// Causes of a sweep.
@@ -68,7 +68,7 @@ impl Desk {
             ));
         }
         tracing::info!(by, "the routing stack is started anew on request");
-        let _one_waits_already = self.restart_routing.offer(());
+        let _one_waits_already = self.routing_orders.offer(Order::Restart);
         Ok(RestartRoutingReply {
             held: view.learnt.len() as u64,
             ..RestartRoutingReply::default()

@@ -33,8 +33,6 @@ const LINKS: Duration = Duration::from_millis(250);
 pub(super) struct Here {
     pub(super) rib: Rib,
     pub(super) replica: Replica,
-    /// The protocols whose first hold is over, which began with the takeover.
-    pub(super) has_swept: BTreeSet<Origin>,
     /// What the RIB was told last.
     configured: Option<Event>,
     run: Option<Run>,
@@ -69,9 +67,10 @@ impl Here {
 
     /// What the RIB has to hear of `protocols`, if that is news.
     pub(super) fn configure(&mut self, protocols: &Protocols) -> Option<Event> {
-        let bgp = protocols.bgp.iter().map(|_| Origin::Bgp);
-        let spoken = bgp.chain(protocols.ospf.iter().map(|_| Origin::Ospf));
-        let event = Some(Event::Configured(spoken.collect(), protocols.hold_fib_time));
+        let event = Some(Event::Configured(
+            spoken(protocols).collect(),
+            protocols.hold_fib_time,
+        ));
         let before = std::mem::replace(&mut self.configured, event.clone());
         event.filter(|_| before != self.configured)
     }
@@ -202,6 +201,12 @@ impl Here {
         let (before, _) = std::mem::replace(&mut self.links, next);
         Some(&before & &self.links.0)
     }
+}
+
+/// Whose routes come of `protocols`.
+pub(super) fn spoken(protocols: &Protocols) -> impl Iterator<Item = Origin> {
+    let bgp = protocols.bgp.iter().map(|_| Origin::Bgp);
+    bgp.chain(protocols.ospf.iter().map(|_| Origin::Ospf))
 }
 
 impl Run {

@@ -33,6 +33,10 @@ pub(crate) struct View {
     pub(crate) stack: Option<StackView>,
     pub(crate) sweeps: Vec<Swept>,
     pub(crate) lacks: Vec<RoutingLack>,
+    /// The node has sessions that no other one would go on with.
+    pub(crate) speaks_for_itself: bool,
+    /// With the role it would have routes, as far as it can know.
+    pub(crate) is_ready: bool,
 }
 
 /// The stack and its RIB.
@@ -81,7 +85,10 @@ impl View {
         });
         let needed = intent.protocols.iter().flat_map(frr::Daemon::needed_for);
         let now = router.around.clock.now();
-        let lacks = match frr::missing(&router.around.programs, needed) {
+        let missing = frr::missing(&router.around.programs, needed);
+        let has_routes = stack.as_ref().is_some_and(|stack| stack.has_routes(intent));
+        let is_ready = missing.is_none() && (has_routes || router.is_shared());
+        let lacks = match missing {
             Some(program) => vec![RoutingLack::Program(program.display().to_string())],
             None => here
                 .zip(stack.as_ref())
@@ -100,11 +107,21 @@ impl View {
             stack,
             sweeps: router.sweeps.iter().cloned().collect(),
             lacks,
+            speaks_for_itself: here.is_some() && !router.has_heir(),
+            is_ready,
         }
     }
 }
 
 impl StackView {
+    /// Of any BGP neighbour, if one is wanted.
+    fn has_routes(&self, intent: &Intent) -> bool {
+        let bgp = intent.protocols.iter().flat_map(|it| &it.bgp);
+        let mut sessions = self.status.observation.sessions.iter();
+        sessions.any(frr::BgpSession::is_whole)
+            || bgp.flat_map(|bgp| &bgp.neighbors).all(|it| it.is_shut_down)
+    }
+
     fn lacks(&self, here: &Here, now: Instant) -> Vec<RoutingLack> {
         if let Some((why, _)) = &here.failure {
             return vec![RoutingLack::Namespace(why.clone())];
@@ -124,7 +141,19 @@ impl StackView {
             protocol: origin.as_str().to_owned(),
             awaited: protocol.awaited().join(" and "),
         });
+        let absent = self.status.observation.absent.iter();
+        let is_converged = |origin| {
+            self.protocols
+                .get(origin)
+                .is_some_and(|it| it.holds_since().is_none())
+        };
+        let absent = absent.filter(|(origin, _)| is_converged(origin));
+        let neighbors = absent.map(|(_, words)| RoutingLack::Neighbor(words.clone()));
         let copy = here.replica.is_behind(now).then_some(RoutingLack::Copy);
-        daemons.chain(protocols).chain(copy).collect()
+        daemons
+            .chain(protocols)
+            .chain(neighbors)
+            .chain(copy)
+            .collect()
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use anyhow::Context as _;
 use ha::Timeline;
 use ha::survivor::Policy;
 use runtime::mailbox::mailbox;
@@ -12,6 +13,7 @@ use tokio::sync::watch;
 use types::Name;
 
 use super::Parts;
+use crate::conditions::{Found, Inspector};
 use crate::coverage::Surveyor;
 use crate::devices;
 use crate::drift::{Auditor, DriftStatus};
@@ -42,7 +44,8 @@ pub(super) fn start(
     let (census_sender, census) = watch::channel(Census::default());
     let drift = start_programming(parts, traces, subsystem);
     let kernel_addresses = start_devices(parts, &running, subsystem);
-    let (routing, restart_routing) = super::routing::start(parts, running.clone(), subsystem)?;
+    let (routing, routing_orders) = super::routing::start(parts, running.clone(), subsystem)?;
+    let conditions = start_inspector(parts, (&running, &verdict), &routing, subsystem)?;
     let groups = parts.roles.iter();
     let placers = groups.map(|role| start_placer(parts, role, (&running, &verdict), subsystem));
     let (placements, reached) = placers.unzip();
@@ -55,6 +58,7 @@ pub(super) fn start(
         running: running.clone(),
         drift: drift.clone(),
         routing: routing.clone(),
+        conditions: conditions.clone(),
         verdict: verdict_sender,
         census: census_sender,
         data_directory: parts.data_directory.clone(),
@@ -82,9 +86,36 @@ pub(super) fn start(
         placements,
         drills: start_instructor(parts, subsystem),
         routing,
-        restart_routing,
+        routing_orders,
+        conditions,
         turn: Arc::default(),
     })
+}
+
+/// Looks at what is tracked of this node itself.
+fn start_inspector(
+    parts: &Parts,
+    (running, verdict): (&watch::Receiver<Running>, &watch::Receiver<Verdict>),
+    routing: &watch::Receiver<crate::routing::View>,
+    subsystem: &mut Subsystem,
+) -> anyhow::Result<watch::Receiver<Vec<Found>>> {
+    let (found, shown) = watch::channel(Vec::new());
+    let inspector = Inspector {
+        site: parts.site.clone(),
+        clock: parts.clock,
+        roles: parts.roles.clone(),
+        data_plane: parts.data_plane.clone(),
+        running: running.clone(),
+        verdict: verdict.clone(),
+        routing: routing.clone(),
+        found,
+    };
+    // The kernel may keep waiting whoever reads about other processes.
+    let runtime = tokio::runtime::Handle::current();
+    let inspect = move |shutdown| runtime.block_on(inspector.run(shutdown));
+    let started = subsystem.spawn_thread("conditions", inspect);
+    started.context("nobody can look at tracked conditions")?;
+    Ok(shown)
 }
 
 fn start_surveyor(parts: &Parts, subsystem: &mut Subsystem) {

@@ -6,19 +6,18 @@ use runtime::{Outlet, Subsystem};
 use tokio::sync::watch;
 
 use super::Parts;
-use crate::routing::{Router, Surroundings, View, film};
+use crate::routing::{Order, Router, Surroundings, View, film};
 use crate::running::Running;
 
-/// Gives what the actor shows of itself, and the way to have it start the stack anew: one order waits, and a second one would
-/// add nothing.
+/// Gives what the actor shows of itself, and the way to give it orders: one waits, and a second restart would add nothing.
 pub(super) fn start(
     parts: &Parts,
     running: watch::Receiver<Running>,
     subsystem: &mut Subsystem,
-) -> anyhow::Result<(watch::Receiver<View>, Outlet<()>)> {
+) -> anyhow::Result<(watch::Receiver<View>, Outlet<Order>)> {
     let (shared, wanted) = watch::channel(None);
     let (view, shown) = watch::channel(View::default());
-    let (restart, restarts) = mailbox(1);
+    let (desk, orders) = mailbox(1);
     let (film, records) = mailbox(film::BOUND);
     let router = Router::new(Surroundings {
         site: parts.site.clone(),
@@ -33,7 +32,7 @@ pub(super) fn start(
         film,
     });
     let runtime = tokio::runtime::Handle::current();
-    let route = move |shutdown| runtime.block_on(router.run(running, restarts, shutdown));
+    let route = move |shutdown| runtime.block_on(router.run(running, orders, shutdown));
     let started = subsystem.spawn_thread("routing", route);
     started.context("the routing actor cannot be started")?;
     let sharing = parts.cluster.state.clone().share_routes(wanted);
@@ -47,5 +46,5 @@ pub(super) fn start(
             () = shutdown.requested() => {}
         }
     });
-    Ok((shown, restart))
+    Ok((shown, desk))
 }

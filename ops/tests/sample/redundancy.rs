@@ -163,6 +163,27 @@ pub(super) fn redundancy_groups() -> RedundancyGroupsReply {
         priority_effective: 10,
         ..GroupMember::default()
     };
+    let group = RedundancyGroup {
+        name: "pair".to_owned(),
+        preempt: false,
+        interfaces: vec!["lan".to_owned(), "wan".to_owned()],
+        nodes: vec![this, peer],
+        tracked: neighbors(),
+        conditions: vec![proto::ops::TrackedCondition {
+            name: "process dnsmasq".to_owned(),
+            weight: 20,
+            state: "holds".to_owned(),
+        }],
+        revert_policy: "when-ready".to_owned(),
+        placement: "the other node has the higher priority, and gets the role in 42 s".to_owned(),
+    };
+    RedundancyGroupsReply {
+        groups: vec![group],
+        ..RedundancyGroupsReply::default()
+    }
+}
+
+fn neighbors() -> Vec<TrackedNeighbor> {
     let tracked = TrackedNeighbor {
         address: "203.0.113.254".to_owned(),
         device: "wan0".to_owned(),
@@ -190,17 +211,5 @@ pub(super) fn redundancy_groups() -> RedundancyGroupsReply {
         bfd: None,
         ..tracked.clone()
     };
-    let group = RedundancyGroup {
-        name: "pair".to_owned(),
-        preempt: false,
-        interfaces: vec!["lan".to_owned(), "wan".to_owned()],
-        nodes: vec![this, peer],
-        tracked: vec![tracked, behind],
-        revert_policy: "when-ready".to_owned(),
-        placement: "the other node has the higher priority, and gets the role in 42 s".to_owned(),
-    };
-    RedundancyGroupsReply {
-        groups: vec![group],
-        ..RedundancyGroupsReply::default()
-    }
+    vec![tracked, behind]
 }

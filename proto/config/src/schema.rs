@@ -12,6 +12,7 @@ use core::fmt;
 
 pub mod authority;
 pub mod bgp;
+pub mod condition;
 pub mod interface;
 pub mod kind;
 pub mod node;

@@ -18,8 +18,8 @@ pub use authority::{
 };
 pub use interface::{Address, DeviceInterface, InterfaceKind, NetworkInterface, Vrrp};
 pub use router::{
-    Bfd, Delivery, Member, NextHop, Node, NodeInterface, RedundancyGroup, Revert, RevertPolicy,
-    Router, ServiceRoute, SessionProcessors, StaticRoute, StaticTarget, Tracked,
+    Bfd, Condition, Delivery, Member, NextHop, Node, NodeInterface, RedundancyGroup, Revert,
+    RevertPolicy, Router, ServiceRoute, SessionProcessors, StaticRoute, StaticTarget, Tracked,
 };
 
 pub use routing::{

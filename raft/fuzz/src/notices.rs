@@ -35,6 +35,7 @@ pub fn run(data: &[u8]) {
         groups: Vec::new(),
         failed_drills: Vec::new(),
         lacks_fabric: false,
+        hears_other_router: false,
         maintenance: Vec::new(),
         here: facts("a", NodeRole::Active),
         peer: Some(PeerFacts {
@@ -105,6 +106,7 @@ fn facts(name: &str, role: NodeRole) -> NodeFacts {
         interfaces_deaf: Vec::new(),
         interfaces_reached: Vec::new(),
         neighbors_lost: Vec::new(),
+        conditions_failed: Vec::new(),
         contested: Vec::new(),
         kernel_addresses: Vec::new(),
         out_of_service: Vec::new(),

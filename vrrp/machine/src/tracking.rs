@@ -210,6 +210,16 @@ pub struct Handicap {
 }
 
 impl Handicap {
+    /// Both together.
+    #[must_use]
+    pub const fn and(self, other: Self) -> Self {
+        Self {
+            lost: self.lost.saturating_add(other.lost),
+            doubtful: self.doubtful.saturating_add(other.doubtful),
+            returning: self.returning.saturating_add(other.returning),
+        }
+    }
+
     /// The handicap by these neighbours.
     pub fn of(neighbours: impl IntoIterator<Item = Tracked>) -> Self {
         let mut handicap = Self::default();

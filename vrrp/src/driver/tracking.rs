@@ -13,8 +13,8 @@ impl Driver {
         if !std::sync::Arc::ptr_eq(&wanted, &self.tracked) {
             self.neighbors.follow(&wanted, now);
             self.tracked = wanted;
-            self.weigh_neighbors(now);
         }
+        self.weigh_neighbors(now);
     }
 
     /// Whatever has arrived is heard before anybody is missed.
@@ -36,7 +36,10 @@ impl Driver {
             let mut without = members.iter().filter(|member| !member.link_up);
             !without.any(|member| member.device() == device)
         };
-        let handicap = self.neighbors.handicap(has_link);
+        let handicap = self
+            .neighbors
+            .handicap(has_link)
+            .and(self.orders.handicap());
         if handicap != self.handicap {
             self.handicap = handicap;
             self.give(MachineEvent::Tracked(handicap), now);

@@ -5,6 +5,8 @@ use config::valid::{Bgp, BgpNeighbor, RestartMode, RouteSource};
 use super::route_map::{OWN, RouteMap};
 use super::{Setting, Stanza};
 
+const RESTART: &str = "bgp graceful-restart";
+
 pub(super) fn text(setting: Setting<'_>, bgp: &Bgp) -> Vec<Stanza> {
     let own = format!("bgp as-path access-list {OWN} seq 5 permit ^$");
     let (mut text, mut router) = (vec![Stanza::line(own)], general(setting, bgp));
@@ -24,6 +26,9 @@ pub(super) fn text(setting: Setting<'_>, bgp: &Bgp) -> Vec<Stanza> {
         }
         let most = neighbor.maximum_prefixes;
         family.extend(most.map(|most| line(format!("maximum-prefix {most}"))));
+        // Neighbours inside need no route to the provider's subnet then.
+        let is_internal = neighbor.remote_as == bgp.local_as;
+        family.extend(is_internal.then(|| line("next-hop-self".to_owned())));
         family.push(line("activate".to_owned()));
     }
     for (name, inner) in ["ipv4", "ipv6"].into_iter().zip(families) {
@@ -49,44 +54,43 @@ pub(super) fn bfd(setting: Setting<'_>) -> Option<Vec<Stanza>> {
             format!("detect-multiplier {multiplier}"),
         ];
         let name = format!("profile {}", neighbor.address);
-        Some(Stanza::block(name, inner.map(Stanza::line)))
+        Some(Stanza::block(
+            name,
+            inner.map(|it| Stanza::line(it).replaceable()),
+        ))
     });
     let profiles: Vec<_> = profiles.collect();
     (!profiles.is_empty()).then(|| vec![Stanza::block("bfd", profiles)])
 }
 
 fn general(setting: Setting<'_>, bgp: &Bgp) -> Vec<Stanza> {
-    let hold = bgp.hold_time_s;
-    let mut lines = vec![
+    let (hold, stale) = (bgp.hold_time_s, setting.protocols.hold_fib_time.as_secs());
+    // Half of the time is left for the routes to reach us, after a neighbour that does not come back.
+    let defer = stale.min(bgp.restart_time_s.into()) / 2;
+    let lines = [
         format!("bgp router-id {}", setting.protocols.router_id),
         "bgp log-neighbor-changes".to_owned(),
         "no bgp default ipv4-unicast".to_owned(),
         // Or End-of-RIB might be sent before zebra has said that there is a route.
         "no bgp network import-check".to_owned(),
         format!("timers bgp {} {hold}", hold / 3),
+        format!("{RESTART} stalepath-time {}", bgp.stale_routes_time_s),
+        format!("{RESTART} select-defer-time {defer}"),
     ];
-    let restart = "bgp graceful-restart";
-    match bgp.restart {
-        RestartMode::Disabled => lines.push(format!("{restart}-disable")),
-        RestartMode::Helper => {}
+    let lines = lines.into_iter().map(Stanza::line);
+    lines.chain(offer(bgp)).collect()
+}
+
+/// What neighbours are told of graceful restart, which is only when a session begins.
+fn offer(bgp: &Bgp) -> impl Iterator<Item = Stanza> {
+    let mut lines = match bgp.restart {
+        RestartMode::Disabled => vec![format!("{RESTART}-disable")],
+        RestartMode::Helper => Vec::new(),
         // The FIB is always preserved: the data plane holds it, whatever becomes of FRR.
-        RestartMode::Enabled => {
-            lines.extend([restart.to_owned(), format!("{restart} preserve-fw-state")]);
-        }
-    }
-    // Half of the time is left for the routes to reach us, after a neighbour that does not come back.
-    let defer = setting
-        .protocols
-        .hold_fib_time
-        .as_secs()
-        .min(bgp.restart_time_s.into())
-        / 2;
-    lines.extend([
-        format!("{restart} restart-time {}", bgp.restart_time_s),
-        format!("{restart} stalepath-time {}", bgp.stale_routes_time_s),
-        format!("{restart} select-defer-time {defer}"),
-    ]);
-    lines.into_iter().map(Stanza::line).collect()
+        RestartMode::Enabled => vec![RESTART.to_owned(), format!("{RESTART} preserve-fw-state")],
+    };
+    lines.push(format!("{RESTART} restart-time {}", bgp.restart_time_s));
+    lines.into_iter().map(|line| Stanza::line(line).initial())
 }
 
 fn session(bgp: &Bgp, neighbor: &BgpNeighbor) -> impl Iterator<Item = Stanza> {

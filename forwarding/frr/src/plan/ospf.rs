@@ -9,7 +9,8 @@ pub(super) fn text(setting: Setting<'_>, ospf: &Ospf) -> Vec<Stanza> {
         OspfVersion::V2 => ("ospf", "ip ospf"),
         OspfVersion::V3 => ("ospf6", "ipv6 ospf6"),
     };
-    let mut router = vec![format!("{name} router-id {}", setting.protocols.router_id)];
+    let id = Stanza::line(format!("{name} router-id {}", setting.protocols.router_id));
+    let mut router = Vec::new();
     if ospf.version == OspfVersion::V2 {
         // Grace-LSAs are opaque ones (RFC 3623 §A).
         router.push("capability opaque".to_owned());
@@ -32,10 +33,10 @@ pub(super) fn text(setting: Setting<'_>, ospf: &Ospf) -> Vec<Stanza> {
         let inner = words.map(|words| Stanza::line(format!("{on_interface} {words}")));
         Stanza::block(format!("interface {}", device(twin.giid)), inner)
     });
-    let router = Stanza::block(
-        format!("router {name}"),
-        router.into_iter().map(Stanza::line),
-    );
+    let router = [id.initial()]
+        .into_iter()
+        .chain(router.into_iter().map(Stanza::line));
+    let router = Stanza::block(format!("router {name}"), router);
     interfaces.chain([router]).collect()
 }
 

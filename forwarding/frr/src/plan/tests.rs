@@ -49,9 +49,9 @@ fn a_policy_is_asked_in_order_and_a_statement_about_the_other_family_lets_nothin
 #[test]
 fn who_becomes_active_gets_a_whole_new_route_map_before_the_old_one_goes() {
     let (standby, active) = (bgp("", true), bgp("", false));
-    let told = changes(&standby, &active);
+    let told = changes(&standby, &active).unwrap();
     let (last, rest) = told.split_last().unwrap();
-    assert_eq!(rest, lines(&active));
+    assert_eq!(rest, changes(&active, &active).unwrap());
     let old = last.strip_prefix("no ").unwrap().to_owned();
     assert!(
         old.starts_with("route-map out-") && lines(&standby).contains(&old),
@@ -62,7 +62,7 @@ fn who_becomes_active_gets_a_whole_new_route_map_before_the_old_one_goes() {
 #[test]
 fn a_neighbour_goes_before_its_route_maps_so_that_nothing_passes_unfiltered() {
     let old = bgp("B neighbor 203.0.113.11 neighbor-as 64511", false);
-    let mut told = short(&changes(&old, &bgp("", false)));
+    let mut told = short(&changes(&old, &bgp("", false)).unwrap());
     told.retain(|line| line.starts_with("no neighbor") || line.starts_with("no route-map"));
     let expected = [
         "no neighbor 203.0.113.11 activate",
@@ -72,6 +72,33 @@ fn a_neighbour_goes_before_its_route_maps_so_that_nothing_passes_unfiltered() {
         "no route-map in permit 1",
     ];
     assert_eq!(told, expected);
+}
+
+#[test]
+fn what_a_session_offers_is_not_repeated_and_changes_only_with_a_start() {
+    let (helper, enabled) = (
+        bgp("", false),
+        bgp("B graceful-restart mode enabled", false),
+    );
+    assert_eq!(changes(&helper, &enabled), None);
+    let line = "bgp graceful-restart".to_owned();
+    assert!(lines(&enabled).contains(&line));
+    assert!(!changes(&enabled, &enabled).unwrap().contains(&line));
+}
+
+#[test]
+fn a_static_route_has_its_lowest_distance_and_is_not_taken_back_for_another_one() {
+    let routes = |distances: &[u8]| {
+        let route = |&distance| StaticRoute {
+            prefix: "198.18.7.0/24".parse().unwrap(),
+            distance,
+            target: StaticTarget::Blackhole,
+        };
+        static_routes(&distances.iter().map(route).collect::<Vec<_>>())
+    };
+    let told = |old, new| changes(&routes(old), &routes(new)).unwrap();
+    assert_eq!(told(&[1], &[7, 9]), ["ip route 198.18.7.0/24 blackhole 7"]);
+    assert_eq!(told(&[1], &[]), ["no ip route 198.18.7.0/24 blackhole"]);
 }
 
 /// Route-maps and their lists are called by their direction alone.

@@ -22,6 +22,8 @@ pub enum RoutingLack {
     },
     /// A copy of its routes in the cluster.
     Copy,
+    /// A neighbour of a protocol that has converged, in words.
+    Neighbor(String),
 }
 
 impl RoutingLack {
@@ -45,14 +47,18 @@ impl RoutingLack {
             Self::Copy => {
                 "see 'tandem show cluster': after a takeover now, packets would follow older routes at first"
             }
+            Self::Neighbor(_) => {
+                "see 'tandem show bgp summary' or 'show ospf neighbors' there; one that is gone for good wants 'shutdown true', \
+                 an interface without any 'passive true'"
+            }
         }
     }
 
-    /// Whether the other node may do better, so that this is no reason to keep the role here.
-    pub(super) const fn is_local(&self) -> bool {
+    /// Whether the stack does not run as it should.
+    pub(super) const fn is_a_breakdown(&self) -> bool {
         match self {
             Self::Program(_) | Self::Namespace(_) | Self::Daemon(_) => true,
-            Self::Convergence { .. } | Self::Copy => false,
+            Self::Convergence { .. } | Self::Copy | Self::Neighbor(_) => false,
         }
     }
 }
@@ -62,7 +68,7 @@ impl fmt::Display for RoutingLack {
         match self {
             Self::Program(path) => write!(f, "FRR is not installed: there is no {path}"),
             Self::Namespace(why) => write!(f, "FRR cannot run: {why}"),
-            Self::Daemon(what) => f.write_str(what),
+            Self::Daemon(what) | Self::Neighbor(what) => f.write_str(what),
             Self::Convergence { protocol, awaited } => {
                 write!(f, "{protocol} has not converged: it waits for {awaited}")
             }

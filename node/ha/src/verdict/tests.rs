@@ -19,6 +19,7 @@ fn node(name: &str, role: NodeRole) -> NodeFacts {
         interfaces_deaf: Vec::new(),
         interfaces_reached: Vec::new(),
         neighbors_lost: Vec::new(),
+        conditions_failed: Vec::new(),
         contested: Vec::new(),
         kernel_addresses: Vec::new(),
         out_of_service: Vec::new(),
@@ -54,6 +55,7 @@ pub(crate) fn healthy() -> PairFacts {
         groups: Vec::new(),
         failed_drills: Vec::new(),
         lacks_fabric: false,
+        hears_other_router: false,
         maintenance: Vec::new(),
         here: node("a", NodeRole::Active),
         peer: Some(PeerFacts {

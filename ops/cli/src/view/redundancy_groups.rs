@@ -1,4 +1,4 @@
-//! `show redundancy-groups`: each group with both nodes, then the neighbours that it tracks.
+//! `show redundancy-groups`: each group with both nodes, then what it tracks.
 
 use core::fmt::Write as _;
 
@@ -43,8 +43,25 @@ impl View for RedundancyGroupsReply {
             text.push_str("\nNeighbours that this node should reach\n");
             text.push_str(&tracked(&self.groups, look.rows));
         }
+        if self.groups.iter().any(|group| !group.conditions.is_empty()) {
+            text.push_str("\nWhat is tracked of this node itself\n");
+            let rows = self.groups.iter().flat_map(conditions);
+            let table = Table::with_rows(["Group", "Condition", "Weight", "State"], rows);
+            text.push_str(&table.render(look.rows));
+        }
         text
     }
+}
+
+fn conditions(group: &RedundancyGroup) -> impl Iterator<Item = [String; 4]> {
+    group.conditions.iter().map(|it| {
+        [
+            group.name.clone(),
+            it.name.clone(),
+            it.weight.to_string(),
+            it.state.clone(),
+        ]
+    })
 }
 
 fn nodes(group: &RedundancyGroup) -> impl Iterator<Item = [String; 10]> {

@@ -1,6 +1,7 @@
 //! `authority router`: redundancy, delivery of services.
 
 use super::authority::NAME;
+use super::condition::{ROUTING_WEIGHT, SESSIONS_WEIGHT, TRACK_INTERFACE, TRACK_PROCESS};
 use super::node::NODE;
 use super::routing::{HA, ROUTING};
 use super::{Branch, Disturbs, Item, Kind, Leaf};
@@ -213,8 +214,12 @@ pub static REDUNDANCY_GROUP: Branch = Branch {
     keys: &[&NAME],
     items: &[
         Item::Leaf(&DRILL_INTERVAL),
+        Item::Leaf(&ROUTING_WEIGHT),
+        Item::Leaf(&SESSIONS_WEIGHT),
         Item::Branch(&MEMBER),
         Item::Branch(&TRACK),
+        Item::Branch(&TRACK_INTERFACE),
+        Item::Branch(&TRACK_PROCESS),
         Item::Branch(&REVERT),
     ],
     since: "0.1",

@@ -46,10 +46,25 @@ pub struct RedundancyGroup {
     pub members: Vec<Member>,
     /// The neighbours that its active node should reach.
     pub tracked: Vec<Tracked>,
+    /// What else a node is worth less without, each with its weight: 1 to 253.
+    pub conditions: Vec<(Condition, u8)>,
     /// Whether and when the better node gets the role back; `None` for never.
     pub revert: Option<Revert>,
     /// After so many days without a takeover by the standby somebody is asked to try one.
     pub drill_interval: Option<u16>,
+}
+
+/// What is tracked of a node itself.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub enum Condition {
+    /// Its routing stack can run, and has routes where it should; of no concern without protocols.
+    Routing,
+    /// It has all sessions.
+    Sessions,
+    /// This interface has a link; of no concern to the other node.
+    Interface(Member),
+    /// A process of this name runs.
+    Process(Name),
 }
 
 /// Whether and when the node with the higher priority gets the role back.

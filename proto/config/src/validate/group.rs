@@ -100,7 +100,7 @@ fn members<'r, 'a>(
 ) -> Vec<(&'a Block, &'r Device<'a>)> {
     let mut members = Vec::new();
     for member in group.blocks(&MEMBER) {
-        match member_device(router, member) {
+        match named_device(router, member, (&MEMBER_NODE, &MEMBER_DEVICE)) {
             Ok(device) if device.vrrp.is_some() => members.push((member, device)),
             Ok(device) => findings.error(member.blame(
                 &MEMBER_DEVICE,
@@ -119,16 +119,17 @@ fn members<'r, 'a>(
     members
 }
 
-fn member_device<'r, 'a>(
+pub(super) fn named_device<'r, 'a>(
     router: &'r Router<'a>,
-    member: &Block,
+    block: &Block,
+    (node, device): (&'static Leaf, &'static Leaf),
 ) -> Result<&'r Device<'a>, crate::Problem> {
-    let node = router.named_node(member, &MEMBER_NODE)?;
-    let name = member.words(&MEMBER_DEVICE).next();
+    let node = router.named_node(block, node)?;
+    let name = block.words(device).next();
     name.and_then(|name| node.device(&name.text))
         .ok_or_else(|| {
             let known = node.devices.iter().map(|device| device.name);
-            member.unknown(&MEMBER_DEVICE, "device-interface that is enabled", known)
+            block.unknown(device, "device-interface that is enabled", known)
         })
 }
 

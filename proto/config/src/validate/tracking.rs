@@ -4,10 +4,14 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::address::{check_host, unusable};
+use super::group::named_device;
 use super::view::{Device, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::Leaf;
+use crate::schema::condition::{
+    TRACK_INTERFACE, TRACK_PROCESS, TRACKED_DEVICE, TRACKED_NODE, WEIGHT,
+};
 use crate::schema::interface::PRIORITY;
 use crate::schema::router::{
     BFD, TRACK, TRACK_ADDRESS, TRACK_GATEWAY, TRACK_HTTP_PATH, TRACK_TCP_PORT, TRACK_WEIGHT,
@@ -54,7 +58,36 @@ pub(super) fn check(
             ));
         }
     }
+    check_interfaces(router, group, findings);
     check_weights(group, members, findings);
+}
+
+fn check_interfaces(router: &Router<'_>, group: &Block, findings: &mut Findings) {
+    for tracked in group.blocks(&TRACK_INTERFACE) {
+        match named_device(router, tracked, (&TRACKED_NODE, &TRACKED_DEVICE)) {
+            Ok(device) if device.vrrp.is_some() => findings.error(tracked.blame(
+                &TRACKED_DEVICE,
+                "it is shared, and its link counts for its own group already",
+                "take this entry away",
+            )),
+            Ok(device) if device.interfaces.is_empty() => findings.error(tracked.blame(
+                &TRACKED_DEVICE,
+                "it has no network-interface, so nobody looks at its link",
+                "give it one, or take this entry away",
+            )),
+            Ok(_) => {}
+            Err(problem) => findings.error(problem),
+        }
+    }
+}
+
+/// Whatever `group` names as tracked, each with the leaf that has its weight.
+pub(super) fn entries(group: &Block) -> impl Iterator<Item = (&Block, &'static Leaf)> {
+    let own = group
+        .blocks(&TRACK_INTERFACE)
+        .chain(group.blocks(&TRACK_PROCESS));
+    let neighbours = group.blocks(&TRACK).map(|block| (block, &TRACK_WEIGHT));
+    neighbours.chain(own.map(|block| (block, &WEIGHT)))
 }
 
 /// One way to ask, and a whole one.
@@ -171,13 +204,9 @@ fn check_neighbour(
 
 /// The node with the higher priority keeps the role as long as it is still the better one.
 fn check_weights(group: &Block, members: &[&Device<'_>], findings: &mut Findings) {
-    let weight = |block: &Block| {
-        block
-            .peek(&TRACK_WEIGHT)
-            .map(|weight: u8| u32::from(weight))
-    };
+    let weight = |(block, leaf): (&Block, _)| block.peek(leaf).map(|weight: u8| u32::from(weight));
     // What cannot be read has been reported.
-    let Some(sum) = group.blocks(&TRACK).map(weight).sum::<Option<u32>>() else {
+    let Some(sum) = entries(group).map(weight).sum::<Option<u32>>() else {
         return;
     };
     let priorities = members
@@ -187,7 +216,7 @@ fn check_weights(group: &Block, members: &[&Device<'_>], findings: &mut Findings
         (lowest.min(one), highest.max(one))
     });
     let difference = u32::from(highest.saturating_sub(lowest));
-    if let Some(first) = group.block(&TRACK)
+    if let Some((first, _)) = entries(group).next()
         && sum <= difference
     {
         findings.warning(first.complain(

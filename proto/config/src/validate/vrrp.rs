@@ -7,7 +7,7 @@ use super::view::{Device, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::interface::{ACCEPT_MODE, PEER_ADDRESS, PRIORITY, UNICAST_PEER};
-use crate::schema::router::{REDUNDANCY_GROUP, TRACK};
+use crate::schema::router::REDUNDANCY_GROUP;
 use crate::valid::Vrrp;
 
 /// Each one gets every advertisement, and is looked for once a second.
@@ -43,7 +43,7 @@ fn check_owner(router: &Router<'_>, vrrp: &Block, findings: &mut Findings) {
             "an owner takes the role as soon as it runs, before it has the other node's sessions",
             "type 254 or less, and give the group a revert policy",
         ));
-    } else if groups.any(|group| group.block(&TRACK).is_some()) {
+    } else if groups.any(|group| super::tracking::entries(group).next().is_some()) {
         findings.error(vrrp.blame(
             &PRIORITY,
             "nothing that is tracked may lower an owner's priority",

@@ -175,6 +175,29 @@ fn a_service_is_tracked_where_it_can_answer_and_without_bfd() {
 }
 
 #[test]
+fn of_the_node_itself_routing_counts_unasked_and_no_shared_link_twice() {
+    let group = "R redundancy-group pair";
+    let conditions = |site: Site| {
+        site.is_good().routers()[0].redundancy_groups[0]
+            .conditions
+            .clone()
+    };
+    assert_eq!(conditions(Site::good()), [(Condition::Routing, 100)]);
+    let site = Site::good()
+        .with(&format!("{group} routing-weight 0"))
+        .with(&format!("{group} sessions-weight 30"))
+        .with(&format!("{group} track-process dnsmasq weight 20"));
+    let process = Condition::Process("dnsmasq".into());
+    assert_eq!(conditions(site), [(Condition::Sessions, 30), (process, 20)]);
+    Site::good()
+        .with(&format!("{group} track-interface a wan weight 20"))
+        .fails(&[(
+            " redundancy-group pair track-interface a wan",
+            "it is shared",
+        )]);
+}
+
+#[test]
 fn a_page_is_tracked_on_a_port_and_by_a_path() {
     let track = "R redundancy-group pair track 203.0.113.254";
     let page = |path| Site::good().with(&format!("{track} http-path {path}"));

@@ -24,6 +24,13 @@ pub(super) fn each_node(node: &NodeFacts, failed: &mut Vec<Failed>) {
             "see whether it runs, then the switches on the way to it, and 'tandem show redundancy-groups' on both nodes",
         ));
     }
+    for condition in &node.conditions_failed {
+        failed.push(node.lacks(
+            Check::Conditions,
+            &format!("tracked {condition} is not in order, or not for long yet"),
+            "'tandem show redundancy-groups' there says what that takes from its priority",
+        ));
+    }
     for found in &node.contested {
         failed.push(node.lacks(
             Check::Addresses,
@@ -47,12 +54,12 @@ pub(super) fn each_node(node: &NodeFacts, failed: &mut Vec<Failed>) {
     storage(node, failed);
 }
 
-/// A stack that cannot run will not converge either: that keeps the role nowhere.
+/// A stack that cannot run will not converge either: that keeps the role nowhere. Nor does a neighbour that is missed.
 fn routing(node: &NodeFacts, failed: &mut Vec<Failed>) {
-    let is_broken = node.routing.iter().any(RoutingLack::is_local);
+    let is_broken = node.routing.iter().any(RoutingLack::is_a_breakdown);
     for lack in &node.routing {
         let (found, next_step) = (lack.to_string(), lack.next_step());
-        failed.push(if is_broken {
+        failed.push(if is_broken || matches!(lack, RoutingLack::Neighbor(_)) {
             node.lacks_while_active(Check::Routing, &found, next_step)
         } else {
             node.lacks(Check::Routing, &found, next_step)

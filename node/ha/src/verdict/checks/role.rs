@@ -37,7 +37,7 @@ pub(super) fn roles(facts: &PairFacts, failed: &mut Vec<Failed>) {
                         separates the nodes on the shared interfaces"
                 .to_owned(),
         }),
-        (None, None) if peer.is_none_or(|peer| peer.heard) => failed.push(Failed {
+        (None, None) if peer.map_or(!facts.hears_other_router, |peer| peer.heard) => failed.push(Failed {
             may_go: false,
             check: Check::Roles,
             verdict: Verdict::Unprotected,

@@ -10,6 +10,10 @@ use crate::candidate::Block;
 use crate::keyword::ProcessorMode;
 use crate::problem::Problem;
 use crate::schema::authority::{NAME, SERVICE, SERVICE_ENABLED};
+use crate::schema::condition::{
+    PROCESS_NAME, ROUTING_WEIGHT, SESSIONS_WEIGHT, TRACK_INTERFACE, TRACK_PROCESS, TRACKED_DEVICE,
+    TRACKED_NODE, WEIGHT,
+};
 use crate::schema::interface::GLOBAL_ID;
 use crate::schema::node::{SESSION_PROCESSOR_COUNT, SESSION_PROCESSOR_MODE, SESSION_SETUP_SCALING};
 use crate::schema::router::{
@@ -24,8 +28,8 @@ use crate::schema::routing::{
     ROUTING, STATIC_NEXT_HOP, STATIC_ROUTE, TRACKED,
 };
 use crate::valid::{
-    Bfd, Delivery, Member, NextHop, Node, NodeInterface, RedundancyGroup, Revert, Router,
-    ServiceRoute, SessionProcessors, StaticRoute, StaticTarget, Tracked,
+    Bfd, Condition, Delivery, Member, NextHop, Node, NodeInterface, RedundancyGroup, Revert,
+    Router, ServiceRoute, SessionProcessors, StaticRoute, StaticTarget, Tracked,
 };
 use crate::validate::view;
 
@@ -77,9 +81,30 @@ fn group(block: &Block) -> Result<RedundancyGroup, Problem> {
         name: block.get(&NAME)?,
         members: each(block.blocks(&MEMBER), member)?,
         tracked: each(block.blocks(&TRACK), tracked)?,
+        conditions: conditions(block)?,
         revert: block.block(&REVERT).map(revert).transpose()?,
         drill_interval: block.find(&DRILL_INTERVAL)?,
     })
+}
+
+fn conditions(group: &Block) -> Result<Vec<(Condition, u8)>, Problem> {
+    let mut all = vec![
+        (Condition::Routing, group.get(&ROUTING_WEIGHT)?),
+        (Condition::Sessions, group.get(&SESSIONS_WEIGHT)?),
+    ];
+    all.retain(|(_, weight)| *weight > 0);
+    for block in group.blocks(&TRACK_INTERFACE) {
+        let interface = Member {
+            node: block.get(&TRACKED_NODE)?,
+            device_interface: block.get(&TRACKED_DEVICE)?,
+        };
+        all.push((Condition::Interface(interface), block.get(&WEIGHT)?));
+    }
+    for block in group.blocks(&TRACK_PROCESS) {
+        let process = Condition::Process(block.get(&PROCESS_NAME)?);
+        all.push((process, block.get(&WEIGHT)?));
+    }
+    Ok(all)
 }
 
 fn revert(block: &Block) -> Result<Revert, Problem> {

@@ -1,0 +1,37 @@
+//! The end of a protocol that is no restart: its neighbours are told, so that they keep none of our routes.
+
+use std::path::Path;
+use std::time::Duration;
+
+use runtime::Clock;
+
+use crate::daemon::Daemon;
+use crate::vty::Vty;
+
+/// For a daemon to take the order.
+const PATIENCE: Duration = Duration::from_millis(500);
+/// For its last words to leave.
+const LAST_WORDS: Duration = Duration::from_millis(200);
+
+/// Has `daemons`, whose sockets are in `home`, end their sessions: BGP by a Cease (RFC 4486 §4), OSPF by flushing its LSAs
+/// (RFC 2328 §14.1). Of one that does not answer the neighbours learn by their timers.
+pub async fn take_leave(home: &Path, daemons: &[Daemon], clock: Clock) {
+    let mut has_spoken = false;
+    for &daemon in daemons {
+        let lines: &[&str] = match daemon {
+            Daemon::Bgp => &["router bgp", "bgp shutdown"],
+            Daemon::Ospf => &["no router ospf"],
+            Daemon::Ospf6 => &["no router ospf6"],
+            Daemon::Zebra | Daemon::Static | Daemon::Bfd => continue,
+        };
+        let lines: Vec<_> = lines.iter().map(|&line| line.to_owned()).collect();
+        let told = async { Vty::open(home, daemon).await?.configure(&lines).await };
+        match tokio::time::timeout(PATIENCE, told).await {
+            Ok(Ok(())) => has_spoken = true,
+            failure => tracing::warn!(?failure, "{daemon} takes no leave of its neighbours"),
+        }
+    }
+    if has_spoken {
+        clock.wait_until(Some(clock.now() + LAST_WORDS)).await;
+    }
+}

@@ -1,0 +1,74 @@
+//! What a redundancy-group tracks of a node itself.
+
+use super::{Branch, Disturbs, Item, Kind, Leaf};
+
+/// What a condition is worth.
+pub static WEIGHT: Leaf = Leaf::new(
+    "weight",
+    Kind::number(1, 253),
+    "Taken from the node's priority meanwhile, like the weight of a tracked neighbour.",
+)
+.default("100")
+.disturbs(Disturbs::Failover);
+
+/// What routing is worth.
+pub static ROUTING_WEIGHT: Leaf = Leaf::new(
+    "routing-weight",
+    Kind::number(0, 253),
+    "Taken from a node's priority while it lacks FRR for a configured protocol, or, with 'prefer both', has the routes of no \
+     BGP neighbor.",
+)
+.default("100")
+.disturbs(Disturbs::Failover);
+
+/// What sessions are worth.
+pub static SESSIONS_WEIGHT: Leaf = Leaf::new(
+    "sessions-weight",
+    Kind::number(0, 253),
+    "Taken from the priority of a node that stands by until it is proven to have all sessions: with preempt it takes the role \
+     only then.",
+)
+.default("0")
+.disturbs(Disturbs::Failover);
+
+/// Key of a tracked interface: the node.
+pub static TRACKED_NODE: Leaf = Leaf::new(
+    "node",
+    Kind::Reference("node"),
+    "The node that has the device-interface.",
+)
+.disturbs(Disturbs::Failover);
+
+/// Key of a tracked interface: the device-interface.
+pub static TRACKED_DEVICE: Leaf = Leaf::new(
+    "device-id",
+    Kind::Reference("device-interface"),
+    "The device-interface on that node, which is not shared.",
+)
+.disturbs(Disturbs::Failover);
+
+/// A link of one node alone.
+pub static TRACK_INTERFACE: Branch = Branch {
+    name: "track-interface",
+    keys: &[&TRACKED_NODE, &TRACKED_DEVICE],
+    items: &[Item::Leaf(&WEIGHT)],
+    since: "0.1",
+    help: "An interface of one node alone, such as its uplink: the node is worth less while that has no link.",
+};
+
+/// Key of a tracked process.
+pub static PROCESS_NAME: Leaf = Leaf::new(
+    "name",
+    Kind::DottedName,
+    "As 'ps -e' prints it; the first 15 characters count.",
+)
+.disturbs(Disturbs::Failover);
+
+/// A program that belongs to the gateway.
+pub static TRACK_PROCESS: Branch = Branch {
+    name: "track-process",
+    keys: &[&PROCESS_NAME],
+    items: &[Item::Leaf(&WEIGHT)],
+    since: "0.1",
+    help: "A program that the site needs on the active node: a node is worth less while it does not run there, or is stopped.",
+};
