@@ -62,6 +62,8 @@ pub struct WorkerCounters {
     pub handed_over: Counter,
     /// Packets given to the other node, which owns their sessions.
     pub crossed: Counter,
+    /// Sessions that the other node has given to this one, because most of their packets crossed.
+    pub moved_in: Counter,
     /// Sessions in the worker's shard.
     pub sessions: Counter,
     /// The shard's digest: summed over the shards, equal on two nodes that hold the same sessions.

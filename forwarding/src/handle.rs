@@ -189,6 +189,7 @@ impl Handle {
             packets: sum(|counters| &counters.packets),
             forwarded: sum(|counters| &counters.forwarded),
             crossed: sum(|counters| &counters.crossed),
+            moved_in: sum(|counters| &counters.moved_in),
             dropped: self.drops().iter().map(|drop| drop.count).sum(),
             replication_refused: sum(|counters| &counters.replication_refused),
             digest: sum(|counters| &counters.digest),

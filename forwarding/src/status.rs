@@ -159,6 +159,8 @@ pub struct Counts {
     pub forwarded: u64,
     /// Packets that were given to the other node, which owns their sessions.
     pub crossed: u64,
+    /// Sessions that it has given to this one, because most of their packets crossed.
+    pub moved_in: u64,
     /// Packets that ended here.
     pub dropped: u64,
     /// Times a replication batch was refused and offered again.

@@ -24,7 +24,7 @@ impl Shard {
     /// is not newer than this shard's own knowledge changes nothing.
     pub fn install(&mut self, changes: &[SessionChange], out: &mut impl Outbox) {
         let now = self.env.now;
-        let collisions = self.state.table.collisions();
+        let (collisions, moves_in) = (self.state.table.collisions(), self.state.table.moves_in());
         let mut nat = None;
         let mut ahead = changes.chunks(PREFETCHED);
         for (number, change) in changes.iter().enumerate() {
@@ -72,6 +72,10 @@ impl Shard {
         drop(nat);
         let collisions = self.state.table.collisions() - collisions;
         self.env.counters.collisions.add(collisions);
+        self.env
+            .counters
+            .moved_in
+            .add(self.state.table.moves_in() - moves_in);
         self.env.counters.installed.add(changes.len() as u64);
         self.count_sessions();
     }

@@ -58,7 +58,9 @@ fn the_role_leaves_a_router_whose_program_stands_still(sandbox: &Sandbox) -> Res
     };
     let files = |side, home: &_| {
         let mut files = dual_router::files(side, home, options, "allow");
-        files[1].text = preempting(&files[1].text);
+        for file in &mut files {
+            file.text = preempting(&file.text);
+        }
         files
     };
     let (mut pair, first) = Pair::of_two_routers(sandbox, TANDEM, files)?;

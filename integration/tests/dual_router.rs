@@ -7,10 +7,13 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::{Pair, sockets, wait};
+use lab::cluster::Member;
 use lab::harness::{self, Case};
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::SERVER;
 use lab::topology::{Side, SiteOptions, dual_router};
+use nix::sys::signal::Signal;
+use runtime::Clock;
 
 const TANDEM: &str = env!("CARGO_BIN_EXE_tandem");
 
@@ -19,12 +22,18 @@ const CASES: &[(&str, Case)] = &[
         "allow_takes_a_connection_up_whatever_its_window",
         allow_takes_a_connection_up_whatever_its_window,
     ),
+    (
+        "bfd_is_quicker_than_advertisements_and_no_stall_fools_it",
+        bfd_is_quicker_than_advertisements_and_no_stall_fools_it,
+    ),
     ("reset_ends_it_at_once", reset_ends_it_at_once),
     (
         "block_says_nothing_and_counts",
         block_says_nothing_and_counts,
     ),
 ];
+
+const TRANSITIONS: &str = "/groups/0/nodes/0/transitions";
 
 fn main() -> ExitCode {
     harness::main(CASES)
@@ -79,4 +88,59 @@ fn block_says_nothing_and_counts(sandbox: &Sandbox) -> Result<()> {
     let end = client.read(&mut [0]).map_err(|error| error.kind());
     ensure!(end == Err(ErrorKind::WouldBlock), "{end:?}");
     connect(&pair).map(drop)
+}
+
+fn bfd_is_quicker_than_advertisements_and_no_stall_fools_it(sandbox: &Sandbox) -> Result<()> {
+    let options = SiteOptions {
+        advertisement_ms: 2_000,
+        ..SiteOptions::default()
+    };
+    let files = |side: Side, home: &_| {
+        let mut files = dual_router::files(side, home, options, "allow");
+        let (name, other) = (side.name(), if side == Side::A { 3 } else { 2 });
+        for subnet in ["192.0.2", "203.0.113"] {
+            let track = format!(
+                "config authority router edge-{name} redundancy-group pair track {subnet}.{other}"
+            );
+            files[1].text += &[
+                &track,
+                " other-router true\n",
+                &track,
+                " bfd multiplier 4\n",
+            ]
+            .concat();
+        }
+        files
+    };
+    let (mut pair, first) = Pair::of_two_routers(sandbox, TANDEM, files)?;
+    let second = first.other();
+    let is_up = |pair: &Pair| {
+        wait::until_true("both sessions of BFD", || {
+            let groups = pair.show(second, "redundancy-groups")?;
+            let states =
+                [0, 1].map(|place| groups.pointer(&format!("/groups/0/tracked/{place}/state")));
+            let timers = groups
+                .to_string()
+                .matches("\"detection_time_us\":400000")
+                .count();
+            Ok(timers == 2 && states == [Some(&"reached".into()); 2])
+        })
+    };
+    is_up(&pair)?;
+    pair.signal(Member::Node(second), Signal::SIGSTOP)?;
+    std::thread::sleep(Duration::from_secs(1));
+    pair.signal(Member::Node(second), Signal::SIGCONT)?;
+    pair.nobody_moves(first, Duration::from_secs(1))?;
+    let after = pair.show(second, "redundancy-groups")?;
+    ensure!(after.pointer(TRANSITIONS) == Some(&1.into()), "{after}");
+    is_up(&pair)?;
+
+    let clock = Clock::start();
+    let begun = clock.now();
+    pair.fail(first)?;
+    pair.active(second)?;
+    // Advertisements alone need five seconds at least.
+    let took = clock.now() - begun;
+    ensure!(took < Duration::from_secs(4), "{took:?}");
+    Ok(())
 }

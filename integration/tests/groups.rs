@@ -2,6 +2,7 @@
 
 mod support;
 
+use std::io::{Read as _, Write as _};
 use std::net::{IpAddr, SocketAddr};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -25,6 +26,10 @@ const CASES: &[(&str, Case)] = &[
     (
         "either_node_goes_on_with_the_sessions_of_both",
         either_node_goes_on_with_the_sessions_of_both,
+    ),
+    (
+        "an_upload_moves_to_its_node_and_outlives_it",
+        an_upload_moves_to_its_node_and_outlives_it,
     ),
     (
         "groups_move_one_by_one_and_nothing_is_lost",
@@ -125,6 +130,34 @@ fn either_node_goes_on_with_the_sessions_of_both(sandbox: &Sandbox) -> Result<()
         load.everything_goes_on()?;
     }
     load.stop_unharmed()
+}
+
+fn an_upload_moves_to_its_node_and_outlives_it(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, load) = apart(sandbox, 100)?;
+    let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
+    let mut upload = |kilobytes| {
+        (0..kilobytes / 16).try_for_each(|_| {
+            client.write_all(&[7; 16_000])?;
+            server.read_exact(&mut [0; 16_000])
+        })
+    };
+    wait::until_true("the session to move", || {
+        upload(4_000)?;
+        Ok(pair.of_sessions(Side::A, "fabric-sessions-taken")? > 0.0)
+    })?;
+    load.stop_unharmed()?;
+    let crossed = |side| pair.of_sessions(side, "fabric-packets-crossed");
+    let before = [crossed(Side::A)?, crossed(Side::B)?];
+    upload(8_000)?;
+    let [there, back] = [crossed(Side::A)? - before[0], crossed(Side::B)? - before[1]];
+    ensure!(
+        there < 100.0 && back > 100.0,
+        "{there} cross, and {back} back"
+    );
+    protected(&pair, APART)?;
+    pair.fail(Side::A)?;
+    placed(&pair, Side::B, [Side::B; 2])?;
+    bulk(&mut client, &mut server)
 }
 
 fn groups_move_one_by_one_and_nothing_is_lost(sandbox: &Sandbox) -> Result<()> {

@@ -8,12 +8,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::{Files, Pair, wait};
+use integration::{Files, Pair, sockets, wait};
 use lab::harness::{self, Case};
 use lab::host::Change;
 use lab::link::Cut;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
+use lab::topology::pair_witness::{SERVER, net};
 use support::Load;
 
 const TANDEM: &str = env!("CARGO_BIN_EXE_tandem");
@@ -30,6 +31,10 @@ const CASES: &[(&str, Case)] = &[
     (
         "the_role_leaves_a_switch_that_leads_nowhere",
         the_role_leaves_a_switch_that_leads_nowhere,
+    ),
+    (
+        "of_a_split_lan_the_tracked_half_has_the_gateway",
+        of_a_split_lan_the_tracked_half_has_the_gateway,
     ),
     (
         "a_standby_that_misses_advertisements_gets_nothing",
@@ -148,6 +153,23 @@ fn a_standby_that_misses_advertisements_gets_nothing(sandbox: &Sandbox) -> Resul
     })?;
     pair.nobody_moves(first, 2 * LONG_ENOUGH)?;
     load.stop_unharmed()
+}
+
+/// Hosts answer on both halves, so that only the configuration can say which one matters.
+fn of_a_split_lan_the_tracked_half_has_the_gateway(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, first, _load) = under_load(sandbox, Files::default())?;
+    let core = pair
+        .network
+        .split_lan(first.other(), net([192, 0, 2, 200], 24))?;
+    pair.verdict(first, "unprotected")?;
+    pair.nobody_moves(first, LONG_ENOUGH)?;
+    let track = "config authority router pair redundancy-group pair track 192.0.2.200 weight 100\n";
+    pair.commit(first, &(pair.runs(first)? + track))?
+        .did("is committed")?;
+    pair.active(first.other())?;
+    let listener = sockets::listener(&pair.network.server, SERVER.into())?;
+    sockets::connect(&core, listener.local_addr()?)?;
+    pair.nobody_moves(first.other(), 2 * LONG_ENOUGH)
 }
 
 /// A pair that is ready, its active node, and traffic of which both nodes know every session.

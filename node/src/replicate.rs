@@ -9,7 +9,7 @@ use std::time::Duration;
 use forwarding::Event;
 use raft::{Cluster, Health};
 use runtime::{Clock, Mailbox, Outlet};
-use types::{Instant, NeighborRecord, SessionChange, SessionId};
+use types::{Epoch, Instant, NeighborRecord, SessionChange, SessionId};
 
 use crate::film::Scene;
 use crate::trace::{self, Trace};
@@ -96,7 +96,10 @@ impl Replicate {
     /// Marks one of these changes, unless enough are marked.
     fn follow(&mut self, sessions: &[SessionChange]) -> Option<SessionId> {
         let now = self.clock.now();
-        let change = sessions.first().filter(|_| now >= self.next_trace)?;
+        // An offer may have been taken already, and then it is not agreed on.
+        let is_due =
+            |change: &&SessionChange| now >= self.next_trace && change.rank().0 != Epoch::OFFER;
+        let change = sessions.first().filter(is_due)?;
         self.next_trace = now + trace::SPACING;
         let (id, rank) = (change.id(), change.rank());
         let published = Trace::Published { id, rank, at: now };

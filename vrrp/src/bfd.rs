@@ -8,7 +8,7 @@ use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
 use bfd::{Action, Change, Event, Plan, Session, Status};
-use types::bfd::State;
+use types::bfd::{Diagnostic, State};
 use types::{Instant, MacAddr};
 use wire::bfd::{FIRST_SOURCE_PORT, Hops, parse};
 use wire::build::{Ends, bfd_control};
@@ -154,6 +154,12 @@ impl Bfd {
 
     pub(crate) const fn verdict(&self) -> Verdict {
         self.verdict
+    }
+
+    /// Whether it is down because nothing came any more.
+    pub(crate) fn has_fallen_silent(&self) -> bool {
+        self.verdict == Verdict::Down
+            && self.status().diagnostic == Diagnostic::DetectionTimeExpired
     }
 
     /// How much later than this node another one may notice the same failure: a packet's time and some of the next, or a

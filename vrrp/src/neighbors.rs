@@ -26,10 +26,12 @@ const PING_INTERVAL: Duration = Duration::from_secs(1);
 const BRING_UP: Duration = Duration::from_secs(3);
 
 /// A neighbour of which something else is known now.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct Change {
     pub(crate) address: IpAddr,
     pub(crate) standing: Standing,
+    /// The device on which it was the other router, if its BFD has fallen silent.
+    pub(crate) deserted: Option<String>,
 }
 
 /// All that are tracked.
@@ -124,6 +126,9 @@ impl Neighbors {
                 changes.push(Change {
                     address: neighbor.plan.address,
                     standing,
+                    deserted: neighbor
+                        .has_deserted()
+                        .then(|| neighbor.plan.device.clone()),
                 });
             }
         }
@@ -223,6 +228,11 @@ impl Neighbor {
     fn is_doubtful(&self) -> bool {
         let is_silent = self.is_silent && self.spoken().is_none();
         self.tracker.is_doubtful() || is_silent || self.lacks_bfd()
+    }
+
+    /// One that ends the session itself is alive, and may have missed this node.
+    fn has_deserted(&self) -> bool {
+        self.plan.is_other_router && self.bfd.as_ref().is_some_and(Bfd::has_fallen_silent)
     }
 
     fn lacks_bfd(&self) -> bool {

@@ -216,6 +216,8 @@ pub struct NeighborPlan {
     pub weight: u8,
     /// How to speak BFD with it; `None` to ask only.
     pub bfd: Option<BfdPlan>,
+    /// It is the other router of the virtual routers on its device: when its BFD falls silent, so has the Active router.
+    pub is_other_router: bool,
 }
 
 /// Timers of a BFD session (RFC 5880 §6.8.1).
@@ -245,6 +247,7 @@ impl NeighborPlan {
         Self {
             weight: other.weight,
             found: other.found,
+            is_other_router: other.is_other_router,
             ..self.clone()
         } == *other
     }

@@ -5,8 +5,8 @@ use types::{GroupId, NodeId, SessionId};
 /// Makes session ids for one processor.
 ///
 /// ```text
-///  127            64 63  56 55       40 39   38 37        0
-///  | boot: random   | node | processor | group |  counter  |
+///  127            64 63  56 55       40 39   38 37   34 33        0
+///  | boot: random   | node | processor | group | moves |  counter  |
 /// ```
 ///
 /// Two starts of one node differ by `boot`, which the caller draws at random once for each start.
@@ -17,7 +17,7 @@ pub struct SessionIds {
 }
 
 impl SessionIds {
-    const COUNTER_BITS: u32 = SessionId::GROUP_BIT;
+    const COUNTER_BITS: u32 = SessionId::MOVES_BIT;
     const PROCESSOR_BIT: u32 = 40;
 
     /// Ids of this node's processor number `processor` since this start.
@@ -29,7 +29,7 @@ impl SessionIds {
         }
     }
 
-    /// An id of `group` that nobody else makes. A million sessions a second exhaust the counter in three days of
+    /// An id of `group` that nobody else makes. A million sessions a second exhaust the counter in five hours of
     /// that; the carry then goes into the random part, where it meets nobody either.
     pub fn make(&mut self, group: GroupId) -> SessionId {
         let counter = self.next & ((1 << Self::COUNTER_BITS) - 1);
@@ -61,6 +61,21 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_session_moves_fifteen_times_at_most_and_is_known_again_under_every_id() {
+        let mut ids = SessionIds::new(NodeId(1), 0, 5);
+        let (first, other) = (ids.make(GroupId::Second), ids.make(GroupId::Second));
+        let mut groups = [GroupId::First, GroupId::Second].into_iter().cycle();
+        let all = core::iter::successors(Some(first), |id| id.moved_to(groups.next()?));
+        let all: Vec<_> = all.collect();
+        assert_eq!(all.iter().collect::<HashSet<_>>().len(), 16);
+        assert_eq!((all[15].group(), all[15].moves()), (GroupId::First, 15));
+        assert!(
+            all.iter()
+                .all(|id| id.is_akin_to(first) && !id.is_akin_to(other))
+        );
     }
 
     #[test]

@@ -17,6 +17,7 @@ mod flows;
 mod graves;
 mod install;
 mod moving;
+mod offer;
 mod session;
 mod taught;
 mod tenure;
@@ -99,6 +100,7 @@ pub struct Table {
     /// Flows that the fast path must not repeat any more, not yet told.
     untaught: Vec<Untaught>,
     collisions: u64,
+    moves_in: u64,
 }
 
 impl Table {
@@ -119,6 +121,7 @@ impl Table {
             digest: Digest::default(),
             untaught: Vec::new(),
             collisions: 0,
+            moves_in: 0,
         }
     }
 

@@ -1,6 +1,6 @@
 //! Where redundancy groups are active on different nodes: to the node that owns the session.
 //!
-//! A session is of the group by which its first packet leaves. Answers come in there, so that the first of them finds its
+//! A session begins in the group by which its first packet leaves. Answers come in there, so that the first of them finds its
 //! session however fast it is; and whoever gets packets of the other direction knows by policy and FIB alone where they
 //! belong, before it has heard of the session.
 //!
@@ -9,7 +9,7 @@
 //!  LAN ◄──────────── by its own link, under its own MAC address ─┘◄───────────────── WAN
 //! ```
 
-use session::table::Hit;
+use session::table::{Hit, Session};
 use types::{DropReason, FlowKey, GroupId};
 
 use super::{Outcome, Packet, Pipeline};
@@ -30,13 +30,29 @@ impl<O: Outbox> Pipeline<'_, O> {
         parts.stands_by() && self.group_for(interface, key).is_some_and(is_elsewhere)
     }
 
+    /// Whether the other node has got this packet first.
+    pub(super) fn has_crossed(&self, interface: &Interface, packet: &Packet<'_>) -> bool {
+        !self.env.part(interface).forwards() && packet.ip.dst_mac != interface.mac
+    }
+
+    /// The session of such a packet may be better off there.
+    pub(super) fn offer_if_it_pays(&mut self, interface: &Interface, hit: Hit) {
+        let out = &mut *self.out;
+        let repeated = |session: &Session, way| {
+            out.repeated(session.arrives_at(way), &session.key(way))
+                .volume
+        };
+        let table = &mut self.state.table;
+        table.offer_if_it_pays(hit, interface.plan.group, repeated);
+    }
+
     /// Gives the other node a packet as it came. One that has crossed does not go back: nobody has its group just now.
     pub(super) fn cross(
         &mut self,
         interface: &Interface,
         packet: &Packet<'_>,
     ) -> Result<Outcome, DropReason> {
-        if !self.env.part(interface).forwards() && packet.ip.dst_mac != interface.mac {
+        if self.has_crossed(interface, packet) {
             return Err(DropReason::Standby);
         }
         if !self

@@ -45,7 +45,12 @@ impl<O: Outbox> Pipeline<'_, O> {
                 },
             },
         };
-        self.forward(packet, hit, segment)
+        let has_crossed = self.has_crossed(interface, packet);
+        let outcome = self.forward(packet, hit, segment)?;
+        if has_crossed && outcome == Outcome::Sent {
+            self.offer_if_it_pays(interface, hit);
+        }
+        Ok(outcome)
     }
 
     /// The session of `key`, as the present plan has it.

@@ -138,3 +138,70 @@ fn frames_for_the_other_nodes_group_are_not_taken() {
     assert_eq!(outside.receive(LAN, question()), Err(DropReason::Standby));
     assert_eq!(outside.sessions(), 0);
 }
+
+/// So many questions cross, each with an answer of so many bytes; gives the session's port.
+fn converse(inside: &mut Bench, outside: &mut Bench, questions: usize, answer: usize) -> u16 {
+    let port = ask(inside, outside);
+    replicate(outside, inside);
+    for _ in 1..questions {
+        let large = from_client(SERVER).udp(40_000, 53, &[0; 1_000]);
+        assert_eq!(inside.receive(LAN, large), Ok(Outcome::Crossed));
+        assert_eq!(carry(inside, outside), Ok(Outcome::Sent));
+        let answer = from_server().udp(53, port, &vec![0; answer]);
+        assert_eq!(outside.receive(WAN, answer), Ok(Outcome::Sent));
+        outside.sent();
+    }
+    port
+}
+
+#[test]
+fn an_upload_goes_to_the_node_where_it_comes_in_and_every_packet_has_a_way_meanwhile() {
+    let (mut inside, mut outside) = pair();
+    let port = converse(&mut inside, &mut outside, 1_024, 10);
+    let answer = || from_server().udp(53, port, b"answer");
+    let offer = replicate(&mut outside, &mut inside);
+    outside.shards[0].install(&offer, &mut outside.out);
+    assert_eq!(inside.receive(LAN, question()), Ok(Outcome::Sent));
+    assert_eq!(source_port(&inside.only_sent().1), port);
+    assert_eq!(outside.receive(WAN, answer()), Ok(Outcome::Sent));
+
+    let taken = replicate(&mut inside, &mut outside);
+    assert_eq!(outside.receive(WAN, answer()), Ok(Outcome::Crossed));
+    assert_eq!(carry(&mut outside, &mut inside), Ok(Outcome::Sent));
+    assert_eq!(inside.only_sent().0, LAN);
+    let ended = replicate(&mut outside, &mut inside);
+    assert!(matches!(ended[..], [SessionChange::Remove { id, .. }] if id.group() == OF_WAN));
+    // Said again, nothing of it counts.
+    for bench in [&mut inside, &mut outside] {
+        bench.shards[0].install(&[&offer[..], &taken].concat(), &mut bench.out);
+        assert_eq!(bench.sessions(), 1);
+    }
+    assert_eq!(inside.receive(LAN, question()), Ok(Outcome::Sent));
+    assert_eq!(inside.counters[0].moved_in.get(), 1);
+}
+
+#[test]
+fn a_short_session_stays_and_so_does_one_among_equals() {
+    for (questions, answer) in [(1_023, 10), (2_048, 1_000)] {
+        let (mut inside, mut outside) = pair();
+        converse(&mut inside, &mut outside, questions, answer);
+        replicate(&mut outside, &mut inside);
+        assert_eq!(inside.receive(LAN, question()), Ok(Outcome::Crossed));
+    }
+}
+
+#[test]
+fn an_offer_does_not_raise_a_session_that_has_ended() {
+    let (mut inside, mut outside) = pair();
+    converse(&mut inside, &mut outside, 1_024, 10);
+    let offer = outside.changes();
+    outside.advance(Duration::from_hours(1));
+    while outside.shards[0].expire(&mut outside.out) {}
+    replicate(&mut outside, &mut inside);
+    inside.shards[0].install(&offer[offer.len() - 1..], &mut inside.out);
+    assert_eq!(inside.sessions(), 0);
+    assert!(matches!(
+        inside.changes()[..],
+        [SessionChange::Remove { .. }]
+    ));
+}

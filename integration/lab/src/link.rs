@@ -183,6 +183,17 @@ impl Switch {
         }
     }
 
+    /// Takes `ports` to a bridge of their own that is called `half`: they reach each other, and nobody else.
+    pub fn split(&self, half: &str, ports: &[&Port]) -> Result<(), HostError> {
+        let joins = ports.iter().map(|port| Change::Join {
+            device: &port.name,
+            bridge: half,
+            unknown: port.unknown,
+        });
+        self.bridge(half)?;
+        self.host.apply(&joins.collect::<Vec<_>>())
+    }
+
     /// Undoes every kind of cut. A host's IPv6 addresses and routes through the device do not
     /// survive [`Cut::Device`]: the kernel drops them with the device.
     pub fn restore(&self, host: &Host, port: &Port) -> Result<(), HostError> {

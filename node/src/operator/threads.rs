@@ -60,6 +60,7 @@ impl Desk {
                 let counts = self.data_plane.counts();
                 let figures = [
                     ("fabric-packets-crossed", exact(counts.crossed)),
+                    ("fabric-sessions-taken", exact(counts.moved_in)),
                     ("modify-queue-depth", exact(counts.to_modify)),
                     ("session-arrival-rate", census.arrivals),
                     ("session-count", exact(counts.sessions)),

@@ -126,7 +126,12 @@ pub(crate) fn neighbors(group: &RedundancyGroup, node: &Node, found: &Found) -> 
                 found: found_as(&device, node, found),
                 device,
                 source,
-                weight: tracked.weight,
+                weight: if tracked.is_other_router {
+                    0
+                } else {
+                    tracked.weight
+                },
+                is_other_router: tracked.is_other_router,
                 bfd: tracked.bfd.map(|bfd| BfdPlan {
                     desired_min_tx: bfd.desired_tx_interval,
                     required_min_rx: bfd.required_min_rx_interval,

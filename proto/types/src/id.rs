@@ -70,6 +70,29 @@ impl SessionId {
     /// The lower one of the two bits that name its group.
     pub const GROUP_BIT: u32 = 38;
 
+    /// The lowest one of the four bits below them, which count its [moves](Self::moves).
+    pub const MOVES_BIT: u32 = 34;
+    const MOST_MOVES: u128 = 15;
+    /// What changes with a move.
+    const PLACE: u128 = 0x3f << Self::MOVES_BIT;
+
+    /// How often its conversation has gone from one group to another.
+    pub const fn moves(self) -> u128 {
+        self.0 >> Self::MOVES_BIT & Self::MOST_MOVES
+    }
+
+    /// The id under which it would go on in `group`; `None` if it has moved often enough.
+    pub fn moved_to(self, group: crate::GroupId) -> Option<Self> {
+        let place =
+            u128::from(group.place()) << Self::GROUP_BIT | (self.moves() + 1) << Self::MOVES_BIT;
+        (self.moves() < Self::MOST_MOVES).then_some(Self(self.0 & !Self::PLACE | place))
+    }
+
+    /// Whether both are of one conversation, before or after any moves.
+    pub const fn is_akin_to(self, other: Self) -> bool {
+        (self.0 ^ other.0) & !Self::PLACE == 0
+    }
+
     /// The redundancy group whose active node owns the session.
     pub const fn group(self) -> crate::GroupId {
         crate::GroupId::from_bits(self.0 >> Self::GROUP_BIT)
@@ -98,6 +121,9 @@ pub struct Epoch(pub u64);
 impl Epoch {
     /// Before anybody was active.
     pub const NONE: Self = Self(0);
+
+    /// Of a session that is offered to a group: nobody ever claims it, and every claim is above it.
+    pub const OFFER: Self = Self(0xff);
 
     /// The next epoch that `node` may claim after having seen `self`.
     #[must_use]

@@ -129,6 +129,11 @@ impl SessionRecord {
         self.id.fingerprint(self.rank())
     }
 
+    /// Whether the owner of another group has written it, for the owner of this one to take or to leave.
+    pub fn is_offer(&self) -> bool {
+        self.epoch == Epoch::OFFER && self.id.moves() > 0
+    }
+
     /// Rank among the words about this session; the higher one is true.
     pub const fn rank(&self) -> (Epoch, u32) {
         (self.epoch, self.version)

@@ -73,6 +73,8 @@ pub enum RouterEvent {
     Withdraw,
     /// The group gives the role up to a router that has it already.
     Yield,
+    /// Something quicker than its adverts says that the Active router is gone.
+    Expire,
 }
 
 /// What a virtual router wants done.
@@ -180,8 +182,14 @@ impl VirtualRouter {
                 vec![RouterAction::Advertise(Priority::RELEASE)]
             }
             (S::Active { .. }, E::Yield) => self.become_backup(self.plan.interval, now),
+            (S::Backup { active_down_at }, E::Expire) => {
+                let active_down_at = active_down_at.min(now);
+                self.state = S::Backup { active_down_at };
+                Vec::new()
+            }
             // Nothing to do.
             (S::Initialize, E::Shutdown | E::Tick | E::Heard(_) | E::Withdraw | E::Yield)
+            | (S::Initialize | S::Active { .. }, E::Expire)
             | (S::Backup { .. }, E::Startup | E::Listen | E::Tick | E::Withdraw | E::Yield)
             | (S::Active { .. }, E::Startup | E::Listen | E::Tick | E::Promote) => Vec::new(),
         }

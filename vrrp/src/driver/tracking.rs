@@ -5,6 +5,7 @@ use vrrp_machine::Event as MachineEvent;
 
 use super::Driver;
 use crate::event::Event;
+use crate::member::Member;
 
 impl Driver {
     /// The configuration may name others than before.
@@ -22,6 +23,11 @@ impl Driver {
         let changes = self.neighbors.turn(&mut self.buffer, now);
         self.weigh_neighbors(now);
         for change in changes {
+            let is_there = |member: &&Member| Some(member.device()) == change.deserted.as_deref();
+            let deserted = self.members.iter().filter(is_there);
+            for member in deserted.map(|member| member.id).collect::<Vec<_>>() {
+                self.give(MachineEvent::RouterSilent(member), now);
+            }
             self.tell(Event::Neighbor {
                 address: change.address,
                 standing: change.standing,

@@ -8,6 +8,9 @@ use types::{Epoch, GroupId, PerGroup, SessionChange, SessionId, SessionRecord};
 use super::{Stamp, Table};
 use crate::slab::Chunked;
 
+/// Offers that wait. One that finds no room is made again.
+const OFFERS: usize = 64;
+
 /// Places with changes, and removals. Bounded by the table's limit, both of them.
 #[derive(Debug)]
 pub(super) struct Changes {
@@ -16,6 +19,7 @@ pub(super) struct Changes {
     /// is used again is not queued twice.
     marks: Chunked<Mark>,
     removals: VecDeque<Removal>,
+    offers: Vec<SessionRecord>,
     limit: usize,
     /// Removals that nobody took in time.
     lost: u64,
@@ -41,6 +45,7 @@ impl Changes {
             queue: VecDeque::new(),
             marks: Chunked::new(),
             removals: VecDeque::new(),
+            offers: Vec::new(),
             limit,
             lost: 0,
             pending: 0,
@@ -87,6 +92,13 @@ impl Changes {
             epoch: record.epoch,
             version: record.version,
         });
+    }
+
+    /// A session is to go on in another group.
+    pub(super) fn offer(&mut self, record: SessionRecord) {
+        if self.offers.len() < OFFERS && self.offers.iter().all(|it| it.id != record.id) {
+            self.offers.push(record);
+        }
     }
 
     /// Takes over what `former` has to tell of sessions that are no more.
@@ -155,12 +167,18 @@ impl Table {
                 }
             }
         }
+        while out.len() - before < max {
+            let Some(offer) = self.changes.offers.pop() else {
+                break;
+            };
+            out.push(SessionChange::Put(offer));
+        }
         out.len() - before
     }
 
     /// How many changes wait to be taken.
     pub fn pending_changes(&self) -> usize {
-        self.changes.pending + self.changes.removals.len()
+        self.changes.pending + self.changes.removals.len() + self.changes.offers.len()
     }
 
     /// How many removals were given up because nobody took them.

@@ -78,7 +78,13 @@ impl Table {
             .filter_map(|hit| self.get(hit.slot))
             .any(|holder| self.outranks(holder, record));
         let owns = self.owns(record.id);
-        if outranked || owns && self.graves.outlived(record) {
+        // An offer is for its group's owner alone, and void once the session has ended.
+        let mut held = holders
+            .iter()
+            .flatten()
+            .filter_map(|hit| self.get(hit.slot));
+        let is_void = record.is_offer() && !(owns && held.any(|it| it.id().is_akin_to(record.id)));
+        if outranked || is_void || owns && self.graves.outlived(record) {
             if owns {
                 // Nobody else would ever tell the cluster that this session is void.
                 self.changes.removed(record);
@@ -97,6 +103,7 @@ impl Table {
             // The same conversation only gets another number.
             let is_another = |ended: &SessionRecord| ended.forward != record.forward;
             self.collisions += u64::from(ended.as_ref().is_some_and(is_another));
+            self.moves_in += u64::from(ended.is_some() && record.is_offer());
             gone.extend(ended);
         }
         if self.sessions.len() >= self.limit {
@@ -116,9 +123,17 @@ impl Table {
         self.collisions
     }
 
+    /// Sessions that were offered to a group of this node, and taken.
+    pub const fn moves_in(&self) -> u64 {
+        self.moves_in
+    }
+
     /// Whether `holder` keeps keys that `record` claims as well. Two groups have no epochs in common, and their owners may open
     /// the same conversation from both ends at once: then the first group is right, on both nodes and in any order.
     fn outranks(&self, holder: &Session, record: &SessionRecord) -> bool {
+        if holder.id().is_akin_to(record.id) {
+            return holder.id().moves() > record.id.moves();
+        }
         match holder.id().group().cmp(&record.id.group()) {
             Ordering::Less => true,
             Ordering::Equal => self.epoch_of(holder) > record.epoch,

@@ -286,6 +286,19 @@ impl PairWitness {
     pub fn restore(&self, side: Side, port: &Port) -> Result<(), HostError> {
         self.switch.restore(&self.node(side).host, port)
     }
+
+    /// The LAN falls in two, once: the client stays with one node, and a new host with `address` is with the one on `side`.
+    pub fn split_lan(&self, side: Side, address: IpNet) -> Result<Host, HostError> {
+        let host = Host::new("beyond")?;
+        let port = self.switch.connect(&host, Plug::new("lan", "lan0"))?;
+        let gateway = Change::Route {
+            to: net(SERVER, 24).trunc(),
+            via: LAN_GATEWAY.into(),
+        };
+        host.apply(&[Change::Address("lan0", address), gateway])?;
+        self.switch.split("half", &[&port, &self.node(side).lan])?;
+        Ok(host)
+    }
 }
 
 fn node_host(switch: &Switch, side: Side, unknown: Unknown) -> Result<NodeHost, HostError> {

@@ -78,6 +78,16 @@ pub static TRACK_WEIGHT: Leaf = Leaf::new(
 .default("100")
 .disturbs(Disturbs::Failover);
 
+/// Whether a neighbour is the other one of two routers.
+pub static TRACK_OTHER_ROUTER: Leaf = Leaf::new(
+    "other-router",
+    Kind::Flag,
+    "It is the one other router that has the virtual addresses on that interface, and has no weight: when its BFD falls silent, \
+     this one takes over without waiting for advertisements.",
+)
+.default("false")
+.disturbs(Disturbs::Failover);
+
 /// Whether BFD is spoken.
 pub static BFD_ENABLED: Leaf = Leaf::new(
     "enabled",
@@ -139,6 +149,7 @@ pub static TRACK: Branch = Branch {
         Item::Leaf(&TRACK_GATEWAY),
         Item::Leaf(&TRACK_TCP_PORT),
         Item::Leaf(&TRACK_HTTP_PATH),
+        Item::Leaf(&TRACK_OTHER_ROUTER),
         Item::Branch(&BFD),
     ],
     since: "0.1",

@@ -112,6 +112,8 @@ pub struct Tracked {
     pub weight: u8,
     /// How BFD is spoken with it; `None` for not at all.
     pub bfd: Option<Bfd>,
+    /// It is the other router of the same virtual addresses, and its weight does not count; there is BFD then.
+    pub is_other_router: bool,
 }
 
 /// A BFD session (RFC 5880) with a neighbour.

@@ -14,7 +14,8 @@ use crate::schema::condition::{
 };
 use crate::schema::interface::PRIORITY;
 use crate::schema::router::{
-    BFD, TRACK, TRACK_ADDRESS, TRACK_GATEWAY, TRACK_HTTP_PATH, TRACK_TCP_PORT, TRACK_WEIGHT,
+    BFD, BFD_ENABLED, TRACK, TRACK_ADDRESS, TRACK_GATEWAY, TRACK_HTTP_PATH, TRACK_OTHER_ROUTER,
+    TRACK_TCP_PORT, TRACK_WEIGHT,
 };
 
 /// Each one is asked several times a second by both nodes.
@@ -39,6 +40,7 @@ pub(super) fn check(
             continue;
         };
         check_method(tracked, findings);
+        check_other_router(router, tracked, findings);
         if seen.insert(address) {
             match tracked.peek(&TRACK_GATEWAY) {
                 None => {
@@ -81,13 +83,43 @@ fn check_interfaces(router: &Router<'_>, group: &Block, findings: &mut Findings)
     }
 }
 
-/// Whatever `group` names as tracked, each with the leaf that has its weight.
+/// Whatever `group` names as tracked for a weight, each with the leaf that has its weight.
 pub(super) fn entries(group: &Block) -> impl Iterator<Item = (&Block, &'static Leaf)> {
     let own = group
         .blocks(&TRACK_INTERFACE)
         .chain(group.blocks(&TRACK_PROCESS));
-    let neighbours = group.blocks(&TRACK).map(|block| (block, &TRACK_WEIGHT));
+    let neighbours = group.blocks(&TRACK).filter(|block| !is_other_router(block));
+    let neighbours = neighbours.map(|block| (block, &TRACK_WEIGHT));
     neighbours.chain(own.map(|block| (block, &WEIGHT)))
+}
+
+fn is_other_router(tracked: &Block) -> bool {
+    tracked.peek(&TRACK_OTHER_ROUTER) == Some(true)
+}
+
+fn check_other_router(router: &Router<'_>, tracked: &Block, findings: &mut Findings) {
+    let bfd = tracked.block(&BFD);
+    let (reason, next_step) = if !is_other_router(tracked) {
+        return;
+    } else if router.nodes.len() > 1 {
+        (
+            "this router has two nodes, whose heartbeats do the same on every HA link",
+            "take it away",
+        )
+    } else if tracked.words(&TRACK_GATEWAY).next().is_some() {
+        (
+            "the other router is a neighbour, and behind nobody",
+            "take gateway-ip away",
+        )
+    } else if bfd.is_none_or(|bfd| bfd.peek(&BFD_ENABLED) == Some(false)) {
+        (
+            "only BFD is quicker than advertisements",
+            "add bfd, here and on the other router",
+        )
+    } else {
+        return;
+    };
+    findings.error(tracked.blame(&TRACK_OTHER_ROUTER, reason, next_step));
 }
 
 /// One way to ask, and a whole one.

@@ -1,6 +1,7 @@
 //! Redundancy-groups.
 
 use super::support::Site;
+use config::valid::Condition;
 
 #[test]
 fn a_member_brings_its_other_half() {
@@ -192,9 +193,17 @@ fn of_the_node_itself_routing_counts_unasked_and_no_shared_link_twice() {
     Site::good()
         .with(&format!("{group} track-interface a wan weight 20"))
         .fails(&[(
-            " redundancy-group pair track-interface a wan",
+            " redundancy-group pair track-interface a wan device-id",
             "it is shared",
         )]);
+}
+
+#[test]
+fn a_pair_has_no_other_router() {
+    let track = " redundancy-group pair track 192.0.2.9";
+    Site::good()
+        .with(&format!("R{track} other-router true"))
+        .fails(&[(&format!("{track} other-router"), "two nodes")]);
 }
 
 #[test]

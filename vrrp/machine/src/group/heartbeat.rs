@@ -3,9 +3,10 @@
 use types::{Instant, PeerState};
 
 use super::action::Action;
-use super::event::PeerClaim;
+use super::event::{MemberId, PeerClaim};
 use super::peer::Hearing;
 use super::{Group, Role};
+use crate::router::RouterEvent;
 
 impl Group {
     pub(super) fn heartbeat(&mut self, claim: PeerClaim, now: Instant) -> Vec<Action> {
@@ -42,5 +43,13 @@ impl Group {
             // Nobody is left for whom it could play dead.
             Role::Active { .. } => self.speak_again(),
         }
+    }
+
+    /// That member waits for no more adverts. Others that still hear an Active router keep the group Backup.
+    pub(super) fn router_silent(&mut self, id: MemberId, now: Instant) -> Vec<Action> {
+        if let Some(member) = self.members.get_mut(usize::from(id.0)) {
+            member.drive(RouterEvent::Expire, now);
+        }
+        self.take_over_if_due(now)
     }
 }

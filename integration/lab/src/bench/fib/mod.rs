@@ -82,9 +82,7 @@ fn compare(args: &FibArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         prefixes.len()
     );
     println!(
-        "the storm: {:.0} changes a second; both nodes had {middle} MiB at its middle and {end} MiB at its end, and exactly the \
-         table afterwards",
-        figures.storm_per_s
+        "the storm: both nodes had {middle} MiB at its middle and {end} MiB at its end, and exactly the table afterwards"
     );
     let passed = report::verdict(&cases);
     if args.json {
@@ -137,6 +135,13 @@ fn cases(figures: &Figures, [v4, v6]: [(f64, f64); 2], kernel_s: f64) -> Vec<Cas
         ),
         lookups("IPv4 lookups, M/s", v4),
         lookups("IPv6 lookups, M/s", v6),
+        // A sender that keeps the pace ends a little after its last flap.
+        case(
+            "changes in the storm, k/s",
+            figures.storm_per_s / 1e3,
+            None,
+            ("all 200 are taken", figures.storm_per_s >= 198e3),
+        ),
         case("probes lost", lost.into(), None, ("none", lost == 0)),
         case(
             "p99 of the probe in the storm, ms",

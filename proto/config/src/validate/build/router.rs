@@ -20,8 +20,8 @@ use crate::schema::router::{
     BFD, BFD_ENABLED, DESIRED_TX_INTERVAL, DRILL_INTERVAL, GATEWAY_IP, HOLD_TIME, HOP_INTERFACE,
     HOP_NODE, MAINTENANCE_MODE, MEMBER, MEMBER_DEVICE, MEMBER_NODE, MULTIPLIER, NEXT_HOP,
     REDUNDANCY_GROUP, REQUIRED_MIN_RX_INTERVAL, REVERT, REVERT_POLICY, SERVICE_NAME, SERVICE_ROUTE,
-    TRACK, TRACK_ADDRESS, TRACK_GATEWAY, TRACK_HTTP_PATH, TRACK_TCP_PORT, TRACK_WEIGHT,
-    USE_LEARNED_ROUTES, WINDOW_HOURS, WINDOW_START,
+    TRACK, TRACK_ADDRESS, TRACK_GATEWAY, TRACK_HTTP_PATH, TRACK_OTHER_ROUTER, TRACK_TCP_PORT,
+    TRACK_WEIGHT, USE_LEARNED_ROUTES, WINDOW_HOURS, WINDOW_START,
 };
 use crate::schema::routing::{
     BLACKHOLE, DESTINATION_PREFIX, DISTANCE, HOP_INTERFACE_NODE, NEXT_HOP_INTERFACE, RECURSIVE,
@@ -74,6 +74,7 @@ fn group(block: &Block) -> Result<RedundancyGroup, Problem> {
             tcp_port: tracked.find(&TRACK_TCP_PORT)?,
             http_path: tracked.find(&TRACK_HTTP_PATH)?,
             weight: tracked.get(&TRACK_WEIGHT)?,
+            is_other_router: tracked.get(&TRACK_OTHER_ROUTER)?,
             bfd: tracked.block(&BFD).map(bfd).transpose()?.flatten(),
         })
     };

@@ -1,0 +1,62 @@
+//! A session goes to the group by which most of it comes in, so that less of it crosses between the nodes (ADR 33).
+//!
+//! ```text
+//!  owner:  offers it under its next id ─────────────────────► forwards until ─► ends the old id
+//!  heir:                                 └─► takes it, and says so ──────┘
+//! ```
+//! In between each node forwards what reaches it, and no id ever has two owners.
+
+use types::{Direction, Epoch, GroupId, SessionRecord, Volume};
+
+use super::{Hit, Table};
+
+/// Packets that cross between two looks at a session: short ones are not worth a move.
+const BETWEEN_LOOKS: u64 = 1024;
+/// What a packet costs that crosses, beside its bytes and in such.
+const PACKET: u64 = 256;
+/// How much dearer one direction has to be than the other: a conversation among equals stays where it is.
+const DEARER: u64 = 2;
+
+impl Table {
+    /// A packet has crossed from the node that has `group`, and is counted. Offers the session to that group if it pays;
+    /// `repeated` gives what the fast path has forwarded of the other direction.
+    pub fn offer_if_it_pays(
+        &mut self,
+        hit: Hit,
+        group: GroupId,
+        repeated: impl FnOnce(&super::Session, Direction) -> Volume,
+    ) {
+        let Some(session) = self.get(hit.slot) else {
+            return;
+        };
+        let crossed = session.volume(hit.direction);
+        let is_known = session.rank().0 != Epoch::NONE && session.is_settled();
+        if !(crossed.packets.is_multiple_of(BETWEEN_LOOKS) && is_known) {
+            return;
+        }
+        let other = match hit.direction {
+            Direction::Forward => Direction::Reverse,
+            Direction::Reverse => Direction::Forward,
+        };
+        let mut direct = session.volume(other);
+        direct.add(repeated(session, other));
+        let heir = session.id().moved_to(group);
+        if let Some(id) = heir.filter(|_| cost(crossed) / DEARER > cost(direct)) {
+            let (epoch, version) = (Epoch::OFFER, 1);
+            let offer = SessionRecord {
+                id,
+                epoch,
+                version,
+                ..session.record()
+            };
+            self.changes.offer(offer);
+        }
+    }
+}
+
+const fn cost(volume: Volume) -> u64 {
+    volume
+        .packets
+        .saturating_mul(PACKET)
+        .saturating_add(volume.bytes)
+}
