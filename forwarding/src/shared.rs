@@ -36,6 +36,8 @@ pub struct Shared {
     pub routing: ArcSwap<Routing>,
     /// The ways to the routing stack.
     pub(crate) twins: ArcSwap<BTreeMap<Giid, ToTwin>>,
+    /// See [`Handle::reached_from_there`](crate::Handle::reached_from_there).
+    pub reached_from_there: Mutex<Vec<Giid>>,
     /// Buffers for frames between workers.
     pub pool: BufferPool,
     /// Who else says that it has our addresses.
@@ -68,6 +70,7 @@ impl Shared {
             neighbors: ArcSwap::default(),
             routing: ArcSwap::default(),
             twins: ArcSwap::default(),
+            reached_from_there: Mutex::default(),
             pool: BufferPool::default(),
             claims: Mutex::default(),
             first_packet: PerGroup::default(),

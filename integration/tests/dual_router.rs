@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use integration::routes::Probe;
 use integration::{Pair, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{self, Case};
@@ -25,6 +26,10 @@ const CASES: &[(&str, Case)] = &[
     (
         "bfd_is_quicker_than_advertisements_and_no_stall_fools_it",
         bfd_is_quicker_than_advertisements_and_no_stall_fools_it,
+    ),
+    (
+        "one_of_two_hands_over_when_it_stops_and_the_last_one_is_not_worked_on",
+        one_of_two_hands_over_when_it_stops_and_the_last_one_is_not_worked_on,
     ),
     ("reset_ends_it_at_once", reset_ends_it_at_once),
     (
@@ -102,13 +107,16 @@ fn bfd_is_quicker_than_advertisements_and_no_stall_fools_it(sandbox: &Sandbox) -
             let track = format!(
                 "config authority router edge-{name} redundancy-group pair track {subnet}.{other}"
             );
-            files[1].text += &[
+            let lines = [
                 &track,
                 " other-router true\n",
                 &track,
                 " bfd multiplier 4\n",
             ]
             .concat();
+            if let Some(site) = files.last_mut() {
+                site.text += &lines;
+            }
         }
         files
     };
@@ -143,4 +151,28 @@ fn bfd_is_quicker_than_advertisements_and_no_stall_fools_it(sandbox: &Sandbox) -
     let took = clock.now() - begun;
     ensure!(took < Duration::from_secs(4), "{took:?}");
     Ok(())
+}
+
+fn one_of_two_hands_over_when_it_stops_and_the_last_one_is_not_worked_on(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let options = SiteOptions {
+        advertisement_ms: 1_000,
+        ..SiteOptions::default()
+    };
+    let files = |side, home: &_| dual_router::files(side, home, options, "allow");
+    let (mut pair, first) = Pair::of_two_routers(sandbox, TANDEM, files)?;
+    dual_router::route_back(&pair.network)?;
+    let probe = Probe::start(&pair, SERVER.into())?;
+    // A router that has just started takes nothing for four intervals.
+    pair.nobody_moves(first, Duration::from_secs(4))?;
+    let since = probe.is_answered()?;
+    pair.terminate(Member::Node(first))?;
+    pair.active(first.other())?;
+    // The skew time alone would cost six hundred.
+    let lost = probe.lost(since)?;
+    ensure!(lost < 300, "{lost} are lost");
+    pair.tell(first.other(), &["request", "ha", "maintenance"])?
+        .is(5, &["no other router has taken over"])?;
+    pair.verdict(first.other(), "unprotected").map(drop)
 }

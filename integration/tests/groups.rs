@@ -141,6 +141,13 @@ fn an_upload_moves_to_its_node_and_outlives_it(sandbox: &Sandbox) -> Result<()> 
             server.read_exact(&mut [0; 16_000])
         })
     };
+    upload(4_000)?;
+    let taken = pair.of_sessions(Side::A, "fabric-sessions-taken")?;
+    ensure!(taken < 1.0, "nothing says that the WAN takes its packets");
+    let track =
+        format!("config authority router pair redundancy-group wan track {SERVER} weight 100\n");
+    pair.commit(Side::A, &(pair.runs(Side::A)? + &track))?
+        .did("is committed")?;
     wait::until_true("the session to move", || {
         upload(4_000)?;
         Ok(pair.of_sessions(Side::A, "fabric-sessions-taken")? > 0.0)
@@ -154,6 +161,11 @@ fn an_upload_moves_to_its_node_and_outlives_it(sandbox: &Sandbox) -> Result<()> 
         there < 100.0 && back > 100.0,
         "{there} cross, and {back} back"
     );
+    // Its link leads nowhere any more: it uses the other node's.
+    let port = pair.network.node(Side::A).wan.clone();
+    pair.network.cut(Side::A, &port, Cut::Silent)?;
+    upload(160)?;
+    pair.network.restore(Side::A, &port)?;
     protected(&pair, APART)?;
     pair.fail(Side::A)?;
     placed(&pair, Side::B, [Side::B; 2])?;

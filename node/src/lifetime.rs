@@ -20,6 +20,8 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// For the other node to take the role. One message is enough, and packets go on through this node meanwhile.
 const HAND_OVER: Duration = Duration::from_millis(500);
 
+/// For another router to take it, at most.
+const SKEW: Duration = Duration::from_secs(1);
 /// For the routing stack to tell its neighbours.
 const LAST_WORDS: Duration = Duration::from_secs(2);
 
@@ -36,14 +38,14 @@ impl Departure {
     async fn take_leave(self) {
         let (view, orders) = self.routing;
         self.roles.leave(HAND_OVER).await;
-        if !view.borrow().speaks_for_itself {
-            return;
-        }
         let role = self.roles.first();
         if let Some(role) = role.filter(|role| self.is_alone && role.is_ours()) {
             // Another router, if there is one, takes over after its skew time (RFC 9568 §6.4.2).
-            let skew = role.redundancy.status().interval.min(LAST_WORDS);
+            let skew = role.redundancy.status().interval.min(SKEW);
             role.hand_over(Parting::Stop, skew).await;
+        }
+        if !view.borrow().speaks_for_itself {
+            return;
         }
         let (done, is_done) = oneshot::channel();
         let told = async {

@@ -33,6 +33,10 @@ pub(crate) fn cause(
                 |name| format!("interface {name} went down"),
             )
         }
+        Cause::PeerSilent if site.peer().is_none() => "BFD of the other router stopped".to_owned(),
+        Cause::ActiveDownTimer if site.peer().is_none() && status.preempt => {
+            "adverts of the active router stopped, or had a lower priority".to_owned()
+        }
         Cause::Startup
         | Cause::Shutdown
         | Cause::ActiveDownTimer

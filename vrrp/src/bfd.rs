@@ -156,10 +156,10 @@ impl Bfd {
         self.verdict
     }
 
-    /// Whether it is down because nothing came any more.
-    pub(crate) fn has_fallen_silent(&self) -> bool {
-        self.verdict == Verdict::Down
-            && self.status().diagnostic == Diagnostic::DetectionTimeExpired
+    /// For how long nothing came, if that is why it is down.
+    pub(crate) fn silence(&self) -> Option<Duration> {
+        let has_expired = self.status().diagnostic == Diagnostic::DetectionTimeExpired;
+        (self.verdict == Verdict::Down && has_expired).then_some(self.detection_time)
     }
 
     /// How much later than this node another one may notice the same failure: a packet's time and some of the next, or a

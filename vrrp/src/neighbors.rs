@@ -30,8 +30,8 @@ const BRING_UP: Duration = Duration::from_secs(3);
 pub(crate) struct Change {
     pub(crate) address: IpAddr,
     pub(crate) standing: Standing,
-    /// The device on which it was the other router, if its BFD has fallen silent.
-    pub(crate) deserted: Option<String>,
+    /// The device on which it was the other router, if its BFD has fallen silent, and for how long.
+    pub(crate) deserted: Option<(String, Duration)>,
 }
 
 /// All that are tracked.
@@ -126,9 +126,7 @@ impl Neighbors {
                 changes.push(Change {
                     address: neighbor.plan.address,
                     standing,
-                    deserted: neighbor
-                        .has_deserted()
-                        .then(|| neighbor.plan.device.clone()),
+                    deserted: neighbor.desertion(),
                 });
             }
         }
@@ -231,8 +229,9 @@ impl Neighbor {
     }
 
     /// One that ends the session itself is alive, and may have missed this node.
-    fn has_deserted(&self) -> bool {
-        self.plan.is_other_router && self.bfd.as_ref().is_some_and(Bfd::has_fallen_silent)
+    fn desertion(&self) -> Option<(String, Duration)> {
+        let bfd = self.bfd.as_ref().filter(|_| self.plan.is_other_router)?;
+        Some((self.plan.device.clone(), bfd.silence()?))
     }
 
     fn lacks_bfd(&self) -> bool {

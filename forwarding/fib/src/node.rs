@@ -18,6 +18,9 @@ pub(crate) struct Node {
     pub(crate) sum: u64,
 }
 
+/// Length and path of a prefix.
+pub(crate) type Match<'a> = (u8, &'a Arc<Path>);
+
 /// What stands where there is no node.
 pub(crate) static NOTHING: Node = Node {
     routes: Sparse::new(),
@@ -28,7 +31,7 @@ pub(crate) static NOTHING: Node = Node {
 impl Node {
     /// Length and path of the longest prefix that covers `address`.
     #[inline]
-    pub(crate) fn longest(&self, address: &[u8]) -> Option<(u8, &Arc<Path>)> {
+    pub(crate) fn longest<const BYTES: usize>(&self, address: [u8; BYTES]) -> Option<Match<'_>> {
         // The default route, if there is one. Paths lie elsewhere in memory: only the best one is fetched.
         let mut best = (self, 1, 0);
         let mut node = self;

@@ -1,6 +1,6 @@
 //! The table: a tree for each family, and a checksum that both nodes can compare.
 
-use core::cmp::{Ordering, Reverse};
+use core::cmp::Ordering;
 use core::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use crate::delta::Delta;
-use crate::node::Node;
+use crate::node::{Match, Node};
 use crate::path::{Origin, Path, hash, mix};
 use crate::place::{Trail, network};
 use crate::walk::Walk;
@@ -33,24 +33,53 @@ pub struct Route<'a> {
     pub path: &'a Arc<Path>,
 }
 
+impl<'a> Route<'a> {
+    fn of(destination: IpAddr, (length, path): Match<'a>) -> Self {
+        let prefix = network(destination, length);
+        Self { prefix, path }
+    }
+}
+
 impl Fib {
     /// The most specific route of a destination. Allocates nothing.
-    #[inline]
     pub fn lookup(&self, destination: IpAddr) -> Option<Route<'_>> {
-        let (length, path) = match destination {
-            IpAddr::V4(ip) => self.v4.longest(&ip.octets()),
-            IpAddr::V6(ip) => self.v6.longest(&ip.octets()),
-        }?;
-        let prefix = network(destination, length);
-        Some(Route { prefix, path })
+        Some(Route::of(destination, self.longest(&destination)?))
     }
 
     /// The same in this table and `other` as if they were one.
-    #[inline]
     pub fn lookup_with<'a>(&'a self, other: &'a Self, destination: IpAddr) -> Option<Route<'a>> {
-        let found = [self.lookup(destination), other.lookup(destination)];
-        let found = found.into_iter().flatten();
-        found.min_by_key(|route| (Reverse(route.prefix.prefix_len()), route.path.rank()))
+        Some(Route::of(
+            destination,
+            self.longest_with(other, &destination)?,
+        ))
+    }
+
+    /// Its path alone, which is all that packets need.
+    #[inline]
+    pub fn path_with<'a>(&'a self, other: &'a Self, destination: IpAddr) -> Option<&'a Path> {
+        Some(self.longest_with(other, &destination)?.1)
+    }
+
+    #[inline]
+    fn longest(&self, destination: &IpAddr) -> Option<Match<'_>> {
+        match destination {
+            IpAddr::V4(ip) => self.v4.longest(ip.octets()),
+            IpAddr::V6(ip) => self.v6.longest(ip.octets()),
+        }
+    }
+
+    #[inline]
+    fn longest_with<'a>(&'a self, other: &'a Self, destination: &IpAddr) -> Option<Match<'a>> {
+        match (self.longest(destination), other.longest(destination)) {
+            (Some(one), Some(other)) => {
+                let order = other
+                    .0
+                    .cmp(&one.0)
+                    .then_with(|| one.1.rank().cmp(&other.1.rank()));
+                Some(if order.is_le() { one } else { other })
+            }
+            (one, other) => other.or(one),
+        }
     }
 
     /// The path of exactly this prefix.

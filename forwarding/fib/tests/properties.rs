@@ -57,6 +57,7 @@ proptest! {
         }
         for destination in destinations {
             prop_assert_eq!(one.lookup_with(&other, destination).map(owned), longest(&model, destination));
+            prop_assert_eq!(one.path_with(&other, destination), one.lookup_with(&other, destination).map(|it| &**it.path));
         }
         prop_assert!(one.iter_with(&other).map(owned).eq(model.clone()));
         prop_assert!(offered.iter().map(owned).eq(model));

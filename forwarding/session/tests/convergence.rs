@@ -11,6 +11,9 @@
     reason = "test helpers stop at the first surprise"
 )]
 
+#[path = "convergence/moves.rs"]
+mod moves;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

@@ -249,6 +249,12 @@ impl Handle {
         *self.0.shared.fabric.deaf.lock() = interfaces;
     }
 
+    /// What the other node sends by these interfaces is known to arrive, though it stands by there: sessions that leave by
+    /// them may be offered to it.
+    pub fn reached_from_there(&self, interfaces: Vec<Giid>) {
+        *self.0.shared.reached_from_there.lock() = interfaces;
+    }
+
     /// Tells hosts beyond borrowed links again where the virtual addresses are.
     pub fn announce(&self) {
         if let Some(way) = self.0.shared.fabric.way.get() {

@@ -42,8 +42,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             out.repeated(session.arrives_at(way), &session.key(way))
                 .volume
         };
+        let has_way = |egress| self.env.shared.reached_from_there.lock().contains(&egress);
         let table = &mut self.state.table;
-        table.offer_if_it_pays(hit, interface.plan.group, repeated);
+        table.offer_if_it_pays(hit, interface.plan.group, has_way, repeated);
     }
 
     /// Gives the other node a packet as it came. One that has crossed does not go back: nobody has its group just now.

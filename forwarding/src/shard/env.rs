@@ -50,8 +50,8 @@ impl Env {
         suits: impl Fn(Giid) -> bool,
     ) -> Option<Hop> {
         let configured = &self.topology.plan.fib;
-        let route = configured.lookup_with(&self.routing.fib, destination)?;
-        route.path.hop(destination, key, suits)
+        let path = configured.path_with(&self.routing.fib, destination)?;
+        path.hop(destination, key, suits)
     }
 
     /// This node's part on `interface`.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use forwarding::Outcome;
 use forwarding::outbox::{Parcel, Stage};
 use forwarding::port::Offload;
-use types::{DropReason, Epoch, GroupId, NodeId, Part, SessionChange};
+use types::{DropReason, Epoch, Giid, GroupId, NodeId, Part, SessionChange, TcpState};
 
 use crate::support::frames::Build;
 use crate::support::{
@@ -28,7 +28,9 @@ fn node(number: u8, group: GroupId) -> Bench {
 
 /// Who has the LAN, and who the WAN.
 fn pair() -> (Bench, Bench) {
-    (node(1, OF_LAN), node(2, OF_WAN))
+    let outside = node(2, OF_WAN);
+    *outside.shared.reached_from_there.lock() = vec![Giid(2)];
+    (node(1, OF_LAN), outside)
 }
 
 /// What came of the one frame that has crossed.
@@ -204,4 +206,45 @@ fn an_offer_does_not_raise_a_session_that_has_ended() {
         inside.changes()[..],
         [SessionChange::Remove { .. }]
     ));
+}
+
+#[test]
+fn nothing_is_offered_to_a_node_that_is_not_known_to_have_a_way() {
+    let (mut inside, mut outside) = pair();
+    outside.shared.reached_from_there.lock().clear();
+    converse(&mut inside, &mut outside, 1_024, 10);
+    replicate(&mut outside, &mut inside);
+    assert_eq!(inside.receive(LAN, question()), Ok(Outcome::Crossed));
+}
+
+#[test]
+fn a_connection_that_ends_while_it_is_offered_ends_for_its_heir_as_well() {
+    const SYN: u8 = 2;
+    const RST: u8 = 4;
+    const ACK: u8 = 16;
+    let (mut inside, mut outside) = pair();
+    let send = |inside: &mut Bench, outside: &mut Bench, flags| {
+        let segment = from_client(SERVER).tcp((40_000, 443), flags, 1, 1, b"");
+        assert_eq!(inside.receive(LAN, segment), Ok(Outcome::Crossed));
+        assert_eq!(carry(inside, outside), Ok(Outcome::Sent));
+        source_port(&outside.sent().pop().unwrap().1)
+    };
+    let port = send(&mut inside, &mut outside, SYN);
+    let answer = from_server().tcp((443, port), SYN | ACK, 1, 1, b"");
+    outside.receive(WAN, answer).unwrap();
+    replicate(&mut outside, &mut inside);
+    for _ in 1..1_024 {
+        send(&mut inside, &mut outside, ACK);
+    }
+    let offer = outside.changes();
+    send(&mut inside, &mut outside, RST);
+    inside.shards[0].install(&offer, &mut inside.out);
+    replicate(&mut inside, &mut outside);
+    replicate(&mut outside, &mut inside);
+    let last = replicate(&mut inside, &mut outside);
+    let [SessionChange::Remove { .. }, SessionChange::Put(record)] = &last[..] else {
+        panic!("{last:?}");
+    };
+    assert_eq!(record.tcp, Some(TcpState::Reset));
+    assert_eq!((inside.sessions(), outside.sessions()), (1, 1));
 }

@@ -296,7 +296,11 @@ impl Site<'_> {
         if !heir.serves {
             return Consequence {
                 part,
-                effect: "nobody forwards until it is back".to_owned(),
+                effect: match self.facts.peer {
+                    Some(_) => "nobody forwards until it is back",
+                    None => "nobody forwards until it is back, unless another router has the same virtual addresses",
+                }
+                .to_owned(),
                 gap: None,
                 sessions_lost: self.sessions,
             };

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ha::verdict::{GroupFacts, Untried};
-use types::{Instant, Name};
-use vrrp::{GroupStatus, MemberStatus, StateName};
+use types::{Instant, Name, PeerState};
+use vrrp::{GroupStatus, MemberStatus, NeighborStatus, Standing, StateName};
 
 use super::pair::claimed;
 use super::{Watchman, drill};
@@ -18,12 +18,17 @@ const MISSED: u32 = 5;
 const SILENCE: Duration = Duration::from_secs(2);
 
 impl Watchman {
-    /// Keeps the data plane from sending by links that seem to lead nowhere.
+    /// Keeps the data plane from sending by links that seem to lead nowhere, and from having the other node send by any that
+    /// are not known to lead somewhere.
     pub(super) fn avoid_deaf_links(&self) {
         let (statuses, now) = (self.roles.statuses(), self.clock.now());
         let members = statuses.iter().flat_map(|status| deaf(status, now));
+        let members = members.chain(statuses.iter().flat_map(|status| unanswered(status)));
         self.data_plane
             .deaf_on(members.map(|member| member.giid).collect());
+        let answered = statuses.iter().flat_map(|status| answered_there(status));
+        self.data_plane
+            .reached_from_there(answered.map(|member| member.giid).collect());
     }
 
     /// The shared interfaces without a link.
@@ -120,7 +125,29 @@ fn deaf(status: &GroupStatus, now: Instant) -> impl Iterator<Item = &MemberStatu
     })
 }
 
-/// Their devices.
+/// Virtual routers behind which this node, which stands by, has lost a tracked neighbour, while the active one has lost less.
+fn unanswered(status: &GroupStatus) -> impl Iterator<Item = &MemberStatus> {
+    let is_worse = claimed(status).is_some() && status.peer.is_some_and(|it| it.lost < status.lost);
+    tracked_on(status, move |it| is_worse && it.standing == Standing::Lost)
+}
+
+/// Those behind which a neighbour is tracked, while the other node stands by and has no doubt about any.
+fn answered_there(status: &GroupStatus) -> impl Iterator<Item = &MemberStatus> {
+    let peer = status.peer.filter(|peer| peer.state == PeerState::Backup);
+    tracked_on(status, move |_| peer.is_some_and(|peer| peer.lost == 0))
+}
+
+fn tracked_on(
+    status: &GroupStatus,
+    counts: impl Fn(&NeighborStatus) -> bool,
+) -> impl Iterator<Item = &MemberStatus> {
+    status.members.iter().filter(move |member| {
+        let mut neighbors = status.neighbors.iter();
+        neighbors.any(|neighbor| neighbor.device == member.device && counts(neighbor))
+    })
+}
+
+/// The devices of the deaf ones.
 pub(super) fn deaf_devices(status: &GroupStatus, now: Instant) -> Vec<Name> {
     let mut devices: Vec<_> = deaf(status, now)
         .map(|member| Name::from(member.device.as_str()))

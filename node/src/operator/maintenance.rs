@@ -57,7 +57,7 @@ impl Desk {
             reply = self.leave(way, begun, reply).await?;
         }
         if self.site.peer().is_none() {
-            self.await_another_router(begun).await;
+            self.await_another_router(begun, force).await?;
         }
         reply.still_active = self.roles.is_active();
         self.see_maintenance(true).await;
@@ -65,11 +65,20 @@ impl Desk {
     }
 
     /// One that preempts takes over when it has not heard a better priority for three advertisements.
-    async fn await_another_router(&self, begun: Instant) {
+    async fn await_another_router(&self, begun: Instant, force: bool) -> Result<(), Unanswered> {
         for role in self.roles.iter().filter(|role| role.is_ours()) {
             let patience = (role.redundancy.status().interval * 4 + KNOWN * 2).min(KNOWN * 6);
             role.watch(begun, patience, |_| role.is_ours()).await;
         }
+        if force || !self.roles.is_active() {
+            return Ok(());
+        }
+        self.announce(None).await?;
+        self.see_maintenance(false).await;
+        let reason = "this router has no second node, and no other router has taken over: see whether one runs, and lacks nothing";
+        Err(Unanswered::NeedsForce {
+            reason: reason.to_owned(),
+        })
     }
 
     /// Until `show ha` says the same.

@@ -231,7 +231,7 @@ impl Group {
             }
             Event::PeerHeartbeat(claim) => self.heartbeat(claim, now),
             Event::PeerSilent => self.peer_silent(now),
-            Event::RouterSilent(member) => self.router_silent(member, now),
+            Event::RouterSilent(member, silence) => self.router_silent(member, silence, now),
             Event::SeenEpoch(epoch) => self.seen_epoch(epoch, now),
             Event::OtherGroupsEpoch(epoch) => {
                 self.elsewhere = self.elsewhere.max(epoch);

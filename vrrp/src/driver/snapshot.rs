@@ -12,6 +12,8 @@ use crate::status::{GroupStatus, PeerStatus, Scheduling};
 
 /// The snapshot's age at most.
 const STATUS_EVERY: Duration = Duration::from_millis(100);
+/// Between the moments at which two nodes find the same of themselves, or run the commit that asks for it.
+const CONDITIONS_APART: Duration = Duration::from_millis(1_500);
 
 /// Before the thread runs.
 pub(super) fn first(
@@ -62,7 +64,10 @@ impl Driver {
             priority: self.plan.priority,
             effective_priority: self.group.effective_priority().get(),
             lost: self.group.lost(),
-            doubt: self.neighbors.doubt(),
+            doubt: match self.orders.handicap().lost {
+                0 => self.neighbors.doubt(),
+                _ => self.neighbors.doubt().max(CONDITIONS_APART),
+            },
             preempt: self.plan.preempt,
             interval: self.plan.interval,
             heartbeat: self.plan.heartbeat_interval(),

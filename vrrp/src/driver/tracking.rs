@@ -5,7 +5,6 @@ use vrrp_machine::Event as MachineEvent;
 
 use super::Driver;
 use crate::event::Event;
-use crate::member::Member;
 
 impl Driver {
     /// The configuration may name others than before.
@@ -23,10 +22,11 @@ impl Driver {
         let changes = self.neighbors.turn(&mut self.buffer, now);
         self.weigh_neighbors(now);
         for change in changes {
-            let is_there = |member: &&Member| Some(member.device()) == change.deserted.as_deref();
-            let deserted = self.members.iter().filter(is_there);
-            for member in deserted.map(|member| member.id).collect::<Vec<_>>() {
-                self.give(MachineEvent::RouterSilent(member), now);
+            if let Some((device, silence)) = change.deserted {
+                let there = self.members.iter().filter(|it| it.device() == device);
+                for member in there.map(|member| member.id).collect::<Vec<_>>() {
+                    self.give(MachineEvent::RouterSilent(member, silence), now);
+                }
             }
             self.tell(Event::Neighbor {
                 address: change.address,

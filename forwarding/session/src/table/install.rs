@@ -3,10 +3,10 @@
 
 use core::cmp::Ordering;
 
-use types::{Direction, Epoch, FlowKey, Instant, SessionChange, SessionRecord};
+use types::{Direction, Epoch, FlowKey, Instant, SessionChange, SessionId, SessionRecord};
 
 use super::session::{Hops, Session};
-use super::{Slot, Table, taught};
+use super::{Slot, Table, offer, taught};
 
 /// What a replicated change did.
 ///
@@ -93,12 +93,16 @@ impl Table {
         }
         for hit in holders.into_iter().flatten() {
             let ended = self.take_out(hit.slot.0);
-            // The owner of the new one cannot end what is of another group.
+            // The owner of the new one cannot end what is of another group, and who offers it ends nothing.
             let is_ours_to_end = |ended: &&SessionRecord| {
-                ended.id.group() != record.id.group() && self.owns(ended.id)
+                let is_apart = ended.id.group() != record.id.group();
+                (is_apart || ended.id.is_akin_to(record.id)) && self.owns(ended.id)
             };
             if let Some(ended) = ended.as_ref().filter(is_ours_to_end) {
                 self.changes.removed(ended);
+                if let Some(offer) = offer::correction(ended, record) {
+                    self.changes.offer(offer);
+                }
             }
             // The same conversation only gets another number.
             let is_another = |ended: &SessionRecord| ended.forward != record.forward;
@@ -132,7 +136,9 @@ impl Table {
     /// the same conversation from both ends at once: then the first group is right, on both nodes and in any order.
     fn outranks(&self, holder: &Session, record: &SessionRecord) -> bool {
         if holder.id().is_akin_to(record.id) {
-            return holder.id().moves() > record.id.moves();
+            // Both nodes may have made an offer at once.
+            let age = |id: SessionId| (id.moves(), id.group());
+            return age(holder.id()) > age(record.id);
         }
         match holder.id().group().cmp(&record.id.group()) {
             Ordering::Less => true,

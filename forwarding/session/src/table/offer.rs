@@ -6,7 +6,7 @@
 //! ```
 //! In between each node forwards what reaches it, and no id ever has two owners.
 
-use types::{Direction, Epoch, GroupId, SessionRecord, Volume};
+use types::{Direction, Epoch, Giid, GroupId, SessionId, SessionRecord, TcpState, Volume};
 
 use super::{Hit, Table};
 
@@ -18,12 +18,13 @@ const PACKET: u64 = 256;
 const DEARER: u64 = 2;
 
 impl Table {
-    /// A packet has crossed from the node that has `group`, and is counted. Offers the session to that group if it pays;
-    /// `repeated` gives what the fast path has forwarded of the other direction.
+    /// A packet has crossed from the node that has `group`, and is counted. Offers the session to that group if it pays.
+    /// `has_way` says whether that node can send by an interface, `repeated` what the fast path has forwarded of the other direction.
     pub fn offer_if_it_pays(
         &mut self,
         hit: Hit,
         group: GroupId,
+        has_way: impl FnOnce(Giid) -> bool,
         repeated: impl FnOnce(&super::Session, Direction) -> Volume,
     ) {
         let Some(session) = self.get(hit.slot) else {
@@ -34,6 +35,11 @@ impl Table {
         if !(crossed.packets.is_multiple_of(BETWEEN_LOOKS) && is_known) {
             return;
         }
+        // The way back leads to where it has worked before.
+        let goes_back = !session.id().moves().is_multiple_of(2);
+        if !(goes_back || has_way(session.hop(hit.direction).interface)) {
+            return;
+        }
         let other = match hit.direction {
             Direction::Forward => Direction::Reverse,
             Direction::Reverse => Direction::Forward,
@@ -42,15 +48,30 @@ impl Table {
         direct.add(repeated(session, other));
         let heir = session.id().moved_to(group);
         if let Some(id) = heir.filter(|_| cost(crossed) / DEARER > cost(direct)) {
-            let (epoch, version) = (Epoch::OFFER, 1);
-            let offer = SessionRecord {
-                id,
-                epoch,
-                version,
-                ..session.record()
-            };
-            self.changes.offer(offer);
+            self.changes.offer(offer(id, session.record()));
         }
+    }
+}
+
+/// The offer that `former` needs, a session of ours that goes on as `heir`, if its connection has begun to close since the last
+/// one: the heir's owner has not seen that.
+pub(super) fn correction(former: &SessionRecord, heir: &SessionRecord) -> Option<SessionRecord> {
+    let closes = matches!(
+        former.tcp,
+        Some(TcpState::FinWait(_) | TcpState::Closing | TcpState::TimeWait | TcpState::Reset)
+    );
+    let is_news =
+        closes && heir.tcp == Some(TcpState::Established) && former.id.is_akin_to(heir.id);
+    let id = heir.id.moved_to(heir.id.group()).filter(|_| is_news)?;
+    Some(offer(id, former.clone()))
+}
+
+fn offer(id: SessionId, record: SessionRecord) -> SessionRecord {
+    SessionRecord {
+        id,
+        epoch: Epoch::OFFER,
+        version: 1,
+        ..record
     }
 }
 

@@ -12,7 +12,7 @@ use crate::schema::Leaf;
 use crate::schema::condition::{
     TRACK_INTERFACE, TRACK_PROCESS, TRACKED_DEVICE, TRACKED_NODE, WEIGHT,
 };
-use crate::schema::interface::PRIORITY;
+use crate::schema::interface::{PREEMPT, PRIORITY};
 use crate::schema::router::{
     BFD, BFD_ENABLED, TRACK, TRACK_ADDRESS, TRACK_GATEWAY, TRACK_HTTP_PATH, TRACK_OTHER_ROUTER,
     TRACK_TCP_PORT, TRACK_WEIGHT,
@@ -61,7 +61,29 @@ pub(super) fn check(
         }
     }
     check_interfaces(router, group, findings);
+    check_preemption(router, group, members, findings);
     check_weights(group, members, findings);
+}
+
+/// Routers that share addresses are usually set up alike.
+fn check_preemption(
+    router: &Router<'_>,
+    group: &Block,
+    members: &[&Device<'_>],
+    findings: &mut Findings,
+) {
+    let preempts =
+        |device: &&Device<'_>| device.vrrp.and_then(|vrrp| vrrp.peek(&PREEMPT)) == Some(true);
+    let first = group
+        .block(&TRACK_INTERFACE)
+        .or_else(|| group.block(&TRACK_PROCESS));
+    if let Some(first) = first.filter(|_| router.nodes.len() == 1 && !members.iter().any(preempts))
+    {
+        findings.warning(first.complain(
+            "between two routers a lower priority moves the role only to one that preempts",
+            "set preempt true, on both",
+        ));
+    }
 }
 
 fn check_interfaces(router: &Router<'_>, group: &Block, findings: &mut Findings) {

@@ -138,6 +138,13 @@ impl Backup {
         }
     }
 
+    /// What the Active router says beside its adverts has stopped.
+    pub(super) fn note_silence(&mut self, now: Instant) {
+        if self.evidence == Evidence::None {
+            self.evidence = Evidence::HeartbeatsStopped(now);
+        }
+    }
+
     /// An Active router spoke: whatever spoke for its death is void.
     const fn forget_suspicions(&mut self) {
         self.grace_until = None;
@@ -380,8 +387,8 @@ impl Group {
         let Role::Backup(backup) = &mut self.role else {
             return Vec::new();
         };
-        if last.state == PeerState::Active && backup.evidence == Evidence::None {
-            backup.evidence = Evidence::HeartbeatsStopped(now);
+        if last.state == PeerState::Active {
+            backup.note_silence(now);
         }
         self.take_over_if_due(now)
     }

@@ -133,8 +133,8 @@ pub enum Event {
     PeerHeartbeat(PeerClaim),
     /// No heartbeat on any HA link for the detection time.
     PeerSilent,
-    /// The other router's BFD has fallen silent on a member's link (RFC 5882 §3).
-    RouterSilent(MemberId),
+    /// The other router's BFD has fallen silent on a member's link (RFC 5882 §3), for this detection time.
+    RouterSilent(MemberId, Duration),
     /// Somebody else (the cluster's log) knows of this epoch.
     SeenEpoch(Epoch),
     /// Another group of the router has got as far as this epoch. That moves nothing; the next claim is above it, so that the

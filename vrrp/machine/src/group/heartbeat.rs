@@ -1,5 +1,7 @@
 //! What the peer says on the HA links, and its silence there.
 
+use core::time::Duration;
+
 use types::{Instant, PeerState};
 
 use super::action::Action;
@@ -45,10 +47,19 @@ impl Group {
         }
     }
 
-    /// That member waits for no more adverts. Others that still hear an Active router keep the group Backup.
-    pub(super) fn router_silent(&mut self, id: MemberId, now: Instant) -> Vec<Action> {
-        if let Some(member) = self.members.get_mut(usize::from(id.0)) {
+    /// That member waits for no more adverts, unless one came in the second half of the silence. Others that still hear an
+    /// Active router keep the group Backup.
+    pub(super) fn router_silent(
+        &mut self,
+        id: MemberId,
+        silence: Duration,
+        now: Instant,
+    ) -> Vec<Action> {
+        let member = self.members.get_mut(usize::from(id.0));
+        let member = member.filter(|it| it.last.is_none_or(|last| last.at + silence / 2 < now));
+        if let (Some(member), Role::Backup(backup)) = (member, &mut self.role) {
             member.drive(RouterEvent::Expire, now);
+            backup.note_silence(now);
         }
         self.take_over_if_due(now)
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use vrrp_machine::{Action, Cause, MemberId, Priority};
+use vrrp_machine::{Action, Cause, Event, MemberId, Priority};
 
 use crate::pace::{INTERVAL, foreign, last_cause};
 use crate::world::{Setup, World, ms};
@@ -92,4 +92,24 @@ fn an_owner_takes_its_addresses_at_once_and_again_when_its_links_return() {
         assert_eq!(world.active() == [0], up);
     }
     assert_eq!(world.nodes[0].group.effective_priority(), Priority::OWNER);
+}
+
+#[test]
+fn silence_of_bfd_ends_the_wait_on_all_links_or_on_none_and_a_fresh_advert_refutes_it() {
+    let silent =
+        |member, millis| Event::RouterSilent(MemberId(member), Duration::from_millis(millis));
+    let mut world = World::settled(&Setup::default());
+    world.ha_cut = true;
+    world.run_for(Duration::from_secs(1));
+    for member in [0, 1] {
+        world.give(1, silent(member, 30));
+    }
+    assert_eq!(world.active(), [0]);
+
+    world.kill(0);
+    world.run_for(Duration::from_millis(4));
+    world.give(1, silent(0, 6));
+    assert_eq!(world.active(), Vec::<usize>::new());
+    world.give(1, silent(1, 6));
+    assert_eq!(world.active(), [1]);
 }

@@ -4,6 +4,7 @@
 mod claims;
 mod scenario;
 mod script;
+mod steal;
 pub(super) mod trial;
 
 use std::process::ExitCode;
@@ -24,7 +25,10 @@ use crate::sandbox::{self, Sandbox};
 use crate::topology::SiteOptions;
 
 pub use self::scenario::Scenario;
-use self::trial::{Cost, Trial, all_survived, measure, outages, table, v6_keeps_up, worst};
+use self::steal::Ticks;
+use self::trial::{
+    Cost, Trial, all_survived, measure, measure_into, outages, table, v6_keeps_up, worst,
+};
 
 /// How the two are compared.
 #[derive(Clone, Debug, Args)]
@@ -143,7 +147,7 @@ pub fn run(args: &FailoverArgs) -> ExitCode {
 
 fn compare(args: &FailoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let clock = Clock::start();
-    let progress = Progress::new(clock);
+    let (progress, before) = (Progress::new(clock), Ticks::now());
     let empty = |scenario: &Scenario| Outcome {
         scenario: *scenario,
         ours: Vec::new(),
@@ -169,10 +173,26 @@ fn compare(args: &FailoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         let mut pair = Peer::build(args.unknown(), sandbox, interval, 0, clock)?;
         for outcome in &mut outcomes {
             let trial = args.trial(outcome.scenario);
-            outcome.peer = measure(&mut pair, trial, clock, &progress).context(peer::NAME)?;
+            let measured = measure_into(&mut outcome.peer, &mut pair, trial, clock, &progress);
+            // It does not always get all its connections back; that is a result, and Tandem's are not lost for it.
+            if let (Err(error), rounds @ 1..) = (&measured, outcome.peer.len()) {
+                let why = error.to_string();
+                let why = why.lines().next().unwrap_or_default();
+                progress.step(&format!(
+                    "{} is measured no further after {rounds} rounds: {why}",
+                    peer::NAME
+                ));
+                break;
+            }
+            measured.context(peer::NAME)?;
         }
     }
     progress.end();
+    if let Some(stolen @ 2..) = before.and_then(Ticks::percent_stolen_since) {
+        println!(
+            "\nThe host of this virtual machine took {stolen} % of its processors' time: gaps and false takeovers may be its doing."
+        );
+    }
     Ok(told(args, &outcomes))
 }
 

@@ -65,15 +65,27 @@ pub(in crate::bench) struct Cost {
 /// Puts a pair to `trial`, each time the router that is active then.
 pub(in crate::bench) fn measure(
     pair: &mut impl Pair,
-    mut trial: Trial,
+    trial: Trial,
     clock: Clock,
     progress: &Progress,
 ) -> anyhow::Result<Vec<Cost>> {
+    let mut costs = Vec::new();
+    measure_into(&mut costs, pair, trial, clock, progress)?;
+    Ok(costs)
+}
+
+/// The same; the rounds before a failure are kept.
+pub(super) fn measure_into(
+    costs: &mut Vec<Cost>,
+    pair: &mut impl Pair,
+    mut trial: Trial,
+    clock: Clock,
+    progress: &Progress,
+) -> anyhow::Result<()> {
     pair.wait_until_ready(Copies::default(), progress)?;
     let claims = Claims::listen(pair.network())?;
     let load = Load::start(pair.network(), trial.connections, clock, progress)?;
     let mut crowd = Crowd::gather(pair.network(), trial.crowd)?;
-    let mut costs = Vec::new();
     for number in 1..=trial.rounds {
         let copies = Copies {
             tcp: u32::try_from(load.tcp.report().alive).unwrap_or(u32::MAX),
@@ -108,7 +120,7 @@ pub(in crate::bench) fn measure(
         ));
         costs.push(cost);
     }
-    Ok(costs)
+    Ok(())
 }
 
 /// Lets it happen, watches, has it mended, and watches again. Returns also when it began, in nanoseconds of Unix time.

@@ -46,7 +46,7 @@ pub(super) fn lookups(prefixes: &[IpNet], clock: Clock) -> Result<[(f64, f64); 2
         learnt.set(*prefix, Some(Arc::clone(path)));
         theirs.insert(*prefix, Arc::clone(path));
     }
-    let ours = |address| Some(configured.lookup_with(&learnt, address)?.path.distance());
+    let ours = |address| Some(configured.path_with(&learnt, address)?.distance());
     let theirs = |address: IpAddr| Some(theirs.get_lpm(&address.into())?.1.distance());
     let mut random = Random::new(2);
     for _ in 0..COMPARED {

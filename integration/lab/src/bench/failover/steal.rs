@@ -1,0 +1,44 @@
+//! Time in which a virtual machine wanted to run and was not let: every gap that is measured meanwhile is longer for it.
+
+/// Of all processors since the machine started, by `proc_stat(5)`.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) struct Ticks {
+    all: u64,
+    stolen: u64,
+}
+
+impl Ticks {
+    pub(super) fn now() -> Option<Self> {
+        Self::of(&std::fs::read_to_string("/proc/stat").ok()?)
+    }
+
+    pub(super) fn percent_stolen_since(self) -> Option<u64> {
+        let now = Self::now()?;
+        (now.stolen.checked_sub(self.stolen)? * 100).checked_div(now.all.checked_sub(self.all)?)
+    }
+
+    /// The eighth figure is the stolen time; those after it are counted in the first two already.
+    fn of(stat: &str) -> Option<Self> {
+        let figures = stat.split_whitespace().skip(1).take(8);
+        let figures: Vec<u64> = figures.map_while(|word| word.parse().ok()).collect();
+        Some(Self {
+            all: figures.iter().sum(),
+            stolen: *figures.get(7)?,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn guests_are_not_counted_twice_and_a_kernel_may_know_of_no_theft() {
+        let (all, stolen) = (36, 8);
+        assert_eq!(
+            Ticks::of("cpu  1 2 3 4 5 6 7 8 9 10\ncpu0 1"),
+            Some(Ticks { all, stolen })
+        );
+        assert_eq!(Ticks::of("cpu  1 2 3 4\ncpu0 1 2 3 4"), None);
+    }
+}
