@@ -112,12 +112,12 @@ impl Path {
             hops.sort_unstable();
             hops.dedup_by_key(|hop| (hop.interface, hop.gateway));
         }
-        let head = mix((origin as u64) << 8 | u64::from(distance));
-        let hops = target.hops().iter();
+        let mut fingerprint = mix((origin as u64) << 8 | u64::from(distance));
+        for hop in target.hops() {
+            fingerprint = then(then(fingerprint, hop.identity()), u64::from(hop.weight));
+        }
         Self {
-            fingerprint: hops.fold(head, |sum, hop| {
-                mix(sum ^ hop.identity()) ^ u64::from(hop.weight)
-            }),
+            fingerprint,
             origin,
             distance,
             target,
@@ -230,6 +230,12 @@ pub(crate) fn hash(address: IpAddr) -> u64 {
             halves.fold(6, |sum, half| mix(sum ^ half))
         }
     }
+}
+
+/// Adds `next` to what `sum` is of. The two do not commute: else a distance and an interface that change places, or that
+/// are equal, would leave the same number.
+pub(crate) const fn then(sum: u64, next: u64) -> u64 {
+    mix(sum.rotate_left(23).wrapping_mul(0xd6e8_feb8_6659_fd93) ^ next)
 }
 
 /// One step of `SplitMix64`: every bit that goes in changes half of those that come out.

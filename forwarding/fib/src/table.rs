@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::delta::Delta;
 use crate::node::{Match, Node};
-use crate::path::{Origin, Path, hash, mix};
+use crate::path::{Origin, Path, hash, then};
 use crate::place::{Trail, network};
 use crate::walk::Walk;
 
@@ -178,7 +178,8 @@ impl Fib {
 }
 
 fn fingerprint(prefix: IpNet, path: &Path) -> u64 {
-    mix(mix(hash(prefix.network()) ^ u64::from(prefix.prefix_len())) ^ path.fingerprint())
+    let prefix = then(hash(prefix.network()), u64::from(prefix.prefix_len()));
+    then(prefix, path.fingerprint())
 }
 
 impl PartialEq for Fib {

@@ -102,6 +102,24 @@ proptest! {
 }
 
 #[test]
+fn no_two_paths_of_small_numbers_have_one_checksum() {
+    let mut seen = std::collections::BTreeMap::new();
+    for (distance, interface) in (0..32).flat_map(|distance| (0..32).map(move |it| (distance, it)))
+    {
+        for gateway in [None, Some([0, 0, 0, 0].into()), Some([0, 0, 0, 1].into())] {
+            let path = Path::new(
+                Origin::Connected,
+                distance,
+                Target::hop(Giid(interface), gateway),
+            );
+            let mut fib = Fib::default();
+            fib.offer(Ipv4Net::default().into(), path.clone());
+            assert_eq!(seen.insert(fib.checksum(), path), None);
+        }
+    }
+}
+
+#[test]
 fn a_default_route_catches_its_own_family_only() {
     let mut fib = Fib::default();
     let nowhere = Path::new(Origin::Static, 1, Target::Blackhole);
