@@ -10,9 +10,10 @@ fn both() -> (Table, Table) {
     (active(), b)
 }
 
+/// As node b opens it. An id that differed in its group alone would be that of a session which has moved.
 fn of_b(new: NewSession) -> NewSession {
     NewSession {
-        id: SessionId(new.id.0 | 1 << SessionId::GROUP_BIT),
+        id: SessionId(new.id.0 | crate::SessionIds::new(B.owner, 0, 7).make(OF_B).0),
         ..new
     }
 }
