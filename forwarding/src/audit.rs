@@ -147,7 +147,7 @@ impl Handle {
                     ..
                 } => {
                     let steering = &self.0.shared.steering;
-                    let ShardIndex(owner) = steering.shard(&record.forward, Arrival::Inside);
+                    let ShardIndex(owner) = steering.shard(&record.context(), Arrival::Inside);
                     if let Some(batch) = by_shard.get_mut(owner) {
                         batch.push(repair);
                     }
@@ -222,7 +222,7 @@ impl Shard {
             if let Some(record) = record
                 && let Some(outside) = record.source_nat()
             {
-                let (protocol, inside) = (record.forward.protocol, record.forward.src);
+                let (protocol, inside) = (record.context().protocol, record.context().src);
                 let mut nat = self.env.shared.nat.lock();
                 let reserved = nat.reserve(protocol, inside, outside, now);
                 if let nat::Reserved::Conflict { holder } = reserved {

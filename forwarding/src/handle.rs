@@ -102,7 +102,7 @@ impl Handle {
             match &change {
                 SessionChange::Put(record) => {
                     let steering = &self.0.shared.steering;
-                    let ShardIndex(owner) = steering.shard(&record.forward, Arrival::Inside);
+                    let ShardIndex(owner) = steering.shard(&record.context(), Arrival::Inside);
                     if let Some((_, batch)) = batches.get_mut(owner) {
                         batch.push(change);
                     }

@@ -304,6 +304,12 @@ impl Outbox for WorkerIo {
         let _told_again = self.neighbors.offer(Message::Event(event));
     }
 
+    fn wake_all(&mut self) {
+        for peer in &self.peers {
+            peer.waker.wake();
+        }
+    }
+
     fn claimed(&mut self, claim: Claim) {
         self.shared.claims.lock().hear(claim);
     }

@@ -21,6 +21,8 @@ pub struct Volumes {
     pub forward: Volume,
     /// Back to it.
     pub reverse: Volume,
+    /// Where its dialogue with a peer stands, if it has one.
+    pub dialogue: Option<svr::dialogue::State>,
 }
 
 impl Handle {
@@ -101,6 +103,7 @@ impl Shard {
             let volumes = Volumes {
                 forward: volume(Direction::Forward),
                 reverse: volume(Direction::Reverse),
+                dialogue: session.peered().map(|it| it.dialogue.state()),
             };
             Some((*id, volumes))
         };

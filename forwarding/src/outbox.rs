@@ -95,6 +95,9 @@ pub trait Outbox {
     /// the next packet.
     fn tell_neighbors(&mut self, event: neighbor::Event);
 
+    /// Something has been published that other shards must not sleep through.
+    fn wake_all(&mut self);
+
     /// Somebody else says that it has an address for which this node answers.
     fn claimed(&mut self, claim: Claim);
 

@@ -28,6 +28,8 @@ pub struct Plan {
     pub policy: Arc<session::Policy>,
     /// Where destinations are, as far as the configuration says it.
     pub fib: Arc<fib::Fib>,
+    /// The routers to which sessions go between waypoints.
+    pub peers: Arc<svr::Plan>,
     /// Sessions that the node holds at most, over all processors.
     pub max_sessions: usize,
 }

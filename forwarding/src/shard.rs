@@ -27,6 +27,7 @@ use crate::modifying::Modifying;
 use crate::moving::Former;
 use crate::orphans::Orphans;
 use crate::outbox::{Outbox, OwnedParcel, Parcel, Stage};
+use crate::peers::Attendance;
 use crate::pending::{Held, NeighborKey, Pending};
 use crate::pipeline::{Outcome, Packet, Pipeline};
 use crate::plan::{PortIndex, Topology};
@@ -70,6 +71,7 @@ pub(crate) struct State {
     pub(crate) ids: SessionIds,
     pub(crate) orphans: Orphans,
     pub(crate) limiter: Limiter,
+    pub(crate) svr: Attendance,
     /// Where frames of our own are built.
     pub(crate) scratch: Vec<u8>,
     /// Frames that go through the pipeline after the present one.
@@ -121,6 +123,7 @@ impl Shard {
             ids: SessionIds::new(plan.node, shared.count_shard(), plan.seed),
             orphans: Orphans::new(hasher(3)),
             limiter: Limiter::new(ICMP_INTERVAL, ICMP_BURST),
+            svr: Attendance::new(plan.node, salt),
             scratch: Vec::with_capacity(2048),
             next: VecDeque::new(),
             first_sent: PerGroup::default(),
@@ -134,6 +137,7 @@ impl Shard {
             index,
             neighbors: shared.neighbors.load_full(),
             routing: shared.routing.load_full(),
+            peers: Arc::default(),
             shared,
             topology,
             counters,
@@ -165,6 +169,7 @@ impl Shard {
             drop(neighbors);
             self.resume_known(out);
         }
+        self.follow_peers(out);
     }
 
     /// A frame goes through the pipeline, and those that follow from it. The result is the frame's
@@ -259,6 +264,7 @@ impl Shard {
         let now = &self.env.topology;
         if old.interfaces != now.interfaces {
             let first = self.state.first_packets.iter_mut();
+            let first = first.chain(self.state.svr.early.iter_mut());
             let pending = self.state.pending.iter_mut();
             let fragments = self.state.held_fragments.iter_mut();
             let ports = first.map(|it| &mut it.ingress);

@@ -18,6 +18,7 @@ use crate::claims::Claims;
 use crate::fabric::Fabric;
 use crate::fast_path::{FastPath, Way};
 use crate::neighbors::NeighborMap;
+use crate::peers::Peers;
 use crate::pool::BufferPool;
 use crate::ports::WorkerPort;
 use crate::routing::Routing;
@@ -34,6 +35,10 @@ pub struct Shared {
     pub neighbors: ArcSwap<NeighborMap>,
     /// Routes and routing protocols, as the node last published them.
     pub routing: ArcSwap<Routing>,
+    /// The paths to peers, as the first shard last published them.
+    pub peers: ArcSwap<Peers>,
+    /// Tells this start from all others, for peers.
+    pub(crate) boot: u64,
     /// The ways to the routing stack.
     pub(crate) twins: ArcSwap<BTreeMap<Giid, ToTwin>>,
     /// See [`Handle::reached_from_there`](crate::Handle::reached_from_there).
@@ -69,6 +74,8 @@ impl Shared {
             steering,
             neighbors: ArcSwap::default(),
             routing: ArcSwap::default(),
+            peers: ArcSwap::default(),
+            boot: rand::random(),
             twins: ArcSwap::default(),
             reached_from_there: Mutex::default(),
             pool: BufferPool::default(),
@@ -154,8 +161,8 @@ impl Shared {
             let mut nat = self.nat.lock();
             for record in gone.iter() {
                 if let Some(outside) = record.source_nat() {
-                    let protocol = record.forward.protocol;
-                    nat.release(protocol, record.forward.src, outside, now);
+                    let context = record.context();
+                    nat.release(context.protocol, context.src, outside, now);
                 }
             }
         }

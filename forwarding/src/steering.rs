@@ -1,9 +1,9 @@
 //! Which session processor owns a packet.
 //!
 //! Both directions of a session must reach one shard, translated or not. So a shard is chosen by the
-//! sum of two endpoint hashes, the opener's *inside* endpoint and its peer, which does not care for
+//! [`Lane`] of the opener's *inside* endpoint and its peer, which does not care for
 //! the order. A packet that comes to a translated address does not name the inside; for it NAT's
-//! directory says who is behind the port, which every thread reads without a lock.
+//! directory says who is behind the port, which every thread reads without a lock. One between waypoints has the lane in a port.
 //!
 //! The number of shards may change while packets go on. From [`Steering::cut_anew`] to [`Steering::settle`] a flow has a
 //! former shard too, which may still have its session.
@@ -14,6 +14,7 @@ use std::sync::Arc;
 use ahash::RandomState;
 use arc_swap::ArcSwap;
 use nat::Directory;
+use svr::waypoint::Lane;
 use types::{Endpoint, FlowKey};
 
 /// Number of a session processor.
@@ -27,6 +28,8 @@ pub enum Arrival {
     Inside,
     /// It came in where sessions are translated on their way out.
     Outside,
+    /// It is a peer's, and its port says which sessions it is of.
+    Waypoint(Lane),
 }
 
 /// The rule by which all workers agree.
@@ -96,13 +99,12 @@ impl Steering {
         if shards == 1 {
             return ShardIndex(0);
         }
-        let inside = match arrival {
-            Arrival::Inside => None,
-            Arrival::Outside => self.inside_of(key),
+        let lane = match arrival {
+            Arrival::Inside => Lane::of(key),
+            Arrival::Outside => Lane::between(key.src, self.inside_of(key).unwrap_or(key.dst)),
+            Arrival::Waypoint(lane) => lane,
         };
-        let inside = inside.unwrap_or(key.dst);
-        let hash = |endpoint: Endpoint| self.hasher.hash_one((endpoint, key.protocol));
-        reduce(hash(key.src).wrapping_add(hash(inside)), shards)
+        reduce(self.hasher.hash_one(lane), shards)
     }
 
     /// Who is behind the destination of `key`, an outside endpoint.
@@ -120,7 +122,7 @@ impl Steering {
     }
 }
 
-/// Scales to the number of shards by the high bits, which the sum has mixed best.
+/// Scales to the number of shards by the high bits.
 fn reduce(hash: u64, shards: u64) -> ShardIndex {
     let scaled = (u128::from(hash) * u128::from(shards)) >> 64;
     ShardIndex(usize::try_from(scaled).unwrap_or(0))

@@ -50,7 +50,7 @@ impl Shard {
             };
             let mapping = added.and_then(|session| {
                 let (inside, outside) = session.mapping()?;
-                Some((session.key(Direction::Forward).protocol, inside, outside))
+                Some((session.context().protocol, inside, outside))
             });
             if self.state.gone.is_empty() && mapping.is_none() {
                 continue;
@@ -59,7 +59,8 @@ impl Shard {
             let nat = nat.get_or_insert_with(|| self.env.shared.nat.lock());
             for record in self.state.gone.drain(..) {
                 if let Some(outside) = record.source_nat() {
-                    nat.release(record.forward.protocol, record.forward.src, outside, now);
+                    let context = record.context();
+                    nat.release(context.protocol, context.src, outside, now);
                 }
             }
             if let Some((protocol, inside, outside)) = mapping {
@@ -140,6 +141,7 @@ impl Shard {
         self.drain_next(out);
         self.ask_again(out);
         self.expire_fragments();
+        self.attend_to_peers(out);
         self.count_sessions();
         more
     }
@@ -178,7 +180,8 @@ impl Shard {
     pub fn next_deadline(&self) -> Option<Instant> {
         let pending = self.state.pending.next_deadline();
         let fragments = self.state.fragments.next_deadline();
-        pending.into_iter().chain(fragments).min()
+        let peers = self.peers_deadline();
+        [pending, fragments, peers].into_iter().flatten().min()
     }
 
     pub(crate) fn count_sessions(&self) {

@@ -116,7 +116,7 @@ impl Worker {
         let now = self.clock.now();
         let moment = Moment {
             now,
-            unix_ms: self.clock.unix_nanos(now) / 1_000_000,
+            unix_ms: self.clock.unix_millis(),
             parts: self.gates.parts(),
             generation: self.io.generation(),
         };

@@ -5,6 +5,7 @@
 //! and hear what the kernels at both ends say ([`sockets`], [`icmp`]).
 
 pub mod agreement;
+pub mod capture;
 pub mod disk;
 pub mod founding;
 pub mod frr;
@@ -16,6 +17,7 @@ pub mod partition;
 pub mod reply;
 pub mod routes;
 pub mod sockets;
+pub mod svr;
 pub mod wait;
 
 pub use disk::Disk;

@@ -21,7 +21,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("config", &["types"]),
     ("proto", &["types"]),
     // machines
-    ("session", &["types"]),
+    ("svr", &["types", "wire", "bfd"]),
+    ("session", &["types", "svr"]),
     ("nat", &["types"]),
     ("fib", &["types"]),
     ("routing", &["types", "wire", "fib"]),
@@ -39,7 +40,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "forwarding",
         &[
-            "types", "wire", "session", "nat", "fib", "neighbor", "runtime", "xdp",
+            "types", "wire", "session", "svr", "nat", "fib", "neighbor", "runtime", "xdp",
         ],
     ),
     ("vrrp", &["types", "wire", "bfd", "vrrp-machine", "runtime"]),
@@ -89,6 +90,7 @@ const PURE: &[&str] = &[
     "types",
     "wire",
     "config",
+    "svr",
     "session",
     "nat",
     "fib",

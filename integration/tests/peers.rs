@@ -5,22 +5,18 @@
 mod other_router;
 
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode, Stdio};
+use std::process::{Command, ExitCode};
 
 use anyhow::{Context as _, Result, ensure};
+use integration::capture::Capture;
 use integration::packages::{installed, program};
 use integration::sockets::{bulk, receive, tcp_pair, there_and_back, udp, udp_to};
-use integration::{Files, Pair, wait};
+use integration::{Files, Pair};
 use lab::cluster::Member;
 use lab::harness::{self, Case};
-use lab::host::Host;
-use lab::process::Process;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT, CLIENT_V6, SERVER, SERVER_V6, WAN_ADDRESS};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use other_router::{Keepalived, Vrrpd};
 use serde_json::Value;
 
@@ -109,13 +105,15 @@ const SHOWN: [(&str, &str); 7] = [
     ),
 ];
 
+const CAPTURED: &str = "ip proto 112 or ip6 proto 112 or arp or icmp6";
+
 /// Warnings and errors of tshark's experts, wrong checksums among them.
 const COMPLAINTS: &str = "_ws.malformed || _ws.expert.severity >= 0x600000 || \
     vrrp.checksum.status == 0 || ip.checksum.status == 0 || icmpv6.checksum.status == 0";
 
 fn tshark_reads_every_frame_without_a_complaint(sandbox: &Sandbox) -> Result<()> {
     let mut pair = Pair::prepare(sandbox, TANDEM, Files::default())?;
-    let capture = Capture::start(&pair.network.client, pair.directory())?;
+    let capture = Capture::start(&pair.network.client, "lan0", CAPTURED, pair.directory())?;
     for member in Member::ALL {
         pair.start(member)?;
     }
@@ -250,73 +248,6 @@ fn with_jumbo_lan(sandbox: &Sandbox, fast_path: &str) -> Result<(Pair, Side)> {
 
 fn count(object: &Value, name: &str) -> u64 {
     object.get(name).and_then(Value::as_u64).unwrap_or(0)
-}
-
-/// tshark, writing what a host hears into a file.
-struct Capture {
-    process: Process,
-    file: PathBuf,
-}
-
-impl Capture {
-    /// Starts it and waits until it listens.
-    fn start(host: &Host, directory: &Path) -> Result<Self> {
-        let file = directory.join("lan.pcapng");
-        let mut command = Command::new(program("tshark")?);
-        command
-            .args([
-                "-i",
-                "lan0",
-                "-n",
-                "-q",
-                "-f",
-                "ip proto 112 or ip6 proto 112 or arp or icmp6",
-                "-w",
-            ])
-            .arg(&file);
-        let process = Process::start(host, "tshark", command, &directory.join("tshark.log"))?;
-        let capture = Self { process, file };
-        wait::until_true("tshark to listen", || {
-            Ok(capture.process.last_words(3).contains("Capturing on") && capture.file.exists())
-        })?;
-        Ok(capture)
-    }
-
-    /// Waits until each filter finds a frame.
-    fn wait_for(&self, filters: &[(&str, &str)]) -> Result<()> {
-        for (what, filter) in filters {
-            wait::until_true(&format!("{what} in the capture"), || {
-                Ok(!self.read(filter)?.is_empty())
-            })?;
-        }
-        Ok(())
-    }
-
-    /// Ends the capture; the file stays.
-    fn stop(mut self) -> Result<Self> {
-        kill(
-            Pid::from_raw(i32::try_from(self.process.id())?),
-            Signal::SIGINT,
-        )?;
-        wait::until("tshark's end", || Ok(self.process.ended()?))?;
-        Ok(self)
-    }
-
-    /// The frames that a display filter finds, in tshark's words, one a line.
-    fn read(&self, filter: &str) -> Result<String> {
-        let output = Command::new(program("tshark")?)
-            .args(["-n", "-o", "ip.check_checksum:TRUE", "-Y", filter, "-r"])
-            .arg(&self.file)
-            .stdin(Stdio::null())
-            .output()?;
-        // A file that is still being written ends in the middle of a frame, which is no failure.
-        let errors = String::from_utf8_lossy(&output.stderr);
-        ensure!(
-            output.status.success() || errors.contains("cut short"),
-            "tshark failed: {errors}"
-        );
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-    }
 }
 
 /// Programs and their Debian packages.

@@ -8,7 +8,7 @@ use proto::Stamp;
 use proto::ops::{
     ClusterReply, CommitConfigReply, ConfigReply, DrillReply, DropCandidatesReply, DropsReply,
     FibReply, HaDriftReply, HaExplainReply, HaHistoryReply, HaLinksReply, HaReply, InterfacesReply,
-    LineageReply, MaintenanceReply, NeighborsReply, PlatformReply, ProcessorsReply,
+    LineageReply, MaintenanceReply, NeighborsReply, PeersReply, PlatformReply, ProcessorsReply,
     RedundancyGroupsReply, RestartRoutingReply, RibReply, RoutingReply, SessionsReply, Stat,
     SwitchoverReply, VersionReply, VrrpReply,
 };
@@ -84,6 +84,8 @@ pub trait Node: Send + Sync + 'static {
     fn config(&self, candidate: Option<String>) -> Answer<'_, ConfigReply>;
     /// Resolved neighbours; [`crate::view::neighbors`] makes the reply from records.
     fn neighbors(&self) -> Answer<'_, NeighborsReply>;
+    /// The paths to peers.
+    fn peers(&self) -> Answer<'_, PeersReply>;
     /// Session processors.
     fn processors(&self) -> Answer<'_, ProcessorsReply>;
     /// Every figure of `family`; the server chooses among them.

@@ -10,14 +10,15 @@ use proto::ops::{
     ClusterReply, CommitConfigReply, CommitConfigRequest, ConfigReply, DrillReply, DrillRequest,
     DropCandidatesReply, DropCandidatesRequest, DropsReply, FibReply, HaDriftReply, HaExplainReply,
     HaHistoryReply, HaLinksReply, HaReply, InterfacesReply, LineageReply, MaintenanceReply,
-    MaintenanceRequest, NeighborsReply, PlatformReply, ProcessorsReply, RedundancyGroupsReply,
-    RestartRoutingReply, RestartRoutingRequest, RibReply, RoutingReply, SessionsReply,
-    ShowClusterRequest, ShowConfigRequest, ShowDropsRequest, ShowFibRequest, ShowHaDriftRequest,
-    ShowHaExplainRequest, ShowHaHistoryRequest, ShowHaLinksRequest, ShowHaRequest,
-    ShowInterfacesRequest, ShowNeighborsRequest, ShowPlatformRequest, ShowProcessorsRequest,
-    ShowRedundancyGroupsRequest, ShowRibRequest, ShowRoutingRequest, ShowSessionsRequest,
-    ShowStatsRequest, ShowVersionRequest, ShowVrrpRequest, StatsReply, SurviveClusterRequest,
-    SwitchoverReply, SwitchoverRequest, ThawClusterRequest, VersionReply, VrrpReply,
+    MaintenanceRequest, NeighborsReply, PeersReply, PlatformReply, ProcessorsReply,
+    RedundancyGroupsReply, RestartRoutingReply, RestartRoutingRequest, RibReply, RoutingReply,
+    SessionsReply, ShowClusterRequest, ShowConfigRequest, ShowDropsRequest, ShowFibRequest,
+    ShowHaDriftRequest, ShowHaExplainRequest, ShowHaHistoryRequest, ShowHaLinksRequest,
+    ShowHaRequest, ShowInterfacesRequest, ShowNeighborsRequest, ShowPeersRequest,
+    ShowPlatformRequest, ShowProcessorsRequest, ShowRedundancyGroupsRequest, ShowRibRequest,
+    ShowRoutingRequest, ShowSessionsRequest, ShowStatsRequest, ShowVersionRequest, ShowVrrpRequest,
+    StatsReply, SurviveClusterRequest, SwitchoverReply, SwitchoverRequest, ThawClusterRequest,
+    VersionReply, VrrpReply,
 };
 use runtime::Subsystem;
 use tonic::transport::server::UdsConnectInfo;
@@ -218,6 +219,10 @@ impl Operator for Api {
 
     async fn show_neighbors(&self, _: Request<ShowNeighborsRequest>) -> Reply<NeighborsReply> {
         self.answer(self.node()?.neighbors()).await
+    }
+
+    async fn show_peers(&self, _: Request<ShowPeersRequest>) -> Reply<PeersReply> {
+        self.answer(self.node()?.peers()).await
     }
 
     async fn show_processors(&self, _: Request<ShowProcessorsRequest>) -> Reply<ProcessorsReply> {

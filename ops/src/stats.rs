@@ -20,11 +20,17 @@ pub enum Family {
     Sessions,
     /// What the failure of each part would cost now.
     WhatIf,
+    /// Metadata between this router and its peers.
+    Metadata,
+    /// Sessions that one of them had lost.
+    SessionRecovery,
 }
 
 impl Family {
     /// All there are.
-    pub const ALL: [Self; 4] = [
+    pub const ALL: [Self; 6] = [
+        Self::Metadata,
+        Self::SessionRecovery,
         Self::WhatIf,
         Self::Threads,
         Self::InternalApplication,
@@ -38,6 +44,8 @@ impl Family {
             Self::InternalApplication => &["traffic-eng", "internal-application"],
             Self::Sessions => &["aggregate-session", "node"],
             Self::WhatIf => &["ha", "what-if"],
+            Self::Metadata => &["metadata"],
+            Self::SessionRecovery => &["session-recovery"],
         }
     }
 
@@ -48,6 +56,8 @@ impl Family {
             Self::InternalApplication => "Internal Application Traffic Engineering Stats",
             Self::Sessions => "Aggregate Session Stats",
             Self::WhatIf => "Cost of a Failure",
+            Self::Metadata => "Metadata Stats",
+            Self::SessionRecovery => "Session Recovery Stats",
         }
     }
 
@@ -58,6 +68,7 @@ impl Family {
             Self::InternalApplication => &["internal-application"],
             Self::Sessions => &[],
             Self::WhatIf => &["part", "name"],
+            Self::Metadata | Self::SessionRecovery => &["peer"],
         }
     }
 }

@@ -3,10 +3,10 @@
 use crate::ops::{
     ClusterReply, CommitConfigReply, ConfigReply, DrillReply, DropCandidatesReply, DropsReply,
     FibReply, HaDriftReply, HaExplainReply, HaHistoryReply, HaLinksReply, HaReply, InterfacesReply,
-    InvitationReply, LineageReply, MaintenanceReply, MembersReply, NeighborsReply, PlatformReply,
-    ProcessorsReply, RedundancyGroupsReply, RemovedReply, RestartRoutingReply, RevokedReply,
-    RibReply, RotatedReply, RoutingReply, SessionsReply, StatsReply, SwitchoverReply, VersionReply,
-    VrrpReply,
+    InvitationReply, LineageReply, MaintenanceReply, MembersReply, NeighborsReply, PeersReply,
+    PlatformReply, ProcessorsReply, RedundancyGroupsReply, RemovedReply, RestartRoutingReply,
+    RevokedReply, RibReply, RotatedReply, RoutingReply, SessionsReply, StatsReply, SwitchoverReply,
+    VersionReply, VrrpReply,
 };
 
 /// The three fields that every reply has.
@@ -65,6 +65,7 @@ stamped!(
     MaintenanceReply,
     MembersReply,
     NeighborsReply,
+    PeersReply,
     PlatformReply,
     ProcessorsReply,
     RedundancyGroupsReply,

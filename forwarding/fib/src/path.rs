@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
+use types::digest::mix;
 use types::{FlowKey, Giid, Hop};
 
 /// Where packets go, who says so, and since when.
@@ -236,12 +237,4 @@ pub(crate) fn hash(address: IpAddr) -> u64 {
 /// are equal, would leave the same number.
 pub(crate) const fn then(sum: u64, next: u64) -> u64 {
     mix(sum.rotate_left(23).wrapping_mul(0xd6e8_feb8_6659_fd93) ^ next)
-}
-
-/// One step of `SplitMix64`: every bit that goes in changes half of those that come out.
-pub(crate) const fn mix(number: u64) -> u64 {
-    let number = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let number = (number ^ (number >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    number ^ (number >> 31)
 }

@@ -97,6 +97,16 @@ impl Policy {
             .or_else(|| self.tenants.find(ingress.interface, source))
     }
 
+    /// The limits that services set to the paths of peers.
+    pub fn slas(&self) -> impl Iterator<Item = svr::Sla> {
+        self.services
+            .iter()
+            .filter_map(|service| match &service.route {
+                Route::Peers(preference) => preference.sla,
+                Route::Hops(_) | Route::Learned => None,
+            })
+    }
+
     fn verdict<'a>(
         &'a self,
         service: &'a Service,

@@ -18,6 +18,7 @@ mod graves;
 mod install;
 mod moving;
 mod offer;
+mod peered;
 mod session;
 mod taught;
 mod tenure;
@@ -36,6 +37,7 @@ use crate::tcp_state::{self, Segment};
 pub use audit::{Held, Repair, Repaired};
 pub use install::Installed;
 pub use moving::Moving;
+pub use peered::Peered;
 pub use session::{Hops, NewSession, Session};
 pub use taught::{Repeated, Untaught};
 

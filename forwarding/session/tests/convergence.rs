@@ -254,5 +254,6 @@ fn new(id: SessionId, host: u8, node: u8) -> NewSession {
             established_ms: 180_000,
         },
         opened_unix_ms: 0,
+        peering: None,
     }
 }

@@ -335,5 +335,6 @@ fn new(id: SessionId, host: u8, tcp: bool) -> NewSession {
             established_ms: 180_000,
         },
         opened_unix_ms: 0,
+        peering: None,
     }
 }

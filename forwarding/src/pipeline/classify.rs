@@ -8,8 +8,8 @@ use std::net::IpAddr;
 
 use session::Segment;
 use session::policy::{Ingress, Route, TransportEnforcement, Verdict};
-use session::table::{Hit, Hops, NewSession};
-use types::{Coverage, Direction, DropReason, FlowKey, GroupId, Hop, Name};
+use session::table::{Hit, Hops, NewSession, Slot};
+use types::{Coverage, Direction, DropReason, End, Endpoint, FlowKey, GroupId, Hop, Name, Peering};
 use wire::Payload;
 use wire::build;
 use wire::icmp::Cause;
@@ -18,6 +18,14 @@ use super::ingress::check_martian;
 use super::{Packet, Pipeline};
 use crate::outbox::{Outbox, OwnedParcel, Stage};
 use crate::plan::Interface;
+
+/// How a session's packets arrive and leave.
+pub(super) struct Wiring {
+    pub(super) forward: FlowKey,
+    pub(super) reverse: FlowKey,
+    pub(super) hops: Hops,
+    pub(super) peering: Option<Box<Peering>>,
+}
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Opens the session that this packet begins; `None` when it has to wait for that.
@@ -39,51 +47,74 @@ impl<O: Outbox> Pipeline<'_, O> {
             .plan
             .policy
             .classify(&ingress(interface), key)?;
-        self.check_mid_flow(interface, (packet, key), segment, &verdict)?;
+        // The peer may know the connection, and judges it if it does not.
+        let asks_peer = matches!(verdict.route, Route::Peers(_)) && env.peers.recovers();
+        if !asks_peer {
+            self.check_mid_flow(interface, (packet, key), segment, &verdict)?;
+        }
         if self.state.is_crowded && packet.stage != Stage::Hairpin {
             self.let_wait(packet, key, verdict.tenant)?;
             return Ok(None);
         }
-        let hops = self.hops(interface, packet, key, &verdict)?;
-        let source = match self.external(&verdict, hops.forward)? {
-            Some(external) => self.map_source(key, external)?,
-            None => key.src,
+        let wiring = if let Route::Peers(preference) = verdict.route {
+            self.wire_to_peer(interface, key, preference)?
+        } else {
+            let hops = self.hops(interface, packet, key, &verdict)?;
+            let source = match self.external(&verdict, hops.forward)? {
+                Some(external) => self.map_source(key, external)?,
+                None => key.src,
+            };
+            Wiring {
+                forward: *key,
+                reverse: answers(key, source),
+                hops,
+                peering: None,
+            }
         };
-        let reverse = FlowKey {
-            src: key.dst,
-            dst: source,
-            protocol: key.protocol,
+        let slot = self.establish(wiring, &verdict, segment)?;
+        Ok(Some(Hit {
+            slot,
+            direction: Direction::Forward,
+        }))
+    }
+
+    /// Puts a session into the table. If that refuses, the mapping of its source is given back.
+    pub(super) fn establish(
+        &mut self,
+        wiring: Wiring,
+        verdict: &Verdict<'_>,
+        segment: Option<Segment>,
+    ) -> Result<Slot, DropReason> {
+        let mapping = match wiring.peering.as_deref() {
+            None => Some(wiring.forward),
+            Some(peering) => (peering.end == End::Responder).then_some(peering.context),
         };
+        let source = wiring.reverse.dst;
         let new = NewSession {
-            id: self.state.ids.make(self.group_of(hops.forward)),
-            forward: *key,
-            reverse,
-            ingress: interface.plan.giid,
-            forward_hop: hops.forward,
-            reverse_hop: hops.reverse,
+            id: self.state.ids.make(self.group_of(wiring.hops.forward)),
+            forward: wiring.forward,
+            reverse: wiring.reverse,
+            ingress: wiring.hops.reverse.interface,
+            forward_hop: wiring.hops.forward,
+            reverse_hop: wiring.hops.reverse,
             service: verdict.service.clone(),
             tenant: verdict.tenant.cloned(),
             segment,
             timeouts: verdict.timeouts,
-            opened_unix_ms: env.unix_ms,
+            opened_unix_ms: self.env.unix_ms,
+            peering: wiring.peering,
         };
-        match self.state.table.open(new, env.now) {
-            Ok(slot) => {
-                env.counters.opened.add(1);
-                Ok(Some(Hit {
-                    slot,
-                    direction: Direction::Forward,
-                }))
-            }
-            Err(reason) => {
-                self.unmap_source(key, source);
-                Err(reason)
-            }
+        let opened = self.state.table.open(new, self.env.now);
+        match (opened, mapping) {
+            (Ok(_), _) => self.env.counters.opened.add(1),
+            (Err(_), Some(inside)) => self.unmap_source(&inside, source),
+            (Err(_), None) => {}
         }
+        opened
     }
 
     /// Sets a first packet aside until its tenant's turn.
-    fn let_wait(
+    pub(super) fn let_wait(
         &mut self,
         packet: &Packet<'_>,
         key: &FlowKey,
@@ -92,19 +123,24 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !self.state.first_packets.has_room(tenant) {
             return Err(DropReason::QueueFull);
         }
-        let parcel = OwnedParcel {
+        let parcel = self.set_aside(packet, key);
+        self.state.first_packets.push(tenant, parcel);
+        Ok(())
+    }
+
+    /// A copy of a packet that goes on later, in this shard.
+    pub(super) fn set_aside(&self, packet: &Packet<'_>, key: &FlowKey) -> OwnedParcel {
+        OwnedParcel {
             ingress: packet.ingress,
             frame: self.env.shared.pool.copy(packet.frame),
             offload: packet.offload,
             stage: Stage::Home(*key),
             queued_at: self.env.now,
-        };
-        self.state.first_packets.push(tenant, parcel);
-        Ok(())
+        }
     }
 
     /// TCP that does not begin with SYN belongs to a connection whose session is lost.
-    fn check_mid_flow(
+    pub(super) fn check_mid_flow(
         &mut self,
         interface: &Interface,
         (packet, key): (&Packet<'_>, &FlowKey),
@@ -117,7 +153,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         // Whoever has given the role away does not know what began at the next active node.
         let way_out = self.forward_hop(verdict, key);
         let group = way_out.map_or(interface.plan.group, |hop| self.group_of(hop));
-        let coverage = if self.env.parts[group].has_role() {
+        let coverage = if self.env.parts[group].has_role() && !self.awaits_peers() {
             self.env.shared.coverage(group)
         } else {
             Coverage::CatchingUp
@@ -214,7 +250,11 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// The address behind which the source hides on its way out, if it does.
-    fn external(&self, verdict: &Verdict<'_>, hop: Hop) -> Result<Option<IpAddr>, DropReason> {
+    pub(super) fn external(
+        &self,
+        verdict: &Verdict<'_>,
+        hop: Hop,
+    ) -> Result<Option<IpAddr>, DropReason> {
         let egress = self.env.topology.by_giid(hop.interface);
         let egress = egress.ok_or(DropReason::NoRoute)?;
         if !(verdict.source_nat && egress.plan.source_nat) {
@@ -227,7 +267,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// The service-route's first next hop on an interface of ours, else what the FIB says.
-    fn forward_hop(&self, verdict: &Verdict<'_>, key: &FlowKey) -> Option<Hop> {
+    pub(super) fn forward_hop(&self, verdict: &Verdict<'_>, key: &FlowKey) -> Option<Hop> {
         let topology = &self.env.topology;
         match verdict.route {
             Route::Hops(hops) => hops
@@ -241,20 +281,34 @@ impl<O: Outbox> Pipeline<'_, O> {
                 let is_ours = |interface| topology.by_giid(interface).is_some();
                 self.env.route(key.dst.ip, key, is_ours)
             }
+            Route::Peers(_) => None,
         }
     }
 
     /// The way back must leave where the packet came in: else its source is forged, or our routes are
     /// asymmetric in a way that no session survives.
-    fn reverse_hop(&self, interface: &Interface, key: &FlowKey) -> Result<Hop, DropReason> {
+    pub(super) fn reverse_hop(
+        &self,
+        interface: &Interface,
+        key: &FlowKey,
+    ) -> Result<Hop, DropReason> {
         let is_ingress = |giid| giid == interface.plan.giid;
         let hop = self.env.route(key.src.ip, key, is_ingress);
         hop.ok_or(DropReason::MartianSource)
     }
 }
 
+/// The key with which answers to `key` arrive, if its source leaves as `source`.
+pub(super) const fn answers(key: &FlowKey, source: Endpoint) -> FlowKey {
+    FlowKey {
+        src: key.dst,
+        dst: source,
+        protocol: key.protocol,
+    }
+}
+
 /// An interface as policy knows it.
-const fn ingress(interface: &Interface) -> Ingress<'_> {
+pub(super) const fn ingress(interface: &Interface) -> Ingress<'_> {
     Ingress {
         interface: interface.plan.giid,
         tenant: interface.plan.tenant.as_ref(),

@@ -63,9 +63,13 @@ impl<O: Outbox> Pipeline<'_, O> {
         let arrived = session.key(hit.direction);
         let leaving = session.outgoing(hit.direction);
         let hop = session.hop(hit.direction);
+        let is_peered = session.peered().is_some();
         let way = self.way(packet, hop, leaving.dst.ip)?;
         if matches!(way, Way::Waits) {
             return Ok(Outcome::Waiting);
+        }
+        if is_peered && self.sends_anew(packet, hit, way)? {
+            return Ok(self.has_gone(packet, hit, segment, way));
         }
         if packet.offload == Offload::ChecksumMissing {
             rewrite::complete_l4_checksum(packet.frame, &packet.ip)?;

@@ -69,13 +69,18 @@ fn group(ip: &IpPacket) -> Result<(), DropReason> {
 ///
 /// Only first packets of sessions are asked: what passed once has a session.
 pub(super) fn check_martian(ip: &IpPacket) -> Result<(), DropReason> {
-    if is_martian(ip.src) || is_multicast(ip.src) {
+    check_addresses(ip.src, ip.dst)
+}
+
+/// The same for those that a peer names.
+pub(super) fn check_addresses(src: IpAddr, dst: IpAddr) -> Result<(), DropReason> {
+    if is_martian(src) || is_multicast(src) {
         return Err(DropReason::MartianSource);
     }
-    if is_multicast(ip.dst) {
+    if is_multicast(dst) {
         return Err(DropReason::Multicast);
     }
-    if is_martian(ip.dst) {
+    if is_martian(dst) {
         return Err(DropReason::MartianDestination);
     }
     Ok(())

@@ -7,6 +7,7 @@
 //!                       │                      (moving: a flow fetches its session from its former shard)
 //!                       ├─► session_lookup ──hit───────────────┐     (modify: the plan has changed since it began)
 //!                       │        │ miss                        │     (cross: the other node owns its session, or will)
+//!                       ├─► svr (a peer's: paths, metadata) ───┤
 //!                       ├─► local (addresses of ours)          │
 //!                       │        │ somebody else's             │
 //!                       └─► classify ─► nat ─► session opened ─┤     (first_packets: may wait for its turn)
@@ -30,6 +31,7 @@ mod nat;
 mod protocols;
 mod session_lookup;
 mod steer;
+mod svr;
 mod teach;
 
 use types::DropReason;

@@ -22,6 +22,8 @@ pub(crate) enum Fate {
     Stays,
     /// It goes on another way.
     Moves(Hops),
+    /// It has been given other waypoints.
+    Rewired,
     /// It would not be opened like this any more.
     Ends,
 }
@@ -35,9 +37,13 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !self.env.parts[session.id().group()].forwards() {
             return Fate::Stays;
         }
-        let fate = self.fate(session);
+        let fate = match session.peered() {
+            Some(_) => self.follow_paths(slot),
+            None => self.fate(session),
+        };
         match fate {
             Fate::Stays => return fate,
+            Fate::Rewired => {}
             Fate::Moves(hops) => {
                 self.state.table.reroute(slot, hops, self.env.now);
             }
@@ -118,13 +124,13 @@ impl<O: Outbox> Pipeline<'_, O> {
         leaves
     }
 
-    fn end(&mut self, slot: Slot) {
+    pub(super) fn end(&mut self, slot: Slot) {
         self.state.gone.extend(self.state.table.remove(slot));
         self.env.shared.release(&mut self.state.gone, self.env.now);
     }
 }
 
 /// The address that the outside knows a session by, if it is not the opener's own.
-fn hidden_by(session: &Session) -> Option<IpAddr> {
+pub(super) fn hidden_by(session: &Session) -> Option<IpAddr> {
     session.mapping().map(|(_, outside)| outside.ip)
 }

@@ -2,7 +2,6 @@
 
 use types::{DropReason, FlowKey};
 
-use super::steer::arrival;
 use super::{Outcome, Packet, Pipeline};
 use crate::outbox::{Outbox, Stage};
 use crate::plan::Interface;
@@ -17,7 +16,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         key: &FlowKey,
     ) -> Result<Option<Outcome>, DropReason> {
         let steering = &self.env.shared.steering;
-        let Some(former) = steering.former(key, arrival(interface)) else {
+        let Some(former) = steering.former(key, self.arrival(interface, key)) else {
             return Ok(None);
         };
         if self.state.table.lookup(key).is_some() {
@@ -40,7 +39,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         key: &FlowKey,
     ) -> Result<Outcome, DropReason> {
         let steering = &self.env.shared.steering;
-        let owner = steering.shard(key, arrival(interface));
+        let owner = steering.shard(key, self.arrival(interface, key));
         if let Some(session) = self.state.give_former(key)
             && let Err(refused) = self.state.send(owner, vec![session], self.env, self.out)
         {

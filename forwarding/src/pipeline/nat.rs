@@ -72,12 +72,17 @@ impl<O: Outbox> Pipeline<'_, O> {
             .table
             .get(hit.slot)
             .ok_or(DropReason::UnsolicitedIcmp)?;
-        let FlowKey { src, dst, .. } = session.outgoing(hit.direction);
+        let FlowKey { src, dst, protocol } = session.outgoing(hit.direction);
+        // An echo travels to a peer in UDP, and what is said of the one is not true of the other.
+        if protocol != key.protocol {
+            return Err(DropReason::UnsolicitedIcmp);
+        }
         let hop = session.hop(hit.direction);
         let translated = session.mapping().is_some();
         // The peer itself is shown as the session shows it; so is every router of the inside, which
         // the outside must not see (RFC 5508 REQ-5). Others keep their address.
-        let hidden = translated && hit.direction == Direction::Forward;
+        let hidden = translated && hit.direction == Direction::Forward
+            || session.goes_to_peer(hit.direction);
         let outer_src = if hidden || packet.ip.src == key.src.ip {
             src.ip
         } else {

@@ -24,7 +24,11 @@ impl<O: Outbox> Pipeline<'_, O> {
             return self.pass_icmp_error(interface, packet, &error, key);
         }
         let segment = segment(&packet.ip)?;
-        let hit = match self.known(key) {
+        let known = self.known(key);
+        if let Some(done) = self.of_a_peer(interface, packet, key, known) {
+            return done;
+        }
+        let hit = match known {
             Some(hit) => {
                 self.check_side(hit, interface.plan.giid)?;
                 if self.is_foreign(hit) {
@@ -58,8 +62,11 @@ impl<O: Outbox> Pipeline<'_, O> {
         let hit = self.state.table.lookup(key)?;
         let asks = self.state.modifying;
         let asks = asks.is_some_and(|modifying| modifying.is_ahead(hit.slot));
-        let ends = asks && self.modify(hit.slot) == Fate::Ends;
-        (!ends).then_some(hit)
+        if !asks || self.modify(hit.slot) == Fate::Stays {
+            return Some(hit);
+        }
+        // It may have ended, or have other waypoints.
+        self.state.table.lookup(key)
     }
 
     /// Whether an inside asks for the outside endpoint of another inside (RFC 4787 REQ-9).
@@ -87,7 +94,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 }
 
 /// What the flags of a TCP packet say; `None` for other protocols and later fragments.
-fn segment(ip: &IpPacket) -> Result<Option<Segment>, DropReason> {
+pub(super) fn segment(ip: &IpPacket) -> Result<Option<Segment>, DropReason> {
     match ip.payload {
         Payload::Tcp { flags, .. } => Segment::from_flags(flags.0)
             .map(Some)

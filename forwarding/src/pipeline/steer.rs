@@ -23,7 +23,11 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &mut Packet<'_>,
         key: &FlowKey,
     ) -> Result<Outcome, DropReason> {
-        let owner = self.env.shared.steering.shard(key, arrival(interface));
+        let owner = self
+            .env
+            .shared
+            .steering
+            .shard(key, self.arrival(interface, key));
         if let Some(elsewhere) = self.give(owner, packet, Stage::Flow(*key))? {
             return Ok(elsewhere);
         }
@@ -121,13 +125,13 @@ impl<O: Outbox> Pipeline<'_, O> {
                 .follow_up(ingress, frame, Offload::None, Stage::Fragment, self.env.now);
         }
     }
-}
 
-/// How packets of `interface` name their flow.
-pub(super) const fn arrival(interface: &Interface) -> Arrival {
-    if interface.plan.source_nat {
-        Arrival::Outside
-    } else {
-        Arrival::Inside
+    /// How a packet that has come in by `interface` names its flow.
+    pub(super) fn arrival(&self, interface: &Interface, key: &FlowKey) -> Arrival {
+        match self.lane_of(interface, key) {
+            Some(lane) => Arrival::Waypoint(lane),
+            None if interface.plan.source_nat => Arrival::Outside,
+            None => Arrival::Inside,
+        }
     }
 }

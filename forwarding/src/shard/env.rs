@@ -7,6 +7,7 @@ use types::{FlowKey, Giid, Hop, Instant, MacAddr, Part, PerGroup};
 
 use crate::counters::WorkerCounters;
 use crate::neighbors::NeighborMap;
+use crate::peers::Peers;
 use crate::plan::{Interface, Topology};
 use crate::routing::Routing;
 use crate::shared::Shared;
@@ -17,7 +18,7 @@ use crate::steering::ShardIndex;
 pub struct Moment {
     /// The monotonic clock.
     pub now: Instant,
-    /// The wall clock, in milliseconds of Unix time, for records.
+    /// The wall clock, in milliseconds of Unix time, for records and signatures.
     pub unix_ms: u64,
     /// What the gates say.
     pub parts: PerGroup<Part>,
@@ -32,6 +33,7 @@ pub(crate) struct Env {
     pub(crate) topology: Arc<Topology>,
     pub(crate) neighbors: Arc<NeighborMap>,
     pub(crate) routing: Arc<Routing>,
+    pub(crate) peers: Arc<Peers>,
     pub(crate) counters: Arc<WorkerCounters>,
     /// This node's part in each redundancy group.
     pub(crate) parts: PerGroup<Part>,

@@ -20,6 +20,7 @@ mod path;
 mod routing;
 mod steering;
 mod support;
+mod svr;
 mod takeover;
 mod taught;
 mod tcp;

@@ -109,7 +109,7 @@ struct transport {
 	__be16 src_port, dst_port;
 	__u8 protocol;
 	__u8 is_request; /* of an echo */
-	__u8 decides; /* a connection begins or ends: the session processor has to see it */
+	__u8 decides; /* a connection begins or ends, or metadata comes: the session processor has to see it */
 	__u16 sum; /* of TCP and UDP */
 };
 
@@ -123,6 +123,14 @@ static __always_inline __u32 fold(__u32 sum)
 static __always_inline __u16 changed(__u16 checksum, __u16 change)
 {
 	return ~fold((__u16)~checksum + change);
+}
+
+/* Whether a payload begins like a peer's metadata (wire::svr::COOKIE): it is some, or has to be told from it. */
+static __always_inline int has_cookie(void *payload, void *end)
+{
+	__be32 *words = payload;
+
+	return payload + 8 <= end && words[0] == bpf_htonl(0x4c48dbc6) && words[1] == bpf_htonl(0xddf6670c);
 }
 
 /* Reads the transport's header, `length` bytes of which the IP packet has; 0 unless it is plain. */
@@ -143,6 +151,7 @@ static __always_inline int read_transport(void *l4, void *end, __u32 length, str
 		/* The node hears its own beside its session processors, by a socket of the kernel's. */
 		if (ports[1] == bpf_htons(BFD_CONTROL) || ports[1] == bpf_htons(BFD_MULTIHOP))
 			return 0;
+		out->decides = has_cookie(l4 + 8, end);
 		out->sum = ports[3];
 		break;
 	}
@@ -154,7 +163,7 @@ static __always_inline int read_transport(void *l4, void *end, __u32 length, str
 		header = (bytes[12] >> 4) * 4;
 		if (header < 20 || header > length)
 			return 0;
-		out->decides = (bytes[13] & (TCP_FIN_SYN_RST | TCP_ACK)) != TCP_ACK;
+		out->decides = (bytes[13] & (TCP_FIN_SYN_RST | TCP_ACK)) != TCP_ACK || has_cookie(l4 + header, end);
 		out->sum = ports[8];
 		break;
 	}

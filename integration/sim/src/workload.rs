@@ -294,5 +294,6 @@ fn record(opened: &Opened) -> SessionRecord {
         initial_timeout_ms: 10_000,
         timeout_ms: 30_000,
         opened_unix_ms: 0,
+        peering: None,
     }
 }

@@ -15,6 +15,7 @@ mod links;
 mod maintenance;
 mod members;
 mod order;
+mod peers;
 mod platform;
 mod quorum;
 mod redundancy;
@@ -35,7 +36,7 @@ use ops::{Commit, Drill, FibFilter, GoOn, Header, Maintain, RibFilter, SessionFi
 use proto::ops::{
     ClusterReply, CommitConfigReply, ConfigReply, DrillReply, DropCandidatesReply, DropsReply,
     FibReply, HaDriftReply, HaExplainReply, HaHistoryReply, HaLinksReply, HaReply, InterfacesReply,
-    LineageReply, MaintenanceReply, NeighborsReply, PlatformReply, ProcessorsReply,
+    LineageReply, MaintenanceReply, NeighborsReply, PeersReply, PlatformReply, ProcessorsReply,
     RedundancyGroupsReply, RestartRoutingReply, RibReply, RoutingReply, SessionsReply, Stat,
     SwitchoverReply, VersionReply, VrrpReply,
 };
@@ -230,6 +231,10 @@ impl ops::Node for Desk {
 
     fn processors(&self) -> Answer<'_, ProcessorsReply> {
         Box::pin(async { Ok(self.answer_processors()) })
+    }
+
+    fn peers(&self) -> Answer<'_, PeersReply> {
+        Box::pin(async { Ok(self.answer_peers()) })
     }
 
     fn stats(&self, family: Family) -> Answer<'_, Vec<Stat>> {

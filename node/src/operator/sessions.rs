@@ -36,6 +36,14 @@ impl Desk {
                 |interface| interface.name.to_string(),
             )
         };
-        Ok(selection.reply(self.clock.unix_millis(), name, volume))
+        let ids = selection.ids();
+        let mut reply = selection.reply(self.clock.unix_millis(), name, volume);
+        for (session, id) in reply.sessions.iter_mut().zip(ids) {
+            let state = volumes.get(&id).and_then(|it| it.dialogue);
+            if let Some((peer, state)) = session.peer.as_mut().zip(state) {
+                state.as_str().clone_into(&mut peer.state);
+            }
+        }
+        Ok(reply)
     }
 }

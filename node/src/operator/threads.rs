@@ -55,6 +55,8 @@ impl Desk {
                 let tasks = threads.filter(|(name, _)| name.starts_with(PROCESSOR));
                 service_area(pipeline(tasks.filter_map(|(_, thread)| thread.tasks)))
             }
+            Family::Metadata => self.metadata_stats(),
+            Family::SessionRecovery => self.recovery_stats(),
             Family::WhatIf => self.what_if().iter().flat_map(cost).collect(),
             Family::Sessions => {
                 let counts = self.data_plane.counts();

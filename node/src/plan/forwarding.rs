@@ -12,7 +12,7 @@ use routing::Unresolved;
 use types::{GroupId, InterfaceAddress, NodeId};
 
 use super::redundancy::Grouping;
-use super::{policy, routes};
+use super::{peers, policy, routes};
 
 /// Sessions that a node holds at most; at some 300 bytes each this is half a gigabyte.
 const MAX_SESSIONS: usize = 1 << 20;
@@ -60,6 +60,7 @@ pub(crate) fn compile(
         interfaces: spoken(router, node, grouping),
         policy: Arc::new(policy::compile(authority, router, node)),
         fib: Arc::new(computed.fib),
+        peers: Arc::new(peers::compile(authority, router, node)),
         max_sessions: MAX_SESSIONS,
     };
     (plan, computed.unresolved)

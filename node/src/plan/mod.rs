@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! config::Valid ─┬─ policy ──► session::Policy ─┐
+//!                ├─ peers ───► svr::Plan ───────┤
 //!                ├─ routes ──► fib::Fib ────────┴─► forwarding::Plan
 //!                │     └──────────────────────────► routes::Intent ──► frr::Plan
 //!                └─ redundancy ───────────────────► vrrp::GroupPlan
@@ -13,6 +14,7 @@
 
 pub(crate) mod cluster;
 pub(crate) mod forwarding;
+mod peers;
 mod policy;
 pub(crate) mod redundancy;
 pub(crate) mod routes;

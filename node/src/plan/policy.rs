@@ -15,7 +15,7 @@ pub(super) fn compile(authority: &Authority, router: &Router, node: &Node) -> se
     let services = authority.services.iter();
     session::Policy::new(to::PolicyInput {
         services: services
-            .map(|service| self::service(service, router, &node.name))
+            .map(|service| self::service(service, route(authority, service, router, &node.name)))
             .collect(),
         tenants: authority
             .tenants
@@ -53,7 +53,7 @@ fn members(from: &TenantMember, node: &Node) -> Vec<to::MemberInput> {
         .collect()
 }
 
-fn service(from: &Service, router: &Router, node: &Name) -> to::ServiceInput {
+fn service(from: &Service, route: to::Route) -> to::ServiceInput {
     to::ServiceInput {
         name: from.name.clone(),
         scope: match from.scope {
@@ -67,7 +67,7 @@ fn service(from: &Service, router: &Router, node: &Name) -> to::ServiceInput {
             SourceNat::NetworkInterface => true,
             SourceNat::Disabled => false,
         },
-        route: route(from, router, node),
+        route,
         enforcement: match from.transport_state_enforcement {
             TransportStateEnforcement::Reset => to::TransportEnforcement::Reset,
             TransportStateEnforcement::Block => to::TransportEnforcement::Block,
@@ -77,7 +77,7 @@ fn service(from: &Service, router: &Router, node: &Name) -> to::ServiceInput {
 }
 
 /// The first service-route of the service; none at all means that it is not delivered here.
-fn route(service: &Service, router: &Router, node: &Name) -> to::Route {
+fn route(authority: &Authority, service: &Service, router: &Router, node: &Name) -> to::Route {
     match router
         .service_routes
         .iter()
@@ -86,6 +86,9 @@ fn route(service: &Service, router: &Router, node: &Name) -> to::Route {
     {
         None => to::Route::Hops(Vec::new()),
         Some(Delivery::LearnedRoutes) => to::Route::Learned,
+        Some(Delivery::Peers(peers)) => {
+            to::Route::Peers(super::peers::preference(authority, service, peers))
+        }
         Some(Delivery::NextHops(hops)) => to::Route::Hops(
             hops.iter()
                 .filter(|hop| hop.via.node == *node)

@@ -136,6 +136,12 @@ Examples:
   tandem show neighbors
   tandem show neighbors --json | jq '.neighbors[].mac'")]
     Neighbors(ShowOptions),
+    /// Paths to the peers of secure vector routing: whether each works, and how well.
+    #[command(after_help = "\
+Examples:
+  tandem show peers
+  tandem show peers --json | jq '.paths[] | select(.status != \"up\")'")]
+    Peers(ShowOptions),
     /// Session processors: sessions, packets, utilization of each thread.
     #[command(after_help = "\
 Examples:
@@ -266,6 +272,7 @@ impl ShowCommand {
             | Self::Ospf(OspfView::Neighbors(options))
             | Self::Routing(RoutingView::Convergence(options))
             | Self::Neighbors(options)
+            | Self::Peers(options)
             | Self::Platform(options)
             | Self::Processors(options)
             | Self::Version(options) => options,
@@ -300,6 +307,9 @@ pub struct ShowOptions {
 /// `tandem show sessions`.
 #[derive(Args, Clone, Debug)]
 pub struct SessionsArgs {
+    /// Those that go by a peer instead, each with its waypoints and the state of its recovery.
+    #[arg(value_name = "recovery", value_parser = ["recovery"], hide_possible_values = true)]
+    pub part: Option<String>,
     /// Only sessions of this service.
     #[arg(long, value_name = "NAME")]
     pub service: Option<String>,

@@ -7,9 +7,9 @@ use std::time::Duration;
 use proto::ops::{
     ShowClusterRequest, ShowConfigRequest, ShowDropsRequest, ShowFibRequest, ShowHaDriftRequest,
     ShowHaExplainRequest, ShowHaHistoryRequest, ShowHaLinksRequest, ShowHaRequest,
-    ShowInterfacesRequest, ShowNeighborsRequest, ShowPlatformRequest, ShowProcessorsRequest,
-    ShowRedundancyGroupsRequest, ShowRibRequest, ShowRoutingRequest, ShowSessionsRequest,
-    ShowStatsRequest, ShowVersionRequest, ShowVrrpRequest,
+    ShowInterfacesRequest, ShowNeighborsRequest, ShowPeersRequest, ShowPlatformRequest,
+    ShowProcessorsRequest, ShowRedundancyGroupsRequest, ShowRibRequest, ShowRoutingRequest,
+    ShowSessionsRequest, ShowStatsRequest, ShowVersionRequest, ShowVrrpRequest,
 };
 
 use crate::args::{
@@ -19,7 +19,8 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::stopwatch::Stopwatch;
 use crate::view::{
-    Look, Part, Utilization, View, bgp_summary, explained, heading, ospf_neighbors, rib_summary,
+    Look, Part, Utilization, View, bgp_summary, explained, heading, ospf_neighbors, recovery,
+    rib_summary,
 };
 
 /// Moves the cursor home and clears the screen, so that a watched page stays in its place.
@@ -96,6 +97,12 @@ pub async fn show(command: &ShowCommand) -> Result<Page, Failure> {
             ask!(show_redundancy_groups, ShowRedundancyGroupsRequest {})
         }
         ShowCommand::Interfaces(_) => ask!(show_interfaces, ShowInterfacesRequest {}),
+        ShowCommand::Peers(_) => ask!(show_peers, ShowPeersRequest {}),
+        ShowCommand::Sessions(args) if args.part.is_some() => {
+            ask!(show_sessions, sessions_request(args), |it| Part(
+                it, recovery
+            ))
+        }
         ShowCommand::Sessions(args) => ask!(show_sessions, sessions_request(args)),
         ShowCommand::Cluster(_) => ask!(show_cluster, ShowClusterRequest {}),
         ShowCommand::Fib(args) => ask!(show_fib, fib_request(args)),
@@ -217,5 +224,6 @@ fn sessions_request(args: &SessionsArgs) -> ShowSessionsRequest {
         protocol: args.protocol.map(|protocol| u32::from(protocol.0)),
         address: args.address.map(|address| address.to_string()),
         port: args.port.map(u32::from),
+        by_peer: args.part.is_some(),
     }
 }

@@ -14,6 +14,7 @@ mod interfaces;
 mod members;
 mod neighbors;
 mod order;
+mod peers;
 mod platform;
 mod processors;
 mod redundancy_groups;
@@ -31,6 +32,7 @@ use crate::args::Rows;
 use crate::render::date_line;
 pub(crate) use fib::rib_summary;
 pub(crate) use ha_explain::explained;
+pub(crate) use peers::recovery;
 pub(crate) use routing::{bgp_summary, ospf_neighbors};
 pub(crate) use utilization::Utilization;
 

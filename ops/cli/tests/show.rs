@@ -17,7 +17,7 @@ use serde_json::Value;
 use site::{Line, Site, assert_page, show};
 use tokio::net::UnixListener;
 
-const VIEWS: [&str; 25] = [
+const VIEWS: [&str; 27] = [
     "ha",
     "ha drift",
     "ha explain",
@@ -38,6 +38,8 @@ const VIEWS: [&str; 25] = [
     "drops",
     "config",
     "neighbors",
+    "peers",
+    "sessions recovery",
     "platform",
     "processors",
     "stats process thread",

@@ -23,6 +23,8 @@ pub struct SessionFilter {
     pub address: Option<IpAddr>,
     /// A port or ICMP identifier that either direction carries.
     pub port: Option<u16>,
+    /// Only those that go by a peer.
+    pub by_peer: bool,
 }
 
 /// Why a filter means nothing.
@@ -105,6 +107,7 @@ impl TryFrom<ShowSessionsRequest> for SessionFilter {
         };
         Ok(Self {
             limit: limit(request.limit),
+            by_peer: request.by_peer,
             service: request.service.map(Name::from),
             tenant: request.tenant.map(Name::from),
             protocol: request.protocol.map(protocol).transpose()?,
@@ -117,22 +120,26 @@ impl TryFrom<ShowSessionsRequest> for SessionFilter {
 impl SessionFilter {
     /// Whether the operator wants to see this session.
     pub fn admits(&self, record: &SessionRecord) -> bool {
+        let context = record.context();
         let ends = [
+            context.src,
             record.forward.src,
             record.forward.dst,
             record.reverse.src,
             record.reverse.dst,
         ];
-        self.service
-            .as_ref()
-            .is_none_or(|service| record.service == *service)
+        (record.peering.is_some() || !self.by_peer)
+            && self
+                .service
+                .as_ref()
+                .is_none_or(|service| record.service == *service)
             && self
                 .tenant
                 .as_ref()
                 .is_none_or(|tenant| record.tenant.as_ref() == Some(tenant))
             && self
                 .protocol
-                .is_none_or(|protocol| record.forward.protocol == protocol)
+                .is_none_or(|protocol| context.protocol == protocol)
             && self
                 .address
                 .is_none_or(|address| ends.iter().any(|end| end.ip == address))

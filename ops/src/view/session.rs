@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use proto::ops::{Flow, Session, SessionsReply};
-use types::{Direction, Endpoint, FlowKey, Giid, Name, SessionId, SessionRecord, TcpState, Volume};
+use proto::ops::{Flow, Session, SessionPeer, SessionsReply};
+use types::{
+    Direction, End, Endpoint, FlowKey, Giid, Name, Peering, SessionId, SessionRecord, TcpState,
+    Volume,
+};
 
 use super::filter::SessionFilter;
 
@@ -97,7 +100,7 @@ fn session(
         id: record.id.to_string(),
         service: record.service.to_string(),
         tenant: record.tenant.as_ref().map(Name::to_string),
-        protocol: record.forward.protocol.to_string(),
+        protocol: record.context().protocol.to_string(),
         state: state(record).to_owned(),
         owner: u32::from(record.owner.0),
         epoch: record.epoch.to_string(),
@@ -106,6 +109,25 @@ fn session(
         uptime_ms: now_unix_ms.saturating_sub(record.opened_unix_ms),
         forward: Some(forward),
         reverse: Some(reverse),
+        peer: record.peering.as_deref().map(|it| peer(record, it)),
+    }
+}
+
+fn peer(record: &SessionRecord, peering: &Peering) -> SessionPeer {
+    let arriving = match peering.end {
+        End::Initiator => record.reverse,
+        End::Responder => record.forward,
+    };
+    SessionPeer {
+        name: peering.peer.to_string(),
+        end: peering.end.as_str().to_owned(),
+        uuid: SessionId(peering.uuid).to_string(),
+        source: peering.context.src.to_string(),
+        destination: peering.context.dst.to_string(),
+        waypoint: arriving.dst.to_string(),
+        peer_waypoint: arriving.src.to_string(),
+        moves: peering.moves,
+        state: String::new(),
     }
 }
 
@@ -179,6 +201,7 @@ pub(super) mod tests {
             initial_timeout_ms: 10_000,
             timeout_ms: 1_900_000,
             opened_unix_ms: 1_000 + u64::from(src_port),
+            peering: None,
         }
     }
 

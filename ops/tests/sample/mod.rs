@@ -4,6 +4,7 @@
 
 mod members;
 mod pages;
+mod peers;
 mod redundancy;
 mod routing;
 
@@ -15,9 +16,9 @@ use ops::{
 use proto::ops::{
     ClusterReply, CommitConfigReply, ConfigReply, DrillReply, DropCandidatesReply, DropsReply,
     FailedCheck, FibReply, HaDriftReply, HaExplainReply, HaHistoryReply, HaLinksReply, HaReply,
-    Interface, InterfacesReply, LineageReply, MaintenanceReply, NeighborsReply, PlatformReply,
-    Processor, ProcessorsReply, RedundancyGroupsReply, SessionsReply, Stat, SwitchoverReply,
-    VersionReply, VrrpReply,
+    Interface, InterfacesReply, LineageReply, MaintenanceReply, NeighborsReply, PeersReply,
+    PlatformReply, Processor, ProcessorsReply, RedundancyGroupsReply, SessionsReply, Stat,
+    SwitchoverReply, VersionReply, VrrpReply,
 };
 use types::{Direction, DropReason, Giid, MacAddr, NeighborRecord, SessionId, Volume};
 
@@ -153,6 +154,10 @@ impl Node for Sample {
 
     fn restart_routing(&self, _: String) -> Answer<'_, proto::ops::RestartRoutingReply> {
         Box::pin(async { Ok(routing::restarted()) })
+    }
+
+    fn peers(&self) -> Answer<'_, PeersReply> {
+        Box::pin(async { Ok(peers::reply()) })
     }
 
     fn drops(&self) -> Answer<'_, DropsReply> {
@@ -349,7 +354,9 @@ impl Node for Sample {
                 labels: vec!["Service Area".to_owned()],
                 value: 0.0,
             }],
-            Family::Sessions | Family::WhatIf => Vec::new(),
+            Family::Sessions | Family::WhatIf | Family::Metadata | Family::SessionRecovery => {
+                Vec::new()
+            }
         };
         Box::pin(async { Ok(stats) })
     }

@@ -271,5 +271,6 @@ pub(super) fn session(id: u128, port: u16) -> SessionRecord {
         initial_timeout_ms: 10_000,
         timeout_ms: 1_900_000,
         opened_unix_ms: NOW_MS - 90_061_000,
+        peering: None,
     }
 }

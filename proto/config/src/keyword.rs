@@ -2,8 +2,8 @@
 
 use crate::bootstrap::{FastPathChoice, MemberKind, PortChoice, StoreChoice};
 use crate::valid::{
-    InterfaceKind, NetworkType, OspfVersion, Permission, Placement, RestartMode, RevertPolicy,
-    RouteSource, Scope, SourceNat, TransportProtocol, TransportStateEnforcement,
+    InterfaceKind, NetworkType, OspfVersion, Permission, Placement, Resiliency, RestartMode,
+    RevertPolicy, RouteSource, Scope, SourceNat, TransportProtocol, TransportStateEnforcement,
 };
 
 /// A type whose values operators type as words.
@@ -30,6 +30,66 @@ pub(crate) enum ProcessorMode {
     Automatic,
     /// The operator.
     Manual,
+}
+
+/// How long a signature is good.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum HmacMode {
+    /// For ever.
+    Regular,
+    /// For seconds.
+    TimeBased,
+}
+
+/// `session-recovery-detection mode`.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum RecoveryMode {
+    /// By any packet.
+    PacketBased,
+    /// By a health check.
+    InactivityBased,
+    /// Not at all.
+    Disabled,
+}
+
+/// An interface's place in a neighborhood.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Topology {
+    /// With all.
+    Mesh,
+    /// With all but hubs.
+    Hub,
+    /// With all but spokes.
+    Spoke,
+}
+
+impl Keyword for HmacMode {
+    const WORDS: &'static [(&'static str, Self)] =
+        &[("regular", Self::Regular), ("time-based", Self::TimeBased)];
+}
+
+impl Keyword for RecoveryMode {
+    const WORDS: &'static [(&'static str, Self)] = &[
+        ("packet-based", Self::PacketBased),
+        ("inactivity-based", Self::InactivityBased),
+        ("disabled", Self::Disabled),
+    ];
+}
+
+impl Keyword for Topology {
+    const WORDS: &'static [(&'static str, Self)] = &[
+        ("mesh", Self::Mesh),
+        ("hub", Self::Hub),
+        ("spoke", Self::Spoke),
+    ];
+}
+
+impl Keyword for Resiliency {
+    const WORDS: &'static [(&'static str, Self)] = &[
+        ("none", Self::None),
+        ("failover", Self::Failover),
+        ("revertible-failover", Self::RevertibleFailover),
+    ];
 }
 
 impl Keyword for Scope {

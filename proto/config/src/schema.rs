@@ -17,6 +17,7 @@ pub mod interface;
 pub mod kind;
 pub mod node;
 pub mod ospf;
+pub mod peer;
 pub mod policy;
 pub mod router;
 pub mod routing;

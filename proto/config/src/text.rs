@@ -73,6 +73,16 @@ fn distance(a: &str, b: &str) -> usize {
     row.last().copied().unwrap_or(usize::MAX)
 }
 
+/// Hundredths of a percent: 50 of `0.5`.
+pub(crate) fn percentage(text: &str) -> Option<u16> {
+    let (whole, decimals) = text.split_once('.').unwrap_or((text, "0"));
+    let is_number =
+        |digits: &str| !digits.is_empty() && digits.bytes().all(|it| it.is_ascii_digit());
+    let is_plain = is_number(whole) && is_number(decimals) && decimals.len() <= 2;
+    let hundredths = format!("{whole}{decimals:0<2}").parse().ok();
+    hundredths.filter(|hundredths| is_plain && *hundredths <= 10_000)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,6 +6,7 @@
 
 mod authority;
 mod interface;
+mod peer;
 mod router;
 mod routing;
 
@@ -17,6 +18,7 @@ pub use authority::{
     TransportStateEnforcement,
 };
 pub use interface::{Address, DeviceInterface, InterfaceKind, NetworkInterface, Vrrp};
+pub use peer::{Adjacency, PathLimits, PathPolicy, Resiliency, Secret, Security, SessionRecovery};
 pub use router::{
     Bfd, Condition, Delivery, Member, NextHop, Node, NodeInterface, RedundancyGroup, Revert,
     RevertPolicy, Router, ServiceRoute, SessionProcessors, StaticRoute, StaticTarget, Tracked,

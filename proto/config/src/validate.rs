@@ -9,6 +9,7 @@ mod device;
 mod group;
 mod node;
 mod pair;
+mod peer;
 mod protocols;
 mod revert;
 mod service;
@@ -91,7 +92,9 @@ impl Candidate {
 fn check_rules(authority: &Block, routers: &[view::Router<'_>], findings: &mut Findings) {
     tenant::check(authority, routers, findings);
     service::check(authority, findings);
+    peer::check_securities(authority, findings);
     for router in routers {
+        peer::check(authority, routers, router, findings);
         node::check(router, findings);
         device::check(router, findings);
         address::check(router, findings);

@@ -192,6 +192,7 @@ fn canonical(leaf: &Leaf, text: &str) -> String {
         Kind::Prefix => text::prefix(text).map(|prefix| prefix.to_string()),
         Kind::Mac => text.parse::<MacAddr>().ok().map(|mac| mac.to_string()),
         Kind::Number { .. } => text.parse::<u64>().ok().map(|number| number.to_string()),
+        Kind::Percentage => text::percentage(text).map(|it| it.to_string()),
         Kind::Flag
         | Kind::Choice(_)
         | Kind::Only(_)
@@ -221,6 +222,15 @@ impl Value for Name {
 impl Value for String {
     fn read(text: &str) -> Option<Self> {
         Some(text.to_owned())
+    }
+}
+
+/// Hundredths of a percent.
+pub(crate) struct Percentage(pub(crate) u16);
+
+impl Value for Percentage {
+    fn read(text: &str) -> Option<Self> {
+        text::percentage(text).map(Self)
     }
 }
 

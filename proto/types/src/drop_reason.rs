@@ -79,6 +79,13 @@ drop_reasons! {
     IcmpRateLimited "icmp-rate-limited" "An ICMP error that was due was not sent: the limiter said no.",
     NotAccepted "not-accepted" "Sent to a virtual address itself, whose accept-mode is false.",
     FabricDown "fabric-down" "The other node owns the packet's session, and no HA link took the packet there.",
+    PeerDown "peer-down" "The service is delivered by a peer, and no path there may be used.",
+    UnknownWaypoint "unknown-waypoint" "A peer has sent a packet without metadata of a session that is not known here.",
+    UnknownPeer "unknown-peer" "Metadata of a router that has no adjacency on this interface.",
+    MetadataMalformed "metadata-malformed" "Metadata that cannot be read, lacks an attribute, or is of another version.",
+    MetadataForged "metadata-forged" "Metadata with a wrong signature: another key, or clocks more than two seconds apart.",
+    MetadataStale "metadata-stale" "Signed metadata that has come before, is outdated, or was written for another session.",
+    WaypointConflict "waypoint-conflict" "A peer's session has the addresses and ports of another one, or no waypoint is free.",
 }
 
 impl fmt::Display for DropReason {

@@ -23,6 +23,11 @@ impl Protocol {
     pub const OSPF: Self = Self(89);
     /// VRRP (RFC 9568).
     pub const VRRP: Self = Self(112);
+
+    /// Whether it is ICMP of either version.
+    pub const fn is_icmp(self) -> bool {
+        matches!(self, Self::ICMP | Self::ICMPV6)
+    }
 }
 
 impl fmt::Display for Protocol {

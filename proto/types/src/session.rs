@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::flow_key::{Endpoint, FlowKey};
 use crate::id::{Epoch, Giid, Name, NodeId, SessionId};
+use crate::peering::{End, Peering};
 
 /// Direction of a packet within its session.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
@@ -102,12 +103,23 @@ pub struct SessionRecord {
     pub timeout_ms: u32,
     /// When it was opened, in milliseconds of Unix time: for people only.
     pub opened_unix_ms: u64,
+    /// Of a session that goes by a peer.
+    pub peering: Option<Box<Peering>>,
 }
 
 impl SessionRecord {
-    /// The translated source, when the session has source NAT.
+    /// The key of the opener's packets as it sends them, also where they arrive between waypoints.
+    pub fn context(&self) -> FlowKey {
+        self.peering.as_ref().map_or(self.forward, |it| it.context)
+    }
+
+    /// The translated source, when the session has source NAT here.
     pub fn source_nat(&self) -> Option<Endpoint> {
-        (self.reverse.dst != self.forward.src).then_some(self.reverse.dst)
+        let leaves_for_peer = self
+            .peering
+            .as_ref()
+            .is_some_and(|it| it.end == End::Initiator);
+        (!leaves_for_peer && self.reverse.dst != self.context().src).then_some(self.reverse.dst)
     }
 
     /// How long it may be idle in its present state.

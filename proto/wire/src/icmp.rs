@@ -4,6 +4,8 @@ mod echo;
 
 use std::net::IpAddr;
 
+use types::Protocol;
+
 use crate::bytes::{be16, put16};
 use crate::checksum::Change;
 
@@ -35,6 +37,17 @@ pub(crate) mod v6 {
     pub(crate) const PARAMETER_PROBLEM: u8 = 4;
     pub(crate) const ECHO_REQUEST: u8 = 128;
     pub(crate) const ECHO_REPLY: u8 = 129;
+}
+
+/// Whether `message` is an echo request of this ICMP, or else a reply.
+pub fn is_echo(protocol: Protocol, message: &[u8], is_request: bool) -> bool {
+    let kind = match (protocol, is_request) {
+        (Protocol::ICMPV6, true) => v6::ECHO_REQUEST,
+        (Protocol::ICMPV6, false) => v6::ECHO_REPLY,
+        (_, true) => v4::ECHO_REQUEST,
+        (_, false) => v4::ECHO_REPLY,
+    };
+    message.len() >= HEADER_LEN && message.starts_with(&[kind, 0])
 }
 
 /// What an ICMP error that arrived says; the codes are those of its family.

@@ -4,7 +4,7 @@
 //! in place and keeps its checksums right by RFC 1624. [`build`] writes whole frames into a buffer
 //! that the caller keeps. [`vrrp`] reads advertisements with RFC 9568's receive checks,
 //! [`heartbeat`] what the nodes of a pair tell each other beside it, [`fabric`] frames that one of them carries for the other; [`presence`] asks a neighbour whether
-//! it is there; [`fpm`] reads the routes that a routing stack sends. Nothing here panics on any input, allocates while packets flow, or decides where a packet goes.
+//! it is there; [`fpm`] reads the routes that a routing stack sends; [`svr`] is what peers put in front of a payload. Nothing here panics on any input, allocates while packets flow, or decides where a packet goes.
 
 #![forbid(unsafe_code)]
 
@@ -26,6 +26,7 @@ pub mod ndp;
 pub mod packet;
 pub mod presence;
 pub mod rewrite;
+pub mod svr;
 pub mod tcp;
 pub mod udp;
 pub mod vrrp;

@@ -132,7 +132,7 @@ fn is_signed((body, tag): (&[u8], &[u8; TAG_LEN]), key: &hmac::Key) -> bool {
 }
 
 /// Compares all bytes whatever the first ones are, so that time tells a forger nothing.
-fn same(left: &[u8; TAG_LEN], right: &[u8; TAG_LEN]) -> bool {
+pub(crate) fn same(left: &[u8; TAG_LEN], right: &[u8; TAG_LEN]) -> bool {
     left.iter()
         .zip(right)
         .fold(0, |differences, (a, b)| differences | (a ^ b))

@@ -33,6 +33,8 @@ mod ndp;
 mod packet;
 #[path = "../fuzz/src/shared.rs"]
 mod shared;
+#[path = "../fuzz/src/svr.rs"]
+mod svr;
 #[path = "../fuzz/src/vrrp.rs"]
 mod vrrp;
 
@@ -81,4 +83,9 @@ fn what_crosses_the_fabric_holds_its_claims_on_changed_seeds() {
 #[test]
 fn routes_of_a_routing_stack_hold_their_claims_on_changed_seeds() {
     mutation::on_changed_seeds("fpm", COUNT, fpm::run);
+}
+
+#[test]
+fn metadata_of_peers_holds_its_claims_on_changed_seeds() {
+    mutation::on_changed_seeds("svr", COUNT, svr::run);
 }

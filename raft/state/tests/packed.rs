@@ -7,6 +7,7 @@ use proptest::option;
 use proptest::prelude::*;
 use raft_state::{Names, Packed};
 use types::flow_key::{Endpoint, FlowKey, Protocol};
+use types::peering::{End, Far, Peering, View};
 use types::{
     Direction, Epoch, Giid, Hop, Name, NodeId, SessionChange, SessionId, SessionRecord, TcpState,
 };
@@ -78,6 +79,7 @@ fn an_ipv4_session_takes_some_seventy_bytes() {
         initial_timeout_ms: 10_000,
         timeout_ms: 1_900_000,
         opened_unix_ms: 1_700_000_000_000,
+        peering: None,
     };
     let packed: Packed = [SessionChange::Put(record)].into_iter().collect();
     let bytes = postcard::to_stdvec(&packed).unwrap();
@@ -98,7 +100,35 @@ fn change() -> impl Strategy<Value = SessionChange> {
             version,
         }
     });
-    prop_oneof![1 => ended, 4 => record().prop_map(SessionChange::Put)]
+    let live = (record(), option::of(peering())).prop_map(|(record, peering)| {
+        let peering = peering.map(Box::new);
+        SessionChange::Put(SessionRecord { peering, ..record })
+    });
+    prop_oneof![1 => ended, 4 => live]
+}
+
+fn peering() -> impl Strategy<Value = Peering> {
+    let far = (endpoint(), endpoint(), option::of(endpoint()));
+    let far = far.prop_map(|(own, peer, translated)| Far {
+        view: View { own, peer },
+        translated,
+    });
+    let end = prop_oneof![Just(End::Initiator), Just(End::Responder)];
+    let parts = (
+        end,
+        "[a-z]{0,63}",
+        any::<(u128, u32)>(),
+        key(),
+        option::of(far),
+    );
+    parts.prop_map(|(end, peer, (uuid, moves), context, far)| Peering {
+        end,
+        peer: peer.into(),
+        uuid,
+        context,
+        moves,
+        far,
+    })
 }
 
 fn record() -> impl Strategy<Value = SessionRecord> {
@@ -145,6 +175,7 @@ fn record() -> impl Strategy<Value = SessionRecord> {
             initial_timeout_ms: timeouts.0,
             timeout_ms: timeouts.1,
             opened_unix_ms,
+            peering: None,
         }
     })
 }

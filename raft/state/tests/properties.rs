@@ -277,6 +277,7 @@ fn put(id: u128, epoch: u64, version: u32) -> SessionChange {
         initial_timeout_ms: 10_000,
         timeout_ms: 30_000,
         opened_unix_ms: 0,
+        peering: None,
     })
 }
 

@@ -100,6 +100,7 @@ pub(crate) fn put(id: u128, version: u32) -> SessionChange {
         initial_timeout_ms: 10_000,
         timeout_ms: 30_000,
         opened_unix_ms: 0,
+        peering: None,
     })
 }
 

@@ -102,6 +102,8 @@ pub enum Route {
     Hops(Vec<NextHop>),
     /// Where the FIB says.
     Learned,
+    /// By a peer, between waypoints.
+    Peers(svr::Preference),
 }
 
 /// One way out for a service.

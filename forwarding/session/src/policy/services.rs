@@ -50,6 +50,10 @@ impl Services {
         Self { services, prefixes }
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Service> {
+        self.services.iter()
+    }
+
     pub(crate) fn find(
         &self,
         destination: IpAddr,

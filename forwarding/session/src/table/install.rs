@@ -105,7 +105,7 @@ impl Table {
                 }
             }
             // The same conversation only gets another number.
-            let is_another = |ended: &SessionRecord| ended.forward != record.forward;
+            let is_another = |ended: &SessionRecord| ended.context() != record.context();
             self.collisions += u64::from(ended.as_ref().is_some_and(is_another));
             self.moves_in += u64::from(ended.is_some() && record.is_offer());
             gone.extend(ended);

@@ -18,9 +18,9 @@ pub struct Moving {
 }
 
 impl Moving {
-    /// The key with which its opener's packets arrive.
+    /// The key with which its opener's packets are sent.
     pub fn key(&self) -> FlowKey {
-        self.session.key(Direction::Forward)
+        self.session.context()
     }
 }
 

@@ -3,12 +3,13 @@
 use core::time::Duration;
 
 use types::{
-    Direction, Endpoint, Epoch, FlowKey, Giid, Hop, IdleTimeouts, Instant, Name, NodeId, SessionId,
-    SessionRecord, TcpState, Volume,
+    Direction, Endpoint, Epoch, FlowKey, Giid, Hop, IdleTimeouts, Instant, Name, NodeId, Peering,
+    SessionId, SessionRecord, TcpState, Volume,
 };
 
 use super::Stamp;
 use super::flows::{Flows, Wide};
+use super::peered::Peered;
 use super::taught::Taught;
 use crate::policy::Timeouts;
 use crate::tcp_state::{self, Segment};
@@ -38,6 +39,8 @@ pub struct NewSession {
     pub timeouts: Timeouts,
     /// When it is opened, in milliseconds of Unix time: for people only.
     pub opened_unix_ms: u64,
+    /// Of a session that goes by a peer.
+    pub peering: Option<Box<Peering>>,
 }
 
 /// Where both directions leave.
@@ -72,6 +75,8 @@ pub struct Session {
     established: bool,
     /// See [`super::taught`].
     pub(super) taught: Taught,
+    /// See [`super::peered`].
+    pub(super) peered: Option<Box<Peered>>,
 }
 
 impl Session {
@@ -94,6 +99,7 @@ impl Session {
             initial_timeout_ms: new.timeouts.initial_ms,
             timeout_ms: new.timeouts.established_ms,
             opened_unix_ms: new.opened_unix_ms,
+            peering: new.peering,
         };
         Self::replicated(record, now)
     }
@@ -123,6 +129,7 @@ impl Session {
             tcp: record.tcp,
             established: record.established,
             taught: Taught::default(),
+            peered: record.peering.map(|it| Box::new(Peered::new(*it, now))),
         }
     }
 
@@ -145,6 +152,7 @@ impl Session {
             initial_timeout_ms: self.timeouts.initial_ms,
             timeout_ms: self.timeouts.established_ms,
             opened_unix_ms: self.opened_unix_ms,
+            peering: self.peered().map(|it| Box::new(it.peering.clone())),
         }
     }
 
@@ -153,6 +161,16 @@ impl Session {
     pub fn id(&self) -> SessionId {
         let (high, low) = self.id;
         SessionId(u128::from(high) << 64 | u128::from(low))
+    }
+
+    /// The service that was asked for.
+    pub const fn service(&self) -> &Name {
+        &self.service
+    }
+
+    /// Who asked; `None` is the global tenant.
+    pub const fn tenant(&self) -> Option<&Name> {
+        self.tenant.as_ref()
     }
 
     /// Rank of its last replication.
@@ -170,7 +188,10 @@ impl Session {
     }
 
     /// Whether nothing that plain packets say changes it any more.
-    pub(super) const fn is_settled(&self) -> bool {
+    pub(super) fn is_settled(&self) -> bool {
+        if !self.is_plain() {
+            return false;
+        }
         match self.tcp {
             None => true,
             Some(TcpState::Established) => self.established,
@@ -258,9 +279,9 @@ impl Session {
 
     /// The inside endpoint and its translation, when the session has source NAT.
     pub fn mapping(&self) -> Option<(Endpoint, Endpoint)> {
-        let inside = self.key(Direction::Forward).src;
+        let inside = self.context().src;
         let outside = self.key(Direction::Reverse).dst;
-        (inside != outside).then_some((inside, outside))
+        (inside != outside && !self.goes_to_peer(Direction::Forward)).then_some((inside, outside))
     }
 
     #[inline]
@@ -307,6 +328,16 @@ impl Session {
         self.flows = self
             .flows
             .with_neighbors(forward.neighbor, reverse.neighbor);
+    }
+
+    pub(super) fn set_keys(&mut self, forward: FlowKey, reverse: FlowKey, hops: Hops) {
+        self.ingress = hops.reverse.interface;
+        self.flows = Flows::from(Wide {
+            forward,
+            reverse,
+            forward_neighbor: hops.forward.neighbor,
+            reverse_neighbor: hops.reverse.neighbor,
+        });
     }
 
     /// Gives the record the rank after the last one; `false` when a higher epoch has written it

@@ -83,6 +83,7 @@ fn udp(number: u32) -> NewSession {
             established_ms: 180_000,
         },
         opened_unix_ms: 0,
+        peering: None,
     }
 }
 

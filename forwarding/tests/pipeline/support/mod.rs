@@ -63,6 +63,8 @@ pub(crate) struct Bench {
     pub counters: Vec<Arc<WorkerCounters>>,
     pub out: FakeOut,
     pub now: Instant,
+    /// Unix time at the start of its clock.
+    pub origin_ms: u64,
     pub parts: PerGroup<Part>,
     /// The configuration of the fast path.
     pub generation: u16,
@@ -109,6 +111,7 @@ impl Bench {
             counters,
             out: FakeOut::default(),
             now: Instant::START + Duration::from_secs(1),
+            origin_ms: 1_699_999_999_000,
             parts: PerGroup::default(),
             generation: 1,
         };
@@ -159,7 +162,7 @@ impl Bench {
     pub(crate) fn begin(&mut self) {
         let moment = Moment {
             now: self.now,
-            unix_ms: 1_700_000_000_000,
+            unix_ms: self.origin_ms + self.now.as_nanos() / 1_000_000,
             parts: self.parts,
             generation: Some(self.generation),
         };

@@ -87,6 +87,8 @@ impl Outbox for FakeOut {
         self.told.push(event);
     }
 
+    fn wake_all(&mut self) {}
+
     fn claimed(&mut self, claim: Claim) {
         self.claimed.push(claim);
     }

@@ -29,6 +29,7 @@ pub(crate) fn plan_with(node: NodeId, workers: usize, enforcement: TransportEnfo
         interfaces: interfaces(),
         policy: Arc::new(policy(enforcement)),
         fib: Arc::new(routes(&[])),
+        peers: Arc::default(),
         max_sessions: 1000,
     }
 }

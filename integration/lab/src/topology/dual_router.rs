@@ -19,9 +19,14 @@ pub fn route_back(network: &PairWitness) -> Result<(), HostError> {
 
 /// `node.toml` of the router on one `side`, whose directory is `home`: a cluster of its own.
 pub fn bootstrap(side: Side, home: &Path) -> MemberFile {
-    let (name, home) = (side.name(), home.display());
+    alone(&format!("edge-{}", side.name()), side.name(), home)
+}
+
+/// `node.toml` of a `router` whose only node has this `name`.
+pub(super) fn alone(router: &str, name: &str, home: &Path) -> MemberFile {
+    let home = home.display();
     let text = format!(
-        "cluster = \"{name}\"\nrouter = \"edge-{name}\"\nnode = \"{name}\"\ninsecure-lab = true\n\
+        "cluster = \"{name}\"\nrouter = \"{router}\"\nnode = \"{name}\"\ninsecure-lab = true\n\
          data-directory = \"{home}/data\"\napi-socket = \"{home}/tandem.sock\"\nconfiguration = \"{home}/site.conf\"\n\n\
          [[member]]\nid = 1\nname = \"{name}\"\nkind = \"node\"\naddresses = [\"127.0.0.1:7400\"]\n"
     );

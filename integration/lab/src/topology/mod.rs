@@ -5,6 +5,7 @@ pub mod files;
 mod groups;
 pub mod pair_witness;
 pub mod single;
+pub mod svr_peers;
 
 pub use files::{Arbiter, SiteOptions};
 pub use groups::Groups;

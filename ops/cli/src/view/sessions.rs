@@ -1,7 +1,5 @@
 //! `show sessions`: one line for each direction.
 
-use core::fmt::Write as _;
-
 use proto::ops::{Flow, Session, SessionsReply};
 
 use crate::args::Rows;
@@ -36,14 +34,14 @@ impl View for SessionsReply {
             "Packets",
             "Bytes",
         ];
-        let mut text = Table::with_rows(titles, lines).render(Rows::All);
-        let (shown, matched, total) = (self.sessions.len(), self.matched, self.total);
-        let _infallible = writeln!(
-            text,
-            "{shown} of {matched} matching sessions are shown, {total} are in the table"
-        );
-        text
+        Table::with_rows(titles, lines).render(Rows::All) + &sum(self)
     }
+}
+
+/// The line below a table of sessions.
+pub(super) fn sum(reply: &SessionsReply) -> String {
+    let (shown, matched, total) = (reply.sessions.len(), reply.matched, reply.total);
+    format!("{shown} of {matched} matching sessions are shown, {total} are in the table\n")
 }
 
 fn line(session: &Session, direction: &str, flow: Option<&Flow>) -> [String; 17] {

@@ -1,5 +1,6 @@
 //! `authority`: what holds for all routers.
 
+use super::peer;
 use super::router::ROUTER;
 use super::{Branch, Disturbs, Item, Kind, Leaf};
 use crate::keyword::words;
@@ -227,7 +228,16 @@ pub static TRANSPORT_STATE_ENFORCEMENT: Leaf = Leaf::new(
 pub static SERVICE_POLICY: Branch = Branch {
     name: "service-policy",
     keys: &[&NAME],
-    items: &[Item::Leaf(&TRANSPORT_STATE_ENFORCEMENT)],
+    items: &[
+        Item::Leaf(&TRANSPORT_STATE_ENFORCEMENT),
+        Item::Leaf(&peer::SESSION_RESILIENCY),
+        Item::Leaf(&peer::PATH_QUALITY_FILTER),
+        Item::Leaf(&peer::MAX_LATENCY),
+        Item::Leaf(&peer::MAX_JITTER),
+        Item::Leaf(&peer::MAX_LOSS),
+        Item::Leaf(&peer::BEST_EFFORT),
+        Item::Branch(&peer::VECTOR_COST),
+    ],
     since: "0.1",
     help: "A behaviour that services refer to by name.",
 };
@@ -242,6 +252,8 @@ pub static AUTHORITY: Branch = Branch {
         Item::Branch(&SESSION_TYPE),
         Item::Branch(&SERVICE),
         Item::Branch(&SERVICE_POLICY),
+        Item::Branch(&peer::SECURITY),
+        Item::Branch(&peer::SESSION_RECOVERY),
         Item::Branch(&ROUTER),
     ],
     since: "0.1",

@@ -1,6 +1,9 @@
 //! `authority router node device-interface`: ports, virtual routers, addresses.
 
 use super::authority::NAME;
+use super::peer::{
+    ADJACENCY, COST, EXTERNAL_NAT_ADDRESS, INTER_ROUTER_SECURITY, PATH_BFD, TOPOLOGY, VECTOR,
+};
 use super::{Branch, Disturbs, Item, Kind, Leaf};
 use crate::keyword::words;
 use crate::valid::InterfaceKind;
@@ -276,9 +279,16 @@ pub static SOURCE_NAT: Leaf = Leaf::new(
 pub static NEIGHBORHOOD: Branch = Branch {
     name: "neighborhood",
     keys: &[&NAME],
-    items: &[],
+    items: &[
+        Item::Leaf(&TOPOLOGY),
+        Item::Leaf(&EXTERNAL_NAT_ADDRESS),
+        Item::Leaf(&VECTOR),
+        Item::Leaf(&COST),
+        Item::Branch(&PATH_BFD),
+    ],
     since: "0.1",
-    help: "A part of the network in which the interface is; tenants name it for their members.",
+    help: "A part of the network in which the interface is. Tenants name it for their members; interfaces in it that have an \
+           inter-router-security get adjacencies to each other.",
 };
 
 /// A logical interface.
@@ -292,7 +302,9 @@ pub static NETWORK_INTERFACE: Branch = Branch {
         Item::Leaf(&MTU),
         Item::Leaf(&INTERFACE_TENANT),
         Item::Leaf(&SOURCE_NAT),
+        Item::Leaf(&INTER_ROUTER_SECURITY),
         Item::Branch(&NEIGHBORHOOD),
+        Item::Branch(&ADJACENCY),
         Item::Branch(&ADDRESS),
     ],
     since: "0.1",

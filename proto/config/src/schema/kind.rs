@@ -45,6 +45,8 @@ pub enum Kind {
     Path,
     /// A word that both ends of a connection know.
     Password,
+    /// From 0 to 100, with up to two decimals.
+    Percentage,
 }
 
 /// Why a text is not a value of its kind, and what would be one.
@@ -103,6 +105,12 @@ impl Kind {
             Self::Source => check_source(text),
             Self::Path => check_path(text),
             Self::Password => check_password(text),
+            Self::Percentage => text::percentage(text).map(drop).ok_or_else(|| {
+                Fault::new(
+                    "it is no percentage",
+                    "type a number from 0 to 100, such as 0.5",
+                )
+            }),
         }
     }
 
@@ -124,6 +132,7 @@ impl Kind {
             Self::Source => "tenant, prefix, tenant@prefix".to_owned(),
             Self::Path => "path of a URL".to_owned(),
             Self::Password => "password".to_owned(),
+            Self::Percentage => "0–100, two decimals".to_owned(),
         }
     }
 }

@@ -3,6 +3,7 @@
 use super::authority::NAME;
 use super::condition::{ROUTING_WEIGHT, SESSIONS_WEIGHT, TRACK_INTERFACE, TRACK_PROCESS};
 use super::node::NODE;
+use super::peer::{PEERING_NAME, ROUTE_PEER};
 use super::routing::{HA, ROUTING};
 use super::{Branch, Disturbs, Item, Kind, Leaf};
 use crate::keyword::words;
@@ -296,9 +297,10 @@ pub static SERVICE_ROUTE: Branch = Branch {
         Item::Leaf(&SERVICE_NAME),
         Item::Leaf(&USE_LEARNED_ROUTES),
         Item::Branch(&NEXT_HOP),
+        Item::Branch(&ROUTE_PEER),
     ],
     since: "0.1",
-    help: "How this router delivers a service: by next-hops or by the FIB, never both.",
+    help: "How this router delivers a service: by next-hops, by the FIB or by peers, one of the three.",
 };
 
 /// Somebody works on the router.
@@ -315,6 +317,7 @@ pub static ROUTER: Branch = Branch {
     keys: &[&NAME],
     items: &[
         Item::Leaf(&MAINTENANCE_MODE),
+        Item::Leaf(&PEERING_NAME),
         Item::Branch(&REDUNDANCY_GROUP),
         Item::Branch(&SERVICE_ROUTE),
         Item::Branch(&ROUTING),

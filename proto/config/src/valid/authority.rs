@@ -5,6 +5,8 @@ use core::time::Duration;
 use ipnet::IpNet;
 use types::Name;
 
+use super::{PathPolicy, Security, SessionRecovery};
+
 /// What holds on every router: who may reach what, and how long idle sessions live.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
@@ -19,6 +21,10 @@ pub struct Authority {
     pub session_types: SessionTypes,
     /// Named behaviours that services refer to.
     pub service_policies: Vec<ServicePolicy>,
+    /// What peers have in common.
+    pub securities: Vec<Security>,
+    /// How they get lost sessions back.
+    pub session_recovery: SessionRecovery,
 }
 
 /// A population of users. `staff.corp` is a child of `corp`: a policy on the parent covers it.
@@ -149,6 +155,8 @@ pub struct ServicePolicy {
     pub name: Name,
     /// What to do with TCP that belongs to no session.
     pub transport_state_enforcement: TransportStateEnforcement,
+    /// Which peer path its sessions take.
+    pub paths: PathPolicy,
 }
 
 /// What happens to a TCP packet in mid-flow whose session nobody knows.

@@ -7,6 +7,7 @@ use ipnet::IpNet;
 use types::{Giid, Name};
 
 use super::interface::DeviceInterface;
+use super::peer::Adjacency;
 use super::routing::Protocols;
 
 /// One logical router: one node, or two of them acting as one.
@@ -15,6 +16,10 @@ use super::routing::Protocols;
 pub struct Router {
     /// The router's name.
     pub name: Name,
+    /// The one by which its peers know it.
+    pub peering_name: Name,
+    /// The paths to them, of all its nodes.
+    pub adjacencies: Vec<Adjacency>,
     /// Somebody works on it.
     pub maintenance_mode: bool,
     /// What shares fate; at most one in this release, and every shared device-interface is in it.
@@ -157,6 +162,8 @@ pub enum Delivery {
     LearnedRoutes,
     /// Through these interfaces; each node uses the entries that carry its name, in order.
     NextHops(Vec<NextHop>),
+    /// By these routers, in order.
+    Peers(Vec<Name>),
 }
 
 /// One way out for a service.

@@ -4,6 +4,7 @@
 
 mod authority;
 mod interface;
+mod peer;
 mod router;
 mod routing;
 
@@ -22,7 +23,7 @@ pub(super) fn valid(
         authority: authority::authority(authority)?,
         routers: routers
             .iter()
-            .map(|router| router::router(authority, router))
+            .map(|router| router::router(authority, routers, router))
             .collect::<Result<_, _>>()?,
         warnings,
     })

@@ -9,6 +9,7 @@ use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::authority::{SERVICE, SERVICE_ADDRESS, SERVICE_ENABLED};
 use crate::schema::interface::GATEWAY;
+use crate::schema::peer::{INTER_ROUTER_SECURITY, ROUTE_PEER};
 use crate::schema::router::{
     GATEWAY_IP, HOP_INTERFACE, HOP_NODE, NEXT_HOP, SERVICE_NAME, SERVICE_ROUTE, USE_LEARNED_ROUTES,
 };
@@ -58,17 +59,23 @@ pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findi
 fn check_delivery(route: &Block, findings: &mut Findings) {
     let learned = route.peek(&USE_LEARNED_ROUTES) == Some(true);
     let hops = route.block(&NEXT_HOP).is_some();
-    if learned && hops {
-        findings.error(route.complain(
-            "it has two ways of delivery: use-learned-routes and next-hop",
+    let peers = route.block(&ROUTE_PEER).is_some();
+    let ways = [
+        (learned, "use-learned-routes"),
+        (hops, "next-hop"),
+        (peers, "peer"),
+    ];
+    let mut ways = ways.into_iter().filter_map(|(is, way)| is.then_some(way));
+    match (ways.next(), ways.next()) {
+        (Some(one), Some(other)) => findings.error(route.complain(
+            format!("it has two ways of delivery: {one} and {other}"),
             "keep one of the two",
-        ));
-    }
-    if !learned && !hops {
-        findings.error(route.complain(
+        )),
+        (None, _) => findings.error(route.complain(
             "it has no way of delivery",
-            "add next-hop with a node and an interface, or set use-learned-routes true",
-        ));
+            "add next-hop with a node and an interface, or a peer, or set use-learned-routes true",
+        )),
+        (Some(_), None) => {}
     }
 }
 
@@ -178,9 +185,15 @@ fn check_other_half(hop: &Block, half: &Interface<'_>, hops: &[&Block], findings
 
 fn warn_of_idle_gateways(router: &Router<'_>, left_by: &[&Block], findings: &mut Findings) {
     for interface in router.interfaces() {
-        let used = left_by
-            .iter()
-            .any(|block| core::ptr::eq(*block, interface.block));
+        let has_peers = interface
+            .block
+            .words(&INTER_ROUTER_SECURITY)
+            .next()
+            .is_some();
+        let used = has_peers
+            || left_by
+                .iter()
+                .any(|block| core::ptr::eq(*block, interface.block));
         for address in interface
             .addresses
             .iter()

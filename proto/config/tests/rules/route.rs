@@ -51,7 +51,7 @@ fn next_hops_get_their_gateway_or_the_interface_s() {
                 .iter()
                 .map(|hop| (hop.via.node.to_string(), hop.via.giid.0, hop.gateway_v4))
                 .collect::<Vec<_>>(),
-            Delivery::LearnedRoutes => panic!("it has next-hops"),
+            Delivery::LearnedRoutes | Delivery::Peers(_) => panic!("it has next-hops"),
         }
     };
     let both = |gateway| vec![("a".to_owned(), 2, gateway), ("b".to_owned(), 2, gateway)];

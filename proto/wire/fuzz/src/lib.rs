@@ -11,4 +11,5 @@ pub mod mutation;
 pub mod ndp;
 pub mod packet;
 pub mod shared;
+pub mod svr;
 pub mod vrrp;

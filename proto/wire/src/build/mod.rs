@@ -6,6 +6,7 @@ mod echo;
 mod fragments;
 mod icmp_error;
 mod ndp;
+mod remake;
 mod tcp;
 mod vrrp;
 
@@ -26,6 +27,7 @@ pub use icmp_error::{Refusal, icmp_error, icmp_error_allowed};
 pub use ndp::{
     neighbor_advertisement, neighbor_solicitation, neighbor_solicitation_to, unsolicited_na,
 };
+pub use remake::{Remade, Segment, remake};
 pub use tcp::tcp_reset;
 pub(crate) use tcp::{tcp_request, tcp_syn};
 pub use vrrp::{TooManyAddresses, vrrp_advertisement_v4, vrrp_advertisement_v6, vrrp_unicast};

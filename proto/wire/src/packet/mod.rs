@@ -11,9 +11,11 @@ use std::net::IpAddr;
 
 use types::{Endpoint, FlowKey, MacAddr, Protocol};
 
+use crate::bytes::be16;
+use crate::checksum::{Sum, pseudo};
 pub use crate::ipv6::Fragment;
 use crate::tcp::TcpFlags;
-use crate::{arp, icmp, ndp};
+use crate::{arp, icmp, ndp, udp};
 pub use parse::parse;
 
 /// What a frame carries.
@@ -172,6 +174,44 @@ impl IpPacket {
     #[inline]
     pub fn l4<'a>(&self, frame: &'a [u8]) -> &'a [u8] {
         frame.get(self.layout.l4..self.layout.end).unwrap_or(&[])
+    }
+
+    /// The header of TCP or UDP in `frame`, and the data behind it; of any other message nothing, and all of it.
+    #[inline]
+    pub fn split<'a>(&self, frame: &'a [u8]) -> (&'a [u8], &'a [u8]) {
+        let message = self.l4(frame);
+        let (header_len, end) = match self.payload {
+            Payload::Tcp { payload_len, .. } => (
+                message.len().saturating_sub(payload_len.into()),
+                message.len(),
+            ),
+            Payload::Udp { payload_len, .. } => (
+                udp::HEADER_LEN,
+                message
+                    .len()
+                    .min(udp::HEADER_LEN + usize::from(payload_len)),
+            ),
+            Payload::Echo { .. }
+            | Payload::IcmpError(_)
+            | Payload::Ndp(_)
+            | Payload::OtherIcmp
+            | Payload::Vrrp
+            | Payload::LaterFragment
+            | Payload::Other => (0, message.len()),
+        };
+        let part = |range| message.get(range).unwrap_or_default();
+        (part(0..header_len), part(header_len..end))
+    }
+
+    /// Whether the checksum of a whole TCP segment, UDP datagram or ICMP message is right, or there is none.
+    pub fn is_intact(&self, frame: &[u8]) -> bool {
+        let (header, data) = self.split(frame);
+        let start = match self.protocol {
+            Protocol::UDP if be16(header, udp::CHECKSUM) == Some(0) => return self.src.is_ipv4(),
+            Protocol::ICMP => Some(Sum::new()),
+            protocol => pseudo(self.src, self.dst, protocol, header.len() + data.len()),
+        };
+        start.is_some_and(|sum| sum.bytes(header).bytes(data).is_intact())
     }
 
     /// Whether this is a fragment but not the first one.

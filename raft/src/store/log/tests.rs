@@ -43,6 +43,7 @@ fn session(number: u64) -> SessionChange {
         initial_timeout_ms: 10_000,
         timeout_ms: 3_600_000,
         opened_unix_ms: u64::MAX >> 1,
+        peering: None,
     })
 }
 

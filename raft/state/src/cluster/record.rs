@@ -6,9 +6,11 @@
 //!
 //! ```text
 //!  epoch  version  0                                                        it ended
-//!  epoch  version  1  flags  owner  protocol …  timeouts  opened  names     it lives
+//!  epoch  version  1  flags  owner  protocol …  timeouts  opened  names  peering   it lives
 //! ```
 //! Numbers are little-endian base 128, the high bit says that more follow.
+
+mod peering;
 
 use std::net::IpAddr;
 
@@ -42,7 +44,7 @@ const SAME_PROTOCOL: u16 = 1 << 11;
 const ESTABLISHED: u16 = 1 << 12;
 const TENANT: u16 = 1 << 13;
 const TCP: u16 = 1 << 14;
-const UNUSED: u16 = 1 << 15;
+const PEERING: u16 = 1 << 15;
 
 /// Appends everything of `change` but its id.
 pub(super) fn write(change: &SessionChange, out: &mut Vec<u8>) {
@@ -96,6 +98,9 @@ fn write_live(record: &SessionRecord, out: &mut Vec<u8>) {
     if let Some(tenant) = &record.tenant {
         put_text(out, tenant.as_str());
     }
+    if let Some(peering) = &record.peering {
+        peering::write(peering, out);
+    }
 }
 
 fn flags(record: &SessionRecord) -> u16 {
@@ -122,6 +127,7 @@ fn flags(record: &SessionRecord) -> u16 {
         (ESTABLISHED, record.established),
         (TENANT, record.tenant.is_some()),
         (TCP, record.tcp.is_some()),
+        (PEERING, record.peering.is_some()),
     ]
     .into_iter()
     .filter(|(_, holds)| *holds)
@@ -165,9 +171,6 @@ fn read_live(
     names: &mut Names,
 ) -> Option<SessionRecord> {
     let flags = Flags(u16::from_le_bytes(reader.array()?));
-    if flags.has(UNUSED) {
-        return None;
-    }
     let owner = NodeId(reader.byte()?);
     let protocol = Protocol(reader.byte()?);
     let back = if flags.has(SAME_PROTOCOL) {
@@ -175,11 +178,7 @@ fn read_live(
     } else {
         Protocol(reader.byte()?)
     };
-    let tcp = if flags.has(TCP) {
-        Some(state_of(reader.byte()?)?)
-    } else {
-        None
-    };
+    let tcp = flags.optional(TCP, || state_of(reader.byte()?))?;
     let ingress = giid(reader)?;
     let forward_leaves = giid(reader)?;
     let reverse_leaves = if flags.has(REVERSE_LEAVES_AT_INGRESS) {
@@ -215,11 +214,8 @@ fn read_live(
         timeout_ms: u32::try_from(reader.number()?).ok()?,
         opened_unix_ms: reader.number()?,
         service: names.get(reader.text()?),
-        tenant: if flags.has(TENANT) {
-            Some(names.get(reader.text()?))
-        } else {
-            None
-        },
+        tenant: flags.optional(TENANT, || Some(names.get(reader.text()?)))?,
+        peering: flags.optional(PEERING, || peering::read(reader, names).map(Box::new))?,
     })
 }
 
@@ -229,6 +225,19 @@ struct Flags(u16);
 impl Flags {
     const fn has(self, flag: u16) -> bool {
         self.0 & flag != 0
+    }
+
+    /// What `read` gives, if `flag` says that it is there.
+    #[expect(
+        clippy::option_option,
+        reason = "the outer one is that of every reader here"
+    )]
+    fn optional<T>(self, flag: u16, read: impl FnOnce() -> Option<T>) -> Option<Option<T>> {
+        if self.has(flag) {
+            read().map(Some)
+        } else {
+            Some(None)
+        }
     }
 }
 

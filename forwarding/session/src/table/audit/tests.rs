@@ -218,5 +218,6 @@ fn record(number: u16, stamp: Stamp, version: u32) -> SessionRecord {
         timeout_ms: 180_000,
         initial_timeout_ms: 10_000,
         opened_unix_ms: 0,
+        peering: None,
     }
 }

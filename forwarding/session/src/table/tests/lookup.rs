@@ -42,8 +42,8 @@ fn a_table_takes_no_more_than_its_limit_and_no_key_twice() {
     assert_eq!((table.len(), table.limit()), (2, 2));
 }
 
-/// A million sessions are to fit into some 230 MB, indexes included.
+/// A million sessions are to fit into some 240 MB, indexes included.
 #[test]
-fn a_session_takes_168_bytes() {
-    assert_eq!(size_of::<Option<Session>>(), 168);
+fn a_session_takes_176_bytes() {
+    assert_eq!(size_of::<Option<Session>>(), 176);
 }

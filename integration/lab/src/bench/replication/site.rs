@@ -77,6 +77,7 @@ pub(super) fn plan(node: NodeId, seed: u64, workers: usize) -> Plan {
         interfaces: interfaces(),
         policy: Arc::new(session::Policy::new(policy())),
         fib: Arc::new(routes()),
+        peers: Arc::default(),
         max_sessions: usize::try_from(MOST_SESSIONS).unwrap_or(usize::MAX),
     }
 }

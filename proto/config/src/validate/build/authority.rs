@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 
+use super::peer;
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::authority::{
@@ -10,6 +11,7 @@ use crate::schema::authority::{
     SERVICE_POLICY, SERVICE_POLICY_REF, SERVICE_SOURCE_NAT, SESSION_TYPE, SOURCE, START_PORT,
     TENANT, TENANT_MEMBER, TENANT_NAME, TIMEOUT, TRANSPORT, TRANSPORT_STATE_ENFORCEMENT,
 };
+use crate::schema::peer::SECURITY;
 use crate::schema::{ICMP_TIMEOUTS, ProtocolTimeouts, TCP_TIMEOUTS, UDP_TIMEOUTS};
 use crate::valid::{
     AccessPolicy, Authority, PortRange, Service, ServicePolicy, SessionType, SessionTypes, Tenant,
@@ -36,6 +38,8 @@ pub(super) fn authority(block: &Block) -> Result<Authority, Problem> {
             overrides: each(block.blocks(&SESSION_TYPE), session_type)?,
         },
         service_policies: policies,
+        securities: each(block.blocks(&SECURITY), peer::security)?,
+        session_recovery: peer::recovery(block)?,
     })
 }
 
@@ -64,6 +68,7 @@ fn policy(block: &Block) -> Result<ServicePolicy, Problem> {
     Ok(ServicePolicy {
         name: block.get(&NAME)?,
         transport_state_enforcement: block.get(&TRANSPORT_STATE_ENFORCEMENT)?,
+        paths: peer::path_policy(block)?,
     })
 }
 

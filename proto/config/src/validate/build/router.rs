@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::authority::each;
-use super::{interface, routing};
+use super::{interface, peer, routing};
 use crate::candidate::Block;
 use crate::keyword::ProcessorMode;
 use crate::problem::Problem;
@@ -16,6 +16,7 @@ use crate::schema::condition::{
 };
 use crate::schema::interface::GLOBAL_ID;
 use crate::schema::node::{SESSION_PROCESSOR_COUNT, SESSION_PROCESSOR_MODE, SESSION_SETUP_SCALING};
+use crate::schema::peer::{PEER_NAME, ROUTE_PEER};
 use crate::schema::router::{
     BFD, BFD_ENABLED, DESIRED_TX_INTERVAL, DRILL_INTERVAL, GATEWAY_IP, HOLD_TIME, HOP_INTERFACE,
     HOP_NODE, MAINTENANCE_MODE, MEMBER, MEMBER_DEVICE, MEMBER_NODE, MULTIPLIER, NEXT_HOP,
@@ -33,7 +34,11 @@ use crate::valid::{
 };
 use crate::validate::view;
 
-pub(super) fn router(authority: &Block, view: &view::Router<'_>) -> Result<Router, Problem> {
+pub(super) fn router<'a>(
+    authority: &Block,
+    all: &[view::Router<'a>],
+    view: &view::Router<'a>,
+) -> Result<Router, Problem> {
     let block = view.block;
     let mut offered = BTreeSet::new();
     for service in authority.blocks(&SERVICE) {
@@ -51,6 +56,8 @@ pub(super) fn router(authority: &Block, view: &view::Router<'_>) -> Result<Route
         .flat_map(|routing| routing.blocks(&STATIC_ROUTE));
     Ok(Router {
         name: block.get(&NAME)?,
+        peering_name: crate::validate::peer::name(view).into(),
+        adjacencies: peer::adjacencies(all, view)?,
         maintenance_mode: block.get(&MAINTENANCE_MODE)?,
         redundancy_groups: each(block.blocks(&REDUNDANCY_GROUP), group)?,
         service_routes: each(routes, |route| service_route(view, route))?,
@@ -148,6 +155,8 @@ fn node(view: &view::Node<'_>) -> Result<Node, Problem> {
 fn service_route(router: &view::Router<'_>, block: &Block) -> Result<ServiceRoute, Problem> {
     let delivery = if block.get(&USE_LEARNED_ROUTES)? {
         Delivery::LearnedRoutes
+    } else if block.block(&ROUTE_PEER).is_some() {
+        Delivery::Peers(each(block.blocks(&ROUTE_PEER), |it| it.get(&PEER_NAME))?)
     } else {
         Delivery::NextHops(each(block.blocks(&NEXT_HOP), |hop| next_hop(router, hop))?)
     };

@@ -1,0 +1,132 @@
+//! Sessions that go by a peer: what is replicated of that, and the dialogue with it, which each node has for itself.
+//!
+//! To the table they are sessions like others, translated at both ends. The fast path repeats them while their dialogue is quiet.
+
+use svr::Dialogue;
+use svr::dialogue::{Event, State, Step};
+use types::peering::View;
+use types::{Direction, End, FlowKey, Instant, Peering};
+
+use super::{Hops, Session, Slot, Table, pack, taught};
+
+/// What such a session has more.
+#[derive(Debug)]
+pub struct Peered {
+    /// What the other node is told.
+    pub peering: Peering,
+    /// What it is not.
+    pub dialogue: Dialogue,
+}
+
+impl Peered {
+    pub(super) const fn new(peering: Peering, now: Instant) -> Self {
+        Self {
+            dialogue: Dialogue::new(peering.end, peering.far.is_some(), now),
+            peering,
+        }
+    }
+}
+
+impl Session {
+    /// Its peer's part, if it has one.
+    #[inline]
+    pub fn peered(&self) -> Option<&Peered> {
+        self.peered.as_deref()
+    }
+
+    /// The key of the opener's packets as it sends them.
+    pub fn context(&self) -> FlowKey {
+        let peered = self.peered();
+        peered.map_or_else(|| self.key(Direction::Forward), |it| it.peering.context)
+    }
+
+    /// Whether packets of this direction leave between waypoints.
+    pub fn goes_to_peer(&self, direction: Direction) -> bool {
+        let peered = self.peered();
+        peered.is_some_and(|it| it.peering.end.to_peer() == direction)
+    }
+
+    /// Its waypoints as they are seen from `end`, which is its own.
+    pub fn view(&self, end: End) -> View {
+        View::of(&self.key(end.from_peer()))
+    }
+
+    /// Whether its context is that of a session which both routers have known, rather than part of the handshake.
+    pub fn vouches(&self) -> bool {
+        let is_beyond = |it: &Peered| it.dialogue.state() != State::Answering;
+        self.peered()
+            .is_some_and(|it| it.peering.far.is_some() && is_beyond(it))
+    }
+
+    /// Whether its packets keep their length.
+    pub(super) fn is_plain(&self) -> bool {
+        let peered = self.peered();
+        peered.is_none_or(|it| it.dialogue.is_quiet() && !it.peering.context.protocol.is_icmp())
+    }
+}
+
+impl Table {
+    /// One step of a session's dialogue; the fast path lets go of it if that is not quiet afterwards.
+    pub fn converse(&mut self, slot: Slot, event: Event, now: Instant) -> Step {
+        let dialogue = self.dialogue(slot);
+        let step = dialogue.map(|dialogue| dialogue.handle(event, now));
+        if let Some(session) = self.sessions.get_mut(slot.0).filter(|it| !it.is_plain()) {
+            taught::unteach(session, &mut self.untaught);
+        }
+        step.unwrap_or_default()
+    }
+
+    /// A session's dialogue, for what changes no state.
+    pub fn dialogue(&mut self, slot: Slot) -> Option<&mut Dialogue> {
+        let peered = self.sessions.get_mut(slot.0)?.peered.as_mut()?;
+        Some(&mut peered.dialogue)
+    }
+
+    /// Changes what is replicated of a session's peering.
+    pub fn amend(&mut self, slot: Slot, change: impl FnOnce(&mut Peering)) {
+        let session = self.sessions.get_mut(slot.0);
+        if let Some(peered) = session.and_then(|session| session.peered.as_mut()) {
+            let before = peered.peering.clone();
+            change(&mut peered.peering);
+            if peered.peering != before {
+                self.changes.mark(slot.0);
+            }
+        }
+    }
+
+    /// Gives a session other waypoints, and the hops that go with them; `false` if those are another session's.
+    pub fn rewire(&mut self, slot: Slot, view: View, hops: Hops, now: Instant) -> bool {
+        let found = self
+            .get(slot)
+            .and_then(|it| Some((it, &it.peered()?.peering)));
+        let Some((session, peering)) = found else {
+            return false;
+        };
+        let direction = peering.end.from_peer();
+        let (old, new) = (
+            session.key(direction),
+            view.arriving(peering.context.protocol),
+        );
+        if old == new && session.hops() == hops {
+            return true;
+        }
+        if old != new && self.lookup(&new).is_some() {
+            return false;
+        }
+        let (forward, reverse) = match direction {
+            Direction::Forward => (new, session.key(Direction::Reverse)),
+            Direction::Reverse => (session.key(Direction::Forward), new),
+        };
+        self.keys
+            .remove(self.hash_key(&old), pack(slot.0, direction));
+        self.keys
+            .insert(self.hash_key(&new), pack(slot.0, direction));
+        if let Some(session) = self.sessions.get_mut(slot.0) {
+            taught::unteach(session, &mut self.untaught);
+            session.set_keys(forward, reverse, hops);
+            session.set_hops(hops, now);
+        }
+        self.changes.mark(slot.0);
+        true
+    }
+}

@@ -1,0 +1,94 @@
+//! The routers that sessions go to between waypoints, as all shards know them.
+//!
+//! ```text
+//!  hellos, probes ─► first shard: a PeerPath for each adjacency ─► Peers, swapped whole ─► every shard: choice, modify, watch
+//! ```
+//! BFD between peers runs where packets do, so it says whether they would pass. The node that stands by speaks none: the
+//! waypoint is the address that moves.
+
+mod attendance;
+mod early;
+mod tally;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use svr::{PathPlan, PathState, Recovery, Status};
+use types::{Giid, Instant};
+
+use crate::handle::Handle;
+
+pub(crate) use attendance::Attendance;
+pub use tally::{Count, RECOVERY_BOUNDS, Tally};
+
+/// One version.
+#[derive(Debug, Default)]
+pub struct Peers {
+    /// What it was made of.
+    pub plan: Arc<svr::Plan>,
+    /// In the plan's order.
+    pub paths: Vec<KnownPath>,
+    /// Since when this node has the role; `None` on standby.
+    pub spoken_since: Option<Instant>,
+}
+
+/// A path with what is known of it.
+#[derive(Clone, Debug)]
+pub struct KnownPath {
+    /// What the configuration says.
+    pub plan: Arc<PathPlan>,
+    /// What its machine does.
+    pub state: PathState,
+    /// What has happened on it.
+    pub tally: Arc<Tally>,
+}
+
+impl Peers {
+    /// Whether lost sessions are asked for.
+    pub(crate) fn recovers(&self) -> bool {
+        self.plan.recovery != Recovery::Disabled
+    }
+
+    /// The paths that end at the address `local` of `interface`.
+    pub(crate) fn at(
+        &self,
+        interface: Giid,
+        local: IpAddr,
+    ) -> impl Iterator<Item = &KnownPath> + Clone {
+        let paths = self.paths.iter();
+        paths.filter(move |it| (it.plan.interface, it.plan.local) == (interface, local))
+    }
+
+    /// The path between `local` and `remote`. Of a peer that has one path here only, it is that, wherever its packets come from.
+    pub(crate) fn between(
+        &self,
+        (interface, local): (Giid, IpAddr),
+        (peer, remote): (&str, IpAddr),
+    ) -> Option<&KnownPath> {
+        let mut paths = self
+            .at(interface, local)
+            .filter(|it| it.plan.peer.as_str() == peer);
+        let exact = paths.clone().find(|it| it.leads_to(remote));
+        exact.or_else(|| paths.next().filter(|_| paths.next().is_none()))
+    }
+
+    /// The paths to `peer` that may work.
+    pub(crate) fn usable<'a>(&'a self, peer: &str) -> impl Iterator<Item = &'a KnownPath> {
+        let paths = self.paths.iter();
+        paths.filter(move |it| it.plan.peer.as_str() == peer && it.state.status != Status::Down)
+    }
+}
+
+impl KnownPath {
+    /// Whether the peer is at this address, or is said to be.
+    pub(crate) fn leads_to(&self, remote: IpAddr) -> bool {
+        self.state.remote.ip == remote || self.plan.remote == remote
+    }
+}
+
+impl Handle {
+    /// The paths to peers as they are now.
+    pub fn peers(&self) -> Arc<Peers> {
+        self.0.shared.peers.load_full()
+    }
+}

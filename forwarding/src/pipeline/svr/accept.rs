@@ -1,0 +1,382 @@
+//! A peer says which session it has: one that is new, one that has moved, or one that this router has lost.
+//!
+//! Whatever the peer has decided, this router's own policy has to admit the tenant to the service too.
+
+use session::policy::{Ingress, Route, Verdict};
+use session::table::{Hops, Session, Slot};
+use svr::dialogue::Say;
+use svr::waypoint::Lane;
+use types::peering::View;
+use types::{Direction, DropReason, End, Endpoint, FlowKey, Hop, Name, Peering, Protocol};
+
+use super::GLOBAL;
+use super::hear::Word;
+use super::say::numbers;
+use crate::outbox::Outbox;
+use crate::peers::Count;
+use crate::pipeline::classify::{Wiring, answers, ingress};
+use crate::pipeline::ingress::check_addresses;
+use crate::pipeline::session_lookup::segment;
+use crate::pipeline::{Packet, Pipeline};
+use crate::plan::Interface;
+
+/// A session as a peer's word has it, seen from here.
+struct Told {
+    peering: Peering,
+    view: View,
+    /// The way to the peer.
+    hop: Hop,
+}
+
+impl<O: Outbox> Pipeline<'_, O> {
+    /// The session that a context names, between the waypoints that it names; `None` when that has to wait to be opened.
+    pub(super) fn accept(
+        &mut self,
+        (interface, packet): (&Interface, &Packet<'_>),
+        word: &Word<'_>,
+        on: Option<Slot>,
+    ) -> Result<Option<Slot>, DropReason> {
+        let told = self.told(word)?;
+        let is_same = |slot: &Slot| {
+            let known = self
+                .peered(*slot)
+                .map(|(_, it)| (it.uuid, it.end, it.context));
+            known == Some((told.peering.uuid, told.peering.end, told.peering.context))
+        };
+        if let Some(slot) = on
+            .filter(is_same)
+            .or_else(|| self.holder_of(word).filter(is_same))
+        {
+            self.remind(slot, packet, word, &told);
+            return self.follow_peer(slot, word, &told).map(Some);
+        }
+        // An answer opens nothing, and neither does a move of what is gone, unless lost sessions are asked for.
+        let is_first = told.peering.end == End::Responder && !word.vouches() && !word.is_beside();
+        if !(is_first || word.vouches() && self.peers().recovers()) {
+            return Err(DropReason::UnknownWaypoint);
+        }
+        let slot = match told.peering.end {
+            End::Responder => self.respond((interface, packet), word, told)?,
+            End::Initiator => Some(self.initiate_again(word, told)?),
+        };
+        if slot.is_some() && word.vouches() {
+            word.path.tally.count(Count::Rebuilt);
+        }
+        Ok(slot)
+    }
+
+    /// The session that has the place of a word's on the side away from the peer.
+    pub(super) fn holder_of(&self, word: &Word<'_>) -> Option<Slot> {
+        let (end, context) = word.context()?;
+        let find = |key: FlowKey| self.state.table.lookup(&key).map(|hit| hit.slot);
+        match end {
+            End::Initiator => find(context),
+            End::Responder => {
+                let translated = word.attributes.translated;
+                let translated = translated.and_then(|source| find(answers(&context, source)));
+                translated.or_else(|| find(context.reversed()))
+            }
+        }
+    }
+
+    fn told(&self, word: &Word<'_>) -> Result<Told, DropReason> {
+        let parts = || {
+            let (end, context) = word.context()?;
+            let view = word.view()?;
+            let arriving = view.arriving(context.protocol);
+            let is_echo = |protocol| context.protocol == protocol;
+            let is_carried = matches!(context.protocol, Protocol::TCP | Protocol::UDP)
+                || is_echo(if context.src.ip.is_ipv4() {
+                    Protocol::ICMP
+                } else {
+                    Protocol::ICMPV6
+                });
+            let fits = is_carried
+                && (word.is_beside() || arriving == word.key)
+                && view.own.ip == word.path.plan.local
+                && view.own.ip.is_ipv4() == context.src.ip.is_ipv4()
+                && view.wayport(end) == Lane::of(&context).wayport()
+                && Lane::of_arriving(&arriving) == word.header.wayport.and_then(Lane::of_wayport);
+            let peering = Peering {
+                end,
+                peer: word.path.plan.peer.clone(),
+                uuid: word.attributes.uuid?,
+                context,
+                moves: word.attributes.moves.unwrap_or_default(),
+                far: Some(word.far(end)?),
+            };
+            fits.then_some((peering, view, arriving))
+        };
+        let (peering, view, arriving) = parts().ok_or(DropReason::MetadataMalformed)?;
+        let hop = self.hop_on(word.path, &arriving.reversed());
+        Ok(Told {
+            peering,
+            view,
+            hop: hop.ok_or(DropReason::NoRoute)?,
+        })
+    }
+
+    /// A responder that still speaks between former waypoints is shown the present ones.
+    fn remind(&mut self, slot: Slot, packet: &Packet<'_>, word: &Word<'_>, told: &Told) {
+        let is_behind = self
+            .peered(slot)
+            .is_some_and(|(_, it)| it.end == End::Initiator && told.peering.moves < it.moves);
+        if let Some(numbers) = numbers(&packet.ip).filter(|_| is_behind && !word.is_beside())
+            && self
+                .state
+                .svr
+                .may_ask(&told.peering.peer, &told.peering.context, self.env.now)
+            && let Some((path, by)) = self.path_of(slot).zip(self.within(slot, numbers.back()))
+        {
+            self.say((slot, path), Say::Context, &by);
+        }
+    }
+
+    /// A known session goes on between the waypoints that the initiator has chosen, or that a NAT on the way has.
+    fn follow_peer(
+        &mut self,
+        slot: Slot,
+        word: &Word<'_>,
+        told: &Told,
+    ) -> Result<Slot, DropReason> {
+        let (session, peering) = self.peered(slot).ok_or(DropReason::UnknownWaypoint)?;
+        if told.peering.moves < peering.moves || peering.peer != told.peering.peer {
+            return Err(DropReason::MetadataStale);
+        }
+        let is_there = session.view(peering.end) == told.view;
+        if is_there || word.is_beside() {
+            return Ok(slot);
+        }
+        let hops = Hops {
+            reverse: told.hop,
+            ..session.hops()
+        };
+        let sent_us = word.header.sent_us.unwrap_or_default();
+        let is_news = |session: &Session| {
+            session
+                .peered()
+                .is_some_and(|it| it.dialogue.would_be_news(sent_us))
+        };
+        if peering.end == End::Initiator || !is_news(session) {
+            return Err(DropReason::MetadataStale);
+        }
+        self.make_room(told, word, Some(slot))?;
+        if !self.state.table.rewire(slot, told.view, hops, self.env.now) {
+            return Err(DropReason::WaypointConflict);
+        }
+        self.state
+            .table
+            .amend(slot, |it| it.moves = told.peering.moves);
+        word.path.tally.count(Count::Moved);
+        Ok(slot)
+    }
+
+    fn respond(
+        &mut self,
+        (interface, packet): (&Interface, &Packet<'_>),
+        word: &Word<'_>,
+        told: Told,
+    ) -> Result<Option<Slot>, DropReason> {
+        let (env, context) = (self.env, told.peering.context);
+        let tenant = word
+            .attributes
+            .tenant
+            .ok_or(DropReason::MetadataMalformed)?;
+        let tenant = (tenant != GLOBAL).then(|| Name::from(tenant));
+        let from = Ingress {
+            interface: interface.plan.giid,
+            tenant: tenant.as_ref(),
+        };
+        let verdict = self.admit(word, &from, &context)?;
+        let forward = self.forward_hop(&verdict, &context);
+        let forward = forward.filter(|hop| !env.topology.is_broadcast(hop.neighbor));
+        let forward = forward.ok_or(DropReason::NoRoute)?;
+        if self.state.is_crowded && !word.is_beside() {
+            return self
+                .let_wait(packet, &word.key, verdict.tenant)
+                .map(|()| None);
+        }
+        let source = self.source_of(word, &context, self.external(&verdict, forward)?)?;
+        let reverse = answers(&context, source);
+        let first = first_segment(word, packet, &context)?;
+        let has_been = self.state.table.lookup(&reverse).is_some_and(|hit| {
+            self.peered(hit.slot)
+                .is_some_and(|(_, it)| it.context == context)
+        });
+        let may = if has_been || word.vouches() {
+            Ok(())
+        } else {
+            self.check_mid_flow(interface, (packet, &word.key), first, &verdict)
+        };
+        if let Err(reason) = may.and_then(|()| self.take_place(&reverse, word, &told)) {
+            self.unmap_source(&context, source);
+            return Err(reason);
+        }
+        let wiring = Wiring {
+            forward: told.view.arriving(context.protocol),
+            reverse,
+            hops: Hops {
+                forward,
+                reverse: told.hop,
+            },
+            peering: Some(Box::new(told.peering)),
+        };
+        self.establish(wiring, &verdict, first).map(Some)
+    }
+
+    /// The initiator's half of a session of which the responder still has its own.
+    fn initiate_again(&mut self, word: &Word<'_>, told: Told) -> Result<Slot, DropReason> {
+        let (env, context) = (self.env, told.peering.context);
+        let is_ours = |giid| env.topology.by_giid(giid).is_some();
+        let reverse = env.route(context.src.ip, &context, is_ours);
+        let home = reverse.and_then(|hop| env.topology.by_giid(hop.interface));
+        let (reverse, home) = reverse.zip(home).ok_or(DropReason::NoRoute)?;
+        let verdict = self.admit(word, &ingress(home), &context)?;
+        // Else a peer would open connections into the site by calling them ours.
+        if !matches!(verdict.route, Route::Peers(it) if it.allows(&word.path.plan)) {
+            return Err(DropReason::AccessDenied);
+        }
+        self.take_place(&context, word, &told)?;
+        let wiring = Wiring {
+            forward: context,
+            reverse: told.view.arriving(context.protocol),
+            hops: Hops {
+                forward: told.hop,
+                reverse,
+            },
+            peering: Some(Box::new(told.peering)),
+        };
+        let is_tcp = context.protocol == Protocol::TCP;
+        self.establish(wiring, &verdict, is_tcp.then_some(session::Segment::Ack))
+    }
+
+    fn admit<'v>(
+        &self,
+        word: &Word<'_>,
+        from: &Ingress<'v>,
+        context: &FlowKey,
+    ) -> Result<Verdict<'v>, DropReason>
+    where
+        Self: 'v,
+    {
+        let topology = &self.env.topology;
+        check_addresses(context.src.ip, context.dst.ip)?;
+        if topology.own(context.src.ip).is_some() {
+            return Err(DropReason::MartianSource);
+        }
+        let verdict = topology.plan.policy.classify(from, context)?;
+        let is_meant = word.attributes.service == Some(verdict.service.as_str());
+        let is_beyond = topology.own(context.dst.ip).is_none();
+        (is_meant && is_beyond)
+            .then_some(verdict)
+            .ok_or(DropReason::NoService)
+    }
+
+    /// What the service sees of the opener: the endpoint that it has seen before, if there is one and nobody else has it.
+    fn source_of(
+        &mut self,
+        word: &Word<'_>,
+        context: &FlowKey,
+        external: Option<std::net::IpAddr>,
+    ) -> Result<Endpoint, DropReason> {
+        let Some(external) = external else {
+            return Ok(context.src);
+        };
+        if let Some(former) = word.attributes.translated.filter(|it| it.ip == external) {
+            let mut nat = self.env.shared.nat.lock();
+            let reserved = nat.reserve(context.protocol, context.src, former, self.env.now);
+            if matches!(reserved, nat::Reserved::Fresh | nat::Reserved::Shared) {
+                return Ok(former);
+            }
+        }
+        self.map_source(context, external)
+    }
+
+    /// Ends whatever has `key`, the one away from the peer, or the waypoints, if the peer's session has the better claim.
+    fn take_place(
+        &mut self,
+        key: &FlowKey,
+        word: &Word<'_>,
+        told: &Told,
+    ) -> Result<(), DropReason> {
+        if let Some(hit) = self.state.table.lookup(key) {
+            if !self.gives_way(hit.slot, word, told) {
+                // The peer has begun the conversation from its end, or does not know that we have.
+                let path = self
+                    .path_of(hit.slot)
+                    .filter(|it| it.plan.peer == told.peering.peer);
+                if let Some(path) = path
+                    && self.state.svr.may_ask(&path.plan.peer, key, self.env.now)
+                    && let Some(by) = self.beside(path)
+                {
+                    self.say((hit.slot, path), Say::Context, &by);
+                }
+                return Err(DropReason::WaypointConflict);
+            }
+            self.end(hit.slot);
+        }
+        self.make_room(told, word, None)
+    }
+
+    fn gives_way(&self, slot: Slot, word: &Word<'_>, told: &Told) -> bool {
+        let Some(holder) = self.state.table.get(slot) else {
+            return true;
+        };
+        let Some(peered) = holder.peered() else {
+            // Answers of a lost session were taken for the beginning of another.
+            return word.vouches();
+        };
+        let (ours, theirs) = (&peered.peering, &told.peering);
+        if ours.peer != theirs.peer {
+            return self.peers().usable(ours.peer.as_str()).next().is_none()
+                || ours.far.is_none() && word.vouches();
+        }
+        let is_news = peered
+            .dialogue
+            .would_be_news(word.header.sent_us.unwrap_or_default());
+        match (ours.end, theirs.end) {
+            (End::Responder, _) => is_news,
+            // The initiator's own choice counts once the responder has heard of it, and it will.
+            (End::Initiator, End::Initiator) => false,
+            (End::Initiator, End::Responder) => {
+                ours.far.is_none() && (word.vouches() || theirs.peer < self.peers().plan.name)
+            }
+        }
+    }
+
+    /// Ends an older session between the same waypoints: the peer has forgotten it.
+    fn make_room(
+        &mut self,
+        told: &Told,
+        word: &Word<'_>,
+        but: Option<Slot>,
+    ) -> Result<(), DropReason> {
+        let arriving = told.view.arriving(told.peering.context.protocol);
+        let holder = self.state.table.lookup(&arriving);
+        let Some(hit) = holder.filter(|hit| Some(hit.slot) != but) else {
+            return Ok(());
+        };
+        let peered = self.state.table.get(hit.slot).and_then(Session::peered);
+        let sent_us = word.header.sent_us.unwrap_or_default();
+        let is_older = peered.is_some_and(|it| {
+            it.peering.peer == told.peering.peer && it.dialogue.would_be_news(sent_us)
+        });
+        if !(is_older && hit.direction == Direction::Forward) {
+            return Err(DropReason::WaypointConflict);
+        }
+        self.end(hit.slot);
+        Ok(())
+    }
+}
+
+/// What a TCP session is to begin with.
+fn first_segment(
+    word: &Word<'_>,
+    packet: &Packet<'_>,
+    context: &FlowKey,
+) -> Result<Option<session::Segment>, DropReason> {
+    if word.is_beside() {
+        return Ok((context.protocol == Protocol::TCP).then_some(session::Segment::Ack));
+    }
+    segment(&packet.ip)
+}

@@ -1,0 +1,211 @@
+//! Path and waypoints of a session: when it begins, and whenever the plan or a path has changed.
+
+use session::policy::{Ingress, Route};
+use session::table::{Hops, Slot};
+use svr::dialogue::{Event, Say};
+use svr::waypoint::Lane;
+use svr::{Preference, Status};
+use types::peering::View;
+use types::{Direction, DropReason, End, Endpoint, FlowKey, Hop, Peering, Protocol};
+use wire::svr::Numbers;
+
+use crate::outbox::Outbox;
+use crate::peers::{Count, KnownPath};
+use crate::pipeline::classify::{Wiring, ingress};
+use crate::pipeline::modify::hidden_by;
+use crate::pipeline::{Fate, Pipeline};
+use crate::plan::Interface;
+
+impl<'a, O: Outbox> Pipeline<'a, O> {
+    /// How the session goes that begins with `key`.
+    pub(in crate::pipeline) fn wire_to_peer(
+        &mut self,
+        interface: &Interface,
+        key: &FlowKey,
+        preference: &Preference,
+    ) -> Result<Wiring, DropReason> {
+        let reverse = self.reverse_hop(interface, key)?;
+        let path = self
+            .best_path(preference, key)
+            .ok_or(DropReason::PeerDown)?;
+        let (view, forward) = self.waypoints(path, key)?;
+        let peering = Peering {
+            end: End::Initiator,
+            peer: path.plan.peer.clone(),
+            uuid: uuid(),
+            context: *key,
+            moves: 0,
+            far: None,
+        };
+        Ok(Wiring {
+            forward: *key,
+            reverse: view.arriving(key.protocol),
+            hops: Hops { forward, reverse },
+            peering: Some(Box::new(peering)),
+        })
+    }
+
+    /// What plan and paths mean for a session that has a peer. If that is other waypoints, it has them afterwards.
+    pub(in crate::pipeline) fn follow_paths(&mut self, slot: Slot) -> Fate {
+        // The first shard has not taken over the plan yet, or this one has not: it is asked again when both have.
+        if !std::sync::Arc::ptr_eq(&self.peers().plan, &self.env.topology.plan.peers) {
+            return Fate::Stays;
+        }
+        let fate = match self.peered(slot).map(|(_, peering)| peering.end) {
+            Some(End::Initiator) => self.as_initiator(slot),
+            Some(End::Responder) => self.as_responder(slot),
+            None => None,
+        };
+        fate.unwrap_or(Fate::Ends)
+    }
+
+    fn as_initiator(&mut self, slot: Slot) -> Option<Fate> {
+        let env = self.env;
+        let (session, peering) = self.peered(slot)?;
+        let (context, now) = (peering.context, session.hops());
+        let home = env
+            .topology
+            .by_giid(session.arrives_at(Direction::Forward))?;
+        let verdict = env
+            .topology
+            .plan
+            .policy
+            .classify(&ingress(home), &context)
+            .ok()?;
+        let Route::Peers(preference) = verdict.route else {
+            return None;
+        };
+        let reverse = self
+            .reverse_hop(home, &context)
+            .unwrap_or(now.reverse.closed());
+        let present = self.path_of(slot);
+        let best = self.best_path(preference, &context);
+        let leaves = |to: &&KnownPath| {
+            present.is_none_or(|from| {
+                preference.moves((&from.plan, &from.state), (&to.plan, &to.state))
+            })
+        };
+        let remote = session.view(End::Initiator).peer.ip;
+        let has_roamed =
+            |it: &&KnownPath| it.state.status == Status::Up && it.state.remote.ip != remote;
+        if let Some(to) = best.filter(leaves).or(present.filter(has_roamed)) {
+            return Some(
+                self.move_to(slot, to, reverse)
+                    .map_or(Fate::Stays, |()| Fate::Rewired),
+            );
+        }
+        let present = present.filter(|it| preference.allows(&it.plan))?;
+        let forward = self.hop_on(present, &session.outgoing(Direction::Forward));
+        let forward = forward.unwrap_or(now.forward.closed());
+        Some(fate(now, Hops { forward, reverse }))
+    }
+
+    fn as_responder(&mut self, slot: Slot) -> Option<Fate> {
+        let (session, peering) = self.peered(slot)?;
+        let (context, now) = (peering.context, session.hops());
+        let from = Ingress {
+            interface: session.arrives_at(Direction::Forward),
+            tenant: session.tenant(),
+        };
+        let verdict = self
+            .env
+            .topology
+            .plan
+            .policy
+            .classify(&from, &context)
+            .ok()?;
+        let forward = match self.forward_hop(&verdict, &context) {
+            Some(hop) if self.external(&verdict, hop).ok()? == hidden_by(session) => hop,
+            Some(_) => return None,
+            None => now.forward.closed(),
+        };
+        let path = self.path_of(slot);
+        let key = session.outgoing(Direction::Reverse);
+        let reverse = path.and_then(|path| self.hop_on(path, &key));
+        let reverse = reverse.unwrap_or(now.reverse);
+        let mut peers = self.peers().paths.iter();
+        peers.find(|it| it.plan.peer == peering.peer)?;
+        let works = path.is_some_and(|path| path.state.status != Status::Down);
+        self.converse(
+            slot,
+            if works {
+                Event::PathUp
+            } else {
+                Event::PathDown
+            },
+        );
+        Some(fate(now, Hops { forward, reverse }))
+    }
+
+    fn move_to(&mut self, slot: Slot, to: &KnownPath, reverse: Hop) -> Option<()> {
+        let context = self.peered(slot)?.1.context;
+        let is_gone = self
+            .path_of(slot)
+            .is_none_or(|it| it.state.status == Status::Down);
+        let (view, forward) = self.waypoints(to, &context).ok()?;
+        let table = &mut self.state.table;
+        table
+            .rewire(slot, view, Hops { forward, reverse }, self.env.now)
+            .then_some(())?;
+        table.amend(slot, |peering| {
+            peering.moves = peering.moves.saturating_add(1);
+            peering.peer = to.plan.peer.clone();
+        });
+        to.tally.count(Count::Moved);
+        self.converse(slot, Event::Moved);
+        // TCP has no packet without its numbers: it moves with its next segment, of whichever side. A responder whose path is
+        // down asks for that by itself, any other is told to.
+        let word = match context.protocol {
+            Protocol::TCP if is_gone => None,
+            Protocol::TCP => self.beside(to).map(|by| (Say::Enable, by)),
+            _ => self
+                .within(slot, Numbers::default())
+                .map(|by| (Say::Context, by)),
+        };
+        if let Some((say, by)) = word {
+            self.say((slot, to), say, &by);
+        }
+        Some(())
+    }
+
+    fn best_path(&self, preference: &Preference, context: &FlowKey) -> Option<&'a KnownPath> {
+        let is_v4 = context.dst.ip.is_ipv4();
+        let paths = self.peers().paths.iter();
+        let paths = paths.filter(|path| path.plan.local.is_ipv4() == is_v4);
+        let paths = paths.map(|path| (path, &*path.plan, &path.state));
+        preference.choose(paths, Lane::of(context).wayport() / 2)
+    }
+
+    /// Free ones, and the way there. All sessions of a lane are in this shard's table.
+    fn waypoints(
+        &mut self,
+        path: &KnownPath,
+        context: &FlowKey,
+    ) -> Result<(View, Hop), DropReason> {
+        let view = |port| View {
+            own: Endpoint::new(path.plan.local, port),
+            peer: Endpoint::new(path.state.remote.ip, Lane::of(context).wayport()),
+        };
+        let (table, steering) = (&self.state.table, &self.env.shared.steering);
+        let port = self.state.svr.ports.take(|port| {
+            let key = view(port).arriving(context.protocol);
+            table.lookup(&key).is_none() && steering.inside_of(&key).is_none()
+        });
+        let view = view(port.ok_or(DropReason::WaypointConflict)?);
+        let hop = self.hop_on(path, &view.arriving(context.protocol).reversed());
+        Ok((view, hop.ok_or(DropReason::NoRoute)?))
+    }
+}
+
+fn fate(now: Hops, wanted: Hops) -> Fate {
+    if wanted == now {
+        Fate::Stays
+    } else {
+        Fate::Moves(wanted)
+    }
+}
+
+/// Of version 4 (RFC 9562 §5.4).
+fn uuid() -> u128 {
+    rand::random::<u128>() & !(0xf << 76 | 0x3 << 62) | 0x4 << 76 | 0x2 << 62
+}

@@ -1,0 +1,383 @@
+//! What comes from a peer: is it one's, is it new, and which session is it about?
+
+use session::table::{Hit, Slot};
+use svr::Recovery;
+use svr::dialogue::{Event, Say};
+use svr::waypoint::Lane;
+use types::peering::{Far, View};
+use types::{DropReason, End, FlowKey, Protocol};
+use wire::svr::{Attributes, Block, Control, Header, MARKER, PORT, has_cookie};
+
+use super::say::Channel;
+use crate::outbox::{Outbox, Stage};
+use crate::peers::{Count, KnownPath};
+use crate::pipeline::{Outcome, Packet, Pipeline};
+use crate::plan::Interface;
+use crate::steering::Arrival;
+
+/// Metadata whose signature is a peer's.
+pub(super) struct Word<'w> {
+    pub(super) header: Header<'w>,
+    pub(super) attributes: Attributes<'w>,
+    pub(super) path: &'w KnownPath,
+    /// The key of its packet.
+    pub(super) key: FlowKey,
+}
+
+impl Word<'_> {
+    /// Whether it has come beside its session.
+    pub(super) const fn is_beside(&self) -> bool {
+        self.key.dst.port == PORT
+    }
+
+    /// Whether it says all that opens a session.
+    pub(super) const fn is_context(&self) -> bool {
+        self.attributes.service.is_some()
+    }
+
+    /// Whether the sender says that both routers have known the session before.
+    pub(super) const fn vouches(&self) -> bool {
+        self.attributes.remaining_s.is_some()
+    }
+
+    /// Which end of the session this router is, and the opener's key.
+    pub(super) fn context(&self) -> Option<(End, FlowKey)> {
+        match (self.attributes.forward, self.attributes.reverse) {
+            (Some(forward), None) => Some((End::Responder, forward)),
+            (None, Some(reverse)) => Some((End::Initiator, reverse.reversed())),
+            (None, None) | (Some(_), Some(_)) => None,
+        }
+    }
+
+    /// The session's waypoints as this router sees them.
+    pub(super) fn view(&self) -> Option<View> {
+        if self.is_beside() {
+            self.attributes.your_view
+        } else {
+            Some(View::of(&self.key))
+        }
+    }
+
+    /// The sender's side of the session, for this `end`.
+    pub(super) fn far(&self, end: End) -> Option<Far> {
+        Some(Far {
+            view: self.attributes.my_view?,
+            translated: self.attributes.translated.filter(|_| end == End::Initiator),
+        })
+    }
+
+    fn event(&self) -> Option<Event> {
+        let says_stop = self
+            .header
+            .disable_forward
+            .or(self.attributes.disable_forward);
+        match (self.header.control, self.header.health_check) {
+            // Beside the session an initiator says so of waypoints that it has left.
+            (Some(Control::EnableMetadata), _)
+                if self.is_beside() && self.attributes.forward.is_some() =>
+            {
+                Some(Event::Left)
+            }
+            (Some(Control::EnableMetadata), _) => Some(Event::Enable),
+            (Some(Control::DisableMetadata), _) => Some(Event::Acknowledged),
+            (Some(Control::SessionExists), _) => Some(Event::Exists),
+            (Some(Control::Other(_)), _) => None,
+            (Some(Control::KeepAlive) | None, Some(_)) => Some(Event::Check),
+            (made, None) if self.is_context() && (made.is_some() || self.vouches()) => {
+                Some(Event::Insisted)
+            }
+            (_, None) if self.is_context() => Some(Event::Context),
+            (_, None) => says_stop.map(|()| Event::Acknowledged),
+        }
+    }
+}
+
+impl<O: Outbox> Pipeline<'_, O> {
+    /// Deals with a packet that has metadata, or comes between waypoints without a session; `None` of all others.
+    pub(in crate::pipeline) fn of_a_peer(
+        &mut self,
+        interface: &Interface,
+        packet: &mut Packet<'_>,
+        key: &FlowKey,
+        known: Option<Hit>,
+    ) -> Option<Result<Outcome, DropReason>> {
+        self.peers().at(interface.plan.giid, key.dst.ip).next()?;
+        let (_, payload) = packet.ip.split(packet.frame);
+        let is_whole = packet.ip.fragment.is_none();
+        let is_signed = is_whole && has_cookie(payload);
+        if let Some(hit) = known {
+            let (session, _) = self.peered(hit.slot)?;
+            if session.goes_to_peer(hit.direction)
+                || self.check_side(hit, interface.plan.giid).is_err()
+            {
+                return None;
+            }
+            if is_signed && !payload.starts_with(&MARKER) {
+                return Some(self.hear_of_session(interface, packet, key, Some(hit.slot)));
+            }
+            self.converse(hit.slot, Event::Plain);
+            let data = MARKER.len()..payload.len();
+            return is_signed.then(|| self.pass_on(packet, hit, data));
+        }
+        if (key.protocol, key.dst.port) == (Protocol::UDP, PORT) && is_whole {
+            return self.at_the_port(interface, packet, key);
+        }
+        self.lane_of(interface, key)?;
+        if let Some(elsewhere) = self.if_translated(packet, key).transpose() {
+            return Some(elsewhere);
+        }
+        let (_, payload) = packet.ip.split(packet.frame);
+        if is_signed && !payload.starts_with(&MARKER) {
+            return Some(self.hear_of_session(interface, packet, key, None));
+        }
+        let mut paths = self.peers().at(interface.plan.giid, key.dst.ip);
+        let path = paths.find(|path| path.leads_to(key.src.ip))?;
+        Some(self.unknown(packet, key, path))
+    }
+
+    /// A peer's packet without metadata whose session is not known, or not yet.
+    fn unknown(
+        &mut self,
+        packet: &Packet<'_>,
+        key: &FlowKey,
+        path: &KnownPath,
+    ) -> Result<Outcome, DropReason> {
+        if self.peers().plan.recovery == Recovery::PacketBased {
+            self.ask_for_metadata(packet, key, path);
+        }
+        if key.protocol == Protocol::TCP || !self.state.svr.early.has_room() {
+            return Err(DropReason::UnknownWaypoint);
+        }
+        let parcel = self.set_aside(packet, key);
+        self.state.svr.early.hold(parcel);
+        Ok(Outcome::Waiting)
+    }
+
+    /// A packet from a peer's address may be of an ordinary session there, whose source has got a port like a waypoint's.
+    fn if_translated(
+        &mut self,
+        packet: &mut Packet<'_>,
+        key: &FlowKey,
+    ) -> Result<Option<Outcome>, DropReason> {
+        let steering = &self.env.shared.steering;
+        let (_, payload) = packet.ip.split(packet.frame);
+        if has_cookie(payload) || steering.inside_of(key).is_none() {
+            return Ok(None);
+        }
+        let owner = steering.shard(key, Arrival::Outside);
+        self.give(owner, packet, Stage::Home(*key))
+    }
+
+    /// What comes beside sessions goes to the first shard if it is about a path, else to that of its lane.
+    fn at_the_port(
+        &mut self,
+        interface: &Interface,
+        packet: &mut Packet<'_>,
+        key: &FlowKey,
+    ) -> Option<Result<Outcome, DropReason>> {
+        let (_, payload) = packet.ip.split(packet.frame);
+        let wayport = Block::read(payload).ok().and_then(|it| it.header.wayport);
+        let Some(lane) = wayport.and_then(Lane::of_wayport) else {
+            return self.about_a_path(interface, packet, key);
+        };
+        let steering = &self.env.shared.steering;
+        // Its session may be on its way between two shards; the peer says it again.
+        if steering.is_moving() {
+            return Some(Err(DropReason::SessionAwaited));
+        }
+        let owner = steering.shard(key, Arrival::Waypoint(lane));
+        let elsewhere = self.give(owner, packet, Stage::Home(*key)).transpose();
+        Some(elsewhere.unwrap_or_else(|| self.hear_of_session(interface, packet, key, None)))
+    }
+
+    /// A packet with signed metadata, which has come between the waypoints of the session `on`, of none, or beside them.
+    fn hear_of_session(
+        &mut self,
+        interface: &Interface,
+        packet: &mut Packet<'_>,
+        key: &FlowKey,
+        on: Option<Slot>,
+    ) -> Result<Outcome, DropReason> {
+        let mut clear = std::mem::take(&mut self.state.svr.clear);
+        let heard = self.understand((interface, packet), key, on, &mut clear);
+        self.state.svr.clear = clear;
+        match heard? {
+            Heard::Data(hit, ttl, data) => {
+                packet.ip.ttl = ttl;
+                self.pass_on(packet, hit, data)
+            }
+            Heard::Nothing(outcome) => Ok(outcome),
+        }
+    }
+
+    fn understand(
+        &mut self,
+        (interface, packet): (&Interface, &Packet<'_>),
+        key: &FlowKey,
+        on: Option<Slot>,
+        clear: &mut Vec<u8>,
+    ) -> Result<Heard, DropReason> {
+        let (_, payload) = packet.ip.split(packet.frame);
+        let block = Block::read(payload).map_err(|_| DropReason::MetadataMalformed)?;
+        let header = block.header;
+        let sender = header.router.ok_or(DropReason::MetadataMalformed)?;
+        let near = (interface.plan.giid, key.dst.ip);
+        let path = self.peers().between(near, (sender, key.src.ip));
+        let path = path.ok_or(DropReason::UnknownPeer)?;
+        // The cheapest refusal first: this is what a flood of forged requests meets.
+        if header.control == Some(Control::EnableMetadata) && on.is_none() && key.dst.port != PORT {
+            path.tally.count(Count::Stale);
+            return Err(DropReason::MetadataStale);
+        }
+        let opened = path
+            .plan
+            .security
+            .open(payload, &block, self.env.unix_ms, clear);
+        let (attributes, data) = opened.inspect_err(|_| path.tally.count(Count::Forged))?;
+        let word = Word {
+            header,
+            attributes,
+            path,
+            key: *key,
+        };
+        let slot = self.act_on((interface, packet), &word, on);
+        if slot == Err(DropReason::MetadataStale) {
+            path.tally.count(Count::Stale);
+        }
+        let Some(slot) = slot? else {
+            return Ok(Heard::Nothing(Outcome::Waiting));
+        };
+        path.tally.count(Count::Removed);
+        let end = self.peered(slot).map(|(_, peering)| peering.end);
+        let carries = header.control.is_none() && !word.is_beside();
+        let begin = payload.len() - block.rest.len();
+        Ok(match end.zip(header.ttl).filter(|_| carries) {
+            Some((end, ttl)) => {
+                let direction = end.from_peer();
+                Heard::Data(Hit { slot, direction }, ttl, begin..begin + data.len())
+            }
+            None => Heard::Nothing(Outcome::Consumed),
+        })
+    }
+
+    /// The session that a word is about, once it has been told; `None` if that has to wait to be opened.
+    fn act_on(
+        &mut self,
+        (interface, packet): (&Interface, &Packet<'_>),
+        word: &Word<'_>,
+        on: Option<Slot>,
+    ) -> Result<Option<Slot>, DropReason> {
+        let sent_us = word.header.sent_us.ok_or(DropReason::MetadataMalformed)?;
+        let event = word.event().ok_or(DropReason::MetadataMalformed)?;
+        let named = word.header.wayport.and_then(Lane::of_wayport);
+        if !word.is_beside() && named != Lane::of_arriving(&word.key) {
+            return Err(DropReason::MetadataStale);
+        }
+        let slot = if word.is_context() {
+            let Some(slot) = self.accept((interface, packet), word, on)? else {
+                return Ok(None);
+            };
+            self.state
+                .svr
+                .early
+                .release(&word.key, &mut self.state.next);
+            slot
+        } else if let Some(slot) = self.meant_by(word, on, event) {
+            slot
+        } else {
+            if event == Event::Check && self.peers().recovers() {
+                self.ask_for_metadata(packet, &word.key, word.path);
+                return Err(DropReason::UnknownWaypoint);
+            }
+            return Err(DropReason::MetadataStale);
+        };
+        if !self
+            .state
+            .table
+            .dialogue(slot)
+            .is_some_and(|it| it.is_news(sent_us))
+        {
+            // Packets overtake each other, and wait for neighbours: their data goes on, and what they say does not count.
+            return word
+                .header
+                .control
+                .map_or(Ok(Some(slot)), |_| Err(DropReason::MetadataStale));
+        }
+        self.react(packet, word, slot, event)?;
+        Ok(Some(slot))
+    }
+
+    /// The session of a word that opens none.
+    fn meant_by(&self, word: &Word<'_>, on: Option<Slot>, event: Event) -> Option<Slot> {
+        let beside = || self.holder_of(word).filter(|_| word.is_beside());
+        let slot = on.or_else(beside)?;
+        let (_, peering) = self.peered(slot)?;
+        // Who asks for metadata need not know which session it is, and may not have heard of its last move.
+        let is_its = match (event, word.attributes.uuid) {
+            (Event::Enable, None) => true,
+            (Event::Enable, Some(uuid)) => uuid == peering.uuid,
+            (Event::Left, uuid) => {
+                uuid == Some(peering.uuid) && word.attributes.moves > Some(peering.moves)
+            }
+            (_, uuid) => (uuid, word.attributes.moves) == (Some(peering.uuid), Some(peering.moves)),
+        };
+        (is_its && peering.peer == word.path.plan.peer).then_some(slot)
+    }
+
+    fn react(
+        &mut self,
+        packet: &Packet<'_>,
+        word: &Word<'_>,
+        slot: Slot,
+        event: Event,
+    ) -> Result<(), DropReason> {
+        if event == Event::Enable {
+            // Beside the session it is a responder whose path is down, which is no recovery.
+            if !self.peers().recovers() && !word.is_beside() {
+                return Err(DropReason::MetadataStale);
+            }
+            word.path.tally.count(Count::ReceivedEnable);
+        } else if event != Event::Left {
+            self.state
+                .table
+                .amend(slot, |it| it.far = word.far(it.end).or(it.far));
+        }
+        let Some(say) = self.converse(slot, event) else {
+            return Ok(());
+        };
+        let answer = match word.header.numbers.filter(|_| say == Say::Context) {
+            Some(numbers) => self.path_of(slot).zip(self.within(slot, numbers.back())),
+            None => Some(word.path).zip(Channel::back(packet.ingress, &packet.ip)),
+        };
+        if let Some((path, by)) = answer {
+            self.say((slot, path), say, &by);
+        }
+        Ok(())
+    }
+
+    /// Tells a peer that the session of its packet is not known here.
+    fn ask_for_metadata(&mut self, packet: &Packet<'_>, key: &FlowKey, path: &KnownPath) {
+        let (now, svr) = (self.env.now, &mut self.state.svr);
+        let by = Channel::back(packet.ingress, &packet.ip);
+        let Some(by) = by.filter(|_| svr.may_ask(&path.plan.peer, key, now)) else {
+            return;
+        };
+        let header = Header {
+            control: Some(Control::EnableMetadata),
+            wayport: Lane::of_arriving(key).map(Lane::wayport),
+            ..Header::default()
+        };
+        svr.payload.clear();
+        let sealed = svr.seal((self.env, path), (header, &Attributes::default()), &[]);
+        if sealed.is_ok() && self.send_signed(&by) {
+            path.tally.count(Count::SentEnable);
+        }
+    }
+}
+
+/// What is left to do when metadata has been read.
+enum Heard {
+    /// This part of the payload goes on in its session, as if it had come with this TTL.
+    Data(Hit, u8, core::ops::Range<usize>),
+    Nothing(Outcome),
+}

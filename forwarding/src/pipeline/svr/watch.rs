@@ -1,0 +1,62 @@
+//! What is found out about a session without a packet of it: that it is silent, that its peer has begun anew, that an answer is
+//! overdue.
+
+use session::table::Slot;
+use svr::dialogue::Event;
+use wire::svr::Capabilities;
+
+use crate::outbox::Outbox;
+use crate::peers::KnownPath;
+use crate::pipeline::Pipeline;
+
+impl<O: Outbox> Pipeline<'_, O> {
+    /// Looks at the session at `place`, if there is one that has a peer; whether that was told something.
+    pub(crate) fn watch(&mut self, place: u32) -> bool {
+        let peers = self.peers();
+        let slot = self.state.table.at(place);
+        let slot = slot.filter(|_| peers.recovers() && peers.spoken_since.is_some());
+        let Some((slot, path)) = slot.and_then(|slot| Some((slot, self.path_of(slot)?))) else {
+            return false;
+        };
+        if self.is_silent(slot, path) {
+            self.converse(slot, Event::Silence);
+        }
+        let lost = path.state.lost_at.map(Event::PeerLost);
+        let say = lost.and_then(|lost| self.converse(slot, lost));
+        let say = say.or_else(|| self.converse(slot, Event::Tick));
+        say.is_some_and(|say| {
+            self.beside(path)
+                .is_some_and(|by| self.say((slot, path), say, &by))
+        })
+    }
+
+    /// The fast path is asked only about a session that looks silent from here: once in a timeout, however busy that is.
+    fn is_silent(&mut self, slot: Slot, path: &KnownPath) -> bool {
+        let (peers, now) = (self.peers(), self.env.now);
+        let understands = path.state.capabilities.has(Capabilities::HEALTH_CHECK);
+        let timeout = peers.plan.recovery.timeout().filter(|_| understands);
+        let Some((timeout, session)) = timeout.zip(self.state.table.get(slot)) else {
+            return false;
+        };
+        let Some(peered) = session.peered().filter(|it| it.dialogue.is_quiet()) else {
+            return false;
+        };
+        let heard_at = peered
+            .dialogue
+            .heard_at()
+            .max(peers.spoken_since.unwrap_or(now));
+        if now < heard_at + timeout {
+            return false;
+        }
+        let way = peered.peering.end.from_peer();
+        let repeated = session.is_repeated(way).then(|| {
+            self.out
+                .repeated(session.arrives_at(way), &session.key(way))
+        });
+        let heard_at = repeated.and_then(|it| it.last).unwrap_or(heard_at);
+        if let Some(dialogue) = self.state.table.dialogue(slot) {
+            dialogue.heard(heard_at);
+        }
+        heard_at + timeout <= now
+    }
+}

@@ -1,0 +1,367 @@
+//! What two routers tell each other about one session: the handshake of svr.md §4.1 and the recovery of §5.3, at either end.
+//!
+//! ```text
+//!  Opening ── context, acknowledgement ─────────────┐
+//!  Answering ── a packet without metadata ──────────┤
+//!     ┌──────────────────◄──── anything of the session, or "it exists" ──┐
+//!     ▼                                             │                    │
+//!  Active ◄─────────────────────────────────────────┘ ── silence ─► Suspect ─► Probing
+//!     │  ▲ context, acknowledgement: recovered                           │
+//!     ▼  │                                                               │
+//!   Resync ◄───────── "enable metadata", or the peer has begun anew ─────┘
+//! ```
+//! Who asks for metadata has proven that it lives, and nothing more: only a signed word about the session ends a resync.
+
+use core::time::Duration;
+
+use types::{End, Instant};
+use wire::svr::HealthCheck;
+
+/// Between two health checks of a session.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Before the context is sent again by itself; twice that the next time.
+const FIRST_RETRY: Duration = Duration::from_millis(200);
+/// After so many questions without an answer a session is called lost. It is kept, and its packets go on asking.
+const TRIES: u8 = 3;
+/// A context is acknowledged by itself when so many have come, or when they have come for so long: no packet goes the other way.
+const ONE_WAY: (u8, Duration) = (8, Duration::from_millis(500));
+/// Between two packets that a router makes for one session: those that are on their way need no answer each.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// Where a session stands.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum State {
+    /// The initiator's packets carry the context: the session is new, or on new waypoints.
+    Opening,
+    /// The responder's do.
+    Answering,
+    /// None does.
+    Active,
+    /// Nothing has come from the peer for long.
+    Suspect,
+    /// It has been asked whether it knows the session.
+    Probing(Tries),
+    /// It does not, and is told.
+    Resync(Tries),
+    /// The responder's path is down, and only the initiator can choose another.
+    Stranded,
+    /// The initiator has chosen another, and needs the numbers of a segment to go there.
+    Left,
+}
+
+/// Questions without an answer.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct Tries {
+    since: Instant,
+    next: Instant,
+    count: u8,
+}
+
+/// What can happen to a session.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Event {
+    /// One of its packets is about to go to the peer.
+    Sending,
+    /// One has come from there without metadata.
+    Plain,
+    /// The peer has said the context.
+    Context,
+    /// The same, and it waits for an acknowledgement.
+    Insisted,
+    /// It has acknowledged ours.
+    Acknowledged,
+    /// It asks for the context.
+    Enable,
+    /// It asks whether we know the session.
+    Check,
+    /// It has answered that it does.
+    Exists,
+    /// It has begun anew at this time.
+    PeerLost(Instant),
+    /// The initiator has given the session other waypoints.
+    Moved,
+    /// It says that it has.
+    Left,
+    /// The responder's path is down.
+    PathDown,
+    /// It is not.
+    PathUp,
+    /// Nothing has come from the peer for the inactivity timeout.
+    Silence,
+    /// Time has passed.
+    Tick,
+}
+
+/// What the peer is to be told; with the packet at hand if there is one that goes there.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Say {
+    /// Which session it is.
+    Context,
+    /// That we know.
+    Acknowledgement,
+    /// The question whether it does.
+    Check(HealthCheck),
+    /// The answer to that.
+    Exists,
+    /// Beside the session: that its waypoints are of no use any more.
+    Enable,
+}
+
+/// What operators want counted.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Note {
+    /// See [`State::Suspect`].
+    Suspect,
+    /// See [`State::Probing`].
+    Probing,
+    /// The peer knows it again, so long after we learnt that it did not.
+    Recovered(Duration),
+    /// The peer does not answer.
+    Lost,
+}
+
+/// What follows from an event.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct Step {
+    /// For the peer.
+    pub say: Option<Say>,
+    /// For people.
+    pub note: Option<Note>,
+}
+
+/// One session's.
+#[derive(Clone, Copy, Debug)]
+pub struct Dialogue {
+    end: End,
+    state: State,
+    heard_at: Instant,
+    /// When the peer last proved that it knows the session, or was last taken to have lost it.
+    settled_at: Instant,
+    /// The time in the peer's last word.
+    last_word_us: u64,
+    /// Contexts in a row, and when the first of them came.
+    contexts: Option<(u8, Instant)>,
+    /// Until then no packet is made.
+    quiet_until: Instant,
+}
+
+impl Dialogue {
+    /// Of a session that the peer knows, or not yet.
+    pub const fn new(end: End, is_known: bool, now: Instant) -> Self {
+        Self {
+            end,
+            state: if is_known {
+                State::Active
+            } else {
+                State::Opening
+            },
+            heard_at: now,
+            settled_at: now,
+            last_word_us: 0,
+            contexts: None,
+            quiet_until: now,
+        }
+    }
+
+    /// Where it stands.
+    pub const fn state(&self) -> State {
+        self.state
+    }
+
+    /// Whether its packets need nobody to look at them.
+    pub const fn is_quiet(&self) -> bool {
+        matches!(self.state, State::Active)
+    }
+
+    /// When something of it last came from the peer, as far as it has been told.
+    pub const fn heard_at(&self) -> Instant {
+        self.heard_at
+    }
+
+    /// The fast path has seen a packet from the peer.
+    pub fn heard(&mut self, at: Instant) {
+        self.heard_at = self.heard_at.max(at);
+    }
+
+    /// Whether a signed word with this time is newer than all before it.
+    pub const fn would_be_news(&self, sent_us: u64) -> bool {
+        sent_us > self.last_word_us
+    }
+
+    /// The same, and it is not from now on.
+    pub const fn is_news(&mut self, sent_us: u64) -> bool {
+        let is_news = self.would_be_news(sent_us);
+        if is_news {
+            self.last_word_us = sent_us;
+        }
+        is_news
+    }
+
+    /// One step.
+    pub fn handle(&mut self, event: Event, now: Instant) -> Step {
+        match event {
+            Event::Sending => self.sending(now),
+            Event::Plain | Event::Exists => self.alive(now, None),
+            Event::Check => self.alive(now, Some(Say::Exists)),
+            Event::Acknowledged => self.confirmed(State::Active, now),
+            Event::Context => self.context(now),
+            Event::Insisted => Step {
+                say: self.make(Say::Acknowledgement, now),
+                ..self.confirmed(State::Active, now)
+            },
+            Event::Enable => self.resync(now),
+            Event::PeerLost(at) if at > self.settled_at && self.state != State::Opening => {
+                self.settled_at = now;
+                self.state = State::Active;
+                self.resync(now)
+            }
+            Event::Moved => self.enter(State::Opening, None),
+            Event::Left => self.enter(State::Left, None),
+            Event::PathDown if self.state != State::Left => self.enter(State::Stranded, None),
+            Event::PathUp if self.state == State::Stranded => self.enter(State::Active, None),
+            Event::Silence if self.is_quiet() => self.enter(State::Suspect, Some(Note::Suspect)),
+            Event::Tick => self.tick(now),
+            Event::PeerLost(_) | Event::PathDown | Event::PathUp | Event::Silence => {
+                Step::default()
+            }
+        }
+    }
+
+    fn sending(&mut self, now: Instant) -> Step {
+        let (say, note) = match &mut self.state {
+            State::Opening | State::Answering | State::Resync(_) => (Some(Say::Context), None),
+            State::Stranded | State::Left => (self.make(Say::Enable, now), None),
+            State::Suspect => {
+                self.state = State::Probing(Tries::first(now, CHECK_INTERVAL));
+                (Some(Say::Check(HealthCheck::Request)), Some(Note::Probing))
+            }
+            State::Probing(tries) if tries.next <= now => (
+                Some(Say::Check(HealthCheck::Retry)),
+                tries.again(now + CHECK_INTERVAL),
+            ),
+            State::Active | State::Probing(_) => (None, None),
+        };
+        Step { say, note }
+    }
+
+    /// The peer has the session, unless this has been on its way since before it lost it.
+    fn alive(&mut self, now: Instant, say: Option<Say>) -> Step {
+        self.heard_at = now;
+        self.contexts = None;
+        self.state = match self.state {
+            State::Answering | State::Active | State::Suspect | State::Probing(_) => State::Active,
+            State::Opening | State::Resync(_) | State::Stranded | State::Left => self.state,
+        };
+        Step { say, note: None }
+    }
+
+    fn context(&mut self, now: Instant) -> Step {
+        let (count, since) = self.contexts.unwrap_or((0, now));
+        let (many, long) = ONE_WAY;
+        let is_one_way = count + 1 >= many || now.saturating_since(since) >= long;
+        self.contexts = (!is_one_way).then_some((count + 1, since));
+        let next = match self.end {
+            End::Responder if !is_one_way => State::Answering,
+            End::Responder | End::Initiator => State::Active,
+        };
+        let say = is_one_way.then(|| self.make(Say::Acknowledgement, now));
+        Step {
+            say: say.flatten(),
+            ..self.confirmed(next, now)
+        }
+    }
+
+    fn confirmed(&mut self, next: State, now: Instant) -> Step {
+        (self.heard_at, self.settled_at) = (now, now);
+        let note = match self.state {
+            State::Resync(tries) => Some(Note::Recovered(now.saturating_since(tries.since))),
+            State::Opening
+            | State::Answering
+            | State::Active
+            | State::Suspect
+            | State::Probing(_)
+            | State::Stranded
+            | State::Left => None,
+        };
+        self.enter(next, note)
+    }
+
+    fn resync(&mut self, now: Instant) -> Step {
+        self.state = match self.state {
+            State::Opening | State::Resync(_) => self.state,
+            State::Answering
+            | State::Active
+            | State::Suspect
+            | State::Probing(_)
+            | State::Stranded
+            | State::Left => State::Resync(Tries::first(now, FIRST_RETRY)),
+        };
+        Step {
+            say: Some(Say::Context),
+            note: None,
+        }
+    }
+
+    fn tick(&mut self, now: Instant) -> Step {
+        let State::Resync(tries) = &mut self.state else {
+            return Step::default();
+        };
+        if tries.next > now || tries.are_over() {
+            return Step::default();
+        }
+        let note = tries.again(now + FIRST_RETRY * (1 << tries.count));
+        Step {
+            say: Some(Say::Context),
+            note,
+        }
+    }
+
+    fn make(&mut self, say: Say, now: Instant) -> Option<Say> {
+        let may = self.quiet_until <= now;
+        if may {
+            self.quiet_until = now + PAUSE;
+        }
+        may.then_some(say)
+    }
+
+    const fn enter(&mut self, state: State, note: Option<Note>) -> Step {
+        self.state = state;
+        Step { say: None, note }
+    }
+}
+
+impl State {
+    /// The name operators read.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Opening => "opening",
+            Self::Answering => "answering",
+            Self::Active => "active",
+            Self::Suspect => "suspect",
+            Self::Probing(tries) | Self::Resync(tries) if tries.are_over() => "lost",
+            Self::Probing(_) => "probing",
+            Self::Resync(_) => "resync",
+            Self::Stranded | Self::Left => "stranded",
+        }
+    }
+}
+
+impl Tries {
+    fn first(now: Instant, wait: Duration) -> Self {
+        Self {
+            since: now,
+            next: now + wait,
+            count: 1,
+        }
+    }
+
+    fn again(&mut self, next: Instant) -> Option<Note> {
+        self.next = next;
+        self.count = self.count.saturating_add(1);
+        (self.count == TRIES + 1).then_some(Note::Lost)
+    }
+
+    const fn are_over(self) -> bool {
+        self.count > TRIES
+    }
+}

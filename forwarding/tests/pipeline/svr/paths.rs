@@ -1,0 +1,165 @@
+//! Paths fail, get worse and come back.
+
+use std::time::Duration;
+
+use forwarding::Count;
+use svr::{Recovery, Resiliency, Sla, Status};
+use types::DropReason;
+
+use super::sites::Sites;
+use super::world::{
+    ACK, SYN, World, client, counted, data, download, key, only, server, statuses, upload,
+};
+use crate::support::CLIENT;
+
+fn with(resiliency: Resiliency) -> World {
+    World::new(Sites {
+        resiliency,
+        ..Sites::default()
+    })
+}
+
+fn is_on_the_spare(world: &mut World, port: u16) -> bool {
+    only(world.ask(upload(port, ACK, b"where?")));
+    world.crossed.last().unwrap().is_spare
+}
+
+#[test]
+fn sessions_leave_a_dead_path_whichever_side_speaks_and_stay_where_they_have_gone() {
+    let mut world = with(Resiliency::Failover);
+    let seen = [world.connect(40_000), world.connect(40_001)];
+    only(world.ask(client().udp(5_000, 554, b"play")));
+    only(world.answer(server(CLIENT).udp(554, 5_000, b"video")));
+    world.loses = Box::new(|it| !it.is_spare);
+    world.run(400);
+    assert_eq!(
+        statuses(&world.branch),
+        [Status::Down, Status::Down, Status::Up]
+    );
+    assert_eq!(counted(&world.branch, Count::Moved), 3);
+
+    only(world.answer(server(CLIENT).udp(554, 5_000, b"video")));
+    assert!(is_on_the_spare(&mut world, 40_000));
+    // The server's segment is lost, and brings the session over for the next one.
+    assert!(world.answer(download(seen[1], ACK, b"lost")).is_empty());
+    assert!(world.works(40_001, seen[1]) && world.works(40_000, seen[0]));
+    assert_eq!(
+        (counted(&world.hub, Count::Moved), world.hub.sessions()),
+        (3, 3)
+    );
+
+    world.loses = Box::new(|_| false);
+    world.run(5_000);
+    assert!(is_on_the_spare(&mut world, 40_000));
+    world.connect(40_002);
+    assert!(!is_on_the_spare(&mut world, 40_002));
+}
+
+#[test]
+fn they_go_back_after_the_hold_down_if_that_is_wanted() {
+    let mut world = with(Resiliency::RevertibleFailover);
+    let seen = world.connect(40_000);
+    world.loses = Box::new(|it| !it.is_spare);
+    world.run(400);
+    world.loses = Box::new(|_| false);
+    world.run(1_500);
+    assert_eq!(statuses(&world.branch)[0], Status::Held);
+    assert!(is_on_the_spare(&mut world, 40_000));
+    world.run(2_000);
+    assert!(!is_on_the_spare(&mut world, 40_000) && world.works(40_000, seen));
+}
+
+#[test]
+fn a_download_follows_a_move_away_from_a_path_that_works() {
+    // The hub is told; and if that gets lost, recovery finds it out.
+    for (recovery, is_told) in [(Recovery::Disabled, true), (Recovery::PacketBased, false)] {
+        let resiliency = Resiliency::RevertibleFailover;
+        let mut world = World::new(Sites {
+            recovery,
+            resiliency,
+            ..Sites::default()
+        });
+        let seen = world.connect(40_000);
+        world.loses = Box::new(|it| !it.is_spare);
+        world.run(400);
+        assert!(is_on_the_spare(&mut world, 40_000));
+        world.loses = Box::new(move |it| !is_told && data(&it.frame).len() > 150);
+        world.run(4_000);
+        world.loses = Box::new(|_| false);
+        world.answer(download(seen, ACK, b"on the former waypoints"));
+        only(world.answer(download(seen, ACK, b"on the new ones")));
+        assert!(!world.crossed.last().unwrap().is_spare);
+    }
+}
+
+#[test]
+fn without_resiliency_they_wait_for_their_path() {
+    let mut world = with(Resiliency::None);
+    let seen = world.connect(40_000);
+    world.loses = Box::new(|it| !it.is_spare);
+    world.run(400);
+    assert!(!world.works(40_000, seen));
+    world.loses = Box::new(|_| true);
+    world.run(400);
+    world.ask(upload(40_001, SYN, b""));
+    assert_eq!(world.branch.drops(DropReason::PeerDown), 1);
+    world.loses = Box::new(|_| false);
+    world.run(1_500);
+    assert!(world.works(40_000, seen) && !is_on_the_spare(&mut world, 40_000));
+}
+
+#[test]
+fn a_path_that_loses_too_much_is_left() {
+    let sla = Some(Sla {
+        max_latency: Duration::from_millis(250),
+        max_jitter: Duration::from_millis(100),
+        max_loss: 500,
+        is_best_effort: true,
+    });
+    let mut world = World::new(Sites {
+        sla,
+        ..Sites::default()
+    });
+    world.connect(40_000);
+    let mut count = 0;
+    world.loses = Box::new(move |it| {
+        let is_probe = key(&it.frame).src.ip.is_ipv4()
+            && key(&it.frame).dst.port == 1_280
+            && data(&it.frame)[0] == 0x4c;
+        count += u32::from(is_probe && it.to_hub && !it.is_spare);
+        is_probe && it.to_hub && !it.is_spare && count % 3 == 0
+    });
+    assert!(!is_on_the_spare(&mut world, 40_000));
+    world.run(6_000);
+    let state = world.branch.shared.peers.load().paths[0].state;
+    assert!(
+        state.status == Status::Up && state.quality.unwrap().loss > 500,
+        "{state:?}"
+    );
+    assert!(is_on_the_spare(&mut world, 40_000));
+}
+
+#[test]
+fn a_key_is_changed_without_a_gap() {
+    let mut world = with(Resiliency::Failover);
+    let mut port = 40_000;
+    for keys in [vec![1, 2], vec![2, 1], vec![2]] {
+        world.sites.keys = keys;
+        for is_hub in [true, false] {
+            if is_hub {
+                world.hub.reconfigure(world.sites.hub());
+            } else {
+                world.branch.reconfigure(world.sites.branch(1));
+            }
+            world.run(500);
+            assert_eq!(statuses(&world.branch), [Status::Up; 3]);
+            port += 1;
+            world.connect(port);
+        }
+    }
+    assert_eq!((world.branch.sessions(), world.hub.sessions()), (6, 6));
+    assert_eq!(
+        [&world.branch, &world.hub].map(|it| counted(it, Count::Forged)),
+        [0; 2]
+    );
+}

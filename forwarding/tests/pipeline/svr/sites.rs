@@ -1,0 +1,198 @@
+//! What the two routers are told.
+//!
+//! ```text
+//!  client ── LAN [branch] WAN 203.0.113.1 ── (NAT .7) ── 203.0.113.2 WAN [hub] DMZ ── server
+//!                         DMZ 198.19.0.1 ─────────────── 198.19.0.2  LAN
+//! ```
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fib::{Fib, Origin, Path, Target};
+use forwarding::Plan;
+use session::policy::{AccessRule, PolicyInput, Route, Scope, ServiceInput, TransportEnforcement};
+use svr::{PathPlan, Preference, Recovery, Resiliency, Security, Sla, Timers};
+use types::{Giid, InterfaceAddress, Name, NodeId};
+use wire::svr::Key;
+
+use crate::support;
+
+pub(super) const BRANCH: &str = "203.0.113.1";
+pub(super) const HUB: &str = "203.0.113.2";
+pub(super) const NAT: &str = "203.0.113.7";
+pub(super) const BRANCH_V6: &str = "2001:db8:2::1";
+pub(super) const HUB_V6: &str = "2001:db8:2::2";
+pub(super) const BRANCH_SPARE: &str = "198.19.0.1";
+pub(super) const HUB_SPARE: &str = "198.19.0.2";
+
+/// What differs from test to test.
+#[derive(Clone, Debug)]
+pub(super) struct Sites {
+    pub workers: usize,
+    pub recovery: Recovery,
+    pub resiliency: Resiliency,
+    pub sla: Option<Sla>,
+    /// The first path's IPv4 is translated.
+    pub has_nat: bool,
+    /// The hub hides clients from the server.
+    pub hides: bool,
+    /// Whom the hub admits; the client is of `staff`.
+    pub admitted: &'static str,
+    /// The branch's own name.
+    pub router: &'static str,
+    /// The first one signs.
+    pub keys: Vec<u32>,
+}
+
+impl Default for Sites {
+    fn default() -> Self {
+        Self {
+            workers: 3,
+            recovery: Recovery::PacketBased,
+            resiliency: Resiliency::Failover,
+            sla: None,
+            has_nat: true,
+            hides: false,
+            admitted: "staff",
+            router: "branch",
+            keys: vec![1],
+        }
+    }
+}
+
+impl Sites {
+    pub(super) fn branch(&self, node: u8) -> Plan {
+        let preference = Preference {
+            peers: vec!["hub".into()],
+            vectors: vec![("v2".into(), Some(1))],
+            sla: self.sla,
+            resiliency: self.resiliency,
+        };
+        let addresses = [
+            &["192.0.2.1", "2001:db8:1::1"][..],
+            &[BRANCH, BRANCH_V6],
+            &[BRANCH_SPARE],
+        ];
+        let mut plan = plan(
+            node,
+            self.workers,
+            addresses,
+            &Route::Peers(preference),
+            "staff",
+        );
+        plan.interfaces[0].tenant = Some("staff".into());
+        let paths = [
+            (2, BRANCH, HUB),
+            (2, BRANCH_V6, HUB_V6),
+            (3, BRANCH_SPARE, HUB_SPARE),
+        ];
+        plan.peers = self.peers(["branch", self.router, "hub"], paths);
+        plan
+    }
+
+    pub(super) fn hub(&self) -> Plan {
+        let addresses = [
+            &[HUB_SPARE][..],
+            &[HUB, HUB_V6],
+            &["198.51.100.1", "2001:db8:3::1"],
+        ];
+        let mut plan = plan(1, self.workers, addresses, &Route::Learned, self.admitted);
+        plan.seed = 8;
+        plan.interfaces[2].source_nat = self.hides;
+        let branch = if self.has_nat { NAT } else { BRANCH };
+        let paths = [
+            (2, HUB, branch),
+            (2, HUB_V6, BRANCH_V6),
+            (1, HUB_SPARE, BRANCH_SPARE),
+        ];
+        plan.peers = self.peers(["hub", "hub", "branch"], paths);
+        plan
+    }
+
+    fn peers(
+        &self,
+        [name, router, peer]: [&str; 3],
+        paths: [(u16, &str, &str); 3],
+    ) -> Arc<svr::Plan> {
+        let keys = self.keys.iter();
+        let security = Arc::new(Security {
+            name: "lab".into(),
+            keys: keys
+                .map(|id| (*id, Key::derive(&format!("secret {id}"))))
+                .collect(),
+            is_time_based: true,
+            encrypts: true,
+        });
+        let path = |(giid, local, remote): (u16, &str, &str)| PathPlan {
+            peer: peer.into(),
+            interface: Giid(giid),
+            interface_name: "wan".into(),
+            local: local.parse().unwrap(),
+            remote: remote.parse().unwrap(),
+            gateway: None,
+            vector: Some(format!("v{giid}").into()),
+            cost: 0,
+            timers: Timers {
+                desired_min_tx: Duration::from_millis(100),
+                required_min_rx: Duration::from_millis(100),
+                detect_mult: 3,
+                hold_down: Duration::from_secs(2),
+                test_interval: Duration::from_secs(1),
+                test_length: 4,
+            },
+            security: Arc::clone(&security),
+        };
+        Arc::new(svr::Plan {
+            name: name.into(),
+            router: router.into(),
+            recovery: self.recovery,
+            paths: paths.map(path).map(Arc::new).into(),
+        })
+    }
+}
+
+fn plan(node: u8, workers: usize, addresses: [&[&str]; 3], route: &Route, admitted: &str) -> Plan {
+    let mut plan = support::plan(NodeId(node), workers);
+    let mut fib = Fib::default();
+    for (interface, addresses) in plan.interfaces.iter_mut().zip(addresses) {
+        let address = |ip: &&str| InterfaceAddress {
+            ip: ip.parse().unwrap(),
+            prefix_len: if ip.contains(':') { 64 } else { 24 },
+            utility: None,
+        };
+        interface.addresses = addresses.iter().map(address).collect();
+        interface.mtu = 1_500;
+        for address in &interface.addresses {
+            let path = Path::new(Origin::Connected, 0, Target::hop(interface.giid, None));
+            fib.offer(address.subnet().unwrap(), path);
+        }
+    }
+    let service = |name: &str, prefix: &str, route: &Route| ServiceInput {
+        name: name.into(),
+        scope: Scope::Private,
+        prefixes: vec![prefix.parse().unwrap()],
+        transports: Vec::new(),
+        access: vec![AccessRule {
+            tenant: Some(Name::from(admitted)),
+            prefix: None,
+            allow: true,
+        }],
+        source_nat: !prefix.contains(':'),
+        route: route.clone(),
+        enforcement: TransportEnforcement::Reset,
+    };
+    let services = vec![
+        service("files", "198.51.100.0/24", route),
+        service("files6", "2001:db8:3::/64", route),
+        service("outside", "203.0.113.0/24", &Route::Learned),
+    ];
+    Plan {
+        policy: Arc::new(session::Policy::new(PolicyInput {
+            services,
+            ..PolicyInput::default()
+        })),
+        fib: Arc::new(fib),
+        max_sessions: 20_000,
+        ..plan
+    }
+}

@@ -1,0 +1,247 @@
+//! The pair as a branch, and behind the host on its WAN a hub that is its peer, by two paths.
+//!
+//! ```text
+//! client ── [ a, b ] ── wan0 [ provider ] net0 ═══ 198.51.100.2 [ hub ] lan0 ═══ 198.19.0.10 server
+//!        203.0.113.1      .10             net1 ═══ 198.19.1.2
+//! ```
+//! The provider has no route to either site: what gets through has gone between waypoints.
+
+use std::fmt::Write as _;
+use std::net::{Ipv4Addr, Ipv6Addr};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::Result;
+
+use super::pair_witness::{SERVER, SERVER_V6, WAN_ADDRESS, WAN_ADDRESS_V6, everywhere, net};
+use super::{PairWitness, Side};
+use crate::host::{Change, Host};
+use crate::link::Wire;
+use crate::observe::Observer;
+use crate::process::Process;
+
+/// The server behind the hub.
+pub const FILES: Ipv4Addr = Ipv4Addr::new(198, 19, 0, 10);
+/// The server behind the hub.
+pub const FILES_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 4, 0, 0, 0, 0, 0x10);
+/// The provider's address on the first path.
+pub const PROVIDER: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
+/// What makes the provider hide the branch on that path, for `nft -f`.
+pub const NAT_RULES: &str = "table ip provider {\n chain out {\n  type nat hook postrouting priority 100\n  \
+    oifname net0 masquerade fully-random\n }\n chain through {\n  type filter hook forward priority 0\n  ct state invalid drop\n }\n}\n";
+
+/// What may differ from lab to lab.
+#[derive(Clone, Copy, Debug)]
+pub struct PeerOptions {
+    /// `session-recovery-detection mode`; the timeout is a second.
+    pub recovery: &'static str,
+    /// Where the hub expects the branch on the first path.
+    pub branch: Ipv4Addr,
+    /// Between two packets of BFD.
+    pub bfd_ms: u32,
+}
+
+impl Default for PeerOptions {
+    fn default() -> Self {
+        Self {
+            recovery: "packet-based",
+            branch: WAN_ADDRESS,
+            bfd_ms: 1_000,
+        }
+    }
+}
+
+/// The hub, its server, and its process while that runs.
+#[derive(Debug)]
+pub struct Hub {
+    process: Option<Process>,
+    /// With `net0`, `net1` and `lan0`, all without addresses.
+    pub router: Host,
+    /// With `lan0`, [`FILES`] and [`FILES_V6`].
+    pub server: Host,
+    /// The first path's link to the provider.
+    pub first: Wire,
+    program: PathBuf,
+    home: PathBuf,
+}
+
+impl Hub {
+    /// Builds it behind the server of `network`, which is the provider from now on; starts nothing.
+    pub fn build(
+        network: &PairWitness,
+        program: &Path,
+        home: &Path,
+        options: PeerOptions,
+    ) -> Result<Self> {
+        let (provider, router, server) = (&network.server, Host::new("hub")?, Host::new("files")?);
+        router.set("ipv6.conf.default.disable_ipv6", "1")?;
+        let first = Wire::between(provider, &router, "net0")?;
+        Wire::between(provider, &router, "net1")?;
+        Wire::between(&router, &server, "lan0")?;
+        provider.apply(&[
+            Change::Address("net0", net(PROVIDER, 24)),
+            Change::Address("net0", net([0x2001, 0xdb8, 3, 0, 0, 0, 0, 1], 64)),
+            Change::Address("net1", net([198, 19, 1, 1], 24)),
+        ])?;
+        provider.forward()?;
+        server.apply(&[
+            Change::Address("lan0", net(FILES, 24)),
+            Change::Address("lan0", net(FILES_V6, 64)),
+            Change::Route {
+                to: everywhere(),
+                via: [198, 19, 0, 1].into(),
+            },
+            Change::Route {
+                to: net(Ipv6Addr::UNSPECIFIED, 0),
+                via: [0x2001, 0xdb8, 4, 0, 0, 0, 0, 1].into(),
+            },
+        ])?;
+        std::fs::create_dir_all(home)?;
+        let bootstrap = super::dual_router::alone("hub", "hub", home);
+        std::fs::write(home.join(bootstrap.name), bootstrap.text)?;
+        std::fs::write(home.join("site.conf"), hub(options))?;
+        Ok(Self {
+            process: None,
+            router,
+            server,
+            first,
+            program: program.to_owned(),
+            home: home.to_owned(),
+        })
+    }
+
+    /// Starts its process.
+    pub fn start(&mut self) -> Result<()> {
+        let mut command = Command::new(&self.program);
+        command
+            .args(["node", "--config"])
+            .arg(self.home.join("node.toml"));
+        self.process = Some(Process::start(
+            &self.router,
+            "hub",
+            command,
+            &self.home.join("log"),
+        )?);
+        Ok(())
+    }
+
+    /// Kills its process, and takes away all that it has stored.
+    pub fn wipe(&mut self) -> Result<()> {
+        if let Some(mut process) = self.process.take() {
+            process.kill()?;
+        }
+        Ok(std::fs::remove_dir_all(self.home.join("data"))?)
+    }
+
+    /// Who asks it.
+    pub fn observer(&self) -> Observer {
+        Observer::new(&self.program, &self.home.join("tandem.sock"))
+    }
+}
+
+/// What the configuration of a `router` with the nodes on these `sides` has more as a branch.
+pub fn branch(router: &str, sides: &[Side], options: PeerOptions) -> String {
+    let mut text = authority(options);
+    let router = format!("config authority router {router}");
+    let _infallible = writeln!(
+        text,
+        "{router} peering-name branch\n\
+         {router} service-route files service-name files\n\
+         {router} service-route files peer hub peer hub"
+    );
+    for side in sides {
+        let wan = format!(
+            "{router} node {} device-interface wan network-interface wan",
+            side.name()
+        );
+        let _infallible = writeln!(
+            text,
+            "{wan} inter-router-security lab\n\
+             {wan} address {WAN_ADDRESS} gateway {SERVER}\n\
+             {wan} address {WAN_ADDRESS_V6} gateway {SERVER_V6}"
+        );
+        for (hub, vector) in [
+            ("198.51.100.2", "first"),
+            ("2001:db8:3::2", "first"),
+            ("198.19.1.2", "second"),
+        ] {
+            text += &adjacency(&format!("{wan} adjacency {hub} hub"), vector, options);
+        }
+    }
+    text
+}
+
+fn hub(options: PeerOptions) -> String {
+    let mut text = authority(options);
+    let router = "config authority router hub";
+    // What the server sends has a service of its own, under which a connection without a session would be reset.
+    let _infallible = writeln!(
+        text,
+        "config authority name lab\n\
+         config authority tenant lan name lan\n\
+         config authority service internet address 0.0.0.0/0\n\
+         config authority service internet scope public\n\
+         {router} service-route internet service-name internet\n\
+         {router} service-route internet next-hop hub net0 node-name hub\n\
+         {router} service-route files service-name files\n\
+         {router} service-route files use-learned-routes true"
+    );
+    let of =
+        |device| format!("{router} node hub device-interface {device} network-interface {device}");
+    for (device, id) in [("lan0", 1), ("net0", 2), ("net1", 3)] {
+        let _infallible = writeln!(
+            text,
+            "{router} node hub device-interface {device} interface-name {device}\n{} global-id {id}",
+            of(device)
+        );
+    }
+    let _infallible = writeln!(
+        text,
+        "{0} address 198.19.0.1 prefix-length 24\n{0} address 2001:db8:4::1 prefix-length 64",
+        of("lan0")
+    );
+    for (device, (network, length), branch) in [
+        ("net0", ("198.51.100.", 24), options.branch.to_string()),
+        ("net0", ("2001:db8:3::", 64), WAN_ADDRESS_V6.to_string()),
+        ("net1", ("198.19.1.", 24), WAN_ADDRESS.to_string()),
+    ] {
+        let interface = of(device);
+        let _infallible = writeln!(
+            text,
+            "{interface} inter-router-security lab\n\
+             {interface} address {network}2 prefix-length {length}\n\
+             {interface} address {network}2 gateway {network}1"
+        );
+        text += &adjacency(
+            &format!("{interface} adjacency {branch} branch"),
+            device,
+            options,
+        );
+    }
+    text
+}
+
+fn adjacency(path: &str, vector: &str, PeerOptions { bfd_ms, .. }: PeerOptions) -> String {
+    format!(
+        "{path} vector {vector}\n{path} bfd desired-tx-interval {bfd_ms}\n{path} bfd required-min-rx-interval {bfd_ms}\n\
+         {path} bfd hold-down-time 1\n"
+    )
+}
+
+/// What both routers have.
+fn authority(options: PeerOptions) -> String {
+    let lines = [
+        "security lab key 1 secret only-for-the-laboratory-0123456789",
+        &format!("session-recovery-detection mode {}", options.recovery),
+        "session-recovery-detection inactivity-timeout 1",
+        "service-policy resilient session-resiliency failover",
+        "service-policy resilient vector first priority 1",
+        "service files address 198.19.0.0/24",
+        "service files address 2001:db8:4::/64",
+        "service files access-policy lan permission allow",
+        "service files service-policy resilient",
+    ];
+    lines
+        .map(|line| format!("config authority {line}\n"))
+        .concat()
+}

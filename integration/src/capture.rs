@@ -1,0 +1,73 @@
+//! What was on a wire, as somebody else reads it.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::{Result, ensure};
+use lab::host::Host;
+use lab::process::Process;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use crate::packages::program;
+use crate::wait;
+
+/// tshark, writing what a host hears into a file.
+#[derive(Debug)]
+pub struct Capture {
+    process: Process,
+    file: PathBuf,
+}
+
+impl Capture {
+    /// Starts it with a capture `filter` and waits until it listens.
+    pub fn start(host: &Host, device: &str, filter: &str, directory: &Path) -> Result<Self> {
+        let file = directory.join(format!("{device}.pcapng"));
+        let mut command = Command::new(program("tshark")?);
+        command
+            .args(["-i", device, "-n", "-q", "-f", filter, "-w"])
+            .arg(&file);
+        let process = Process::start(host, "tshark", command, &directory.join("tshark.log"))?;
+        let capture = Self { process, file };
+        wait::until_true("tshark to listen", || {
+            Ok(capture.process.last_words(3).contains("Capturing on") && capture.file.exists())
+        })?;
+        Ok(capture)
+    }
+
+    /// Waits until each filter finds a frame.
+    pub fn wait_for(&self, filters: &[(&str, &str)]) -> Result<()> {
+        for (what, filter) in filters {
+            wait::until_true(&format!("{what} in the capture"), || {
+                Ok(!self.read(filter)?.is_empty())
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Ends the capture; the file stays.
+    pub fn stop(mut self) -> Result<Self> {
+        kill(
+            Pid::from_raw(i32::try_from(self.process.id())?),
+            Signal::SIGINT,
+        )?;
+        wait::until("tshark's end", || Ok(self.process.ended()?))?;
+        Ok(self)
+    }
+
+    /// The frames that a display filter finds, in tshark's words, one a line.
+    pub fn read(&self, filter: &str) -> Result<String> {
+        let output = Command::new(program("tshark")?)
+            .args(["-n", "-o", "ip.check_checksum:TRUE", "-Y", filter, "-r"])
+            .arg(&self.file)
+            .stdin(Stdio::null())
+            .output()?;
+        // A file that is still being written ends in the middle of a frame, which is no failure.
+        let errors = String::from_utf8_lossy(&output.stderr);
+        ensure!(
+            output.status.success() || errors.contains("cut short"),
+            "tshark failed: {errors}"
+        );
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+}

@@ -1,0 +1,143 @@
+//! Sessions between a branch and its hub, with real kernels at both ends: what arrives, and what outlives which failure.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use integration::svr::Peers;
+use integration::{sockets, wait};
+use lab::harness::{self, Case};
+use lab::sandbox::Sandbox;
+use lab::topology::pair_witness::{CLIENT, CLIENT_V6};
+use lab::topology::svr_peers::{FILES, FILES_V6, PeerOptions};
+
+const TANDEM: &str = env!("CARGO_BIN_EXE_tandem");
+const DOWNLOADS: u8 = 100;
+const RECOVERY: &str = "session-recovery";
+
+const CASES: &[(&str, Case)] = &[
+    (
+        "everything_arrives_and_a_takeover_needs_no_recovery",
+        everything_arrives_and_a_takeover_needs_no_recovery,
+    ),
+    (
+        "downloads_outlive_the_hubs_state",
+        downloads_outlive_the_hubs_state,
+    ),
+    ("without_recovery_they_do_not", without_recovery_they_do_not),
+    (
+        "the_second_of_two_routers_gets_them_from_the_hub",
+        the_second_of_two_routers_gets_them_from_the_hub,
+    ),
+    (
+        "downloads_leave_a_path_that_fails",
+        downloads_leave_a_path_that_fails,
+    ),
+];
+
+fn main() -> ExitCode {
+    harness::main(CASES)
+}
+
+fn start(sandbox: &Sandbox, recovery: &'static str) -> Result<Peers> {
+    let options = PeerOptions {
+        recovery,
+        ..PeerOptions::default()
+    };
+    Peers::start(sandbox, TANDEM, options, |_| Ok(()))
+}
+
+fn everything_arrives_and_a_takeover_needs_no_recovery(sandbox: &Sandbox) -> Result<()> {
+    let mut peers = start(sandbox, "packet-based")?;
+    let mut connections = Vec::new();
+    for (client, server) in [
+        (CLIENT.into(), FILES.into()),
+        (CLIENT_V6.into(), FILES_V6.into()),
+    ] {
+        let (mut near, mut far) = peers.connect(server)?;
+        sockets::bulk(&mut near, &mut far)?;
+        connections.push((near, far));
+        for length in [0, 1_000, 1_452, 5_000] {
+            let near = sockets::udp(&peers.branch.network.client, client)?;
+            let far = sockets::udp(&peers.hub.server, server)?;
+            sockets::there_and_back(&near, &far, length, client)?;
+        }
+    }
+    let told = |words: &[&str]| peers.branch.tell(peers.active, words);
+    told(&["show", "peers"])?.is(0, &["hub", "198.51.100.2:1280", "up", "first"])?;
+    told(&["show", "sessions", "recovery"])?.is(0, &["initiator", "active", "198.19.0.10"])?;
+    peers.branch.copied(10)?;
+    let before = peers.at_hub("metadata", "removed")?;
+
+    peers.fail_over()?;
+    for (near, far) in &mut connections {
+        sockets::bulk(near, far)?;
+    }
+    peers.paths_are(["up"; 3])?;
+    let since =
+        peers.at_hub("metadata", "removed")? - before + peers.at_hub(RECOVERY, "peer-restarts")?;
+    ensure!(
+        since < 1.0,
+        "the hub has heard {since} words about sessions"
+    );
+    peers.connect(FILES.into()).map(drop)
+}
+
+fn downloads_outlive_the_hubs_state(sandbox: &Sandbox) -> Result<()> {
+    for mode in ["packet-based", "inactivity-based"] {
+        let mut peers = start(sandbox, mode)?;
+        let mut downloads = peers.downloads(DOWNLOADS.into())?;
+        peers.hub.wipe()?;
+        downloads.send()?;
+        peers.hub.start()?;
+        downloads.arrive()?;
+        let rebuilt = peers.at_hub(RECOVERY, "rebuilt")?;
+        ensure!(rebuilt >= f64::from(DOWNLOADS), "{mode}: {rebuilt}");
+    }
+    Ok(())
+}
+
+fn without_recovery_they_do_not(sandbox: &Sandbox) -> Result<()> {
+    let mut peers = start(sandbox, "disabled")?;
+    let mut downloads = peers.downloads(DOWNLOADS.into())?;
+    peers.hub.wipe()?;
+    peers.hub.start()?;
+    wait::until("a new connection", || {
+        Ok(Some(peers.connect(FILES.into())?))
+    })?;
+    // Some may have been reset already.
+    let _reset = downloads.send();
+    wait::throughout(Duration::from_secs(2), || {
+        ensure!(!downloads.has_any_arrived()?, "a download goes on");
+        Ok(())
+    })
+}
+
+fn the_second_of_two_routers_gets_them_from_the_hub(sandbox: &Sandbox) -> Result<()> {
+    let mut peers = Peers::of_two_routers(sandbox, TANDEM, PeerOptions::default())?;
+    let mut downloads = peers.downloads(DOWNLOADS.into())?;
+    let (mut near, mut far) = peers.connect(FILES_V6.into())?;
+    peers.fail_over()?;
+    downloads.send()?;
+    sockets::bulk(&mut near, &mut far)?;
+    downloads.arrive()?;
+    let rebuilt = peers.at_branch(RECOVERY, "rebuilt")?;
+    ensure!(rebuilt >= f64::from(DOWNLOADS), "{rebuilt}");
+    Ok(())
+}
+
+fn downloads_leave_a_path_that_fails(sandbox: &Sandbox) -> Result<()> {
+    let options = PeerOptions {
+        bfd_ms: 400,
+        ..PeerOptions::default()
+    };
+    let peers = Peers::start(sandbox, TANDEM, options, |_| Ok(()))?;
+    let mut downloads = peers.downloads(DOWNLOADS.into())?;
+    peers.hub.first.cut(&peers.branch.network.server)?;
+    downloads.send()?;
+    downloads.arrive()?;
+    peers.paths_are(["down", "down", "up"])?;
+    let moved = peers.at_hub("metadata", "moved")?;
+    ensure!(moved >= f64::from(DOWNLOADS), "{moved}");
+    Ok(())
+}

@@ -1,0 +1,122 @@
+//! A branch behind the kernel's NAT and a strict firewall, its hub beyond, and tshark on the wire between them.
+//!
+//! Needs packages, therefore the feature `peers`: `cargo test -p node --features peers --test svr_peers`.
+
+use std::process::{Command, ExitCode};
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use integration::capture::Capture;
+use integration::packages::{installed, program};
+use integration::svr::Peers;
+use integration::{sockets, wait};
+use lab::harness::{self, Case};
+use lab::sandbox::Sandbox;
+use lab::topology::pair_witness::CLIENT;
+use lab::topology::svr_peers::{FILES, NAT_RULES, PROVIDER, PeerOptions};
+use lab::traffic::Ping;
+use runtime::Clock;
+
+const TANDEM: &str = env!("CARGO_BIN_EXE_tandem");
+const SIGNED: &str = "frame contains 4c:48:db:c6:dd:f6:67:0c";
+
+const CASES: &[(&str, Case)] = &[
+    (
+        "only_first_packets_have_metadata",
+        only_first_packets_have_metadata,
+    ),
+    (
+        "downloads_outlive_a_takeover_and_the_hubs_state",
+        downloads_outlive_a_takeover_and_the_hubs_state,
+    ),
+];
+
+fn main() -> ExitCode {
+    if let Err(missing) = installed(&[("nft", "nftables"), ("tshark", "tshark")]) {
+        eprintln!("error: {missing:#}");
+        return ExitCode::FAILURE;
+    }
+    harness::main(CASES)
+}
+
+fn start(sandbox: &Sandbox) -> Result<Peers> {
+    let options = PeerOptions {
+        branch: PROVIDER,
+        ..PeerOptions::default()
+    };
+    Peers::start(sandbox, TANDEM, options, |provider| {
+        let mut nft = Command::new(program("nft")?);
+        nft.arg(NAT_RULES);
+        ensure!(
+            provider.spawn(nft)?.wait()?.success(),
+            "nft refuses the rules"
+        );
+        Ok(())
+    })
+}
+
+fn only_first_packets_have_metadata(sandbox: &Sandbox) -> Result<()> {
+    let peers = start(sandbox)?;
+    let network = &peers.branch.network;
+    let filter = "ip and not udp port 1280";
+    let capture = Capture::start(&network.server, "net0", filter, peers.branch.directory())?;
+
+    let (mut near, mut far) = peers.connect(FILES.into())?;
+    sockets::bulk(&mut near, &mut far)?;
+    let near = sockets::udp(&network.client, CLIENT.into())?;
+    let far = sockets::udp(&peers.hub.server, FILES.into())?;
+    for length in [100, 100, 1_472] {
+        sockets::there_and_back(&near, &far, length, CLIENT.into())?;
+    }
+    let ping = Ping::start(
+        &network.client,
+        FILES.into(),
+        Duration::from_millis(300),
+        Clock::start(),
+    )?;
+    wait::until_true("echoes", || {
+        let all = ping.timeline().whole();
+        Ok(all.sent >= all.lost + 3)
+    })?;
+    capture.wait_for(&[
+        ("an echo in UDP", "udp.length == 24"),
+        ("a whole datagram", "udp.length == 1480"),
+    ])?;
+    let capture = capture.stop()?;
+
+    let count = |filter: &str| capture.read(filter).map(|lines| lines.lines().count());
+    let signed = capture.read(SIGNED)?;
+    // One there and one back for each of three sessions; on a slow machine a second echo leaves before the first is back.
+    ensure!((6..=8).contains(&signed.lines().count()), "{signed}");
+    ensure!(
+        count(&format!("{SIGNED} && tcp && tcp.flags.syn == 0"))? == 0,
+        "{signed}"
+    );
+    ensure!(count("tcp")? > 20, "the connection has taken another way");
+    let inside = capture.read(&format!(
+        "icmp || !(ip.addr == {PROVIDER} && ip.addr == 198.51.100.2) || frame contains \"files\""
+    ))?;
+    ensure!(
+        inside.is_empty(),
+        "something of the sites is on the wire:\n{inside}"
+    );
+    let shown = peers.branch.tell(peers.active, &["show", "peers"])?;
+    shown.is(0, &[&format!("{PROVIDER}:")])
+}
+
+fn downloads_outlive_a_takeover_and_the_hubs_state(sandbox: &Sandbox) -> Result<()> {
+    let mut peers = start(sandbox)?;
+    let mut downloads = peers.downloads(100)?;
+    peers.branch.copied(100)?;
+    peers.fail_over()?;
+    downloads.send()?;
+    downloads.arrive()?;
+    peers.paths_are(["up"; 3])?;
+
+    peers.hub.wipe()?;
+    downloads.send()?;
+    peers.hub.start()?;
+    downloads.arrive()?;
+    let (mut near, mut far) = peers.connect(FILES.into())?;
+    sockets::bulk(&mut near, &mut far)
+}

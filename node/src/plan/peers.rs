@@ -1,0 +1,92 @@
+//! Adjacencies, securities and service-policies, compiled for one node.
+
+use std::sync::Arc;
+
+use config::valid::{
+    Adjacency, Authority, Node, Resiliency, Router, Security, Service, SessionRecovery,
+};
+use types::Name;
+use wire::svr::Key;
+
+/// The paths of `node`.
+pub(super) fn compile(authority: &Authority, router: &Router, node: &Node) -> svr::Plan {
+    let securities: Vec<_> = authority.securities.iter().map(security).collect();
+    let adjacencies = router
+        .adjacencies
+        .iter()
+        .filter(|it| it.via.node == node.name);
+    let path = |from: &Adjacency| {
+        let security = securities.iter().find(|it| it.name == from.security)?;
+        Some(Arc::new(path(from, Arc::clone(security))))
+    };
+    svr::Plan {
+        name: router.peering_name.clone(),
+        router: router.name.clone(),
+        recovery: match authority.session_recovery {
+            SessionRecovery::Disabled => svr::Recovery::Disabled,
+            SessionRecovery::PacketBased => svr::Recovery::PacketBased,
+            SessionRecovery::InactivityBased(timeout) => svr::Recovery::InactivityBased(timeout),
+        },
+        paths: adjacencies.filter_map(path).collect(),
+    }
+}
+
+/// How `service` chooses among the paths to `peers`.
+pub(super) fn preference(
+    authority: &Authority,
+    service: &Service,
+    peers: &[Name],
+) -> svr::Preference {
+    let mut policies = authority.service_policies.iter();
+    let policy = policies.find(|it| Some(&it.name) == service.policy.as_ref());
+    let policy = policy.map(|it| &it.paths);
+    svr::Preference {
+        peers: peers.to_vec(),
+        vectors: policy.map(|it| it.vectors.clone()).unwrap_or_default(),
+        sla: policy.and_then(|it| it.limits).map(|limits| svr::Sla {
+            max_latency: limits.latency,
+            max_jitter: limits.jitter,
+            max_loss: limits.loss,
+            is_best_effort: limits.best_effort,
+        }),
+        resiliency: match policy.map(|it| it.resiliency) {
+            None | Some(Resiliency::None) => svr::Resiliency::None,
+            Some(Resiliency::Failover) => svr::Resiliency::Failover,
+            Some(Resiliency::RevertibleFailover) => svr::Resiliency::RevertibleFailover,
+        },
+    }
+}
+
+fn security(from: &Security) -> Arc<svr::Security> {
+    let keys = from.keys.iter();
+    Arc::new(svr::Security {
+        name: from.name.clone(),
+        keys: keys
+            .map(|(id, secret)| (*id, Key::derive(&secret.0)))
+            .collect(),
+        is_time_based: from.is_time_based,
+        encrypts: from.encrypt,
+    })
+}
+
+fn path(from: &Adjacency, security: Arc<svr::Security>) -> svr::PathPlan {
+    svr::PathPlan {
+        peer: from.peer.clone(),
+        interface: from.via.giid,
+        interface_name: from.via.interface.clone(),
+        local: from.local,
+        remote: from.remote,
+        gateway: from.gateway,
+        vector: from.vector.clone(),
+        cost: from.cost,
+        timers: svr::Timers {
+            desired_min_tx: from.bfd.desired_tx_interval,
+            required_min_rx: from.bfd.required_min_rx_interval,
+            detect_mult: from.bfd.multiplier,
+            hold_down: from.hold_down,
+            test_interval: from.link_test_interval,
+            test_length: from.link_test_length,
+        },
+        security,
+    }
+}

@@ -1,0 +1,344 @@
+//! Secure vector routing: who the peers are, what they have in common, and which path a session takes.
+
+use super::authority::NAME;
+use super::{Branch, Disturbs, Item, Kind, Leaf};
+use crate::keyword::{HmacMode, RecoveryMode, Topology, words};
+use crate::valid::Resiliency;
+
+/// Whether attributes are encrypted.
+pub static ENCRYPT: Leaf = Leaf::new(
+    "encrypt",
+    Kind::Flag,
+    "Whether metadata is encrypted (AES-256-CBC); same at both ends. Payload never is.",
+)
+.default("true")
+.disturbs(Disturbs::Flow);
+
+/// How long a signature is good.
+pub static HMAC_MODE: Leaf = Leaf::new(
+    "hmac-mode",
+    Kind::Choice(words::<HmacMode>),
+    "Whether a signature is good for seconds (time-based: clocks must agree within two) or for ever (regular); same at both ends.",
+)
+.default("time-based")
+.disturbs(Disturbs::Flow);
+
+/// The key that signs.
+pub static SEND_KEY: Leaf = Leaf::new(
+    "send-key",
+    Kind::number(1, 4_294_967_295),
+    "The id of the key with which this router signs; left out, the lowest. It accepts all of them.",
+);
+
+/// Key of a key.
+pub static KEY_ID: Leaf = Leaf::new(
+    "id",
+    Kind::number(1, 4_294_967_295),
+    "Its number, the same at both ends.",
+);
+
+/// The key itself.
+pub static SECRET: Leaf = Leaf::new(
+    "secret",
+    Kind::Password,
+    "At least 24 characters that nobody can guess, such as those of: openssl rand -hex 32.",
+)
+.required();
+
+/// One version of the secret.
+pub static KEY: Branch = Branch {
+    name: "key",
+    keys: &[&KEY_ID],
+    items: &[Item::Leaf(&SECRET)],
+    since: "0.1",
+    help: "What both peers know. To change it without a gap: add the new one everywhere, make it the send-key everywhere, take the old one away.",
+};
+
+/// What peers have in common.
+pub static SECURITY: Branch = Branch {
+    name: "security",
+    keys: &[&NAME],
+    items: &[
+        Item::Leaf(&ENCRYPT),
+        Item::Leaf(&HMAC_MODE),
+        Item::Leaf(&SEND_KEY),
+        Item::Branch(&KEY),
+    ],
+    since: "0.1",
+    help: "How metadata between peers is signed (HMAC-SHA-256-128) and encrypted.",
+};
+
+/// How loss is found out.
+pub static RECOVERY_MODE: Leaf = Leaf::new(
+    "mode",
+    Kind::Choice(words::<RecoveryMode>),
+    "Who gets a packet of an unknown session asks for metadata (packet-based), or only when the sender has asked after a silence \
+     (inactivity-based), or nothing is recovered (disabled).",
+)
+.default("packet-based");
+
+/// The silence.
+pub static INACTIVITY_TIMEOUT: Leaf = Leaf::new(
+    "inactivity-timeout",
+    Kind::number(1, 30),
+    "For inactivity-based: after so long without a packet of a session from the peer, the next one to it carries a health check.",
+)
+.default("5")
+.unit("s");
+
+/// Session recovery.
+pub static SESSION_RECOVERY: Branch = Branch {
+    name: "session-recovery-detection",
+    keys: &[],
+    items: &[Item::Leaf(&RECOVERY_MODE), Item::Leaf(&INACTIVITY_TIMEOUT)],
+    since: "0.1",
+    help: "How a router that has lost sessions gets them back from its peers; same on all of them.",
+};
+
+/// When sessions move.
+pub static SESSION_RESILIENCY: Leaf = Leaf::new(
+    "session-resiliency",
+    Kind::Choice(words::<Resiliency>),
+    "Whether a session stays on its peer path (none), leaves one that fails (failover), or also goes back to a better one.",
+)
+.default("none")
+.disturbs(Disturbs::Flow);
+
+/// Whether quality counts.
+pub static PATH_QUALITY_FILTER: Leaf = Leaf::new(
+    "path-quality-filter",
+    Kind::Flag,
+    "Whether a peer path beyond max-latency, max-jitter or max-loss is avoided.",
+)
+.default("false")
+.disturbs(Disturbs::Flow);
+
+/// Limit of latency.
+pub static MAX_LATENCY: Leaf = Leaf::new(
+    "max-latency",
+    Kind::number(0, 60_000),
+    "Half the round trip that a peer path may have.",
+)
+.default("250")
+.unit("ms")
+.disturbs(Disturbs::Flow);
+
+/// Limit of jitter.
+pub static MAX_JITTER: Leaf = Leaf::new(
+    "max-jitter",
+    Kind::number(0, 60_000),
+    "By how much two round trips of a peer path may differ.",
+)
+.default("100")
+.unit("ms")
+.disturbs(Disturbs::Flow);
+
+/// Limit of loss.
+pub static MAX_LOSS: Leaf = Leaf::new(
+    "max-loss",
+    Kind::Percentage,
+    "The share of its last ten link tests that a peer path may lose.",
+)
+.default("0.5")
+.unit("%")
+.disturbs(Disturbs::Flow);
+
+/// Whether a poor path is better than none.
+pub static BEST_EFFORT: Leaf = Leaf::new(
+    "best-effort",
+    Kind::Flag,
+    "Whether a peer path beyond the limits is used while there is no other.",
+)
+.default("true")
+.disturbs(Disturbs::Flow);
+
+/// Key of a vector.
+pub static VECTOR_NAME: Leaf = Leaf::new(
+    "name",
+    Kind::DottedName,
+    "The vector, as adjacencies and neighborhoods name it.",
+)
+.disturbs(Disturbs::Flow);
+
+/// What a vector costs.
+pub static VECTOR_PRIORITY: Leaf = Leaf::new(
+    "priority",
+    Kind::number(1, 999_999),
+    "Its cost; the lowest wins, and paths of equal cost share the sessions.",
+)
+.default("100")
+.disturbs(Disturbs::Flow);
+
+/// A vector that is not for this service.
+pub static VECTOR_NEVER: Leaf = Leaf::new(
+    "never",
+    Kind::Flag,
+    "Its paths are not used, even if there is no other.",
+)
+.default("false")
+.disturbs(Disturbs::Flow);
+
+/// A cost of a service-policy.
+pub static VECTOR_COST: Branch = Branch {
+    name: "vector",
+    keys: &[&VECTOR_NAME],
+    items: &[Item::Leaf(&VECTOR_PRIORITY), Item::Leaf(&VECTOR_NEVER)],
+    since: "0.1",
+    help: "What peer paths with this vector cost; all others cost more.",
+};
+
+/// The name for peers.
+pub static PEERING_NAME: Leaf = Leaf::new(
+    "peering-name",
+    Kind::Name,
+    "The name by which peers know this router; left out, its own. Two routers with the same virtual addresses have the same.",
+)
+.disturbs(Disturbs::Flow);
+
+/// Key of what names a peer.
+pub static PEER_NAME: Leaf = Leaf::new(
+    "peer",
+    Kind::Reference("router"),
+    "The other router, by its peering-name; it need not be in this configuration.",
+)
+.disturbs(Disturbs::Flow);
+
+/// Delivery by a peer.
+pub static ROUTE_PEER: Branch = Branch {
+    name: "peer",
+    keys: &[&PEER_NAME],
+    items: &[],
+    since: "0.1",
+    help: "Deliver by this peer, between waypoints; where vectors cost the same, the one that is typed first is preferred.",
+};
+
+/// The policy of an interface.
+pub static INTER_ROUTER_SECURITY: Leaf = Leaf::new(
+    "inter-router-security",
+    Kind::Reference("security"),
+    "The security of its peer paths; without one it has none.",
+)
+.disturbs(Disturbs::Flow);
+
+/// How often we send.
+pub static PATH_TX_INTERVAL: Leaf = Leaf::new(
+    "desired-tx-interval",
+    Kind::number(50, 600_000),
+    "Time between two packets to the peer, if it can take them so often.",
+)
+.default("1000")
+.unit("ms");
+
+/// How often we hear.
+pub static PATH_RX_INTERVAL: Leaf = Leaf::new(
+    "required-min-rx-interval",
+    Kind::number(50, 600_000),
+    "Time between two packets of the peer, if it is willing to send them so often.",
+)
+.default("1000")
+.unit("ms");
+
+/// How patient the peer is.
+pub static PATH_MULTIPLIER: Leaf = Leaf::new(
+    "multiplier",
+    Kind::number(3, 20),
+    "Packets of ours that the peer may miss in a row. A takeover must not take longer.",
+)
+.default("3");
+
+/// Between two link tests.
+pub static LINK_TEST_INTERVAL: Leaf = Leaf::new(
+    "link-test-interval",
+    Kind::number(1, 86_400),
+    "Time between two measurements of latency, jitter and loss.",
+)
+.default("10")
+.unit("s");
+
+/// Of a link test.
+pub static LINK_TEST_LENGTH: Leaf = Leaf::new(
+    "link-test-length",
+    Kind::number(0, 255),
+    "Probes of one measurement; 0 for none.",
+)
+.default("10");
+
+/// After a failure.
+pub static HOLD_DOWN_TIME: Leaf = Leaf::new(
+    "hold-down-time",
+    Kind::number(1, 300),
+    "For so long a path that has come back is used only if there is no other.",
+)
+.default("5")
+.unit("s");
+
+/// BFD of a path.
+pub static PATH_BFD: Branch = Branch {
+    name: "bfd",
+    keys: &[],
+    items: &[
+        Item::Leaf(&PATH_TX_INTERVAL),
+        Item::Leaf(&PATH_RX_INTERVAL),
+        Item::Leaf(&PATH_MULTIPLIER),
+        Item::Leaf(&LINK_TEST_INTERVAL),
+        Item::Leaf(&LINK_TEST_LENGTH),
+        Item::Leaf(&HOLD_DOWN_TIME),
+    ],
+    since: "0.1",
+    help: "How a peer path is watched, at UDP port 1280. A change lets its BFD begin anew.",
+};
+
+/// The label of a path.
+pub static VECTOR: Leaf = Leaf::new(
+    "vector",
+    Kind::DottedName,
+    "A label of the paths, to which service-policies give a cost.",
+)
+.disturbs(Disturbs::Flow);
+
+/// Among equal vectors.
+pub static COST: Leaf = Leaf::new(
+    "cost",
+    Kind::number(0, 999_999),
+    "Decides between paths to one peer whose vectors cost the same; the lowest wins.",
+)
+.default("0")
+.disturbs(Disturbs::Flow);
+
+/// Key of an adjacency.
+pub static ADJACENCY_ADDRESS: Leaf = Leaf::new(
+    "ip-address",
+    Kind::Address,
+    "The peer's waypoint; of one behind a NAT, the NAT's address.",
+)
+.disturbs(Disturbs::Flow);
+
+/// A path typed by hand.
+pub static ADJACENCY: Branch = Branch {
+    name: "adjacency",
+    keys: &[&ADJACENCY_ADDRESS, &PEER_NAME],
+    items: &[
+        Item::Leaf(&VECTOR),
+        Item::Leaf(&COST),
+        Item::Branch(&PATH_BFD),
+    ],
+    since: "0.1",
+    help: "A peer path from this interface; the peer needs one back. It is reached on link, by the address's gateway, or by the FIB.",
+};
+
+/// Who peers with whom.
+pub static TOPOLOGY: Leaf = Leaf::new(
+    "topology",
+    Kind::Choice(words::<Topology>),
+    "A mesh interface has a path to all others in the neighborhood; a hub has none to hubs, and a spoke none to spokes.",
+)
+.default("mesh")
+.disturbs(Disturbs::Flow);
+
+/// Behind a NAT.
+pub static EXTERNAL_NAT_ADDRESS: Leaf = Leaf::new(
+    "external-nat-address",
+    Kind::Address,
+    "The address at which the others of the neighborhood see this interface.",
+)
+.disturbs(Disturbs::Flow);

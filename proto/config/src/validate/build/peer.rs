@@ -1,0 +1,95 @@
+//! Securities, adjacencies, and what service-policies say of paths.
+
+use core::time::Duration;
+
+use super::authority::each;
+use crate::candidate::Block;
+use crate::keyword::{HmacMode, RecoveryMode};
+use crate::problem::Problem;
+use crate::schema::authority::NAME;
+use crate::schema::interface::{GLOBAL_ID, IP_ADDRESS};
+use crate::schema::peer as schema;
+use crate::valid::{Adjacency, Bfd, PathLimits, PathPolicy, Secret, Security, SessionRecovery};
+use crate::validate::{peer, view};
+use crate::value::Percentage;
+
+pub(super) fn security(block: &Block) -> Result<Security, Problem> {
+    let key = |key: &Block| Ok((key.get(&schema::KEY_ID)?, Secret(key.get(&schema::SECRET)?)));
+    let mut keys: Vec<(u32, _)> = each(block.blocks(&schema::KEY), key)?;
+    let sends = block.find(&schema::SEND_KEY)?;
+    keys.sort_by_key(|(id, _)| (Some(*id) != sends, *id));
+    Ok(Security {
+        name: block.get(&NAME)?,
+        encrypt: block.get(&schema::ENCRYPT)?,
+        is_time_based: block.get::<HmacMode>(&schema::HMAC_MODE)? == HmacMode::TimeBased,
+        keys,
+    })
+}
+
+pub(super) fn recovery(authority: &Block) -> Result<SessionRecovery, Problem> {
+    let block = authority.within(&schema::SESSION_RECOVERY);
+    let timeout = Duration::from_secs(block.get(&schema::INACTIVITY_TIMEOUT)?);
+    Ok(match block.get(&schema::RECOVERY_MODE)? {
+        RecoveryMode::PacketBased => SessionRecovery::PacketBased,
+        RecoveryMode::InactivityBased => SessionRecovery::InactivityBased(timeout),
+        RecoveryMode::Disabled => SessionRecovery::Disabled,
+    })
+}
+
+pub(super) fn path_policy(policy: &Block) -> Result<PathPolicy, Problem> {
+    let limits = PathLimits {
+        latency: Duration::from_millis(policy.get(&schema::MAX_LATENCY)?),
+        jitter: Duration::from_millis(policy.get(&schema::MAX_JITTER)?),
+        loss: policy.get::<Percentage>(&schema::MAX_LOSS)?.0,
+        best_effort: policy.get(&schema::BEST_EFFORT)?,
+    };
+    let vector = |block: &Block| {
+        let is_used = !block.get::<bool>(&schema::VECTOR_NEVER)?;
+        let cost = block.get(&schema::VECTOR_PRIORITY)?;
+        Ok((block.get(&schema::VECTOR_NAME)?, is_used.then_some(cost)))
+    };
+    Ok(PathPolicy {
+        resiliency: policy.get(&schema::SESSION_RESILIENCY)?,
+        limits: policy
+            .get::<bool>(&schema::PATH_QUALITY_FILTER)?
+            .then_some(limits),
+        vectors: each(policy.blocks(&schema::VECTOR_COST), vector)?,
+    })
+}
+
+pub(super) fn adjacencies<'a>(
+    routers: &[view::Router<'a>],
+    router: &view::Router<'a>,
+) -> Result<Vec<Adjacency>, Problem> {
+    let mut all = Vec::new();
+    for interface in router.interfaces() {
+        for path in peer::paths(routers, router, interface) {
+            all.push(adjacency(interface, &path)?);
+        }
+    }
+    Ok(all)
+}
+
+fn adjacency(interface: &view::Interface<'_>, path: &peer::Path<'_>) -> Result<Adjacency, Problem> {
+    let lacks = |leaf| interface.block.missing(leaf);
+    let local = peer::local(interface, path.remote).ok_or_else(|| lacks(&IP_ADDRESS))?;
+    let bfd = path.block.within(&schema::PATH_BFD);
+    Ok(Adjacency {
+        via: interface.reference().ok_or_else(|| lacks(&GLOBAL_ID))?,
+        peer: path.peer.into(),
+        local: local.block.get(&IP_ADDRESS)?,
+        remote: path.remote,
+        gateway: local.gateway,
+        security: interface.block.get(&schema::INTER_ROUTER_SECURITY)?,
+        vector: path.block.find(&schema::VECTOR)?,
+        cost: path.block.get(&schema::COST)?,
+        bfd: Bfd {
+            desired_tx_interval: Duration::from_millis(bfd.get(&schema::PATH_TX_INTERVAL)?),
+            required_min_rx_interval: Duration::from_millis(bfd.get(&schema::PATH_RX_INTERVAL)?),
+            multiplier: bfd.get(&schema::PATH_MULTIPLIER)?,
+        },
+        hold_down: Duration::from_secs(bfd.get(&schema::HOLD_DOWN_TIME)?),
+        link_test_interval: Duration::from_secs(bfd.get(&schema::LINK_TEST_INTERVAL)?),
+        link_test_length: bfd.get(&schema::LINK_TEST_LENGTH)?,
+    })
+}

@@ -1,0 +1,222 @@
+//! Peers: which adjacencies a router has, typed or by its neighborhoods, and that each of them can work.
+
+use std::net::IpAddr;
+
+use super::view::{Address, Interface, Router};
+use crate::candidate::Block;
+use crate::findings::Findings;
+use crate::keyword::Topology;
+use crate::schema::interface::NEIGHBORHOOD;
+use crate::schema::peer::{
+    ADJACENCY, ADJACENCY_ADDRESS, EXTERNAL_NAT_ADDRESS, INTER_ROUTER_SECURITY, KEY, KEY_ID,
+    PEER_NAME, PEERING_NAME, ROUTE_PEER, SECRET, SECURITY, SEND_KEY, TOPOLOGY,
+};
+use crate::schema::router::{REDUNDANCY_GROUP, SERVICE_ROUTE};
+
+/// Characters of a secret: nothing slows down who guesses at it with a captured packet.
+const SHORTEST_SECRET: usize = 24;
+
+/// A path to a peer.
+pub(super) struct Path<'a> {
+    pub(super) peer: &'a str,
+    pub(super) remote: IpAddr,
+    /// The adjacency or the neighborhood.
+    pub(super) block: &'a Block,
+}
+
+/// Those of one interface; what is typed goes before what follows from a neighborhood.
+pub(super) fn paths<'a>(
+    routers: &[Router<'a>],
+    router: &Router<'a>,
+    interface: &Interface<'a>,
+) -> Vec<Path<'a>> {
+    let typed = interface.block.blocks(&ADJACENCY).filter_map(|block| {
+        Some(Path {
+            peer: &block.words(&PEER_NAME).next()?.text,
+            remote: block.peek(&ADJACENCY_ADDRESS)?,
+            block,
+        })
+    });
+    let mut paths: Vec<_> = typed.collect();
+    for block in neighborhoods(interface) {
+        for other in routers.iter().filter(|it| name(it) != name(router)) {
+            let remotes = other.interfaces().flat_map(|it| waypoints(it, block));
+            for remote in remotes.filter(|remote| local(interface, *remote).is_some()) {
+                let peer = name(other);
+                if !paths
+                    .iter()
+                    .any(|it| (it.peer, it.remote) == (peer, remote))
+                {
+                    paths.push(Path {
+                        peer,
+                        remote,
+                        block,
+                    });
+                }
+            }
+        }
+    }
+    paths
+}
+
+/// The name by which peers know a router.
+pub(super) fn name<'a>(router: &Router<'a>) -> &'a str {
+    let typed = router.block.words(&PEERING_NAME).next();
+    typed.map_or(router.block.key(), |word| &word.text)
+}
+
+/// The address of `interface` from which `remote` is spoken to: its first of that family, so that the peer knows it too.
+pub(super) fn local<'i, 'a>(
+    interface: &'i Interface<'a>,
+    remote: IpAddr,
+) -> Option<&'i Address<'a>> {
+    let is_routed = |ip| !matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
+    let suits = |ip: IpAddr| ip.is_ipv4() == remote.is_ipv4() && is_routed(ip);
+    interface
+        .addresses
+        .iter()
+        .find(|it| it.ip.is_some_and(suits))
+}
+
+/// Those in which an interface has peers.
+fn neighborhoods<'a>(interface: &Interface<'a>) -> impl Iterator<Item = &'a Block> {
+    let has_security = interface
+        .block
+        .words(&INTER_ROUTER_SECURITY)
+        .next()
+        .is_some();
+    interface
+        .block
+        .blocks(&NEIGHBORHOOD)
+        .filter(move |_| has_security)
+}
+
+/// Where `interface` is to be found by one that has the neighborhood `ours`.
+fn waypoints(interface: &Interface<'_>, ours: &Block) -> Vec<IpAddr> {
+    let Some(theirs) = neighborhoods(interface).find(|it| it.key() == ours.key()) else {
+        return Vec::new();
+    };
+    let place = theirs.peek::<Topology>(&TOPOLOGY);
+    if place == ours.peek(&TOPOLOGY) && place != Some(Topology::Mesh) {
+        return Vec::new();
+    }
+    let external: Option<IpAddr> = theirs.peek(&EXTERNAL_NAT_ADDRESS);
+    let of_family = |family: IpAddr| {
+        let own = local(interface, family)?.ip;
+        external
+            .filter(|it| it.is_ipv4() == family.is_ipv4())
+            .or(own)
+    };
+    let families = [IpAddr::from([0_u8; 4]), IpAddr::from([0_u8; 16])];
+    families.into_iter().filter_map(of_family).collect()
+}
+
+pub(super) fn check_securities(authority: &Block, findings: &mut Findings) {
+    for security in authority.blocks(&SECURITY) {
+        let ids: Vec<u32> = security
+            .blocks(&KEY)
+            .filter_map(|key| key.peek(&KEY_ID))
+            .collect();
+        if security.block(&KEY).is_none() {
+            findings.error(security.complain("it has no key", "add key 1 with a secret"));
+        } else if security
+            .peek(&SEND_KEY)
+            .is_some_and(|id| !ids.contains(&id))
+        {
+            let next_step = "add the key, or type the id of one that is there";
+            findings.error(security.blame(&SEND_KEY, "there is no key with this id", next_step));
+        }
+        for key in security.blocks(&KEY) {
+            if key
+                .words(&SECRET)
+                .any(|word| word.text.len() < SHORTEST_SECRET)
+            {
+                findings.error(key.complain(
+                    format!("its secret has fewer than {SHORTEST_SECRET} characters"),
+                    "take one from: openssl rand -hex 32",
+                ));
+            }
+        }
+    }
+}
+
+pub(super) fn check(
+    authority: &Block,
+    routers: &[Router<'_>],
+    router: &Router<'_>,
+    findings: &mut Findings,
+) {
+    let mut peers = Vec::new();
+    for interface in router.interfaces() {
+        let paths = paths(routers, router, interface);
+        let securities = || authority.blocks(&SECURITY).map(Block::key);
+        match interface.block.words(&INTER_ROUTER_SECURITY).next() {
+            Some(word) if !securities().any(|name| name == word.text) => {
+                findings.error(interface.block.unknown(
+                    &INTER_ROUTER_SECURITY,
+                    "security",
+                    securities(),
+                ));
+            }
+            None if !paths.is_empty() => findings.error(interface.block.complain(
+                "it has an adjacency and no inter-router-security",
+                "name the security that the peer has too",
+            )),
+            Some(_) | None => {}
+        }
+        for path in &paths {
+            check_path(router, interface, path, findings);
+        }
+        peers.extend(paths.iter().map(|path| path.peer));
+    }
+    peers.sort_unstable();
+    peers.dedup();
+    if !peers.is_empty() && router.block.blocks(&REDUNDANCY_GROUP).count() > 1 {
+        findings.error(router.block.complain(
+            "it has peers and several redundancy-groups, and in this release one node has all peer paths",
+            "put all shared device-interfaces into one redundancy-group",
+        ));
+    }
+    let deliveries = router.block.blocks(&SERVICE_ROUTE);
+    for named in deliveries.flat_map(|route| route.blocks(&ROUTE_PEER)) {
+        if !peers.contains(&named.key()) {
+            findings.error(named.complain(
+                "no network-interface of this router has a path to this peer",
+                "add an adjacency to it, or a neighborhood that both routers are in",
+            ));
+        }
+    }
+}
+
+fn check_path(
+    router: &Router<'_>,
+    interface: &Interface<'_>,
+    path: &Path<'_>,
+    findings: &mut Findings,
+) {
+    let remote = path.remote;
+    let (reason, next_step) = if path.peer == name(router) {
+        (
+            "it names this router itself",
+            "type the other router's name",
+        )
+    } else if router.interfaces().any(|it| it.owns(remote)) {
+        (
+            "the peer's address is one of this router",
+            "type the other router's address",
+        )
+    } else if remote.is_multicast() || remote.is_unspecified() || remote.is_loopback() {
+        (
+            "no router can have this address",
+            "type the other router's address",
+        )
+    } else if local(interface, remote).is_none() {
+        (
+            "the interface has no address of the peer's family",
+            "add one, or take the peer's other address",
+        )
+    } else {
+        return;
+    };
+    findings.error(path.block.complain(reason, next_step));
+}

@@ -1,0 +1,109 @@
+//! What a session has more when it goes between two routers by secure vector routing.
+
+use serde::{Deserialize, Serialize};
+
+use crate::flow_key::{Endpoint, FlowKey, Protocol};
+use crate::id::Name;
+use crate::session::Direction;
+
+/// The part of a session's record that is about its peer.
+///
+/// One of the record's two keys is the waypoints': the reverse one at the initiator, the forward one at the responder.
+#[derive(Clone, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
+pub struct Peering {
+    /// Which of the two routers this is.
+    pub end: End,
+    /// The other one.
+    pub peer: Name,
+    /// The session's name between them.
+    pub uuid: u128,
+    /// The key of the opener's packets as it sends them.
+    pub context: FlowKey,
+    /// How often it has changed its waypoints; of two words about it the one with more is true.
+    pub moves: u32,
+    /// What the peer needs to find the session again, should it lose it; `None` until it has said.
+    pub far: Option<Far>,
+}
+
+/// The two routers of a session.
+#[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
+pub enum End {
+    /// Beside the opener; it chooses path and waypoints.
+    Initiator,
+    /// Beside the service.
+    Responder,
+}
+
+/// A peer's side of a session.
+#[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
+pub struct Far {
+    /// The waypoints as it sees them, behind whatever translates on the way.
+    pub view: View,
+    /// What it has translated the opener's endpoint to.
+    pub translated: Option<Endpoint>,
+}
+
+/// The waypoints of a session as one router sees them.
+#[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
+pub struct View {
+    /// Its own.
+    pub own: Endpoint,
+    /// Its peer's.
+    pub peer: Endpoint,
+}
+
+impl End {
+    /// The direction whose packets go to the peer.
+    pub const fn to_peer(self) -> Direction {
+        match self {
+            Self::Initiator => Direction::Forward,
+            Self::Responder => Direction::Reverse,
+        }
+    }
+
+    /// The direction whose packets come from there.
+    pub const fn from_peer(self) -> Direction {
+        match self {
+            Self::Initiator => Direction::Reverse,
+            Self::Responder => Direction::Forward,
+        }
+    }
+
+    /// The name operators read.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Initiator => "initiator",
+            Self::Responder => "responder",
+        }
+    }
+}
+
+impl View {
+    /// Of the router at which packets arrive with `key`.
+    pub const fn of(key: &FlowKey) -> Self {
+        Self {
+            own: key.dst,
+            peer: key.src,
+        }
+    }
+
+    /// The key with which the packets of a session of `protocol` arrive: what has no ports travels in UDP.
+    pub fn arriving(self, protocol: Protocol) -> FlowKey {
+        FlowKey {
+            src: self.peer,
+            dst: self.own,
+            protocol: match protocol {
+                Protocol::TCP => Protocol::TCP,
+                _ => Protocol::UDP,
+            },
+        }
+    }
+
+    /// The responder's port, which nothing on the way may change.
+    pub const fn wayport(self, end: End) -> u16 {
+        match end {
+            End::Initiator => self.peer.port,
+            End::Responder => self.own.port,
+        }
+    }
+}

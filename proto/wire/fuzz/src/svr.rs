@@ -1,0 +1,36 @@
+//! A peer's metadata: what is read can be written again and says the same, encrypted or not, and no key takes it for signed.
+
+use wire::svr::{Attributes, Block, Key, write};
+
+/// One input.
+pub fn run(data: &[u8]) {
+    let Ok(block) = Block::read(data) else { return };
+    assert!(data.ends_with(block.rest));
+    let key = Key::new(&[0xa5; 32], [0x5a; 32]);
+    assert!(!key.verify(data, None));
+    let mut buffer = Vec::new();
+    let _verdict = key
+        .decrypt(block.attributes, &mut buffer)
+        .map(Attributes::read);
+    let Ok(attributes) = Attributes::read(block.attributes) else {
+        return;
+    };
+    let mut clear = Vec::new();
+    write(&mut clear, &block.header, &attributes, None).unwrap();
+    // Unknown attributes and repeated ones are left out.
+    assert!(clear.len() <= data.len() - block.rest.len());
+    let again = Block::read(&clear).unwrap();
+    assert_eq!((again.header, again.rest), (block.header, &[][..]));
+    assert_eq!(Attributes::read(again.attributes), Ok(attributes));
+
+    let mut sealed = Vec::new();
+    write(
+        &mut sealed,
+        &block.header,
+        &attributes,
+        Some((&key, [7; 16])),
+    )
+    .unwrap();
+    let sealed = Block::read(&sealed).unwrap().attributes;
+    assert_eq!(key.decrypt(sealed, &mut buffer), Ok(again.attributes));
+}

@@ -1,0 +1,175 @@
+//! The attributes that say which session it is, and may be encrypted.
+
+use std::net::IpAddr;
+
+use types::{Endpoint, FlowKey, Protocol};
+
+pub use types::peering::View;
+
+use super::Invalid;
+use super::header::DISABLE_FORWARD;
+use super::tlv::{Value, keep, put, walk};
+use crate::bytes::{be16, byte};
+
+const FORWARD_V4: u16 = 2;
+const FORWARD_V6: u16 = 3;
+const REVERSE_V4: u16 = 4;
+const REVERSE_V6: u16 = 5;
+const UUID: u16 = 6;
+const TENANT: u16 = 7;
+const SERVICE: u16 = 10;
+const SOURCE_ROUTER: u16 = 14;
+const SECURITY_POLICY: u16 = 15;
+const PATHWAY: u16 = 19;
+const REMAINING: u16 = 42;
+// Ours.
+const MOVES: u16 = 0x8003;
+const MY_VIEW: u16 = 0x8007;
+const YOUR_VIEW: u16 = 0x8008;
+const TRANSLATED: u16 = 0x8009;
+
+/// Each field is one attribute; what is `None` is not sent.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct Attributes<'a> {
+    /// The key of the opener's packets, said by the initiator. Of an echo it is the request's.
+    pub forward: Option<FlowKey>,
+    /// The key of the answers, said by the responder.
+    pub reverse: Option<FlowKey>,
+    /// The session's name between the two routers.
+    pub uuid: Option<u128>,
+    /// Who has asked.
+    pub tenant: Option<&'a str>,
+    /// For what.
+    pub service: Option<&'a str>,
+    /// The sender.
+    pub source_router: Option<&'a str>,
+    /// The sender's name of the keys.
+    pub security_policy: Option<&'a str>,
+    /// The sender's name of the path.
+    pub pathway: Option<&'a str>,
+    /// The flag of the header, where some senders have it.
+    pub disable_forward: Option<()>,
+    /// Seconds that the session may be idle. Only in metadata of a session that both routers have known before.
+    pub remaining_s: Option<u32>,
+    /// How often it has changed its waypoints.
+    pub moves: Option<u32>,
+    /// Its waypoints as the sender sees them.
+    pub my_view: Option<View>,
+    /// As the receiver has once said that it sees them.
+    pub your_view: Option<View>,
+    /// What the responder has translated the opener's endpoint to.
+    pub translated: Option<Endpoint>,
+}
+
+impl<'a> Attributes<'a> {
+    /// Reads the section, which is in clear or has been decrypted.
+    pub fn read(section: &'a [u8]) -> Result<Self, Invalid> {
+        let mut it = Self::default();
+        let (mut forward, mut reverse) = (None, None);
+        walk(section, |kind, value| match (kind, value.len()) {
+            (FORWARD_V4, 13) | (FORWARD_V6, 37) => keep(&mut forward, value),
+            (REVERSE_V4, 13) | (REVERSE_V6, 37) => keep(&mut reverse, value),
+            (FORWARD_V4..=REVERSE_V6, _) => None,
+            (UUID, _) => keep(&mut it.uuid, value),
+            (TENANT, _) => keep(&mut it.tenant, value),
+            (SERVICE, _) => keep(&mut it.service, value),
+            (SOURCE_ROUTER, _) => keep(&mut it.source_router, value),
+            (SECURITY_POLICY, _) => keep(&mut it.security_policy, value),
+            (PATHWAY, _) => keep(&mut it.pathway, value),
+            (DISABLE_FORWARD, _) => keep(&mut it.disable_forward, value),
+            (REMAINING, _) => keep(&mut it.remaining_s, value),
+            (MOVES, _) => keep(&mut it.moves, value),
+            (MY_VIEW, _) => keep(&mut it.my_view, value),
+            (YOUR_VIEW, _) => keep(&mut it.your_view, value),
+            (TRANSLATED, _) => keep(&mut it.translated, value),
+            _ => Some(()),
+        })?;
+        it.forward = forward.map(Context::key);
+        it.reverse = reverse.map(|context: Context| Context(context.0.reversed()).key().reversed());
+        Ok(it)
+    }
+
+    pub(super) fn write(&self, out: &mut Vec<u8>) -> Result<(), Invalid> {
+        let is_v6 = |key: Option<FlowKey>| u16::from(key.is_some_and(|key| key.src.ip.is_ipv6()));
+        let reverse = |key: FlowKey| Context(Context::of(key.reversed()).0.reversed());
+        put(
+            out,
+            FORWARD_V4 + is_v6(self.forward),
+            self.forward.map(Context::of),
+        )?;
+        put(
+            out,
+            REVERSE_V4 + is_v6(self.reverse),
+            self.reverse.map(reverse),
+        )?;
+        put(out, UUID, self.uuid)?;
+        put(out, TENANT, self.tenant)?;
+        put(out, SERVICE, self.service)?;
+        put(out, SOURCE_ROUTER, self.source_router)?;
+        put(out, SECURITY_POLICY, self.security_policy)?;
+        put(out, PATHWAY, self.pathway)?;
+        put(out, DISABLE_FORWARD, self.disable_forward)?;
+        put(out, REMAINING, self.remaining_s)?;
+        put(out, MOVES, self.moves)?;
+        put(out, MY_VIEW, self.my_view)?;
+        put(out, YOUR_VIEW, self.your_view)?;
+        put(out, TRANSLATED, self.translated)
+    }
+}
+
+/// A key as the wire has it: with an echo's identifier for both ports.
+struct Context(FlowKey);
+
+impl Context {
+    fn of(mut key: FlowKey) -> Self {
+        if key.protocol.is_icmp() {
+            key.dst.port = key.src.port;
+        }
+        Self(key)
+    }
+
+    fn key(mut self) -> FlowKey {
+        if self.0.protocol.is_icmp() {
+            self.0.dst.port = 0;
+        }
+        self.0
+    }
+}
+
+impl Value<'_> for Context {
+    fn read(bytes: &[u8]) -> Option<Self> {
+        let (addresses, rest) = bytes.split_last_chunk::<5>()?;
+        let (src, dst) = addresses.split_at(addresses.len() / 2);
+        Some(Self(FlowKey {
+            src: Endpoint::new(IpAddr::read(src)?, be16(rest, 0)?),
+            dst: Endpoint::new(IpAddr::read(dst)?, be16(rest, 2)?),
+            protocol: Protocol(byte(rest, 4)?),
+        }))
+    }
+
+    fn write(&self, out: &mut Vec<u8>) -> Option<()> {
+        let FlowKey { src, dst, protocol } = self.0;
+        src.ip.write(out)?;
+        dst.ip.write(out)?;
+        src.port.write(out)?;
+        dst.port.write(out)?;
+        protocol.0.write(out)?;
+        (src.ip.is_ipv4() == dst.ip.is_ipv4()).then_some(())
+    }
+}
+
+impl Value<'_> for View {
+    fn read(bytes: &[u8]) -> Option<Self> {
+        let (own, peer) = bytes.split_at(bytes.len() / 2);
+        Some(Self {
+            own: Endpoint::read(own)?,
+            peer: Endpoint::read(peer)?,
+        })
+    }
+
+    fn write(&self, out: &mut Vec<u8>) -> Option<()> {
+        self.own.write(out)?;
+        self.peer.write(out)?;
+        (self.own.ip.is_ipv4() == self.peer.ip.is_ipv4()).then_some(())
+    }
+}

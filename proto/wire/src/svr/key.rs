@@ -1,0 +1,132 @@
+//! Who has written metadata, and that nobody else reads it: HMAC-SHA-256-128 over the whole payload, AES-256-CBC over
+//! the attributes. The cipher is never used without the signature, and nothing is decrypted before that is verified.
+
+use core::fmt;
+
+use aes::Aes256;
+use aes::cipher::block_padding::Pkcs7;
+use aes::cipher::{BlockModeDecrypt as _, BlockModeEncrypt as _, KeyIvInit as _};
+use ring::hmac;
+
+use super::Invalid;
+use crate::seal::same;
+
+/// How many bytes of the HMAC are sent.
+pub const TAG_LEN: usize = 16;
+/// Of the initialisation vector, and of a block.
+pub const IV_LEN: usize = 16;
+
+/// Two seconds of Unix time. It is signed and not sent, so that a packet is worth nothing a few seconds later.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct Period(u64);
+
+impl Period {
+    /// The one that has this millisecond of Unix time.
+    pub const fn of(unix_ms: u64) -> Self {
+        Self(unix_ms / 2_000)
+    }
+
+    /// Those in which a peer's clock may be, the likeliest first.
+    pub const fn around(self) -> [Self; 3] {
+        [self, Self(self.0.wrapping_sub(1)), Self(self.0 + 1)]
+    }
+}
+
+/// One version of what two peers know.
+#[derive(Clone)]
+pub struct Key {
+    signing: hmac::Key,
+    cipher: [u8; 32],
+}
+
+impl Key {
+    /// Of its two halves.
+    pub fn new(signing: &[u8; 32], cipher: [u8; 32]) -> Self {
+        Self {
+            signing: hmac::Key::new(hmac::HMAC_SHA256, signing),
+            cipher,
+        }
+    }
+
+    /// Of a text that nobody can guess, by HKDF-SHA-256 (RFC 5869).
+    pub fn derive(secret: &str) -> Self {
+        let salt = hmac::Key::new(hmac::HMAC_SHA256, b"tandem svr 1");
+        let extracted = hmac::sign(&salt, secret.as_bytes());
+        let extracted = hmac::Key::new(hmac::HMAC_SHA256, extracted.as_ref());
+        let expand = |info: &[u8]| {
+            let block = hmac::sign(&extracted, &[info, &[1]].concat());
+            crate::bytes::array(block.as_ref(), 0).unwrap_or_default()
+        };
+        Self::new(&expand(b"signing"), expand(b"cipher"))
+    }
+
+    /// Appends the tag of all that is in `payload`.
+    pub fn sign(&self, payload: &mut Vec<u8>, period: Option<Period>) {
+        let tag = tag(self.digest(payload), period);
+        payload.extend(tag);
+    }
+
+    /// Whether `payload` ends in its own tag, of about `period` if there is one.
+    pub fn verify(&self, payload: &[u8], period: Option<Period>) -> bool {
+        let Some((body, sent)) = payload.split_last_chunk::<TAG_LEN>() else {
+            return false;
+        };
+        let digest = self.digest(body);
+        let is_of = |period| same(&tag(digest.clone(), period), sent);
+        match period {
+            Some(period) => period.around().into_iter().map(Some).any(is_of),
+            None => is_of(None),
+        }
+    }
+
+    /// The attributes of verified metadata in clear; `buffer` holds them.
+    pub fn decrypt<'b>(&self, sealed: &[u8], buffer: &'b mut Vec<u8>) -> Result<&'b [u8], Invalid> {
+        buffer.clear();
+        if sealed.is_empty() {
+            return Ok(buffer);
+        }
+        let (iv, text) = sealed
+            .split_first_chunk::<IV_LEN>()
+            .ok_or(Invalid::Cipher)?;
+        buffer.extend(text);
+        cbc::Decryptor::<Aes256>::new(&self.cipher.into(), iv.into())
+            .decrypt_padded::<Pkcs7>(buffer)
+            .map_err(|_| Invalid::Cipher)
+    }
+
+    /// Puts the vector and the cipher text in the place of what `out` has from `begin` on.
+    pub(super) fn encrypt(
+        &self,
+        out: &mut Vec<u8>,
+        begin: usize,
+        iv: [u8; IV_LEN],
+    ) -> Result<(), Invalid> {
+        let length = out.len() - begin;
+        out.splice(begin..begin, iv);
+        out.resize(begin + IV_LEN + (length + 1).next_multiple_of(IV_LEN), 0);
+        let text = out.get_mut(begin + IV_LEN..).ok_or(Invalid::Length)?;
+        cbc::Encryptor::<Aes256>::new(&self.cipher.into(), &iv.into())
+            .encrypt_padded::<Pkcs7>(text, length)
+            .map(drop)
+            .map_err(|_| Invalid::Length)
+    }
+
+    fn digest(&self, body: &[u8]) -> hmac::Context {
+        let mut context = hmac::Context::with_key(&self.signing);
+        context.update(body);
+        context
+    }
+}
+
+impl fmt::Debug for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Key").finish_non_exhaustive()
+    }
+}
+
+fn tag(mut digest: hmac::Context, period: Option<Period>) -> [u8; TAG_LEN] {
+    if let Some(Period(period)) = period {
+        digest.update(&period.to_be_bytes());
+    }
+    crate::bytes::array(digest.sign().as_ref(), 0).unwrap_or_default()
+}

@@ -1,0 +1,132 @@
+//! Type, length, value, without padding; and the values that several attributes have.
+
+use std::net::IpAddr;
+
+use types::Endpoint;
+
+use super::Invalid;
+use crate::bytes::be16;
+
+/// Of the attributes in one section.
+const MOST: usize = 64;
+
+/// What can stand behind a type and a length.
+pub(super) trait Value<'a>: Sized {
+    /// `None` for bytes that no sender writes.
+    fn read(bytes: &'a [u8]) -> Option<Self>;
+    /// `None` for a value that no reader takes.
+    fn write(&self, out: &mut Vec<u8>) -> Option<()>;
+}
+
+/// Gives each attribute of a section to `take`, which says `None` of an impossible value.
+pub(super) fn walk<'a>(
+    mut section: &'a [u8],
+    mut take: impl FnMut(u16, &'a [u8]) -> Option<()>,
+) -> Result<(), Invalid> {
+    for _ in 0..MOST {
+        if section.is_empty() {
+            break;
+        }
+        let split = || {
+            let (kind, length) = (be16(section, 0)?, usize::from(be16(section, 2)?));
+            Some((kind, section.get(4..)?.split_at_checked(length)?))
+        };
+        let (kind, (value, rest)) = split().ok_or(Invalid::Length)?;
+        take(kind, value).ok_or(Invalid::Attribute(kind))?;
+        section = rest;
+    }
+    section.is_empty().then_some(()).ok_or(Invalid::Length)
+}
+
+/// Of two attributes of one type the first counts.
+pub(super) fn keep<'a, V: Value<'a>>(field: &mut Option<V>, bytes: &'a [u8]) -> Option<()> {
+    let value = V::read(bytes)?;
+    field.get_or_insert(value);
+    Some(())
+}
+
+/// Appends an attribute, if there is a value.
+pub(super) fn put<'a, V: Value<'a>>(
+    out: &mut Vec<u8>,
+    kind: u16,
+    value: Option<V>,
+) -> Result<(), Invalid> {
+    let Some(value) = value else { return Ok(()) };
+    out.extend(kind.to_be_bytes());
+    out.extend([0, 0]);
+    let begin = out.len();
+    let written = value.write(out).and_then(|()| {
+        let length = u16::try_from(out.len() - begin).ok()?;
+        crate::bytes::put16(out, begin - 2, length)
+    });
+    written.ok_or(Invalid::Attribute(kind))
+}
+
+macro_rules! numbers {
+    ($($number:ty)*) => {$(
+        impl Value<'_> for $number {
+            fn read(bytes: &[u8]) -> Option<Self> {
+                bytes.try_into().ok().map(Self::from_be_bytes)
+            }
+
+            fn write(&self, out: &mut Vec<u8>) -> Option<()> {
+                out.extend(self.to_be_bytes());
+                Some(())
+            }
+        }
+    )*};
+}
+
+numbers!(u8 u16 u32 u64 u128);
+
+/// A flag.
+impl Value<'_> for () {
+    fn read(bytes: &[u8]) -> Option<Self> {
+        bytes.is_empty().then_some(())
+    }
+
+    fn write(&self, _: &mut Vec<u8>) -> Option<()> {
+        Some(())
+    }
+}
+
+/// A name.
+impl<'a> Value<'a> for &'a str {
+    fn read(bytes: &'a [u8]) -> Option<Self> {
+        let text = core::str::from_utf8(bytes).ok();
+        text.filter(|text| (1..=255).contains(&text.len()))
+    }
+
+    fn write(&self, out: &mut Vec<u8>) -> Option<()> {
+        out.extend(self.as_bytes());
+        (1..=255).contains(&self.len()).then_some(())
+    }
+}
+
+impl Value<'_> for IpAddr {
+    fn read(bytes: &[u8]) -> Option<Self> {
+        let v4 = <[u8; 4]>::try_from(bytes).map(Self::from);
+        v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(Self::from))
+            .ok()
+    }
+
+    fn write(&self, out: &mut Vec<u8>) -> Option<()> {
+        match self {
+            Self::V4(ip) => out.extend(ip.octets()),
+            Self::V6(ip) => out.extend(ip.octets()),
+        }
+        Some(())
+    }
+}
+
+impl Value<'_> for Endpoint {
+    fn read(bytes: &[u8]) -> Option<Self> {
+        let (ip, port) = bytes.split_last_chunk()?;
+        Some(Self::new(IpAddr::read(ip)?, u16::from_be_bytes(*port)))
+    }
+
+    fn write(&self, out: &mut Vec<u8>) -> Option<()> {
+        self.ip.write(out)?;
+        self.port.write(out)
+    }
+}

@@ -1,0 +1,312 @@
+//! Metadata: the worked examples of svr.md §13 byte for byte, the decoder's rules of §2.4, and the encoder against a naive reader.
+
+#![expect(
+    clippy::indexing_slicing,
+    clippy::unwrap_used,
+    reason = "a test may fail where it stands"
+)]
+
+use std::net::IpAddr;
+
+use proptest::option;
+use proptest::prelude::*;
+use types::{Endpoint, FlowKey, Protocol};
+use wire::svr::{
+    Attributes, Block, Control, Header, HealthCheck, Invalid, Key, MARKER, Period, View, write,
+};
+
+const NOW_MS: u64 = 1_760_000_000_000;
+const QUERY: &str = "beef0100000100000000000003777777076578616d706c6503636f6d0000010001";
+const FORWARD: &str = "4c48dbc6ddf6670c 1014 0054 0010 0004 00000001 0002 000d c000020a c6336435 9c40 0035 11
+    0006 0010 6f1c2d3e4a5b4c7d8e9fa0b1c2d3e4f5 0007 0004 626c7565 000a 0003 646e73 000e 0008 6272616e63682d31
+    000f 0008 706565722d736563 0013 0004 77616e30";
+
+#[test]
+fn forward_metadata_in_clear() {
+    let tag = "acade7ed12e659ea4b72fc16a8e8e840";
+    is_example(keyed(), &forward(), None, [FORWARD, QUERY, tag]);
+    let mut without = hex(QUERY);
+    key().sign(&mut without, Some(Period::of(NOW_MS)));
+    assert_eq!(without[33..], hex("2012ecc047ff5060a0e0087fa87e6966"));
+}
+
+#[test]
+fn reverse_metadata() {
+    let attributes = Attributes {
+        reverse: forward().forward.map(|key| key.reversed()),
+        uuid: forward().uuid,
+        source_router: Some("hub-1"),
+        security_policy: Some("peer-sec"),
+        ..Attributes::default()
+    };
+    let metadata =
+        "4c48dbc6ddf6670c 1014 003a 0010 0004 00000001 0004 000d c6336435 c000020a 0035 9c40 11
+        0006 0010 6f1c2d3e4a5b4c7d8e9fa0b1c2d3e4f5 000e 0005 6875622d31 000f 0008 706565722d736563";
+    let answer = "beef8180000100010000000003777777076578616d706c6503636f6d0000010001c00c000100010000003c0004c6336407";
+    is_example(
+        keyed(),
+        &attributes,
+        None,
+        [metadata, answer, "fc7038b8afbcb75140e828608092f6e5"],
+    );
+}
+
+#[test]
+fn control_messages_and_the_health_check() {
+    let base = "4c48dbc6ddf6670c 1019 0000 0010 0004 00000001";
+    for (control, number, tag) in [
+        (
+            Control::EnableMetadata,
+            "02",
+            "251c7626c5a078b50e23592239eff7ad",
+        ),
+        (Control::KeepAlive, "01", "b795ab3580d37fab63984285302cc810"),
+        (
+            Control::SessionExists,
+            "08",
+            "f984ef239d454f2f762447f642c9aa4f",
+        ),
+    ] {
+        let header = Header {
+            control: Some(control),
+            ..keyed()
+        };
+        let metadata = format!("{base} 0018 0001 {number}");
+        is_example(header, &Attributes::default(), None, [&metadata, "", tag]);
+    }
+    let header = Header {
+        health_check: Some(HealthCheck::Request),
+        ..keyed()
+    };
+    let (metadata, tag) = (
+        format!("{base} 002e 0001 01"),
+        "315b916089450b8ab519c66d3ed01033",
+    );
+    is_example(
+        header,
+        &Attributes::default(),
+        None,
+        [&metadata, QUERY, tag],
+    );
+    assert_eq!(hex("4c48dbc6ddf6670c 100c 0000"), MARKER);
+}
+
+#[test]
+fn forward_metadata_encrypted() {
+    let metadata = "4c48dbc6ddf6670c 1014 0070 0010 0004 00000001 a0a1a2a3a4a5a6a7a8a9aaabacadaeaf
+        662e8ed9bb1676b45540a40b25e303ea601bd1df7c22ca9705be1685cef283a095dde481f6924ed25d41c38c32bfad18
+        505e50bbe919ac63f0f80d9ed55c05ec2362cb250de3f2f5acecd4c173f9f6a6eaa61fef3717f48c6d2309339b0d761b";
+    let tag = "e452f0d97c4abea407702f89b0039103";
+    is_example(
+        keyed(),
+        &forward(),
+        Some(counting(0xa0)),
+        [metadata, QUERY, tag],
+    );
+}
+
+#[test]
+fn a_signature_is_good_for_the_period_before_and_after_and_for_no_changed_bit() {
+    let mut payload = hex(FORWARD);
+    key().sign(&mut payload, Some(Period::of(NOW_MS)));
+    let is_good_at = |ms| key().verify(&payload, Some(Period::of(ms)));
+    let times = [
+        NOW_MS - 2_001,
+        NOW_MS - 2_000,
+        NOW_MS + 3_999,
+        NOW_MS + 4_000,
+    ];
+    assert_eq!(times.map(is_good_at), [false, true, true, false]);
+    assert!(!key().verify(&payload, None));
+    for bit in 0..payload.len() * 8 {
+        let mut changed = payload.clone();
+        changed[bit / 8] ^= 1 << (bit % 8);
+        assert!(!key().verify(&changed, Some(Period::of(NOW_MS))), "{bit}");
+    }
+}
+
+#[test]
+fn unknown_attributes_are_skipped_and_wrong_ones_refused() {
+    let header = |rest: &str| {
+        let bytes = hex(&format!("4c48dbc6ddf6670c {rest}"));
+        Block::read(&bytes).map(|block| block.header.security_id)
+    };
+    let twice = "1021 0000 7777 0001 ff 0010 0004 00000005 0010 0004 00000006";
+    assert_eq!(header(twice), Ok(Some(5)));
+    // A tenant is none of the header's.
+    assert_eq!(header("1010 0000 0007 0000"), Ok(None));
+    assert_eq!(header("200c 0000"), Err(Invalid::Version(2)));
+    for cut in [
+        "100b 0000",
+        "100c 0001",
+        "1010 0000 0010 0004",
+        "100e 0000 0010",
+        "10",
+    ] {
+        assert_eq!(header(cut), Err(Invalid::Length), "{cut}");
+    }
+    assert_eq!(
+        header("1013 0000 0010 0003 000001"),
+        Err(Invalid::Attribute(16))
+    );
+    assert_eq!(
+        Attributes::read(&hex("0007 0001 ff")),
+        Err(Invalid::Attribute(7))
+    );
+    assert_eq!(
+        Attributes::read(&hex("0003 000d c000020ac63364359c40003511")),
+        Err(Invalid::Attribute(3))
+    );
+    let unknown = |count| Attributes::read(&hex("7777 0000").repeat(count)).map(drop);
+    assert_eq!([64, 65].map(unknown), [Ok(()), Err(Invalid::Length)]);
+    let long = [hex("4c48dbc6ddf6670c 100c 07f5"), vec![0; 0x7f5]].concat();
+    assert_eq!(Block::read(&long), Err(Invalid::Length));
+}
+
+proptest! {
+    #[test]
+    fn the_decoder_and_a_naive_reader_find_what_the_encoder_was_given(
+        (src, dst) in pair(),
+        protocol in prop::sample::select(vec![1, 6, 17, 58]),
+        is_forward: bool,
+        tenant in option::of("\\PC{1,60}"),
+        (uuid, moves, sent_us) in any::<(Option<u128>, Option<u32>, Option<u64>)>(),
+        view in option::of(pair()),
+        iv: Option<[u8; 16]>,
+        data: Vec<u8>,
+    ) {
+        let protocol = Protocol(protocol);
+        let port = if protocol.is_icmp() { 0 } else { dst.port };
+        let context = FlowKey { src, dst: Endpoint { port, ..dst }, protocol };
+        let attributes = Attributes {
+            forward: is_forward.then_some(context),
+            reverse: (!is_forward).then_some(context.reversed()),
+            tenant: tenant.as_deref(),
+            uuid,
+            moves,
+            my_view: view.map(|(own, peer)| View { own, peer }),
+            ..Attributes::default()
+        };
+        let header = Header { sent_us, ..keyed() };
+        let (key, mut bytes, mut buffer) = (key(), Vec::new(), Vec::new());
+        write(&mut bytes, &header, &attributes, iv.map(|iv| (&key, iv)))?;
+        bytes.extend(&data);
+
+        let block = Block::read(&bytes)?;
+        let clear = if iv.is_some() { key.decrypt(block.attributes, &mut buffer)? } else { block.attributes };
+        prop_assert_eq!((block.header, Attributes::read(clear)?, block.rest), (header, attributes, &data[..]));
+
+        let found = naive(clear);
+        let value = |kind| found.iter().find(|(it, _)| *it == kind).map(|(_, value)| value.to_vec());
+        prop_assert_eq!(value(7), tenant.map(String::into_bytes));
+        prop_assert_eq!(value(6), uuid.map(|it| it.to_be_bytes().to_vec()));
+        let far_port = if protocol.is_icmp() { src.port } else { dst.port };
+        let mut ends = [(src.ip, src.port), (dst.ip, far_port)];
+        ends.rotate_left(usize::from(!is_forward));
+        let mut expected: Vec<_> = ends.iter().flat_map(|(ip, _)| octets(*ip)).collect();
+        expected.extend(ends.iter().flat_map(|(_, port)| port.to_be_bytes()).chain([protocol.0]));
+        let kind = if is_forward { 2 } else { 4 } + u16::from(src.ip.is_ipv6());
+        prop_assert_eq!(value(kind), Some(expected));
+    }
+}
+
+/// Encodes to the bytes of an example, and decodes them to what it was given.
+fn is_example(
+    header: Header<'_>,
+    attributes: &Attributes<'_>,
+    iv: Option<[u8; 16]>,
+    [metadata, data, tag]: [&str; 3],
+) {
+    let (key, period) = (key(), Some(Period::of(NOW_MS)));
+    let example = [hex(metadata), hex(data), hex(tag)].concat();
+    let mut written = Vec::new();
+    write(&mut written, &header, attributes, iv.map(|iv| (&key, iv))).unwrap();
+    written.extend(hex(data));
+    key.sign(&mut written, period);
+    assert_eq!(written, example);
+
+    assert!(key.verify(&example, period));
+    let block = Block::read(&example).unwrap();
+    let mut buffer = Vec::new();
+    let clear = iv.map_or(Ok(block.attributes), |_| {
+        key.decrypt(block.attributes, &mut buffer)
+    });
+    assert_eq!(Attributes::read(clear.unwrap()).as_ref(), Ok(attributes));
+    assert_eq!(
+        (block.header, block.rest),
+        (header, &[hex(data), hex(tag)].concat()[..])
+    );
+}
+
+fn forward() -> Attributes<'static> {
+    Attributes {
+        forward: Some(FlowKey {
+            src: Endpoint::new([192, 0, 2, 10].into(), 40_000),
+            dst: Endpoint::new([198, 51, 100, 53].into(), 53),
+            protocol: Protocol::UDP,
+        }),
+        uuid: Some(0x6f1c_2d3e_4a5b_4c7d_8e9f_a0b1_c2d3_e4f5),
+        tenant: Some("blue"),
+        service: Some("dns"),
+        source_router: Some("branch-1"),
+        security_policy: Some("peer-sec"),
+        pathway: Some("wan0"),
+        ..Attributes::default()
+    }
+}
+
+fn keyed() -> Header<'static> {
+    Header {
+        security_id: Some(1),
+        ..Header::default()
+    }
+}
+
+fn key() -> Key {
+    Key::new(&counting(0), counting(0x20))
+}
+
+fn counting<const N: usize>(first: u8) -> [u8; N] {
+    core::array::from_fn(|place| first + u8::try_from(place).unwrap())
+}
+
+fn hex(text: &str) -> Vec<u8> {
+    let digits: Vec<_> = text
+        .chars()
+        .filter_map(|digit| digit.to_digit(16))
+        .collect();
+    digits
+        .chunks(2)
+        .map(|pair| u8::try_from(pair[0] * 16 + pair[1]).unwrap())
+        .collect()
+}
+
+fn naive(mut section: &[u8]) -> Vec<(u16, &[u8])> {
+    let mut all = Vec::new();
+    while let [a, b, c, d, rest @ ..] = section {
+        let (value, behind) = rest.split_at(usize::from(u16::from_be_bytes([*c, *d])));
+        all.push((u16::from_be_bytes([*a, *b]), value));
+        section = behind;
+    }
+    assert!(section.is_empty());
+    all
+}
+
+fn octets(ip: IpAddr) -> Vec<u8> {
+    match ip {
+        IpAddr::V4(ip) => ip.octets().to_vec(),
+        IpAddr::V6(ip) => ip.octets().to_vec(),
+    }
+}
+
+/// Two endpoints of one family.
+fn pair() -> impl Strategy<Value = (Endpoint, Endpoint)> {
+    let v4 = any::<[[u8; 4]; 2]>().prop_map(|both| both.map(IpAddr::from));
+    let v6 = any::<[[u8; 16]; 2]>().prop_map(|both| both.map(IpAddr::from));
+    (prop_oneof![v4, v6], any::<[u16; 2]>()).prop_map(|(ips, ports)| {
+        (
+            Endpoint::new(ips[0], ports[0]),
+            Endpoint::new(ips[1], ports[1]),
+        )
+    })
+}
