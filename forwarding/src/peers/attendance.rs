@@ -25,7 +25,7 @@ const PLACES_A_TURN: u32 = 256;
 const PACE: Duration = Duration::from_micros(20);
 /// Between two rounds of the watch.
 const ROUND: Duration = Duration::from_millis(200);
-/// The watch goes on for so long after a peer has lost something: until the last retry is over.
+/// The watch goes on for so long after it has last told a peer something: longer than from one retry to the next.
 const AFTERMATH: Duration = Duration::from_secs(10);
 
 /// One shard's.

@@ -21,7 +21,9 @@ use wire::svr::HealthCheck;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Before the context is sent again by itself; twice that the next time.
 const FIRST_RETRY: Duration = Duration::from_millis(200);
-/// After so many questions without an answer a session is called lost. It is kept, and its packets go on asking.
+/// At most. A router that has started may need a minute for its routes.
+const DOUBLINGS: u8 = 5;
+/// After so many questions without an answer a session is called lost. It is kept, and the asking goes on.
 const TRIES: u8 = 3;
 /// A context is acknowledged by itself when so many have come, or when they have come for so long: no packet goes the other way.
 const ONE_WAY: (u8, Duration) = (8, Duration::from_millis(500));
@@ -47,6 +49,15 @@ pub enum State {
     Stranded,
     /// The initiator has chosen another, and needs the numbers of a segment to go there.
     Left,
+}
+
+/// When a peer has said something.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub struct Stamp {
+    /// Since when its present process speaks for it, by our clock.
+    pub met_at: Instant,
+    /// The time in the word, by that one's.
+    pub sent_us: u64,
 }
 
 /// Questions without an answer.
@@ -78,9 +89,9 @@ pub enum Event {
     Exists,
     /// It has begun anew at this time.
     PeerLost(Instant),
-    /// The initiator has given the session other waypoints.
+    /// The initiator has given the session other waypoints, or its connection begins again.
     Moved,
-    /// It says that it has.
+    /// It says that it has left the present ones.
     Left,
     /// The responder's path is down.
     PathDown,
@@ -137,8 +148,7 @@ pub struct Dialogue {
     heard_at: Instant,
     /// When the peer last proved that it knows the session, or was last taken to have lost it.
     settled_at: Instant,
-    /// The time in the peer's last word.
-    last_word_us: u64,
+    last_word: Option<Stamp>,
     /// Contexts in a row, and when the first of them came.
     contexts: Option<(u8, Instant)>,
     /// Until then no packet is made.
@@ -157,7 +167,7 @@ impl Dialogue {
             },
             heard_at: now,
             settled_at: now,
-            last_word_us: 0,
+            last_word: None,
             contexts: None,
             quiet_until: now,
         }
@@ -183,17 +193,15 @@ impl Dialogue {
         self.heard_at = self.heard_at.max(at);
     }
 
-    /// Whether a signed word with this time is newer than all before it.
-    pub const fn would_be_news(&self, sent_us: u64) -> bool {
-        sent_us > self.last_word_us
+    /// Whether a signed word is newer than all before it. Two machines' clocks are not compared.
+    pub fn would_be_news(&self, stamp: Stamp) -> bool {
+        self.last_word.is_none_or(|last| stamp > last)
     }
 
     /// The same, and it is not from now on.
-    pub const fn is_news(&mut self, sent_us: u64) -> bool {
-        let is_news = self.would_be_news(sent_us);
-        if is_news {
-            self.last_word_us = sent_us;
-        }
+    pub fn is_news(&mut self, stamp: Stamp) -> bool {
+        let is_news = self.would_be_news(stamp);
+        self.last_word = self.last_word.max(Some(stamp));
         is_news
     }
 
@@ -210,7 +218,7 @@ impl Dialogue {
                 ..self.confirmed(State::Active, now)
             },
             Event::Enable => self.resync(now),
-            Event::PeerLost(at) if at > self.settled_at && self.state != State::Opening => {
+            Event::PeerLost(at) if at > self.settled_at => {
                 self.settled_at = now;
                 self.state = State::Active;
                 self.resync(now)
@@ -306,10 +314,10 @@ impl Dialogue {
         let State::Resync(tries) = &mut self.state else {
             return Step::default();
         };
-        if tries.next > now || tries.are_over() {
+        if tries.next > now {
             return Step::default();
         }
-        let note = tries.again(now + FIRST_RETRY * (1 << tries.count));
+        let note = tries.again(now + FIRST_RETRY * (1 << tries.count.min(DOUBLINGS)));
         Step {
             say: Some(Say::Context),
             note,

@@ -61,6 +61,8 @@ pub struct PathState {
     pub observed: Option<Endpoint>,
     /// What it understands; nothing until it has said.
     pub capabilities: Capabilities,
+    /// Since when its present process speaks for it.
+    pub met_at: Instant,
     /// When it was last found to have lost its sessions.
     pub lost_at: Option<Instant>,
     /// `None` before the first link test.
@@ -213,6 +215,7 @@ impl PeerPath {
     fn meet(&mut self, hello: &Hello, now: Instant) {
         let present = self.speakers.first().map(|(speaker, _)| *speaker);
         if let Some(former) = present.filter(|former| *former != hello.speaker) {
+            self.state.met_at = now;
             if former.cluster != hello.speaker.cluster || former.node == hello.speaker.node {
                 self.state.lost_at = Some(now);
             }
@@ -271,6 +274,7 @@ impl PathState {
             remote: Endpoint::new(plan.remote, PORT),
             observed: None,
             capabilities: Capabilities::default(),
+            met_at: Instant::START,
             lost_at: None,
             quality: None,
         }
@@ -283,8 +287,8 @@ fn session(plan: &PathPlan, discriminator: NonZeroU32, now: Instant) -> bfd::Ses
         desired_min_tx: plan.timers.desired_min_tx,
         required_min_rx: plan.timers.required_min_rx,
         detect_mult: plan.timers.detect_mult,
-        // Its packets are signed.
-        is_far: false,
+        // A hello that knows nothing of us may be another path's; a peer that has begun anew says so by its speaker.
+        is_far: true,
         seed: discriminator.get().into(),
     };
     bfd::Session::new(plan, now)

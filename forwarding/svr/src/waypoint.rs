@@ -15,6 +15,7 @@ const LAST_ODD: u16 = 65_533;
 const LANES: u16 = (LAST_ODD - FIRST_ODD) / 2 + 1;
 /// Even ports of one of two nodes.
 const OWN_PORTS: u16 = LANES / 2;
+const TRIES: u16 = 64;
 
 /// One of the 24 575 classes that sessions fall into.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
@@ -77,9 +78,9 @@ impl Ports {
         }
     }
 
-    /// The next one that `is_free`.
+    /// The next one that `is_free`, among a few: who fills a lane on purpose is not to cost more than others.
     pub fn take(&mut self, mut is_free: impl FnMut(u16) -> bool) -> Option<u16> {
-        (0..OWN_PORTS).find_map(|_| {
+        (0..TRIES).find_map(|_| {
             self.turn = (self.turn + 1) % OWN_PORTS;
             Some(self.first + 4 * self.turn).filter(|port| is_free(*port))
         })

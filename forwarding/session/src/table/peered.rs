@@ -76,6 +76,14 @@ impl Table {
         step.unwrap_or_default()
     }
 
+    /// The peer has seen both sides of a session speak: it lives as long as an established one.
+    pub fn presume_established(&mut self, slot: Slot, now: Instant) {
+        if let Some(session) = self.sessions.get_mut(slot.0) {
+            session.established = true;
+            self.wheel.arm(slot.0, now + session.idle_timeout(), now);
+        }
+    }
+
     /// A session's dialogue, for what changes no state.
     pub fn dialogue(&mut self, slot: Slot) -> Option<&mut Dialogue> {
         let peered = self.sessions.get_mut(slot.0)?.peered.as_mut()?;

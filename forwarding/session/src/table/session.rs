@@ -72,7 +72,7 @@ pub struct Session {
     reverse_interface: Giid,
     owner: NodeId,
     tcp: Option<TcpState>,
-    established: bool,
+    pub(super) established: bool,
     /// See [`super::taught`].
     pub(super) taught: Taught,
     /// See [`super::peered`].

@@ -10,8 +10,8 @@ use types::peering::View;
 use types::{Direction, DropReason, End, Endpoint, FlowKey, Hop, Name, Peering, Protocol};
 
 use super::GLOBAL;
-use super::hear::Word;
 use super::say::numbers;
+use super::word::Word;
 use crate::outbox::Outbox;
 use crate::peers::Count;
 use crate::pipeline::classify::{Wiring, answers, ingress};
@@ -50,8 +50,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.remind(slot, packet, word, &told);
             return self.follow_peer(slot, word, &told).map(Some);
         }
-        // An answer opens nothing, and neither does a move of what is gone, unless lost sessions are asked for.
-        let is_first = told.peering.end == End::Responder && !word.vouches() && !word.is_beside();
+        // A session that is new here comes from another peer, or from the initiator's first packet; any other has been lost.
+        let is_new = !word.vouches() || told.peering.moves > 0;
+        let is_first = told.peering.end == End::Responder && is_new && !word.is_beside();
         if !(is_first || word.vouches() && self.peers().recovers()) {
             return Err(DropReason::UnknownWaypoint);
         }
@@ -59,8 +60,16 @@ impl<O: Outbox> Pipeline<'_, O> {
             End::Responder => self.respond((interface, packet), word, told)?,
             End::Initiator => Some(self.initiate_again(word, told)?),
         };
-        if slot.is_some() && word.vouches() {
+        if let Some(slot) = slot.filter(|_| word.vouches()) {
             word.path.tally.count(Count::Rebuilt);
+            let idle = self
+                .state
+                .table
+                .get(slot)
+                .map(|it| it.idle_timeout().as_secs());
+            if word.attributes.remaining_s.map(u64::from) > idle {
+                self.state.table.presume_established(slot, self.env.now);
+            }
         }
         Ok(slot)
     }
@@ -80,6 +89,10 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     fn told(&self, word: &Word<'_>) -> Result<Told, DropReason> {
+        // Whoever has overheard a first packet could else open its session for an address of his own.
+        if !word.path.leads_to(word.key.src.ip) {
+            return Err(DropReason::UnknownPeer);
+        }
         let parts = || {
             let (end, context) = word.context()?;
             let view = word.view()?;
@@ -118,9 +131,9 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// A responder that still speaks between former waypoints is shown the present ones.
     fn remind(&mut self, slot: Slot, packet: &Packet<'_>, word: &Word<'_>, told: &Told) {
-        let is_behind = self
-            .peered(slot)
-            .is_some_and(|(_, it)| it.end == End::Initiator && told.peering.moves < it.moves);
+        let is_behind = self.peered(slot).is_some_and(|(session, it)| {
+            it.end == End::Initiator && session.view(it.end) != told.view
+        });
         if let Some(numbers) = numbers(&packet.ip).filter(|_| is_behind && !word.is_beside())
             && self
                 .state
@@ -151,11 +164,11 @@ impl<O: Outbox> Pipeline<'_, O> {
             reverse: told.hop,
             ..session.hops()
         };
-        let sent_us = word.header.sent_us.unwrap_or_default();
+
         let is_news = |session: &Session| {
             session
                 .peered()
-                .is_some_and(|it| it.dialogue.would_be_news(sent_us))
+                .is_some_and(|it| it.dialogue.would_be_news(word.stamp()))
         };
         if peering.end == End::Initiator || !is_news(session) {
             return Err(DropReason::MetadataStale);
@@ -331,9 +344,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             return self.peers().usable(ours.peer.as_str()).next().is_none()
                 || ours.far.is_none() && word.vouches();
         }
-        let is_news = peered
-            .dialogue
-            .would_be_news(word.header.sent_us.unwrap_or_default());
+        let is_news = peered.dialogue.would_be_news(word.stamp());
         match (ours.end, theirs.end) {
             (End::Responder, _) => is_news,
             // The initiator's own choice counts once the responder has heard of it, and it will.
@@ -357,9 +368,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(());
         };
         let peered = self.state.table.get(hit.slot).and_then(Session::peered);
-        let sent_us = word.header.sent_us.unwrap_or_default();
+
         let is_older = peered.is_some_and(|it| {
-            it.peering.peer == told.peering.peer && it.dialogue.would_be_news(sent_us)
+            it.peering.peer == told.peering.peer && it.dialogue.would_be_news(word.stamp())
         });
         if !(is_older && hit.direction == Direction::Forward) {
             return Err(DropReason::WaypointConflict);

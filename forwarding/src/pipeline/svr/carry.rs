@@ -6,7 +6,7 @@ use types::{Direction, DropReason, FlowKey, Protocol};
 use wire::build::{Segment, remake};
 use wire::icmp::{self, Cause};
 use wire::svr::{Header, MARKER, Numbers, has_cookie};
-use wire::{ipv6, udp};
+use wire::{Payload, ipv6, udp};
 
 use super::say::{Channel, SIGNED_TTL, numbers};
 use crate::outbox::Outbox;
@@ -40,6 +40,15 @@ impl<O: Outbox> Pipeline<'_, O> {
                 self.deliver(packet, hit.direction, &by, data)?;
             }
             return Ok(is_echo);
+        }
+        let is_syn =
+            matches!(packet.ip.payload, Payload::Tcp { flags, .. } if flags.syn() && !flags.ack());
+        if is_syn && hit.direction == Direction::Forward {
+            // The same ports once more: the responder may have forgotten the former connection.
+            self.state
+                .table
+                .amend(hit.slot, |peering| peering.far = None);
+            self.converse(hit.slot, Event::Moved);
         }
         if let Some(say) = self.converse(hit.slot, Event::Sending)
             && self.attach(packet, hit, say, &by)?
@@ -120,10 +129,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         say: Say,
         by: &Channel,
     ) -> Result<bool, DropReason> {
-        let path = self.path_of(hit.slot).ok_or(DropReason::PeerDown)?;
         let numbers = numbers(&packet.ip);
         if say == Say::Enable {
-            let other = self.peers().usable(path.plan.peer.as_str()).next();
+            let peering = self.peered(hit.slot).map(|(_, it)| it);
+            let other = peering.and_then(|it| self.peers().usable(it.peer.as_str()).next());
             if let Some((other, numbers)) = other.zip(numbers)
                 && let Some(beside) = self.beside(other)
             {
@@ -133,7 +142,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         let (_, data) = packet.ip.split(packet.frame);
         let is_whole = packet.ip.fragment.is_none() && piece_size(packet, data) >= data.len();
-        let of = (hit.slot, path);
+        let of = (
+            hit.slot,
+            self.path_of(hit.slot).ok_or(DropReason::PeerDown)?,
+        );
         if is_whole && self.send_with(packet, of, say, by, data)? {
             return Ok(true);
         }

@@ -125,7 +125,11 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let reverse = reverse.unwrap_or(now.reverse);
         let mut peers = self.peers().paths.iter();
         peers.find(|it| it.plan.peer == peering.peer)?;
-        let works = path.is_some_and(|path| path.state.status != Status::Down);
+        let works = path.is_some_and(|path| match path.state.status {
+            Status::Unknown => true,
+            Status::Up | Status::Held => path.state.remote.ip == key.dst.ip,
+            Status::Down => false,
+        });
         self.converse(
             slot,
             if works {

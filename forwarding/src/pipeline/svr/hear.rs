@@ -4,93 +4,16 @@ use session::table::{Hit, Slot};
 use svr::Recovery;
 use svr::dialogue::{Event, Say};
 use svr::waypoint::Lane;
-use types::peering::{Far, View};
-use types::{DropReason, End, FlowKey, Protocol};
+use types::{DropReason, FlowKey, Protocol};
 use wire::svr::{Attributes, Block, Control, Header, MARKER, PORT, has_cookie};
 
 use super::say::Channel;
+use super::word::Word;
 use crate::outbox::{Outbox, Stage};
 use crate::peers::{Count, KnownPath};
 use crate::pipeline::{Outcome, Packet, Pipeline};
 use crate::plan::Interface;
 use crate::steering::Arrival;
-
-/// Metadata whose signature is a peer's.
-pub(super) struct Word<'w> {
-    pub(super) header: Header<'w>,
-    pub(super) attributes: Attributes<'w>,
-    pub(super) path: &'w KnownPath,
-    /// The key of its packet.
-    pub(super) key: FlowKey,
-}
-
-impl Word<'_> {
-    /// Whether it has come beside its session.
-    pub(super) const fn is_beside(&self) -> bool {
-        self.key.dst.port == PORT
-    }
-
-    /// Whether it says all that opens a session.
-    pub(super) const fn is_context(&self) -> bool {
-        self.attributes.service.is_some()
-    }
-
-    /// Whether the sender says that both routers have known the session before.
-    pub(super) const fn vouches(&self) -> bool {
-        self.attributes.remaining_s.is_some()
-    }
-
-    /// Which end of the session this router is, and the opener's key.
-    pub(super) fn context(&self) -> Option<(End, FlowKey)> {
-        match (self.attributes.forward, self.attributes.reverse) {
-            (Some(forward), None) => Some((End::Responder, forward)),
-            (None, Some(reverse)) => Some((End::Initiator, reverse.reversed())),
-            (None, None) | (Some(_), Some(_)) => None,
-        }
-    }
-
-    /// The session's waypoints as this router sees them.
-    pub(super) fn view(&self) -> Option<View> {
-        if self.is_beside() {
-            self.attributes.your_view
-        } else {
-            Some(View::of(&self.key))
-        }
-    }
-
-    /// The sender's side of the session, for this `end`.
-    pub(super) fn far(&self, end: End) -> Option<Far> {
-        Some(Far {
-            view: self.attributes.my_view?,
-            translated: self.attributes.translated.filter(|_| end == End::Initiator),
-        })
-    }
-
-    fn event(&self) -> Option<Event> {
-        let says_stop = self
-            .header
-            .disable_forward
-            .or(self.attributes.disable_forward);
-        match (self.header.control, self.header.health_check) {
-            // Beside the session an initiator says so of waypoints that it has left.
-            (Some(Control::EnableMetadata), _)
-                if self.is_beside() && self.attributes.forward.is_some() =>
-            {
-                Some(Event::Left)
-            }
-            (Some(Control::EnableMetadata), _) => Some(Event::Enable),
-            (Some(Control::DisableMetadata), _) => Some(Event::Acknowledged),
-            (Some(Control::SessionExists), _) => Some(Event::Exists),
-            (Some(Control::Other(_)), _) => None,
-            (Some(Control::KeepAlive) | None, Some(_)) => Some(Event::Check),
-            (made, None) if self.is_context() && (made.is_some() || self.vouches()) => {
-                Some(Event::Insisted)
-            }
-            (_, None) if self.is_context() => Some(Event::Context),
-            (_, None) => says_stop.map(|()| Event::Acknowledged),
-        }
-    }
-}
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Deals with a packet that has metadata, or comes between waypoints without a session; `None` of all others.
@@ -101,38 +24,51 @@ impl<O: Outbox> Pipeline<'_, O> {
         key: &FlowKey,
         known: Option<Hit>,
     ) -> Option<Result<Outcome, DropReason>> {
-        self.peers().at(interface.plan.giid, key.dst.ip).next()?;
-        let (_, payload) = packet.ip.split(packet.frame);
-        let is_whole = packet.ip.fragment.is_none();
-        let is_signed = is_whole && has_cookie(payload);
-        if let Some(hit) = known {
-            let (session, _) = self.peered(hit.slot)?;
-            if session.goes_to_peer(hit.direction)
-                || self.check_side(hit, interface.plan.giid).is_err()
-            {
-                return None;
-            }
-            if is_signed && !payload.starts_with(&MARKER) {
-                return Some(self.hear_of_session(interface, packet, key, Some(hit.slot)));
-            }
-            self.converse(hit.slot, Event::Plain);
-            let data = MARKER.len()..payload.len();
-            return is_signed.then(|| self.pass_on(packet, hit, data));
+        if let Some(hit) = known.filter(|hit| self.peered(hit.slot).is_some()) {
+            return self.between_waypoints(interface, packet, key, hit);
         }
+        self.peers().at(interface.plan.giid, key.dst.ip).next()?;
+        let is_whole = packet.ip.fragment.is_none();
+        // Also if source NAT has given this port to somebody.
         if (key.protocol, key.dst.port) == (Protocol::UDP, PORT) && is_whole {
             return self.at_the_port(interface, packet, key);
+        }
+        if known.is_some() {
+            return None;
         }
         self.lane_of(interface, key)?;
         if let Some(elsewhere) = self.if_translated(packet, key).transpose() {
             return Some(elsewhere);
         }
         let (_, payload) = packet.ip.split(packet.frame);
-        if is_signed && !payload.starts_with(&MARKER) {
+        if is_whole && has_cookie(payload) && !payload.starts_with(&MARKER) {
             return Some(self.hear_of_session(interface, packet, key, None));
         }
         let mut paths = self.peers().at(interface.plan.giid, key.dst.ip);
         let path = paths.find(|path| path.leads_to(key.src.ip))?;
         Some(self.unknown(packet, key, path))
+    }
+
+    /// A packet of a session that has a peer; `None` if it is the other side's, or plain.
+    fn between_waypoints(
+        &mut self,
+        interface: &Interface,
+        packet: &mut Packet<'_>,
+        key: &FlowKey,
+        hit: Hit,
+    ) -> Option<Result<Outcome, DropReason>> {
+        self.check_side(hit, interface.plan.giid).ok()?;
+        if self.state.table.get(hit.slot)?.goes_to_peer(hit.direction) {
+            return None;
+        }
+        let (_, payload) = packet.ip.split(packet.frame);
+        let is_marked = packet.ip.fragment.is_none() && has_cookie(payload);
+        if is_marked && !payload.starts_with(&MARKER) {
+            return Some(self.hear_of_session(interface, packet, key, Some(hit.slot)));
+        }
+        self.converse(hit.slot, Event::Plain);
+        let data = MARKER.len()..payload.len();
+        is_marked.then(|| self.pass_on(packet, hit, data))
     }
 
     /// A peer's packet without metadata whose session is not known, or not yet.
@@ -220,7 +156,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let (_, payload) = packet.ip.split(packet.frame);
         let block = Block::read(payload).map_err(|_| DropReason::MetadataMalformed)?;
         let header = block.header;
-        let sender = header.router.ok_or(DropReason::MetadataMalformed)?;
+        let sender = self.sender(&header).ok_or(DropReason::UnknownPeer)?;
         let near = (interface.plan.giid, key.dst.ip);
         let path = self.peers().between(near, (sender, key.src.ip));
         let path = path.ok_or(DropReason::UnknownPeer)?;
@@ -267,7 +203,6 @@ impl<O: Outbox> Pipeline<'_, O> {
         word: &Word<'_>,
         on: Option<Slot>,
     ) -> Result<Option<Slot>, DropReason> {
-        let sent_us = word.header.sent_us.ok_or(DropReason::MetadataMalformed)?;
         let event = word.event().ok_or(DropReason::MetadataMalformed)?;
         let named = word.header.wayport.and_then(Lane::of_wayport);
         if !word.is_beside() && named != Lane::of_arriving(&word.key) {
@@ -295,7 +230,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             .state
             .table
             .dialogue(slot)
-            .is_some_and(|it| it.is_news(sent_us))
+            .is_some_and(|it| it.is_news(word.stamp()))
         {
             // Packets overtake each other, and wait for neighbours: their data goes on, and what they say does not count.
             return word
@@ -304,6 +239,9 @@ impl<O: Outbox> Pipeline<'_, O> {
                 .map_or(Ok(Some(slot)), |_| Err(DropReason::MetadataStale));
         }
         self.react(packet, word, slot, event)?;
+        if word.is_context() && word.is_guessed() && word.attributes.forward.is_some() {
+            self.converse(slot, Event::Left);
+        }
         Ok(Some(slot))
     }
 

@@ -15,6 +15,7 @@ mod hear;
 mod paths;
 mod say;
 mod watch;
+mod word;
 
 use core::time::Duration;
 
@@ -22,6 +23,7 @@ use session::table::{Session, Slot};
 use svr::dialogue::{Event, Say, State};
 use svr::waypoint::Lane;
 use types::{FlowKey, Hop, Peering};
+use wire::svr::Header;
 
 use super::Pipeline;
 use crate::outbox::Outbox;
@@ -60,6 +62,12 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
 
     fn peers(&self) -> &'a Peers {
         &self.env.peers
+    }
+
+    /// Who says that he has sent metadata, if that is for this router.
+    fn sender<'h>(&self, header: &Header<'h>) -> Option<&'h str> {
+        let name = self.env.topology.plan.peers.name.as_str();
+        header.router.filter(|_| header.receiver == Some(name))
     }
 
     fn peered(&self, slot: Slot) -> Option<(&Session, &Peering)> {

@@ -143,7 +143,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let mine = machines.filter(|(_, it)| {
             let plan = it.plan();
             (plan.interface, plan.local, Some(plan.peer.as_str()))
-                == (interface.plan.giid, key.dst.ip, header.router)
+                == (interface.plan.giid, key.dst.ip, self.sender(header))
         });
         let named = control.and_then(|it| it.your_discriminator);
         let find = |is: &dyn Fn(&PeerPath) -> bool| mine.clone().find(|(_, it)| is(it));

@@ -89,6 +89,7 @@ impl Attendance {
     ) -> Result<(), DropReason> {
         let header = Header {
             router: Some(env.topology.plan.peers.name.as_str()),
+            receiver: Some(path.plan.peer.as_str()),
             sent_us: Some(self.stamp(env.unix_ms)),
             ..header
         };

@@ -21,9 +21,18 @@ impl<O: Outbox> Pipeline<'_, O> {
         if self.is_silent(slot, path) {
             self.converse(slot, Event::Silence);
         }
-        let lost = path.state.lost_at.map(Event::PeerLost);
+        // What the peer has never known is told by its packets.
+        let was_known = self.peered(slot).is_some_and(|(_, it)| it.far.is_some());
+        let lost = path
+            .state
+            .lost_at
+            .filter(|_| was_known)
+            .map(Event::PeerLost);
         let say = lost.and_then(|lost| self.converse(slot, lost));
         let say = say.or_else(|| self.converse(slot, Event::Tick));
+        if say.is_some() {
+            self.state.svr.keep_watch(self.env.now);
+        }
         say.is_some_and(|say| {
             self.beside(path)
                 .is_some_and(|by| self.say((slot, path), say, &by))

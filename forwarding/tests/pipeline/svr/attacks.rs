@@ -74,8 +74,18 @@ fn a_first_packet_that_is_repeated_from_elsewhere_takes_no_session_there() {
     let first = world.crossed[0].clone();
     let thief = Endpoint::new([203, 0, 113, 66].into(), 6_666);
     let stolen = between(&first, thief, key(&first.frame).dst);
-    assert_eq!(world.inject(stolen), Err(DropReason::MetadataStale));
+    let neighbour = between(
+        &first,
+        Endpoint {
+            port: 6_666,
+            ..key(&first.frame).src
+        },
+        key(&first.frame).dst,
+    );
+    assert_eq!(world.inject(neighbour), Err(DropReason::MetadataStale));
     assert!(world.works(40_000, seen));
+    world.restart_hub();
+    assert_eq!(world.inject(stolen), Err(DropReason::UnknownPeer));
 }
 
 #[test]
@@ -155,4 +165,40 @@ fn another_key_or_another_time_of_day_gets_nothing_through() {
             (vec![Status::Down; 3], 0)
         );
     }
+}
+
+#[test]
+fn what_is_signed_for_one_router_is_nothing_to_another_with_the_same_key() {
+    let mut world = World::new(Sites::default());
+    let mut plan = world.sites.hub();
+    let peers = std::sync::Arc::make_mut(&mut plan.peers);
+    peers.name = "other".into();
+    world.hub.reconfigure(plan);
+    world.run(10);
+    assert!(world.ask(upload(40_000, SYN, b"")).is_empty());
+    world.run(500);
+    assert_eq!(statuses(&world.hub), [Status::Down; 3]);
+}
+
+#[test]
+fn a_client_does_not_get_the_hellos_by_taking_their_port() {
+    let mut world = World::new(Sites {
+        has_nat: false,
+        ..Sites::default()
+    });
+    let own = super::sites::BRANCH.parse().unwrap();
+    world
+        .branch
+        .shared
+        .nat
+        .lock()
+        .grant(own, nat::Block::of(1_280).unwrap().0);
+    let frame = crate::support::from_client(super::sites::HUB).udp(1_280, 1_280, b"mine");
+    world.branch.receive(crate::support::LAN, frame).unwrap();
+    assert_eq!(key(&world.branch.only_sent().1).src.port, 1_280);
+    world.run(1_000);
+    assert_eq!(
+        (statuses(&world.branch)[0], world.at_client.len()),
+        (Status::Up, 0)
+    );
 }

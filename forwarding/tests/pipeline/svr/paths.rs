@@ -163,3 +163,27 @@ fn a_key_is_changed_without_a_gap() {
         [0; 2]
     );
 }
+
+#[test]
+fn sessions_of_an_adjacency_that_the_hub_gives_up_move_and_no_metadata_reaches_the_server() {
+    let mut world = with(Resiliency::Failover);
+    let seen = world.connect(40_000);
+    let mut plan = world.sites.hub();
+    std::sync::Arc::make_mut(&mut plan.peers).paths.drain(..2);
+    world.hub.reconfigure(plan);
+    world.run(500);
+    world.answer(download(seen, ACK, b"lost"));
+    assert!(world.at_server.is_empty() && world.works(40_000, seen));
+}
+
+#[test]
+fn a_download_follows_the_branch_to_another_public_address() {
+    let mut world = with(Resiliency::None);
+    let seen = world.connect(40_000);
+    // No NAT any more is another address too.
+    world.sites.has_nat = false;
+    world.loses = Box::new(|it| key(&it.frame).dst.ip.to_string() == super::sites::NAT);
+    world.run(500);
+    world.answer(download(seen, ACK, b"lost"));
+    assert!(world.works(40_000, seen));
+}

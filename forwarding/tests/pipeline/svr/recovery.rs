@@ -256,3 +256,62 @@ fn a_nat_that_forgets_its_mapping_costs_one_packet() {
         (Status::Up, 1)
     );
 }
+
+#[test]
+fn what_is_rebuilt_may_be_as_idle_as_it_was() {
+    let (mut world, all) = connected(Recovery::PacketBased, 1);
+    world.restart_hub();
+    world.run(15_000);
+    world.replace_branch("second", 1);
+    world.run(15_000);
+    world.signed();
+    assert!(world.works(all[0].0, all[0].1));
+    assert_eq!(world.signed(), [false; 2]);
+}
+
+#[test]
+fn a_download_that_was_between_two_paths_when_the_hub_went_comes_back_too() {
+    for is_spare in [false, true] {
+        let (mut world, all) = connected(Recovery::PacketBased, 1);
+        if !is_spare {
+            world.loses = Box::new(|it| !it.is_spare);
+            world.run(400);
+            assert!(world.ask(upload(40_000, ACK, b"by the spare")).len() == 1);
+            world.loses = Box::new(|_| false);
+            world.run(4_000);
+        }
+        world.loses = Box::new(move |it| it.is_spare != is_spare);
+        world.run(400);
+        world.loses = Box::new(|_| true);
+        world.run(400);
+        world.restart_hub();
+        world.loses = Box::new(move |it| it.is_spare != is_spare);
+        world.run(1_500);
+        world.answer(download(all[0].1, ACK, b"perhaps lost in the NAT"));
+        assert!(world.works(all[0].0, all[0].1), "{is_spare}");
+    }
+}
+
+#[test]
+fn a_hub_that_has_no_route_at_first_is_told_until_it_has() {
+    let (mut world, all) = connected(Recovery::PacketBased, 1);
+    world.restart_hub();
+    world.hub.reconfigure(forwarding::Plan {
+        fib: std::sync::Arc::default(),
+        ..world.sites.hub()
+    });
+    world.run(20_000);
+    assert_eq!(world.hub.sessions(), 0);
+    world.hub.reconfigure(world.sites.hub());
+    world.run(7_000);
+    assert!(world.works(all[0].0, all[0].1));
+}
+
+#[test]
+fn a_connection_that_begins_again_says_its_context_again() {
+    let (mut world, _) = connected(Recovery::Disabled, 1);
+    only(world.ask(upload(40_000, 0x04, b"")));
+    forget(&mut world);
+    let seen = world.connect(40_000);
+    assert!(world.works(40_000, seen));
+}

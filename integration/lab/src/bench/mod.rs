@@ -31,6 +31,7 @@ pub use elections::ElectionsArgs;
 pub use failover::FailoverArgs;
 pub use fast_path::ports::PortsArgs;
 pub use fast_path::setup::SessionSetupArgs;
+pub use fast_path::svr::SvrArgs;
 pub use fib::FibArgs;
 pub use forwarding::ForwardingArgs;
 pub use links::LinksArgs;
@@ -80,6 +81,8 @@ pub enum BenchCommand {
     Replication(ReplicationArgs),
     /// First packets alone, on one core: Tandem beside the kernel's connection tracking.
     SessionSetup(SessionSetupArgs),
+    /// Sessions between two peers: beside plain forwarding and a tunnel of the kernel, and through failures.
+    Svr(SvrArgs),
     /// The active role given away on request, and what is lost by it: Tandem beside keepalived and conntrackd.
     Switchover(SwitchoverArgs),
     /// A node's failure while the table is full: as with a few sessions, and beside keepalived and conntrackd.
@@ -99,6 +102,7 @@ pub fn run(command: &LabCommand) -> ExitCode {
         LabCommand::Bench(BenchCommand::Raft(args)) => raft::run(args),
         LabCommand::Bench(BenchCommand::Replication(args)) => replication::run(args),
         LabCommand::Bench(BenchCommand::SessionSetup(args)) => fast_path::setup::run(args),
+        LabCommand::Bench(BenchCommand::Svr(args)) => fast_path::svr::run(args),
         LabCommand::Bench(BenchCommand::Switchover(args)) => switchover::run(args),
         LabCommand::Bench(BenchCommand::TakeoverAtScale(args)) => takeover::run(args),
         LabCommand::Member(args) => replication::run_member(args),

@@ -366,7 +366,7 @@ fn server_routes() -> Vec<(IpNet, IpAddr)> {
 }
 
 /// Everywhere: the default route's prefix.
-pub(super) fn everywhere() -> IpNet {
+pub(crate) fn everywhere() -> IpNet {
     net(Ipv4Addr::UNSPECIFIED, 0)
 }
 

@@ -221,7 +221,11 @@ fn hub(options: PeerOptions) -> String {
     text
 }
 
-fn adjacency(path: &str, vector: &str, PeerOptions { bfd_ms, .. }: PeerOptions) -> String {
+pub(crate) fn adjacency(
+    path: &str,
+    vector: &str,
+    PeerOptions { bfd_ms, .. }: PeerOptions,
+) -> String {
     format!(
         "{path} vector {vector}\n{path} bfd desired-tx-interval {bfd_ms}\n{path} bfd required-min-rx-interval {bfd_ms}\n\
          {path} bfd hold-down-time 1\n"
@@ -229,7 +233,7 @@ fn adjacency(path: &str, vector: &str, PeerOptions { bfd_ms, .. }: PeerOptions) 
 }
 
 /// What both routers have.
-fn authority(options: PeerOptions) -> String {
+pub(crate) fn authority(options: PeerOptions) -> String {
     let lines = [
         "security lab key 1 secret only-for-the-laboratory-0123456789",
         &format!("session-recovery-detection mode {}", options.recovery),

@@ -21,6 +21,7 @@ const TTL: u16 = 0x8013;
 const SPEAKER: u16 = 0x8014;
 const PROBE: u16 = 0x8015;
 const PROBE_REPLY: u16 = 0x8016;
+const RECEIVER: u16 = 0x8019;
 
 /// Each field is one attribute; what is `None` is not sent.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -41,6 +42,8 @@ pub struct Header<'a> {
     pub numbers: Option<Numbers>,
     /// The sender, as its peers know it.
     pub router: Option<&'a str>,
+    /// Whom it is for: others may have the same key.
+    pub receiver: Option<&'a str>,
     /// When it was sent, in microseconds of Unix time; higher each time.
     pub sent_us: Option<u64>,
     /// From where the receiver's last word about this path came.
@@ -149,6 +152,7 @@ impl<'a> Header<'a> {
             WAYPORT => keep(&mut it.wayport, value),
             NUMBERS => keep(&mut it.numbers, value),
             ROUTER => keep(&mut it.router, value),
+            RECEIVER => keep(&mut it.receiver, value),
             SENT => keep(&mut it.sent_us, value),
             OBSERVED => keep(&mut it.observed, value),
             TTL => keep(&mut it.ttl, value),
@@ -169,6 +173,7 @@ impl<'a> Header<'a> {
         put(out, WAYPORT, self.wayport)?;
         put(out, NUMBERS, self.numbers)?;
         put(out, ROUTER, self.router)?;
+        put(out, RECEIVER, self.receiver)?;
         put(out, SENT, self.sent_us)?;
         put(out, OBSERVED, self.observed)?;
         put(out, TTL, self.ttl)?;

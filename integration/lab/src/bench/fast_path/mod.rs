@@ -11,6 +11,7 @@ mod opening;
 pub(super) mod ports;
 mod routers;
 pub(super) mod setup;
+pub(super) mod svr;
 pub(super) mod traffic;
 
 use std::fmt;
@@ -129,7 +130,7 @@ fn perform(args: &ForwardingArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let measurement = Measurement {
         sandbox,
         clock,
-        args,
+        seconds: args.seconds.into(),
     };
     let mut ceilings = Vec::new();
     for traffic in args.traffic() {
@@ -250,7 +251,8 @@ impl fmt::Display for Traffic {
 struct Measurement<'a> {
     sandbox: &'a Sandbox,
     clock: Clock,
-    args: &'a ForwardingArgs,
+    /// How long packets are counted.
+    seconds: u64,
 }
 
 impl Measurement<'_> {
@@ -352,7 +354,7 @@ impl Measurement<'_> {
         }
         std::thread::sleep(WARM_UP);
         let (begun, before) = (self.clock.now(), carousel.count()?);
-        std::thread::sleep(Duration::from_secs(self.args.seconds.into()));
+        std::thread::sleep(Duration::from_secs(self.seconds));
         let (ended, after) = (self.clock.now(), carousel.count()?);
         carousel.rest()?;
         let cores = after.into_iter().zip(before);

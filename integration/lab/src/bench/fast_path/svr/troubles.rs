@@ -1,0 +1,167 @@
+//! A flood of forged requests, and a path that fails.
+
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow};
+use serde_json::{Value, json};
+use types::{Endpoint, FlowKey, Protocol};
+use wire::build::{Remade, Segment, remake};
+use wire::svr::{Attributes, Control, Header, Key, Numbers, write};
+
+use super::chain::Chain;
+use super::{Loaded, PACE, SESSIONS, alone};
+use crate::bench::fast_path::Measurement;
+use crate::bench::fast_path::traffic::sender;
+use crate::bench::forwarding::session::own_mac;
+use crate::bench::forwarding::{NODE_CORE, pin};
+use crate::bench::report::Case;
+use crate::sys::BATCH;
+use crate::topology::svr_peers::PeerOptions;
+
+/// Forged requests a second.
+const FLOOD: f64 = 100_000.0;
+
+impl Measurement<'_> {
+    /// The dearest ones: between the waypoints of a session that exists, and wrong in nothing but the key.
+    pub(super) fn forged(&self, loaded: &mut Loaded, calm: f64) -> Result<Case> {
+        let Loaded {
+            carousel,
+            offer,
+            chain,
+        } = loaded;
+        let frames = vec![forgery(chain)?; BATCH];
+        let (link, clock, is_over) = (
+            sender(&chain.hub.host, "net0")?,
+            self.clock,
+            AtomicBool::new(false),
+        );
+        let (begun, before) = (clock.now(), chain.branch.processor_time()?);
+        let (pps, sent) = std::thread::scope(|scope| {
+            let flood = scope.spawn(|| {
+                pin(NODE_CORE)?;
+                let mut sent = 0_u32;
+                while !is_over.load(Ordering::Relaxed) {
+                    if f64::from(sent) > (clock.now() - begun).as_secs_f64() * FLOOD {
+                        std::thread::sleep(Duration::from_micros(200));
+                    } else {
+                        sent += u32::try_from(link.send(&frames).unwrap_or(0))?;
+                    }
+                }
+                anyhow::Ok(f64::from(sent))
+            });
+            let pps = self.measure(offer, carousel, SESSIONS);
+            is_over.store(true, Ordering::Relaxed);
+            anyhow::Ok((
+                pps?,
+                flood.join().map_err(|_| anyhow!("the flood has ended"))??,
+            ))
+        })?;
+        let lasted = (clock.now() - begun).as_secs_f64();
+        let busy = chain
+            .branch
+            .processor_time()?
+            .saturating_sub(before)
+            .as_secs_f64()
+            / lasted;
+        let counted = chain.branch.figure("metadata", "hmac invalid")?;
+        let believed = chain
+            .branch
+            .figure("session-recovery", "received-enable-metadata")?;
+        let cost = 1.0 - pps / calm;
+        let bar = format!(
+            "{:.0} a second cost {:.1} % of forwarding (bar 10) and {:.0} % of a session processor on another core; \
+             {counted} of {sent} counted, {believed} believed",
+            sent / lasted,
+            cost * 100.0,
+            busy * 100.0
+        );
+        let details =
+            json!({ "calm_pps": calm, "processor": busy, "sent": sent, "counted": counted });
+        let pass = cost < 0.1 && believed < 1.0 && counted > 0.0 && sent / lasted > FLOOD * 0.9;
+        Ok(alone("forged requests".to_owned(), pps, bar, pass, details))
+    }
+
+    /// From the cut until the hub has all sessions on the other path, without a packet of any of them; BFD takes 0.3 s of it.
+    pub(super) fn path_failure(&self, sessions: u32) -> Result<Case> {
+        let mut chain = Chain::build(self.sandbox)?;
+        chain.start(Some(PeerOptions {
+            bfd_ms: 100,
+            ..PeerOptions::default()
+        }))?;
+        let mut loaded = self.load(chain, sessions)?;
+        loaded.offer.send_paced(sessions, PACE, self.clock)?;
+        self.settle(&mut loaded.offer, sessions)?;
+        let Chain {
+            branch, hub, first, ..
+        } = &loaded.chain;
+        let before = hub.figure("metadata", "moved")?;
+        let cut = self.clock.now();
+        first.cut(&hub.host)?;
+        let (mut moved, mut last) = (0.0, cut);
+        // Until nothing more has moved for a second.
+        while moved < f64::from(sessions) && self.clock.now() < last + Duration::from_secs(1) {
+            std::thread::sleep(Duration::from_millis(50));
+            let now = hub.figure("metadata", "moved")? - before;
+            if now > moved {
+                (moved, last) = (now, self.clock.now());
+            }
+        }
+        let (took, here) = (
+            (last - cut).as_secs_f64(),
+            branch.figure("metadata", "moved")?,
+        );
+        let bar = format!(
+            "the hub has {moved} of them on the other path after {took:.2} s (bar: all in 2)"
+        );
+        let pass = moved >= f64::from(sessions) && took < 2.0;
+        let details = json!({ "moved_by_the_branch": here, "moved_at_the_hub": moved });
+        Ok(alone(
+            format!("a path with {sessions} sessions fails"),
+            took,
+            bar,
+            pass,
+            details,
+        ))
+    }
+}
+
+fn forgery(chain: &Chain) -> Result<Vec<u8>> {
+    let reply = chain.branch.show("sessions recovery --rows 1")?;
+    let waypoint = |name: &str| {
+        let text = reply
+            .pointer(&format!("/sessions/0/peer/{name}"))
+            .and_then(Value::as_str);
+        let address: SocketAddr = text.context("the branch has no session")?.parse()?;
+        anyhow::Ok(Endpoint::new(address.ip(), address.port()))
+    };
+    let key = FlowKey {
+        src: waypoint("peer_waypoint")?,
+        dst: waypoint("waypoint")?,
+        protocol: Protocol::UDP,
+    };
+    let header = Header {
+        security_id: Some(1),
+        control: Some(Control::EnableMetadata),
+        wayport: Some(key.src.port),
+        router: Some("hub"),
+        receiver: Some("branch"),
+        sent_us: Some(u64::MAX),
+        ..Header::default()
+    };
+    let (mut payload, mut frame) = (Vec::new(), Vec::new());
+    write(&mut payload, &header, &Attributes::default(), None)?;
+    Key::derive("a guess").sign(&mut payload, None);
+    let remade = Remade {
+        dst_mac: own_mac(&chain.branch.host, "net0")?,
+        src_mac: own_mac(&chain.hub.host, "net0")?,
+        key,
+        tos: 0,
+        ttl: 255,
+        segment: Segment::Own(Numbers::default()),
+        data: &payload,
+    };
+    remake(&mut frame, &remade).context("no such frame")?;
+    Ok(frame)
+}
