@@ -23,6 +23,8 @@ use crate::shard::Shard;
 const PLACES_A_TURN: u32 = 256;
 /// For each session that was modified: fifty thousand a second leave the cluster room for new ones.
 const PACE: Duration = Duration::from_micros(20);
+/// For each that has left a peer path: until its turn it has none, and its peer hears of it too.
+const REWIRING_PACE: Duration = Duration::from_micros(12);
 /// For each place of the table, between two passes that routes ask for. A full table changes all the time, and gets a quarter of
 /// a processor at most that way.
 const REST: Duration = Duration::from_micros(1);
@@ -131,15 +133,21 @@ impl Shard {
             state: &mut self.state,
             out,
         };
-        let modified = (next..until).filter(|place| {
-            let slot = pipeline.state.table.at(*place);
-            slot.is_some_and(|slot| pipeline.modify(slot) != Fate::Stays)
-        });
-        let modified = u32::try_from(modified.count()).unwrap_or(u32::MAX);
+        let pause = |place| match pipeline
+            .state
+            .table
+            .at(place)
+            .map(|slot| pipeline.modify(slot))
+        {
+            None | Some(Fate::Stays) => Duration::ZERO,
+            Some(Fate::Moves(_) | Fate::Ends) => PACE,
+            Some(Fate::Rewired) => REWIRING_PACE,
+        };
+        let pause: Duration = (next..until).map(pause).sum();
         self.state.modifying = if until < places {
             Some(Modifying {
                 next: until,
-                due: now + PACE * modified,
+                due: now + pause,
                 ..modifying
             })
         } else {
@@ -148,6 +156,6 @@ impl Shard {
         };
         self.count_unmodified();
         self.count_sessions();
-        until < places && modified == 0
+        until < places && pause.is_zero()
     }
 }

@@ -111,6 +111,35 @@ fn answers_to_the_nodes_pings_are_left_to_the_node() {
 }
 
 #[test]
+fn what_begins_like_a_peers_metadata_is_left_to_the_session_processor() {
+    let mut bench = Bench::new();
+    let tcp = |options| naive::Transport::Tcp {
+        seq: 1,
+        ack: 2,
+        flags: 0x10,
+        options,
+    };
+    for transport in [
+        naive::Transport::Udp { checksum: true },
+        tcp(vec![]),
+        tcp(vec![1; 12]),
+    ] {
+        for (skipped, passes) in [(0, false), (1, true)] {
+            let data = [vec![0; skipped], wire::svr::COOKIE.to_vec()].concat();
+            let spec = Spec {
+                transport: transport.clone(),
+                data,
+                ..sample()
+            };
+            let (frame, key) = (spec.frame(), spec.key());
+            let flow = bench.flow(&frame, key, key);
+            bench.teach(&flow);
+            assert_eq!(bench.run(&frame).is_some(), passes, "{spec:?}");
+        }
+    }
+}
+
+#[test]
 fn a_decision_is_repeated_only_while_it_stands() {
     let mut bench = Bench::new();
     let spec = sample();

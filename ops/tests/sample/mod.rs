@@ -115,6 +115,7 @@ impl Node for Sample {
 
     fn sessions(&self, filter: SessionFilter) -> Answer<'_, SessionsReply> {
         let records = (1..=self.sessions).map(|number| session(u128::from(number), number));
+        let records = records.chain(filter.by_peer.then(peers::session));
         let mut selection = view::Selection::new(filter);
         records.for_each(|it| selection.offer(it));
         let volume = |SessionId(number), direction| {

@@ -59,7 +59,7 @@ pub(crate) fn recovery(reply: &SessionsReply, _: Look) -> String {
             peer.waypoint,
             peer.peer_waypoint,
             peer.moves.to_string(),
-            peer.state,
+            or_unknown(Some(peer.state).filter(|state| !state.is_empty())),
         ])
     };
     let titles = [

@@ -10,6 +10,7 @@ use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::authority::{MEMBER_ADDRESS, MEMBER_NEIGHBORHOOD, TENANT, TENANT_MEMBER};
 use crate::schema::interface::{INTERFACE_TENANT, NEIGHBORHOOD};
+use crate::schema::peer::INTER_ROUTER_SECURITY;
 
 pub(super) fn check(authority: &Block, routers: &[Router<'_>], findings: &mut Findings) {
     let tenants: BTreeSet<&str> = authority.blocks(&TENANT).map(Block::key).collect();
@@ -71,7 +72,12 @@ fn check_interface(
             interface.block.unknown(&INTERFACE_TENANT, "tenant", known)
         });
     }
-    for neighborhood in interface.block.blocks(&NEIGHBORHOOD) {
+    let has_peers = interface
+        .block
+        .words(&INTER_ROUTER_SECURITY)
+        .next()
+        .is_some();
+    for neighborhood in interface.block.blocks(&NEIGHBORHOOD).filter(|_| !has_peers) {
         if tenant.is_some() {
             findings.warning(neighborhood.complain(
                 "it has no effect: the network-interface names its tenant itself",

@@ -15,6 +15,7 @@ mod device;
 mod group;
 mod node;
 mod pair;
+mod peer;
 mod protocols;
 mod route;
 mod support;

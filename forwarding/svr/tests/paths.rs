@@ -1,0 +1,207 @@
+//! What link tests find, and which path is chosen for it.
+
+#![expect(clippy::unwrap_used, reason = "a test may fail where it stands")]
+
+use core::time::Duration;
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use svr::path::{Action, Event, Hello};
+use svr::{
+    PathPlan, PathState, PeerPath, Preference, Quality, Resiliency, Security, Sla, Status, Timers,
+};
+use types::{Endpoint, Giid, Instant};
+use wire::svr::{Capabilities, PORT, Speaker};
+
+const fn ms(count: u64) -> Duration {
+    Duration::from_millis(count)
+}
+
+#[test]
+fn a_link_test_finds_latency_jitter_and_loss() {
+    // There and back in 40 and 46 ms by turns; the last probe of ten is lost.
+    let quality = measured(|probe| (probe % 10 != 9).then_some(40 + probe % 2 * 6));
+    assert_eq!(
+        (quality.latency.as_micros(), quality.jitter, quality.loss),
+        (21_333, ms(6), 1_000)
+    );
+    let never = measured(|_| Some(1_500));
+    assert_eq!(never.loss, 10_000);
+}
+
+#[test]
+fn the_opinion_score_falls_with_delay_and_with_loss() {
+    let mos = |latency, loss| {
+        Quality {
+            latency: ms(latency),
+            jitter: ms(0),
+            loss,
+        }
+        .mos()
+    };
+    // G.107 Annex B: R = 93.2 is 4.41. The others by hand: R = 72.5 and R = 76.4.
+    for (found, expected) in [
+        (mos(0, 0), 4.41),
+        (mos(300, 0), 3.71),
+        (mos(0, 500), 3.88),
+        (mos(2_000, 10_000), 1.0),
+    ] {
+        assert!((found - expected).abs() < 0.01, "{found} for {expected}");
+    }
+}
+
+#[test]
+fn a_new_session_takes_the_cheapest_path_that_is_good_and_equal_ones_share() {
+    use Status::{Down, Held, Unknown, Up};
+    let plans = ["cheap", "cheap", "dear", "banned", "unnamed"].map(plan);
+    let chosen = |preference: &Preference, statuses: [(Status, u16); 5]| {
+        let states = statuses.map(state);
+        let paths = (0..)
+            .zip(plans.iter().zip(&states))
+            .map(|(place, (plan, state))| (place, plan, state));
+        [0, 1].map(|spread| preference.choose(paths.clone(), spread))
+    };
+    let (up, down, poor) = ((Up, 0), (Down, 0), (Up, 900));
+    let best_effort = preference(Resiliency::None, true);
+    for (statuses, expected) in [
+        ([up, up, up, up, up], [0, 1]),
+        ([down, poor, up, up, up], [2, 2]),
+        ([down, down, down, up, up], [4, 4]),
+        ([(Held, 0), poor, (Unknown, 0), up, down], [2, 2]),
+        ([(Held, 0), poor, down, up, down], [1, 1]),
+        ([(Held, 0), down, down, up, down], [0, 0]),
+    ] {
+        assert_eq!(
+            chosen(&best_effort, statuses),
+            expected.map(Some),
+            "{statuses:?}"
+        );
+    }
+    assert_eq!(
+        chosen(
+            &preference(Resiliency::None, false),
+            [down, poor, down, up, down]
+        ),
+        [None; 2]
+    );
+}
+
+#[test]
+fn resiliency_says_when_a_session_moves() {
+    let (up, poor) = ((Status::Up, 0), (Status::Up, 900));
+    let all = [
+        Resiliency::None,
+        Resiliency::Failover,
+        Resiliency::RevertibleFailover,
+    ];
+    for (from, to, expected) in [
+        (
+            ("cheap", (Status::Down, 0)),
+            ("dear", up),
+            [false, true, true],
+        ),
+        (("cheap", poor), ("dear", up), [false, true, true]),
+        (("dear", up), ("cheap", up), [false, false, true]),
+        (("cheap", up), ("cheap", up), [false; 3]),
+        (("dear", (Status::Unknown, 0)), ("cheap", up), [false; 3]),
+        (("banned", up), ("dear", poor), [true; 3]),
+    ] {
+        let moves = |it| {
+            preference(it, true).moves((&plan(from.0), &state(from.1)), (&plan(to.0), &state(to.1)))
+        };
+        assert_eq!(all.map(moves), expected, "{from:?} {to:?}");
+    }
+}
+
+/// What one of two ends has found after five seconds, if probe number n is back after so many milliseconds.
+fn measured(round_trip: impl Fn(u64) -> Option<u64>) -> Quality {
+    let mut ends = [1, 2].map(|seed| PeerPath::new(Arc::new(plan("any")), seed, Instant::START));
+    let (mut probes, mut replies, mut sent_us) = (0, Vec::new(), 0);
+    for now in (0..5_000).map(|time| Instant::START + ms(time)) {
+        let due = replies.extract_if(.., |(at, _)| *at <= now);
+        let mut events: VecDeque<_> = due.map(|(_, probe)| (0, Event::Reply(probe))).collect();
+        events.extend([(0, Event::Tick), (1, Event::Tick)]);
+        while let Some((end, event)) = events.pop_front() {
+            for action in ends.get_mut(end).unwrap().handle(event, now) {
+                sent_us += 1;
+                match action {
+                    Action::Hello(control) => events.push_back((
+                        1 - end,
+                        Event::Hello(Hello {
+                            control,
+                            from: Endpoint::new(plan("any").remote, PORT),
+                            speaker: Speaker {
+                                cluster: 1,
+                                node: 1,
+                                boot: 1,
+                            },
+                            sent_us,
+                            observed: None,
+                            capabilities: Capabilities::OURS,
+                        }),
+                    )),
+                    Action::Probe(probe) if end == 0 => {
+                        replies.extend(round_trip(probes).map(|time| (now + ms(time), probe)));
+                        probes += 1;
+                    }
+                    Action::Probe(_) => {}
+                }
+            }
+        }
+    }
+    let [first, _] = ends;
+    first.state().quality.unwrap()
+}
+
+fn preference(resiliency: Resiliency, is_best_effort: bool) -> Preference {
+    let vectors = [("cheap", Some(1)), ("dear", Some(10)), ("banned", None)];
+    Preference {
+        peers: vec!["hub".into()],
+        vectors: vectors.map(|(name, cost)| (name.into(), cost)).into(),
+        sla: Some(Sla {
+            max_latency: ms(250),
+            max_jitter: ms(100),
+            max_loss: 50,
+            is_best_effort,
+        }),
+        resiliency,
+    }
+}
+
+fn state((status, loss): (Status, u16)) -> PathState {
+    PathState {
+        status,
+        quality: Some(Quality {
+            loss,
+            ..Quality::default()
+        }),
+        ..PathState::unknown(&plan("any"), Instant::START)
+    }
+}
+
+fn plan(vector: &str) -> PathPlan {
+    PathPlan {
+        peer: "hub".into(),
+        interface: Giid(1),
+        interface_name: "wan".into(),
+        local: [203, 0, 113, 1].into(),
+        remote: [203, 0, 113, 2].into(),
+        gateway: None,
+        vector: Some(vector.into()),
+        cost: 0,
+        timers: Timers {
+            desired_min_tx: ms(100),
+            required_min_rx: ms(100),
+            detect_mult: 3,
+            hold_down: ms(5_000),
+            test_interval: ms(2_000),
+            test_length: 10,
+        },
+        security: Arc::new(Security {
+            name: "any".into(),
+            keys: Vec::new(),
+            is_time_based: true,
+            encrypts: true,
+        }),
+    }
+}

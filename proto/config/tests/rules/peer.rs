@@ -1,0 +1,146 @@
+//! Securities, adjacencies and neighborhoods.
+
+use config::valid::{Delivery, SessionRecovery};
+
+use crate::support::Site;
+
+const WAN: &str = "device-interface wan network-interface wan";
+const SECRET: &str = "secret 0123456789abcdefghijklmn";
+
+fn on_both(site: Site, line: &str) -> Site {
+    site.with(&format!("A {WAN} {line}"))
+        .with(&format!("B {WAN} {line}"))
+}
+
+fn secured() -> Site {
+    let site = Site::good().with(&format!("authority security lab key 1 {SECRET}"));
+    on_both(site, "inter-router-security lab")
+}
+
+fn with_hub(site: Site) -> Site {
+    on_both(site, "adjacency 203.0.113.9 hub cost 5").instead(
+        "R service-route internet use-learned",
+        "R service-route internet peer hub peer hub",
+    )
+}
+
+#[test]
+fn a_peer_needs_a_path_and_a_path_a_security() {
+    let valid = with_hub(secured()).is_good();
+    let router = &valid.routers()[0];
+    assert_eq!(
+        router.service_routes[0].delivery,
+        Delivery::Peers(vec!["hub".into()])
+    );
+    let paths = router
+        .adjacencies
+        .iter()
+        .map(|it| format!("{} {} {}", it.via.node, it.local, it.cost));
+    assert_eq!(
+        paths.collect::<Vec<_>>(),
+        ["a 203.0.113.1 5", "b 203.0.113.1 5"]
+    );
+    assert_eq!(
+        valid.authority().session_recovery,
+        SessionRecovery::PacketBased
+    );
+    assert!(!format!("{valid:?}").contains("abcdefgh"));
+
+    let [a, b] = ["a", "b"].map(|node| format!(" node {node} {WAN}"));
+    with_hub(Site::good()).fails(&[
+        (&a, "no inter-router-security"),
+        (&b, "no inter-router-security"),
+    ]);
+    with_hub(secured())
+        .with("R service-route internet peer other peer other")
+        .fails(&[(
+            " service-route internet peer other",
+            "has a path to this peer",
+        )]);
+    with_hub(secured())
+        .with("R service-route internet use-learned-routes true")
+        .fails(&[(" service-route internet", "use-learned-routes and peer")]);
+}
+
+#[test]
+fn an_adjacency_leads_to_somebody_else_who_can_be_reached() {
+    for (key, reason) in [
+        ("203.0.113.9 pair", "this router itself"),
+        ("192.0.2.1 hub", "one of this router"),
+        ("224.0.0.1 hub", "no router can have"),
+        ("2001:db8::1 hub", "no address of the peer's family"),
+    ] {
+        let [a, b] = ["a", "b"].map(|node| format!(" node {node} {WAN} adjacency {key}"));
+        on_both(secured(), &format!("adjacency {key} cost 1")).fails(&[(&a, reason), (&b, reason)]);
+    }
+}
+
+#[test]
+fn a_security_has_keys_that_nobody_guesses_and_signs_with_one_of_them() {
+    let security = "authority security lab";
+    let with = |line: &str| secured().with(&format!("{security} {line}"));
+    with("key 2 secret short").fails(&[(&format!("{security} key 2"), "fewer than 24")]);
+    with("send-key 2").fails(&[(&format!("{security} send-key"), "no key with this id")]);
+    Site::good()
+        .with(&format!("{security} encrypt false"))
+        .fails(&[(security, "no key")]);
+    let signs = |site: Site| site.is_good().authority().securities[0].keys[0].0;
+    let two = || with(&format!("key 7 {SECRET}"));
+    assert_eq!(
+        [
+            signs(two()),
+            signs(two().with(&format!("{security} send-key 7")))
+        ],
+        [1, 7]
+    );
+}
+
+#[test]
+fn loss_is_a_percentage_with_two_decimals() {
+    let policy = "authority service-policy voice";
+    let site = |loss| {
+        Site::good()
+            .with("authority service internet service-policy voice")
+            .with(&format!("{policy} path-quality-filter true"))
+            .with(&format!("{policy} max-loss {loss}"))
+    };
+    let hundredths = |loss| {
+        site(loss).is_good().authority().service_policies[0]
+            .paths
+            .limits
+            .unwrap()
+            .loss
+    };
+    assert_eq!(
+        ["0.5", "0.05", "2", "100.00"].map(hundredths),
+        [50, 5, 200, 10_000]
+    );
+    for wrong in ["100.01", "0.005", ".5", "1.", "+1", "700"] {
+        site(wrong).fails(&[(&format!("{policy} max-loss"), "no percentage")]);
+    }
+}
+
+#[test]
+fn a_neighborhood_gives_a_spoke_a_path_to_its_hub_and_none_to_another_spoke() {
+    let example = include_str!("../../examples/peers.conf");
+    assert!(
+        config::check(example).is_err(),
+        "everybody knows its secret"
+    );
+    let example = example.replace("secret replace-me", SECRET);
+    let valid = config::check(&example).unwrap();
+    assert_eq!(valid.warnings(), []);
+    let paths = valid
+        .routers()
+        .iter()
+        .flat_map(|router| &router.adjacencies);
+    let paths: Vec<_> = paths
+        .map(|it| format!("{} {}", it.peer, it.remote))
+        .collect();
+    assert_eq!(paths, ["hub 198.51.100.2", "branch 198.51.100.1"]);
+    let problems = config::check(&example.replace("topology  hub", "topology  spoke")).unwrap_err();
+    assert!(
+        problems[0].reason.contains("has a path to this peer"),
+        "{problems:?}"
+    );
+}
