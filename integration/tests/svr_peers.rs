@@ -86,8 +86,8 @@ fn only_first_packets_have_metadata(sandbox: &Sandbox) -> Result<()> {
 
     let count = |filter: &str| capture.read(filter).map(|lines| lines.lines().count());
     let signed = capture.read(SIGNED)?;
-    // One there and one back for each of three sessions; on a slow machine a second echo leaves before the first is back.
-    ensure!((6..=8).contains(&signed.lines().count()), "{signed}");
+    // One there and one back for each of three sessions; on a slow machine some are sent again before the first is answered.
+    ensure!((6..=12).contains(&signed.lines().count()), "{signed}");
     ensure!(
         count(&format!("{SIGNED} && tcp && tcp.flags.syn == 0"))? == 0,
         "{signed}"

@@ -110,7 +110,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         if hop.is_some_and(|hop| !is_dead(hop)) {
             return true;
         }
-        if known.is_some_and(|hit| hit.direction == Direction::Reverse) {
+        // Between waypoints the key says nothing of the service, and paths are chosen by BFD.
+        let session = known.and_then(|hit| self.state.table.get(hit.slot));
+        let is_peered = session.is_some_and(|session| session.peered().is_some());
+        if is_peered || known.is_some_and(|hit| hit.direction == Direction::Reverse) {
             return false;
         }
         let ingress = self.env.topology.interface(packet.ingress);

@@ -301,3 +301,14 @@ fn sessions_go_on_while_there_are_more_processors() {
     assert!(all.iter().all(|(port, seen)| world.works(*port, *seen)));
     assert_eq!(world.signed(), [false; 100]);
 }
+
+#[test]
+fn a_first_packet_waits_for_the_servers_address_and_ends_if_there_is_none() {
+    let mut world = World::new(Sites::default());
+    let mut absent = client();
+    absent.dst = "198.51.100.77".parse().unwrap();
+    assert!(world.ask(absent.udp(5_000, 53, b"anybody?")).is_empty());
+    world.run(10_000);
+    assert_eq!(world.hub.drops(DropReason::NeighborUnreachable), 1);
+    assert_eq!(only(std::mem::take(&mut world.at_client))[34..36], [3, 1]);
+}
