@@ -304,7 +304,11 @@ fn sessions_go_on_while_there_are_more_processors() {
 
 #[test]
 fn a_first_packet_waits_for_the_servers_address_and_ends_if_there_is_none() {
-    let mut world = World::new(Sites::default());
+    // The bench's NAT translates no errors.
+    let mut world = World::new(Sites {
+        has_nat: false,
+        ..Sites::default()
+    });
     let mut absent = client();
     absent.dst = "198.51.100.77".parse().unwrap();
     assert!(world.ask(absent.udp(5_000, 53, b"anybody?")).is_empty());
