@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use super::datagram::Ends;
 use super::traffic::{Carousel, Offer};
-use super::{DEADLINE, FEW, FIRST_CLIENT, Measurement, all};
+use super::{DEADLINE, FIRST_CLIENT, Measurement, all};
 use crate::bench::forwarding::check_cores;
 use crate::bench::forwarding::session::own_mac;
 use crate::bench::peer::check_programs;
@@ -29,8 +29,7 @@ use crate::topology::pair_witness::SERVER;
 use crate::topology::svr_peers::PeerOptions;
 use chain::Chain;
 
-/// Sessions that are opened. Packets are counted on a [`FEW`] of them: among all, one in eight runs has waypoints with which
-/// every datagram's checksum looks unfinished, and such a datagram never comes back to the measured core.
+/// Sessions while packets are counted.
 const SESSIONS: u32 = 8_192;
 /// Packets a second while session processors see them: all four of them share two cores with the generator.
 const PACE: f64 = 20_000.0;
@@ -251,7 +250,7 @@ impl Measurement<'_> {
         } = loaded;
         let received = || anyhow::Ok([chain.branch.received("lan0")?, chain.hub.received("net0")?]);
         let before = received()?;
-        let pps = self.measure(offer, carousel, FEW)?;
+        let pps = self.measure(offer, carousel, SESSIONS)?;
         let mut sizes = received()?
             .into_iter()
             .zip(before)

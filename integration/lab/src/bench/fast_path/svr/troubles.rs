@@ -11,9 +11,9 @@ use wire::build::{Remade, Segment, remake};
 use wire::svr::{Attributes, Control, Header, Key, Numbers, write};
 
 use super::chain::Chain;
-use super::{Loaded, PACE, alone};
+use super::{Loaded, PACE, SESSIONS, alone};
+use crate::bench::fast_path::Measurement;
 use crate::bench::fast_path::traffic::sender;
-use crate::bench::fast_path::{FEW, Measurement};
 use crate::bench::forwarding::session::own_mac;
 use crate::bench::forwarding::{NODE_CORE, pin};
 use crate::bench::report::Case;
@@ -51,7 +51,7 @@ impl Measurement<'_> {
                 }
                 anyhow::Ok(f64::from(sent))
             });
-            let pps = self.measure(offer, carousel, FEW);
+            let pps = self.measure(offer, carousel, SESSIONS);
             is_over.store(true, Ordering::Relaxed);
             anyhow::Ok((
                 pps?,
