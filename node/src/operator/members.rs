@@ -11,7 +11,7 @@ use raft::{
     OpenToken,
 };
 use raft_state::MemberRecord;
-use types::NodeId;
+use types::{NodeId, PeerState};
 
 use super::Desk;
 use crate::words::millis;
@@ -122,13 +122,19 @@ impl Desk {
         }
     }
 
-    /// Whether it is agreed on that the member of that name is active.
+    /// Whether the member of that name is active, by the record or by its own heartbeats: a role is taken first and recorded
+    /// afterwards, and recorded again when the lineage that knew of it has given way.
     fn is_active(&self, name: &str) -> bool {
         let state = self.cluster.control.state();
         let Some(record) = state.members().named(name) else {
             return false;
         };
+        let mut heard = self
+            .roles
+            .iter()
+            .filter_map(|role| role.redundancy.status().peer);
         state.roles().values().any(|role| role.node == record.id)
+            || heard.any(|peer| peer.node == record.id && peer.state == PeerState::Active)
     }
 
     /// Whether the member of that name answers.
