@@ -22,8 +22,7 @@ use naive::{Spec, spec, spec_and_endpoints};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
 use rig::{
-    AN_HOUR, Bench, DEVICES, EPOCH, GENERATION, OURS, expected, leaving, mostly_plain, next_hop,
-    runner,
+    AGE, Bench, DEVICES, EPOCH, GENERATION, OURS, expected, leaving, mostly_plain, next_hop, runner,
 };
 use types::{Endpoint, Epoch, FlowKey, GroupId, Instant, Protocol};
 use wire::packet::{Frame, parse};
@@ -199,11 +198,15 @@ fn nothing_is_forwarded_when_the_gate_is_not_vouched_for_any_more() {
     let (frame, key) = (spec.frame(), spec.key());
     let flow = bench.flow(&frame, key, key);
     bench.teach(&flow);
-    bench.gate.vouch(Instant::START + 2 * AN_HOUR);
+    bench
+        .gate
+        .vouch(Instant::START + AGE + Duration::from_hours(1));
     assert!(bench.run(&frame).is_some());
-    bench.gate.vouch(Instant::START + AN_HOUR / 2);
+    bench.gate.vouch(Instant::START + AGE / 2);
     assert_eq!(bench.run(&frame), None);
-    bench.gate.vouch(Instant::START + 2 * AN_HOUR);
+    bench
+        .gate
+        .vouch(Instant::START + AGE + Duration::from_hours(1));
     assert!(bench.run(&frame).is_some(), "it goes on");
 }
 

@@ -21,8 +21,8 @@ const SHORTEST: usize = 60;
 pub(crate) const DEVICE: u32 = 1;
 pub(crate) const EPOCH: u64 = 7;
 pub(crate) const GENERATION: u16 = 3;
-/// What the gate's clock says when the bench begins.
-pub(crate) const AN_HOUR: Duration = Duration::from_hours(1);
+/// What the gate's clock says when the bench begins; no process is older than its machine, which may have just started.
+pub(crate) const AGE: Duration = Duration::from_secs(2);
 pub(crate) const NEIGHBOR: MacAddr = MacAddr([2, 0, 0, 0, 9, 9]);
 pub(crate) const OURS: MacAddr = MacAddr([2, 0, 0, 0, 9, 1]);
 /// The device's own, when the other one is a virtual router's.
@@ -48,11 +48,7 @@ impl Bench {
             .attach(DEVICE, Mode::Generic)
             .expect("every device takes a generic program");
         let gate = EpochGate::closed();
-        gate.copy_to(
-            control
-                .gate(GroupId::First, Instant::START + AN_HOUR)
-                .unwrap(),
-        );
+        gate.copy_to(control.gate(GroupId::First, Instant::START + AGE).unwrap());
         gate.open(Epoch(EPOCH));
         control.set_generation(GENERATION);
         let neighbor = Place::all().nth(5).unwrap();
