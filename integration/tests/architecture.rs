@@ -32,6 +32,9 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("raft-state", &["types", "fib"]),
     ("identity", &["types"]),
     ("ha", &["types"]),
+    ("metrics", &["types"]),
+    ("access", &["types", "config"]),
+    ("alarms", &["types", "config"]),
     // what shells share
     ("runtime", &["types"]),
     // what the data plane's shell has in the kernel
@@ -53,7 +56,8 @@ const ARROWS: &[(&str, &[&str])] = &[
         &["types", "wire", "config", "fib", "routing", "runtime"],
     ),
     ("ops", &["types", "proto", "runtime"]),
-    ("cli", &["types", "proto", "config"]),
+    ("archive", &["types", "metrics", "alarms"]),
+    ("cli", &["types", "proto", "config", "access"]),
     // proof
     ("history", &[]),
     (
@@ -77,6 +81,8 @@ const ARROWS: &[(&str, &[&str])] = &[
             "identity",
             "raft",
             "raft-state",
+            "metrics",
+            "archive",
         ],
     ),
     ("integration", &["types", "lab"]),
@@ -101,6 +107,9 @@ const PURE: &[&str] = &[
     "raft-state",
     "identity",
     "ha",
+    "metrics",
+    "alarms",
+    "access",
     "history",
 ];
 

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use types::DropReason;
+use types::stat::Metric;
 
 #[test]
 fn every_drop_reason_has_its_line_in_the_manual() {
@@ -24,4 +25,57 @@ fn every_drop_reason_has_its_line_in_the_manual() {
         DropReason::ALL.len(),
         "the manual lists a reason that does not exist"
     );
+}
+
+#[test]
+fn the_table_of_alarms_is_the_catalog() {
+    let row = |it: &alarms::Definition| {
+        let (severity, category, (raised, cleared)) =
+            (it.severity.as_str(), it.category.as_str(), it.seconds);
+        let (kind, cause, impact, next_step) = (it.kind, it.cause, it.impact, it.next_step);
+        format!(
+            "| `{kind}` | {severity} | {category} | {raised} / {cleared} | {cause} | {impact} | {next_step} |\n"
+        )
+    };
+    assert_ends_with(
+        "alarms.md",
+        &alarms::CATALOG.iter().map(row).collect::<String>(),
+    );
+}
+
+#[test]
+fn the_table_of_metrics_is_the_registry() {
+    let row = |it: Metric| {
+        let labels = it.family.table().labels.join(", ");
+        format!(
+            "| `{}` | {labels} | {} | {} | {} |\n",
+            it.id(),
+            it.row.kind.as_str(),
+            it.row.unit,
+            it.row.help
+        )
+    };
+    assert_ends_with("metrics.md", &Metric::all().map(row).collect::<String>());
+}
+
+/// The page's last table has these rows; with `TANDEM_UPDATE_MANUAL` set it gets them.
+#[expect(
+    clippy::expect_used,
+    reason = "a test ends where its files are missing"
+)]
+fn assert_ends_with(page: &str, rows: &str) {
+    const RULE: &str = "--- |\n";
+    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../docs/operate")
+        .join(page);
+    let text = std::fs::read_to_string(&path).expect("the page is readable");
+    let (above, found) = text.rsplit_once(RULE).expect("it has a table");
+    if std::env::var_os("TANDEM_UPDATE_MANUAL").is_some() {
+        std::fs::write(&path, [above, RULE, rows].concat()).expect("the page is writable");
+    } else {
+        assert!(
+            found == rows,
+            "{page} is outdated: write it anew with TANDEM_UPDATE_MANUAL=1"
+        );
+    }
 }

@@ -6,17 +6,20 @@ use clap::{Args, Parser, Subcommand};
 
 /// Two Linux machines, one gateway: a session-smart router that survives its own death.
 #[derive(Debug, Parser)]
-#[command(name = "tandem", version, propagate_version = true, after_help = EXAMPLES)]
+#[command(name = "tandem", version, propagate_version = true, args_conflicts_with_subcommands = true, after_help = EXAMPLES)]
 pub(crate) struct Arguments {
-    /// What to do.
+    /// What to do; without it, the shell.
     #[command(subcommand)]
-    pub(crate) command: Command,
+    pub(crate) command: Option<Command>,
+    #[command(flatten)]
+    pub(crate) shell: cli::ShellArgs,
 }
 
 const EXAMPLES: &str = "\
 Examples:
   tandem demo                              watch a router die without one session noticing
   tandem node --config /etc/tandem/node.toml
+  tandem                                   the shell, at this machine's node
   tandem show ha --json
   tandem request cluster thaw
   tandem configure commit site.conf --base 4
@@ -35,6 +38,17 @@ pub(crate) enum Command {
     /// Laboratory: measure Tandem beside what it replaces.
     #[command(subcommand)]
     Lab(lab::bench::LabCommand),
+    /// Look around and edit the configuration, with completion and help; or run such lines from a script.
+    #[command(after_help = cli::SHELL_EXAMPLES)]
+    Shell {
+        /// Each is one line.
+        #[arg(value_name = "LINE")]
+        lines: Vec<String>,
+        #[command(flatten)]
+        args: cli::ShellArgs,
+    },
+    /// Both nodes at a glance, live: threads, sessions, interfaces, alarms.
+    Top(cli::TopArgs),
     /// Ask a running node.
     #[command(subcommand)]
     Show(cli::ShowCommand),

@@ -148,8 +148,10 @@ impl Watchman {
                     self.data_plane.processors(),
                     self.data_plane.counts().opened,
                 );
+                let valid = Arc::clone(&self.running.borrow().valid);
+                let limits = valid.router(&self.site.router).map(|it| &it.monitoring);
                 self.census
-                    .send_replace(meter.sample(now, processors, opened));
+                    .send_replace(meter.sample(now, processors, opened, limits));
                 metered = now;
             }
             self.avoid_deaf_links();

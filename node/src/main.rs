@@ -5,7 +5,7 @@
 //!              ├─ witness ─ raft alone
 //!              ├─ demo, lab ─ the laboratory drives this same binary from outside
 //!              ├─ cluster ── machine: become a member; the rest asks a running node
-//!              └─ show, request, configure, validate ─ the operator's client
+//!              └─ shell, top, show, request, configure, validate ─ the operator's client
 //! ```
 
 mod aftermath;
@@ -14,6 +14,7 @@ mod anew;
 mod args;
 mod chronicle;
 mod conditions;
+mod counsel;
 mod coverage;
 mod devices;
 mod drift;
@@ -28,6 +29,7 @@ mod lobby;
 mod machine;
 mod notice;
 mod operator;
+mod oversight;
 mod placing;
 mod plan;
 mod port_blocks;
@@ -44,6 +46,7 @@ mod survivor;
 mod takeover;
 mod threads;
 mod trace;
+mod trial;
 mod wiring;
 mod witness;
 mod words;
@@ -68,7 +71,14 @@ const DEFAULT_LOG: &str = "info,openraft=off,h2=off,hyper=off,tonic=off,tower=of
 const LAST_QUESTIONS: Duration = Duration::from_secs(1);
 
 fn main() -> ExitCode {
-    match Arguments::parse().command {
+    let arguments = Arguments::parse();
+    let shell = Command::Shell {
+        lines: Vec::new(),
+        args: arguments.shell,
+    };
+    match arguments.command.unwrap_or(shell) {
+        Command::Shell { lines, args } => client(cli::run_shell(args, lines)),
+        Command::Top(args) => client(cli::run_top(args)),
         Command::Node(args) => process(&args.config, Kind::Node),
         Command::Witness(args) => process(&args.config, Kind::Witness),
         // The laboratory enters namespaces of its own, which the kernel allows only to a process

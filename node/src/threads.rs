@@ -1,6 +1,7 @@
 //! What the process's threads do, as the kernel counts it, and what waits for the session processors: means of the last
 //! seconds, from one look a second.
 
+mod host;
 mod load;
 mod peak;
 
@@ -8,10 +9,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 use std::time::Duration;
 
+use config::valid::Monitoring;
 use forwarding::{ProcessorStatus, Work};
 use types::Instant;
 
-pub(crate) use load::{Load, LoadView};
+use host::Host;
+use load::Load;
 use peak::Peak;
 
 /// Over how long figures are means.
@@ -27,7 +30,8 @@ pub(crate) struct Census {
     /// By name; threads of one name are one.
     pub(crate) threads: BTreeMap<String, Thread>,
     /// How busy the session processors are on average, and since when that is too much.
-    pub(crate) load: LoadView,
+    pub(crate) load: Load,
+    pub(crate) host: Host,
     /// New sessions a second.
     pub(crate) arrivals: f64,
 }
@@ -95,6 +99,7 @@ pub(crate) struct Meter {
     looks: VecDeque<Look>,
     peaks: BTreeMap<String, Peak>,
     load: Load,
+    host: Host,
 }
 
 impl Meter {
@@ -104,6 +109,7 @@ impl Meter {
         now: Instant,
         processors: Vec<ProcessorStatus>,
         opened: u64,
+        limits: Option<&Monitoring>,
     ) -> Census {
         let look = Look {
             at: now,
@@ -111,7 +117,16 @@ impl Meter {
             processors,
             opened,
         };
-        self.take(look)
+        let census = self.take(look);
+        if let Some(limits) = limits {
+            self.load.note(&census, limits, now);
+        }
+        self.host = self.host.look();
+        Census {
+            load: self.load,
+            host: self.host,
+            ..census
+        }
     }
 
     fn take(&mut self, look: Look) -> Census {
@@ -148,15 +163,6 @@ impl Meter {
         }
         self.peaks
             .retain(|name, _| census.threads.contains_key(name));
-        let processors = census
-            .threads
-            .iter()
-            .filter(|(name, _)| name.starts_with(PROCESSOR));
-        let busy: Vec<_> = processors.map(|(_, thread)| thread.cpu.usage()).collect();
-        let count = u32::try_from(busy.len().max(1)).unwrap_or(u32::MAX);
-        census.load = self
-            .load
-            .note(busy.iter().sum::<f64>() / f64::from(count), now);
         census
     }
 }
@@ -188,8 +194,8 @@ fn compare(first: &Look, last: &Look) -> Census {
     }
     Census {
         threads,
-        load: LoadView::default(),
         arrivals: number(last.opened.wrapping_sub(first.opened)) / seconds,
+        ..Census::default()
     }
 }
 

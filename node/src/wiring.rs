@@ -16,6 +16,7 @@
 //!  judge: looks at quorum, HA links, advertisements and anchors ──survive──► control group
 //!  watchman: looks at all of them ten times a second ──► verdict ──► operators, the other node
 //!  routing: FRR ──► RIB ──learnt routes──► forwarding, state group ──► the other node's routing ──► its forwarding
+//!  oversight: looks at the desk ──► alarms, events, metrics ◄──counsel──► the other node
 //!  surveyor: is what the state group knows all here? ──► forwarding
 //! ```
 //! Heartbeat thread, takeover, film and placer are there once for each redundancy group.
@@ -39,6 +40,7 @@ use wire::PairKey;
 use crate::lobby;
 use crate::machine::keep_members;
 use crate::operator::Desk;
+use crate::oversight::{self, Oversight};
 use crate::plan::forwarding::Process;
 use crate::plan::redundancy::Grouping;
 use crate::reconcile;
@@ -82,15 +84,19 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     }
     tracing::info!(revision = %running.revision, "configuration");
     let agreed = (cluster, running);
+    let (oversight, ends) = Oversight::new();
     let parts = start(
         bootstrap,
         site,
         clock,
         agreed,
         &heartbeat_key,
+        oversight,
         &mut subsystem,
     )?;
     heartbeat_key::follow(bootstrap, &parts.cluster, heartbeat_key, &mut subsystem);
+    let directory = bootstrap.data_directory.clone();
+    oversight::start(&parts, ends, operators.clone(), directory, &mut subsystem)?;
     let (contradiction, departure) = (parts.contradiction(), parts.departure());
     operators.take(parts);
     // Whoever holds on to the desk keeps the parts from ending, which have to hear that nobody asks them any more.
@@ -118,6 +124,7 @@ fn start(
     clock: Clock,
     (cluster, running): (Cluster, Running),
     heartbeat_key: &PairKey,
+    oversight: Oversight,
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<Desk> {
     let (packets, packet_events) = mailbox(replicate::BOUND);
@@ -162,7 +169,7 @@ fn start(
     let films = outward::start(&parts, (packet_events, traces), role_events, subsystem);
     let without_quorum = survivor::policy(&bootstrap.without_quorum);
     let told = (films, followed);
-    inward::start(&parts, running, told, without_quorum, subsystem)
+    inward::start(&parts, running, told, without_quorum, oversight, subsystem)
 }
 
 fn process(bootstrap: &Bootstrap, cluster: &Cluster) -> Process {

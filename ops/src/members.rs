@@ -11,10 +11,10 @@ use proto::ops::{
 use tonic::{Request, Response, Status};
 use types::MAX_TOKEN_LIFE;
 
+use crate::audit::order;
 use crate::place::Place;
 use crate::ports::{Answer, Unanswered};
 use crate::refusal;
-use crate::server::caller;
 
 /// Longest that a change of members may take: several agreements, one after the other.
 const PATIENCE: Duration = Duration::from_secs(25);
@@ -88,6 +88,7 @@ impl Members for MembersApi {
         &self,
         request: Request<InviteRequest>,
     ) -> Result<Response<InvitationReply>, Status> {
+        order(&request)?;
         let InviteRequest { kind, life_s } = request.into_inner();
         let life = life(life_s)?;
         self.follow(self.port()?.invite(kind, life)).await
@@ -97,6 +98,7 @@ impl Members for MembersApi {
         &self,
         request: Request<ReplaceRequest>,
     ) -> Result<Response<InvitationReply>, Status> {
+        order(&request)?;
         let ReplaceRequest {
             name,
             life_s,
@@ -110,6 +112,7 @@ impl Members for MembersApi {
         &self,
         request: Request<RevokeRequest>,
     ) -> Result<Response<RevokedReply>, Status> {
+        order(&request)?;
         let RevokeRequest { ids } = request.into_inner();
         self.follow(self.port()?.revoke(ids)).await
     }
@@ -118,13 +121,17 @@ impl Members for MembersApi {
         &self,
         request: Request<RemoveRequest>,
     ) -> Result<Response<RemovedReply>, Status> {
-        let by = caller(&request);
+        let by = order(&request)?;
         let RemoveRequest { name, force } = request.into_inner();
         self.follow(self.port()?.remove(Removal { name, force }, by))
             .await
     }
 
-    async fn rotate(&self, _: Request<RotateRequest>) -> Result<Response<RotatedReply>, Status> {
+    async fn rotate(
+        &self,
+        request: Request<RotateRequest>,
+    ) -> Result<Response<RotatedReply>, Status> {
+        order(&request)?;
         self.follow(self.port()?.rotate()).await
     }
 

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use tonic::Status;
 
+use crate::cleared::Cleared;
 use crate::ports::Node;
 
 /// Where operators are answered. Whoever asks while nobody stands there hears what the node waits for.
@@ -12,6 +13,7 @@ use crate::ports::Node;
 pub struct Place {
     node: Arc<OnceLock<Arc<dyn Node>>>,
     waits_for: Arc<dyn Fn() -> String + Send + Sync>,
+    pub(crate) cleared: Cleared,
 }
 
 impl fmt::Debug for Place {
@@ -29,6 +31,7 @@ impl Place {
         Self {
             node: Arc::default(),
             waits_for: Arc::new(waits_for),
+            cleared: Cleared::default(),
         }
     }
 

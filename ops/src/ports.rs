@@ -13,9 +13,10 @@ use proto::ops::{
     SwitchoverReply, VersionReply, VrrpReply,
 };
 use types::Revision;
+use types::stat::Family;
 
+use crate::management::ManagementPort;
 use crate::members::MembersPort;
-use crate::stats::Family;
 use crate::view::{FibFilter, RibFilter, SessionFilter};
 
 /// A reply that is being put together. Boxed, so that [`Node`] can be a `dyn` port.
@@ -111,6 +112,10 @@ pub trait Node: Send + Sync + 'static {
     fn members_port(&self) -> Option<&dyn MembersPort> {
         None
     }
+    /// The past, the alarms and who may do what; `None` where nothing is kept and everybody may do everything.
+    fn management_port(&self) -> Option<&dyn ManagementPort> {
+        None
+    }
 }
 
 /// A configuration that an operator wants to run.
@@ -120,6 +125,18 @@ pub struct Commit {
     pub text: String,
     /// The revision that it was made from; without it, the newest one that the node knows of.
     pub base: Option<Revision>,
+    /// Instead of the text: what ran so many commits before the base.
+    pub rollback: Option<u32>,
+    /// Why it is made; may be empty.
+    pub comment: String,
+    /// It is rolled back unless it is confirmed within this time.
+    pub confirm_within: Option<Duration>,
+    /// The other node is not asked whether it suits its machine.
+    pub validate_local: bool,
+    /// Only check it, and say what it would disturb.
+    pub dry_run: bool,
+    /// The only parts that its author may change, if there are such.
+    pub resources: Option<Vec<String>>,
 }
 
 /// How the role is to be given to the other node.
@@ -214,6 +231,12 @@ pub enum Unanswered {
     #[error("{reason}")]
     Refused {
         /// Why, and what to do instead.
+        reason: String,
+    },
+    /// The caller is nobody, or may not.
+    #[error("{reason}")]
+    Denied {
+        /// Which of the two.
         reason: String,
     },
     /// It was tried, and may be done now or later: nobody knows.

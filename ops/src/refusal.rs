@@ -24,6 +24,7 @@ pub(crate) fn status(error: &Unanswered) -> Status {
         Unanswered::Late { .. } => Status::deadline_exceeded(text),
         Unanswered::NotYet { .. } => Status::not_found(text),
         Unanswered::Refused { .. } => Status::failed_precondition(text),
+        Unanswered::Denied { .. } => Status::permission_denied(text),
         // The one code by which a caller learns that it may be done.
         Unanswered::OutcomeUnknown { .. } => Status::unknown(text),
         // A code of its own, because the client's exit status says so, too.

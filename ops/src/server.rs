@@ -1,9 +1,12 @@
 //! The API server: a thin layer from gRPC calls to the port, with a deadline and a header on each.
 
+use std::convert::Infallible;
 use std::path::Path;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use proto::Stamped;
+use proto::ops::management_server::ManagementServer;
 use proto::ops::members_server::MembersServer;
 use proto::ops::operator_server::{Operator, OperatorServer};
 use proto::ops::{
@@ -21,11 +24,11 @@ use proto::ops::{
     VersionReply, VrrpReply,
 };
 use runtime::Subsystem;
-use tonic::transport::server::UdsConnectInfo;
+use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 use types::{MAX_CONFIGURATION_BYTES, Revision};
 
-use crate::door;
+use crate::audit::{Trail, caller, order};
 use crate::members::MembersApi;
 use crate::place::Place;
 use crate::ports::{Answer, Commit, GoOn, Maintain, Node, SwitchOver, Unanswered};
@@ -33,6 +36,7 @@ use crate::refusal;
 use crate::socket::{self, ServeError};
 use crate::stats::Selection;
 use crate::view::{FibFilter, SessionFilter};
+use crate::{door, gate};
 
 /// Longest that a question may stay open: a person is waiting, and a stuck actor must not pile up
 /// questions behind it.
@@ -40,13 +44,13 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Longest that an order may take: the control group tries for five seconds to agree on it, and then
 /// the node puts it in force.
-const ORDER_PATIENCE: Duration = Duration::from_secs(12);
+pub(crate) const ORDER_PATIENCE: Duration = Duration::from_secs(12);
 
 /// Longest that a drill may take: the other node notices that this one is silent, has the role for ten seconds, and gives it back.
 const DRILL_PATIENCE: Duration = Duration::from_secs(29);
 
 /// Largest request: a configuration, and room for what surrounds it.
-const LARGEST_REQUEST: usize = MAX_CONFIGURATION_BYTES + 64 * 1024;
+pub(crate) const LARGEST_REQUEST: usize = MAX_CONFIGURATION_BYTES + 64 * 1024;
 
 /// Questions of one connection that are worked on at once; more wait in the connection.
 const CALLS_PER_CONNECTION: usize = 8;
@@ -66,12 +70,11 @@ pub async fn serve(
     let listener = socket::bind(path).await?;
     let path = path.to_owned();
     let mut shutdown = subsystem.shutdown();
-    let server = tonic::transport::Server::builder()
-        .concurrency_limit_per_connection(CALLS_PER_CONNECTION)
-        .add_service(MembersServer::new(MembersApi {
-            place: place.clone(),
-        }))
-        .add_service(OperatorServer::new(Api { place }).max_decoding_message_size(LARGEST_REQUEST));
+    let server =
+        tonic::transport::Server::builder().concurrency_limit_per_connection(CALLS_PER_CONNECTION);
+    let gate = tower::service_fn(move |request| {
+        gate::pass(place.clone(), request).map(Ok::<_, Infallible>)
+    });
     subsystem.spawn("ops", async move {
         let incoming = door::watch(listener, door::PLACES);
         let mut late = shutdown.clone();
@@ -80,7 +83,7 @@ pub async fn serve(
             tokio::time::sleep(FAREWELL).await;
         };
         let stop = async move { shutdown.requested().await };
-        let serving = server.serve_with_incoming_shutdown(incoming, stop);
+        let serving = server.serve_with_incoming_shutdown(gate, incoming, stop);
         // Cancel safe: who has not taken leave by then is cut off.
         tokio::select! {
             end = serving => {
@@ -95,18 +98,30 @@ pub async fn serve(
     Ok(())
 }
 
-type Reply<T> = Result<Response<T>, Status>;
+/// All services, for calls that the gate has let pass.
+pub(crate) fn routes(place: &Place) -> Routes {
+    let api = || Api {
+        place: place.clone(),
+    };
+    Routes::new(OperatorServer::new(api()).max_decoding_message_size(LARGEST_REQUEST))
+        .add_service(ManagementServer::new(api()))
+        .add_service(MembersServer::new(MembersApi {
+            place: place.clone(),
+        }))
+}
 
-struct Api {
-    place: Place,
+pub(crate) type Reply<T> = Result<Response<T>, Status>;
+
+pub(crate) struct Api {
+    pub(crate) place: Place,
 }
 
 impl Api {
-    fn node(&self) -> Result<&dyn Node, Status> {
+    pub(crate) fn node(&self) -> Result<&dyn Node, Status> {
         self.place.node()
     }
 
-    async fn answer<T: Stamped>(&self, asked: Answer<'_, T>) -> Reply<T> {
+    pub(crate) async fn answer<T: Stamped>(&self, asked: Answer<'_, T>) -> Reply<T> {
         let late = |_| Unanswered::Late {
             part: "node",
             waited: PATIENCE,
@@ -119,7 +134,7 @@ impl Api {
     }
 
     /// The answer to an order that takes its time. Too late is not too little: it may be done after all.
-    async fn answer_within<T: Stamped>(
+    pub(crate) async fn answer_within<T: Stamped>(
         &self,
         patience: Duration,
         asked: Answer<'_, T>,
@@ -204,7 +219,7 @@ impl Operator for Api {
         &self,
         request: Request<RestartRoutingRequest>,
     ) -> Reply<RestartRoutingReply> {
-        self.answer(self.node()?.restart_routing(caller(&request)))
+        self.answer(self.node()?.restart_routing(order(&request)?))
             .await
     }
 
@@ -230,13 +245,24 @@ impl Operator for Api {
     }
 
     async fn show_stats(&self, request: Request<ShowStatsRequest>) -> Reply<StatsReply> {
+        let by = caller(&request)?;
         let selection = Selection::parse(&request.into_inner().words)
             .map_err(|error| refusal::invalid(&error))?;
         let asked = self.node()?.stats(selection.family);
         let answer = async move {
-            let stats = asked.await?;
-            selection.reply(stats).map_err(|error| Unanswered::Refused {
-                reason: error.to_string(),
+            let mut stats = asked.await?;
+            let cleared_unix_ms =
+                self.place
+                    .cleared
+                    .subtract(&by.name, selection.family, &mut stats);
+            let reply = selection
+                .reply(stats)
+                .map_err(|error| Unanswered::Refused {
+                    reason: error.to_string(),
+                })?;
+            Ok(StatsReply {
+                cleared_unix_ms,
+                ..reply
             })
         };
         self.answer(Box::pin(answer)).await
@@ -254,60 +280,60 @@ impl Operator for Api {
         &self,
         request: Request<SurviveClusterRequest>,
     ) -> Reply<LineageReply> {
-        let order = if request.get_ref().force {
+        let what = if request.get_ref().force {
             GoOn::SurviveForced
         } else {
             GoOn::Survive
         };
-        let asked = self.node()?.go_on(order, caller(&request));
+        let asked = self.node()?.go_on(what, order(&request)?);
         self.answer_within(ORDER_PATIENCE, asked).await
     }
 
     async fn thaw_cluster(&self, request: Request<ThawClusterRequest>) -> Reply<LineageReply> {
-        let by = caller(&request);
+        let by = order(&request)?;
         let asked = self.node()?.go_on(GoOn::Thaw, by);
         self.answer_within(ORDER_PATIENCE, asked).await
     }
 
     async fn switchover(&self, request: Request<SwitchoverRequest>) -> Reply<SwitchoverReply> {
-        let by = caller(&request);
+        let by = order(&request)?;
         let SwitchoverRequest {
             dry_run,
             force,
             group,
         } = request.into_inner();
-        let order = SwitchOver {
+        let what = SwitchOver {
             group,
             dry_run,
             force,
         };
-        let asked = self.node()?.switch_over(order, by);
+        let asked = self.node()?.switch_over(what, by);
         self.answer_within(ORDER_PATIENCE, asked).await
     }
 
     async fn maintain(&self, request: Request<MaintenanceRequest>) -> Reply<MaintenanceReply> {
-        let by = caller(&request);
+        let by = order(&request)?;
         let MaintenanceRequest {
             end,
             time_ms,
             why,
             force,
         } = request.into_inner();
-        let order = if end {
+        let what = if end {
             Maintain::End
         } else {
             let time = Duration::from_millis(time_ms);
             Maintain::Begin { time, why, force }
         };
         // The cluster agrees on it first.
-        let asked = self.node()?.maintain(order, by);
+        let asked = self.node()?.maintain(what, by);
         self.answer_within(ORDER_PATIENCE, asked).await
     }
 
     async fn drill(&self, request: Request<DrillRequest>) -> Reply<DrillReply> {
-        let by = caller(&request);
-        let order = crate::drill::order(request.into_inner()).map_err(Status::invalid_argument)?;
-        let asked = self.node()?.drill(order, by);
+        let by = order(&request)?;
+        let what = crate::drill::order(request.into_inner()).map_err(Status::invalid_argument)?;
+        let asked = self.node()?.drill(what, by);
         self.answer_within(DRILL_PATIENCE, asked).await
     }
 
@@ -315,6 +341,7 @@ impl Operator for Api {
         &self,
         request: Request<DropCandidatesRequest>,
     ) -> Reply<DropCandidatesReply> {
+        order(&request)?;
         let names = request.into_inner().names;
         self.answer_within(ORDER_PATIENCE, self.node()?.drop_candidates(names))
             .await
@@ -324,21 +351,31 @@ impl Operator for Api {
         &self,
         request: Request<CommitConfigRequest>,
     ) -> Reply<CommitConfigReply> {
-        let by = caller(&request);
-        let CommitConfigRequest { text, base } = request.into_inner();
-        let base = base.map(Revision);
-        let asked = self.node()?.commit(Commit { text, base }, by);
-        self.answer_within(ORDER_PATIENCE, asked).await
+        let (by, trail) = (caller(&request)?, Trail::of(&request));
+        let asked = request.into_inner();
+        let commit = Commit {
+            text: asked.text,
+            base: asked.base.map(Revision),
+            rollback: asked.rollback,
+            comment: asked.comment,
+            confirm_within: asked.confirm_within_ms.map(Duration::from_millis),
+            validate_local: asked.validate_local,
+            dry_run: asked.dry_run,
+            resources: by.resources.clone(),
+        };
+        let trail = trail
+            .filter(|_| !commit.dry_run)
+            .inspect(|trail| trail.tell(String::new()));
+        let reply = self
+            .answer_within(ORDER_PATIENCE, self.node()?.commit(commit, by.to_string()))
+            .await?;
+        if let Some(trail) = trail {
+            trail.tell(format!(
+                "({}, revision {})",
+                reply.get_ref().outcome,
+                reply.get_ref().revision
+            ));
+        }
+        Ok(reply)
     }
-}
-
-/// Who is at the other end of the socket, as the kernel knows it: nobody can claim to be another.
-pub(crate) fn caller<T>(request: &Request<T>) -> String {
-    let connection = request.extensions().get::<UdsConnectInfo>();
-    connection
-        .and_then(|connection| connection.peer_cred)
-        .map_or_else(
-            || "unknown".to_owned(),
-            |credentials| format!("uid {}", credentials.uid()),
-        )
 }

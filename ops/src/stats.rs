@@ -1,77 +1,15 @@
-//! `show stats`: which figures there are, and how words choose among them.
+//! `show stats`: how words choose among the figures of the registry. A path is that of a family or goes on into it, with
+//! blanks or with slashes.
 //!
 //! ```text
-//! process thread process-name highway thread-name SessionProc-00
-//! └──── path ───┘└────────── labels, each with a value ────────┘
+//! process thread cpu   process-name highway thread-name SessionProc-00
+//! └──── path ──────┘   └────────── labels, each with a value ────────┘
 //! ```
 
 use std::collections::BTreeSet;
 
 use proto::ops::{Stat, StatsReply};
-
-/// Figures with one path.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Family {
-    /// What each thread does.
-    Threads,
-    /// What becomes of packets that need a session processor.
-    InternalApplication,
-    /// Sessions of the node.
-    Sessions,
-    /// What the failure of each part would cost now.
-    WhatIf,
-    /// Metadata between this router and its peers.
-    Metadata,
-    /// Sessions that one of them had lost.
-    SessionRecovery,
-}
-
-impl Family {
-    /// All there are.
-    pub const ALL: [Self; 6] = [
-        Self::Metadata,
-        Self::SessionRecovery,
-        Self::WhatIf,
-        Self::Threads,
-        Self::InternalApplication,
-        Self::Sessions,
-    ];
-
-    /// The words that name it.
-    pub const fn path(self) -> &'static [&'static str] {
-        match self {
-            Self::Threads => &["process", "thread"],
-            Self::InternalApplication => &["traffic-eng", "internal-application"],
-            Self::Sessions => &["aggregate-session", "node"],
-            Self::WhatIf => &["ha", "what-if"],
-            Self::Metadata => &["metadata"],
-            Self::SessionRecovery => &["session-recovery"],
-        }
-    }
-
-    /// What stands above the table.
-    pub const fn title(self) -> &'static str {
-        match self {
-            Self::Threads => "Process Thread Metrics",
-            Self::InternalApplication => "Internal Application Traffic Engineering Stats",
-            Self::Sessions => "Aggregate Session Stats",
-            Self::WhatIf => "Cost of a Failure",
-            Self::Metadata => "Metadata Stats",
-            Self::SessionRecovery => "Session Recovery Stats",
-        }
-    }
-
-    /// What tells its figures apart beside their metric.
-    pub const fn labels(self) -> &'static [&'static str] {
-        match self {
-            Self::Threads => &["process-name", "thread-name"],
-            Self::InternalApplication => &["internal-application"],
-            Self::Sessions => &[],
-            Self::WhatIf => &["part", "name"],
-            Self::Metadata | Self::SessionRecovery => &["peer"],
-        }
-    }
-}
+use types::stat::Family;
 
 /// Why words choose nothing.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
@@ -83,7 +21,9 @@ pub enum UnknownStats {
         words: String,
     },
     /// A label that these figures do not have.
-    #[error("'{label}' does not tell these statistics apart; they have: {known}")]
+    #[error(
+        "'{label}' is neither a metric nor a label of these statistics; what may stand there: {known}"
+    )]
     Label {
         /// What was asked for.
         label: String,
@@ -110,15 +50,29 @@ pub enum UnknownStats {
 
 fn paths() -> String {
     Family::ALL
-        .map(|family| format!("'{}'", family.path().join(" ")))
+        .map(|family| format!("'{}'", family.table().path.replace('/', " ")))
         .join(", ")
 }
 
-/// A family, and the labels that are wanted of it.
+/// The words that may follow the beginning of a metric's name.
+fn following(family: Family, metric: &str) -> String {
+    let names: Vec<_> = family.metrics().map(types::stat::Metric::words).collect();
+    let mut next: Vec<_> = names
+        .iter()
+        .filter_map(|name| name.strip_prefix(metric)?.split(' ').next())
+        .collect();
+    next.dedup();
+    next.extend(family.table().labels);
+    next.join(", ")
+}
+
+/// A family, and the metrics and labels that are wanted of it.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Selection {
     /// Which figures.
     pub family: Family,
+    /// How the names of the metrics begin; a blank follows each word.
+    metric: String,
     /// Place of a label, and the value that it has to have.
     wanted: Vec<(usize, String)>,
 }
@@ -126,27 +80,52 @@ pub struct Selection {
 impl Selection {
     /// Reads the words of a question.
     pub fn parse(words: &[String]) -> Result<Self, UnknownStats> {
-        let is_meant = |family: &Family| {
-            let path = family.path();
-            words.len() >= path.len() && path.iter().zip(words).all(|(known, word)| known == word)
+        let (first, rest) = words
+            .split_first()
+            .map_or(("", words), |(first, rest)| (first.as_str(), rest));
+        let first = first
+            .strip_prefix("/stats/")
+            .unwrap_or(first)
+            .split('/')
+            .map(str::to_owned);
+        let words: Vec<_> = first.chain(rest.iter().cloned()).collect();
+        let behind = |family: Family| {
+            let mut rest = words.iter();
+            let is_meant = family
+                .table()
+                .path
+                .split('/')
+                .all(|known| rest.next().is_some_and(|word| word == known));
+            is_meant.then_some((family, rest.as_slice()))
         };
-        let family = Family::ALL.into_iter().find(is_meant);
-        let family = family.ok_or_else(|| UnknownStats::Path {
+        let found = Family::ALL.into_iter().find_map(behind);
+        let (family, mut rest) = found.ok_or_else(|| UnknownStats::Path {
             words: words.join(" "),
         })?;
+        let mut metric = String::new();
+        while let [word, more @ ..] = rest {
+            let longer = format!("{metric}{word} ");
+            if !family
+                .metrics()
+                .any(|it| (it.words() + " ").starts_with(&longer))
+            {
+                break;
+            }
+            (metric, rest) = (longer, more);
+        }
         let mut wanted = Vec::new();
-        for pair in words
-            .get(family.path().len()..)
-            .unwrap_or_default()
-            .chunks(2)
-        {
+        for pair in rest.chunks(2) {
             let [label, rest @ ..] = pair else {
                 continue;
             };
-            let place = family.labels().iter().position(|known| known == label);
+            let place = family
+                .table()
+                .labels
+                .iter()
+                .position(|known| known == label);
             let place = place.ok_or_else(|| UnknownStats::Label {
                 label: label.clone(),
-                known: family.labels().join(", "),
+                known: following(family, &metric),
             })?;
             let [value] = rest else {
                 return Err(UnknownStats::Value {
@@ -155,7 +134,18 @@ impl Selection {
             };
             wanted.push((place, value.clone()));
         }
-        Ok(Self { family, wanted })
+        Ok(Self {
+            family,
+            metric,
+            wanted,
+        })
+    }
+
+    /// Whether the series of `metric`, in words, with these values of its labels is among those that are wanted.
+    pub fn admits(&self, metric: &str, labels: &[String]) -> bool {
+        let mut wanted = self.wanted.iter();
+        format!("{metric} ").starts_with(&self.metric)
+            && wanted.all(|(place, value)| labels.get(*place) == Some(value))
     }
 
     /// The reply: what was chosen of `stats`, by metric and labels. A value that none of them has is an error, as long as there
@@ -168,7 +158,8 @@ impl Selection {
                 return Err(UnknownStats::Choice {
                     label: self
                         .family
-                        .labels()
+                        .table()
+                        .labels
                         .get(*place)
                         .copied()
                         .unwrap_or_default(),
@@ -177,17 +168,15 @@ impl Selection {
                 });
             }
         }
-        let is_wanted = |stat: &Stat| {
-            let mut wanted = self.wanted.iter();
-            wanted.all(|(place, value)| stat.labels.get(*place) == Some(value))
-        };
+        let is_wanted = |stat: &Stat| self.admits(&stat.metric, &stat.labels);
         let mut stats: Vec<_> = stats.into_iter().filter(is_wanted).collect();
         stats.sort_by(|one, other| (&one.metric, &one.labels).cmp(&(&other.metric, &other.labels)));
         Ok(StatsReply {
-            title: self.family.title().to_owned(),
+            title: self.family.table().title.to_owned(),
             labels: self
                 .family
-                .labels()
+                .table()
+                .labels
                 .iter()
                 .map(ToString::to_string)
                 .collect(),
@@ -232,6 +221,12 @@ mod tests {
             chosen("process thread"),
             ["cpu iowait b", "cpu usage a", "cpu usage b"]
         );
+        for words in [
+            "process thread cpu usage",
+            "/stats/process/thread/cpu/usage",
+        ] {
+            assert_eq!(chosen(words), ["cpu usage a", "cpu usage b"]);
+        }
         let of_b = ["cpu iowait b", "cpu usage b"];
         assert_eq!(
             chosen("process thread process-name highway thread-name b"),
@@ -249,7 +244,7 @@ mod tests {
         let why = |words: &str| parse(words).unwrap_err().to_string();
         assert!(
             why("process thred")
-                .ends_with("'traffic-eng internal-application', 'aggregate-session node'")
+                .contains("'traffic-eng internal-application', 'aggregate-session node'")
         );
         assert!(why("process thread thread SessionProc-00").ends_with("process-name, thread-name"));
         assert!(why("process thread thread-name").contains("'thread-name' is missing"));

@@ -97,6 +97,7 @@ async fn a_commit_reaches_the_node_with_its_base_and_comes_back_with_its_outcome
     let commit = |base| CommitConfigRequest {
         text: "config\nexit\n".to_owned(),
         base,
+        ..CommitConfigRequest::default()
     };
     let told = client.commit_config(commit(None)).await.unwrap();
     let told = told.into_inner();
@@ -123,6 +124,7 @@ async fn a_text_that_no_cluster_takes_does_not_reach_the_node() {
     let commit = |bytes| CommitConfigRequest {
         text: "#".repeat(bytes),
         base: Some(3),
+        ..CommitConfigRequest::default()
     };
     let largest = types::MAX_CONFIGURATION_BYTES;
     client.commit_config(commit(largest)).await.unwrap();

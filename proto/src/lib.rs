@@ -15,7 +15,7 @@ pub mod raft {
     tonic::include_proto!("tandem.raft");
 }
 
-/// Operators asking a node: `schema/ops.proto`.
+/// Operators asking a node: `schema/ops.proto`, `members.proto` and `management.proto`.
 #[allow(
     missing_docs,
     clippy::pedantic,
@@ -26,6 +26,7 @@ pub mod ops {
     tonic::include_proto!("tandem.ops");
 }
 
+pub mod badge;
 mod guest;
 mod stamp;
 

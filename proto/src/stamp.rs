@@ -1,14 +1,5 @@
 //! What every reply to an operator begins with: who answers, and when.
 
-use crate::ops::{
-    ClusterReply, CommitConfigReply, ConfigReply, DrillReply, DropCandidatesReply, DropsReply,
-    FibReply, HaDriftReply, HaExplainReply, HaHistoryReply, HaLinksReply, HaReply, InterfacesReply,
-    InvitationReply, LineageReply, MaintenanceReply, MembersReply, NeighborsReply, PeersReply,
-    PlatformReply, ProcessorsReply, RedundancyGroupsReply, RemovedReply, RestartRoutingReply,
-    RevokedReply, RibReply, RotatedReply, RoutingReply, SessionsReply, StatsReply, SwitchoverReply,
-    VersionReply, VrrpReply,
-};
-
 /// The three fields that every reply has.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Stamp<'a> {
@@ -30,8 +21,8 @@ pub trait Stamped {
 }
 
 macro_rules! stamped {
-    ($($reply:ty),* $(,)?) => {
-        $(impl Stamped for $reply {
+    ($($reply:ident),* $(,)?) => {
+        $(impl Stamped for crate::ops::$reply {
             fn set_stamp(&mut self, stamp: Stamp<'_>) {
                 stamp.node.clone_into(&mut self.node);
                 stamp.router.clone_into(&mut self.router);
@@ -47,12 +38,19 @@ macro_rules! stamped {
 
 // A macro, because generated structs share fields and no trait.
 stamped!(
+    AcknowledgeAlarmsReply,
+    AlarmsReply,
+    ClearStatsReply,
     ClusterReply,
     CommitConfigReply,
+    CompareConfigReply,
+    ConfigHistoryReply,
     ConfigReply,
+    ConfirmConfigReply,
     DrillReply,
     DropCandidatesReply,
     DropsReply,
+    EventsReply,
     FibReply,
     HaDriftReply,
     HaExplainReply,
@@ -71,11 +69,13 @@ stamped!(
     RedundancyGroupsReply,
     RemovedReply,
     RestartRoutingReply,
+    RetentionReply,
     RevokedReply,
     RibReply,
     RotatedReply,
     RoutingReply,
     SessionsReply,
+    StatsHistoryReply,
     StatsReply,
     SwitchoverReply,
     VersionReply,

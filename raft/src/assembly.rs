@@ -167,6 +167,7 @@ pub(crate) fn assemble(parts: Parts, inner: &mut Subsystem) -> (Cluster, Server)
         control,
         state,
         membership: None,
+        counsel: None,
     };
     (cluster, server)
 }

@@ -16,6 +16,7 @@ use types::{
 };
 
 use crate::changes::{Changes, Hub};
+use crate::consult::Counsel;
 use crate::dismissed::Dismissed;
 use crate::error::{ProposeError, PublishRefused};
 use crate::group::{ControlGroup, MemoryGroup};
@@ -39,6 +40,8 @@ pub struct Cluster {
     pub state: StateGroup,
     /// Who is a member, on a cluster whose members show certificates.
     pub membership: Option<Membership>,
+    /// Questions beside agreement, where members have real connections.
+    pub counsel: Option<Counsel>,
 }
 
 impl Cluster {

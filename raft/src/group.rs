@@ -197,6 +197,8 @@ impl Group for ControlGroup {
             | ControlOutcome::CandidatesFull { .. }
             | ControlOutcome::CandidateDropped
             | ControlOutcome::SurvivalRecorded
+            | ControlOutcome::Remarked
+            | ControlOutcome::Trial(_)
             | ControlOutcome::RoleChangeRecorded
             | ControlOutcome::MaintenanceKnown
             | ControlOutcome::DrillRecorded

@@ -8,6 +8,7 @@ mod assembly;
 mod changes;
 mod cluster;
 mod config;
+mod consult;
 mod contradiction;
 mod dismissed;
 mod engine;
@@ -52,6 +53,7 @@ mod version;
 
 pub use changes::{Changes, Committed};
 pub use cluster::{Cluster, Control, StateGroup};
+pub use consult::{Consultation, Counsel};
 pub use dismissed::Dismissed;
 pub use error::{ProposeError, PublishRefused, StartError};
 pub use group::GroupName;

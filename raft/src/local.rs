@@ -13,6 +13,7 @@ use runtime::Clock;
 use tokio::sync::watch;
 use types::{Instant, NodeId};
 
+use crate::consult::Counsellor;
 use crate::dismissed::Dismissed;
 use crate::error::StartError;
 use crate::group::GroupName;
@@ -64,6 +65,8 @@ pub(crate) struct Local {
     in_force: Mutex<BTreeMap<NodeId, Incarnation>>,
     odds: Mutex<Odds>,
     pub(crate) notices: Notices,
+    /// Who answers the other node's questions beside agreement.
+    pub(crate) counsellor: Counsellor,
     /// The life that used this disk's store last; `None` of a new store.
     pub(crate) follows: Option<Incarnation>,
     /// Earlier starts met the same silence as this one, or this one is the first.
@@ -135,6 +138,7 @@ impl Local {
             in_force: Mutex::default(),
             odds: Mutex::default(),
             notices: Notices::default(),
+            counsellor: Counsellor::default(),
             state_is_well: AtomicBool::new(false),
             follows: None,
             doubt: None,

@@ -19,6 +19,7 @@ use types::{Edition, Name};
 
 use crate::assembly::{Parts, assemble};
 use crate::cluster::Cluster;
+use crate::consult::Counsel;
 use crate::error::StartError;
 use crate::group::{ControlGroup, Group, GroupName};
 use crate::issuer::Issuer;
@@ -315,6 +316,8 @@ fn begin(prepared: Prepared, inner: &mut Subsystem) -> Result<Cluster, StartErro
     };
     let (mut cluster, server) = assemble(parts, inner);
     let tls = secured.as_ref().map(|secured| secured.tls.clone());
+    // Another transport, and so other connections.
+    cluster.counsel = Some(Counsel(Grpc::new(&server.local, tls.as_ref())));
     let membership = secured.map(|secured| keep(secured, grpc, &cluster, inner));
     let issuer = membership.as_ref().and_then(|kept| kept.issuer.clone());
     cluster.membership = membership;

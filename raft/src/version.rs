@@ -4,13 +4,14 @@
 pub(crate) const SOFTWARE: &str = env!("CARGO_PKG_VERSION");
 /// The version that is spoken here. It goes up with every change that an older member would
 /// misunderstand; what can be told apart by its content alone needs no new version.
-pub const PROTOCOL: u32 = 12;
+pub const PROTOCOL: u32 = 13;
 /// The oldest version that is understood here: an older witness does not know runs of stripped entries, an
 /// older node neither dismissals nor a state with them, nor how the port blocks of a removed node are taken
 /// back, nor that a founder's life is part of a lineage, nor what a node commits that is alone, nor how far back a history
-/// goes, nor who took and left the roles, nor on which nodes somebody works, nor who went on alone and gave way, nor how drills and takeovers went, nor learnt routes.
+/// goes, nor who took and left the roles, nor on which nodes somebody works, nor who went on alone and gave way, nor how drills and takeovers went, nor learnt routes,
+/// nor commits on trial.
 /// Messages from before versions were told carry 0.
-pub(crate) const OLDEST: u32 = 12;
+pub(crate) const OLDEST: u32 = 13;
 
 /// The other side is too old.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]

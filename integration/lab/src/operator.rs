@@ -1,6 +1,7 @@
 //! An operator at one node's socket, as the laboratory needs one: reads the configuration, commits another,
 //! asks who leads. Everything by the program's own commands and their `--json`.
 
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -108,10 +109,25 @@ impl Operator {
         }
     }
 
+    /// `configure commit --dry-run` of a file; fails unless both nodes would take it.
+    pub fn validate(&self, file: &Path) -> Result<(), ObserveError> {
+        self.order(
+            ["configure", "commit", "--dry-run"]
+                .map(OsStr::new)
+                .into_iter()
+                .chain([file.as_os_str()]),
+        )
+    }
+
     /// `request ha switchover`; returns once another node has the role.
     pub fn switch_over(&self) -> Result<(), ObserveError> {
+        self.order(["request", "ha", "switchover"].map(OsStr::new))
+    }
+
+    fn order<'a>(&self, words: impl IntoIterator<Item = &'a OsStr>) -> Result<(), ObserveError> {
         let output = Command::new(&self.program)
-            .args(["request", "ha", "switchover", "--socket"])
+            .args(words)
+            .arg("--socket")
             .arg(&self.socket)
             .stdin(Stdio::null())
             .output()

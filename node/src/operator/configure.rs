@@ -7,17 +7,23 @@ use std::time::Duration;
 use ::ha::Reason;
 use config::Valid;
 use ops::{Commit, Unanswered};
-use proto::ops::{CommitConfigReply, ConfigCommit, ConfigReply};
+use proto::ops::{CommitConfigReply, ConfigReply};
 use raft::{MemberKind, ProposeError};
-use raft_state::{Checksum, ConfigRecord, ControlCommand, ControlOutcome, ControlState};
+use raft_state::{ConfigRecord, ControlCommand, ControlOutcome, ControlState, Remark, Trial};
 use types::Revision;
 
 use super::Desk;
+use super::members::refused;
+use super::proposal::Proposal;
+use crate::counsel::Question;
 use crate::plan::{self, NotConfigured};
+use crate::words::millis;
 use crate::{devices, restart, running};
 
 /// What is agreed on is applied here some milliseconds later; longer than this, something is wrong.
 const APPLYING: Duration = Duration::from_secs(2);
+/// For the other node to check a configuration.
+const OBJECTING: Duration = Duration::from_secs(1);
 
 impl Desk {
     /// Gets `commit` agreed on, and waits until this node runs it.
@@ -26,29 +32,35 @@ impl Desk {
         commit: Commit,
         author: String,
     ) -> Result<CommitConfigReply, Unanswered> {
-        let valid = self.check(&commit.text)?;
-        if let Some(reason) = self.standstill() {
-            return Err(Unanswered::Refused { reason });
+        if let Some(base) = commit.base {
+            // It may have been read at the other node a moment ago.
+            self.agreed(base).await;
         }
-        let newest = self.cluster.control.state().revision();
-        let base = commit.base.unwrap_or(newest);
+        let (desk, by) = (self.clone(), author.clone());
+        let (proposal, mut reply) = aside(move || desk.prepare(commit, &by)).await?;
+        if reply.outcome == "stale" {
+            return Ok(reply);
+        }
+        reply.unchecked = self.ask_for_objections(&proposal).await?;
+        if proposal.commit.dry_run {
+            return Ok(reply);
+        }
+        let base = proposal.base;
+        let at_unix_ms = self.clock.unix_millis();
+        let confirm_by_unix_ms = self.remark(&proposal, &author, at_unix_ms).await?;
         let command = ControlCommand::SetConfig {
             base,
-            text: commit.text,
+            text: proposal.text.clone(),
             author,
-            at_unix_ms: self.clock.unix_millis(),
-        };
-        let reply = CommitConfigReply {
-            base: base.0,
-            ..CommitConfigReply::default()
+            at_unix_ms,
         };
         match self.cluster.control.propose(command).await {
             Ok(ControlOutcome::ConfigSet { revision }) => Ok(CommitConfigReply {
                 outcome: "committed".to_owned(),
                 revision: revision.0,
                 in_force: self.runs(revision).await,
-                after_restart: self.after_restart(&valid),
                 cut_off: self.cut_off(),
+                confirm_by_unix_ms,
                 ..reply
             }),
             Ok(ControlOutcome::ConfigStale { current, .. }) => {
@@ -57,12 +69,7 @@ impl Desk {
                     let reason = self.is_behind(known.revision(), current);
                     return Err(Unanswered::Refused { reason });
                 }
-                Ok(CommitConfigReply {
-                    outcome: "stale".to_owned(),
-                    revision: current.0,
-                    since: since(&known, base),
-                    ..reply
-                })
+                aside(move || Ok(proposal.stale(&known))).await
             }
             Ok(refused) => Err(Unanswered::Refused {
                 reason: refused.to_string(),
@@ -74,8 +81,101 @@ impl Desk {
         }
     }
 
+    /// All that this node can say of `commit` by itself.
+    fn prepare(
+        &self,
+        commit: Commit,
+        author: &str,
+    ) -> Result<(Proposal, CommitConfigReply), Unanswered> {
+        let known = self.cluster.control.state();
+        let proposal = Proposal::of(commit, author, &known)?;
+        let (valid, dry_run) = (self.check(&proposal.text)?, proposal.commit.dry_run);
+        if let Some(reason) = self.standstill().filter(|_| !dry_run) {
+            return Err(Unanswered::Refused { reason });
+        }
+        let reply =
+            if proposal.base < known.revision() || dry_run && proposal.base != known.revision() {
+                proposal.stale(&known)
+            } else {
+                CommitConfigReply {
+                    impact: self.impact(&valid),
+                    after_restart: self.after_restart(&valid),
+                    ..proposal.preview(&known)?
+                }
+            };
+        Ok((proposal, reply))
+    }
+
+    /// The newest configuration that is agreed on, whether it runs here or not.
+    pub(super) fn answer_committed(&self) -> Result<ConfigReply, Unanswered> {
+        let agreed = self.cluster.control.state();
+        let record = agreed.config().ok_or(Unanswered::NotYet {
+            missing: "committed configuration",
+        })?;
+        Ok(shown(record, record.revision))
+    }
+
+    /// Gets agreed on what is said about the commit, if anything is; gives when its trial ends.
+    async fn remark(
+        &self,
+        proposal: &Proposal,
+        author: &str,
+        at_unix_ms: u64,
+    ) -> Result<Option<u64>, Unanswered> {
+        let Commit {
+            comment,
+            confirm_within,
+            ..
+        } = &proposal.commit;
+        let until = confirm_within.map(|time| at_unix_ms.saturating_add(millis(time)));
+        if comment.is_empty() && until.is_none() {
+            return Ok(None);
+        }
+        let remark = Remark {
+            revision: Revision(proposal.base.0.saturating_add(1)),
+            author: author.to_owned(),
+            at_unix_ms,
+            comment: comment.clone(),
+            trial: until.map(|until_unix_ms| Trial::Open { until_unix_ms }),
+        };
+        match self
+            .cluster
+            .control
+            .propose(ControlCommand::Remark(remark))
+            .await
+        {
+            Ok(_) => Ok(until),
+            // Whatever becomes of it, it is about nothing.
+            Err(error) => Err(refused(&format!(
+                "{error}; nothing was changed. See 'tandem show cluster'"
+            ))),
+        }
+    }
+
+    /// Refuses what the other node objects to. One that does not answer objects to nothing, for a configuration may be needed
+    /// most when it is away: gives why it has not.
+    async fn ask_for_objections(&self, proposal: &Proposal) -> Result<Option<String>, Unanswered> {
+        let Some(peer) = self.site.peer().filter(|_| !proposal.commit.validate_local) else {
+            return Ok(None);
+        };
+        match self
+            .consult(Question::Objections(proposal.text.clone()), OBJECTING)
+            .await
+        {
+            Ok(None::<String>) => Ok(None),
+            Ok(Some(objection)) => Err(refused(&format!(
+                "node {} objects: {objection}. With validate-local it is not asked",
+                peer.name
+            ))),
+            Err(failure) => Ok(Some(format!(
+                "Node {} has not checked it ({failure}).",
+                peer.name
+            ))),
+        }
+    }
+
     /// The operator's own check has said all this already; another caller's has not.
-    fn check(&self, text: &str) -> Result<Valid, Unanswered> {
+    pub(crate) fn check(&self, text: &str) -> Result<Valid, Unanswered> {
         let refused = |reason| Unanswered::Refused { reason };
         let valid = config::check(text).map_err(|problems| {
             let list: Vec<_> = problems.iter().map(ToString::to_string).collect();
@@ -193,31 +293,25 @@ impl Desk {
     }
 }
 
+/// Does `work` on a thread that may take its time: a configuration may have four megabytes.
+pub(super) async fn aside<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Unanswered> + Send + 'static,
+) -> Result<T, Unanswered> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.unwrap_or(Err(Unanswered::NotRunning {
+        part: "thread for long work",
+    }))
+}
+
 fn shown(record: &ConfigRecord, committed: Revision) -> ConfigReply {
     ConfigReply {
         revision: record.revision.0,
-        text: record.text.clone(),
+        text: config::secrets::hide(&record.text),
         author: record.author.clone(),
         at_unix_ms: Some(record.at_unix_ms),
         committed_revision: committed.0,
         ..ConfigReply::default()
     }
-}
-
-/// The commits after `base` that are still kept.
-fn since(state: &ControlState, base: Revision) -> Vec<ConfigCommit> {
-    let later = state
-        .history()
-        .iter()
-        .filter(|record| record.revision > base);
-    later
-        .map(|record| ConfigCommit {
-            revision: record.revision.0,
-            author: record.author.clone(),
-            at_unix_ms: record.at_unix_ms,
-            text_checksum: Checksum::of_bytes(0, record.text.as_bytes()).to_string(),
-        })
-        .collect()
 }
 
 /// Why nothing came of it, and what that means for the cluster's configuration.

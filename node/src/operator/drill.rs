@@ -129,6 +129,7 @@ fn for_good(error: Unanswered) -> Unanswered {
         | Unanswered::Late { .. }
         | Unanswered::NotYet { .. }
         | Unanswered::Refused { .. }
+        | Unanswered::Denied { .. }
         | Unanswered::OutcomeUnknown { .. }) => other,
     }
 }

@@ -8,7 +8,7 @@ use super::Desk;
 use crate::plan;
 
 impl Desk {
-    pub(super) fn answer_interfaces(&self) -> InterfacesReply {
+    pub(crate) fn answer_interfaces(&self) -> InterfacesReply {
         let interfaces = self.data_plane.interfaces();
         InterfacesReply {
             interfaces: interfaces

@@ -138,7 +138,7 @@ impl Desk {
     }
 
     /// Whether the member of that name answers.
-    fn is_heard(&self, name: &str) -> bool {
+    pub(crate) fn is_heard(&self, name: &str) -> bool {
         let status = self.cluster.control.status();
         let mut members = status.members.iter();
         let found = members.find(|member| member.name.as_str() == name);
@@ -256,7 +256,7 @@ fn because(error: &MembersError) -> Unanswered {
     }
 }
 
-fn refused(reason: &str) -> Unanswered {
+pub(super) fn refused(reason: &str) -> Unanswered {
     Unanswered::Refused {
         reason: reason.to_owned(),
     }

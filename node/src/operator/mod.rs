@@ -3,6 +3,7 @@
 //! Everything but `order`, `switchover`, `drill`, `maintenance`, `configure` and a restart of routing only looks. Every answer is made from snapshots, so that no question can hold
 //! up the node.
 
+mod alarms;
 mod cluster;
 mod configure;
 mod drift;
@@ -10,18 +11,24 @@ mod drill;
 mod explain;
 mod ha;
 mod history;
+mod impact;
 mod interfaces;
 mod links;
 mod maintenance;
+mod management;
 mod members;
 mod order;
+mod past;
 mod peers;
 mod platform;
+mod proposal;
 mod quorum;
 mod redundancy;
+mod retention;
 mod routes;
 mod routing;
 mod sessions;
+mod stats;
 mod switchover;
 mod threads;
 mod vrrp;
@@ -31,7 +38,6 @@ use std::sync::Arc;
 use ::ha::Timeline;
 use config::Valid;
 use ops::ports::Answer;
-use ops::stats::Family;
 use ops::{Commit, Drill, FibFilter, GoOn, Header, Maintain, RibFilter, SessionFilter, SwitchOver};
 use proto::ops::{
     ClusterReply, CommitConfigReply, ConfigReply, DrillReply, DropCandidatesReply, DropsReply,
@@ -44,11 +50,13 @@ use raft::Cluster;
 use runtime::{Clock, Outlet};
 use tokio::sync::watch;
 use types::Giid;
+use types::stat::Family;
 
 use crate::anew::Contradiction;
 use crate::drift::DriftStatus;
 use crate::health::Verdict;
 use crate::lifetime::Departure;
+use crate::oversight::Oversight;
 use crate::placing;
 use crate::roles::Roles;
 use crate::running::Running;
@@ -57,7 +65,8 @@ use crate::survivor;
 use crate::threads::Census;
 use crate::words;
 
-/// Where operators' questions are answered.
+/// Where operators' questions are answered. Clones are the same.
+#[derive(Clone)]
 pub(crate) struct Desk {
     pub(crate) site: Site,
     pub(crate) clock: Clock,
@@ -82,6 +91,9 @@ pub(crate) struct Desk {
     pub(crate) conditions: watch::Receiver<Vec<crate::conditions::Found>>,
     /// Whoever wants the role to move has it for as long as that takes.
     pub(crate) turn: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) oversight: Oversight,
+    /// One password is checked at a time: each takes memory, and counts before the next one is looked at.
+    pub(crate) doorkeeper: Arc<tokio::sync::Mutex<access::Doorkeeper>>,
 }
 
 impl Desk {
@@ -104,6 +116,20 @@ impl Desk {
         }
     }
 
+    /// The configuration in force.
+    pub(crate) fn valid(&self) -> Arc<Valid> {
+        Arc::clone(&self.running.borrow().valid)
+    }
+
+    /// The tiers of metrics that it enables.
+    pub(crate) fn tiers(&self) -> Vec<types::retention::Retention> {
+        let valid = self.valid();
+        let router = valid.router(&self.site.router);
+        router
+            .map(|it| it.monitoring.retention.clone())
+            .unwrap_or_default()
+    }
+
     /// The operators' name of an interface; its number when the plan in force has none.
     fn interface_name(&self, giid: Giid) -> String {
         words::interface(&self.data_plane, giid)
@@ -116,6 +142,10 @@ impl Desk {
 
 impl ops::Node for Desk {
     fn members_port(&self) -> Option<&dyn ops::MembersPort> {
+        Some(self)
+    }
+
+    fn management_port(&self) -> Option<&dyn ops::ManagementPort> {
         Some(self)
     }
 

@@ -30,7 +30,7 @@ const RECOVERY: [(&str, Count); 9] = [
 ];
 
 impl Desk {
-    pub(super) fn answer_peers(&self) -> PeersReply {
+    pub(crate) fn answer_peers(&self) -> PeersReply {
         let (peers, now) = (self.data_plane.peers(), self.clock.now());
         let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         let path = |KnownPath { plan, state, .. }: &KnownPath| {
@@ -68,7 +68,7 @@ impl Desk {
 
     pub(super) fn recovery_stats(&self) -> Vec<Stat> {
         self.by_peer(|path| {
-            let bounds = RECOVERY_BOUNDS.map(|bound| format!("<= {:>4} ms", bound.as_millis()));
+            let bounds = RECOVERY_BOUNDS.map(|bound| format!("{}-ms", bound.as_millis()));
             let classes = bounds.into_iter().chain(["longer".to_owned()]);
             let classes = classes.map(|class| format!("time-to-recover {class}"));
             let mut all = counts(&RECOVERY, path);

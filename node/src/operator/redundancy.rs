@@ -14,7 +14,7 @@ use crate::conditions::Found;
 use crate::{placing, words};
 
 impl Desk {
-    pub(super) fn answer_redundancy_groups(&self) -> RedundancyGroupsReply {
+    pub(crate) fn answer_redundancy_groups(&self) -> RedundancyGroupsReply {
         let statuses = self.roles.statuses();
         RedundancyGroupsReply {
             groups: statuses

@@ -26,18 +26,22 @@ pub(super) struct Routes {
 type Typed = (IpNet, Path, Option<String>);
 
 impl Desk {
-    pub(super) async fn read_routes<T: Send + 'static>(
-        &self,
-        read: impl FnOnce(&Routes) -> T + Send + 'static,
-    ) -> Result<T, Unanswered> {
+    pub(super) fn routes(&self) -> Routes {
         let interfaces = self.data_plane.interfaces().into_iter();
-        let routes = Routes {
+        Routes {
             view: self.routing.borrow().clone(),
             tables: self.data_plane.fib(),
             names: interfaces
                 .map(|it| (it.giid, it.name.to_string()))
                 .collect(),
-        };
+        }
+    }
+
+    pub(super) async fn read_routes<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Routes) -> T + Send + 'static,
+    ) -> Result<T, Unanswered> {
+        let routes = self.routes();
         let reading = tokio::task::spawn_blocking(move || read(&routes));
         reading.await.map_err(|_| Unanswered::NotRunning {
             part: "routing actor",
@@ -139,7 +143,7 @@ impl Routes {
         (configured.len_of(origin) + moment.len_of(origin) - beaten) as u64
     }
 
-    fn source(&self, origin: Origin, typed: &[Typed]) -> RouteSource {
+    pub(super) fn source(&self, origin: Origin, typed: &[Typed]) -> RouteSource {
         let stack = self.view.stack.as_ref();
         let learnt = stack.and_then(|stack| stack.selected.get(&origin).copied());
         let typed = typed.iter().filter(|(_, path, _)| path.origin() == origin);

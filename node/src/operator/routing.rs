@@ -20,7 +20,7 @@ const CONVERGED: &str = "converged";
 const HOLD_TIME: &str = "hold time";
 
 impl Desk {
-    pub(super) fn answer_routing(&self) -> RoutingReply {
+    pub(crate) fn answer_routing(&self) -> RoutingReply {
         let view = self.routing.borrow().clone();
         let placement = view.intent.protocols.as_ref().map(|it| match it.placement {
             Placement::Active => "active".to_owned(),

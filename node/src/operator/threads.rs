@@ -1,9 +1,9 @@
 //! `show processors` and `show stats`: what threads do and what waits for them.
 
-use ops::stats::Family;
-use proto::ops::{HaConsequence, Processor, ProcessorsReply, Stat};
+use proto::ops::{Processor, ProcessorsReply, Stat};
 
 use super::Desk;
+use super::stats::{exact, stat};
 use crate::threads::{PROCESSOR, Tasks, Thread};
 use crate::words::millis;
 
@@ -34,81 +34,31 @@ impl Desk {
         ProcessorsReply {
             processors: processors.collect(),
             average_percent: census.load.average,
-            triggered_for_ms: census.load.triggered_for.map(millis),
-            changes_in_ms: census.load.changes_in.map(millis),
+            triggered_for_ms: census.load.of_average.raised_for().map(millis),
+            changes_in_ms: census.load.of_average.remaining().map(millis),
+            alarm_state: census.load.of_average.state().as_str().to_owned(),
             ..ProcessorsReply::default()
         }
     }
 
-    pub(super) fn answer_stats(&self, family: Family) -> Vec<Stat> {
+    pub(super) fn thread_stats(&self) -> Vec<Stat> {
         let census = self.census.borrow();
-        let threads = census.threads.iter();
-        match family {
-            Family::Threads => {
-                let each = threads
-                    .clone()
-                    .flat_map(|(name, thread)| of_thread(name, thread));
-                let tasks = threads.filter_map(|(_, thread)| thread.tasks);
-                each.chain(queues(PIPELINE, pipeline(tasks))).collect()
-            }
-            Family::InternalApplication => {
-                let tasks = threads.filter(|(name, _)| name.starts_with(PROCESSOR));
-                service_area(pipeline(tasks.filter_map(|(_, thread)| thread.tasks)))
-            }
-            Family::Metadata => self.metadata_stats(),
-            Family::SessionRecovery => self.recovery_stats(),
-            Family::WhatIf => self.what_if().iter().flat_map(cost).collect(),
-            Family::Sessions => {
-                let counts = self.data_plane.counts();
-                let figures = [
-                    ("fabric-packets-crossed", exact(counts.crossed)),
-                    ("fabric-sessions-taken", exact(counts.moved_in)),
-                    ("modify-queue-depth", exact(counts.to_modify)),
-                    ("session-arrival-rate", census.arrivals),
-                    ("session-count", exact(counts.sessions)),
-                    ("session-modified", exact(counts.modified)),
-                    ("source-nat-port-count", f64::from(counts.nat_ports)),
-                ];
-                figures
-                    .map(|(metric, value)| stat(metric, &[], value))
-                    .into()
-            }
-        }
+        let each = census
+            .threads
+            .iter()
+            .flat_map(|(name, thread)| of_thread(name, thread));
+        let tasks = census.threads.values().filter_map(|thread| thread.tasks);
+        each.chain(queues(PIPELINE, pipeline(tasks))).collect()
     }
-}
 
-fn stat(metric: &str, labels: &[&str], value: f64) -> Stat {
-    Stat {
-        metric: metric.to_owned(),
-        labels: labels.iter().map(ToString::to_string).collect(),
-        value,
+    pub(super) fn service_area_stats(&self) -> Vec<Stat> {
+        let census = self.census.borrow();
+        let processors = census
+            .threads
+            .iter()
+            .filter(|(name, _)| name.starts_with(PROCESSOR));
+        service_area(pipeline(processors.filter_map(|(_, thread)| thread.tasks)))
     }
-}
-
-/// Counters of packets stay far below the 2^53 that a float holds exactly.
-#[expect(
-    clippy::cast_precision_loss,
-    reason = "2^53 packets are years at any rate"
-)]
-const fn exact(count: u64) -> f64 {
-    count as f64
-}
-
-/// What is not known has no figure.
-fn cost(failure: &HaConsequence) -> impl Iterator<Item = Stat> {
-    let figures = [
-        ("survived", Some(failure.gap_ms.is_some().into())),
-        ("gap-ms", failure.gap_ms),
-        ("sessions-lost", failure.sessions_lost),
-    ];
-    let figures = figures.into_iter();
-    let name = match &failure.group {
-        Some(group) => format!("{}/{group}", failure.name),
-        None => failure.name.clone(),
-    };
-    figures.filter_map(move |(metric, value)| {
-        Some(stat(metric, &[&failure.kind, &name], exact(value?)))
-    })
 }
 
 fn of_thread(name: &str, thread: &Thread) -> Vec<Stat> {

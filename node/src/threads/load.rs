@@ -1,92 +1,86 @@
-//! Whether the session processors have been too busy for too long.
-//!
-//! ```text
-//! normal ── 85 % or more for 180 s ──► triggered ── 70 % or less for 180 s ──► normal
-//! ```
-//! Each sample on the wrong side begins the time anew.
+//! Whether the session processors have been too busy for too long: all together, and the busiest alone.
 
-use std::time::Duration;
-
+use alarms::Window;
+use config::valid::Monitoring;
 use types::Instant;
 
-/// Percent of a core on average, and for how long.
-const TRIGGER: f64 = 85.0;
-const CLEAR: f64 = 70.0;
-const PATIENCE: Duration = Duration::from_mins(3);
+use super::{Census, PROCESSOR};
 
-/// The machine.
-#[derive(Debug, Default)]
-pub(crate) struct Load {
-    triggered_at: Option<Instant>,
-    /// Since when every sample has asked for the other state.
-    turning_since: Option<Instant>,
-}
-
-/// What operators see of it.
+/// Both figures in percent of a core, each with its alarm's window.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct LoadView {
+pub(crate) struct Load {
     pub(crate) average: f64,
-    /// Since when it is too much.
-    pub(crate) triggered_for: Option<Duration>,
-    /// Until the state changes, if nothing else does.
-    pub(crate) changes_in: Option<Duration>,
+    pub(crate) of_average: Window,
+    pub(crate) busiest: f64,
+    pub(crate) of_busiest: Window,
 }
 
 impl Load {
-    /// Takes a sample: the average of all session processors in percent.
-    pub(super) fn note(&mut self, average: f64, now: Instant) -> LoadView {
-        let turns = match self.triggered_at {
-            None => average >= TRIGGER,
-            Some(_) => average <= CLEAR,
+    /// Takes a sample.
+    pub(super) fn note(&mut self, census: &Census, limits: &Monitoring, now: Instant) {
+        let processors = census
+            .threads
+            .iter()
+            .filter(|(name, _)| name.starts_with(PROCESSOR));
+        let busy: Vec<_> = processors.map(|(_, thread)| thread.cpu.usage()).collect();
+        let Ok(count @ 1..) = u32::try_from(busy.len()) else {
+            return;
         };
-        self.turning_since = turns.then(|| self.turning_since.unwrap_or(now));
-        if self
-            .turning_since
-            .is_some_and(|since| now - since >= PATIENCE)
-        {
-            self.turning_since = None;
-            if self.triggered_at.take().is_some() {
-                tracing::info!(
-                    event = "session-processing-over",
-                    average,
-                    "session processors have time for a burst again"
-                );
-            } else {
-                self.triggered_at = Some(now);
-                tracing::warn!(
-                    event = "session-processing",
-                    average,
-                    "session processors are too busy to take a burst: see 'tandem show system utilization'"
-                );
-            }
-        }
-        LoadView {
-            average,
-            triggered_for: self.triggered_at.map(|at| now - at),
-            changes_in: self
-                .turning_since
-                .map(|since| PATIENCE.saturating_sub(now - since)),
-        }
+        self.average = busy.iter().sum::<f64>() / f64::from(count);
+        self.busiest = busy.into_iter().fold(0.0, f64::max);
+        self.of_average
+            .measure(self.average, limits.session_processing, now);
+        // One alone is its own average.
+        self.of_busiest.measure(
+            if count > 1 { self.busiest } else { 0.0 },
+            limits.busiest_thread,
+            now,
+        );
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use alarms::State;
+
     use super::*;
+    use crate::threads::{Cpu, Thread};
 
     #[test]
-    fn only_a_load_that_lasts_is_too_much_and_only_a_calm_that_lasts_ends_it() {
-        let mut load = Load::default();
-        let mut note = |seconds: u64, average| {
-            load.note(average, Instant::START + Duration::from_secs(seconds))
+    fn one_busy_processor_among_idle_ones_has_an_alarm_of_its_own() {
+        let valid =
+            config::check(include_str!("../../../proto/config/examples/site.conf")).unwrap();
+        let states = |threads: &[(&str, f64)]| {
+            let thread = |user| Thread {
+                cpu: Cpu {
+                    user,
+                    ..Cpu::default()
+                },
+                ..Thread::default()
+            };
+            let threads = threads
+                .iter()
+                .map(|(name, user)| ((*name).to_owned(), thread(*user)))
+                .collect();
+            let mut load = Load::default();
+            load.note(
+                &Census {
+                    threads,
+                    ..Census::default()
+                },
+                &valid.routers()[0].monitoring,
+                Instant::START,
+            );
+            [load.of_average.state(), load.of_busiest.state()]
         };
-        assert_eq!(note(0, 90.0).changes_in, Some(PATIENCE));
-        assert_eq!(note(100, 84.0).changes_in, None, "begins anew");
-        assert_eq!(note(110, 90.0).triggered_for, None);
-        assert_eq!(note(289, 90.0).changes_in, Some(Duration::from_secs(1)));
-        assert_eq!(note(290, 90.0).triggered_for, Some(Duration::ZERO));
-        assert_eq!(note(300, 75.0).triggered_for, Some(Duration::from_secs(10)));
-        assert_eq!(note(400, 60.0).changes_in, Some(PATIENCE));
-        assert_eq!(note(580, 60.0).triggered_for, None);
+        let (pending, normal) = (State::PendingTrigger, State::Normal);
+        assert_eq!(
+            states(&[("SessionProc-00", 99.0), ("SessionProc-01", 1.0)]),
+            [normal, pending]
+        );
+        assert_eq!(
+            states(&[("SessionProc-00", 99.0), ("heartbeat", 1.0)]),
+            [pending, normal]
+        );
     }
 }

@@ -68,7 +68,7 @@ fn figures_are_means_of_the_last_seconds() {
         near(thread.cpu.usage(), 50.0) && near(thread.cpu.user, 40.0),
         "{thread:?}"
     );
-    assert!(near(thread.peak, 50.0) && near(census.load.average, 50.0));
+    assert!(near(thread.peak, 50.0));
     assert!(
         near(tasks.delay_us, 200.0) && near(tasks.execution_us, 400.0),
         "{tasks:?}"

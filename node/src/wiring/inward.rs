@@ -22,6 +22,7 @@ use crate::handover::Role;
 use crate::health::{Verdict, Watchman};
 use crate::isolation::Scout;
 use crate::operator::Desk;
+use crate::oversight::Oversight;
 use crate::placing::{self, Placer};
 use crate::programming::{self, Programming};
 use crate::reconcile::Follow;
@@ -36,6 +37,7 @@ pub(super) fn start(
     running: Running,
     (films, traces): (Vec<watch::Receiver<Timeline>>, Mailbox<Trace>),
     without_quorum: (Policy, Vec<IpAddr>),
+    oversight: Oversight,
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<Desk> {
     let started_with = Arc::clone(&running.valid);
@@ -89,6 +91,8 @@ pub(super) fn start(
         routing_orders,
         conditions,
         turn: Arc::default(),
+        oversight,
+        doorkeeper: Arc::default(),
     })
 }
 

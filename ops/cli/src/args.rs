@@ -10,15 +10,19 @@ use types::Protocol;
 mod configure;
 mod ha;
 mod members;
+mod monitoring;
 mod order;
 mod routing;
 mod rows;
 
-pub use configure::{CommitArgs, ConfigureCommand};
+pub use configure::{CommitArgs, CommitOptions, ConfigureCommand};
 pub use ha::{Event, ExplainArgs, HaArgs, HaView, WhatIf};
 pub use members::{
     ClusterCommand, HaLinkArg, InitArgs, JoinArgs, Kind, Life, MachineArgs, MembersOptions,
     RemoveArgs, ReplaceArgs, RevokeArgs, TokenArgs,
+};
+pub use monitoring::{
+    AlarmsArgs, AlarmsRequest, Detail, EventsArgs, MetricsView, StatsArgs, StatsRequest, SystemArgs,
 };
 pub use order::{
     CandidateArgs, ClusterRequest, HaRequest, MaintenanceArgs, RequestCommand, RequestOptions,
@@ -38,6 +42,7 @@ pub(crate) const DEFAULT_SOCKET: &str = "/var/lib/tandem/tandem.sock";
 #[command(after_help = "\
 Exit status:
   0 answered   1 the node could not answer   2 usage   3 not reachable   4 not permitted
+  6 with --node all: one node has not answered
 
 Examples:
   tandem show ha
@@ -123,11 +128,13 @@ Examples:
     Drops(DropsArgs),
     /// The running configuration, as text that can be loaded again.
     #[command(after_help = "\
-The text goes to standard output, everything else to standard error.
+The text goes to standard output, everything else to standard error. Secrets are shown as (hidden); a commit of that keeps
+them.
 
 Examples:
   tandem show config > site.conf
   tandem show config --candidate b-r7 > lost.conf
+  tandem show config history
   tandem validate site.conf")]
     Config(ConfigArgs),
     /// Resolved neighbours (ARP and neighbour discovery).
@@ -148,15 +155,14 @@ Examples:
   tandem show processors
   tandem show processors --watch 5")]
     Processors(ShowOptions),
-    /// Figures by their path: threads, first packets, sessions.
+    /// Figures by their path, now or over some time.
     #[command(after_help = "\
-Paths, and the labels that may follow, each with a value:
-  process thread                     process-name, thread-name
-  traffic-eng internal-application   internal-application
-  aggregate-session node
-  ha what-if                         part, name
+Without a path, all metrics are listed with their labels and units.
 
 Examples:
+  tandem show stats process thread cpu usage --since 1h
+  tandem show stats interface received bytes interface wan --since 1d --function p95
+  tandem show stats vrrp --node all
   tandem show stats process thread process-name highway thread-name SessionProc-00
   tandem show stats traffic-eng internal-application internal-application 'Service Area'
   tandem show stats process thread --json | jq '.stats[] | select(.metric == \"cpu usage\")'")]
@@ -167,6 +173,23 @@ Examples:
   tandem show system utilization session-processors
   tandem show system utilization session-processors detail --watch 2")]
     System(SystemArgs),
+    /// What needs somebody, on either node.
+    #[command(after_help = "\
+Examples:
+  tandem show alarms
+  tandem show alarms --id 41       cause, impact and next step of one
+  tandem show alarms shelved")]
+    Alarms(AlarmsArgs),
+    /// What has happened on both nodes, and who did what, in one order.
+    #[command(after_help = "\
+Examples:
+  tandem show events --since 1h
+  tandem show events alarm         the history of alarms
+  tandem show events audit --rows all --json")]
+    Events(EventsArgs),
+    /// The history of metrics.
+    #[command(subcommand, after_help = "Examples:\n  tandem show metrics retention")]
+    Metrics(MetricsView),
     /// The machine, and what the node makes of it: cores, drivers, rights.
     #[command(after_help = "\
 Examples:
@@ -191,74 +214,6 @@ pub struct VrrpArgs {
     pub options: ShowOptions,
 }
 
-/// `tandem show stats`.
-#[derive(Args, Clone, Debug)]
-pub struct StatsArgs {
-    /// The path, then labels with the values that are wanted.
-    #[arg(required = true, value_name = "WORD")]
-    pub words: Vec<String>,
-    /// What all views have in common.
-    #[command(flatten)]
-    pub options: ShowOptions,
-}
-
-/// `tandem show system`.
-#[derive(Args, Clone, Debug)]
-pub struct SystemArgs {
-    /// What of the system.
-    #[command(subcommand)]
-    pub view: SystemView,
-}
-
-/// Parts of `tandem show system`.
-#[derive(Clone, Debug, Subcommand)]
-pub enum SystemView {
-    /// How busy it is.
-    Utilization(UtilizationArgs),
-}
-
-/// `tandem show system utilization`.
-#[derive(Args, Clone, Debug)]
-pub struct UtilizationArgs {
-    /// Of what.
-    #[command(subcommand)]
-    pub view: UtilizationView,
-}
-
-/// What has a utilization.
-#[derive(Clone, Debug, Subcommand)]
-pub enum UtilizationView {
-    /// The threads that set sessions up.
-    SessionProcessors(SessionProcessorsArgs),
-}
-
-/// `tandem show system utilization session-processors`.
-#[derive(Args, Clone, Debug)]
-pub struct SessionProcessorsArgs {
-    /// Whether they have been too busy for too long as well.
-    #[arg(value_enum)]
-    pub detail: Option<Detail>,
-    /// What all views have in common.
-    #[command(flatten)]
-    pub options: ShowOptions,
-}
-
-/// The word that asks for more.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, clap::ValueEnum)]
-pub enum Detail {
-    /// All there is to know.
-    Detail,
-}
-
-impl SystemArgs {
-    /// The one view that there is.
-    pub(crate) const fn processors(&self) -> &SessionProcessorsArgs {
-        let SystemView::Utilization(utilization) = &self.view;
-        let UtilizationView::SessionProcessors(args) = &utilization.view;
-        args
-    }
-}
-
 impl ShowCommand {
     /// What all views have in common.
     pub(crate) const fn options(&self) -> &ShowOptions {
@@ -271,6 +226,7 @@ impl ShowCommand {
             | Self::Bgp(BgpView::Summary(options))
             | Self::Ospf(OspfView::Neighbors(options))
             | Self::Routing(RoutingView::Convergence(options))
+            | Self::Metrics(MetricsView::Retention(options))
             | Self::Neighbors(options)
             | Self::Peers(options)
             | Self::Platform(options)
@@ -281,6 +237,8 @@ impl ShowCommand {
             Self::Sessions(args) => &args.options,
             Self::Drops(args) => &args.options,
             Self::Config(args) => &args.options,
+            Self::Alarms(args) => &args.options,
+            Self::Events(args) => &args.options,
             Self::Stats(args) => &args.options,
             Self::System(args) => &args.processors().options,
         }
@@ -296,6 +254,9 @@ pub struct ShowOptions {
     /// Socket of the node to ask: `api-socket` in its node.toml.
     #[arg(long, value_name = "PATH", env = "TANDEM_SOCKET", default_value = DEFAULT_SOCKET)]
     pub socket: PathBuf,
+    /// Have this node answer instead, or `all` one after the other.
+    #[arg(long, value_name = "NAME|all")]
+    pub node: Option<String>,
     /// Longest table to print, a number or `all`. JSON is cut only for sessions and routes.
     #[arg(long, value_name = "N|all", default_value_t = Rows::At(50))]
     pub rows: Rows,
@@ -333,6 +294,9 @@ pub struct SessionsArgs {
 /// `tandem show config`.
 #[derive(Args, Clone, Debug)]
 pub struct ConfigArgs {
+    /// The commits that are kept instead: who, when, why.
+    #[arg(value_name = "history", value_parser = ["history"], hide_possible_values = true, conflicts_with = "candidate")]
+    pub part: Option<String>,
     /// A candidate that `tandem show cluster` lists, instead of the running configuration.
     #[arg(long, value_name = "NAME")]
     pub candidate: Option<String>,

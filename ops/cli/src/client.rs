@@ -3,13 +3,18 @@
 use std::future::Future;
 use std::io;
 use std::path::Path;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use proto::badge::Badge;
+use proto::ops::management_client::ManagementClient;
 use proto::ops::operator_client::OperatorClient;
 use tokio::net::UnixStream;
-use tonic::transport::{Channel, Endpoint};
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::Endpoint;
 use tonic::{Response, Status};
+use types::access::Credentials;
 
 use crate::failure::Failure;
 
@@ -19,7 +24,33 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// Largest reply: a hundred thousand sessions, and room to spare.
 const LARGEST_REPLY: usize = 128 << 20;
 
+/// What this process shows, if not what its environment says: one process is one operator.
+static LOGIN: OnceLock<Credentials> = OnceLock::new();
+
+/// A connection whose calls say who makes them, and for which node.
+pub(crate) type Channel = InterceptedService<tonic::transport::Channel, Badge>;
+
+/// From now on every call is made as `user`.
+pub(crate) fn log_in(user: String, password: String) {
+    let _first = LOGIN.set(Credentials::Password(user, password));
+}
+
+pub(crate) fn credentials() -> Credentials {
+    let set = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+    LOGIN
+        .get()
+        .cloned()
+        .unwrap_or_else(|| match (set("TANDEM_API_KEY"), set("TANDEM_USER")) {
+            (Some(key), _) => Credentials::Key(key),
+            (None, Some(user)) => {
+                Credentials::Password(user, set("TANDEM_PASSWORD").unwrap_or_default())
+            }
+            (None, None) => Credentials::None,
+        })
+}
+
 /// A node that listens.
+#[derive(Clone)]
 pub(crate) struct Client<'a> {
     socket: &'a Path,
     operator: OperatorClient<Channel>,
@@ -27,8 +58,8 @@ pub(crate) struct Client<'a> {
 }
 
 impl<'a> Client<'a> {
-    /// Connects to the node at `socket`.
-    pub(crate) async fn connect(socket: &'a Path) -> Result<Self, Failure> {
+    /// Connects to the node at `socket`, which has `node` answer if that is the other one.
+    pub(crate) async fn connect(socket: &'a Path, node: Option<&str>) -> Result<Self, Failure> {
         let connecting = |cause| Failure::connecting(socket, cause);
         let stream = within(socket, UnixStream::connect(socket))
             .await?
@@ -43,6 +74,11 @@ impl<'a> Client<'a> {
         let endpoint = Endpoint::from_static("http://tandem");
         let channel = within(socket, endpoint.connect_with_connector(connector)).await?;
         let channel = channel.map_err(|error| Failure::lost(socket, &error))?;
+        let badge = Badge {
+            credentials: credentials(),
+            node: node.map(str::to_owned),
+        };
+        let channel = Channel::new(channel, badge);
         let operator =
             OperatorClient::new(channel.clone()).max_decoding_message_size(LARGEST_REPLY);
         Ok(Self {
@@ -75,6 +111,20 @@ impl<'a> Client<'a> {
             socket, operator, ..
         } = self;
         answer(socket, AGREEMENT, call(operator)).await
+    }
+
+    /// Makes one call about the past or the alarms, and waits for its reply.
+    pub(crate) async fn manage<T, F>(
+        self,
+        call: impl FnOnce(ManagementClient<Channel>) -> F,
+    ) -> Result<T, Failure>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        self.ask_on(|channel| {
+            call(ManagementClient::new(channel).max_decoding_message_size(LARGEST_REPLY))
+        })
+        .await
     }
 
     /// Makes one call of another service and waits for its reply, longer than for a view.

@@ -1,22 +1,26 @@
-//! `tandem configure commit`: check the file here, hand it to the cluster, say what became of it.
+//! `tandem configure`: check a file here, hand it to the cluster, say what became of it.
 
+use std::path::Path;
 use std::process::ExitCode;
 
-use proto::Stamped as _;
-use proto::ops::{CommitConfigReply, CommitConfigRequest};
+use config::Problems;
+use proto::ops::{
+    CommitConfigReply, CommitConfigRequest, CompareConfigRequest, ConfirmConfigRequest,
+};
 use serde_json::{Value, json};
-use types::MAX_CONFIGURATION_BYTES;
 
-use crate::args::{CommitArgs, ConfigureCommand, Rows};
+use crate::args::{CommitArgs, CommitOptions, ConfigureCommand};
 use crate::client::Client;
 use crate::failure::{EXIT_COMMAND, EXIT_STALE, Failure};
-use crate::regular_file::text_of;
+use crate::regular_file::configuration_in;
+use crate::render::millis;
 use crate::show::{Page, print};
+use crate::stopwatch::patiently;
 use crate::validate;
-use crate::view::{Look, View, heading};
+use crate::view::{Look, View};
 
-/// What became of a commit, and what to print about it.
-#[derive(Clone, Debug, Eq, PartialEq)]
+/// What became of a command, and what to print about it.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Committed {
     /// The process's exit status.
     pub exit: u8,
@@ -35,128 +39,171 @@ pub async fn run_configure(command: ConfigureCommand) -> ExitCode {
 
 /// Does it and returns what to print.
 pub async fn configure(command: &ConfigureCommand) -> Result<Committed, Failure> {
-    let ConfigureCommand::Commit(args) = command;
-    let text = match read(args)? {
-        Read::Valid(text) => text,
-        Read::Invalid(refused) => return Ok(refused),
+    let options = command.options();
+    let client = Client::connect(&options.socket, options.node.as_deref());
+    let page = match command {
+        ConfigureCommand::Commit(args) => return Box::pin(commit_file(args)).await,
+        ConfigureCommand::Rollback { back, how } => {
+            let reply = send(
+                CommitConfigRequest {
+                    rollback: Some(*back),
+                    ..request(how)
+                },
+                how,
+            )
+            .await?;
+            return told(
+                &reply,
+                "the rollback",
+                how,
+                "look at `tandem show config history`, and count anew",
+            );
+        }
+        ConfigureCommand::Confirm(_) => {
+            let confirming = client.await?.manage(|mut node| async move {
+                node.confirm_config(ConfirmConfigRequest {}).await
+            });
+            let reply = confirming
+                .await
+                .map_err(|it| it.of_a_change(&options.socket, "tandem show config history"))?;
+            Page::of(&reply, options.json)?
+        }
+        ConfigureCommand::Compare { old, new, .. } => {
+            let request = CompareConfigRequest {
+                old: *old,
+                new: *new,
+            };
+            let reply = client
+                .await?
+                .manage(|mut node| async move { node.compare_config(request).await })
+                .await?;
+            Page::of(&reply, options.json)?
+        }
+        ConfigureCommand::Schema(_) => Page::from(format!("{:#}\n", config::json::schema())),
     };
-    let request = CommitConfigRequest {
-        text: text.text,
-        base: args.base,
-    };
-    let socket = &args.options.socket;
-    let client = Client::connect(socket).await?;
-    let asked = client.change(|mut node| async move { node.commit_config(request).await });
-    let reply = asked
-        .await
-        .map_err(|failure| failure.of_a_change(socket, "tandem show config"))?;
-    if reply.outcome == STALE {
-        return stale(&reply, args);
-    }
-    let out = if args.options.json {
-        serde_json::to_string(&reply)? + "\n"
-    } else {
-        let look = Look {
-            rows: Rows::All,
-            in_full: false,
-        };
-        let chosen = chosen_base(&reply, args);
-        format!("{}\n{}{chosen}", heading(reply.stamp()), reply.body(look))
-    };
-    Ok(Committed {
-        exit: 0,
-        page: Page {
-            out,
-            err: text.warnings,
-        },
-    })
+    Ok(Committed { exit: 0, page })
 }
 
 /// The word of the API for a commit that came too late.
 const STALE: &str = "stale";
 
-/// A file that may be sent, with the doubts about it.
-struct Text {
-    text: String,
-    warnings: String,
-}
-
-enum Read {
-    Valid(Text),
-    Invalid(Committed),
-}
-
-fn read(args: &CommitArgs) -> Result<Read, Failure> {
-    let file = &args.file;
-    let text = text_of(file, MAX_CONFIGURATION_BYTES).map_err(|cause| Failure::Unreadable {
-        path: file.clone(),
-        cause,
-    })?;
-    let (valid, problems) = config::examine(&text);
-    if valid.is_some() {
-        let doubts = problems.warnings() > 0 && !args.options.json;
-        let warnings = doubts.then(|| validate::people(file, true, &problems));
-        return Ok(Read::Valid(Text {
+async fn commit_file(CommitArgs { file, how }: &CommitArgs) -> Result<Committed, Failure> {
+    let text = configuration_in(file)?;
+    let (valid, problems) = config::examine(&config::secrets::pretend(&text));
+    if valid.is_none() {
+        return invalid(file, &problems, how.options.json);
+    }
+    let reply = send(
+        CommitConfigRequest {
             text,
-            warnings: warnings.unwrap_or_default(),
-        }));
+            ..request(how)
+        },
+        how,
+    )
+    .await?;
+    let way_on = format!(
+        "Merge what has been committed since (`tandem show config`), then commit with --base {}",
+        reply.revision
+    );
+    let mut done = told(&reply, &file.display().to_string(), how, &way_on)?;
+    if done.exit == 0 && !how.options.json {
+        if how.base.is_none() && !how.dry_run {
+            let (base, node) = (reply.base, &reply.node);
+            let chosen = format!(
+                "No --base was given: it is based on {base}, the newest that node {node} knew of when it was asked.\n"
+            );
+            done.page.out += &chosen;
+        }
+        if problems.warnings() > 0 {
+            done.page.err = validate::people(file, true, &problems);
+        }
+    }
+    Ok(done)
+}
+
+/// All but what is committed.
+pub(crate) fn request(how: &CommitOptions) -> CommitConfigRequest {
+    CommitConfigRequest {
+        base: how.base,
+        comment: how.comment.clone(),
+        confirm_within_ms: how.confirmed.map(millis),
+        validate_local: how.validate_local,
+        dry_run: how.dry_run,
+        ..CommitConfigRequest::default()
+    }
+}
+
+pub(crate) async fn send(
+    request: CommitConfigRequest,
+    how: &CommitOptions,
+) -> Result<CommitConfigReply, Failure> {
+    let socket = &how.options.socket;
+    let client = Client::connect(socket, how.options.node.as_deref()).await?;
+    let asked = client.change(|mut node| async move { node.commit_config(request).await });
+    let reply = patiently(Box::pin(asked), "The nodes check it and agree on it …").await;
+    reply.map_err(|failure| {
+        if how.dry_run {
+            failure
+        } else {
+            failure.of_a_change(socket, "tandem show config")
+        }
+    })
+}
+
+/// What became of `what`; if it is stale, with the `way_on`.
+pub(crate) fn told(
+    reply: &CommitConfigReply,
+    what: &str,
+    how: &CommitOptions,
+    way_on: &str,
+) -> Result<Committed, Failure> {
+    if reply.outcome != STALE {
+        return Ok(Committed {
+            exit: 0,
+            page: Page::of(reply, how.options.json)?,
+        });
     }
     let what = format!(
-        "{} is not valid, and nothing was sent: mend it and commit again",
-        file.display()
+        "{what} is not committed, and nothing was changed: it is based on {}, and the cluster has {}. {way_on}",
+        reply.base, reply.revision
     );
-    let page = if args.options.json {
-        let report = serde_json::to_value(validate::json(file, false, &problems))?;
-        beside_error(&what, EXIT_COMMAND, report)
+    let page = if how.options.json {
+        beside_error(&what, EXIT_STALE, serde_json::to_value(reply)?)
+    } else {
+        Page {
+            out: String::new(),
+            err: format!("tandem: {what}\n{}", reply.body(Look::WHOLE)),
+        }
+    };
+    Ok(Committed {
+        exit: EXIT_STALE,
+        page,
+    })
+}
+
+/// What is wrong with a configuration that is called `name`.
+pub(crate) fn invalid(name: &Path, problems: &Problems, json: bool) -> Result<Committed, Failure> {
+    let what = format!(
+        "{} is not valid, and nothing was sent: mend it and commit again",
+        name.display()
+    );
+    let page = if json {
+        beside_error(
+            &what,
+            EXIT_COMMAND,
+            serde_json::to_value(validate::json(name, false, problems))?,
+        )
     } else {
         Page {
             out: String::new(),
             err: format!(
                 "{}\ntandem: {what}\n",
-                validate::people(file, false, &problems)
+                validate::people(name, false, problems)
             ),
         }
     };
-    Ok(Read::Invalid(Committed {
-        exit: EXIT_COMMAND,
-        page,
-    }))
-}
-
-/// Who gave no base has to hear which one it was.
-fn chosen_base(reply: &CommitConfigReply, args: &CommitArgs) -> String {
-    if args.base.is_some() {
-        return String::new();
-    }
-    format!(
-        "No --base was given: it is based on {}, the newest that node {} knew of when it was asked.\n",
-        reply.base, reply.node
-    )
-}
-
-fn stale(reply: &CommitConfigReply, args: &CommitArgs) -> Result<Committed, Failure> {
-    let what = format!(
-        "{} is not committed, and nothing was changed: it is based on {}, and the cluster has {}. Merge \
-         what has been committed since (`tandem show config`), then commit with --base {}",
-        args.file.display(),
-        reply.base,
-        reply.revision,
-        reply.revision
-    );
-    let page = if args.options.json {
-        beside_error(&what, EXIT_STALE, serde_json::to_value(reply)?)
-    } else {
-        let look = Look {
-            rows: Rows::All,
-            in_full: false,
-        };
-        Page {
-            out: String::new(),
-            err: format!("tandem: {what}\n{}", reply.body(look)),
-        }
-    };
     Ok(Committed {
-        exit: EXIT_STALE,
+        exit: EXIT_COMMAND,
         page,
     })
 }

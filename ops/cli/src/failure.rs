@@ -19,6 +19,8 @@ pub const EXIT_NOT_PERMITTED: u8 = 4;
 pub const EXIT_NEEDS_FORCE: u8 = 5;
 /// Somebody has committed since the base.
 pub const EXIT_STALE: u8 = 6;
+/// Of a view of all nodes: one of them has not answered.
+pub const EXIT_PARTIAL: u8 = 6;
 /// It was tried, and nobody knows whether it is done.
 pub const EXIT_UNKNOWN: u8 = 7;
 
@@ -86,6 +88,15 @@ pub enum Failure {
         /// Why, in its words.
         reason: String,
     },
+    /// The node does not know the caller, or the caller may not.
+    #[error("not permitted: {reason}")]
+    Forbidden {
+        /// Why, in its words.
+        reason: String,
+    },
+    /// The words are a command, and cannot be followed.
+    #[error("{0}")]
+    Cannot(String),
     /// The node is there, but what was asked for is not, or did not answer in time.
     #[error("the node at {} could not answer: {reason}", path.display())]
     Unable {
@@ -178,6 +189,9 @@ impl Failure {
                 path: path.to_owned(),
                 reason: status.message().to_owned(),
             },
+            None if status.code() == tonic::Code::PermissionDenied => Self::Forbidden {
+                reason: status.message().to_owned(),
+            },
             None if is_refusal(status.code()) => Self::Refused {
                 path: path.to_owned(),
                 reason: status.message().to_owned(),
@@ -210,6 +224,8 @@ impl Failure {
             | Self::Denied { .. }
             | Self::Unreachable { .. }
             | Self::Refused { .. }
+            | Self::Forbidden { .. }
+            | Self::Cannot(_)
             | Self::Unable { .. }
             | Self::NeedsForce { .. }
             | Self::Unreadable { .. }
@@ -231,6 +247,7 @@ impl Failure {
     pub const fn status(&self) -> u8 {
         match self {
             Self::Refused { .. }
+            | Self::Cannot(_)
             | Self::Unable { .. }
             | Self::Unreadable { .. }
             | Self::NothingToFail { .. }
@@ -241,7 +258,7 @@ impl Failure {
             | Self::Unreachable { .. }
             | Self::Lost { .. }
             | Self::Silent { .. } => EXIT_NOT_REACHABLE,
-            Self::Denied { .. } => EXIT_NOT_PERMITTED,
+            Self::Denied { .. } | Self::Forbidden { .. } => EXIT_NOT_PERMITTED,
             Self::NeedsForce { .. } => EXIT_NEEDS_FORCE,
             Self::OutcomeUnknown { .. } => EXIT_UNKNOWN,
         }
@@ -289,10 +306,7 @@ fn deepest(error: &dyn std::error::Error) -> String {
 /// Whether a node says with that code that it will not do something; with all others, that it cannot.
 fn is_refusal(code: tonic::Code) -> bool {
     use tonic::Code;
-    matches!(
-        code,
-        Code::FailedPrecondition | Code::InvalidArgument | Code::PermissionDenied
-    )
+    matches!(code, Code::FailedPrecondition | Code::InvalidArgument)
 }
 
 #[cfg(test)]

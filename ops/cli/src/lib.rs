@@ -1,9 +1,10 @@
-//! The operator's client: `tandem show …`, `tandem request …`, `tandem configure …` and
+//! The operator's client: the shell, `tandem top`, `tandem show …`, `tandem request …`, `tandem configure …` and
 //! `tandem validate …`.
 //!
 //! ```text
 //! args ─► client ──gRPC over a Unix socket──► node      (show, request, configure)
 //!           └─► view ─► render: tables, or one JSON object
+//! line ─► shell ─► the same args, or an edit of its candidate
 //! args ─► validate ─► config                            (validate; needs no node)
 //! ```
 //!
@@ -17,11 +18,17 @@ mod members;
 mod regular_file;
 mod render;
 mod request;
+mod shell;
 mod show;
 mod stopwatch;
+mod top;
 mod validate;
 mod view;
 
+pub use args::{
+    AlarmsArgs, AlarmsRequest, CommitOptions, Detail, EventsArgs, MetricsView, StatsArgs,
+    StatsRequest, SystemArgs,
+};
 pub use args::{
     BgpView, FibArgs, FibView, OspfView, RibArgs, RibPart, RoutingRequest, RoutingView,
 };
@@ -36,12 +43,14 @@ pub use args::{
 };
 pub use configure::{Committed, configure, run_configure};
 pub use failure::{
-    EXIT_COMMAND, EXIT_NEEDS_FORCE, EXIT_NOT_PERMITTED, EXIT_NOT_REACHABLE, EXIT_STALE,
-    EXIT_UNKNOWN, Failure,
+    EXIT_COMMAND, EXIT_NEEDS_FORCE, EXIT_NOT_PERMITTED, EXIT_NOT_REACHABLE, EXIT_PARTIAL,
+    EXIT_STALE, EXIT_UNKNOWN, Failure,
 };
 pub use members::{MembersQuestion, members, run_members};
 pub use regular_file::text_of;
 pub use render::date_line;
 pub use request::{request, run_request};
+pub use shell::{SHELL_EXAMPLES, Shell, ShellArgs, run_shell};
 pub use show::{Page, run_show, show};
+pub use top::{TopArgs, run_top, top_once};
 pub use validate::{Inspect, Verdict, run_validate, validate};

@@ -54,7 +54,7 @@ pub async fn members(question: &MembersQuestion) -> Result<Page, Failure> {
     macro_rules! ask {
         ($call:ident, $request:expr) => {{
             let socket = &question.options().socket;
-            let client = Client::connect(socket).await?;
+            let client = Client::connect(socket, None).await?;
             let request = $request;
             let asked = client
                 .ask_on(|channel| async move { MembersClient::new(channel).$call(request).await });

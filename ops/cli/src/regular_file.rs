@@ -7,6 +7,8 @@ use std::path::Path;
 
 use config::text_file::{ReadError, read_text};
 
+use crate::failure::Failure;
+
 /// All of the file's text, if it is a file of at most `limit` bytes.
 pub fn text_of(file: &Path, limit: usize) -> Result<String, ReadError> {
     let kind = fs::metadata(file)?.file_type();
@@ -26,4 +28,29 @@ fn what(kind: FileType) -> &'static str {
     } else {
         "a device"
     }
+}
+
+/// The configuration in `file`, in the operators' grammar also if the file is JSON.
+pub(crate) fn configuration_in(file: &Path) -> Result<String, Failure> {
+    let text =
+        text_of(file, types::MAX_CONFIGURATION_BYTES).map_err(|cause| Failure::Unreadable {
+            path: file.to_owned(),
+            cause,
+        })?;
+    if !is_json(file) {
+        return Ok(text);
+    }
+    let cannot = |why: String| {
+        Failure::Cannot(format!(
+            "{} is no configuration: {why}; see 'tandem configure schema'",
+            file.display()
+        ))
+    };
+    let tree = serde_json::from_str(&text).map_err(|error| cannot(error.to_string()))?;
+    config::json::read(&tree).map_err(|error| cannot(error.to_string()))
+}
+
+pub(crate) fn is_json(file: &Path) -> bool {
+    file.extension()
+        .is_some_and(|extension| extension == "json")
 }

@@ -7,7 +7,7 @@ mod time;
 pub(crate) use size::size;
 pub(crate) use table::{Table, render};
 pub use time::date_line;
-pub(crate) use time::{elapsed_ns, micros, moment, span, uptime};
+pub(crate) use time::{elapsed_ns, micros, millis, moment, span, uptime};
 
 /// What stands in a cell whose value is not known.
 pub(crate) const UNKNOWN: &str = "--";

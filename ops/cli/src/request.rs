@@ -6,18 +6,18 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use proto::ops::{
-    DrillRequest, DropCandidatesRequest, MaintenanceRequest, RestartRoutingRequest,
-    SurviveClusterRequest, SwitchoverRequest, ThawClusterRequest,
+    AcknowledgeAlarmsRequest, ClearStatsRequest, DrillRequest, DropCandidatesRequest,
+    MaintenanceRequest, RestartRoutingRequest, SurviveClusterRequest, SwitchoverRequest,
+    ThawClusterRequest,
 };
 
 use crate::args::{
-    ClusterRequest, DrillArgs, DrillKind, HaRequest, MaintenanceArgs, RequestCommand,
-    RoutingRequest, Rows,
+    AlarmsRequest, ClusterRequest, DrillArgs, DrillKind, HaRequest, MaintenanceArgs,
+    RequestCommand, RoutingRequest,
 };
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::show::{Page, print, status};
-use crate::view::{Look, View, heading};
 
 /// A node that does not begin a drill says so earlier.
 const REFUSED_BY_THEN: Duration = Duration::from_secs(1);
@@ -29,21 +29,34 @@ pub async fn run_request(command: RequestCommand) -> ExitCode {
 }
 
 /// Tells the node and returns what to print.
+#[expect(clippy::too_many_lines, reason = "a table with a row for each order")]
 pub async fn request(command: &RequestCommand) -> Result<Page, Failure> {
     /// One call, one reply, one page: the calls differ in their types alone.
     macro_rules! tell {
-        ($call:ident, $request:expr) => {{
+        ($call:ident, $request:expr) => {
+            tell!(change, $call, $request)
+        };
+        ($way:ident, $call:ident, $request:expr) => {{
             let socket = &command.options().socket;
-            let client = Client::connect(socket).await?;
+            let client = Client::connect(socket, command.options().node.as_deref()).await?;
             let request = $request;
-            let told = client.change(|mut node| async move { node.$call(request).await });
+            let told = client.$way(|mut node| async move { node.$call(request).await });
             let reply = told
                 .await
                 .map_err(|failure| failure.of_a_change(socket, look_at(command)))?;
-            page(&reply, command)
+            Page::of(&reply, command.options().json)
         }};
     }
     match command {
+        RequestCommand::Alarms(AlarmsRequest::Acknowledge { ids, comment, .. }) => {
+            let (ids, comment) = (ids.clone(), comment.clone());
+            tell!(
+                manage,
+                acknowledge_alarms,
+                AcknowledgeAlarmsRequest { ids, comment }
+            )
+        }
+        RequestCommand::Stats(_) => tell!(manage, clear_stats, ClearStatsRequest {}),
         RequestCommand::Ha(HaRequest::Switchover(args)) => tell!(
             switchover,
             SwitchoverRequest {
@@ -114,24 +127,10 @@ const fn meanwhile(kind: DrillKind) -> &'static str {
 /// What shows whether an order was followed.
 const fn look_at(command: &RequestCommand) -> &'static str {
     match command {
+        RequestCommand::Alarms(_) => "tandem show alarms",
+        RequestCommand::Stats(_) => "tandem show stats",
         RequestCommand::Ha(_) => "tandem show ha",
         RequestCommand::Cluster(_) => "tandem show cluster",
         RequestCommand::Routing(_) => "tandem show routing convergence",
     }
-}
-
-fn page<V: View>(reply: &V, command: &RequestCommand) -> Result<Page, Failure> {
-    let out = if command.options().json {
-        serde_json::to_string(reply)? + "\n"
-    } else {
-        let look = Look {
-            rows: Rows::All,
-            in_full: false,
-        };
-        format!("{}\n{}", heading(reply.stamp()), reply.body(look))
-    };
-    Ok(Page {
-        out,
-        err: String::new(),
-    })
 }

@@ -5,26 +5,29 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use proto::ops::{
-    ShowClusterRequest, ShowConfigRequest, ShowDropsRequest, ShowFibRequest, ShowHaDriftRequest,
+    QueryStatsRequest, ShowAlarmsRequest, ShowClusterRequest, ShowConfigHistoryRequest,
+    ShowConfigRequest, ShowDropsRequest, ShowEventsRequest, ShowFibRequest, ShowHaDriftRequest,
     ShowHaExplainRequest, ShowHaHistoryRequest, ShowHaLinksRequest, ShowHaRequest,
     ShowInterfacesRequest, ShowNeighborsRequest, ShowPeersRequest, ShowPlatformRequest,
-    ShowProcessorsRequest, ShowRedundancyGroupsRequest, ShowRibRequest, ShowRoutingRequest,
-    ShowSessionsRequest, ShowStatsRequest, ShowVersionRequest, ShowVrrpRequest,
+    ShowProcessorsRequest, ShowRedundancyGroupsRequest, ShowRetentionRequest, ShowRibRequest,
+    ShowRoutingRequest, ShowSessionsRequest, ShowStatsRequest, ShowVersionRequest, ShowVrrpRequest,
 };
 
 use crate::args::{
-    ConfigArgs, FibArgs, FibView, HaView, RibArgs, RibPart, SessionsArgs, ShowCommand,
+    ConfigArgs, EventsArgs, FibArgs, FibView, HaView, RibArgs, RibPart, SessionsArgs, ShowCommand,
+    StatsArgs,
 };
 use crate::client::Client;
-use crate::failure::Failure;
+use crate::failure::{EXIT_PARTIAL, Failure};
+use crate::render::millis;
 use crate::stopwatch::Stopwatch;
 use crate::view::{
-    Look, Part, Utilization, View, bgp_summary, explained, heading, ospf_neighbors, recovery,
-    rib_summary,
+    Look, Part, Utilization, View, alarm_events, alarms, bgp_summary, catalog, events, explained,
+    heading, one_alarm, ospf_neighbors, recovery, rib_summary,
 };
 
 /// Moves the cursor home and clears the screen, so that a watched page stays in its place.
-const CLEAR: &str = "\x1b[H\x1b[2J";
+pub(crate) const CLEAR: &str = "\x1b[H\x1b[2J";
 
 /// What a command prints, by stream.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -35,13 +38,42 @@ pub struct Page {
     pub err: String,
 }
 
+impl From<String> for Page {
+    fn from(out: String) -> Self {
+        Self {
+            out,
+            err: String::new(),
+        }
+    }
+}
+
+impl Page {
+    /// The whole of an answer to an order.
+    pub(crate) fn of(reply: &impl View, json: bool) -> Result<Self, Failure> {
+        Ok(Self::from(if json {
+            serde_json::to_string(reply)? + "\n"
+        } else {
+            format!("{}\n{}", heading(reply.stamp()), reply.body(Look::WHOLE))
+        }))
+    }
+}
+
+/// The value of `--node` for both.
+pub(crate) const ALL: &str = "all";
+
 /// Runs `tandem show …` and says how it went.
 pub async fn run_show(command: ShowCommand) -> ExitCode {
-    let shown = match command.options().watch {
-        Some(seconds) => watch(&command, Duration::from_secs(u64::from(seconds))).await,
-        None => show(&command).await.and_then(|page| print(&page)),
-    };
-    status(shown, command.options().json)
+    let json = command.options().json;
+    if let Some(seconds) = command.options().watch {
+        return status(
+            watch(&command, Duration::from_secs(u64::from(seconds))).await,
+            json,
+        );
+    }
+    let shown = show_each(&command)
+        .await
+        .and_then(|(page, exit)| print(&page).map(|()| exit));
+    shown.map_or_else(|failure| failure.report(json), ExitCode::from)
 }
 
 /// How a command ends that has printed what it had to say, or that tells now why it has not.
@@ -52,25 +84,101 @@ pub(crate) fn status(done: Result<(), Failure>, json: bool) -> ExitCode {
     }
 }
 
-/// Asks the node once and returns what to print.
-#[expect(clippy::too_many_lines, reason = "a table with a row for each command")]
+/// Asks once and returns what to print.
 pub async fn show(command: &ShowCommand) -> Result<Page, Failure> {
+    show_each(command).await.map(|(page, _)| page)
+}
+
+/// The same with the exit status: of all nodes, one may have failed to answer.
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "every other view is of one node"
+)]
+pub(crate) async fn show_each(command: &ShowCommand) -> Result<(Page, u8), Failure> {
+    let options = command.options();
+    let is_about_both = match command {
+        ShowCommand::Stats(args) if args.words.is_empty() => {
+            return Ok((catalog(options.json).into(), 0));
+        }
+        // The other node's history is here too, and is wanted most when that one is away.
+        ShowCommand::Stats(args) => args.since.is_some(),
+        _ => false,
+    };
+    let node = options.node.as_deref().filter(|_| !is_about_both);
+    if node != Some(ALL) {
+        return Ok((show_of(command, node).await?, 0));
+    }
+    let (mut page, mut exit) = (show_of(command, None).await?, 0);
+    let client = Client::connect(&options.socket, None).await?;
+    if let Some(peer) = client
+        .ask(|mut node| async move { node.show_ha(ShowHaRequest {}).await })
+        .await?
+        .peer
+    {
+        match show_of(command, Some(&peer.name)).await {
+            Ok(other) => {
+                page.out
+                    .extend([if options.json { "" } else { "\n" }, &other.out]);
+                page.err += &other.err;
+            }
+            Err(failure) => {
+                (page.err, exit) = (
+                    format!(
+                        "{}tandem: nothing of node {}: {failure}\n",
+                        page.err, peer.name
+                    ),
+                    EXIT_PARTIAL,
+                );
+            }
+        }
+    }
+    Ok((page, exit))
+}
+
+#[expect(clippy::too_many_lines, reason = "a table with a row for each command")]
+async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Failure> {
     /// One call, one reply, one page: the calls differ in their types alone.
     macro_rules! ask {
         ($call:ident, $request:expr) => {
             ask!($call, $request, |reply| reply)
         };
-        ($call:ident, $request:expr, |$reply:ident| $page:expr) => {{
+        ($call:ident, $request:expr, |$reply:ident| $page:expr) => {
+            ask!(ask: $call, $request, |$reply| $page)
+        };
+        ($way:ident: $call:ident, $request:expr, |$reply:ident| $page:expr) => {{
             let stopwatch = Stopwatch::start();
-            let client = Client::connect(&command.options().socket).await?;
+            let client = Client::connect(&command.options().socket, node).await?;
             let request = $request;
             let $reply = client
-                .ask(|mut node| async move { node.$call(request).await })
+                .$way(|mut node| async move { node.$call(request).await })
                 .await?;
             page(&$page, command, &stopwatch)
         }};
     }
     match command {
+        ShowCommand::Stats(args) if args.since.is_some() => {
+            ask!(manage: query_stats, history_request(args), |it| it)
+        }
+        ShowCommand::Alarms(args) => {
+            let request = ShowAlarmsRequest {
+                shelved: args.part.is_some(),
+                id: args.id.clone(),
+            };
+            let part = if args.id.is_some() { one_alarm } else { alarms };
+            ask!(manage: show_alarms, request, |it| Part(it, part))
+        }
+        ShowCommand::Events(args) => {
+            let part = if args.topic.as_deref() == Some("alarm") {
+                alarm_events
+            } else {
+                events
+            };
+            ask!(manage: show_events, events_request(args), |it| Part(it, part))
+        }
+        ShowCommand::Metrics(_) => ask!(manage: show_retention, ShowRetentionRequest {}, |it| it),
+        ShowCommand::Config(args) if args.part.is_some() => {
+            ask!(manage: show_config_history, ShowConfigHistoryRequest {}, |it| it)
+        }
         ShowCommand::Stats(args) => {
             let words = args.words.clone();
             ask!(show_stats, ShowStatsRequest { words })
@@ -225,5 +333,23 @@ fn sessions_request(args: &SessionsArgs) -> ShowSessionsRequest {
         address: args.address.map(|address| address.to_string()),
         port: args.port.map(u32::from),
         by_peer: args.part.is_some(),
+    }
+}
+
+fn history_request(args: &StatsArgs) -> QueryStatsRequest {
+    QueryStatsRequest {
+        words: args.words.clone(),
+        since_ms: args.since.map_or(0, millis),
+        function: args.function.clone(),
+        points: args.points,
+        of_node: args.options.node.clone().filter(|node| node != ALL),
+    }
+}
+
+fn events_request(args: &EventsArgs) -> ShowEventsRequest {
+    ShowEventsRequest {
+        topic: args.topic.clone(),
+        since_ms: args.since.map(millis),
+        limit: args.options.rows.limit(),
     }
 }

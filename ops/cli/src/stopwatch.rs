@@ -1,5 +1,6 @@
 //! How long a person waited.
 
+use std::io::IsTerminal as _;
 use std::time::{Duration, Instant};
 
 /// Started when it is made.
@@ -17,4 +18,16 @@ impl Stopwatch {
     pub(crate) fn elapsed(&self) -> Duration {
         self.0.elapsed()
     }
+}
+
+/// What `work` comes to; a person at a terminal reads `meanwhile` if it takes more than a second.
+pub(crate) async fn patiently<T>(work: impl Future<Output = T>, meanwhile: &str) -> T {
+    let mut work = std::pin::pin!(work);
+    if let Ok(done) = tokio::time::timeout(Duration::from_secs(1), &mut work).await {
+        return done;
+    }
+    if std::io::stderr().is_terminal() {
+        eprintln!("{meanwhile}");
+    }
+    work.await
 }

@@ -12,7 +12,7 @@ use types::MAX_CONFIGURATION_BYTES;
 
 use crate::args::ValidateArgs;
 use crate::failure::{EXIT_COMMAND, Failure};
-use crate::regular_file::text_of;
+use crate::regular_file::{configuration_in, text_of};
 use crate::show::{Page, print};
 
 /// Most problems that people are shown: more than anybody mends before asking again.
@@ -78,8 +78,7 @@ fn check(file: &Path, inspect: Inspect) -> Result<(bool, Problems), Failure> {
             Err(problems) => problems,
         })
     } else {
-        let text = text_of(file, MAX_CONFIGURATION_BYTES).map_err(unreadable)?;
-        config::examine(&text).1
+        config::examine(&config::secrets::pretend(&configuration_in(file)?)).1
     };
     Ok((problems.errors() == 0, problems))
 }

@@ -1,5 +1,6 @@
 //! What people read of each reply. `--json` prints the reply itself.
 
+mod alarms;
 mod cluster;
 mod commit;
 mod config;
@@ -18,6 +19,7 @@ mod peers;
 mod platform;
 mod processors;
 mod redundancy_groups;
+mod retention;
 mod routing;
 mod sessions;
 mod stats;
@@ -30,10 +32,12 @@ use serde::{Serialize, Serializer};
 
 use crate::args::Rows;
 use crate::render::date_line;
+pub(crate) use alarms::{alarm_events, alarms, events, one_alarm};
 pub(crate) use fib::rib_summary;
 pub(crate) use ha_explain::explained;
 pub(crate) use peers::recovery;
 pub(crate) use routing::{bgp_summary, ospf_neighbors};
+pub(crate) use stats::{catalog, figure};
 pub(crate) use utilization::Utilization;
 
 /// What the operator wants to see of a reply.
@@ -43,6 +47,14 @@ pub(crate) struct Look {
     pub(crate) rows: Rows,
     /// Whether what usually says nothing is wanted as well: reasons that dropped no packet, a virtual router's timers.
     pub(crate) in_full: bool,
+}
+
+impl Look {
+    /// Every row, and no more than is usual.
+    pub(crate) const WHOLE: Self = Self {
+        rows: Rows::All,
+        in_full: false,
+    };
 }
 
 /// The lines on top: the date, and the node as `node.router`.

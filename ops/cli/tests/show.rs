@@ -7,6 +7,8 @@
 
 #[path = "../../tests/sample/mod.rs"]
 mod sample;
+#[path = "show/shell.rs"]
+mod shell;
 mod site;
 #[path = "show/tables.rs"]
 mod tables;
@@ -53,7 +55,10 @@ const VIEWS: [&str; 27] = [
 async fn config_leaves_standard_output_to_what_can_be_loaded() {
     let site = Site::open(Sample::default()).await;
     let page = site.show("config").await.unwrap();
-    assert_eq!(page.out, "config\n    authority\n        name lab\n");
+    assert_eq!(
+        page.out,
+        "config\n    authority\n        name lab\n    exit\nexit\n"
+    );
     assert!(
         page.err.starts_with("Sat 2026-11-21 10:40:12 UTC\n"),
         "{}",
@@ -73,7 +78,10 @@ async fn config_leaves_standard_output_to_what_can_be_loaded() {
 async fn a_candidate_s_text_can_be_loaded_like_the_running_one() {
     let site = Site::open(Sample::default()).await;
     let page = site.show("config --candidate a-r4").await.unwrap();
-    assert_eq!(page.out, "config\n    authority\n        name lost\n");
+    assert_eq!(
+        page.out,
+        "config\n    authority\n        name lost\n    exit\nexit\n"
+    );
     assert!(site.show("config --candidate none").await.is_err());
     site.close().await;
 }

@@ -2,13 +2,13 @@
 //!
 //! `ops/cli/tests` includes this file too, so that both sides of the socket speak of the same node.
 
+mod management;
 mod members;
 mod pages;
 mod peers;
 mod redundancy;
 mod routing;
 
-use ops::stats::Family;
 use ops::{
     Answer, Commit, Drill, GoOn, Header, Maintain, Node, SessionFilter, SwitchOver, Unanswered,
     view,
@@ -20,6 +20,7 @@ use proto::ops::{
     PlatformReply, Processor, ProcessorsReply, RedundancyGroupsReply, SessionsReply, Stat,
     SwitchoverReply, VersionReply, VrrpReply,
 };
+use types::stat::Family;
 use types::{Direction, DropReason, Giid, MacAddr, NeighborRecord, SessionId, Volume};
 
 use pages::{cluster, commit_of, drift, ha, interface, platform, session};
@@ -46,6 +47,10 @@ impl Default for Sample {
 
 impl Node for Sample {
     fn members_port(&self) -> Option<&dyn ops::MembersPort> {
+        Some(self)
+    }
+
+    fn management_port(&self) -> Option<&dyn ops::ManagementPort> {
         Some(self)
     }
 
@@ -175,7 +180,7 @@ impl Node for Sample {
                 return Box::pin(async move { Err(Unanswered::NotYet { missing }) });
             }
         };
-        let text = format!("config\n    authority\n        name {name}\n");
+        let text = format!("config\n    authority\n        name {name}\n    exit\nexit\n");
         Box::pin(async move {
             Ok(ConfigReply {
                 revision,
@@ -197,6 +202,16 @@ impl Node for Sample {
             ..CommitConfigReply::default()
         };
         let answer = match base {
+            3 if commit.dry_run => Ok(CommitConfigReply {
+                outcome: "valid".to_owned(),
+                changes: vec![proto::ops::ConfigChange {
+                    line: "config authority service web address 192.0.2.0/24".to_owned(),
+                    disturbs: "flow".to_owned(),
+                }],
+                change_count: 1,
+                unchecked: Some("Node a has not checked it (it is not heard).".to_owned()),
+                ..reply
+            }),
             3 if by.starts_with("uid ") => Ok(CommitConfigReply {
                 outcome: "committed".to_owned(),
                 revision: 4,
@@ -338,6 +353,7 @@ impl Node for Sample {
         })
     }
 
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the sample has these two")]
     fn stats(&self, family: Family) -> Answer<'_, Vec<Stat>> {
         let stat = |metric: &str, thread: &str, value| Stat {
             metric: metric.to_owned(),
@@ -355,9 +371,7 @@ impl Node for Sample {
                 labels: vec!["Service Area".to_owned()],
                 value: 0.0,
             }],
-            Family::Sessions | Family::WhatIf | Family::Metadata | Family::SessionRecovery => {
-                Vec::new()
-            }
+            _ => Vec::new(),
         };
         Box::pin(async { Ok(stats) })
     }

@@ -42,6 +42,15 @@ pub(crate) struct Word {
     pub(crate) at: Option<Position>,
 }
 
+impl From<&str> for Word {
+    fn from(text: &str) -> Self {
+        Self {
+            text: text.to_owned(),
+            at: None,
+        }
+    }
+}
+
 impl PartialEq for Word {
     fn eq(&self, other: &Self) -> bool {
         self.text == other.text
@@ -188,6 +197,46 @@ impl Block {
             })
     }
 
+    /// Takes the values of `leaf` away that `is_meant` picks; whether there were any.
+    pub(crate) fn unset(&mut self, leaf: &'static Leaf, is_meant: impl Fn(&str) -> bool) -> bool {
+        let mut all = self.values.iter_mut();
+        let Some(values) = all.find(|values| core::ptr::eq(values.leaf, leaf)) else {
+            return false;
+        };
+        let before = values.words.len();
+        values.words.retain(|word| !is_meant(&word.text));
+        values.known.retain(|word| !is_meant(&word.text));
+        let is_changed = values.words.len() < before;
+        // Equal content is equal however it came about.
+        self.values.retain(|values| !values.words.is_empty());
+        is_changed
+    }
+
+    /// Takes the block of `branch` with these keys away.
+    pub(crate) fn delete(&mut self, branch: &'static Branch, keys: &[Word]) {
+        if let Some(entries) = self.entries.iter_mut().find(|of| of.is_of(branch)) {
+            entries.take(keys);
+        }
+        self.entries.retain(|of| of.iter().next().is_some());
+    }
+
+    /// Gives it the place that `place` makes of that of the block with the keys `beside`.
+    pub(crate) fn shift(
+        &mut self,
+        branch: &'static Branch,
+        [keys, beside]: [&[Word]; 2],
+        place: impl FnOnce(Option<usize>) -> usize,
+    ) {
+        if let Some(entries) = self.entries.iter_mut().find(|of| of.is_of(branch)) {
+            entries.shift(keys, beside, place);
+        }
+    }
+
+    /// The block of `branch` with these keys, if it is there.
+    pub(crate) fn entry(&self, branch: &'static Branch, keys: &[Word]) -> Option<&Self> {
+        self.entries.iter().find(|of| of.is_of(branch))?.get(keys)
+    }
+
     /// Where the schema shows the item.
     fn rank(&self, name: &str) -> usize {
         let items = self.branch.items.iter();
@@ -210,6 +259,11 @@ impl Block {
     pub(crate) fn blocks(&self, branch: &'static Branch) -> impl Iterator<Item = &Self> {
         let of_branch = self.entries.iter().find(|of| of.is_of(branch));
         of_branch.into_iter().flat_map(Entries::iter)
+    }
+
+    /// All blocks in here.
+    pub(crate) fn inner(&self) -> impl Iterator<Item = &Self> {
+        self.entries.iter().flat_map(Entries::iter)
     }
 
     /// The block of `branch` in here, for a container.

@@ -16,6 +16,8 @@ mod lexer;
 mod parser;
 mod render;
 
+pub use lexer::split;
 pub use parser::parse;
 pub(crate) use parser::read;
-pub use render::render;
+pub(crate) use render::render_block;
+pub use render::{quote, render};

@@ -23,6 +23,26 @@ pub(crate) fn value<K: Keyword>(text: &str) -> Option<K> {
     found.map(|(_, value)| *value)
 }
 
+impl Keyword for types::alarm::Severity {
+    const WORDS: &'static [(&'static str, Self)] = Self::WORDS;
+}
+
+impl Keyword for types::alarm::Category {
+    const WORDS: &'static [(&'static str, Self)] = Self::WORDS;
+}
+
+impl Keyword for types::retention::Tier {
+    const WORDS: &'static [(&'static str, Self)] = Self::WORDS;
+}
+
+impl Keyword for types::access::Capability {
+    const WORDS: &'static [(&'static str, Self)] = Self::WORDS;
+}
+
+impl Keyword for crate::valid::MatchType {
+    const WORDS: &'static [(&'static str, Self)] = &[("all", Self::All), ("any", Self::Any)];
+}
+
 /// Who says how many session processors a node runs.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum ProcessorMode {

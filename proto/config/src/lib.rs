@@ -10,11 +10,14 @@
 
 pub mod bootstrap;
 mod candidate;
+pub mod edit;
 mod findings;
 mod grammar;
+pub mod json;
 mod keyword;
 pub mod problem;
 pub mod schema;
+pub mod secrets;
 mod text;
 pub mod text_file;
 pub mod valid;
@@ -23,7 +26,8 @@ mod value;
 
 pub use bootstrap::Bootstrap;
 pub use candidate::Candidate;
-pub use grammar::{parse, render};
+pub use grammar::{parse, quote, render, split};
 pub use problem::{Position, Problem, Problems, Severity};
+pub use text::nearest;
 pub use valid::Valid;
 pub use validate::{check, examine};

@@ -10,11 +10,14 @@
 
 use core::fmt;
 
+pub mod access;
+pub mod alarm;
 pub mod authority;
 pub mod bgp;
 pub mod condition;
 pub mod interface;
 pub mod kind;
+pub mod metrics;
 pub mod node;
 pub mod ospf;
 pub mod peer;

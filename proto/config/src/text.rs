@@ -30,10 +30,7 @@ pub(crate) fn without_mark(text: &str) -> &str {
 }
 
 /// The known word that `typed` was probably meant to be.
-pub(crate) fn nearest<'a>(
-    typed: &str,
-    known: impl IntoIterator<Item = &'a str>,
-) -> Option<&'a str> {
+pub fn nearest<'a>(typed: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     // Beyond this many wrong letters a suggestion is a guess, and a guess misleads.
     let limit = typed.chars().count().div_ceil(3).clamp(1, 4);
     known

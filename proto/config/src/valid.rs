@@ -4,20 +4,24 @@
 //! checks again. The structs in here are for reading: fields are public, literals are not possible
 //! outside this crate.
 
+mod access;
 mod authority;
 mod interface;
+mod monitoring;
 mod peer;
 mod router;
 mod routing;
 
 use crate::problem::Problem;
 
+pub use access::{Access, ApiKey, PasswordPolicy, Role, User};
 pub use authority::{
     AccessPolicy, Authority, Permission, PortRange, Scope, Service, ServicePolicy, SessionType,
     SessionTypes, Source, SourceNat, Tenant, TenantMember, Timeouts, Transport, TransportProtocol,
     TransportStateEnforcement,
 };
 pub use interface::{Address, DeviceInterface, InterfaceKind, NetworkInterface, Vrrp};
+pub use monitoring::{KeptProfile, MatchType, Monitoring, Shelf};
 pub use peer::{Adjacency, PathLimits, PathPolicy, Resiliency, Secret, Security, SessionRecovery};
 pub use router::{
     Bfd, Condition, Delivery, Member, NextHop, Node, NodeInterface, RedundancyGroup, Revert,

@@ -3,10 +3,12 @@
 //! The first two only look and report, so that every error comes out at once; the third runs when
 //! nothing was found, and its result is complete or not there at all.
 
+mod access;
 mod address;
 mod build;
 mod device;
 mod group;
+mod monitoring;
 mod node;
 mod pair;
 mod peer;
@@ -93,7 +95,10 @@ fn check_rules(authority: &Block, routers: &[view::Router<'_>], findings: &mut F
     tenant::check(authority, routers, findings);
     service::check(authority, findings);
     peer::check_securities(authority, findings);
+    access::check(authority, findings);
+    monitoring::check_authority(authority, findings);
     for router in routers {
+        monitoring::check_router(authority, router.block, findings);
         peer::check(authority, routers, router, findings);
         node::check(router, findings);
         device::check(router, findings);

@@ -3,12 +3,15 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
+use types::retention::{parse_span, span_words};
+use types::stat::Metric;
 use types::{MacAddr, Name};
 
 use crate::candidate::{Block, Word};
 use crate::keyword::{self, Keyword};
 use crate::problem::{Problem, Severity};
 use crate::schema::{Branch, Fault, Kind, Leaf, Presence};
+use crate::secrets::shown;
 use crate::text::{self, excerpt};
 use crate::valid::Source;
 
@@ -80,7 +83,7 @@ impl Block {
             severity: Severity::Error,
             at: word.at,
             path: format!("{} {}", self.path, leaf.name),
-            value: Some(excerpt(&word.text).into_owned()),
+            value: Some(excerpt(shown(leaf, &word.text)).into_owned()),
             reason: fault.reason,
             next_step: fault.next_step,
         }
@@ -106,7 +109,7 @@ impl Block {
         next_step: impl Into<String>,
     ) -> Problem {
         let word = self.words(leaf).next();
-        let typed = word.map(|word| excerpt(&word.text).into_owned());
+        let typed = word.map(|word| excerpt(shown(leaf, &word.text)).into_owned());
         Problem {
             severity: Severity::Error,
             at: word.map_or(self.at, |word| word.at),
@@ -193,7 +196,12 @@ fn canonical(leaf: &Leaf, text: &str) -> String {
         Kind::Mac => text.parse::<MacAddr>().ok().map(|mac| mac.to_string()),
         Kind::Number { .. } => text.parse::<u64>().ok().map(|number| number.to_string()),
         Kind::Percentage => text::percentage(text).map(|it| it.to_string()),
+        Kind::Span => parse_span(text).map(span_words),
+        Kind::Metric => Metric::find(text).map(Metric::id),
         Kind::Flag
+        | Kind::Text
+        | Kind::Pattern
+        | Kind::Hash(_)
         | Kind::Choice(_)
         | Kind::Only(_)
         | Kind::Name
@@ -231,6 +239,18 @@ pub(crate) struct Percentage(pub(crate) u16);
 impl Value for Percentage {
     fn read(text: &str) -> Option<Self> {
         text::percentage(text).map(Self)
+    }
+}
+
+impl Value for core::time::Duration {
+    fn read(text: &str) -> Option<Self> {
+        parse_span(text)
+    }
+}
+
+impl Value for Metric {
+    fn read(text: &str) -> Option<Self> {
+        Self::find(text)
     }
 }
 

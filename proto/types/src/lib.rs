@@ -3,6 +3,8 @@
 //! Nothing here opens a socket, reads a clock or knows a protocol's bytes. What two crates must
 //! agree on stands here once: time, identities, addresses, flow keys, session records, drop reasons.
 
+pub mod access;
+pub mod alarm;
 pub mod bfd;
 pub mod digest;
 pub mod drop_reason;
@@ -15,8 +17,10 @@ pub mod member;
 pub mod neighbor;
 pub mod net;
 pub mod peering;
+pub mod retention;
 pub mod role;
 pub mod session;
+pub mod stat;
 pub mod time;
 
 pub use digest::{DIGEST_SHARDS, Digest, ShardDigest, ShardSet};

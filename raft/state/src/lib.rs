@@ -20,8 +20,8 @@ pub use control::{
     ControlCommand, ControlLineage, ControlOutcome, ControlState, Convergence, Convergences,
     Dismissal, DismissalCause, DrillOutcome, DrillReport, DrillReports, History, Judgement,
     Lineage, LostSessions, Maintenance, Maintenances, MemberRecord, MemberStanding, Members,
-    MembersCommand, MembersOutcome, Newcomer, PortBlocks, Role, RoleChange, RoleChanges, Standing,
-    Survival, SurvivalReason, Survivals, TakeoverPhases, TokenRecord, TokenRefusal, TokenUse,
-    candidates_of, forgotten, survivals_of, yielding,
+    MembersCommand, MembersOutcome, Newcomer, PortBlocks, Remark, Remarks, Role, RoleChange,
+    RoleChanges, Standing, Survival, SurvivalReason, Survivals, TakeoverPhases, TokenRecord,
+    TokenRefusal, TokenUse, Trial, candidates_of, forgotten, survivals_of, yielding,
 };
 pub use snapshot::{SnapshotError, Versioned};

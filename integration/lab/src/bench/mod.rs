@@ -12,6 +12,7 @@ mod fast_path;
 pub mod fib;
 pub mod forwarding;
 pub mod links;
+pub mod management;
 mod operators;
 mod pair;
 mod peer;
@@ -35,6 +36,7 @@ pub use fast_path::svr::SvrArgs;
 pub use fib::FibArgs;
 pub use forwarding::ForwardingArgs;
 pub use links::LinksArgs;
+pub use management::ManagementArgs;
 pub use raft::RaftArgs;
 pub use replication::{MemberArgs, ReplicationArgs};
 pub use report::Layout;
@@ -73,6 +75,8 @@ pub enum BenchCommand {
     Forwarding(ForwardingArgs),
     /// One HA link after the other cut under load: what operators feel of it.
     Links(LinksArgs),
+    /// A large configuration committed to a running pair, and half a year of metrics written and read.
+    Management(ManagementArgs),
     /// What a frame's way to user space and back costs, by each kind of socket, with nothing decided in between.
     Ports(PortsArgs),
     /// What the durable Raft group agrees on in a second, and how soon.
@@ -98,6 +102,7 @@ pub fn run(command: &LabCommand) -> ExitCode {
         LabCommand::Bench(BenchCommand::Fib(args)) => fib::run(args),
         LabCommand::Bench(BenchCommand::Forwarding(args)) => forwarding::run(args),
         LabCommand::Bench(BenchCommand::Links(args)) => links::run(args),
+        LabCommand::Bench(BenchCommand::Management(args)) => management::run(args),
         LabCommand::Bench(BenchCommand::Ports(args)) => fast_path::ports::run(args),
         LabCommand::Bench(BenchCommand::Raft(args)) => raft::run(args),
         LabCommand::Bench(BenchCommand::Replication(args)) => replication::run(args),

@@ -47,6 +47,25 @@ pub(super) struct Case {
     pub(super) details: Value,
 }
 
+/// One whose bar is a figure of its own, with or without another one beside it.
+pub(super) fn case(
+    name: &str,
+    ours: f64,
+    peer: Option<(&str, f64)>,
+    (bar, pass): (&str, bool),
+) -> Case {
+    Case {
+        name: name.to_owned(),
+        ours: Some(ours),
+        peer: peer.map(|(_, figure)| figure),
+        peer_name: peer.map_or("", |(name, _)| name).to_owned(),
+        ratio: peer.map(|(_, figure)| ours / figure),
+        bar: bar.to_owned(),
+        pass: Some(pass),
+        details: Value::Null,
+    }
+}
+
 /// The object of a benchmark.
 pub(super) fn object(bench: &str, unit: &str, cases: &[Case], ceiling: &Value) -> Value {
     json!({

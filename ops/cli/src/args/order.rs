@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::{DEFAULT_SOCKET, Life, RoutingRequest};
+use super::{AlarmsRequest, DEFAULT_SOCKET, Life, RoutingRequest, StatsRequest};
 
 /// What to do on a running node.
 #[derive(Clone, Debug, Subcommand)]
@@ -28,6 +28,12 @@ pub enum RequestCommand {
     /// The routing stack.
     #[command(subcommand)]
     Routing(RoutingRequest),
+    /// Alarms.
+    #[command(subcommand)]
+    Alarms(AlarmsRequest),
+    /// Counters.
+    #[command(subcommand)]
+    Stats(StatsRequest),
 }
 
 /// `tandem request ha`.
@@ -105,6 +111,8 @@ impl RequestCommand {
             Self::Cluster(ClusterRequest::Survive(args)) => &args.options,
             Self::Ha(HaRequest::Drill(args)) => &args.options,
             Self::Cluster(ClusterRequest::Thaw(options))
+            | Self::Alarms(AlarmsRequest::Acknowledge { options, .. })
+            | Self::Stats(StatsRequest::Clear(options))
             | Self::Routing(RoutingRequest::Restart(options)) => options,
             Self::Cluster(ClusterRequest::DropCandidate(args)) => &args.options,
         }
@@ -120,6 +128,9 @@ pub struct RequestOptions {
     /// Socket of the node to tell: `api-socket` in its node.toml.
     #[arg(long, value_name = "PATH", env = "TANDEM_SOCKET", default_value = DEFAULT_SOCKET)]
     pub socket: PathBuf,
+    /// Have this node do it instead.
+    #[arg(long, value_name = "NAME")]
+    pub node: Option<String>,
 }
 
 /// `tandem request ha drill`.

@@ -43,6 +43,11 @@ const fn civil(day: u64) -> (u64, u64, u64) {
     (era * 400 + year + carry, month, date)
 }
 
+/// As the API has spans.
+pub(crate) fn millis(span: core::time::Duration) -> u64 {
+    span.as_millis().try_into().unwrap_or(u64::MAX)
+}
+
 /// `1 days 1:01:01`.
 pub(crate) fn uptime(ms: u64) -> String {
     let seconds = ms / 1_000;

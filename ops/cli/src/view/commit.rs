@@ -1,16 +1,35 @@
-//! What became of a commit: `tandem configure commit`.
+//! Commits: what became of one, how two differ, which there were.
 
 use core::fmt::Write as _;
 
-use proto::ops::{CommitConfigReply, ConfigCommit};
+use proto::ops::{
+    CommitConfigReply, CompareConfigReply, ConfigChange, ConfigCommit, ConfigConflict,
+    ConfigHistoryReply, ConfigVersion, ConfirmConfigReply,
+};
 
-use crate::render::{Table, date_line};
+use crate::render::{Table, date_line, moment};
 use crate::view::{Look, View};
 
 impl View for CommitConfigReply {
     fn body(&self, look: Look) -> String {
         if self.outcome == "stale" {
-            return committed_since(self, look);
+            return [
+                committed_since(self, look),
+                changes(self, "What that has changed"),
+                conflicts(self, look),
+            ]
+            .concat();
+        }
+        if self.outcome == "valid" {
+            let restart = self
+                .after_restart
+                .iter()
+                .flat_map(|what| ["It would take a restart: ", what, ".\n"]);
+            let verdict = format!(
+                "It is valid, and based on {}. Nothing was committed.\n",
+                self.base
+            );
+            return [preview(self), restart.collect(), verdict].concat();
         }
         let runs = if self.in_force {
             "runs it"
@@ -34,8 +53,110 @@ impl View for CommitConfigReply {
                 self.node
             );
         }
-        lines
+        if let Some(until) = self.confirm_by_unix_ms {
+            let _infallible = writeln!(
+                lines,
+                "It is rolled back {} unless it is confirmed: 'tandem configure confirm'.",
+                date_line(until)
+            );
+        }
+        preview(self) + &lines
     }
+}
+
+impl View for ConfirmConfigReply {
+    fn body(&self, _: Look) -> String {
+        format!("Configuration {} is confirmed, and stays.\n", self.revision)
+    }
+}
+
+impl View for CompareConfigReply {
+    fn body(&self, _: Look) -> String {
+        let lines = self.changes.iter().flat_map(|change| [&change.line, "\n"]);
+        format!(
+            "# From revision {} to {}: {} changes\n{}",
+            self.old,
+            self.new,
+            self.changes.len(),
+            lines.collect::<String>()
+        )
+    }
+}
+
+impl View for ConfigHistoryReply {
+    fn body(&self, look: Look) -> String {
+        let row = |(back, it): (usize, &ConfigVersion)| {
+            let until = it
+                .confirm_by_unix_ms
+                .map(|until| format!("until {}", moment(until)));
+            let trial = until.or_else(|| it.trial.clone()).unwrap_or_default();
+            [
+                back.to_string(),
+                it.revision.to_string(),
+                moment(it.at_unix_ms),
+                it.author.clone(),
+                trial,
+                it.comment.clone(),
+            ]
+        };
+        let titles = [
+            "Back",
+            "Revision",
+            "Committed",
+            "Author",
+            "Trial",
+            "Comment",
+        ];
+        Table::with_rows(titles, self.commits.iter().enumerate().map(row)).render(look.rows)
+    }
+}
+
+/// What it changes, what that disturbs, and who has not looked at it.
+fn preview(reply: &CommitConfigReply) -> String {
+    let sentences = reply
+        .impact
+        .iter()
+        .chain(&reply.unchecked)
+        .flat_map(|sentence| [sentence, "\n"]);
+    changes(reply, "Changes") + &sentences.collect::<String>()
+}
+
+fn changes(reply: &CommitConfigReply, title: &str) -> String {
+    /// More are in `--json`, and all in `compare`.
+    const SHOWN: u8 = 20;
+    if reply.changes.is_empty() {
+        return String::new();
+    }
+    let line = |it: &ConfigChange| match it.disturbs.as_str() {
+        "none" => format!("  {}\n", it.line),
+        disturbs => format!("  {}  # disturbs: {disturbs}\n", it.line),
+    };
+    let more = reply
+        .change_count
+        .checked_sub(SHOWN.into())
+        .filter(|more| *more > 0);
+    let lines = reply
+        .changes
+        .iter()
+        .take(SHOWN.into())
+        .map(line)
+        .chain(more.map(|more| format!("  … and {more} more\n")));
+    format!("{title}:\n{}", lines.collect::<String>())
+}
+
+fn conflicts(reply: &CommitConfigReply, look: Look) -> String {
+    if reply.conflicts.is_empty() {
+        return String::new();
+    }
+    let row = |it: &ConfigConflict| [&it.path, &it.base, &it.yours, &it.running].map(Clone::clone);
+    let table = Table::with_rows(
+        ["Path", "Base", "Yours", "Running"],
+        reply.conflicts.iter().map(row),
+    );
+    format!(
+        "Where that conflicts with yours:\n{}",
+        table.render(look.rows)
+    )
 }
 
 /// Those whose work the refused text does not know.

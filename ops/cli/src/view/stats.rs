@@ -1,8 +1,11 @@
 //! `show stats`: a line for each figure.
 
-use proto::ops::{Stat, StatsReply};
+use proto::ops::{ClearStatsReply, Stat, StatsReply};
+use serde_json::json;
+use types::stat::{Family, Metric};
 
-use crate::render::render;
+use crate::args::Rows;
+use crate::render::{Table, moment, render};
 use crate::view::{Look, View};
 
 impl View for StatsReply {
@@ -28,21 +31,70 @@ impl View for StatsReply {
             .chain(labels)
             .chain(["Value"]);
         let table = render(&titles.collect::<Vec<_>>(), &rows, look.rows);
+        let cleared = self.cleared_unix_ms.map(|at| {
+            format!(
+                "Counters are from {} on, when you cleared them.\n",
+                moment(at)
+            )
+        });
+        titled(&self.title, &(table + &cleared.unwrap_or_default()))
+    }
+}
+
+impl View for ClearStatsReply {
+    fn body(&self, _: Look) -> String {
         format!(
-            "{}\n{}\n\n{table}",
-            self.title,
-            "-".repeat(self.title.len())
+            "{} counters of node {} count from 0 for you, and for nobody else.\n",
+            self.counters, self.node
         )
     }
 }
 
+/// `show stats` alone: the registry, which needs no node.
+pub(crate) fn catalog(json: bool) -> String {
+    if json {
+        let object = |it: Metric| {
+            let (row, labels) = (it.row, it.family.table().labels);
+            json!({ "id": it.id(), "kind": row.kind.as_str(), "unit": row.unit, "labels": labels, "description": row.help })
+        };
+        return format!(
+            "{}\n",
+            json!({ "metrics": Metric::all().map(object).collect::<Vec<_>>() })
+        );
+    }
+    let page = |family: Family| {
+        let table = family.table();
+        let labels = table
+            .labels
+            .iter()
+            .flat_map(|label| [" [", label, " VALUE]"])
+            .collect::<String>();
+        let row = |it: Metric| {
+            [it.row.name, it.row.kind.as_str(), it.row.unit, it.row.help].map(str::to_owned)
+        };
+        let rows = Table::with_rows(
+            ["Metric", "Kind", "Unit", "Description"],
+            family.metrics().map(row),
+        );
+        titled(
+            &format!("/stats/{}{labels}", table.path),
+            &rows.render(Rows::All),
+        )
+    };
+    Family::ALL.map(page).join("\n")
+}
+
+pub(super) fn titled(title: &str, body: &str) -> String {
+    format!("{title}\n{}\n\n{body}", "-".repeat(title.len()))
+}
+
 /// Counters whole, means with one digit behind the point.
-fn figure(value: f64) -> String {
+pub(crate) fn figure(value: f64) -> String {
     let text = format!("{value:.1}");
     text.strip_suffix(".0").map_or(text.clone(), str::to_owned)
 }
 
-fn capital(label: &str) -> String {
+pub(super) fn capital(label: &str) -> String {
     let mut letters = label.chars();
     let first = letters.next().map(|first| first.to_ascii_uppercase());
     first.into_iter().chain(letters).collect()

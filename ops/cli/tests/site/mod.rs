@@ -39,7 +39,11 @@ impl Site {
     }
 
     pub(crate) async fn show(&self, words: &str) -> Result<Page, Failure> {
-        show(&self.folder.path().join("tandem.sock"), words).await
+        show(&self.socket(), words).await
+    }
+
+    pub(crate) fn socket(&self) -> std::path::PathBuf {
+        self.folder.path().join("tandem.sock")
     }
 
     pub(crate) async fn close(self) {

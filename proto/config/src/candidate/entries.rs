@@ -11,7 +11,7 @@ use crate::schema::Branch;
 pub(super) struct Entries {
     branch: &'static Branch,
     blocks: Vec<Block>,
-    /// Where the block with these keys stands. Blocks never leave, so no place ever changes.
+    /// Where the block with these keys stands.
     places: HashMap<Vec<Word>, usize>,
 }
 
@@ -44,10 +44,42 @@ impl Entries {
         self.blocks.iter()
     }
 
+    pub(super) fn get(&self, keys: &[Word]) -> Option<&Block> {
+        self.blocks.get(*self.places.get(keys)?)
+    }
+
+    /// Takes the block with these keys out. No key is hashed anew: a merge may do this for each of them.
+    pub(super) fn take(&mut self, keys: &[Word]) -> Option<Block> {
+        let place = self.places.remove(keys)?;
+        self.places
+            .values_mut()
+            .filter(|it| **it > place)
+            .for_each(|it| *it -= 1);
+        Some(self.blocks.remove(place))
+    }
+
+    /// Moves the block with these keys to what `place` makes of where the one with the keys `beside` is among the others.
+    pub(super) fn shift(
+        &mut self,
+        keys: &[Word],
+        beside: &[Word],
+        place: impl FnOnce(Option<usize>) -> usize,
+    ) {
+        if let Some(block) = (keys != beside).then(|| self.take(keys)).flatten() {
+            let place = place(self.places.get(beside).copied()).min(self.blocks.len());
+            self.places
+                .values_mut()
+                .filter(|it| **it >= place)
+                .for_each(|it| *it += 1);
+            self.places.insert(block.keys.clone(), place);
+            self.blocks.insert(place, block);
+        }
+    }
+
     /// The block with these keys: the one that is there, or one that `make` makes.
     #[expect(
         clippy::indexing_slicing,
-        reason = "places are indices of blocks, and blocks are only added"
+        reason = "places are indices of blocks, and move with them"
     )]
     pub(super) fn enter(
         &mut self,

@@ -35,6 +35,15 @@ pub(super) fn lines(text: &str, findings: &mut Findings) -> Vec<Line> {
     lines
 }
 
+/// The words of one line, each with the column at which it begins, counted in characters from 1.
+pub fn split(line: &str) -> Result<Vec<(String, u32)>, Problem> {
+    let column = |word: &Word| word.at.map_or(1, |at| at.column);
+    let words = words(line, 1)?.into_iter();
+    Ok(words
+        .map(|word| (word.text.clone(), column(&word)))
+        .collect())
+}
+
 fn words(text: &str, line: u32) -> Result<Vec<Word>, Problem> {
     let mut words = Vec::new();
     let mut rest = (1..).zip(text.chars()).peekable();

@@ -9,6 +9,7 @@ use crate::candidate::{Block, Candidate, Put, Word, path_of};
 use crate::findings::Findings;
 use crate::problem::{Position, Problem, Severity};
 use crate::schema::{Branch, CONFIG, Item, Leaf, walk};
+use crate::secrets::shown;
 use crate::text::{excerpt, nearest, without_mark};
 
 /// Reads a configuration. Values are kept as typed; [`Candidate::validate`] checks them.
@@ -159,17 +160,24 @@ impl Parser {
     }
 
     fn value(&mut self, block: &mut Block, leaf: &'static Leaf, word: &Word, rest: &[Word]) {
-        let Some(value) = self.single(&block.path, word, rest) else {
+        // What follows a secret may be the rest of it.
+        let hide = |word: &Word| Word {
+            text: shown(leaf, &word.text).to_owned(),
+            at: word.at,
+        };
+        let told: Vec<_> = rest.iter().map(hide).collect();
+        let (Some(value), Some(typed)) = (self.single(&block.path, word, &told), rest.first())
+        else {
             return;
         };
-        if let Put::Taken(first) = block.put(leaf, value.clone()) {
+        if let Put::Taken(first) = block.put(leaf, typed.clone()) {
             let place = first.at.map_or(String::new(), |at| format!(" at {at}"));
             self.report(
                 value,
                 &join(&block.path, leaf.name),
                 format!(
                     "it is already {}{place}, and takes one value",
-                    excerpt(&first.text)
+                    excerpt(shown(leaf, &first.text))
                 ),
                 "keep one of the two lines".to_owned(),
             );

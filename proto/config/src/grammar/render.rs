@@ -5,8 +5,20 @@ use crate::schema::Item;
 
 /// The block form. Parsing it gives back an equal candidate.
 pub fn render(candidate: &Candidate) -> String {
+    render_block(&candidate.config)
+}
+
+/// The same for one block.
+pub(crate) fn render_block(from: &Block) -> String {
     let mut out = String::new();
-    block(&mut out, &candidate.config, 0);
+    block(&mut out, from, 0);
+    out
+}
+
+/// A word as it has to be typed to be one word.
+pub fn quote(word: &str) -> String {
+    let mut out = String::new();
+    push_word(&mut out, word);
     out
 }
 

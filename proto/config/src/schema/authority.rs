@@ -1,8 +1,8 @@
 //! `authority`: what holds for all routers.
 
-use super::peer;
 use super::router::ROUTER;
 use super::{Branch, Disturbs, Item, Kind, Leaf};
+use super::{access, alarm, metrics, peer};
 use crate::keyword::words;
 use crate::valid::{Permission, Scope, SourceNat, TransportProtocol, TransportStateEnforcement};
 
@@ -254,6 +254,10 @@ pub static AUTHORITY: Branch = Branch {
         Item::Branch(&SERVICE_POLICY),
         Item::Branch(&peer::SECURITY),
         Item::Branch(&peer::SESSION_RECOVERY),
+        Item::Branch(&metrics::METRICS_PROFILE),
+        Item::Branch(&alarm::SHELVING),
+        Item::Branch(&access::ACCESS),
+        Item::Branch(&access::PASSWORD_POLICY),
         Item::Branch(&ROUTER),
     ],
     since: "0.1",

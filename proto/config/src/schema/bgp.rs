@@ -137,7 +137,7 @@ pub static SHUTDOWN: Leaf = Leaf::new("shutdown", Kind::Flag, "No session with i
 pub static PASSWORD: Leaf = Leaf::new(
     "auth-password",
     Kind::Password,
-    "Signs the connection (TCP MD5, RFC 2385). Whoever may read the configuration reads it.",
+    "Signs the connection (TCP MD5, RFC 2385). It is never shown again.",
 )
 .disturbs(Disturbs::Flow);
 

@@ -1,5 +1,7 @@
 //! Which values a leaf takes, and what to say about those that it does not.
 
+mod plane;
+
 use std::net::IpAddr;
 
 use ipnet::IpNet;
@@ -47,6 +49,16 @@ pub enum Kind {
     Password,
     /// From 0 to 100, with up to two decimals.
     Percentage,
+    /// A whole number of seconds, minutes, hours or days, such as `5m`.
+    Span,
+    /// The path of a metric in the registry.
+    Metric,
+    /// Words for people, on one line.
+    Text,
+    /// A regular expression.
+    Pattern,
+    /// What is kept of a password or a key; it begins with the name of its method.
+    Hash(&'static str),
 }
 
 /// Why a text is not a value of its kind, and what would be one.
@@ -104,7 +116,16 @@ impl Kind {
             Self::Mac => check_mac(text),
             Self::Source => check_source(text),
             Self::Path => check_path(text),
+            Self::Password | Self::Hash(_) if text == crate::secrets::HIDDEN => Err(Fault::new(
+                "it stands for a secret, and the cluster has none at this place",
+                "type the secret itself",
+            )),
             Self::Password => check_password(text),
+            Self::Hash(method) => plane::check_hash(text, method),
+            Self::Span => plane::check_span(text),
+            Self::Metric => plane::check_metric(text),
+            Self::Text => plane::check_text(text),
+            Self::Pattern => plane::check_pattern(text),
             Self::Percentage => text::percentage(text).map(drop).ok_or_else(|| {
                 Fault::new(
                     "it is no percentage",
@@ -133,7 +154,17 @@ impl Kind {
             Self::Path => "path of a URL".to_owned(),
             Self::Password => "password".to_owned(),
             Self::Percentage => "0–100, two decimals".to_owned(),
+            Self::Span => "time: 5s, 10m, 24h, 180d".to_owned(),
+            Self::Metric => "path of a metric".to_owned(),
+            Self::Text => "text".to_owned(),
+            Self::Pattern => "regular expression".to_owned(),
+            Self::Hash(method) => format!("{method}…"),
         }
+    }
+
+    /// Whether its values are never shown.
+    pub const fn is_secret(&self) -> bool {
+        matches!(self, Self::Password | Self::Hash(_))
     }
 }
 

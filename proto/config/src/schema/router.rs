@@ -1,7 +1,9 @@
 //! `authority router`: redundancy, delivery of services.
 
+use super::alarm::THRESHOLD_PROFILE;
 use super::authority::NAME;
 use super::condition::{ROUTING_WEIGHT, SESSIONS_WEIGHT, TRACK_INTERFACE, TRACK_PROCESS};
+use super::metrics::SYSTEM;
 use super::node::NODE;
 use super::peer::{PEERING_NAME, ROUTE_PEER};
 use super::routing::{HA, ROUTING};
@@ -307,7 +309,7 @@ pub static SERVICE_ROUTE: Branch = Branch {
 pub static MAINTENANCE_MODE: Leaf = Leaf::new(
     "maintenance-mode",
     Kind::Flag,
-    "Somebody works on this router: its verdict is maintenance, whatever is missing. Moves no traffic.",
+    "Somebody works on this router: its verdict is maintenance, whatever is missing, and its alarms are shelved. Moves no traffic.",
 )
 .default("false");
 
@@ -322,6 +324,8 @@ pub static ROUTER: Branch = Branch {
         Item::Branch(&SERVICE_ROUTE),
         Item::Branch(&ROUTING),
         Item::Branch(&HA),
+        Item::Branch(&THRESHOLD_PROFILE),
+        Item::Branch(&SYSTEM),
         Item::Branch(&NODE),
     ],
     since: "0.1",

@@ -5,7 +5,7 @@ use core::time::Duration;
 use ipnet::IpNet;
 use types::Name;
 
-use super::{PathPolicy, Security, SessionRecovery};
+use super::{Access, PathPolicy, Security, SessionRecovery, Shelf};
 
 /// What holds on every router: who may reach what, and how long idle sessions live.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -25,6 +25,10 @@ pub struct Authority {
     pub securities: Vec<Security>,
     /// How they get lost sessions back.
     pub session_recovery: SessionRecovery,
+    /// Alarms that nobody has to act on.
+    pub shelves: Vec<Shelf>,
+    /// Who may do what.
+    pub access: Access,
 }
 
 /// A population of users. `staff.corp` is a child of `corp`: a policy on the parent covers it.

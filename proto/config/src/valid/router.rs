@@ -7,6 +7,7 @@ use ipnet::IpNet;
 use types::{Giid, Name};
 
 use super::interface::DeviceInterface;
+use super::monitoring::Monitoring;
 use super::peer::Adjacency;
 use super::routing::Protocols;
 
@@ -30,6 +31,8 @@ pub struct Router {
     pub static_routes: Vec<StaticRoute>,
     /// The routing protocols; `None` if it speaks none.
     pub protocols: Option<Protocols>,
+    /// What it keeps about itself, and when it complains.
+    pub monitoring: Monitoring,
     /// One or two nodes.
     pub nodes: Vec<Node>,
 }

@@ -2,8 +2,10 @@
 //!
 //! A value that should be there and is not still comes out as a problem, not as a guess.
 
+mod access;
 mod authority;
 mod interface;
+mod monitoring;
 mod peer;
 mod router;
 mod routing;

@@ -13,6 +13,7 @@ mod address;
 mod authority;
 mod device;
 mod group;
+mod monitoring;
 mod node;
 mod pair;
 mod peer;

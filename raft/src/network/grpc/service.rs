@@ -9,8 +9,8 @@ use identity::fingerprint;
 use proto::raft::admission_server::Admission;
 use proto::raft::peering_server::Peering;
 use proto::raft::{
-    Header, HelloReply, HelloRequest, JoinReply, JoinRequest, RenewReply, RenewRequest, Reply,
-    Request as Message, SnapshotChunk,
+    ConsultReply, ConsultRequest, Header, HelloReply, HelloRequest, JoinReply, JoinRequest,
+    RenewReply, RenewRequest, Reply, Request as Message, SnapshotChunk,
 };
 use raft_state::CertificateRecord;
 use tonic::{Request, Response, Status, Streaming};
@@ -22,7 +22,7 @@ use crate::dismissed::Dismissed;
 use crate::issuer::Issuer;
 use crate::network::server::Server;
 use crate::network::transport::Failure;
-use crate::plan::Member;
+use crate::plan::{Member, MemberKind};
 
 /// A [`Server`] behind gRPC.
 #[derive(Clone)]
@@ -169,6 +169,26 @@ impl Peering for Service {
         self.check_hello(&request)?;
         let reply = self.server.hello(request.get_ref());
         reply.map(Response::new).map_err(told)
+    }
+
+    async fn consult(
+        &self,
+        request: Request<ConsultRequest>,
+    ) -> Result<Response<ConsultReply>, Status> {
+        let local = &self.server.local;
+        let source = u8::try_from(request.get_ref().source).unwrap_or_default();
+        let Checked { sender, .. } = self.check_member(&request, self.member(NodeId(source))?)?;
+        // A witness may stand where its certificate is easy to steal, and whoever is answered here is an operator.
+        let is_other_node = sender.kind == MemberKind::Node && sender.id != local.me.id;
+        if !is_other_node || request.get_ref().cluster_id != local.cluster_id {
+            return Err(Status::permission_denied(
+                "only the other node of this cluster may ask",
+            ));
+        }
+        let answer = local.counsellor.answer(request.into_inner().question).await;
+        answer
+            .map(|answer| Response::new(ConsultReply { answer }))
+            .map_err(told)
     }
 }
 

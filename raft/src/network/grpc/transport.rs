@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
@@ -13,7 +14,8 @@ use parking_lot::Mutex;
 use proto::raft::admission_client::AdmissionClient;
 use proto::raft::peering_client::PeeringClient;
 use proto::raft::{
-    HelloReply, HelloRequest, JoinReply, JoinRequest, RenewRequest, Reply, Request, SnapshotChunk,
+    ConsultRequest, HelloReply, HelloRequest, JoinReply, JoinRequest, RenewRequest, Reply, Request,
+    SnapshotChunk,
 };
 use rustls::pki_types::ServerName;
 use tokio_rustls::TlsConnector;
@@ -68,6 +70,27 @@ impl Grpc {
 }
 
 impl Grpc {
+    pub(crate) fn local(&self) -> &Local {
+        &self.local
+    }
+
+    /// Asks `node` something beside agreement.
+    pub(crate) async fn consult(
+        &self,
+        node: NodeId,
+        question: Bytes,
+        patience: Duration,
+    ) -> Result<Bytes, Failure> {
+        let request = ConsultRequest {
+            cluster_id: self.local.cluster_id.clone(),
+            source: u32::from(self.local.me.id.0),
+            question,
+        };
+        let peer = self.peer(node)?;
+        let send = async move |mut client: PeeringClient<Channel>| client.consult(request).await;
+        Ok(ask(&peer, Lane::Bulk, patience, send).await?.answer)
+    }
+
     /// Asks `node` to sign a new certificate for this member.
     pub(crate) async fn renew(
         &self,

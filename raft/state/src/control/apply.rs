@@ -9,6 +9,7 @@ use super::candidate::{Candidate, Kept};
 use super::command::{ControlCommand, ControlOutcome};
 use super::convergence::Convergence;
 use super::lineage::ControlLineage;
+use super::remark::{Remark, Trial};
 use super::role_change::RoleChange;
 use super::state::{ConfigRecord, ControlState, Lineage, Role};
 use super::survival::Survival;
@@ -16,6 +17,7 @@ use crate::port_block;
 
 impl ControlState {
     /// Applies `command`; every command has an outcome, whatever the state.
+    #[expect(clippy::too_many_lines, reason = "a table with a row for each command")]
     pub fn apply(&mut self, command: &ControlCommand) -> ControlOutcome {
         match command {
             ControlCommand::SetConfig {
@@ -75,7 +77,30 @@ impl ControlState {
             ControlCommand::RecordAftermath(aftermath) => self.record_aftermath(aftermath),
             ControlCommand::RecordConvergence(told) => self.record_convergence(told),
             ControlCommand::KeepSurvival(survival) => self.keep_survival(survival),
+            ControlCommand::Remark(remark) => self.remark(remark),
+            ControlCommand::EndTrial {
+                revision,
+                confirmed,
+            } => self.end_trial(*revision, *confirmed),
         }
+    }
+
+    fn remark(&mut self, remark: &Remark) -> ControlOutcome {
+        self.remarks.change(|kept| kept.keep(remark, &self.history));
+        ControlOutcome::Remarked
+    }
+
+    fn end_trial(&mut self, revision: Revision, confirmed: bool) -> ControlOutcome {
+        let end = if confirmed {
+            Trial::Confirmed
+        } else {
+            Trial::Lapsed
+        };
+        let mut trial = None;
+        if let Some(record) = self.history.newest().filter(|it| it.revision == revision) {
+            self.remarks.change(|kept| trial = kept.decide(record, end));
+        }
+        ControlOutcome::Trial(trial)
     }
 
     /// How many configurations only this node has, if one more of so many bytes would make it forget one of them.

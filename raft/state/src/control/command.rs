@@ -15,6 +15,7 @@ use super::convergence::Convergence;
 use super::drill::DrillReport;
 use super::maintenance::Maintenance;
 use super::members::{MembersCommand, MembersOutcome};
+use super::remark::{Remark, Trial};
 use super::role_change::RoleChange;
 use super::state::{Lineage, Role};
 use super::survival::Survival;
@@ -121,6 +122,15 @@ pub enum ControlCommand {
     RecordAftermath(Aftermath),
     /// A routing protocol is back after a takeover.
     RecordConvergence(Convergence),
+    /// Keep what is said about the commit that follows.
+    Remark(Remark),
+    /// The running configuration was confirmed, or its time for that is over.
+    EndTrial {
+        /// Its revision.
+        revision: Revision,
+        /// Which of the two.
+        confirmed: bool,
+    },
 }
 
 impl ControlCommand {
@@ -141,6 +151,8 @@ impl ControlCommand {
             | Self::RecordDrill(_)
             | Self::RecordAftermath(_)
             | Self::RecordConvergence(_)
+            | Self::Remark(_)
+            | Self::EndTrial { .. }
             | Self::Maintain { .. }
             | Self::KeepSurvival(_) => 0,
         }
@@ -163,6 +175,8 @@ impl ControlCommand {
             | Self::RecordDrill(_)
             | Self::RecordAftermath(_)
             | Self::RecordConvergence(_)
+            | Self::Remark(_)
+            | Self::EndTrial { .. }
             | Self::Maintain { .. }
             | Self::KeepSurvival(_)
             | Self::Members(_) => *self = Self::Stripped,
@@ -213,6 +227,10 @@ impl fmt::Display for ControlCommand {
             Self::RecordDrill(report) => write!(f, "record a drill of node {}", report.tried),
             Self::RecordAftermath(told) => write!(f, "record what came of epoch {}", told.epoch),
             Self::RecordConvergence(told) => write!(f, "record that {} is back", told.protocol),
+            Self::Remark(remark) => write!(f, "remark on configuration {}", remark.revision),
+            Self::EndTrial { revision, .. } => {
+                write!(f, "end the trial of configuration {revision}")
+            }
             Self::Maintain { node, work } => {
                 let change = if work.is_some() { "begins" } else { "ends" };
                 write!(f, "maintenance of node {node} {change}")
@@ -309,6 +327,10 @@ pub enum ControlOutcome {
     MaintenanceKnown,
     /// The report of a drill is kept.
     DrillRecorded,
+    /// A remark was heard.
+    Remarked,
+    /// How that configuration stands; `None` if it is not the running one, or never was on trial.
+    Trial(Option<Trial>),
 }
 
 impl fmt::Display for ControlOutcome {
@@ -343,6 +365,8 @@ impl fmt::Display for ControlOutcome {
             Self::Members(outcome) => outcome.fmt(f),
             Self::RoleChangeRecorded => f.write_str("role change recorded"),
             Self::DrillRecorded => f.write_str("drill recorded"),
+            Self::Remarked => f.write_str("remarked"),
+            Self::Trial(trial) => write!(f, "trial: {trial:?}"),
             Self::MaintenanceKnown => f.write_str("maintenance known"),
             Self::HistoryFull { count } => write!(
                 f,

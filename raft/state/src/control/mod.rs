@@ -12,6 +12,7 @@ mod history;
 mod lineage;
 mod maintenance;
 mod members;
+mod remark;
 mod role_change;
 mod sealed;
 mod shorter;
@@ -36,6 +37,7 @@ pub use members::{
     MemberStanding, Members, MembersCommand, MembersOutcome, Newcomer, TokenRecord, TokenRefusal,
     TokenUse,
 };
+pub use remark::{Remark, Remarks, Trial};
 pub use role_change::{RoleChange, RoleChanges, TakeoverPhases};
 pub use sealed::Sealed;
 pub use state::{ConfigRecord, ControlState, Lineage, PortBlocks, Role};

@@ -1,4 +1,4 @@
-//! The control group's state as versions 3 to 7 wrote it: without the parts that came later.
+//! The control group's state as versions 3 to 8 wrote it: without the parts that came later.
 
 use super::state::ControlState;
 use crate::snapshot::SnapshotError;
@@ -8,13 +8,14 @@ use crate::snapshot::SnapshotError;
 pub(super) fn decode(version: u8, content: &[u8]) -> Option<Result<ControlState, SnapshotError>> {
     const NOTHING: u8 = 0;
     let missing: &[u8] = match version {
-        // Changes of roles, maintenance, who gave way, drills, what came of takeovers, and of routing after them.
-        3 => &[NOTHING; 6],
-        // The last five of these.
-        4 => &[NOTHING; 5],
-        5 => &[NOTHING; 4],
-        6 => &[NOTHING; 3],
-        7 => &[NOTHING],
+        // Changes of roles, maintenance, who gave way, drills, what came of takeovers, and of routing after them; remarks.
+        3 => &[NOTHING; 7],
+        // The last six of these.
+        4 => &[NOTHING; 6],
+        5 => &[NOTHING; 5],
+        6 => &[NOTHING; 4],
+        7 => &[NOTHING; 2],
+        8 => &[NOTHING],
         _ => return None,
     };
     let whole = [content, missing].concat();
@@ -39,7 +40,7 @@ mod tests {
             at_unix_ms: 9,
         });
         let mut written = state.encode().unwrap();
-        for (version, parts) in [(7, 1), (6, 2), (5, 1), (4, 1), (3, 1)] {
+        for (version, parts) in [(8, 1), (7, 1), (6, 2), (5, 1), (4, 1), (3, 1)] {
             for _ in 0..parts {
                 assert_eq!(written.pop(), Some(0), "there is none");
             }

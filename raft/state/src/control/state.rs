@@ -13,6 +13,7 @@ use super::drill::DrillReports;
 use super::history::History;
 use super::maintenance::Maintenances;
 use super::members::Members;
+use super::remark::{Remarks, Trial};
 use super::role_change::RoleChanges;
 use super::sealed::Sealed;
 use super::survival::Survivals;
@@ -96,6 +97,7 @@ pub struct ControlState {
     pub(super) drills: Sealed<DrillReports>,
     pub(super) aftermaths: Sealed<Aftermaths>,
     pub(super) convergences: Sealed<Convergences>,
+    pub(super) remarks: Sealed<Remarks>,
 }
 
 impl ControlState {
@@ -110,6 +112,16 @@ impl ControlState {
     /// The running configuration and those before it.
     pub const fn history(&self) -> &History {
         &self.history
+    }
+
+    /// What was said about them.
+    pub fn remarks(&self) -> &Remarks {
+        &self.remarks
+    }
+
+    /// How the running configuration stands, if it has to be confirmed.
+    pub fn trial(&self) -> Option<Trial> {
+        self.remarks.about(self.config()?)?.trial
     }
 
     /// Configurations of lineages that lost, until an operator decides about them.
@@ -242,6 +254,7 @@ impl ControlState {
             drills,
             aftermaths,
             convergences,
+            remarks,
         } = self;
         let blocks = port_blocks.iter();
         let blocks: Vec<_> = blocks
@@ -261,12 +274,13 @@ impl ControlState {
             drills.digest(),
             aftermaths.digest(),
             convergences.digest(),
+            remarks.digest(),
         ))
     }
 }
 
 impl Versioned for ControlState {
-    const VERSION: u8 = 8;
+    const VERSION: u8 = 9;
 
     fn convert(version: u8, content: &[u8]) -> Option<Result<Self, SnapshotError>> {
         match version {

@@ -73,6 +73,7 @@ pub(super) fn decode(content: &[u8]) -> Result<ControlState, SnapshotError> {
         drills: Sealed::default(),
         aftermaths: Sealed::default(),
         convergences: Sealed::default(),
+        remarks: Sealed::default(),
     })
 }
 

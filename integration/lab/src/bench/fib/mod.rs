@@ -13,9 +13,9 @@ use clap::Args;
 use comfy_table::Table;
 use ipnet::IpNet;
 use runtime::Clock;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::report::{self, Case, Layout, object};
+use super::report::{self, Case, Layout, case, object};
 use crate::failure::Audience;
 use crate::progress::Progress;
 use crate::sandbox::{self, Sandbox};
@@ -153,19 +153,6 @@ fn cases(figures: &Figures, [v4, v6]: [(f64, f64); 2], kernel_s: f64) -> Vec<Cas
             ),
         ),
     ]
-}
-
-fn case(name: &str, ours: f64, peer: Option<(&str, f64)>, (bar, pass): (&str, bool)) -> Case {
-    Case {
-        name: name.to_owned(),
-        ours: Some(ours),
-        peer: peer.map(|(_, figure)| figure),
-        peer_name: peer.map_or("", |(name, _)| name).to_owned(),
-        ratio: peer.map(|(_, figure)| ours / figure),
-        bar: bar.to_owned(),
-        pass: Some(pass),
-        details: Value::Null,
-    }
 }
 
 /// A neighbour on the laboratory's WAN, of the family of `prefix`.

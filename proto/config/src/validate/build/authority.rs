@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::peer;
+use super::{access, monitoring, peer};
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::authority::{
@@ -40,6 +40,8 @@ pub(super) fn authority(block: &Block) -> Result<Authority, Problem> {
         service_policies: policies,
         securities: each(block.blocks(&SECURITY), peer::security)?,
         session_recovery: peer::recovery(block)?,
+        shelves: monitoring::shelves(block)?,
+        access: access::access(block)?,
     })
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::authority::each;
-use super::{interface, peer, routing};
+use super::{interface, monitoring, peer, routing};
 use crate::candidate::Block;
 use crate::keyword::ProcessorMode;
 use crate::problem::Problem;
@@ -63,6 +63,7 @@ pub(super) fn router<'a>(
         service_routes: each(routes, |route| service_route(view, route))?,
         static_routes: each(static_routes, |route| static_route(view, route))?,
         protocols: routing::protocols(view)?,
+        monitoring: monitoring::monitoring(authority, block)?,
         nodes: view.nodes.iter().map(node).collect::<Result<_, _>>()?,
     })
 }

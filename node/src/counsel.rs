@@ -1,0 +1,110 @@
+//! What the nodes ask each other for their operators, and the answers.
+
+use std::time::Duration;
+
+use alarms::Knowledge;
+use archive::Wanted;
+use futures::StreamExt as _;
+use ops::{Place, Relayed};
+use raft::Consultation;
+use raft::seam::Failure;
+use raft_state::Versioned;
+use runtime::Mailbox;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::operator::Desk;
+
+/// Questions that are worked on at once: an order may take half a minute.
+const AT_ONCE: usize = 16;
+/// Most entries of the journal, and about the most bytes of metrics, in one answer: heartbeats share the link.
+pub(crate) const ENTRIES: usize = 500;
+const SHIPMENT: usize = 256 << 10;
+
+/// Each says what its answer is. New ones come at the end.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Question {
+    /// An operator's call: [`ops::RelayedReply`].
+    Relay(Relayed),
+    /// Does this configuration suit you? `Option<String>`, what speaks against it.
+    Objections(String),
+    /// What has happened beyond this? `Vec<`[`alarms::Entry`]`>`.
+    Journal(Knowledge),
+    /// Your metrics beyond these: [`archive::Shipment`].
+    Metrics(Wanted),
+}
+
+/// A question or an answer on its way.
+#[derive(Serialize, Deserialize)]
+struct Letter<T>(T);
+
+impl<T: Serialize + DeserializeOwned> Versioned for Letter<T> {
+    const VERSION: u8 = 1;
+}
+
+fn letter<T: Serialize + DeserializeOwned>(content: T) -> Option<Vec<u8>> {
+    Letter(content).encode().ok()
+}
+
+impl Desk {
+    /// Asks the other node, unless it is known to be silent.
+    pub(crate) async fn consult<T: Serialize + DeserializeOwned>(
+        &self,
+        question: Question,
+        patience: Duration,
+    ) -> Result<T, Failure> {
+        let peer = self
+            .site
+            .peer()
+            .filter(|peer| self.is_heard(peer.name.as_str()));
+        let (Some(peer), Some(counsel), Some(question)) =
+            (peer, &self.cluster.counsel, letter(question))
+        else {
+            return Err(Failure::Unsent("it is not heard".to_owned()));
+        };
+        let answer = counsel.ask(peer.id, question.into(), patience).await?;
+        let Letter(answer) =
+            Letter::decode(&answer).map_err(|error| Failure::Broken(error.to_string()))?;
+        Ok(answer)
+    }
+
+    /// Answers the other node's questions for as long as they come.
+    pub(crate) async fn counsel(&self, questions: Mailbox<Consultation>, place: &Place) {
+        let questions =
+            futures::stream::unfold(questions, async |mut all| Some((all.next().await?, all)));
+        let answer = async |Consultation { question, answer }| {
+            if let Some(bytes) = self.answer(&question, place).await {
+                let _gone = answer.send(bytes.into());
+            }
+        };
+        questions.for_each_concurrent(AT_ONCE, answer).await;
+    }
+
+    async fn answer(&self, question: &[u8], place: &Place) -> Option<Vec<u8>> {
+        let Letter(question) = Letter::decode(question).ok()?;
+        match question {
+            Question::Relay(call) => letter(call.answer(place).await),
+            Question::Objections(text) => {
+                let desk = self.clone();
+                let checked = tokio::task::spawn_blocking(move || desk.check(&text).err()).await;
+                letter(checked.ok()?.map(|objection| objection.to_string()))
+            }
+            Question::Journal(known) => letter(
+                self.oversight
+                    .board
+                    .borrow()
+                    .journal
+                    .beyond(&known, ENTRIES),
+            ),
+            Question::Metrics(wanted) => {
+                let node = self.site.node.clone();
+                letter(
+                    self.oversight
+                        .vault(move |vault| vault.store(&node).ship(wanted, SHIPMENT))
+                        .await
+                        .ok()?,
+                )
+            }
+        }
+    }
+}

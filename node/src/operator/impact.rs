@@ -1,0 +1,120 @@
+//! What a configuration does to this router as it runs now, in sentences.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use config::Valid;
+use config::valid::Router;
+use types::retention::MAX_SERIES;
+
+use super::Desk;
+
+/// Most names in one sentence.
+const NAMED: usize = 8;
+
+impl Desk {
+    /// Of `next` in the place of what runs. Nothing for what it leaves alone.
+    pub(super) fn impact(&self, next: &Valid) -> Vec<String> {
+        let now = self.valid();
+        let Some((old, new)) = now
+            .router(&self.site.router)
+            .zip(next.router(&self.site.router))
+        else {
+            return Vec::new();
+        };
+        let mut sentences = Vec::new();
+        let mut services = changed(
+            [&now, next].map(|it| it.authority().services.iter()),
+            |it| it.name.to_string(),
+        );
+        services.extend(changed(
+            [old, new].map(|it| it.service_routes.iter()),
+            |it| it.service.to_string(),
+        ));
+        if !services.is_empty() {
+            let sessions = self.data_plane.counts().sessions;
+            sentences.push(format!(
+                "Sessions: of {sessions} now, those of {} are decided anew, and end if they are not allowed any more.",
+                listed(&services)
+            ));
+        }
+        let devices = [old, new].map(|it| {
+            it.nodes.iter().flat_map(|node| {
+                node.device_interfaces
+                    .iter()
+                    .map(move |it| (&node.name, it))
+            })
+        });
+        let interfaces = changed(devices, |(node, device)| format!("{node}:{}", device.name));
+        if !interfaces.is_empty() {
+            sentences.push(format!(
+                "Interfaces: {} come, go or change.",
+                listed(&interfaces)
+            ));
+        }
+        let routes = changed([old, new].map(|it| it.static_routes.iter()), |it| {
+            it.prefix.to_string()
+        });
+        if !routes.is_empty() {
+            sentences.push(format!(
+                "Routes: the static ones to {} come, go or change.",
+                listed(&routes)
+            ));
+        }
+        if old.protocols != new.protocols {
+            sentences.push("Routes: the routing stack gets another configuration, and its neighbours may notice.".to_owned());
+        }
+        if (&old.monitoring.retention, &old.monitoring.profiles)
+            != (&new.monitoring.retention, &new.monitoring.profiles)
+        {
+            sentences.push(self.disk(old, new));
+        }
+        sentences
+    }
+
+    /// The other node is taken to have as many series as this one.
+    fn disk(&self, old: &Router, new: &Router) -> String {
+        let readings = self.readings();
+        let [before, after] = [old, new].map(|router| {
+            let tiers: Vec<_> = readings
+                .iter()
+                .map(|(metric, it)| router.monitoring.tier_of(*metric, &it.series.labels))
+                .collect();
+            let each = router.monitoring.retention.iter().map(|kept| {
+                metrics::bytes_of(
+                    *kept,
+                    router.nodes.len() * tiers.iter().filter(|tier| **tier >= kept.tier).count(),
+                )
+            });
+            each.sum::<u64>().div_ceil(1 << 20)
+        });
+        format!(
+            "Metrics: their history will take up to {after} MiB of each node's disk instead of {before} MiB, with this node's {} series (of {MAX_SERIES} allowed).",
+            readings.len()
+        )
+    }
+}
+
+/// The names under which the two have different things.
+fn changed<T: PartialEq>(
+    both: [impl Iterator<Item = T>; 2],
+    name: impl Fn(&T) -> String,
+) -> BTreeSet<String> {
+    let [old, new] = both.map(|things| {
+        let mut by_name = BTreeMap::<_, Vec<_>>::new();
+        things.for_each(|thing| by_name.entry(name(&thing)).or_default().push(thing));
+        by_name
+    });
+    old.keys()
+        .chain(new.keys())
+        .filter(|name| old.get(*name) != new.get(*name))
+        .cloned()
+        .collect()
+}
+
+fn listed(names: &BTreeSet<String>) -> String {
+    let first: Vec<_> = names.iter().take(NAMED).map(String::as_str).collect();
+    match names.len().saturating_sub(NAMED) {
+        0 => first.join(", "),
+        more => format!("{} and {more} more", first.join(", ")),
+    }
+}

@@ -1,0 +1,140 @@
+//! The port for the past, the alarms and access, filled.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use access::Denied;
+use alarms::{Note, Topic};
+use ops::{Answer, EventFilter, HistoryQuery, ManagementPort, Relayed, RelayedReply, Unanswered};
+use proto::ops::{
+    AcknowledgeAlarmsReply, AlarmsReply, CompareConfigReply, ConfigHistoryReply, ConfigReply,
+    ConfirmConfigReply, EventsReply, RetentionReply, StatsHistoryReply,
+};
+use raft::seam::Failure;
+use types::Revision;
+use types::access::{Caller, Credentials};
+use types::alarm::Severity;
+
+use super::Desk;
+use super::configure::aside;
+use super::members::refused;
+use crate::counsel::Question;
+
+/// For the other node's answer: longer than its longest order takes, and shorter than a client waits.
+const RELAY: Duration = Duration::from_millis(29_500);
+
+impl ManagementPort for Desk {
+    fn admit(&self, uid: u32, credentials: Credentials) -> Answer<'_, Caller> {
+        Box::pin(async move {
+            let (valid, clock) = (self.valid(), self.clock);
+            let denied = |denied: Denied| Unanswered::Denied {
+                reason: denied.to_string(),
+            };
+            let Credentials::Password(user, password) = credentials else {
+                let key = if let Credentials::Key(key) = &credentials {
+                    Some(key.as_str())
+                } else {
+                    None
+                };
+                let own_uid = nix::unistd::geteuid().as_raw();
+                return access::recognize(&valid.authority().access, [uid, own_uid], key)
+                    .map_err(denied);
+            };
+            let mut door = Arc::clone(&self.doorkeeper).lock_owned().await;
+            aside(move || {
+                door.admit(
+                    &valid.authority().access,
+                    uid,
+                    (&user, &password),
+                    clock.now(),
+                )
+                .map_err(denied)
+            })
+            .await
+        })
+    }
+
+    fn audit(&self, by: &str, what: &str, failure: Option<&str>) {
+        let message =
+            failure.map_or_else(|| what.to_owned(), |why| format!("{what} failed: {why}"));
+        self.oversight.note(Note {
+            by: Some(by.to_owned()),
+            severity: failure.map_or(Severity::Info, |_| Severity::Minor),
+            ..Note::new(Topic::Audit, &message)
+        });
+    }
+
+    fn relay(&self, node: String, call: Relayed) -> Answer<'_, RelayedReply> {
+        Box::pin(async move {
+            if self
+                .site
+                .peer()
+                .is_none_or(|peer| peer.name.as_str() != node)
+            {
+                return Err(refused(&format!(
+                    "router {} has no node '{node}'",
+                    self.site.router
+                )));
+            }
+            self.consult(Question::Relay(call), RELAY)
+                .await
+                .map_err(|failure| match failure {
+                    Failure::Late(_) | Failure::Broken(_) => Unanswered::OutcomeUnknown {
+                        reason: format!("node {node} was asked and did not answer ({failure})"),
+                    },
+                    Failure::Unsent(_)
+                    | Failure::Refused(_)
+                    | Failure::Invalid(_)
+                    | Failure::Untrusted(_) => refused(&format!(
+                        "node {node} cannot be asked ({failure}); see 'tandem show ha'"
+                    )),
+                })
+        })
+    }
+
+    fn config_history(&self) -> Answer<'_, ConfigHistoryReply> {
+        Box::pin(async { Ok(self.answer_config_history()) })
+    }
+
+    fn compare(
+        &self,
+        old: Option<Revision>,
+        new: Option<Revision>,
+    ) -> Answer<'_, CompareConfigReply> {
+        let desk = self.clone();
+        Box::pin(aside(move || desk.answer_compare(old, new)))
+    }
+
+    fn confirm(&self, by: Caller) -> Answer<'_, ConfirmConfigReply> {
+        Box::pin(self.confirm_config(by))
+    }
+
+    fn committed(&self) -> Answer<'_, ConfigReply> {
+        Box::pin(async { self.answer_committed() })
+    }
+
+    fn alarms(&self, shelved: bool, id: Option<String>) -> Answer<'_, AlarmsReply> {
+        Box::pin(async move { self.answer_alarms(shelved, id.as_deref()) })
+    }
+
+    fn acknowledge(
+        &self,
+        ids: Vec<String>,
+        comment: String,
+        by: String,
+    ) -> Answer<'_, AcknowledgeAlarmsReply> {
+        Box::pin(self.acknowledge_alarms(ids, comment, by))
+    }
+
+    fn events(&self, filter: EventFilter) -> Answer<'_, EventsReply> {
+        Box::pin(async move { self.answer_events(&filter) })
+    }
+
+    fn history(&self, query: HistoryQuery) -> Answer<'_, StatsHistoryReply> {
+        Box::pin(self.answer_stats_history(query))
+    }
+
+    fn retention(&self) -> Answer<'_, RetentionReply> {
+        Box::pin(self.answer_retention())
+    }
+}

@@ -1,0 +1,164 @@
+//! What an operator's commit comes to beside the history: its whole text, what it changes, and whom it crosses.
+
+use std::time::Duration;
+
+use config::Candidate;
+use config::edit::{Change, conflicts, diff};
+use config::secrets::{HIDDEN, hide, restore};
+use ops::{Commit, Unanswered};
+use proto::ops::{CommitConfigReply, ConfigCommit, ConfigConflict};
+use raft_state::{Checksum, ControlState, Trial};
+use types::Revision;
+
+use super::members::refused;
+use super::past::{check_comment, check_trial, kept, told, tree};
+
+/// Most changes and conflicts in a reply.
+const LISTED: usize = 1_000;
+/// For how long a configuration may be on trial.
+const TRIALS: std::ops::RangeInclusive<Duration> =
+    Duration::from_secs(1)..=Duration::from_hours(24);
+
+/// A commit with nothing left open.
+pub(super) struct Proposal {
+    /// What was asked for, without its text.
+    pub(super) commit: Commit,
+    pub(super) base: Revision,
+    /// With its secrets.
+    pub(super) text: String,
+}
+
+impl Proposal {
+    pub(super) fn of(
+        mut commit: Commit,
+        author: &str,
+        known: &ControlState,
+    ) -> Result<Self, Unanswered> {
+        check_comment(&commit.comment)?;
+        if commit
+            .confirm_within
+            .is_some_and(|time| !TRIALS.contains(&time))
+        {
+            return Err(refused(
+                "a configuration is on trial for a second at least, and a day at most",
+            ));
+        }
+        if commit.confirm_within.is_some()
+            && matches!(known.trial(), Some(Trial::Open { .. } | Trial::Lapsed))
+        {
+            return Err(refused(
+                "the running configuration is on trial itself, and nothing to go back to: confirm it or roll it back first",
+            ));
+        }
+        check_trial(known, author, commit.resources.is_some())?;
+        let needs_base = commit.text.contains(HIDDEN) || commit.confirm_within.is_some();
+        if let Some(base) = commit
+            .base
+            .filter(|base| needs_base && *base > known.revision())
+        {
+            let reason = format!(
+                "this node does not know revision {}: try again, or commit on the other node",
+                base.0
+            );
+            return Err(Unanswered::Refused { reason });
+        }
+        let (base, typed) = (
+            commit.base.unwrap_or_else(|| known.revision()),
+            std::mem::take(&mut commit.text),
+        );
+        let text = if let Some(back) = commit.rollback {
+            let record = kept(known, Revision(base.0.saturating_sub(back.into())))?;
+            if commit.comment.is_empty() {
+                commit.comment = format!("rollback to revision {}", record.revision.0);
+            }
+            record.text.clone()
+        } else {
+            // One whose base is forgotten will hear that it is stale, and not that it lacks secrets.
+            let from = known.history().get(base).or(known.config());
+            restore(&typed, from.map_or("", |record| &record.text))
+        };
+        Ok(Self { commit, base, text })
+    }
+
+    /// What it changes of its base, if its author may change that.
+    pub(super) fn preview(&self, known: &ControlState) -> Result<CommitConfigReply, Unanswered> {
+        let changes = kept(known, self.base)
+            .and_then(tree)
+            .map(|base| diff(&base, &self.tree()));
+        let changes = match &self.commit.resources {
+            None => changes.unwrap_or_default(),
+            Some(resources) => {
+                let changes = changes?;
+                let is_allowed =
+                    |change: &&Change| resources.iter().any(|it| change.edit.is_within(it));
+                if let Some(change) = changes.iter().find(|change| !is_allowed(change)) {
+                    let reason = format!(
+                        "'{}' is outside of what you may change: {}",
+                        change.edit,
+                        resources.join(", ")
+                    );
+                    return Err(Unanswered::Denied { reason });
+                }
+                changes
+            }
+        };
+        Ok(self.reply("valid", known, &changes))
+    }
+
+    /// What others have done since its base, and where that crosses it.
+    pub(super) fn stale(&self, known: &ControlState) -> CommitConfigReply {
+        let trees =
+            [self.base, known.revision()].map(|revision| kept(known, revision).and_then(tree));
+        let (changes, conflicts) = match trees {
+            [Ok(base), Ok(running)] => (
+                diff(&base, &running),
+                conflicts(&base, &self.tree(), &running),
+            ),
+            [Err(_), _] | [_, Err(_)] => Default::default(),
+        };
+        let conflicts = conflicts.into_iter().take(LISTED);
+        let conflicts = conflicts.map(|it| ConfigConflict {
+            path: it.path,
+            base: it.base,
+            yours: it.ours,
+            running: it.theirs,
+        });
+        CommitConfigReply {
+            since: since(known, self.base),
+            conflicts: conflicts.collect(),
+            ..self.reply("stale", known, &changes)
+        }
+    }
+
+    fn reply(&self, outcome: &str, known: &ControlState, changes: &[Change]) -> CommitConfigReply {
+        CommitConfigReply {
+            outcome: outcome.to_owned(),
+            base: self.base.0,
+            revision: known.revision().0,
+            changes: changes.iter().take(LISTED).map(told).collect(),
+            change_count: changes.len().try_into().unwrap_or(u64::MAX),
+            ..CommitConfigReply::default()
+        }
+    }
+
+    /// The text has been found valid before this is asked.
+    fn tree(&self) -> Candidate {
+        config::parse(&self.text).unwrap_or_default()
+    }
+}
+
+/// The commits after `base` that are still kept. A checksum of a secret would give it away.
+fn since(state: &ControlState, base: Revision) -> Vec<ConfigCommit> {
+    let later = state
+        .history()
+        .iter()
+        .filter(|record| record.revision > base);
+    later
+        .map(|record| ConfigCommit {
+            revision: record.revision.0,
+            author: record.author.clone(),
+            at_unix_ms: record.at_unix_ms,
+            text_checksum: Checksum::of_bytes(0, hide(&record.text).as_bytes()).to_string(),
+        })
+        .collect()
+}

@@ -1,0 +1,261 @@
+//! The figures of the registry, a family at a time. Where a `show` command has them, they are read from its answer, so that
+//! no two screens can disagree.
+
+use fib::Origin;
+use proto::ops::{HaConsequence, HaLinkDetail, Interface, PeerPath, Stat, VirtualRouter};
+use raft::GroupStatus;
+use types::DropReason;
+use types::stat::Family;
+
+use super::Desk;
+use super::routes::Routes;
+use crate::words::millis;
+
+/// A metric in words, and its value if that is known.
+type Figure = (&'static str, Option<f64>);
+
+impl Desk {
+    pub(crate) fn answer_stats(&self, family: Family) -> Vec<Stat> {
+        match family {
+            Family::Threads => self.thread_stats(),
+            Family::InternalApplication => self.service_area_stats(),
+            Family::Sessions => self.session_stats(),
+            Family::Metadata => self.metadata_stats(),
+            Family::SessionRecovery => self.recovery_stats(),
+            Family::PeerPaths => self.answer_peers().paths.iter().flat_map(of_path).collect(),
+            Family::WhatIf => self.what_if().iter().flat_map(cost).collect(),
+            Family::Pair => self.pair_stats(),
+            Family::Raft => {
+                let groups = [self.cluster.control.status(), self.cluster.state.status()];
+                groups
+                    .iter()
+                    .flat_map(|group| self.of_group(group))
+                    .collect()
+            }
+            Family::Links => self.answer_links().links.iter().flat_map(of_link).collect(),
+            Family::SessionSync => self.replication_stats(),
+            Family::Vrrp => self
+                .answer_vrrp()
+                .virtual_routers
+                .iter()
+                .flat_map(of_router)
+                .collect(),
+            Family::Interfaces => self
+                .answer_interfaces()
+                .interfaces
+                .iter()
+                .flat_map(of_interface)
+                .collect(),
+            Family::Drops => self.drop_stats(),
+            Family::Fib => {
+                let routes = self.routes();
+                Origin::ALL
+                    .into_iter()
+                    .flat_map(|origin| of_origin(&routes, origin))
+                    .collect()
+            }
+            Family::Host => self.host_stats(),
+            Family::Store => {
+                let kept = *self.oversight.kept.borrow();
+                stats(
+                    &[],
+                    [
+                        ("bytes", count(kept.bytes)),
+                        ("dropped", count(kept.dropped)),
+                        ("series", count(kept.series)),
+                    ],
+                )
+            }
+        }
+    }
+
+    fn session_stats(&self) -> Vec<Stat> {
+        let counts = self.data_plane.counts();
+        let figures = [
+            ("fabric-packets-crossed", count(counts.crossed)),
+            ("fabric-sessions-taken", count(counts.moved_in)),
+            ("modify-queue-depth", count(counts.to_modify)),
+            ("session-arrival-rate", Some(self.census.borrow().arrivals)),
+            ("session-count", count(counts.sessions)),
+            ("session-modified", count(counts.modified)),
+            ("source-nat-port-count", count(counts.nat_ports.into())),
+        ];
+        stats(&[], figures)
+    }
+
+    fn pair_stats(&self) -> Vec<Stat> {
+        let verdict = self.verdict.borrow();
+        let figures = [
+            ("active", flag(self.roles.is_active())),
+            (
+                "protected",
+                flag(verdict.judgement.verdict == ha::verdict::Verdict::Protected),
+            ),
+            ("ready", flag(verdict.assessment.ready)),
+        ];
+        stats(&[], figures)
+    }
+
+    fn of_group(&self, group: &GroupStatus) -> Vec<Stat> {
+        let figures = [
+            ("applied-index", count(group.applied)),
+            ("last-index", count(group.last_log)),
+            ("leader", flag(group.leader == Some(self.site.id))),
+            ("term", count(group.term)),
+        ];
+        stats(&[&group.group.to_string()], figures)
+    }
+
+    fn replication_stats(&self) -> Vec<Stat> {
+        let figures = [
+            ("dropped", count(self.cluster.state.refused())),
+            ("lag", count(millis(self.verdict.borrow().lag))),
+            (
+                "pending",
+                self.cluster.state.pending().try_into().ok().map(exact),
+            ),
+        ];
+        stats(&[], figures)
+    }
+
+    /// Reasons that have never dropped anything are there too: a series that begins with its first drop would hide that one.
+    fn drop_stats(&self) -> Vec<Stat> {
+        let drops = self.data_plane.drops();
+        let of = |reason: &DropReason| {
+            let dropped = drops
+                .iter()
+                .find(|it| it.reason == *reason)
+                .map_or(0, |it| it.count);
+            stat("dropped", &[&reason.to_string()], exact(dropped))
+        };
+        DropReason::ALL.iter().map(of).collect()
+    }
+
+    fn host_stats(&self) -> Vec<Stat> {
+        let host = self.census.borrow().host;
+        let disk = self.answer_ha().storage.filter(|disk| disk.total_bytes > 0);
+        let figures = [
+            ("cpu usage", host.cpu),
+            (
+                "disk usage",
+                disk.map(|it| 100.0 * (1.0 - exact(it.free_bytes) / exact(it.total_bytes))),
+            ),
+            ("memory resident", host.resident),
+            ("memory usage", host.memory),
+        ];
+        stats(&[], figures)
+    }
+}
+
+fn of_path(path: &PeerPath) -> Vec<Stat> {
+    let figures = [
+        ("jitter", path.quality.map(|it| exact(it.jitter_us))),
+        ("latency", path.quality.map(|it| exact(it.latency_us))),
+        ("loss", path.quality.map(|it| it.loss_percent)),
+        ("up", flag(path.status == "up")),
+    ];
+    stats(
+        &[
+            &path.peer,
+            &format!("{}/{}", path.interface, path.destination),
+        ],
+        figures,
+    )
+}
+
+fn cost(failure: &HaConsequence) -> Vec<Stat> {
+    let figures = [
+        ("survived", flag(failure.gap_ms.is_some())),
+        ("gap-ms", failure.gap_ms.map(exact)),
+        ("sessions-lost", failure.sessions_lost.map(exact)),
+    ];
+    let name = match &failure.group {
+        Some(group) => format!("{}/{group}", failure.name),
+        None => failure.name.clone(),
+    };
+    stats(&[&failure.kind, &name], figures)
+}
+
+fn of_link(link: &HaLinkDetail) -> Vec<Stat> {
+    let figures = [
+        ("heard", count(link.heard)),
+        ("loss", Some(link.loss_percent)),
+        ("lost", count(link.lost)),
+        ("rtt", link.rtt_us.map(exact)),
+        ("sent", count(link.sent)),
+        ("up", flag(link.state == "up")),
+    ];
+    stats(&[&link.name], figures)
+}
+
+fn of_router(router: &VirtualRouter) -> Vec<Stat> {
+    let figures = [
+        ("active", flag(router.state.eq_ignore_ascii_case("active"))),
+        ("advertisements-received", count(router.adverts_received)),
+        ("advertisements-sent", count(router.adverts_sent)),
+        ("garp-sent", count(router.garps_sent)),
+        ("invalid", count(router.adverts_invalid)),
+        ("priority", count(router.priority_effective.into())),
+        ("priority-zero", count(router.resignations_received)),
+        ("transitions", count(router.transitions)),
+    ];
+    stats(&[&router.interface, &router.family], figures)
+}
+
+fn of_interface(interface: &Interface) -> Vec<Stat> {
+    let figures = [
+        ("received bytes", interface.rx_bytes.parse().ok()),
+        ("received dropped", count(interface.drops)),
+        ("received packets", count(interface.rx_packets)),
+        ("sent bytes", interface.tx_bytes.parse().ok()),
+        ("sent packets", count(interface.tx_packets)),
+        ("up", flag(interface.oper == "up")),
+    ];
+    stats(&[&interface.name], figures)
+}
+
+fn of_origin(routes: &Routes, origin: Origin) -> Vec<Stat> {
+    let source = routes.source(origin, &[]);
+    stats(
+        &[origin.as_str()],
+        [
+            ("entries", count(source.in_fib)),
+            ("stale-entries", count(source.stale)),
+        ],
+    )
+}
+
+/// What is not known has no figure.
+fn stats(labels: &[&str], figures: impl IntoIterator<Item = Figure>) -> Vec<Stat> {
+    let known = |(metric, value): Figure| Some(stat(metric, labels, value?));
+    figures.into_iter().filter_map(known).collect()
+}
+
+pub(super) fn stat(metric: &str, labels: &[&str], value: f64) -> Stat {
+    Stat {
+        metric: metric.to_owned(),
+        labels: labels.iter().map(ToString::to_string).collect(),
+        value,
+    }
+}
+
+#[expect(
+    clippy::unnecessary_wraps,
+    reason = "a figure that is always known, in a row of some that are not"
+)]
+const fn count(count: u64) -> Option<f64> {
+    Some(exact(count))
+}
+
+fn flag(is_so: bool) -> Option<f64> {
+    count(is_so.into())
+}
+
+/// Counters of packets stay far below the 2^53 that a float holds exactly.
+#[expect(
+    clippy::cast_precision_loss,
+    reason = "2^53 packets are years at any rate"
+)]
+pub(super) const fn exact(count: u64) -> f64 {
+    count as f64
+}

@@ -1,0 +1,177 @@
+//! What the node keeps for its operators: alarms, events, the history of metrics (ADR 35).
+//!
+//! ```text
+//!  desk ──conditions, states──► warden ──board──► operators, the other node
+//!  audit, acknowledgements ───►   ▲  └──► scribe ──► vault (thread "archive") ──► disk
+//!  the other node's journal ──────┘                    ▲  ▲
+//!  desk ──readings──► recorder ────────────────────────┘  └── the other node's metrics
+//! ```
+//! Nothing here waits for a quorum, and nothing but the vault for a disk. Forwarding waits for none of it.
+
+mod conditions;
+mod recorder;
+mod states;
+mod vault;
+mod warden;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use alarms::{Condition, Fact, Journal, Note, Picture};
+use anyhow::Context as _;
+use ops::{Place, Unanswered};
+use runtime::mailbox::mailbox;
+use runtime::{Mailbox, Outlet, Subsystem};
+use tokio::sync::{oneshot, watch};
+
+use crate::operator::Desk;
+use crate::trial;
+use vault::Job;
+pub(crate) use vault::Vault;
+use warden::Post;
+
+/// Notes that wait for the warden. Those of the audit trail never wait for room: one too many is counted, and the count is noted.
+const POSTS: usize = 1_024;
+/// Jobs that wait for the disk; who has one more waits, for as long as it has patience.
+const JOBS: usize = 16;
+
+/// The way to all of it. Clones are the same.
+#[derive(Clone)]
+pub(crate) struct Oversight {
+    pub(crate) board: watch::Receiver<Board>,
+    pub(crate) kept: watch::Receiver<Kept>,
+    posts: Outlet<Post>,
+    jobs: Outlet<Job>,
+}
+
+/// The journal, and what it comes to.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Board {
+    pub(crate) journal: Arc<Journal>,
+    pub(crate) picture: Arc<Picture>,
+    /// What this node finds wrong now, for long enough or not.
+    pub(crate) conditions: Arc<[Condition]>,
+}
+
+/// How the store of metrics is.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Kept {
+    pub(crate) bytes: u64,
+    pub(crate) series: u64,
+    /// Values, since the start.
+    pub(crate) dropped: u64,
+    /// Some of the last sample were.
+    pub(crate) is_dropping: bool,
+}
+
+/// The other ends of an [`Oversight`], for the parts that need a desk, which has one.
+pub(crate) struct Ends {
+    board: watch::Sender<Board>,
+    kept: watch::Sender<Kept>,
+    posts: Mailbox<Post>,
+    jobs: Mailbox<Job>,
+}
+
+impl Oversight {
+    pub(crate) fn new() -> (Self, Ends) {
+        let ((board_sender, board), (kept_sender, kept)) = (
+            watch::channel(Board::default()),
+            watch::channel(Kept::default()),
+        );
+        let ((posts, posted), (jobs, queued)) = (mailbox(POSTS), mailbox(JOBS));
+        (
+            Self {
+                board,
+                kept,
+                posts,
+                jobs,
+            },
+            Ends {
+                board: board_sender,
+                kept: kept_sender,
+                posts: posted,
+                jobs: queued,
+            },
+        )
+    }
+
+    /// Puts `note` into the journal soon.
+    pub(crate) fn note(&self, note: Note) {
+        let _counted = self.posts.offer(Post::Own(note.into(), None));
+    }
+
+    /// Puts `fact` into the journal, and waits until it is on the board.
+    pub(crate) async fn write(&self, fact: Fact) -> Result<(), Unanswered> {
+        let (done, written) = oneshot::channel();
+        let _or_dropped = self.posts.send(Post::Own(fact, Some(done))).await;
+        written
+            .await
+            .map_err(|_| Unanswered::NotRunning { part: "journal" })
+    }
+
+    /// What `work` makes of the files, on their thread. Cancelled, it may not be done.
+    pub(crate) async fn vault<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Vault) -> T + Send + 'static,
+    ) -> Result<T, Unanswered> {
+        let (done, result) = oneshot::channel();
+        let job: Job = Box::new(move |vault| {
+            // Who has given up waiting is owed nothing.
+            if !done.is_closed() {
+                drop(done.send(work(vault)));
+            }
+        });
+        let _or_dropped = self.jobs.send(job).await;
+        result
+            .await
+            .map_err(|_| Unanswered::NotRunning { part: "archive" })
+    }
+}
+
+/// Starts all parts; they keep their files in `directory`, and answer the other node's operators at `place`.
+pub(crate) fn start(
+    desk: &Desk,
+    ends: Ends,
+    place: Place,
+    directory: PathBuf,
+    subsystem: &mut Subsystem,
+) -> anyhow::Result<()> {
+    let Ends {
+        board,
+        kept,
+        posts,
+        jobs,
+    } = ends;
+    let (found, journal) = oneshot::channel();
+    let started = subsystem.spawn_thread("archive", move |_| vault::run(directory, found, jobs));
+    started.context("nobody can keep metrics and events")?;
+    let (desk, mut shutdown) = (desk.clone(), subsystem.shutdown());
+    subsystem.spawn("oversight", async move {
+        let answering = async {
+            match &desk.cluster.counsel {
+                Some(counsel) => desk.counsel(counsel.listen(), &place).await,
+                None => std::future::pending().await,
+            }
+        };
+        // Cancel safe: each goes on from what is on the disk and agreed on.
+        tokio::select! {
+            () = warden::run(&desk, journal, posts, &board) => {}
+            () = warden::follow_peer(&desk) => {}
+            () = vault::keep_journal(&desk.oversight) => {}
+            () = recorder::record(&desk, &kept) => {}
+            () = recorder::follow_peer(&desk) => {}
+            () = trial::watch(desk.cluster.control.clone(), desk.clock) => {}
+            () = answering => {}
+            () = shutdown.requested() => {}
+        }
+        // A part may end because the node does, before it is told: that is no reason to call it broken.
+        shutdown.requested().await;
+        // The last order may be the one that ends the node.
+        let journal = Arc::clone(&board.borrow().journal);
+        let _or_lost = desk
+            .oversight
+            .vault(move |vault| vault.journal.keep(&journal))
+            .await;
+    });
+    Ok(())
+}

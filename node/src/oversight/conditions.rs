@@ -1,0 +1,204 @@
+//! All that this node finds wrong now, under the names of the catalog.
+
+use std::collections::BTreeMap;
+
+use alarms::{Condition, Key, Reading};
+use ha::verdict::Check;
+use proto::ops::{BgpNeighbor, PeerPath};
+use raft_state::Trial;
+
+use crate::operator::Desk;
+
+/// Where the machine's alarms are raised and cleared, in percent (ssr-model 11.2).
+const MEMORY: (u8, u8) = (90, 80);
+const CPU: (u8, u8) = (85, 70);
+
+pub(super) fn all(desk: &Desk) -> Vec<Condition> {
+    let mut found = Found {
+        desk,
+        all: Vec::new(),
+    };
+    found.checks();
+    found.load();
+    found.interfaces();
+    found.routing();
+    found.peers();
+    if desk.oversight.kept.borrow().is_dropping {
+        found.of_node(
+            "metrics-dropped",
+            "",
+            "samples of metrics are not kept".to_owned(),
+        );
+    }
+    let agreed = desk.cluster.control.state();
+    if let Some(Trial::Open { until_unix_ms }) = agreed.trial() {
+        let (revision, until) = (
+            agreed.revision().0.to_string(),
+            cli::date_line(until_unix_ms),
+        );
+        found.of_router(
+            "unconfirmed-commit",
+            &revision,
+            format!("revision {revision} is rolled back {until} unless it is confirmed"),
+        );
+    }
+    found.all
+}
+
+pub(super) fn is_established(neighbor: &BgpNeighbor) -> bool {
+    neighbor.state.eq_ignore_ascii_case("established")
+}
+
+struct Found<'a> {
+    desk: &'a Desk,
+    all: Vec<Condition>,
+}
+
+impl Found<'_> {
+    fn of_router(&mut self, kind: &str, subject: &str, message: String) -> &mut Condition {
+        let key = Key {
+            kind: kind.to_owned(),
+            node: None,
+            subject: subject.to_owned(),
+        };
+        self.all.push_mut(Condition {
+            key,
+            message,
+            next_step: None,
+            reading: Reading::High,
+        })
+    }
+
+    fn of_node(&mut self, kind: &str, subject: &str, message: String) -> &mut Condition {
+        let node = self.desk.site.node.clone();
+        let condition = self.of_router(kind, subject, message);
+        condition.key.node = Some(node);
+        condition
+    }
+
+    /// Both nodes judge the whole pair, so what both find has one key.
+    fn checks(&mut self) {
+        let failed = self.desk.verdict.borrow().judgement.failed.clone();
+        // Who has built a router of one node knows that.
+        let is_alone = self.desk.site.peer().is_none();
+        for failed in failed
+            .into_iter()
+            .filter(|it| it.check != Check::Maintenance && !(is_alone && it.check == Check::Peer))
+        {
+            let kind = failed.check.as_str();
+            match self.all.iter_mut().find(|it| it.key.kind == kind) {
+                Some(first) => first.message.extend(["; ", &failed.found]),
+                None => self.of_router(kind, "", failed.found).next_step = Some(failed.next_step),
+            }
+        }
+    }
+
+    fn load(&mut self) {
+        let (load, host, waiting) = {
+            let census = self.desk.census.borrow();
+            let delays = census
+                .threads
+                .values()
+                .filter_map(|it| Some(it.tasks?.delay_us));
+            (census.load, census.host, delays.fold(0.0, f64::max))
+        };
+        if load.of_average.raised_for().is_some() {
+            let message = format!(
+                "session processing threshold exceeded: {:.0} % on average, busiest {:.0} %, queue delay {waiting:.0} us",
+                load.average, load.busiest
+            );
+            self.of_node("session-processing", "", message);
+        }
+        if load.of_busiest.raised_for().is_some() {
+            self.of_node(
+                "session-processing-thread",
+                "",
+                format!("one session processor is {:.0} % busy", load.busiest),
+            );
+        }
+        for (kind, what, percent, (trigger, clear)) in [
+            ("memory", "memory", host.memory, MEMORY),
+            ("host-cpu", "cores", host.cpu, CPU),
+        ] {
+            let read = percent.map(|percent| (percent, Reading::of(percent, trigger, clear)));
+            if let Some((percent, reading)) = read.filter(|(_, reading)| *reading != Reading::Low) {
+                self.of_node(
+                    kind,
+                    "",
+                    format!("{percent:.0} % of the machine's {what} in use"),
+                )
+                .reading = reading;
+            }
+        }
+    }
+
+    fn interfaces(&mut self) {
+        for it in self.desk.answer_interfaces().interfaces {
+            if it.admin != "up" {
+                self.of_node(
+                    "interface-disabled",
+                    &it.name,
+                    format!("interface {} is administratively down", it.name),
+                );
+            } else if it.oper != "up" {
+                self.of_node(
+                    "interface-down",
+                    &it.name,
+                    format!("interface {} is operationally down", it.name),
+                );
+            }
+        }
+    }
+
+    fn routing(&mut self) {
+        let routing = self.desk.answer_routing();
+        for it in routing
+            .bgp_neighbors
+            .iter()
+            .filter(|it| !is_established(it))
+        {
+            self.of_router(
+                "bgp-neighbor-down",
+                &it.address,
+                format!("BGP neighbour {} is not established", it.address),
+            );
+        }
+        for it in routing
+            .daemons
+            .iter()
+            .filter(|it| it.process_id.is_none() && it.failures > 0)
+        {
+            self.of_node(
+                "process-exited",
+                &it.name,
+                format!("{} has exited unexpectedly", it.name),
+            );
+        }
+    }
+
+    fn peers(&mut self) {
+        let paths = self.desk.answer_peers().paths;
+        let mut by_peer = BTreeMap::<_, Vec<&PeerPath>>::new();
+        for path in paths.iter().filter(|it| it.status != "standby") {
+            by_peer.entry(&path.peer).or_default().push(path);
+        }
+        for (peer, paths) in by_peer {
+            if paths.iter().all(|it| it.status != "up") {
+                self.of_router(
+                    "peer-unreachable",
+                    peer,
+                    format!("peer {peer} is not reachable"),
+                );
+                continue;
+            }
+            for it in paths.iter().filter(|it| it.status != "up") {
+                let path = format!("{} by {}", it.destination, it.interface);
+                self.of_router(
+                    "peer-path-down",
+                    &path,
+                    format!("the path to peer {peer} at {path} is {}", it.status),
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! Owns the journal: looks at the node once a second, and takes what operators and the other node have to add.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use alarms::{Author, Entry, Fact, Journal, Note, Picture, Sentry, Topic};
+use runtime::Mailbox;
+use tokio::sync::{oneshot, watch};
+use types::Instant;
+
+use super::Board;
+use super::states::States;
+use crate::counsel::{ENTRIES, Question};
+use crate::operator::Desk;
+
+/// Between two questions to the other node, and for its answer.
+const FOLLOWING: Duration = Duration::from_secs(1);
+/// After so long without an answer, what that node saw is not known to be so any more.
+const SILENT: Duration = Duration::from_secs(10);
+
+/// Something for the journal.
+pub(super) enum Post {
+    /// Of this node, and who waits for it to be on the board.
+    Own(Fact, Option<oneshot::Sender<()>>),
+    /// The other node has answered.
+    Theirs(Vec<Entry>),
+}
+
+struct Warden<'a> {
+    desk: &'a Desk,
+    author: Author,
+    journal: Journal,
+    /// The board has an older one.
+    is_changed: bool,
+    sentry: Sentry,
+    states: States,
+    peer_heard_at: Instant,
+    /// Notes that found no room, as far as that is in the journal.
+    lost: u64,
+}
+
+/// Runs until the node's health is not looked at any more.
+pub(super) async fn run(
+    desk: &Desk,
+    found: oneshot::Receiver<Journal>,
+    mut posts: Mailbox<Post>,
+    board: &watch::Sender<Board>,
+) {
+    let (journal, now) = (found.await.unwrap_or_default(), desk.clock.now());
+    let mut warden = Warden {
+        desk,
+        author: Author {
+            node: desk.site.node.clone(),
+            life: desk.clock.unix_nanos(now),
+        },
+        sentry: Sentry::new(&desk.site.node, &Picture::of(&journal), now),
+        journal,
+        is_changed: false,
+        states: States::default(),
+        peer_heard_at: now,
+        lost: 0,
+    };
+    warden.write(
+        Note::new(
+            Topic::System,
+            concat!("the node has started, version ", env!("CARGO_PKG_VERSION")),
+        )
+        .into(),
+    );
+    let (mut census, mut waiting) = (desk.census.clone(), Vec::new());
+    loop {
+        warden.publish(board);
+        waiting
+            .drain(..)
+            .for_each(|done: oneshot::Sender<()>| done.send(()).unwrap_or_default());
+        // Cancel safe: nothing is taken until one of them wins.
+        tokio::select! {
+            Some(post) = posts.next() => {
+                for post in [post].into_iter().chain(std::iter::from_fn(|| posts.try_next())).take(ENTRIES) {
+                    waiting.extend(warden.take(post));
+                }
+            }
+            news = census.changed() => match news {
+                Ok(()) => warden.look(board),
+                Err(_) => return,
+            },
+        }
+    }
+}
+
+impl Warden<'_> {
+    fn take(&mut self, post: Post) -> Option<oneshot::Sender<()>> {
+        match post {
+            Post::Own(fact, done) => {
+                self.write(fact);
+                done
+            }
+            Post::Theirs(entries) => {
+                self.peer_heard_at = self.desk.clock.now();
+                self.is_changed |= self.journal.merge(entries);
+                None
+            }
+        }
+    }
+
+    fn look(&mut self, board: &watch::Sender<Board>) {
+        let now = self.desk.clock.now();
+        for note in self.states.news(self.desk) {
+            self.write(note.into());
+        }
+        let lost = self.desk.oversight.posts.lost();
+        if lost > self.lost {
+            let message = format!("{} calls came too fast to be recorded", lost - self.lost);
+            self.write(Note::new(Topic::Audit, &message).into());
+            self.lost = lost;
+        }
+        let conditions = super::conditions::all(self.desk);
+        let peer = self
+            .desk
+            .site
+            .peer()
+            .filter(|_| now - self.peer_heard_at < SILENT);
+        let picture = Arc::clone(&board.borrow().picture);
+        for fact in self.sentry.look(
+            &conditions,
+            &picture,
+            peer.as_ref().map(|it| it.name.as_str()),
+            now,
+        ) {
+            if let Fact::Holds { key, message } = &fact {
+                tracing::info!(
+                    event = "alarm",
+                    kind = key.kind,
+                    found = message,
+                    "see 'tandem show alarms'"
+                );
+            }
+            self.write(fact);
+        }
+        board.send_modify(|board| board.conditions = conditions.into());
+    }
+
+    fn write(&mut self, fact: Fact) {
+        self.journal
+            .write(&self.author, self.desk.clock.unix_millis(), fact);
+        self.is_changed = true;
+    }
+
+    fn publish(&mut self, board: &watch::Sender<Board>) {
+        if std::mem::take(&mut self.is_changed) {
+            let next = (
+                Arc::new(self.journal.clone()),
+                Arc::new(Picture::of(&self.journal)),
+            );
+            board.send_modify(|board| (board.journal, board.picture) = next);
+        }
+    }
+}
+
+/// Fetches what the other node's journal has beyond this one's.
+pub(super) async fn follow_peer(desk: &Desk) {
+    loop {
+        let known = desk.oversight.board.borrow().journal.knowledge();
+        let answer = desk
+            .consult::<Vec<Entry>>(Question::Journal(known), FOLLOWING)
+            .await;
+        let is_behind = answer
+            .as_ref()
+            .is_ok_and(|entries| entries.len() >= ENTRIES);
+        if let Ok(entries) = answer
+            && desk
+                .oversight
+                .posts
+                .send(Post::Theirs(entries))
+                .await
+                .is_err()
+        {
+            return;
+        }
+        tokio::time::sleep(if is_behind { FOLLOWING / 20 } else { FOLLOWING }).await;
+    }
+}

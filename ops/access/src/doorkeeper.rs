@@ -1,0 +1,252 @@
+//! Lets in, and remembers who has been wrong too often.
+
+use std::collections::BTreeMap;
+
+use config::valid::{Access, User};
+use types::access::{Caller, Capability};
+use types::{Instant, Name};
+
+use crate::secret::{hash_key, is_password};
+
+/// Why somebody is not let in.
+#[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
+pub enum Denied {
+    /// The account is nobody, and shows nothing.
+    #[error(
+        "this account is no user of the router: set TANDEM_USER and TANDEM_PASSWORD, or TANDEM_API_KEY"
+    )]
+    Stranger,
+    /// Which of the two is not told.
+    #[error("the user's name or the password is wrong")]
+    Password,
+    /// It may be the right one this time.
+    #[error("user {user} is locked out for another {seconds} s, after too many wrong passwords")]
+    LockedOut {
+        /// Who.
+        user: Name,
+        /// For how long.
+        seconds: u64,
+    },
+    /// It may have been deleted.
+    #[error("there is no such API key")]
+    Key,
+}
+
+/// Who the account `uid` is that shows this `key` or nothing, at a node that runs as `own_uid`.
+pub fn recognize(
+    access: &Access,
+    [uid, own_uid]: [u32; 2],
+    key: Option<&str>,
+) -> Result<Caller, Denied> {
+    let Some(hash) = key.map(hash_key) else {
+        if uid == 0 || uid == own_uid || access.users.is_empty() {
+            return Ok(Caller::administrator(format!("uid {uid}")));
+        }
+        let user = access.users.iter().find(|user| user.uid == Some(uid));
+        return Ok(caller(user.ok_or(Denied::Stranger)?, &format!("uid {uid}")));
+    };
+    let key = access
+        .api_keys
+        .iter()
+        .find(|known| known.hash.0 == hash)
+        .ok_or(Denied::Key)?;
+    let user = access
+        .users
+        .iter()
+        .find(|user| user.name == key.user)
+        .ok_or(Denied::Key)?;
+    let of_user = caller(user, &format!("key {}, uid {uid}", key.name));
+    let capabilities = key
+        .scopes
+        .iter()
+        .copied()
+        .filter(|scope| of_user.may(*scope))
+        .collect();
+    Ok(Caller {
+        capabilities,
+        ..of_user
+    })
+}
+
+/// Checks passwords for one node.
+#[derive(Debug, Default)]
+pub struct Doorkeeper {
+    /// Wrong passwords in a row, and when the last one came; of configured users only.
+    failures: BTreeMap<Name, (u16, Instant)>,
+}
+
+impl Doorkeeper {
+    /// Who the account `uid` is that shows a user's name and password. It computes for some tens of milliseconds.
+    pub fn admit(
+        &mut self,
+        access: &Access,
+        uid: u32,
+        (name, password): (&str, &str),
+        now: Instant,
+    ) -> Result<Caller, Denied> {
+        let user = access
+            .users
+            .iter()
+            .find(|user| user.name.as_str() == name)
+            .ok_or(Denied::Password)?;
+        self.check(access, user, password, now)?;
+        Ok(caller(user, &format!("uid {uid}")))
+    }
+
+    fn check(
+        &mut self,
+        access: &Access,
+        user: &User,
+        password: &str,
+        now: Instant,
+    ) -> Result<(), Denied> {
+        let policy = access.password_policy;
+        self.failures
+            .retain(|_, (_, last)| now.saturating_since(*last) < policy.unlock_time);
+        let (wrong, last) = self.failures.get(&user.name).copied().unwrap_or((0, now));
+        if wrong >= policy.deny {
+            let seconds = policy
+                .unlock_time
+                .saturating_sub(now.saturating_since(last))
+                .as_secs();
+            return Err(Denied::LockedOut {
+                user: user.name.clone(),
+                seconds,
+            });
+        }
+        if user
+            .password_hash
+            .as_ref()
+            .is_some_and(|hash| is_password(password, &hash.0))
+        {
+            self.failures.remove(&user.name);
+            return Ok(());
+        }
+        self.failures.insert(user.name.clone(), (wrong + 1, now));
+        Err(Denied::Password)
+    }
+}
+
+fn caller(user: &User, how: &str) -> Caller {
+    let writing = || {
+        user.roles
+            .iter()
+            .filter(|role| role.capabilities.contains(&Capability::ConfigWrite))
+    };
+    let is_confined = writing().all(|role| !role.resources.is_empty());
+    Caller {
+        name: format!("{} ({how})", user.name),
+        via: None,
+        capabilities: user
+            .roles
+            .iter()
+            .flat_map(|role| role.capabilities.iter().copied())
+            .collect(),
+        resources: is_confined.then(|| {
+            writing()
+                .flat_map(|role| role.resources.iter().cloned())
+                .collect()
+        }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use core::time::Duration;
+
+    use super::*;
+    use crate::{hash_password, new_key};
+
+    const OWN: u32 = 500;
+
+    fn access(lines: &[&str]) -> Access {
+        let lines = lines
+            .iter()
+            .map(|line| ["config authority ", line, "\n"].concat());
+        let text = include_str!("../../../proto/config/examples/site.conf").to_owned()
+            + &lines.collect::<String>();
+        config::check(&text).unwrap().authority().access.clone()
+    }
+
+    fn team() -> Access {
+        access(&[
+            "password-policy deny 2",
+            "password-policy unlock-time 60",
+            "access-management role tenants capability config-write",
+            "access-management role tenants resource /authority/tenant",
+            "access-management user ann uid 1000",
+            "access-management user ann role tenants",
+            &format!(
+                "access-management user ann password-hash {}",
+                hash_password("right", &[7; 16]).unwrap()
+            ),
+            "access-management api-key ci user ann",
+            "access-management api-key ci scope config-read",
+            "access-management api-key ci scope provisioning",
+            &format!(
+                "access-management api-key ci key-hash {}",
+                new_key(&[1; 32]).1
+            ),
+        ])
+    }
+
+    #[test]
+    fn once_there_is_a_user_strangers_stay_out_and_root_does_not() {
+        let admit = |access: &Access, uid| recognize(access, [uid, OWN], None);
+        assert!(admit(&access(&[]), 7).unwrap().is_administrator());
+        let team = team();
+        assert_eq!(admit(&team, 7), Err(Denied::Stranger));
+        assert!(
+            [0, OWN]
+                .iter()
+                .all(|uid| admit(&team, *uid).unwrap().is_administrator())
+        );
+        let ann = admit(&team, 1_000).unwrap();
+        assert_eq!(
+            (ann.name.as_str(), &ann.resources),
+            (
+                "ann (uid 1000)",
+                &Some(vec!["/authority/tenant".to_owned()])
+            )
+        );
+        assert!(ann.may(Capability::ConfigRead) && !ann.may(Capability::Provisioning));
+    }
+
+    #[test]
+    fn a_key_may_do_what_both_it_and_its_user_may_even_in_the_hands_of_root() {
+        let team = team();
+        let admit = |byte| recognize(&team, [0, OWN], Some(&new_key(&[byte; 32]).0));
+        assert_eq!(admit(1).unwrap().capabilities, [Capability::ConfigRead]);
+        assert_eq!(admit(2), Err(Denied::Key));
+    }
+
+    #[test]
+    fn too_many_wrong_passwords_in_a_row_lock_out_for_a_time() {
+        let (team, mut door) = (team(), Doorkeeper::default());
+        let mut admit = |second, password: &str| {
+            door.admit(
+                &team,
+                7,
+                ("ann", password),
+                Instant::START + Duration::from_secs(second),
+            )
+            .err()
+        };
+        assert_eq!(
+            [admit(0, "wrong"), admit(1, "right")],
+            [Some(Denied::Password), None]
+        );
+        assert_eq!(
+            [admit(2, "wrong"), admit(3, "wrong")],
+            [Some(Denied::Password), Some(Denied::Password)]
+        );
+        assert_eq!(
+            admit(62, "right"),
+            Some(Denied::LockedOut {
+                user: "ann".into(),
+                seconds: 1
+            })
+        );
+        assert_eq!(admit(63, "right"), None);
+    }
+}

@@ -1,0 +1,235 @@
+//! What has happened in the cluster, in one order on both nodes.
+//!
+//! Each entry is numbered one above the highest that its author knows (Lamport, 1978), and of two with the same number the
+//! author's name decides. So what a node knew of when it wrote comes before what it wrote, whatever the clocks say, and two
+//! journals that have exchanged their entries are equal.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use types::alarm::Severity;
+
+/// One life of one node. A node that has lost its disk counts from 1 again, and must not be taken for its past.
+#[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
+pub struct Author {
+    /// Its name.
+    pub node: String,
+    /// Any number that no other life of it has.
+    pub life: u64,
+}
+
+/// One thing that has happened.
+#[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
+pub struct Entry {
+    /// Its place in the order.
+    pub sequence: u64,
+    /// Who saw it.
+    pub author: Author,
+    /// When, by that node's clock, in milliseconds of Unix time.
+    pub unix_ms: u64,
+    /// What.
+    pub fact: Fact,
+}
+
+/// What makes two reports one alarm.
+#[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
+pub struct Key {
+    /// Its name in the [catalog](crate::CATALOG).
+    pub kind: String,
+    /// The node that it is about; `None` for the router as a whole.
+    pub node: Option<String>,
+    /// What of that, such as an interface; may be empty.
+    pub subject: String,
+}
+
+/// What an entry says.
+#[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
+pub enum Fact {
+    /// The author holds this alarm from now on.
+    Holds {
+        /// Which.
+        key: Key,
+        /// What it has found.
+        message: String,
+    },
+    /// A node holds it no more: the author itself, or one that the author does not hear.
+    Released {
+        /// Which.
+        key: Key,
+        /// That node.
+        holder: String,
+    },
+    /// An operator has seen it.
+    Acknowledged {
+        /// Which.
+        key: Key,
+        /// Who.
+        by: String,
+        /// What the operator says; may be empty.
+        comment: String,
+    },
+    /// Anything else.
+    Noted(Note),
+}
+
+/// An event that is no alarm.
+#[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
+pub struct Note {
+    /// What it is about.
+    pub topic: Topic,
+    /// How much it matters.
+    pub severity: Severity,
+    /// Who did it, if anybody did.
+    pub by: Option<String>,
+    /// One line.
+    pub message: String,
+}
+
+impl Note {
+    /// One that only informs. The message is made one line of bounded length.
+    pub fn new(topic: Topic, message: &str) -> Self {
+        Self {
+            topic,
+            severity: Severity::Info,
+            by: None,
+            message: line(message),
+        }
+    }
+}
+
+impl From<Note> for Fact {
+    fn from(note: Note) -> Self {
+        Self::Noted(note)
+    }
+}
+
+/// `text` without control characters, and 600 characters of it at most.
+pub(crate) fn line(text: &str) -> String {
+    text.chars()
+        .take(600)
+        .map(|letter| if letter.is_control() { ' ' } else { letter })
+        .collect()
+}
+
+/// What events are about.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
+pub enum Topic {
+    /// Alarms that are added, acknowledged and cleared.
+    Alarm,
+    /// What operators did, or were refused.
+    Audit,
+    /// Configurations that came into force.
+    Config,
+    /// Roles and the verdict.
+    Ha,
+    /// Protocols' neighbours, and paths to peers.
+    Routing,
+    /// Starts and links.
+    System,
+}
+
+impl Topic {
+    /// The word that operators type and read.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Alarm => "alarm",
+            Self::Audit => "audit",
+            Self::Config => "config",
+            Self::Ha => "ha",
+            Self::Routing => "routing",
+            Self::System => "system",
+        }
+    }
+}
+
+/// How far a journal has come with each author.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
+pub struct Knowledge {
+    newest: BTreeMap<Author, u64>,
+    /// It is full, and would forget at once what comes before this.
+    floor: u64,
+}
+
+/// The last entries of all nodes. Clones share them.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct Journal {
+    entries: Vec<Arc<Entry>>,
+}
+
+impl Journal {
+    /// Most entries; the oldest go first.
+    pub const CAPACITY: usize = 10_000;
+
+    /// In their order.
+    pub fn entries(&self) -> impl DoubleEndedIterator<Item = &Entry> {
+        self.entries.iter().map(AsRef::as_ref)
+    }
+
+    /// Adds what `author` has seen just now.
+    pub fn write(&mut self, author: &Author, unix_ms: u64, fact: Fact) {
+        let sequence = self
+            .entries
+            .last()
+            .map_or(1, |last| last.sequence.saturating_add(1));
+        self.entries.push(Arc::new(Entry {
+            sequence,
+            author: author.clone(),
+            unix_ms,
+            fact,
+        }));
+        self.trim();
+    }
+
+    /// Adds entries of another journal; whether any was new.
+    pub fn merge(&mut self, entries: impl IntoIterator<Item = Entry>) -> bool {
+        let before = self.entries.len();
+        self.entries.extend(entries.into_iter().map(Arc::new));
+        if self.entries.len() > before {
+            self.entries.sort_by(|one, other| {
+                (one.sequence, &one.author).cmp(&(other.sequence, &other.author))
+            });
+            self.entries.dedup_by(|one, other| {
+                (one.sequence, &one.author) == (other.sequence, &other.author)
+            });
+        }
+        let is_more = self.entries.len() > before;
+        self.trim();
+        is_more
+    }
+
+    /// What to tell another journal, to be sent the rest.
+    pub fn knowledge(&self) -> Knowledge {
+        let newest: BTreeMap<_, _> = self.entries().map(|it| (&it.author, it.sequence)).collect();
+        let oldest = self
+            .entries
+            .first()
+            .filter(|_| self.entries.len() >= Self::CAPACITY);
+        Knowledge {
+            newest: newest
+                .into_iter()
+                .map(|(author, at)| (author.clone(), at))
+                .collect(),
+            floor: oldest.map_or(0, |oldest| oldest.sequence),
+        }
+    }
+
+    /// The first `most` entries that a journal with that knowledge lacks.
+    pub fn beyond(&self, known: &Knowledge, most: usize) -> Vec<Entry> {
+        let is_new = |it: &&Entry| {
+            it.sequence
+                > known
+                    .newest
+                    .get(&it.author)
+                    .copied()
+                    .unwrap_or(0)
+                    .max(known.floor)
+        };
+        self.entries().filter(is_new).take(most).cloned().collect()
+    }
+
+    fn trim(&mut self) {
+        let too_many = self.entries.len().saturating_sub(Self::CAPACITY);
+        self.entries.drain(..too_many);
+    }
+}

@@ -1,0 +1,57 @@
+//! Which alarms nobody has to act on (ssr-model 3.7).
+
+use config::valid::{MatchType, Router, Shelf};
+use regex_lite::Regex;
+
+use crate::catalog::Definition;
+use crate::journal::Key;
+
+/// The shelves of a configuration, as one router has them.
+#[derive(Debug)]
+pub struct Shelves<'a> {
+    router: &'a Router,
+    shelves: Vec<(&'a Shelf, Option<Regex>)>,
+}
+
+impl<'a> Shelves<'a> {
+    /// Those of the authority.
+    pub fn new(shelves: &'a [Shelf], router: &'a Router) -> Self {
+        let pattern = |shelf: &Shelf| Regex::new(shelf.message.as_ref()?).ok();
+        Self {
+            router,
+            shelves: shelves
+                .iter()
+                .map(|shelf| (shelf, pattern(shelf)))
+                .collect(),
+        }
+    }
+
+    /// Why the alarm is shelved, if it is.
+    pub fn reason(&self, key: &Key, message: &str) -> Option<String> {
+        if self.router.maintenance_mode {
+            return Some("maintenance-mode".to_owned());
+        }
+        let definition = Definition::of(&key.kind);
+        let takes = |(shelf, pattern): &&(&Shelf, Option<Regex>)| {
+            let marks = [
+                shelf.category.map(|it| it == definition.category),
+                shelf.severity.map(|it| it == definition.severity),
+                shelf
+                    .node
+                    .as_ref()
+                    .map(|it| Some(it.as_str()) == key.node.as_deref()),
+                shelf.router.as_ref().map(|it| *it == self.router.name),
+                pattern.as_ref().map(|it| it.is_match(message)),
+            ];
+            let mut marks = marks.into_iter().flatten();
+            match shelf.match_type {
+                MatchType::All => marks.all(|holds| holds),
+                MatchType::Any => marks.any(|holds| holds),
+            }
+        };
+        self.shelves
+            .iter()
+            .find(takes)
+            .map(|(shelf, _)| format!("shelf {}", shelf.name))
+    }
+}

@@ -1,0 +1,192 @@
+//! When something has been so for long enough (ssr-model 7.3).
+//!
+//! ```text
+//! Normal ──high──► PendingTrigger ──window over──► Triggered ──low──► PendingClear ──window over──► Normal
+//!    ▲──── not high ────┘                              ▲──── not low ─────┘
+//! ```
+//! Time for which there is no reading neither counts nor begins a window anew.
+
+use core::time::Duration;
+
+use types::Instant;
+use types::alarm::Thresholds;
+
+/// Readings that are farther apart have missed some.
+const MISSED: Duration = Duration::from_secs(5);
+
+/// Where a figure is.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Reading {
+    /// At or above the trigger threshold.
+    High,
+    /// Between the thresholds, where nothing changes.
+    Between,
+    /// At or below the clear threshold.
+    Low,
+}
+
+impl Reading {
+    /// Where `percent` is.
+    pub fn of(percent: f64, trigger: u8, clear: u8) -> Self {
+        if percent >= f64::from(trigger) {
+            Self::High
+        } else if percent <= f64::from(clear) {
+            Self::Low
+        } else {
+            Self::Between
+        }
+    }
+}
+
+/// The four states.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub enum State {
+    /// All is well.
+    #[default]
+    Normal,
+    /// The trigger window runs.
+    PendingTrigger,
+    /// The alarm is raised.
+    Triggered,
+    /// It still is, and the clear window runs.
+    PendingClear,
+}
+
+impl State {
+    /// The word of the API.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Normal => "normal",
+            Self::PendingTrigger => "pending-trigger",
+            Self::Triggered => "triggered",
+            Self::PendingClear => "pending-clear",
+        }
+    }
+}
+
+/// The machine.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct Window {
+    raised_at: Option<Instant>,
+    /// How much of the window has run and how long it is, while one runs.
+    running: Option<(Duration, Duration)>,
+    read_at: Instant,
+}
+
+impl Window {
+    /// One that is raised already.
+    pub const fn raised(now: Instant) -> Self {
+        Self {
+            raised_at: Some(now),
+            running: None,
+            read_at: now,
+        }
+    }
+
+    /// Takes a figure in percent.
+    pub fn measure(&mut self, percent: f64, limits: Thresholds, now: Instant) {
+        let reading = Reading::of(percent, limits.trigger_percent, limits.clear_percent);
+        self.note(reading, (limits.trigger_window, limits.clear_window), now);
+    }
+
+    /// Takes a reading, under the trigger window and the clear window that hold now.
+    pub fn note(&mut self, reading: Reading, (trigger, clear): (Duration, Duration), now: Instant) {
+        let passed = now.saturating_since(core::mem::replace(&mut self.read_at, now));
+        let counted = if passed > MISSED {
+            Duration::ZERO
+        } else {
+            passed
+        };
+        let (turns, window) = match self.raised_at {
+            None => (reading == Reading::High, trigger),
+            Some(_) => (reading == Reading::Low, clear),
+        };
+        let run = self
+            .running
+            .map_or(Duration::ZERO, |(run, _)| run + counted);
+        self.running = (turns && run < window).then_some((run, window));
+        if turns && run >= window {
+            self.raised_at = self.raised_at.xor(Some(now));
+        }
+    }
+
+    /// Where it is.
+    pub const fn state(&self) -> State {
+        match (self.raised_at, self.running) {
+            (None, None) => State::Normal,
+            (None, Some(_)) => State::PendingTrigger,
+            (Some(_), None) => State::Triggered,
+            (Some(_), Some(_)) => State::PendingClear,
+        }
+    }
+
+    /// For how long the alarm had been raised at the last reading.
+    pub fn raised_for(&self) -> Option<Duration> {
+        self.raised_at.map(|at| self.read_at.saturating_since(at))
+    }
+
+    /// What is left of the window that runs.
+    pub fn remaining(&self) -> Option<Duration> {
+        self.running.map(|(run, window)| window.saturating_sub(run))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SEED: Thresholds = Thresholds {
+        trigger_percent: 85,
+        trigger_window: Duration::from_mins(3),
+        clear_percent: 70,
+        clear_window: Duration::from_mins(3),
+    };
+
+    /// A reading at each of these seconds; gives the state and the seconds that remain.
+    fn hold(
+        window: &mut Window,
+        percent: f64,
+        seconds: core::ops::RangeInclusive<u64>,
+    ) -> (State, Option<u64>) {
+        for second in seconds {
+            window.measure(percent, SEED, Instant::START + Duration::from_secs(second));
+        }
+        (
+            window.state(),
+            window.remaining().map(|left| left.as_secs()),
+        )
+    }
+
+    /// observability.md O-14.
+    #[test]
+    fn only_a_load_that_lasts_raises_and_only_a_calm_that_lasts_clears() {
+        let window = &mut Window::default();
+        assert_eq!(
+            hold(window, 85.0, 0..=179),
+            (State::PendingTrigger, Some(1))
+        );
+        assert_eq!(hold(window, 84.9, 180..=180), (State::Normal, None));
+        assert_eq!(
+            hold(window, 99.0, 200..=379),
+            (State::PendingTrigger, Some(1))
+        );
+        assert_eq!(hold(window, 99.0, 380..=380), (State::Triggered, None));
+        assert_eq!(hold(window, 70.1, 381..=999), (State::Triggered, None));
+        assert_eq!(
+            hold(window, 70.0, 1_000..=1_179),
+            (State::PendingClear, Some(1))
+        );
+        assert_eq!(window.raised_for(), Some(Duration::from_secs(799)));
+        assert_eq!(hold(window, 70.0, 1_180..=1_180), (State::Normal, None));
+    }
+
+    #[test]
+    fn time_without_readings_freezes_the_window() {
+        let window = &mut Window::default();
+        hold(window, 90.0, 0..=100);
+        assert_eq!(
+            hold(window, 90.0, 900..=900),
+            (State::PendingTrigger, Some(80))
+        );
+    }
+}

@@ -1,0 +1,218 @@
+//! One file of frames that have the same series.
+//!
+//! ```text
+//! "TMS1"  series (u32)  their ids (u64 each)  │  start (u64)  step (u32)  check (u32)  cells  │  …
+//! ```
+
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use metrics::{Frame, Point, SeriesId, cell_bytes};
+use types::retention::{MAX_SERIES, Tier};
+
+const MAGIC: [u8; 4] = *b"TMS1";
+/// What stands before the cells of a frame.
+const HEAD: usize = 16;
+
+/// A file, and what is known of it without reading.
+#[derive(Debug)]
+pub(crate) struct Segment {
+    path: PathBuf,
+    tier: Tier,
+    pub(crate) ids: Arc<[SeriesId]>,
+    /// Of each frame, ascending.
+    pub(crate) times: Vec<Range<u64>>,
+}
+
+impl Segment {
+    /// Series come and go while samples are taken together, so a coarser frame may have more than one sample has.
+    pub(crate) const WIDEST: usize = 4 * MAX_SERIES;
+
+    /// Begins the file for `first` and frames like it.
+    pub(crate) fn create(folder: &Path, first: &Frame) -> io::Result<Self> {
+        let width = u32::try_from(first.ids.len()).map_err(io::Error::other)?;
+        let ids = first.ids.iter().flat_map(|id| id.0.to_le_bytes());
+        let header: Vec<_> = MAGIC
+            .into_iter()
+            .chain(width.to_le_bytes())
+            .chain(ids)
+            .collect();
+        let path = folder.join(format!("{:012}.seg", first.start));
+        std::fs::create_dir_all(folder)?;
+        let mut segment = Self {
+            path,
+            tier: first.tier,
+            ids: Arc::clone(&first.ids),
+            times: Vec::new(),
+        };
+        let made = std::fs::write(&segment.path, header).and_then(|()| segment.append(first));
+        if made.is_err() {
+            let _or_at_the_next_start = segment.delete();
+        }
+        made.map(|()| segment)
+    }
+
+    /// Reads the times of its frames as far as they make sense, and none that begins before `earliest`. Only the `newest`
+    /// file can have been cut off in the middle of a write: of that one the cells are checked too.
+    pub(crate) fn open(
+        path: PathBuf,
+        tier: Tier,
+        mut earliest: u64,
+        newest: bool,
+    ) -> io::Result<Self> {
+        let file = File::open(&path)?;
+        let (mut magic, mut width) = ([0; 4], [0; 4]);
+        file.read_exact_at(&mut magic, 0)?;
+        file.read_exact_at(&mut width, 4)?;
+        let width = usize::try_from(u32::from_le_bytes(width))
+            .ok()
+            .filter(|it| *it <= Self::WIDEST && magic == MAGIC);
+        let mut ids = vec![0; 8 * width.ok_or(io::ErrorKind::InvalidData)?];
+        file.read_exact_at(&mut ids, 8)?;
+        let ids = ids
+            .as_chunks()
+            .0
+            .iter()
+            .map(|id| SeriesId(u64::from_le_bytes(*id)))
+            .collect();
+        let mut segment = Self {
+            path,
+            tier,
+            ids,
+            times: Vec::new(),
+        };
+        let length = file.metadata()?.len();
+        while segment.offset(segment.times.len() + 1) <= length {
+            let mut head = [0; HEAD];
+            file.read_exact_at(&mut head, segment.offset(segment.times.len()))?;
+            let [start @ .., a, b, c, d, _, _, _, _] = head;
+            let start = u64::from_le_bytes(start);
+            let time = start..start.saturating_add(u32::from_le_bytes([a, b, c, d]).into());
+            let is_whole = || segment.read(&file, segment.times.len(), &time).is_ok();
+            if time.is_empty() || time.start < earliest || newest && !is_whole() {
+                break;
+            }
+            earliest = time.end;
+            segment.times.push(time);
+        }
+        Ok(segment)
+    }
+
+    /// Writes behind the last frame that is known, over whatever is left there.
+    pub(crate) fn append(&mut self, frame: &Frame) -> io::Result<()> {
+        let file = File::options().write(true).open(&self.path)?;
+        let bytes = [head(frame).as_slice(), &frame.cells].concat();
+        file.write_all_at(&bytes, self.bytes())?;
+        self.times.push(frame.start..frame.end());
+        Ok(())
+    }
+
+    /// Makes sure that the disk has it.
+    pub(crate) fn seal(&self) -> io::Result<()> {
+        let file = File::options().write(true).open(&self.path)?;
+        file.set_len(self.bytes())?;
+        file.sync_data()
+    }
+
+    pub(crate) fn delete(&self) -> io::Result<()> {
+        match std::fs::remove_file(&self.path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.offset(self.times.len())
+    }
+
+    /// The frames that begin within `time`; one that is damaged or gone is a gap.
+    pub(crate) fn frames(&self, time: Range<u64>) -> impl Iterator<Item = Frame> {
+        let mut file = None;
+        let wanted = self
+            .times
+            .iter()
+            .enumerate()
+            .filter(move |(_, of)| time.contains(&of.start));
+        wanted.filter_map(move |(index, of)| {
+            let file = file
+                .get_or_insert_with(|| File::open(&self.path))
+                .as_ref()
+                .ok()?;
+            self.read(file, index, of).ok()
+        })
+    }
+
+    /// The points of one series that touch `time`.
+    pub(crate) fn points(&self, id: SeriesId, time: &Range<u64>) -> Vec<Point> {
+        let all = self.times.iter().enumerate();
+        let mut wanted = all
+            .filter(|(_, of)| of.end > time.start && of.start < time.end)
+            .peekable();
+        let column = self
+            .ids
+            .binary_search(&id)
+            .ok()
+            .filter(|_| wanted.peek().is_some());
+        let Some((column, Ok(file))) = column.map(|column| (column, File::open(&self.path))) else {
+            return Vec::new();
+        };
+        let mut cell = vec![0; cell_bytes(self.tier)];
+        let within = wide(HEAD + column * cell.len());
+        let point = |(index, time): (usize, &Range<u64>)| {
+            file.read_exact_at(&mut cell, self.offset(index) + within)
+                .ok()?;
+            Some(Point {
+                time: time.clone(),
+                bucket: Frame::read(self.tier, &cell)?,
+            })
+        };
+        wanted.filter_map(point).collect()
+    }
+
+    fn read(&self, file: &File, index: usize, time: &Range<u64>) -> io::Result<Frame> {
+        let mut frame = Frame {
+            tier: self.tier,
+            start: time.start,
+            step: u32::try_from(time.end - time.start).map_err(io::Error::other)?,
+            ids: Arc::clone(&self.ids),
+            cells: vec![0; self.ids.len() * cell_bytes(self.tier)],
+        };
+        let mut written = [0; HEAD];
+        file.read_exact_at(&mut written, self.offset(index))?;
+        file.read_exact_at(&mut frame.cells, self.offset(index) + wide(HEAD))?;
+        (head(&frame) == written)
+            .then_some(frame)
+            .ok_or_else(|| io::ErrorKind::InvalidData.into())
+    }
+
+    fn offset(&self, index: usize) -> u64 {
+        let width = self.ids.len();
+        wide(8 + 8 * width) + wide(index) * wide(HEAD + width * cell_bytes(self.tier))
+    }
+}
+
+/// The check is against writes that were cut off, not against anybody's will.
+fn head(frame: &Frame) -> Vec<u8> {
+    let mix =
+        |sum: u64, word: u64| (sum.rotate_left(23) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    let (words, rest) = frame.cells.as_chunks();
+    let words = words.iter().map(|word| u64::from_le_bytes(*word));
+    let sum = words
+        .chain(rest.iter().map(|byte| u64::from(*byte)))
+        .fold(mix(frame.start, frame.step.into()), mix);
+    let [_, _, _, _, check @ ..] = sum.to_le_bytes();
+    [
+        frame.start.to_le_bytes().as_slice(),
+        &frame.step.to_le_bytes(),
+        &check,
+    ]
+    .concat()
+}
+
+fn wide(count: usize) -> u64 {
+    u64::try_from(count).unwrap_or(u64::MAX)
+}

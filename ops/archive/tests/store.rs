@@ -1,0 +1,203 @@
+//! The store beside a model that keeps every sample and does its sums by hand (observability.md O-06 to O-13).
+
+#![expect(clippy::unwrap_used, reason = "helpers of a test may fail it")]
+
+use std::ops::Range;
+use std::path::Path;
+use std::time::Duration;
+
+use archive::Store;
+use metrics::{Reading, Sampler, Series};
+use proptest::prelude::*;
+use types::retention::{Retention, Tier};
+use types::stat::Kind;
+
+const ALWAYS: Range<u64> = 0..u64::MAX;
+const BEGINNING: u64 = 1_800_000_000;
+
+/// Samples of 1 s, points of 4 s and of 12 s.
+fn tiers() -> [Retention; 3] {
+    let tier = |tier, interval, duration| Retention {
+        tier,
+        interval: Duration::from_secs(interval),
+        duration: Duration::from_secs(duration),
+    };
+    [
+        tier(Tier::Short, 1, 128),
+        tier(Tier::Intermediate, 4, 512),
+        tier(Tier::Long, 12, 4_096),
+    ]
+}
+
+fn series(name: &str) -> Series {
+    Series {
+        metric: name.to_owned(),
+        labels: Vec::new(),
+    }
+}
+
+/// `kept` goes into all tiers, `passing` into the short one, and only now and then.
+fn record(store: &mut Store, now: u64, value: u16) {
+    let reading = |name| Reading {
+        series: series(name),
+        kind: Kind::Gauge,
+        value: value.into(),
+    };
+    let mut readings = vec![reading("kept")];
+    readings.extend(value.is_multiple_of(7).then(|| reading("passing")));
+    let sample = Sampler::default().sample(now, 1, &readings);
+    let tier_of = |it: &Series| {
+        if it.metric == "kept" {
+            Tier::Long
+        } else {
+            Tier::Short
+        }
+    };
+    store
+        .record(
+            &sample,
+            readings.iter().map(|it| &it.series),
+            &tiers(),
+            tier_of,
+        )
+        .unwrap();
+    store.expire(now, &tiers());
+}
+
+fn filled(folder: &Path, seconds: Range<u64>) -> Store {
+    let mut store = Store::open(folder);
+    seconds.for_each(|second| record(&mut store, BEGINNING + second, 1));
+    store
+}
+
+fn copy(from: &Store, to: &mut Store, now: u64) {
+    loop {
+        let shipment = from.ship(to.wanted(now, &tiers()), 500);
+        to.receive(&shipment, &tiers()).unwrap();
+        if !shipment.is_partial {
+            return;
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(12))]
+
+    /// Each step is a value, how long the node is away before it, and whether it starts anew.
+    #[test]
+    fn every_point_of_every_tier_is_what_its_samples_make(
+        steps in proptest::collection::vec((0_u16..1_000, prop_oneof![20 => Just(1_u64), 1 => 2_u64..30], prop::bool::weighted(0.1)), 1..120),
+    ) {
+        let folder = tempfile::tempdir().unwrap();
+        let (own, other) = (folder.path().join("a"), folder.path().join("b"));
+        let (mut store, mut replica) = (Store::open(&own), Store::open(&other));
+        let (mut now, mut model) = (BEGINNING, Vec::new());
+        for (value, pause, restarts) in steps {
+            if restarts {
+                store = Store::open(&own);
+                copy(&store, &mut replica, now);
+            }
+            now += pause;
+            record(&mut store, now, value);
+            model.push((now - 1, f64::from(value)));
+        }
+        for tier in Tier::ALL {
+            for point in store.history(&series("kept"), ALWAYS, tier).0 {
+                let samples: Vec<_> = model.iter().filter(|(at, _)| point.time.contains(at)).map(|(_, value)| *value).collect();
+                let of = |pick: fn(f64, f64) -> f64| samples.iter().copied().reduce(pick);
+                let it = point.bucket;
+                let expected = [of(f64::min), of(f64::max), of(|a, b| a + b), of(|_, b| b)];
+                prop_assert_eq!([it.min, it.max, it.sum, it.last].map(Some), expected);
+                prop_assert_eq!(usize::try_from(it.count), Ok(samples.len()));
+            }
+        }
+        let all = store.history(&series("kept"), ALWAYS, Tier::Long);
+        prop_assert_eq!(usize::try_from(all.whole().unwrap().count), Ok(model.len()), "each sample once");
+        copy(&store, &mut replica, now);
+        prop_assert_eq!(Store::open(&other).history(&series("kept"), ALWAYS, Tier::Long), all);
+    }
+}
+
+#[test]
+fn a_node_that_was_away_leaves_a_gap_and_no_zero() {
+    let folder = tempfile::tempdir().unwrap();
+    drop(filled(folder.path(), 1..11));
+    let history = filled(folder.path(), 31..41).history(&series("kept"), ALWAYS, Tier::Short);
+    let gap = BEGINNING + 10..BEGINNING + 30;
+    assert_eq!(history.gaps(BEGINNING..BEGINNING + 40, 0), [gap]);
+    assert_eq!(
+        history.whole().map(|it| (it.min, it.count)),
+        Some((1.0, 20))
+    );
+}
+
+#[test]
+fn a_write_that_was_cut_off_anywhere_costs_its_own_sample() {
+    for (cut, zeroes) in [(1, false), (9, false), (25, false), (9, true)] {
+        let folder = tempfile::tempdir().unwrap();
+        drop(filled(folder.path(), 1..4));
+        let file = std::fs::read_dir(folder.path().join("short"))
+            .unwrap()
+            .next()
+            .unwrap()
+            .unwrap()
+            .path();
+        let mut bytes = std::fs::read(&file).unwrap();
+        let whole = bytes.len();
+        bytes.truncate(whole - cut);
+        bytes.resize(if zeroes { whole } else { bytes.len() }, 0);
+        std::fs::write(&file, bytes).unwrap();
+        drop(filled(folder.path(), 4..5));
+        let history = Store::open(folder.path()).history(&series("kept"), ALWAYS, Tier::Short);
+        let ends: Vec<_> = history.0.iter().map(|it| it.time.end - BEGINNING).collect();
+        assert_eq!(ends, [1, 2, 4], "{cut} {zeroes}");
+    }
+}
+
+#[test]
+fn the_disk_stops_growing_and_series_that_have_ended_are_forgotten() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut store = Store::open(folder.path());
+    record(&mut store, BEGINNING, 7);
+    assert_eq!(store.series().count(), 2);
+    (1..300).for_each(|second| record(&mut store, BEGINNING + second, 1));
+    let points = store.history(&series("kept"), ALWAYS, Tier::Short).0.len();
+    assert!((128..=132).contains(&points), "{points}");
+    assert_eq!(store.series().count(), 1);
+
+    store.expire(BEGINNING + 300, &tiers()[..1]);
+    assert_eq!(store.usage(Tier::Long).bytes, 0, "a tier that is disabled");
+}
+
+#[test]
+fn a_clock_that_is_set_back_overwrites_nothing() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut store = filled(folder.path(), 1..9);
+    let sample = Sampler::default().sample(BEGINNING + 3, 1, &[]);
+    assert!(
+        store
+            .record(&sample, [].iter(), &tiers(), |_| Tier::Long)
+            .is_err()
+    );
+    assert_eq!(
+        store.history(&series("kept"), ALWAYS, Tier::Short).0.len(),
+        8
+    );
+}
+
+#[test]
+fn the_history_goes_on_when_somebody_has_deleted_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let home = folder.path().join("a");
+    let mut store = filled(&home, 1..3);
+    std::fs::remove_dir_all(&home).unwrap();
+    record(&mut store, BEGINNING + 3, 1);
+    let store = Store::open(&home);
+    assert_eq!(
+        (
+            store.series().count(),
+            store.history(&series("kept"), ALWAYS, Tier::Short).0.len()
+        ),
+        (1, 1)
+    );
+}

@@ -1,0 +1,160 @@
+//! The words about figures, alarms and events.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+
+use super::{RequestOptions, ShowOptions};
+
+/// `tandem show stats`.
+#[derive(Args, Clone, Debug)]
+pub struct StatsArgs {
+    /// The path, then labels with the values that are wanted.
+    #[arg(value_name = "WORD")]
+    pub words: Vec<String>,
+    /// The history of both nodes over so much time, such as 45m or 7d. Counters are told as their growth a second.
+    #[arg(long, value_name = "TIME", value_parser = span, requires = "words")]
+    pub since: Option<Duration>,
+    /// One more figure for that time: avg, rate, min, max, last, or a percentile from p1 to p99.
+    #[arg(long, value_name = "NAME", requires = "since")]
+    pub function: Option<String>,
+    /// Into how many points that time is cut at most.
+    #[arg(long, value_name = "N", default_value_t = 16, requires = "since")]
+    pub points: u32,
+    /// What all views have in common.
+    #[command(flatten)]
+    pub options: ShowOptions,
+}
+
+/// `tandem show alarms`.
+#[derive(Args, Clone, Debug)]
+pub struct AlarmsArgs {
+    /// Those that are shelved instead, with the reason.
+    #[arg(value_name = "shelved", value_parser = ["shelved"], hide_possible_values = true)]
+    pub part: Option<String>,
+    /// All about this one; its number is enough.
+    #[arg(long, value_name = "ID")]
+    pub id: Option<String>,
+    /// What all views have in common.
+    #[command(flatten)]
+    pub options: ShowOptions,
+}
+
+/// `tandem show events`.
+#[derive(Args, Clone, Debug)]
+pub struct EventsArgs {
+    /// Only those about this.
+    #[arg(value_parser = ["alarm", "audit", "config", "ha", "routing", "system"])]
+    pub topic: Option<String>,
+    /// Only those of so much time, such as 45m or 7d.
+    #[arg(long, value_name = "TIME", value_parser = span)]
+    pub since: Option<Duration>,
+    /// What all views have in common.
+    #[command(flatten)]
+    pub options: ShowOptions,
+}
+
+/// Parts of `tandem show metrics`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum MetricsView {
+    /// What is kept of which node, how finely, and what that takes of the disk.
+    #[command(after_help = "Examples:\n  tandem show metrics retention")]
+    Retention(ShowOptions),
+}
+
+/// `tandem request alarms`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum AlarmsRequest {
+    /// Tell the others that somebody has seen alarms. They stay until their cause has gone.
+    #[command(
+        after_help = "Examples:\n  tandem request alarms acknowledge 41 --comment 'the provider knows'"
+    )]
+    Acknowledge {
+        /// As `tandem show alarms` has them, or their numbers.
+        #[arg(required = true, value_name = "ID")]
+        ids: Vec<String>,
+        /// What the others should know.
+        #[arg(
+            long,
+            value_name = "TEXT",
+            default_value = "",
+            hide_default_value = true
+        )]
+        comment: String,
+        /// What all orders have in common.
+        #[command(flatten)]
+        options: RequestOptions,
+    },
+}
+
+/// `tandem request stats`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum StatsRequest {
+    /// Count from 0 in your own `show stats`. Other operators, and the history, see no change.
+    #[command(
+        after_help = "Examples:\n  tandem request stats clear\n  tandem request stats clear --node b"
+    )]
+    Clear(RequestOptions),
+}
+
+pub(super) fn span(text: &str) -> Result<Duration, String> {
+    types::retention::parse_span(text)
+        .ok_or_else(|| "give a number and s, m, h or d, such as 45m".to_owned())
+}
+
+/// `tandem show system`.
+#[derive(Args, Clone, Debug)]
+pub struct SystemArgs {
+    /// What of the system.
+    #[command(subcommand)]
+    pub view: SystemView,
+}
+
+/// Parts of `tandem show system`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum SystemView {
+    /// How busy it is.
+    Utilization(UtilizationArgs),
+}
+
+/// `tandem show system utilization`.
+#[derive(Args, Clone, Debug)]
+pub struct UtilizationArgs {
+    /// Of what.
+    #[command(subcommand)]
+    pub view: UtilizationView,
+}
+
+/// What has a utilization.
+#[derive(Clone, Debug, Subcommand)]
+pub enum UtilizationView {
+    /// The threads that set sessions up.
+    SessionProcessors(SessionProcessorsArgs),
+}
+
+/// `tandem show system utilization session-processors`.
+#[derive(Args, Clone, Debug)]
+pub struct SessionProcessorsArgs {
+    /// Whether they have been too busy for too long as well.
+    #[arg(value_enum)]
+    pub detail: Option<Detail>,
+    /// What all views have in common.
+    #[command(flatten)]
+    pub options: ShowOptions,
+}
+
+/// The word that asks for more.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, clap::ValueEnum)]
+pub enum Detail {
+    /// All there is to know.
+    Detail,
+}
+
+impl SystemArgs {
+    /// The one view that there is.
+    pub(crate) const fn processors(&self) -> &SessionProcessorsArgs {
+        let SystemView::Utilization(utilization) = &self.view;
+        let UtilizationView::SessionProcessors(args) = &utilization.view;
+        args
+    }
+}

@@ -1,0 +1,259 @@
+//! The shell: the commands of `tandem show` and `tandem request` without their dashes, and a candidate to edit.
+//!
+//! ```text
+//! terminal ─┐                 ┌─ words ─► command ─► the same code as from any other shell ─┐
+//! script  ──┴─ line ─► Shell ─┤                                                             ├─► pipes ─► page
+//!                             └─ words ─► edit ─► the draft ─► commit ─────────────────────┘
+//! ```
+//! The candidate lives in this process. Nobody else sees it, and nobody else can commit it by accident.
+
+mod command;
+mod complete;
+mod draft;
+mod edit;
+mod line;
+mod secret;
+mod terminal;
+
+use std::io::{self, IsTerminal as _};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::Args;
+use config::edit::{Misread, Path};
+use proto::ops::ShowVersionRequest;
+use types::access::Credentials;
+
+use crate::args::DEFAULT_SOCKET;
+use crate::client::{self, Client};
+use crate::configure::Committed;
+use crate::failure::Failure;
+use crate::show::{Page, print};
+use draft::Draft;
+use line::Line;
+pub(crate) use terminal::Raw;
+
+/// Exit status of words that are no command.
+const EXIT_USAGE: u8 = 2;
+
+/// What stands below the help of `tandem shell`.
+pub const SHELL_EXAMPLES: &str = "\
+Lines come from the arguments, else from standard input. A script ends at its first mistake, with that line's exit status.
+At a terminal, Tab completes, and a line that ends in ? says what may follow.
+
+Examples:
+  tandem
+  tandem shell 'show sessions service web rows 10 | grep tcp'
+  tandem shell 'config authority tenant guest' 'commit comment \"for the fair\"'
+  tandem shell --echo < change.txt";
+
+/// `tandem shell`, or `tandem` alone.
+#[derive(Args, Clone, Debug)]
+pub struct ShellArgs {
+    /// Socket of the node to talk to: `api-socket` in its node.toml.
+    #[arg(long, value_name = "PATH", env = "TANDEM_SOCKET", default_value = DEFAULT_SOCKET)]
+    pub socket: PathBuf,
+    /// Be this user of the router; the password is asked for.
+    #[arg(long, value_name = "NAME")]
+    pub user: Option<String>,
+    /// Print each line of a script behind its prompt.
+    #[arg(long)]
+    pub echo: bool,
+}
+
+/// One operator's session.
+#[derive(Debug)]
+pub struct Shell {
+    socket: PathBuf,
+    /// `user@node.router`.
+    name: String,
+    /// Fetched when it is first needed.
+    draft: Option<Draft>,
+    /// The blocks that were entered, the innermost last; empty outside of the configuration.
+    context: Vec<Path>,
+    is_over: bool,
+}
+
+/// Why a line has no page.
+#[derive(Debug)]
+enum Mistake {
+    Word(Misread),
+    Failure(Failure),
+}
+
+impl From<Misread> for Mistake {
+    fn from(misread: Misread) -> Self {
+        Self::Word(misread)
+    }
+}
+
+impl From<Failure> for Mistake {
+    fn from(failure: Failure) -> Self {
+        Self::Failure(failure)
+    }
+}
+
+impl From<Page> for Committed {
+    fn from(page: Page) -> Self {
+        Self { exit: 0, page }
+    }
+}
+
+/// What a line comes to.
+type Outcome = Result<Committed, Mistake>;
+
+/// What is said when something was done.
+#[expect(clippy::unnecessary_wraps, reason = "the last word of what can fail")]
+fn said(text: impl Into<String>) -> Outcome {
+    Ok(Page::from(text.into()).into())
+}
+
+fn cannot(why: impl std::fmt::Display) -> Mistake {
+    Failure::Cannot(why.to_string()).into()
+}
+
+/// Runs `lines`, or without any what comes from standard input, and says how it went.
+pub async fn run_shell(args: ShellArgs, lines: Vec<String>) -> ExitCode {
+    let run = async {
+        if let Some(user) = &args.user {
+            client::log_in(user.clone(), secret::ask("Password: ")?);
+        }
+        let mut shell = Shell::open(args.socket).await?;
+        if !lines.is_empty() {
+            shell.script(lines.into_iter().map(Ok), args.echo).await
+        } else if io::stdin().is_terminal() && io::stdout().is_terminal() {
+            terminal::converse(&mut shell).await.map(|()| 0)
+        } else {
+            // Line by line, for a line may ask for a password.
+            shell
+                .script(std::iter::from_fn(|| io::stdin().lines().next()), args.echo)
+                .await
+        }
+    };
+    run.await
+        .map_or_else(|failure: Failure| failure.report(false), ExitCode::from)
+}
+
+impl Shell {
+    /// A session with the node at `socket`, if that answers and lets the caller in.
+    pub async fn open(socket: PathBuf) -> Result<Self, Failure> {
+        let client = Client::connect(&socket, None).await?;
+        let node = client
+            .ask(|mut node| async move { node.show_version(ShowVersionRequest {}).await })
+            .await?;
+        let user = match client::credentials() {
+            Credentials::Password(user, _) => user,
+            Credentials::Key(_) => "key".to_owned(),
+            Credentials::None => std::env::var("USER").unwrap_or_else(|_| "admin".to_owned()),
+        };
+        let name = format!("{user}@{}.{}", node.node, node.router);
+        Ok(Self {
+            socket,
+            name,
+            draft: None,
+            context: Vec::new(),
+            is_over: false,
+        })
+    }
+
+    /// `*admin@a.west (tenant[name=lan])# `: a star while there is something to commit, and the block that was entered.
+    pub fn prompt(&self) -> String {
+        let star = if self.is_modified() { "*" } else { "" };
+        let block = self.context.last().map(|path| {
+            let keys = path
+                .steps()
+                .last()
+                .into_iter()
+                .flat_map(|step| step.branch.keys.iter().zip(&step.keys));
+            let keys: String = keys
+                .flat_map(|(key, value)| ["[", key.name, "=", value, "]"])
+                .collect();
+            format!(" ({}{keys})", path.branch().name)
+        });
+        format!("{star}{}{}# ", self.name, block.unwrap_or_default())
+    }
+
+    /// Does what `text` says, once, and returns what to print. A mistake changes nothing.
+    pub async fn execute(&mut self, text: &str) -> Committed {
+        let line = match Line::read(text) {
+            Ok(line) => line,
+            Err((column, reason)) => return pointing(text, column, &reason),
+        };
+        let outcome = if line.asks {
+            Ok(self.help(&line).await.into())
+        } else {
+            Box::pin(self.follow(&line)).await
+        };
+        match outcome.and_then(|done| line.pipe(done)) {
+            Ok(done) => done,
+            Err(Mistake::Word(Misread { word, reason })) => {
+                pointing(text, line.column(word), &reason)
+            }
+            Err(Mistake::Failure(failure)) => Committed {
+                exit: failure.status(),
+                page: Page {
+                    out: if line.wants_json() {
+                        format!("{}\n", failure.object())
+                    } else {
+                        String::new()
+                    },
+                    err: format!("error: {failure}\n"),
+                },
+            },
+        }
+    }
+
+    async fn script(
+        &mut self,
+        lines: impl Iterator<Item = io::Result<String>>,
+        echo: bool,
+    ) -> Result<u8, Failure> {
+        for line in lines {
+            let line = line?;
+            if echo {
+                let shown = if config::secrets::may_be_in(&line) {
+                    "(a line that may have a secret)"
+                } else {
+                    line.trim()
+                };
+                print(&format!("{}{shown}\n", self.prompt()).into())?;
+            }
+            let done = self.execute(&line).await;
+            print(&done.page)?;
+            if done.exit != 0 || self.is_over {
+                return Ok(done.exit);
+            }
+            if let Some(pause) = Line::read(&line).ok().and_then(|line| line.repeats()) {
+                terminal::repeat(self, &line, pause).await?;
+            }
+        }
+        if self.is_modified() {
+            eprintln!("warning: the candidate was changed and not committed");
+        }
+        Ok(0)
+    }
+
+    fn is_modified(&self) -> bool {
+        self.draft.as_ref().is_some_and(Draft::is_modified)
+    }
+
+    fn here(&self) -> Path {
+        self.context.last().cloned().unwrap_or_default()
+    }
+}
+
+/// The line again, with a mark under the word at `column`; what may be a secret is not repeated.
+fn pointing(text: &str, column: usize, reason: &str) -> Committed {
+    let place = if config::secrets::may_be_in(text) {
+        String::new()
+    } else {
+        format!("  {text}\n  {:>1$}\n", "^", column.min(4_096))
+    };
+    Committed {
+        exit: EXIT_USAGE,
+        page: Page {
+            out: String::new(),
+            err: format!("{place}error: {reason}\n"),
+        },
+    }
+}

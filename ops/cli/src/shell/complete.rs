@@ -1,0 +1,360 @@
+//! What may follow the beginning of a line: for Tab and for `?`, from the table of commands, the schema, the candidate and the
+//! node.
+
+use std::time::Duration;
+
+use clap::CommandFactory as _;
+use config::Candidate;
+use config::edit::{End, Path, Reach};
+use config::schema::{Kind, Leaf};
+use proto::ops::{ShowAlarmsRequest, ShowHaRequest, ShowStatsRequest};
+use types::stat::{Family, Metric};
+
+use super::Shell;
+use super::command::{Reading, Verb};
+use super::draft::Draft;
+use super::edit::{WHITHER, reach};
+use super::line::{Line, PIPES, groups};
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::show::{ALL, Page};
+
+/// For the node to tell its values: a person waits with a finger on a key.
+const PATIENCE: Duration = Duration::from_millis(500);
+
+/// A word and its help. One in angle brackets stands for what has to be typed.
+pub(super) type Offer = (String, String);
+
+/// What of a session completion needs.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Advisor {
+    socket: std::path::PathBuf,
+    context: Option<Path>,
+    candidate: Option<Candidate>,
+}
+
+impl Shell {
+    pub(super) fn advisor(&self) -> Advisor {
+        let kept = self
+            .draft
+            .as_ref()
+            .filter(|draft| draft.is_modified() || !self.context.is_empty());
+        Advisor {
+            socket: self.socket.clone(),
+            context: self.context.last().cloned(),
+            candidate: kept.map(|it| it.candidate.clone()),
+        }
+    }
+
+    /// The words that may complete `text`.
+    pub async fn complete(&self, text: &str) -> Vec<String> {
+        let offers = self.advisor().offers(text).await.into_iter();
+        offers
+            .map(|(word, _)| word)
+            .filter(|word| !word.starts_with('<'))
+            .collect()
+    }
+
+    pub(super) async fn help(&self, line: &Line) -> Page {
+        let offers = self.advisor().offers(&line.text).await;
+        let width = offers
+            .iter()
+            .map(|(word, _)| word.chars().count())
+            .max()
+            .unwrap_or_default();
+        let lines = offers
+            .iter()
+            .map(|(word, help)| format!("  {word:<width$}  {help}").trim_end().to_owned() + "\n");
+        Page::from(if offers.is_empty() {
+            "  Nothing can follow.\n".to_owned()
+        } else {
+            lines.collect()
+        })
+    }
+}
+
+impl Advisor {
+    /// What may stand in the place of the last word of `text`, or behind it if a blank follows.
+    pub(super) async fn offers(&self, text: &str) -> Vec<Offer> {
+        let Ok(mut groups) = groups(text) else {
+            return Vec::new();
+        };
+        let mut words: Vec<_> = groups
+            .pop()
+            .into_iter()
+            .flatten()
+            .map(|(word, _)| word)
+            .collect();
+        let begun = if text.ends_with(char::is_whitespace) {
+            None
+        } else {
+            words.pop()
+        }
+        .unwrap_or_default();
+        let mut offers = match (groups.is_empty(), words.is_empty()) {
+            (true, _) => self.following(&words).await,
+            (false, true) => PIPES
+                .map(|(name, help)| (name.to_owned(), help.to_owned()))
+                .into(),
+            (false, false) => Vec::new(),
+        };
+        offers.retain(|(word, _)| word.starts_with(&begun) || word.starts_with('<'));
+        offers
+    }
+
+    async fn following(&self, words: &[String]) -> Vec<Offer> {
+        let (top, here) = (Path::default(), self.context.clone().unwrap_or_default());
+        let is_known =
+            |word: &str| self.context.is_some() && here.branch().words().any(|known| known == word);
+        let plain: Vec<_> = words.iter().map(String::as_str).collect();
+        let path = match plain.as_slice() {
+            [word, ..] if is_known(word) => Some((&here, 0)),
+            ["config" | "configure", ..] => Some((&top, 1)),
+            ["delete" | "clone" | "move", "config", ..] => Some((&top, 2)),
+            ["delete" | "clone" | "move", ..] => Some((&here, 1)),
+            ["show", "config", "running" | "candidate", ..] => Some((&top, 3)),
+            ["show", word, ..] if is_known(word) => Some((&here, 1)),
+            _ => None,
+        };
+        if let Some((from, first)) = path {
+            let Some(found) = reach(from, words, first)
+                .ok()
+                .filter(|it| it.used == words.len())
+            else {
+                return Vec::new();
+            };
+            let moves = plain.first() == Some(&"move")
+                && matches!(found.end, End::Block)
+                && !found.path.branch().keys.is_empty();
+            let places = WHITHER
+                .into_iter()
+                .filter(|_| moves)
+                .map(|it| (it.to_owned(), "Where it goes.".to_owned()));
+            return places.chain(self.in_tree(&found).await).collect();
+        }
+        let mut offers = match plain.as_slice() {
+            [] | ["show"] if self.context.is_some() => items(&here),
+            ["show", "config"] => described(
+                ["running", "candidate"],
+                "That configuration, or a part of it.",
+            ),
+            _ => Vec::new(),
+        };
+        offers.extend(self.of_command(words).await);
+        offers
+    }
+
+    async fn of_command(&self, words: &[String]) -> Vec<Offer> {
+        let table = Verb::command();
+        let reading = Reading::of(&table, words);
+        let is_stats = words
+            .first()
+            .is_some_and(|first| "show".starts_with(first.as_str()))
+            && reading.command.get_name() == "stats";
+        let live = match reading.awaits.and_then(clap::Arg::get_long) {
+            Some("node") => described(soon(self.nodes()).await, "A node."),
+            Some("id") => soon(self.alarms()).await,
+            Some(list @ ("service" | "tenant")) => {
+                described(self.tree().await.names(list), "In the configuration.")
+            }
+            Some("group") => described(
+                self.tree().await.names("redundancy-group"),
+                "In the configuration.",
+            ),
+            None if reading.command.get_name() == "acknowledge" => soon(self.alarms()).await,
+            None if is_stats => {
+                let (offers, is_whole) = self.of_stats(&reading.operands).await;
+                if !is_whole {
+                    return offers;
+                }
+                offers
+            }
+            Some(_) | None => Vec::new(),
+        };
+        live.into_iter().chain(reading.offers()).collect()
+    }
+
+    /// The next words of a path, labels, or a label's values; and whether the words so far choose something.
+    async fn of_stats(&self, words: &[String]) -> (Vec<Offer>, bool) {
+        let typed: String = words.iter().flat_map(|word| [word, "/"]).collect();
+        let next = |metric: Metric| {
+            let table = metric.family.table();
+            let id = format!("{}/{}", table.path, metric.row.name);
+            let rest = id.strip_prefix(&typed)?;
+            Some(match rest.split_once('/') {
+                Some((word, _)) => (word.to_owned(), String::new()),
+                None => (
+                    rest.to_owned(),
+                    format!("{} ({})", metric.row.help, metric.row.unit),
+                ),
+            })
+        };
+        let mut offers: Vec<_> = Metric::all().filter_map(next).collect();
+        offers.sort();
+        offers.dedup();
+        let Some(family) = Family::ALL
+            .into_iter()
+            .find(|it| typed.starts_with(&format!("{}/", it.table().path)))
+        else {
+            return (offers, false);
+        };
+        let (path, labels) = (family.table().path.split('/'), family.table().labels);
+        let last = words.iter().skip(path.clone().count()).next_back();
+        if let Some(place) = labels
+            .iter()
+            .position(|label| last.is_some_and(|last| last == label))
+        {
+            let request = ShowStatsRequest {
+                words: path.map(str::to_owned).collect(),
+            };
+            let asked = async {
+                self.client()
+                    .await?
+                    .ask(|mut node| async move { node.show_stats(request).await })
+                    .await
+            };
+            let stats = soon(asked).await.stats.into_iter();
+            let values: std::collections::BTreeSet<_> = stats
+                .filter_map(|it| it.labels.get(place).cloned())
+                .collect();
+            return (described(values, "Now."), false);
+        }
+        offers.extend(described(
+            labels.iter().copied(),
+            "Only the series with this value.",
+        ));
+        (offers, true)
+    }
+
+    async fn in_tree(&self, found: &Reach) -> Vec<Offer> {
+        match &found.end {
+            End::Block => items(&found.path),
+            End::Key(index) => described(
+                found
+                    .path
+                    .steps()
+                    .last()
+                    .and_then(|step| step.keys.get(*index))
+                    .cloned(),
+                "This entry.",
+            ),
+            End::Leaf(leaf) => {
+                let tree = self.tree().await;
+                let typed = tree
+                    .values(&found.path, leaf)
+                    .into_iter()
+                    .filter(|_| !leaf.kind.is_secret());
+                with_values(described(typed, "In the candidate."), leaf, &tree)
+            }
+            End::List(list, typed) => {
+                let tree = self.tree().await;
+                let entries = tree
+                    .keys(&found.path, list)
+                    .into_iter()
+                    .filter(|keys| keys.starts_with(typed));
+                let there = described(
+                    entries.filter_map(|keys| keys.get(typed.len()).cloned()),
+                    "In the candidate.",
+                );
+                list.keys
+                    .get(typed.len())
+                    .map(|key| with_values(there, key, &tree))
+                    .unwrap_or_default()
+            }
+        }
+    }
+
+    async fn tree(&self) -> Candidate {
+        match &self.candidate {
+            Some(candidate) => candidate.clone(),
+            None => soon(async { Ok(Draft::fetch(&self.socket).await?.candidate) }).await,
+        }
+    }
+
+    async fn nodes(&self) -> Result<Vec<String>, Failure> {
+        let ha = self
+            .client()
+            .await?
+            .ask(|mut node| async move { node.show_ha(ShowHaRequest {}).await })
+            .await?;
+        Ok([ha.node]
+            .into_iter()
+            .chain(ha.peer.map(|peer| peer.name))
+            .chain([ALL.to_owned()])
+            .collect())
+    }
+
+    async fn alarms(&self) -> Result<Vec<Offer>, Failure> {
+        let asked = self
+            .client()
+            .await?
+            .manage(|mut node| async move { node.show_alarms(ShowAlarmsRequest::default()).await });
+        Ok(asked
+            .await?
+            .alarms
+            .into_iter()
+            .map(|it| (it.id, it.message))
+            .collect())
+    }
+
+    async fn client(&self) -> Result<Client<'_>, Failure> {
+        Client::connect(&self.socket, None).await
+    }
+}
+
+/// A node that does not answer in time offers nothing.
+async fn soon<T: Default>(asked: impl Future<Output = Result<T, Failure>>) -> T {
+    tokio::time::timeout(PATIENCE, asked)
+        .await
+        .ok()
+        .and_then(Result::ok)
+        .unwrap_or_default()
+}
+
+fn described(words: impl IntoIterator<Item = impl Into<String>>, help: &str) -> Vec<Offer> {
+    words
+        .into_iter()
+        .map(|word| (word.into(), help.to_owned()))
+        .collect()
+}
+
+fn items(path: &Path) -> Vec<Offer> {
+    path.branch()
+        .items
+        .iter()
+        .map(|item| (item.name().to_owned(), item.help().to_owned()))
+        .collect()
+}
+
+/// `offers`, the other values that `leaf` may have as far as they can be listed, and what they are like.
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "the values of all other kinds cannot be listed"
+)]
+fn with_values(mut offers: Vec<Offer>, leaf: &Leaf, tree: &Candidate) -> Vec<Offer> {
+    let values = match leaf.kind {
+        Kind::Flag => described(["true", "false"], ""),
+        Kind::Choice(words) => described(words(), ""),
+        Kind::Only(word) => described([word], ""),
+        Kind::Reference(list) => described(tree.names(list), ""),
+        Kind::Metric => Metric::all()
+            .map(|it| (it.id(), it.row.help.to_owned()))
+            .collect(),
+        _ => Vec::new(),
+    };
+    for offer in values {
+        if offers.iter().all(|(word, _)| *word != offer.0) {
+            offers.push(offer);
+        }
+    }
+    let default = leaf
+        .default_value()
+        .map(|it| format!(" Default: {it}."))
+        .unwrap_or_default();
+    let values = format!("{} {}", leaf.kind.describe(), leaf.unit);
+    offers.push((
+        format!("<{}>", values.trim_end()),
+        format!("{}{default} Disturbs: {}.", leaf.help, leaf.disturbs),
+    ));
+    offers
+}

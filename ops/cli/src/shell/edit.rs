@@ -1,0 +1,300 @@
+//! Lines that walk the configuration and change the candidate.
+
+use config::edit::{Edit, End, Misread, Path, Reach, Whither};
+use config::schema::Leaf;
+
+use super::draft::Draft;
+use super::line::Line;
+use super::{Mistake, Outcome, Shell, cannot, said};
+
+impl Shell {
+    /// Follows a line that begins with a word of the block that was entered, or that shows a part of a configuration.
+    pub(super) async fn follow_path(&mut self, line: &Line) -> Option<Outcome> {
+        let (here, words) = (self.context.last().cloned(), &line.words);
+        let is_known = |word: &str| {
+            here.as_ref()
+                .is_some_and(|here| here.branch().words().any(|known| known == word))
+        };
+        let plain: Vec<_> = words.iter().map(String::as_str).collect();
+        let (from, first, is_running) = match plain.as_slice() {
+            [word, ..] if is_known(word) => return Some(self.enter(self.here(), words, 0).await),
+            ["config" | "configure", ..] => {
+                return Some(self.enter(Path::default(), words, 1).await);
+            }
+            ["show", "config", which @ ("running" | "candidate"), ..] => {
+                (Path::default(), 3, *which == "running")
+            }
+            ["show"] => (here?, 1, false),
+            ["show", word, ..] if is_known(word) => (self.here(), 1, false),
+            _ => return None,
+        };
+        let shown = async {
+            let Reach { path, end, used } = reach(&from, words, first)?;
+            nothing_behind(&path, &end, words, used)?;
+            let tree = if is_running {
+                Draft::fetch(&self.socket).await?.candidate
+            } else {
+                self.draft().await?.candidate.hidden()
+            };
+            match end {
+                _ if line.wants_json() && used == 3 && first == 3 => {
+                    said(format!("{}\n", config::json::write(&tree)))
+                }
+                _ if line.wants_json() => Err(cannot(
+                    "only a whole configuration is shown as JSON: show config candidate | json",
+                )),
+                End::Block | End::Key(_) => said(tree.render_at(&path).map_err(cannot)?),
+                End::Leaf(leaf) => said(values(leaf, &tree.values(&path, leaf))),
+                End::List(list, _) => {
+                    let entries = tree
+                        .keys(&path, list)
+                        .into_iter()
+                        .map(|keys| [vec![list.name.to_owned()], keys].concat());
+                    said(
+                        entries
+                            .filter_map(|words| {
+                                tree.render_at(&path.follow(&words).ok()?.path).ok()
+                            })
+                            .collect::<String>(),
+                    )
+                }
+            }
+        };
+        Some(shown.await)
+    }
+
+    /// Enters the block, or sets the value, that `words` name from their `first` on.
+    pub(super) async fn enter(&mut self, from: Path, words: &[String], first: usize) -> Outcome {
+        let Reach { path, end, used } = reach(&from, words, first)?;
+        let value = |what: &str| match words.get(used..).unwrap_or_default() {
+            [value] => Ok(value.clone()),
+            [] => Err(Misread {
+                word: used,
+                reason: format!("its value is missing: {what}"),
+            }),
+            _ => Err(Misread {
+                word: used + 1,
+                reason: "it takes one value; quote one that has blanks".to_owned(),
+            }),
+        };
+        match end {
+            End::Leaf(leaf) => {
+                let value = value(&leaf.kind.describe())?;
+                // A line of 'show config' that is pasted keeps the secret that is there.
+                if !(leaf.kind.is_secret() && value == config::secrets::HIDDEN) {
+                    Misread::check(leaf, &value, used)?;
+                } else if !self.draft().await?.candidate.values(&path, leaf).is_empty() {
+                    return said("");
+                }
+                self.apply(&Edit::Set(path, leaf, value)).await
+            }
+            End::Key(index) => {
+                let own = path
+                    .steps()
+                    .last()
+                    .and_then(|step| step.keys.get(index))
+                    .cloned()
+                    .unwrap_or_default();
+                if value(&own)? != own {
+                    return Err(Misread {
+                        word: used,
+                        reason: format!("this entry is {own}: clone it and delete it to rename it"),
+                    }
+                    .into());
+                }
+                self.apply(&Edit::Create(path)).await
+            }
+            End::Block | End::List(..) => {
+                whole(&path, &end, words, used)?;
+                self.apply(&Edit::Create(path.clone())).await?;
+                self.context.push(path);
+                said("")
+            }
+        }
+    }
+
+    pub(super) async fn delete(&mut self, words: &[String]) -> Outcome {
+        let Reach { path, end, used } = self.operand(words)?;
+        if let End::Leaf(leaf) = end {
+            nothing_behind(&path, &end, words, used + 1)?;
+            return self
+                .apply(&Edit::Unset(path, leaf, words.get(used).cloned()))
+                .await;
+        }
+        whole(&path, &end, words, used)?;
+        if used == 1 {
+            return Err(Misread::unknown(words, used, path.branch().words()).into());
+        }
+        self.apply(&Edit::Delete(path.clone())).await?;
+        // Nobody stays in a block that has gone.
+        let gone: Vec<_> = path.words().collect();
+        self.context
+            .retain(|entered| !entered.words().collect::<Vec<_>>().starts_with(&gone));
+        said("")
+    }
+
+    pub(super) async fn copy(&mut self, words: &[String]) -> Outcome {
+        // The new keys may be any words, also such as the entry has in it: the path is what leaves room for them.
+        let mut found = self.operand(words)?;
+        for keys in 1..=2 {
+            let shorter = self.operand(
+                words
+                    .get(..words.len().saturating_sub(keys))
+                    .unwrap_or_default(),
+            );
+            if let Some(reach) = shorter.ok().filter(|it| {
+                it.path.branch().keys.len() == keys
+                    && it.used + keys == words.len()
+                    && matches!(it.end, End::Block)
+            }) {
+                found = reach;
+            }
+        }
+        let keys = keys_at(&found, words, found.used)?;
+        self.draft()
+            .await?
+            .candidate
+            .copy(&found.path, keys)
+            .map_err(cannot)?;
+        said("")
+    }
+
+    pub(super) async fn shift(&mut self, words: &[String]) -> Outcome {
+        let found = self.operand(words)?;
+        let (used, is_last) = (found.used, found.used + 1 == words.len());
+        let whither = match words.get(used).map(String::as_str) {
+            Some("first") if is_last => Whither::First,
+            Some("last") if is_last => Whither::Last,
+            Some("before") => Whither::Before(keys_at(&found, words, used + 1)?),
+            Some("after") => Whither::After(keys_at(&found, words, used + 1)?),
+            _ => return Err(Misread::unknown(words, used, WHITHER).into()),
+        };
+        entry(&found)?;
+        self.apply(&Edit::Move(found.path, whither)).await
+    }
+
+    pub(super) fn up(&mut self) -> Outcome {
+        if let Some((here, depth)) = self
+            .context
+            .pop()
+            .and_then(|here| Some((here.clone(), here.steps().len().checked_sub(1)?)))
+        {
+            self.context.retain(|entered| entered.steps().len() < depth);
+            self.context.push(here.up_to(depth));
+        }
+        said("")
+    }
+
+    pub(super) async fn apply(&mut self, edit: &Edit) -> Outcome {
+        self.draft().await?.candidate.apply(edit).map_err(cannot)?;
+        said("")
+    }
+
+    /// What the words behind a command name: from the top if they begin with `config`.
+    pub(super) fn operand(&self, words: &[String]) -> Result<Reach, Misread> {
+        match words.get(1).map(String::as_str) {
+            Some("config") => reach(&Path::default(), words, 2),
+            _ => reach(&self.here(), words, 1),
+        }
+    }
+}
+
+/// Where an entry can be moved.
+pub(super) const WHITHER: [&str; 4] = ["first", "last", "before", "after"];
+
+/// [`Path::follow`] from the `first` of `words` on, with indices into all of them.
+pub(super) fn reach(from: &Path, words: &[String], first: usize) -> Result<Reach, Misread> {
+    match from.follow(words.get(first..).unwrap_or_default()) {
+        Ok(reach) => Ok(Reach {
+            used: reach.used + first,
+            ..reach
+        }),
+        Err(misread) => Err(Misread {
+            word: misread.word + first,
+            ..misread
+        }),
+    }
+}
+
+fn nothing_behind(path: &Path, end: &End, words: &[String], used: usize) -> Result<(), Misread> {
+    if used >= words.len() {
+        return Ok(());
+    }
+    let known: Vec<_> = path
+        .branch()
+        .words()
+        .filter(|_| matches!(end, End::Block))
+        .collect();
+    Err(Misread::unknown(words, used, known))
+}
+
+/// The words name a block, and no more.
+fn whole(path: &Path, end: &End, words: &[String], used: usize) -> Result<(), Misread> {
+    match end {
+        End::Block => nothing_behind(path, end, words, used),
+        End::List(list, keys) => {
+            let key = list.keys.get(keys.len()).map_or("key", |key| key.name);
+            Err(Misread {
+                word: used,
+                reason: format!("the {key} of the {} is missing", list.name),
+            })
+        }
+        End::Leaf(_) | End::Key(_) => Err(Misread {
+            word: used - 1,
+            reason: "name the entry itself, not a word in it".to_owned(),
+        }),
+    }
+}
+
+fn entry(found: &Reach) -> Result<(), Misread> {
+    whole(&found.path, &found.end, &[], found.used)?;
+    if found.path.branch().keys.is_empty() {
+        return Err(Misread {
+            word: found.used,
+            reason: "name an entry of a list, such as: service web".to_owned(),
+        });
+    }
+    Ok(())
+}
+
+/// The keys of another entry of the list that `found` is in: all words from the `first` on.
+fn keys_at(found: &Reach, words: &[String], first: usize) -> Result<Vec<String>, Mistake> {
+    entry(found)?;
+    let (leaves, keys) = (
+        found.path.branch().keys,
+        words.get(first..).unwrap_or_default(),
+    );
+    if leaves.len() != keys.len() {
+        let names: Vec<_> = leaves.iter().map(|leaf| leaf.name).collect();
+        return Err(Misread {
+            word: first,
+            reason: format!(
+                "it takes the {} of the other entry here",
+                names.join(" and ")
+            ),
+        }
+        .into());
+    }
+    for ((leaf, key), index) in leaves.iter().zip(keys).zip(first..) {
+        Misread::check(leaf, key, index)?;
+    }
+    Ok(keys.to_vec())
+}
+
+fn values(leaf: &Leaf, typed: &[String]) -> String {
+    match (typed, leaf.default_value()) {
+        ([], Some(default)) => format!("{}  {default}  # by default\n", leaf.name),
+        ([], None) => format!("# {} is not set\n", leaf.name),
+        (typed, _) => typed
+            .iter()
+            .flat_map(|value| {
+                [
+                    leaf.name.to_owned(),
+                    "  ".into(),
+                    config::quote(value),
+                    "\n".into(),
+                ]
+            })
+            .collect(),
+    }
+}

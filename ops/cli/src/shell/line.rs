@@ -1,0 +1,259 @@
+//! A line: its words, whether it asks for help, and the pipes that its page goes through.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use config::edit::Misread;
+use regex_lite::RegexBuilder;
+
+use super::{Outcome, cannot};
+use crate::configure::Committed;
+
+/// What may follow a `|`, each with its help.
+pub(super) const PIPES: [(&str, &str); 11] = [
+    (
+        "grep",
+        "Only lines in which a regular expression is found; -i ignores case, -v turns it round",
+    ),
+    ("match", "The same"),
+    ("except", "Only the other lines"),
+    ("count", "How many lines there are"),
+    ("first", "Only so many lines of the beginning"),
+    ("last", "Only so many lines of the end"),
+    ("json", "One JSON object instead of tables"),
+    ("save", "Into this file"),
+    ("no-more", "Without stopping at the end of the screen"),
+    ("repeat", "Again every so many seconds, until Ctrl-C"),
+    ("refresh", "The same"),
+];
+
+/// One line, understood as far as it can be without knowing commands.
+#[derive(Debug, Default)]
+pub(super) struct Line {
+    /// Those before the first pipe.
+    pub(super) words: Vec<String>,
+    /// It ends in a question mark, which is not among the words.
+    pub(super) asks: bool,
+    /// The line up to that mark.
+    pub(super) text: String,
+    /// Of each word, and of the end behind them.
+    columns: Vec<usize>,
+    pipes: Vec<Pipe>,
+}
+
+#[derive(Debug)]
+enum Pipe {
+    Keep(regex_lite::Regex, bool),
+    Count,
+    First(usize),
+    Last(usize),
+    Json,
+    Save(PathBuf),
+    NoMore,
+    Repeat(Duration),
+}
+
+/// Words with their columns, in groups between pipes.
+pub(super) type Groups = Vec<Vec<(String, usize)>>;
+
+/// Takes `text` apart; an error has its column.
+pub(super) fn groups(text: &str) -> Result<Groups, (usize, String)> {
+    let wide = |column: u32| usize::try_from(column).unwrap_or(usize::MAX);
+    let words = config::split(text).map_err(|it| {
+        (
+            it.at.map_or(1, |at| wide(at.column)),
+            format!("{}; {}", it.reason, it.next_step),
+        )
+    })?;
+    let letters: Vec<_> = text.chars().collect();
+    let (mut groups, mut group) = (Vec::new(), Vec::new());
+    for (word, column) in words {
+        let column = wide(column);
+        // One in quotes is a word like any other.
+        match word
+            .strip_prefix('|')
+            .filter(|_| letters.get(column - 1) == Some(&'|'))
+        {
+            Some(rest) => {
+                groups.push(std::mem::take(&mut group));
+                group.extend((!rest.is_empty()).then(|| (rest.to_owned(), column + 1)));
+            }
+            None => group.push((word, column)),
+        }
+    }
+    groups.push(group);
+    Ok(groups)
+}
+
+impl Line {
+    pub(super) fn read(text: &str) -> Result<Self, (usize, String)> {
+        let text = text.trim_end();
+        if let Some(text) = text.strip_suffix('?').filter(|text| !text.contains('#')) {
+            return Ok(Self {
+                asks: true,
+                text: text.to_owned(),
+                ..Self::default()
+            });
+        }
+        let mut groups = groups(text)?.into_iter();
+        let (mut words, mut columns): (Vec<_>, Vec<_>) =
+            groups.next().into_iter().flatten().unzip();
+        let end = text.chars().count() + 2;
+        let mut pipes = Vec::new();
+        for group in groups {
+            let (words, columns): (Vec<_>, Vec<_>) = group.into_iter().unzip();
+            pipes.push(
+                Pipe::read(&words)
+                    .map_err(|it| (columns.get(it.word).copied().unwrap_or(end), it.reason))?,
+            );
+        }
+        if let [first, .., word, seconds] = words.as_slice()
+            && let (true, Some(pause)) = (
+                first == "show" && ["watch", "--watch", "repeat"].contains(&word.as_str()),
+                pause(seconds),
+            )
+        {
+            pipes.push(Pipe::Repeat(pause));
+            words.truncate(words.len() - 2);
+        }
+        let repeats = pipes.iter().any(|pipe| matches!(pipe, Pipe::Repeat(_)));
+        if repeats && words.first().is_none_or(|first| first != "show") {
+            return Err((
+                columns.first().copied().unwrap_or(1),
+                "only show can be repeated".to_owned(),
+            ));
+        }
+        columns.push(end);
+        Ok(Self {
+            words,
+            asks: false,
+            text: text.to_owned(),
+            columns,
+            pipes,
+        })
+    }
+
+    /// Where the word with this index begins, counted from 1.
+    pub(super) fn column(&self, word: usize) -> usize {
+        self.columns
+            .get(word)
+            .or(self.columns.last())
+            .copied()
+            .unwrap_or(1)
+    }
+
+    pub(super) fn wants_json(&self) -> bool {
+        self.pipes.iter().any(|pipe| matches!(pipe, Pipe::Json))
+    }
+
+    pub(super) fn pages(&self) -> bool {
+        !self
+            .pipes
+            .iter()
+            .any(|pipe| matches!(pipe, Pipe::NoMore | Pipe::Repeat(_)))
+    }
+
+    pub(super) fn repeats(&self) -> Option<Duration> {
+        self.pipes.iter().find_map(|pipe| {
+            if let Pipe::Repeat(pause) = pipe {
+                Some(*pause)
+            } else {
+                None
+            }
+        })
+    }
+
+    /// Whether its page is searched or counted, so that no row may be missing from it.
+    pub(super) fn needs_all_rows(&self) -> bool {
+        self.pipes.iter().any(|pipe| {
+            matches!(
+                pipe,
+                Pipe::Keep(..) | Pipe::Count | Pipe::Last(_) | Pipe::Save(_)
+            )
+        })
+    }
+
+    /// Sends the page through the pipes.
+    pub(super) fn pipe(&self, mut done: Committed) -> Outcome {
+        for pipe in &self.pipes {
+            let text = &done.page.out;
+            let lines = || text.split_inclusive('\n');
+            done.page.out = match pipe {
+                Pipe::Keep(pattern, wanted) => lines()
+                    .filter(|line| pattern.is_match(line.trim_end()) == *wanted)
+                    .collect(),
+                Pipe::Count => format!("Count: {} lines\n", lines().count()),
+                Pipe::First(count) => lines().take(*count).collect(),
+                Pipe::Last(count) => lines()
+                    .skip(lines().count().saturating_sub(*count))
+                    .collect(),
+                Pipe::Save(file) => {
+                    std::fs::write(file, text).map_err(|error| {
+                        cannot(format!("cannot write {}: {error}", file.display()))
+                    })?;
+                    format!("Wrote {} lines to {}\n", lines().count(), file.display())
+                }
+                Pipe::Json | Pipe::NoMore | Pipe::Repeat(_) => continue,
+            };
+        }
+        Ok(done)
+    }
+}
+
+fn pause(seconds: &str) -> Option<Duration> {
+    seconds
+        .parse()
+        .ok()
+        .filter(|it| (1..=86_400).contains(it))
+        .map(Duration::from_secs)
+}
+
+impl Pipe {
+    fn read(words: &[String]) -> Result<Self, Misread> {
+        let wrong = |reason: &str| Misread {
+            word: words.len().saturating_sub(1).max(1),
+            reason: reason.to_owned(),
+        };
+        let lines = |count: &str| {
+            count
+                .parse()
+                .map_err(|_| wrong("it takes a number of lines"))
+        };
+        let plain: Vec<_> = words.iter().map(String::as_str).collect();
+        match plain.as_slice() {
+            [name @ ("grep" | "match" | "except"), flags @ .., pattern]
+                if flags.iter().all(|it| ["-i", "-v"].contains(it)) =>
+            {
+                let pattern = RegexBuilder::new(pattern)
+                    .case_insensitive(flags.contains(&"-i"))
+                    .build();
+                let pattern = pattern
+                    .map_err(|error| wrong(&format!("it is no regular expression: {error}")))?;
+                Ok(Self::Keep(
+                    pattern,
+                    (*name == "except") == flags.contains(&"-v"),
+                ))
+            }
+            ["count"] => Ok(Self::Count),
+            ["json"] => Ok(Self::Json),
+            ["no-more"] => Ok(Self::NoMore),
+            ["first", count] => lines(count).map(Self::First),
+            ["last", count] => lines(count).map(Self::Last),
+            ["save", file] => Ok(Self::Save(file.into())),
+            ["repeat" | "refresh", seconds] => pause(seconds)
+                .map(Self::Repeat)
+                .ok_or_else(|| wrong("it takes 1 to 86400 seconds")),
+            [name @ ("count" | "json" | "no-more"), ..] => {
+                Err(wrong(&format!("nothing can follow {name}")))
+            }
+            [name, ..] if PIPES.iter().any(|(known, _)| known == name) => Err(wrong(&format!(
+                "{name} takes one word; quote one that has blanks"
+            ))),
+            _ => Err(Misread::unknown(
+                words,
+                0,
+                PIPES.iter().map(|(name, _)| *name),
+            )),
+        }
+    }
+}

@@ -1,0 +1,227 @@
+//! `tandem top`: both nodes on one screen, asked again every few seconds.
+
+mod frame;
+
+use std::io::{self, IsTerminal as _, Write as _};
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Args;
+use crossterm::event::{self, Event, KeyCode};
+use crossterm::terminal::{self, ClearType};
+use crossterm::{cursor, execute, queue};
+use proto::ops::{
+    AlarmsReply, EventsReply, HaReply, InterfacesReply, ProcessorsReply, ShowAlarmsRequest,
+    ShowEventsRequest, ShowHaRequest, ShowInterfacesRequest, ShowProcessorsRequest,
+    ShowStatsRequest, StatsReply,
+};
+use serde::Serialize;
+
+use crate::args::DEFAULT_SOCKET;
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::shell::Raw;
+use crate::show::{Page, print, status};
+
+/// For the other node: the screen is wanted most while that one dies.
+const PATIENCE: Duration = Duration::from_millis(800);
+/// Most events that any screen has room for.
+const EVENTS: u32 = 60;
+
+/// `tandem top`.
+#[derive(Args, Clone, Debug)]
+#[command(after_help = "\
+Keys: q leaves, p pauses, + and - make the interval longer and shorter.
+
+Examples:
+  tandem top
+  tandem top --once                one screen as text
+  tandem top --json | jq '.nodes[].processors.average_percent'")]
+pub struct TopArgs {
+    /// Socket of the node to ask: `api-socket` in its node.toml.
+    #[arg(long, value_name = "PATH", env = "TANDEM_SOCKET", default_value = DEFAULT_SOCKET)]
+    pub socket: PathBuf,
+    /// Between two looks.
+    #[arg(long, value_name = "SECONDS", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=60))]
+    pub interval: u64,
+    /// Print one screen and end, as without a terminal.
+    #[arg(long)]
+    pub once: bool,
+    /// Print one look as a JSON object and end.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// All that one screen is made of.
+#[derive(Debug, Serialize)]
+struct Look {
+    /// Those that have answered, by name.
+    nodes: Vec<NodeLook>,
+    /// The one that has not.
+    silent: Option<String>,
+    /// As the node at the socket has them.
+    ha: HaReply,
+    alarms: AlarmsReply,
+    events: EventsReply,
+}
+
+#[derive(Debug, Serialize)]
+struct NodeLook {
+    ha: HaReply,
+    processors: ProcessorsReply,
+    interfaces: InterfacesReply,
+    sessions: StatsReply,
+}
+
+/// Runs `tandem top` and says how it went.
+pub async fn run_top(args: TopArgs) -> ExitCode {
+    if args.once || args.json || !io::stdout().is_terminal() {
+        let size = terminal::size()
+            .ok()
+            .filter(|_| io::stdout().is_terminal())
+            .unwrap_or((80, 24));
+        return status(
+            top_once(&args, size).await.and_then(|page| print(&page)),
+            args.json,
+        );
+    }
+    status(live(&args).await, false)
+}
+
+/// One screen of so many columns and rows. Rates take two looks, an interval apart.
+pub async fn top_once(args: &TopArgs, size: (u16, u16)) -> Result<Page, Failure> {
+    let first = look(args).await?;
+    if args.json {
+        return Ok((serde_json::to_string(&first)? + "\n").into());
+    }
+    tokio::time::sleep(Duration::from_secs(args.interval)).await;
+    Ok((frame::draw(&look(args).await?, Some(&first), size, "").join("\n") + "\n").into())
+}
+
+#[expect(clippy::wildcard_enum_match_arm, reason = "a keyboard has many keys")]
+async fn live(args: &TopArgs) -> Result<(), Failure> {
+    let (mut now, mut before) = (look(args).await?, None);
+    let _screen = Screen::enter()?;
+    let (mut interval, mut is_paused, mut is_stale) = (args.interval, false, false);
+    loop {
+        let state = match (is_paused, is_stale) {
+            (true, _) => "PAUSED".to_owned(),
+            (false, true) => "STALE: the node does not answer".to_owned(),
+            (false, false) => format!("every {interval} s"),
+        };
+        Screen::show(&frame::draw(
+            &now,
+            before.as_ref(),
+            terminal::size()?,
+            &format!("{state}   q quit  p pause  + - interval"),
+        ))?;
+        if !event::poll(Duration::from_secs(interval))? {
+            if !is_paused {
+                let next = look(args).await;
+                is_stale = next.is_err();
+                before = next
+                    .map(|next| std::mem::replace(&mut now, next))
+                    .ok()
+                    .or(before);
+            }
+        } else if let Event::Key(key) = event::read()? {
+            match key.code {
+                KeyCode::Char('q' | 'c') | KeyCode::Esc => return Ok(()),
+                KeyCode::Char('p') => is_paused = !is_paused,
+                KeyCode::Char('+') => interval = (interval + 1).min(60),
+                KeyCode::Char('-') => interval = (interval - 1).max(1),
+                _ => {}
+            }
+        }
+    }
+}
+
+async fn look(args: &TopArgs) -> Result<Look, Failure> {
+    let client = Client::connect(&args.socket, None).await?;
+    let here = Box::pin(look_at(client.clone())).await?;
+    let (ha, mut nodes, mut silent) = (here.ha.clone(), vec![here], None);
+    if let Some(peer) = &ha.peer {
+        let there = async { look_at(Client::connect(&args.socket, Some(&peer.name)).await?).await };
+        match tokio::time::timeout(PATIENCE, Box::pin(there)).await {
+            Ok(Ok(there)) => nodes.push(there),
+            Ok(Err(_)) | Err(_) => silent = Some(peer.name.clone()),
+        }
+    }
+    nodes.sort_by(|one, other| one.ha.node.cmp(&other.ha.node));
+    let newest = ShowEventsRequest {
+        limit: EVENTS,
+        ..ShowEventsRequest::default()
+    };
+    let (alarms, events) = tokio::try_join!(
+        client
+            .clone()
+            .manage(|mut node| async move { node.show_alarms(ShowAlarmsRequest::default()).await }),
+        client.manage(|mut node| async move { node.show_events(newest).await }),
+    )?;
+    Ok(Look {
+        nodes,
+        silent,
+        ha,
+        alarms,
+        events,
+    })
+}
+
+async fn look_at(client: Client<'_>) -> Result<NodeLook, Failure> {
+    let sessions = ShowStatsRequest {
+        words: vec!["aggregate-session/node".to_owned()],
+    };
+    let (ha, processors, interfaces, sessions) = tokio::try_join!(
+        client
+            .clone()
+            .ask(|mut node| async move { node.show_ha(ShowHaRequest {}).await }),
+        client
+            .clone()
+            .ask(|mut node| async move { node.show_processors(ShowProcessorsRequest {}).await }),
+        client
+            .clone()
+            .ask(|mut node| async move { node.show_interfaces(ShowInterfacesRequest {}).await }),
+        client.ask(|mut node| async move { node.show_stats(sessions).await }),
+    )?;
+    Ok(NodeLook {
+        ha,
+        processors,
+        interfaces,
+        sessions,
+    })
+}
+
+/// The whole terminal, until it is dropped.
+struct Screen {
+    _raw: Raw,
+}
+
+impl Screen {
+    fn enter() -> io::Result<Self> {
+        let screen = Self {
+            _raw: Raw::begin()?,
+        };
+        execute!(io::stdout(), terminal::EnterAlternateScreen, cursor::Hide).map(|()| screen)
+    }
+
+    fn show(lines: &[String]) -> io::Result<()> {
+        let mut out = io::BufWriter::new(io::stdout());
+        for (row, line) in (0..).zip(lines) {
+            queue!(
+                out,
+                cursor::MoveTo(0, row),
+                terminal::Clear(ClearType::CurrentLine)
+            )?;
+            out.write_all(line.as_bytes())?;
+        }
+        queue!(out, terminal::Clear(ClearType::FromCursorDown))?;
+        out.flush()
+    }
+}
+
+impl Drop for Screen {
+    fn drop(&mut self) {
+        let _gone = execute!(io::stdout(), cursor::Show, terminal::LeaveAlternateScreen);
+    }
+}

@@ -1,0 +1,201 @@
+//! One screen of `tandem top` as lines of text. It needs no colour, and 80 columns by 24 rows are enough.
+
+use proto::ops::{Interface, Processor};
+
+use super::{Look, NodeLook};
+use crate::render::{UNKNOWN, micros, moment, or_unknown};
+use crate::view::figure;
+
+/// The lines for a terminal of this size, with the `footer` last. What has no room is left out, the oldest events first.
+pub(super) fn draw(
+    look: &Look,
+    before: Option<&Look>,
+    (columns, rows): (u16, u16),
+    footer: &str,
+) -> Vec<String> {
+    let (width, height) = (
+        usize::from(columns).saturating_sub(1),
+        usize::from(rows).saturating_sub(1),
+    );
+    let rule = |title: &str| format!("{:─<width$}", format!("── {title} "));
+    let mut lines = head(look, width);
+    let half = width / 2;
+    // Alarms keep a few rows however many threads there are.
+    let threads = height.saturating_sub(14).max(1);
+    let mut panes = look.nodes.iter().map(|node| {
+        let earlier =
+            before.and_then(|before| before.nodes.iter().find(|it| it.ha.node == node.ha.node));
+        pane(node, earlier, half.saturating_sub(1), threads)
+    });
+    let silent = look
+        .silent
+        .iter()
+        .map(|name| format!("── {name}: DOES NOT ANSWER"));
+    let (left, right) = (
+        panes.next().unwrap_or_default(),
+        panes.next().unwrap_or_else(|| silent.collect()),
+    );
+    for row in 0..left.len().max(right.len()) {
+        let [left, right] = [&left, &right].map(|pane| pane.get(row).map_or("", String::as_str));
+        lines.push(format!(
+            "{:<half$} {right}",
+            cut(left, half.saturating_sub(1))
+        ));
+    }
+    lines.push(rule(&format!(
+        "Alarms: {}, and {} shelved",
+        look.alarms.alarms.len(),
+        look.alarms.shelved
+    )));
+    lines.extend(
+        look.alarms
+            .alarms
+            .iter()
+            .map(|it| format!("{:<8} {} {}", it.severity, it.source, it.message)),
+    );
+    lines.push(rule("Events, the newest first"));
+    lines.extend(look.events.events.iter().rev().map(|it| {
+        let words = [it.by.as_ref(), it.change.as_ref()]
+            .into_iter()
+            .flatten()
+            .flat_map(|word| [word, ": "])
+            .collect::<String>();
+        format!(
+            "{} {} {words}{}",
+            moment(it.at_unix_ms).get(11..).unwrap_or_default(),
+            it.node,
+            it.message
+        )
+    }));
+    lines.resize(height, String::new());
+    lines.push(footer.to_owned());
+    lines
+        .iter()
+        .map(|line| cut(line.trim_end(), width))
+        .collect()
+}
+
+fn head(look: &Look, width: usize) -> Vec<String> {
+    let verdict = format!("{}: {}", look.ha.router, look.ha.verdict.to_uppercase());
+    let clock = format!("{} UTC at {}", moment(look.ha.unix_ms), look.ha.node);
+    let ways = look.ha.links.iter().map(|it| {
+        format!(
+            "{} {} {}",
+            it.name,
+            it.state,
+            or_unknown(it.rtt_us.map(micros))
+        )
+    });
+    vec![
+        format!("{verdict}{clock:>0$}", width.saturating_sub(verdict.len())),
+        look.ha.checks.first().map_or_else(
+            || "Either node may fail now.".to_owned(),
+            |worst| worst.found.clone(),
+        ),
+        format!("HA links: {}", ways.collect::<Vec<_>>().join("   ")),
+    ]
+}
+
+fn pane(node: &NodeLook, earlier: Option<&NodeLook>, width: usize, threads: usize) -> Vec<String> {
+    let stat = |name| {
+        or_unknown(
+            node.sessions
+                .stats
+                .iter()
+                .find(|it| it.metric == name)
+                .map(|it| figure(it.value.round())),
+        )
+    };
+    let mut lines = vec![
+        format!(
+            "{:─<width$}",
+            format!("── {}: {} ", node.ha.node, node.ha.role)
+        ),
+        format!(
+            "Sessions {}  +{}/s  lag {} ms",
+            stat("session-count"),
+            stat("session-arrival-rate"),
+            node.ha.session_lag_ms
+        ),
+    ];
+    let all = &node.processors.processors;
+    lines.extend(all.iter().take(threads).map(|it| thread(it, width)));
+    lines.extend((all.len() > threads).then(|| {
+        format!(
+            "{} more; all average {:.0} %",
+            all.len() - threads,
+            node.processors.average_percent
+        )
+    }));
+    let name = width.saturating_sub(30).clamp(8, 15);
+    lines.push(format!(
+        "{:<name$} Link {:>8} {:>8} {:>6}",
+        "", "In b/s", "Out b/s", "Drops"
+    ));
+    for now in &node.interfaces.interfaces {
+        let rate = |bytes: fn(&Interface) -> &String| {
+            let earlier = &earlier?.interfaces;
+            let then = earlier.interfaces.iter().find(|it| it.name == now.name)?;
+            let more = bytes(now)
+                .parse::<u64>()
+                .ok()?
+                .checked_sub(bytes(then).parse().ok()?)?;
+            more.saturating_mul(8_000)
+                .checked_div(node.interfaces.unix_ms.saturating_sub(earlier.unix_ms))
+                .map(short)
+        };
+        let [received, sent] = [rate(|it| &it.rx_bytes), rate(|it| &it.tx_bytes)].map(or_unknown);
+        lines.push(format!(
+            "{:<name$} {:<4} {received:>8} {sent:>8} {:>6}",
+            cut(&now.name, name),
+            now.oper,
+            short(now.drops)
+        ));
+    }
+    lines
+}
+
+/// `00 [#####    |  ]  41 %  queue 0`: the bar is one core, the mark the peak of the last day.
+fn thread(processor: &Processor, width: usize) -> String {
+    let cells = u32::try_from(width.saturating_sub(24)).unwrap_or_default();
+    let usage = processor.utilization_percent.unwrap_or_default();
+    let cell = |index: u32| {
+        let [from, to] = [index, index + 1].map(|edge| f64::from(edge) * 100.0 / f64::from(cells));
+        match (
+            usage > from,
+            (from..to).contains(&processor.peak_percent.min(99.9)),
+        ) {
+            (true, _) => '#',
+            (false, true) => '|',
+            (false, false) => ' ',
+        }
+    };
+    let percent = processor
+        .utilization_percent
+        .map_or_else(|| UNKNOWN.to_owned(), |it| format!("{it:.0}"));
+    let number = processor.thread.rsplit('-').next().unwrap_or_default();
+    format!(
+        "{number} [{}] {percent:>3} %  queue {}",
+        (0..cells).map(cell).collect::<String>(),
+        short(processor.queue_depth)
+    )
+}
+
+/// `999`, `1.0k`, `12.3M`.
+fn short(count: u64) -> String {
+    let mut units = [(1_000_000_000, 'G'), (1_000_000, 'M'), (1_000, 'k')].into_iter();
+    match units.find(|(unit, _)| count >= *unit) {
+        Some((unit, mark)) => format!("{}.{}{mark}", count / unit, count % unit * 10 / unit),
+        None => count.to_string(),
+    }
+}
+
+fn cut(line: &str, width: usize) -> String {
+    if line.chars().count() <= width {
+        return line.to_owned();
+    }
+    line.chars()
+        .take(width.saturating_sub(1))
+        .chain(['…'])
+        .collect()
+}

@@ -1,0 +1,187 @@
+//! `show alarms`, `show events`, and who has seen what.
+
+use proto::ops::{AcknowledgeAlarmsReply, Alarm, AlarmsReply, Event, EventsReply};
+
+use crate::args::Rows;
+use crate::render::{Table, moment, render};
+use crate::view::{Look, View};
+
+/// Longest line of a message in a table.
+const MESSAGE: usize = 64;
+
+pub(crate) fn alarms(reply: &AlarmsReply, look: Look) -> String {
+    let row = |it: &Alarm| {
+        let seen = it
+            .acknowledged_by
+            .as_ref()
+            .map(|by| format!("\nacknowledged by {by}"))
+            .unwrap_or_default();
+        let cells = [
+            &it.id,
+            &moment(it.at_unix_ms),
+            &it.severity,
+            &it.source,
+            &it.category,
+            &(folded(&it.message) + &seen),
+        ];
+        cells
+            .into_iter()
+            .chain(&it.shelved)
+            .cloned()
+            .collect::<Vec<_>>()
+    };
+    let rows: Vec<_> = reply.alarms.iter().map(row).collect();
+    let reason = reply
+        .alarms
+        .iter()
+        .any(|it| it.shelved.is_some())
+        .then_some("Reason");
+    let titles: Vec<_> = ["ID", "Time", "Severity", "Source", "Category", "Message"]
+        .into_iter()
+        .chain(reason)
+        .collect();
+    let table = render(
+        &titles,
+        &rows.iter().map(Vec::as_slice).collect::<Vec<_>>(),
+        look.rows,
+    );
+    format!("{table}\nThere are {} shelved alarms\n", reply.shelved)
+}
+
+pub(crate) fn one_alarm(reply: &AlarmsReply, _: Look) -> String {
+    let block = |it: &Alarm| {
+        let lines = [
+            ("ID", Some(it.id.clone())),
+            ("Since", Some(moment(it.at_unix_ms))),
+            (
+                "Alarm",
+                Some(format!("{} ({}, {})", it.kind, it.severity, it.category)),
+            ),
+            (
+                "Source",
+                Some(format!(
+                    "{}, seen by {}",
+                    it.source,
+                    it.seen_by.join(" and ")
+                )),
+            ),
+            ("Message", Some(it.message.clone())),
+            ("Cause", Some(it.cause.clone())),
+            ("Impact", Some(it.impact.clone())),
+            ("Next step", Some(it.next_step.clone())),
+            (
+                "Acknowledged",
+                it.acknowledged_by
+                    .as_ref()
+                    .map(|by| format!("by {by}  {}", it.comment)),
+            ),
+            ("Shelved", it.shelved.clone()),
+        ];
+        let line = |(name, text): (&str, Option<String>)| {
+            Some(format!(
+                " {name:<14}{}\n",
+                folded(&text?).replace('\n', &format!("\n{:15}", ""))
+            ))
+        };
+        lines.into_iter().filter_map(line).collect::<String>()
+    };
+    reply.alarms.iter().map(block).collect()
+}
+
+pub(crate) fn events(reply: &EventsReply, _: Look) -> String {
+    let row = |it: &Event| {
+        let change = it
+            .change
+            .as_ref()
+            .map(|change| format!("{}: ", change.to_uppercase()))
+            .unwrap_or_default();
+        let by = it
+            .by
+            .as_ref()
+            .map(|by| format!("{by}: "))
+            .unwrap_or_default();
+        let message = folded(&format!("{by}{change}{}", it.message));
+        [
+            it.sequence.to_string(),
+            moment(it.at_unix_ms),
+            it.node.clone(),
+            it.topic.clone(),
+            it.severity.clone(),
+            message,
+        ]
+    };
+    let titles = ["Sequence", "Time", "Node", "Topic", "Severity", "Message"];
+    Table::with_rows(titles, reply.events.iter().map(row)).render(Rows::All) + &older(reply)
+}
+
+pub(crate) fn alarm_events(reply: &EventsReply, _: Look) -> String {
+    let row = |it: &Event| {
+        let [change, source, category, shelved] =
+            [&it.change, &it.source, &it.category, &it.shelved]
+                .map(|it| it.clone().unwrap_or_default());
+        let by = it
+            .by
+            .as_ref()
+            .map(|by| format!("\nby {by}"))
+            .unwrap_or_default();
+        let message = folded(&it.message) + &by;
+        [
+            reply.router.clone(),
+            it.node.clone(),
+            change,
+            moment(it.at_unix_ms),
+            it.severity.clone(),
+            source,
+            category,
+            message,
+            shelved,
+        ]
+    };
+    let titles = [
+        "Router",
+        "Node",
+        "Event Type",
+        "Time",
+        "Severity",
+        "Source",
+        "Category",
+        "Message",
+        "Shelved Status",
+    ];
+    Table::with_rows(titles, reply.events.iter().map(row)).render(Rows::All) + &older(reply)
+}
+
+impl View for AcknowledgeAlarmsReply {
+    fn body(&self, _: Look) -> String {
+        format!(
+            "Acknowledged: {}. An alarm stays until its cause has gone.\n",
+            self.ids.join(", ")
+        )
+    }
+}
+
+fn older(reply: &EventsReply) -> String {
+    let shown = u64::try_from(reply.events.len()).unwrap_or(u64::MAX);
+    if shown >= reply.matched {
+        return String::new();
+    }
+    format!(
+        "The newest {shown} of {} are shown: --rows all shows every one\n",
+        reply.matched
+    )
+}
+
+/// `text` in lines that end between words.
+fn folded(text: &str) -> String {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split_whitespace() {
+        match lines
+            .last_mut()
+            .filter(|line| line.chars().count() + word.chars().count() < MESSAGE)
+        {
+            Some(line) => line.extend([" ", word]),
+            None => lines.push(word.to_owned()),
+        }
+    }
+    lines.join("\n")
+}

@@ -1,0 +1,235 @@
+//! The shell and `tandem top` at the sample node: transcripts character for character, completion, and lines of nonsense.
+
+use cli::{Shell, TopArgs, top_once};
+use proptest::prelude::*;
+use proptest::sample::Index;
+use proptest::test_runner::TestRunner;
+
+use crate::sample::Sample;
+use crate::site::Site;
+
+/// Set to write pages instead of comparing them; then read them.
+const UPDATE: &str = "TANDEM_UPDATE_MANUAL";
+
+#[tokio::test]
+async fn alarms_events_and_histories_have_their_pages() {
+    let lines = "
+        show alarms
+        show alarms id 41
+        show alarms shelved
+        request alarms acknowledge 41 comment \"the provider knows\"
+        show events
+        show events alarm since 1h
+        show stats process thread cpu usage since 5m
+        show stats /stats/process/thread/cpu/usage since 5m function p95 | json
+        show metrics retention
+        show config history
+        compare 2
+        confirm
+        rollback 1 | last 4
+        clear stats
+        show stats process thread queue | last 5
+        show stats | first 9
+        show version node all | count";
+    assert_transcript("shell_past", lines).await;
+}
+
+#[tokio::test]
+async fn a_candidate_is_walked_edited_and_compared() {
+    let lines = "
+        config
+        authority
+        service web
+        address 192.0.2.0/24
+        transport tcp port-range 443
+        where
+        up
+        exit
+        show
+        show scope
+        exit
+        clone service web mail
+        service mail delete
+        delete service mail transport tcp port-range 443
+        move service mail before web
+        security s key 1 secret 0123456789abcdef0123456789
+        show security s
+        top
+        compare config running candidate
+        compare config candidate running | count
+        validate
+        exit
+        commit comment web | last 3
+        override-generated
+        restore config running
+        show config candidate | json";
+    assert_transcript("shell_edit", lines).await;
+}
+
+#[tokio::test]
+async fn a_mistake_is_pointed_at_and_a_question_mark_is_answered() {
+    let lines = "
+        shwo ha
+        show sesions
+        show sessions rows many
+        show sessions servce web
+        show events alrm
+        request ha
+        show ha | gerp x
+        show ha | grep (
+        commit | repeat 1
+        config authority tennant x
+        config authority tenant a/b
+        config authority session-type t timeout 5
+        config authority name
+        config authority name \"open
+        config authority security s key 1 secret two words
+        ?
+        show system ?
+        show events ?
+        config authority service web scope ?
+        show ha | ?";
+    assert_transcript("shell_mistakes", lines).await;
+}
+
+#[tokio::test]
+async fn completion_knows_commands_the_schema_the_candidate_and_the_node() {
+    let site = Site::open(Sample::default()).await;
+    let mut shell = Shell::open(site.socket()).await.unwrap();
+    for line in [
+        "config authority service-policy gold",
+        "top",
+        "config authority service web",
+        "exit",
+    ] {
+        assert_eq!(shell.execute(line).await.exit, 0, "{line}");
+    }
+    for (text, expected) in [
+        ("show pro", "processors"),
+        ("sh system util sess", "session-processors"),
+        ("show sessions service ", "web"),
+        ("show version node ", "b a all"),
+        ("show alarms id ", "a.branch:41"),
+        ("show stats process thread q", "queue"),
+        (
+            "show stats process thread thread-name ",
+            "SessionProc-00 SessionProc-01",
+        ),
+        ("config authority service ", "web"),
+        ("config authority service web service-policy ", "gold"),
+        ("move authority service web f", "first"),
+        ("show ha |gr", "grep"),
+        ("config authority nothing ", ""),
+    ] {
+        assert_eq!(shell.complete(text).await.join(" "), expected, "{text}");
+    }
+    site.close().await;
+}
+
+/// Lines are made of what completion offers, so that they get deep, and of anything.
+#[test]
+fn no_line_makes_it_panic_and_a_mistake_changes_nothing() {
+    /// These write files, read the terminal or wait.
+    const SPARED: [&str; 6] = ["export", "import", "save", "set", "drill", "watch"];
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let site = runtime.block_on(Site::open(Sample::default()));
+    let odd = prop_oneof![
+        Just("x".to_owned()),
+        Just("1".to_owned()),
+        "[|?\"#\\\\ -]{1,3}",
+        "[^a-z]{0,4}"
+    ];
+    let word = (any::<Index>(), proptest::option::weighted(0.2, odd));
+    let lines = proptest::collection::vec(proptest::collection::vec(word, 1..7), 12);
+    let case = async |lines: Vec<Vec<(Index, Option<String>)>>| {
+        let mut shell = Shell::open(site.socket()).await.unwrap();
+        shell.execute("config authority service x").await;
+        for words in lines {
+            let mut line = String::new();
+            for (choice, odd) in words {
+                let mut offers = shell.complete(&line).await;
+                offers.retain(|word| !SPARED.contains(&word.as_str()));
+                offers.push("x".to_owned());
+                line.extend([odd.as_ref().unwrap_or(choice.get(&offers)), " "]);
+            }
+            let before = shell.execute("compare").await;
+            if shell.execute(&line).await.exit == 2 {
+                prop_assert_eq!(shell.execute("compare").await, before, "{}", line);
+            }
+        }
+        Ok(())
+    };
+    let mut runner = TestRunner::new(ProptestConfig {
+        failure_persistence: None,
+        ..ProptestConfig::with_cases(16)
+    });
+    runner
+        .run(&lines, |lines| runtime.block_on(case(lines)))
+        .unwrap();
+    runtime.block_on(site.close());
+}
+
+/// observability.md O-29.
+#[tokio::test]
+async fn top_fits_80_columns_by_24_rows_and_any_other_terminal() {
+    let site = Site::open(Sample::default()).await;
+    let args = TopArgs {
+        socket: site.socket(),
+        interval: 0,
+        once: true,
+        json: false,
+    };
+    assert_file("top", &top_once(&args, (80, 24)).await.unwrap().out);
+    for (columns, rows) in [(160, 50), (20, 5), (1, 1)] {
+        let screen = top_once(&args, (columns, rows)).await.unwrap().out;
+        assert_eq!(screen.lines().count(), usize::from(rows));
+        assert!(
+            screen
+                .lines()
+                .all(|line| line.chars().count() <= columns.into()),
+            "{screen}"
+        );
+    }
+    site.close().await;
+}
+
+async fn assert_transcript(name: &str, lines: &str) {
+    let site = Site::open(Sample::default()).await;
+    let mut shell = Shell::open(site.socket()).await.unwrap();
+    let mut transcript = String::new();
+    for line in lines.trim().lines().map(str::trim) {
+        let prompt = shell.prompt();
+        let (user, place) = prompt.split_once('@').unwrap();
+        let done = shell.execute(line).await;
+        let pages = [done.page.out, done.page.err].concat();
+        let pages = pages
+            .split_inclusive('\n')
+            .filter(|line| !line.starts_with("Completed in"));
+        transcript.extend([
+            if user.starts_with('*') { "*" } else { "" },
+            "admin@",
+            place,
+            line,
+            "\n",
+        ]);
+        transcript.extend(pages);
+        transcript.extend((done.exit != 0).then(|| format!("[exit {}]\n", done.exit)));
+    }
+    assert_file(
+        name,
+        &transcript.replace(site.socket().to_str().unwrap(), "SOCKET"),
+    );
+    site.close().await;
+}
+
+fn assert_file(name: &str, text: &str) {
+    let path = format!("{}/tests/pages/{name}.txt", env!("CARGO_MANIFEST_DIR"));
+    if std::env::var_os(UPDATE).is_some() {
+        std::fs::write(&path, text).unwrap();
+    }
+    let expected = std::fs::read_to_string(&path).unwrap_or_default();
+    assert!(
+        text == expected,
+        "{name} is\n{text}\ninstead of\n{expected}"
+    );
+}

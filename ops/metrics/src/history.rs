@@ -1,0 +1,167 @@
+//! One series over some time: its points, what is missing between them, and what functions make of them.
+
+use core::ops::Range;
+use core::str::FromStr;
+
+use crate::Bucket;
+
+/// One bucket with its time.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Point {
+    /// Which seconds it stands for.
+    pub time: Range<u64>,
+    /// What was seen in them.
+    pub bucket: Bucket,
+}
+
+/// Points in the order of time; later ones may be finer than earlier ones.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct History(pub Vec<Point>);
+
+/// One figure for a whole history.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Function {
+    /// The mean of all samples; of a counter, its mean growth a second.
+    Avg,
+    /// The same, said of counters.
+    Rate,
+    /// The lowest sample.
+    Min,
+    /// The highest.
+    Max,
+    /// The latest value.
+    Last,
+    /// What so many of a hundred samples are at or below (nearest rank). Where samples have been taken together, each counts
+    /// as their mean.
+    Percentile(u8),
+}
+
+impl FromStr for Function {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let rank = text.strip_prefix('p').and_then(|rank| rank.parse().ok());
+        match (text, rank) {
+            ("avg", _) => Ok(Self::Avg),
+            ("rate", _) => Ok(Self::Rate),
+            ("min", _) => Ok(Self::Min),
+            ("max", _) => Ok(Self::Max),
+            ("last", _) => Ok(Self::Last),
+            (_, Some(rank @ 1..=99)) => Ok(Self::Percentile(rank)),
+            _ => Err(format!(
+                "there is no function '{text}'; there are avg, rate, min, max, last, and p1 to p99"
+            )),
+        }
+    }
+}
+
+impl History {
+    /// All of it in one; `None` of nothing.
+    pub fn whole(&self) -> Option<Bucket> {
+        self.0.iter().map(|point| point.bucket).reduce(Bucket::and)
+    }
+
+    /// What `function` makes of it.
+    pub fn apply(&self, function: Function) -> Option<f64> {
+        let whole = self.whole()?;
+        match function {
+            Function::Avg | Function::Rate => Some(whole.mean()),
+            Function::Min => Some(whole.min),
+            Function::Max => Some(whole.max),
+            Function::Last => Some(whole.last),
+            Function::Percentile(rank) => {
+                let mut buckets: Vec<_> = self.0.iter().map(|point| point.bucket).collect();
+                buckets.sort_by(|one, other| one.mean().total_cmp(&other.mean()));
+                let (wanted, mut seen) =
+                    ((u64::from(whole.count) * u64::from(rank)).div_ceil(100), 0);
+                let reaches = |bucket: &Bucket| {
+                    seen += u64::from(bucket.count);
+                    seen >= wanted
+                };
+                buckets.into_iter().find(reaches).map(Bucket::mean)
+            }
+        }
+    }
+
+    /// The parts of `time` that no point stands for. Its ends need not be met more closely than `slack` seconds: the newest
+    /// sample is always on its way.
+    pub fn gaps(&self, time: Range<u64>, slack: u64) -> Vec<Range<u64>> {
+        let ends = [time.start]
+            .into_iter()
+            .chain(self.0.iter().map(|point| point.time.end));
+        let starts = self
+            .0
+            .iter()
+            .map(|point| point.time.start)
+            .chain([time.end]);
+        let is_gap = |gap: &Range<u64>| {
+            let is_at_an_end = gap.start == time.start || gap.end == time.end;
+            gap.end.saturating_sub(gap.start) > if is_at_an_end { slack } else { 0 }
+        };
+        ends.zip(starts)
+            .map(|(end, start)| end..start)
+            .filter(is_gap)
+            .collect()
+    }
+
+    /// At most `most` points, each for its share of `time`. Extremes and means stay what they are.
+    #[must_use]
+    pub fn thinned(&self, time: Range<u64>, most: u32) -> Self {
+        let width = time
+            .end
+            .saturating_sub(time.start)
+            .div_ceil(most.max(1).into())
+            .max(1);
+        let share = |point: &Point| {
+            (point.time.start.saturating_sub(time.start) / width).min(most.saturating_sub(1).into())
+        };
+        let join = |one: Point, later: Point| Point {
+            time: one.time.start..later.time.end,
+            bucket: one.bucket.and(later.bucket),
+        };
+        let shares = self.0.chunk_by(|one, next| share(one) == share(next));
+        Self(
+            shares
+                .filter_map(|points| points.iter().cloned().reduce(join))
+                .collect(),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn history(samples: impl IntoIterator<Item = (u32, u32)>) -> History {
+        let point = |(start, value): (u32, u32)| Point {
+            time: start.into()..u64::from(start) + 5,
+            bucket: Bucket::of(value.into(), value.into()),
+        };
+        History(samples.into_iter().map(point).collect())
+    }
+
+    #[test]
+    fn functions_are_those_of_the_textbook() {
+        let history = history((0..100).map(|step| (step * 5, 100 - step)));
+        let all = ["avg", "min", "max", "last", "p1", "p50", "p95"]
+            .map(|it| history.apply(it.parse().unwrap()));
+        assert_eq!(all, [50.5, 1.0, 100.0, 1.0, 1.0, 50.0, 95.0].map(Some));
+        assert_eq!(History::default().apply(Function::Avg), None);
+        assert!("p100".parse::<Function>().is_err());
+    }
+
+    #[test]
+    fn one_missing_sample_is_a_gap_and_the_one_on_its_way_is_none() {
+        let history = history([(100, 1), (105, 1), (115, 1)]);
+        assert_eq!(history.gaps(50..128, 10), [50..100, 110..115]);
+        assert_eq!(history.gaps(97..200, 10), [110..115, 120..200]);
+    }
+
+    /// observability.md O-11.
+    #[test]
+    fn fewer_points_keep_the_peak_and_the_mean() {
+        let history = history((0..720).map(|step| (step * 5, if step == 333 { 99 } else { 1 })));
+        let thin = history.thinned(0..3_600, 7);
+        assert_eq!((thin.0.len(), thin.whole()), (7, history.whole()));
+    }
+}

@@ -1,0 +1,118 @@
+//! Readings become a frame: counters as their growth, and no more series than the budget has room for.
+
+use std::collections::BTreeMap;
+
+use types::retention::{MAX_SERIES, Tier};
+use types::stat::Kind;
+
+use crate::{Bucket, Frame, Series, SeriesId};
+
+/// One figure of one moment.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Reading {
+    /// Whose.
+    pub series: Series,
+    /// What it is.
+    pub kind: Kind,
+    /// The figure.
+    pub value: f64,
+}
+
+/// Remembers the last readings.
+#[derive(Debug, Default)]
+pub struct Sampler {
+    before: BTreeMap<SeriesId, f64>,
+    before_at: u64,
+    refused: u64,
+}
+
+impl Sampler {
+    /// The frame of the `step` seconds that end at `now`. A counter that is seen for the first time has no growth yet, and is
+    /// in the next one.
+    pub fn sample(&mut self, now: u64, step: u32, readings: &[Reading]) -> Frame {
+        let seconds =
+            u32::try_from(now.saturating_sub(self.before_at)).map_or(f64::INFINITY, f64::from);
+        let known = readings
+            .iter()
+            .filter(|it| it.value.is_finite())
+            .map(|reading| {
+                let id = reading.series.id();
+                (id, reading, self.before.get(&id).copied())
+            });
+        // Those that were there keep their places.
+        let (old, new): (Vec<_>, Vec<_>) = known.partition(|(_, _, before)| before.is_some());
+        let (mut values, mut buckets) = (BTreeMap::new(), BTreeMap::new());
+        for (id, reading, before) in old.into_iter().chain(new) {
+            if values.len() >= MAX_SERIES {
+                self.refused += 1;
+                continue;
+            }
+            let value = reading.value;
+            values.insert(id, value);
+            let observed = match (reading.kind, before) {
+                (Kind::Gauge, _) => value,
+                // One that has fallen has begun anew.
+                (Kind::Counter, Some(before)) if seconds > 0.0 => {
+                    (if value < before {
+                        value
+                    } else {
+                        value - before
+                    }) / seconds
+                }
+                (Kind::Counter, _) => continue,
+            };
+            buckets.insert(id, Bucket::of(observed, value));
+        }
+        (self.before, self.before_at) = (values, now);
+        Frame::new(Tier::Short, now.saturating_sub(step.into()), step, &buckets)
+    }
+
+    /// How many values were beyond the budget, since the start.
+    pub const fn refused(&self) -> u64 {
+        self.refused
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn reading(name: usize, kind: Kind, value: f64) -> Reading {
+        let series = Series {
+            metric: name.to_string(),
+            labels: Vec::new(),
+        };
+        Reading {
+            series,
+            kind,
+            value,
+        }
+    }
+
+    /// observability.md O-07.
+    #[test]
+    fn a_counter_is_kept_as_its_growth_also_when_it_begins_anew_or_a_sample_is_missed() {
+        let mut sampler = Sampler::default();
+        let mut rate = |now, value| {
+            let frame = sampler.sample(now, 5, &[reading(0, Kind::Counter, value)]);
+            Frame::read(Tier::Short, &frame.cells)
+        };
+        assert_eq!(rate(100, 1_000.0), None);
+        assert_eq!(rate(105, 1_050.0), Some(Bucket::of(10.0, 1_050.0)));
+        assert_eq!(rate(110, 20.0), Some(Bucket::of(4.0, 20.0)));
+        assert_eq!(rate(120, 50.0), Some(Bucket::of(3.0, 50.0)));
+    }
+
+    /// O-23.
+    #[test]
+    fn a_series_beyond_the_budget_is_refused_and_takes_nobody_s_place() {
+        let mut sampler = Sampler::default();
+        let mut all: Vec<_> = (0..MAX_SERIES)
+            .map(|name| reading(name, Kind::Gauge, 1.0))
+            .collect();
+        let first = sampler.sample(5, 5, &all);
+        all.insert(0, reading(MAX_SERIES, Kind::Gauge, 1.0));
+        assert_eq!(sampler.sample(10, 5, &all).ids, first.ids);
+        assert_eq!(sampler.refused(), 1);
+    }
+}

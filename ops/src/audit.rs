@@ -1,0 +1,51 @@
+//! Who has asked, and what of it goes on record.
+//!
+//! The gate puts the caller and a [`Trail`] beside each call. A handler that changes something says what it was told to;
+//! the gate adds what came of it.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use serde::Serialize;
+use tonic::{Request, Status};
+use types::access::Caller;
+
+/// What a handler has to say about its call.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Trail(Arc<Mutex<Option<String>>>);
+
+impl Trail {
+    pub(crate) fn of<T>(request: &Request<T>) -> Option<Self> {
+        request.extensions().get().cloned()
+    }
+
+    /// The call is an order, with these particulars.
+    pub(crate) fn tell(&self, particulars: String) {
+        *self.0.lock() = Some(particulars);
+    }
+
+    pub(crate) fn take(&self) -> Option<String> {
+        self.0.lock().take()
+    }
+}
+
+/// Whom the gate has let pass.
+pub(crate) fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {
+    let caller = request.extensions().get().cloned();
+    caller.ok_or_else(|| Status::internal("the call has not come by the gate"))
+}
+
+/// Puts an order without secrets on record, and gives the name in which it is followed.
+pub(crate) fn order<T: Serialize>(request: &Request<T>) -> Result<String, Status> {
+    if let Some(trail) = Trail::of(request) {
+        let fields = serde_json::to_value(request.get_ref()).unwrap_or_default();
+        let fields = fields.as_object().into_iter().flatten();
+        let set = fields.filter(|(_, value)| !value.is_null() && **value != false && **value != "");
+        trail.tell(
+            set.map(|(name, value)| format!("{name}={value}"))
+                .collect::<Vec<_>>()
+                .join(" "),
+        );
+    }
+    caller(request).map(|caller| caller.to_string())
+}

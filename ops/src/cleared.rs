@@ -1,0 +1,104 @@
+//! Counters are cleared for one operator: the counters themselves go on, and that operator is told the difference.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use proto::ops::Stat;
+use types::stat::{Family, Kind};
+
+/// Operators whose marks are kept; who cleared longest ago sees the whole counters again.
+const OPERATORS: usize = 64;
+
+/// The marks of all operators, for as long as the node runs, like the counters. Clones are the same.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Cleared(Arc<Mutex<VecDeque<Marks>>>);
+
+#[derive(Debug)]
+struct Marks {
+    operator: String,
+    unix_ms: u64,
+    values: BTreeMap<(Family, String, Vec<String>), f64>,
+}
+
+impl Cleared {
+    /// Notes where the counters among `stats` stand; gives how many they are.
+    pub(crate) fn mark(&self, operator: &str, unix_ms: u64, stats: Vec<(Family, Stat)>) -> usize {
+        let is_counter = |(family, stat): &(Family, Stat)| {
+            family
+                .metrics()
+                .any(|it| it.row.kind == Kind::Counter && it.words() == stat.metric)
+        };
+        let counters = stats.into_iter().filter(is_counter);
+        let values: BTreeMap<_, _> = counters
+            .map(|(family, it)| ((family, it.metric, it.labels), it.value))
+            .collect();
+        let (count, mut all) = (values.len(), self.0.lock());
+        all.retain(|marks| marks.operator != operator);
+        all.truncate(OPERATORS - 1);
+        all.push_front(Marks {
+            operator: operator.to_owned(),
+            unix_ms,
+            values,
+        });
+        count
+    }
+
+    /// Makes `stats` what `operator` is to see; gives when that one has cleared, if ever.
+    pub(crate) fn subtract(
+        &self,
+        operator: &str,
+        family: Family,
+        stats: &mut [Stat],
+    ) -> Option<u64> {
+        let all = self.0.lock();
+        let marks = all.iter().find(|marks| marks.operator == operator)?;
+        for stat in stats {
+            let mark = marks
+                .values
+                .get(&(family, stat.metric.clone(), stat.labels.clone()));
+            // One that is below its mark has begun anew since.
+            stat.value -= mark
+                .copied()
+                .filter(|mark| *mark <= stat.value)
+                .unwrap_or(0.0);
+        }
+        Some(marks.unix_ms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_who_has_cleared_sees_counters_from_then_on_and_gauges_as_they_are() {
+        let stats = |value| {
+            ["session-modified", "session-count"].map(|it| Stat {
+                metric: it.into(),
+                labels: Vec::new(),
+                value,
+            })
+        };
+        let cleared = Cleared::default();
+        assert_eq!(
+            cleared.mark(
+                "ann",
+                5,
+                stats(10.0).map(|it| (Family::Sessions, it)).into()
+            ),
+            1
+        );
+        let seen = |operator| {
+            let mut now = stats(13.0);
+            (
+                cleared.subtract(operator, Family::Sessions, &mut now),
+                now.map(|it| it.value.to_string()).join(" "),
+            )
+        };
+        assert_eq!(
+            [seen("ann"), seen("bob")],
+            [(Some(5), "3 13".into()), (None, "13 13".into())]
+        );
+    }
+}

@@ -1,0 +1,190 @@
+//! What every call passes before any of it is read: who calls, whether they may, which node answers, what goes on record.
+
+use proto::badge::Badge;
+use tonic::body::Body;
+use tonic::codegen::http::{Request, Response};
+use tonic::metadata::MetadataMap;
+use tonic::transport::server::UdsConnectInfo;
+use tonic::{Code, Status};
+use tower::ServiceExt as _;
+use types::access::{Caller, Capability};
+
+use crate::audit::Trail;
+use crate::management::ManagementPort;
+use crate::place::Place;
+use crate::ports::Unanswered;
+use crate::{refusal, relay, server};
+
+/// What a call takes beside being let in.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum Need {
+    Nothing,
+    One(Capability),
+    Everything,
+}
+
+impl Need {
+    /// A call that is not named here takes everything. So do those that let a machine in, which learns all secrets.
+    fn of(method: &str) -> Self {
+        match method {
+            _ if method.starts_with("ShowConfig") || method == "CompareConfig" => {
+                Self::One(Capability::ConfigRead)
+            }
+            "CommitConfig" | "ConfirmConfig" => Self::One(Capability::ConfigWrite),
+            "Switchover" | "Maintain" | "Drill" | "RestartRouting" | "SurviveCluster"
+            | "ThawCluster" | "DropCandidates" | "AcknowledgeAlarms" | "Revoke" | "Remove"
+            | "Rotate" => Self::One(Capability::Provisioning),
+            "QueryStats" | "ClearStats" => Self::Nothing,
+            _ if method.starts_with("Show") => Self::Nothing,
+            _ => Self::Everything,
+        }
+    }
+
+    fn check(self, caller: &Caller) -> Result<(), Unanswered> {
+        let lacking = match self {
+            Self::One(capability) if !caller.may(capability) => capability.as_str(),
+            Self::Everything if !caller.is_administrator() => "all capabilities, without resources",
+            Self::Nothing | Self::One(_) | Self::Everything => return Ok(()),
+        };
+        Err(Unanswered::Denied {
+            reason: format!("{caller} may not do that: it takes {lacking}"),
+        })
+    }
+}
+
+/// Answers a call that has come by the socket.
+pub(crate) async fn pass(place: Place, request: Request<Body>) -> Response<Body> {
+    admit(&place, request)
+        .await
+        .unwrap_or_else(Status::into_http)
+}
+
+async fn admit(place: &Place, request: Request<Body>) -> Result<Response<Body>, Status> {
+    let connection = request.extensions().get::<UdsConnectInfo>();
+    let account = connection.and_then(|connection| connection.peer_cred);
+    let uid = account
+        .ok_or_else(|| Status::permission_denied("the kernel does not say who calls"))?
+        .uid();
+    let node = place.node()?;
+    let Some(port) = node.management_port() else {
+        return Ok(serve(place, Caller::administrator(format!("uid {uid}")), request).await);
+    };
+    let badge = Badge::of(&MetadataMap::from_headers(request.headers().clone()));
+    let method = method(&request);
+    let denied = |by: &str, error: Unanswered| {
+        port.audit(by, &method, Some(&error.to_string()));
+        refusal::status(&error)
+    };
+    let caller = port.admit(uid, badge.credentials).await;
+    let caller = caller.map_err(|error| denied(&format!("uid {uid}"), error))?;
+    Need::of(&method)
+        .check(&caller)
+        .map_err(|error| denied(&caller.name, error))?;
+    let here = node.header().node;
+    match badge.node.filter(|node| *node != here) {
+        None => Ok(serve(place, caller, request).await),
+        Some(other) => {
+            relay::pass_on(
+                port,
+                other,
+                Caller {
+                    via: Some(here),
+                    ..caller
+                },
+                request,
+            )
+            .await
+        }
+    }
+}
+
+/// Answers a call of somebody who may make it.
+pub(crate) async fn serve(
+    place: &Place,
+    caller: Caller,
+    mut request: Request<Body>,
+) -> Response<Body> {
+    let mut record = Record {
+        port: place.node().ok().and_then(|node| node.management_port()),
+        by: caller.to_string(),
+        method: method(&request),
+        trail: Trail::default(),
+        failure: Some("the caller has not waited for the outcome".to_owned()),
+    };
+    request.extensions_mut().insert(caller);
+    request.extensions_mut().insert(record.trail.clone());
+    let Ok(response) = server::routes(place).oneshot(request).await;
+    let status = Status::from_header_map(response.headers());
+    if status
+        .as_ref()
+        .is_some_and(|status| status.code() == Code::PermissionDenied)
+    {
+        record.trail.tell(record.trail.take().unwrap_or_default());
+    }
+    record.failure = status.map(|status| status.message().to_owned());
+    response
+}
+
+fn method(request: &Request<Body>) -> String {
+    request
+        .uri()
+        .path()
+        .rsplit('/')
+        .next()
+        .unwrap_or_default()
+        .to_owned()
+}
+
+/// Written when it is dropped: an order whose caller has hung up may be followed all the same.
+struct Record<'a> {
+    port: Option<&'a dyn ManagementPort>,
+    by: String,
+    method: String,
+    trail: Trail,
+    failure: Option<String>,
+}
+
+impl Drop for Record<'_> {
+    fn drop(&mut self) {
+        if let (Some(port), Some(particulars)) = (self.port, self.trail.take()) {
+            let what = format!("{} {particulars}", self.method);
+            port.audit(&self.by, what.trim_end(), self.failure.as_deref());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn who_has_no_role_may_look_at_the_state_and_no_more() {
+        let schemas = [
+            include_str!("../../proto/schema/ops.proto"),
+            include_str!("../../proto/schema/members.proto"),
+            include_str!("../../proto/schema/management.proto"),
+        ];
+        let lines = schemas.iter().flat_map(|schema| schema.lines());
+        let methods: Vec<_> = lines
+            .filter_map(|line| Some(line.strip_prefix("  rpc ")?.split_once('(')?.0))
+            .collect();
+        let needing = |need| {
+            methods
+                .iter()
+                .copied()
+                .filter(move |method| Need::of(method) == need)
+        };
+        assert_eq!(
+            needing(Need::Everything).collect::<Vec<_>>(),
+            ["Invite", "Replace"]
+        );
+        assert!(needing(Need::Nothing).count() > 20);
+        for method in needing(Need::Nothing) {
+            assert!(
+                (method.starts_with("Show") || method.ends_with("Stats"))
+                    && !method.contains("Config"),
+                "{method}"
+            );
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! The past of a site whose provider's link went down a minute ago. Node a is heard and answers no operator.
+
+use ops::{Answer, EventFilter, HistoryQuery, ManagementPort, Relayed, RelayedReply, Unanswered};
+use proto::ops::{
+    AcknowledgeAlarmsReply, Alarm, AlarmsReply, CompareConfigReply, ConfigChange,
+    ConfigHistoryReply, ConfigVersion, ConfirmConfigReply, Event, EventsReply, Gap, KeptMetric,
+    RetentionReply, RetentionTier, SeriesHistory, StatPoint, StatsHistoryReply,
+};
+use types::Revision;
+use types::access::{Caller, Credentials};
+
+use super::{NOW_MS, Sample};
+
+const MINUTE: u64 = 60_000;
+const DOWN: &str = "interface wan is operationally down";
+
+fn ready<'a, T: Send + 'a>(reply: T) -> Answer<'a, T> {
+    Box::pin(async { Ok(reply) })
+}
+
+impl ManagementPort for Sample {
+    fn admit(&self, uid: u32, _: Credentials) -> Answer<'_, Caller> {
+        ready(Caller::administrator(format!("uid {uid}")))
+    }
+
+    fn audit(&self, _: &str, _: &str, _: Option<&str>) {}
+
+    fn relay(&self, node: String, _: Relayed) -> Answer<'_, RelayedReply> {
+        Box::pin(async move {
+            Err(Unanswered::Refused {
+                reason: format!("node {node} cannot be asked"),
+            })
+        })
+    }
+
+    fn config_history(&self) -> Answer<'_, ConfigHistoryReply> {
+        let commit = |revision, comment: &str| ConfigVersion {
+            revision,
+            author: "ann (uid 1000)".into(),
+            at_unix_ms: NOW_MS - (4 - revision) * MINUTE,
+            comment: comment.into(),
+            ..ConfigVersion::default()
+        };
+        let on_trial = ConfigVersion {
+            trial: Some("open".into()),
+            confirm_by_unix_ms: Some(NOW_MS + MINUTE),
+            ..commit(3, "new provider")
+        };
+        ready(ConfigHistoryReply {
+            commits: vec![on_trial, commit(2, "")],
+            ..ConfigHistoryReply::default()
+        })
+    }
+
+    fn compare(
+        &self,
+        old: Option<Revision>,
+        _: Option<Revision>,
+    ) -> Answer<'_, CompareConfigReply> {
+        let changes = vec![ConfigChange {
+            line: "delete config authority tenant guest".into(),
+            disturbs: "none".into(),
+        }];
+        ready(CompareConfigReply {
+            old: old.map_or(2, |it| it.0),
+            new: 3,
+            changes,
+            ..CompareConfigReply::default()
+        })
+    }
+
+    fn committed(&self) -> Answer<'_, proto::ops::ConfigReply> {
+        ops::Node::config(self, None)
+    }
+
+    fn confirm(&self, _: Caller) -> Answer<'_, ConfirmConfigReply> {
+        ready(ConfirmConfigReply {
+            revision: 3,
+            ..ConfirmConfigReply::default()
+        })
+    }
+
+    fn alarms(&self, shelved: bool, _: Option<String>) -> Answer<'_, AlarmsReply> {
+        let alarm = Alarm {
+            id: "a.branch:41".into(),
+            at_unix_ms: NOW_MS - MINUTE,
+            severity: "critical".into(),
+            source: "a".into(),
+            category: "interface".into(),
+            kind: "interface-down".into(),
+            message: DOWN.into(),
+            cause: "An interface has no link.".into(),
+            impact: "This node forwards nothing by it, except through the other node, which has a link of its own.".into(),
+            next_step: "Look at the cable.".into(),
+            seen_by: vec!["a".into()],
+            acknowledged_by: (!shelved).then(|| "ann (uid 1000)".into()),
+            comment: "the provider knows".into(),
+            shelved: shelved.then(|| "shelf works".into()),
+        };
+        ready(AlarmsReply {
+            alarms: vec![alarm],
+            shelved: 1,
+            ..AlarmsReply::default()
+        })
+    }
+
+    fn acknowledge(
+        &self,
+        ids: Vec<String>,
+        _: String,
+        _: String,
+    ) -> Answer<'_, AcknowledgeAlarmsReply> {
+        ready(AcknowledgeAlarmsReply {
+            ids,
+            ..AcknowledgeAlarmsReply::default()
+        })
+    }
+
+    fn events(&self, filter: EventFilter) -> Answer<'_, EventsReply> {
+        let added = Event {
+            sequence: 41,
+            node: "a".into(),
+            at_unix_ms: NOW_MS - MINUTE,
+            topic: "alarm".into(),
+            severity: "critical".into(),
+            message: DOWN.into(),
+            change: Some("add".into()),
+            source: Some("a".into()),
+            category: Some("interface".into()),
+            ..Event::default()
+        };
+        let ordered = Event {
+            sequence: 42,
+            node: "b".into(),
+            at_unix_ms: NOW_MS - 1_000,
+            topic: "audit".into(),
+            severity: "info".into(),
+            by: Some("ann (uid 1000)".into()),
+            message: "Switchover force=true".into(),
+            ..Event::default()
+        };
+        let mut events = vec![added, ordered];
+        events.retain(|it| filter.topic.as_ref().is_none_or(|topic| *topic == it.topic));
+        ready(EventsReply {
+            events,
+            matched: 7,
+            ..EventsReply::default()
+        })
+    }
+
+    fn history(&self, query: HistoryQuery) -> Answer<'_, StatsHistoryReply> {
+        let at = |minute: u64| NOW_MS - (5 - minute) * MINUTE;
+        let point = |minute, max| StatPoint {
+            from_unix_ms: at(minute),
+            to_unix_ms: at(minute + 1),
+            min: 2.0,
+            max,
+            sum: 1_000.0,
+            count: 48,
+            ..StatPoint::default()
+        };
+        let series = SeriesHistory {
+            metric: "cpu usage".into(),
+            node: "a".into(),
+            labels: vec!["highway".into(), "SessionProc-00".into()],
+            unit: "%".into(),
+            whole: Some(point(0, 80.0)),
+            value: query.function.as_ref().map(|_| 71.5),
+            points: vec![
+                point(0, 5.0),
+                point(1, 40.0),
+                point(3, 80.0),
+                point(4, 20.0),
+            ],
+            gaps: vec![Gap {
+                from_unix_ms: at(2),
+                to_unix_ms: at(3),
+            }],
+        };
+        ready(StatsHistoryReply {
+            title: "Process Thread Metrics".into(),
+            labels: vec!["process-name".into(), "thread-name".into()],
+            tier: "short".into(),
+            from_unix_ms: NOW_MS - query.since.as_secs() * 1_000,
+            function: query.function,
+            series: vec![series],
+            ..StatsHistoryReply::default()
+        })
+    }
+
+    fn retention(&self) -> Answer<'_, RetentionReply> {
+        let off = RetentionTier {
+            tier: "long".into(),
+            of_node: "a".into(),
+            ..RetentionTier::default()
+        };
+        let short = RetentionTier {
+            tier: "short".into(),
+            interval_ms: Some(5_000),
+            duration_ms: Some(60 * MINUTE),
+            series: 312,
+            disk_bytes: 2_400_000,
+            since_unix_ms: Some(NOW_MS - 60 * MINUTE),
+            ..off.clone()
+        };
+        let kept = KeptMetric {
+            profile: "load".into(),
+            retention: "short".into(),
+            metric: "/stats/system/cpu/usage".into(),
+            description: "For sizing".into(),
+        };
+        ready(RetentionReply {
+            tiers: vec![short, off],
+            kept: vec![kept],
+            series_budget: 20_000,
+            ..RetentionReply::default()
+        })
+    }
+}

@@ -1,0 +1,125 @@
+//! The edits that make one candidate of another, each with what it can disturb.
+
+use super::{Edit, Path, Whither};
+use crate::candidate::{Block, Candidate, Word};
+use crate::schema::{Branch, Disturbs, Item, Leaf};
+
+/// One difference.
+#[derive(Clone, Debug)]
+pub struct Change {
+    /// What makes it.
+    pub edit: Edit,
+    /// The worst that the schema says of what it touches.
+    pub disturbs: Disturbs,
+}
+
+/// What makes `new` of `old` if it is applied in this order; nothing for equal ones.
+pub fn diff(old: &Candidate, new: &Candidate) -> Vec<Change> {
+    let mut changes = Changes(Vec::new());
+    changes.block(Some(&old.config), &new.config, &Path::default());
+    changes.0
+}
+
+/// What makes a block like `block` at `path`, where there is none.
+pub(super) fn making(block: &Block, path: &Path) -> Vec<Change> {
+    let mut changes = Changes(Vec::new());
+    changes.block(None, block, path);
+    changes.0
+}
+
+struct Changes(Vec<Change>);
+
+impl Changes {
+    fn push(&mut self, edit: Edit, disturbs: Disturbs) {
+        self.0.push(Change { edit, disturbs });
+    }
+
+    fn block(&mut self, old: Option<&Block>, new: &Block, path: &Path) {
+        let before = self.0.len();
+        for item in new.branch.items {
+            match *item {
+                Item::Leaf(leaf) => self.leaf(leaf, old, new, path),
+                Item::Branch(branch) => self.list(branch, old, new, path),
+            }
+        }
+        if old.is_none() && self.0.len() == before {
+            self.push(Edit::Create(path.clone()), disturbs(new));
+        }
+    }
+
+    fn leaf(&mut self, leaf: &'static Leaf, old: Option<&Block>, new: &Block, path: &Path) {
+        let old: Vec<_> = old.into_iter().flat_map(|old| old.words(leaf)).collect();
+        let new: Vec<_> = new.words(leaf).collect();
+        if old == new {
+            return;
+        }
+        // Values are only ever added at the end: those stay that are its beginning in the same order.
+        let mut wanted = new.iter().peekable();
+        let leaving: Vec<&Word> = old
+            .into_iter()
+            .filter(|old| wanted.next_if(|new| *new == old).is_none())
+            .collect();
+        if leaf.is_list() {
+            for word in leaving {
+                self.push(
+                    Edit::Unset(path.clone(), leaf, Some(word.text.clone())),
+                    leaf.disturbs,
+                );
+            }
+        } else if new.is_empty() {
+            self.push(Edit::Unset(path.clone(), leaf, None), leaf.disturbs);
+        }
+        for word in wanted {
+            self.push(
+                Edit::Set(path.clone(), leaf, word.text.clone()),
+                leaf.disturbs,
+            );
+        }
+    }
+
+    fn list(&mut self, branch: &'static Branch, old: Option<&Block>, new: &Block, path: &Path) {
+        let former = |entry: &Block| old?.entry(branch, &entry.keys);
+        let mut staying = Vec::new();
+        for entry in old.into_iter().flat_map(|old| old.blocks(branch)) {
+            match new.entry(branch, &entry.keys) {
+                Some(_) => staying.push(entry),
+                None => self.push(Edit::Delete(path.below(entry)), disturbs(entry)),
+            }
+        }
+        for entry in new
+            .blocks(branch)
+            .filter(|entry| former(entry) != Some(entry))
+        {
+            self.block(former(entry), entry, &path.below(entry));
+        }
+        // The new ones are at the end now. As much of the wanted order as is in that stays; the rest goes behind it.
+        let mut wanted = new.blocks(branch).peekable();
+        for entry in staying
+            .into_iter()
+            .chain(new.blocks(branch).filter(|it| former(it).is_none()))
+        {
+            wanted.next_if(|wanted| wanted.keys == entry.keys);
+        }
+        for entry in wanted {
+            let worst = branch.keys.iter().map(|key| key.disturbs).max();
+            self.push(
+                Edit::Move(path.below(entry), Whither::Last),
+                worst.unwrap_or(Disturbs::None),
+            );
+        }
+    }
+}
+
+/// The worst that anything in `block` can disturb by coming or going.
+fn disturbs(block: &Block) -> Disturbs {
+    let typed = block.branch.items.iter().filter_map(|item| match item {
+        Item::Leaf(leaf) => block.words(leaf).next().map(|_| *leaf),
+        Item::Branch(_) => None,
+    });
+    let own = typed
+        .chain(block.branch.keys.iter().copied())
+        .map(|leaf| leaf.disturbs);
+    own.chain(block.inner().map(disturbs))
+        .max()
+        .unwrap_or(Disturbs::None)
+}

@@ -1,0 +1,186 @@
+//! Two candidates that were made of the same base, brought together.
+//!
+//! They conflict where both gave one leaf different values, and where one changed something in a block that the other one
+//! deleted. All else goes together; whether it is valid together is not said here.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Edit, Path, diff};
+use crate::candidate::Candidate;
+use crate::schema::Leaf;
+
+/// Whose change counts where they conflict.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Side {
+    /// The candidate that is to be committed.
+    Ours,
+    /// What has been committed meanwhile.
+    Theirs,
+}
+
+/// What came of it.
+#[derive(Clone, Debug)]
+pub struct Merged {
+    /// Theirs, with our changes.
+    pub candidate: Candidate,
+    /// Where one of them had to give way.
+    pub conflicts: Vec<Conflict>,
+}
+
+/// One place that both have changed, and what each of the three has there, as far as it may be shown.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Conflict {
+    /// The leaf or the block.
+    pub path: String,
+    /// Before either changed it.
+    pub base: String,
+    /// In ours.
+    pub ours: String,
+    /// In theirs.
+    pub theirs: String,
+}
+
+/// Where `ours` and `theirs` have changed the same of `base`.
+pub fn conflicts(base: &Candidate, ours: &Candidate, theirs: &Candidate) -> Vec<Conflict> {
+    let their_edits = edits(base, theirs);
+    let marks = Marks::of(&their_edits);
+    let crossed = edits(base, ours)
+        .into_iter()
+        .filter_map(|edit| marks.against(&edit));
+    let places: BTreeMap<_, _> = crossed
+        .map(|(path, leaf)| (place(&path, leaf), (path, leaf)))
+        .collect();
+    let conflict = |(name, (path, leaf))| {
+        let [base, ours, theirs] = [base, ours, theirs].map(|side| found(side, base, &path, leaf));
+        Conflict {
+            path: name,
+            base,
+            ours,
+            theirs,
+        }
+    };
+    places.into_iter().map(conflict).collect()
+}
+
+/// Brings what `ours` has changed of `base` into `theirs`.
+pub fn merge(base: &Candidate, ours: &Candidate, theirs: &Candidate, winner: Side) -> Merged {
+    let their_edits = edits(base, theirs);
+    let marks = Marks::of(&their_edits);
+    let (mut candidate, mut restored) = (theirs.clone(), BTreeSet::new());
+    for edit in edits(base, ours) {
+        let crossed = marks.against(&edit);
+        let is_restored = and_above(edit.path()).any(|path| restored.contains(&path.to_string()));
+        if is_restored || crossed.is_some() && winner == Side::Theirs {
+            continue;
+        }
+        // A block that they have deleted comes back whole, not with our changes alone.
+        let gone = crossed.and_then(|(path, leaf)| {
+            Some((ours.find(&path).ok().filter(|_| leaf.is_none())?, path))
+        });
+        let changes = gone.map(|(block, path)| {
+            restored.insert(path.to_string());
+            diff::making(block, &path)
+                .into_iter()
+                .map(|change| change.edit)
+                .collect()
+        });
+        for edit in changes.unwrap_or_else(|| vec![edit]) {
+            // What is to go may have gone already.
+            let _done_or_needless = candidate.apply(&edit);
+        }
+    }
+    Merged {
+        candidate,
+        conflicts: conflicts(base, ours, theirs),
+    }
+}
+
+fn edits(base: &Candidate, side: &Candidate) -> Vec<Edit> {
+    diff(base, side)
+        .into_iter()
+        .map(|change| change.edit)
+        .collect()
+}
+
+/// What the other side has done, for looking it up.
+#[derive(Default)]
+struct Marks<'a> {
+    /// Leaves of one value, with the one that they have now.
+    values: BTreeMap<String, Option<&'a str>>,
+    deleted: BTreeSet<String>,
+    /// Blocks in which something was put, however deep.
+    built_in: BTreeSet<String>,
+}
+
+impl<'a> Marks<'a> {
+    fn of(edits: &'a [Edit]) -> Self {
+        let mut marks = Self::default();
+        for edit in edits {
+            marks.values.extend(single_value(edit));
+            if let Edit::Delete(path) = edit {
+                marks.deleted.insert(path.to_string());
+            } else if builds(edit) {
+                marks
+                    .built_in
+                    .extend(and_above(edit.path()).map(|path| path.to_string()));
+            }
+        }
+        marks
+    }
+
+    /// Where `edit` and what is marked cannot both hold.
+    fn against(&self, edit: &Edit) -> Option<(Path, Option<&'static Leaf>)> {
+        let path = edit.path();
+        if let Some((leaf, value)) = single_value(edit)
+            && self
+                .values
+                .get(&leaf)
+                .is_some_and(|theirs| *theirs != value)
+        {
+            return Some((path.clone(), edit.leaf()));
+        }
+        if matches!(edit, Edit::Delete(_)) && self.built_in.contains(&path.to_string()) {
+            return Some((path.clone(), None));
+        }
+        let gone = and_above(path).find(|path| self.deleted.contains(&path.to_string()));
+        gone.filter(|_| builds(edit)).map(|path| (path, None))
+    }
+}
+
+fn single_value(edit: &Edit) -> Option<(String, Option<&str>)> {
+    let leaf = edit.leaf().filter(|leaf| !leaf.is_list())?;
+    let value = if let Edit::Set(_, _, value) = edit {
+        Some(value.as_str())
+    } else {
+        None
+    };
+    Some((place(edit.path(), Some(leaf)), value))
+}
+
+const fn builds(edit: &Edit) -> bool {
+    matches!(edit, Edit::Create(_) | Edit::Set(..))
+}
+
+fn and_above(path: &Path) -> impl Iterator<Item = Path> {
+    (1..=path.steps().len()).map(|depth| path.up_to(depth))
+}
+
+fn place(path: &Path, leaf: Option<&Leaf>) -> String {
+    leaf.map_or_else(|| path.to_string(), |leaf| format!("{path} {}", leaf.name))
+}
+
+/// What `side` has at a place, in a word.
+fn found(side: &Candidate, base: &Candidate, path: &Path, leaf: Option<&'static Leaf>) -> String {
+    let word = match (leaf, side.find(path)) {
+        (Some(leaf), _) => {
+            return side
+                .values(path, leaf)
+                .pop()
+                .unwrap_or_else(|| "(not set)".to_owned());
+        }
+        (None, Err(_)) => "(deleted)",
+        (None, found) if found == base.find(path) => "(there)",
+        (None, Ok(_)) => "(changed)",
+    };
+    word.to_owned()
+}

@@ -1,0 +1,191 @@
+//! Places in the tree, and how words lead to one.
+
+use core::fmt;
+
+use crate::candidate::{Block, Word};
+use crate::grammar::quote;
+use crate::schema::{Branch, CONFIG, Item, Leaf};
+use crate::text::{excerpt, nearest};
+
+/// The way from `config` to a block, which need not be there.
+#[derive(Clone, Debug, Default)]
+pub struct Path(Vec<Step>);
+
+/// Into a container, or into one entry of a list.
+#[derive(Clone, Debug)]
+pub struct Step {
+    /// Which.
+    pub branch: &'static Branch,
+    /// One for each key of the branch.
+    pub keys: Vec<String>,
+}
+
+impl Step {
+    pub(super) fn of(block: &Block) -> Self {
+        Self {
+            branch: block.branch,
+            keys: block.keys.iter().map(|key| key.text.clone()).collect(),
+        }
+    }
+
+    pub(super) fn key_words(&self) -> Vec<Word> {
+        self.keys.iter().map(|key| key.as_str().into()).collect()
+    }
+}
+
+/// How far words lead.
+#[derive(Clone, Debug)]
+pub struct Reach {
+    /// The last block that they name wholly.
+    pub path: Path,
+    /// What they name in it.
+    pub end: End,
+    /// How many of the words that took; the others are values, or a command's.
+    pub used: usize,
+}
+
+/// What words name behind their last block.
+#[derive(Clone, Debug)]
+pub enum End {
+    /// Nothing: they end there, or go on with a word that the block does not know.
+    Block,
+    /// A leaf.
+    Leaf(&'static Leaf),
+    /// The key of the block with this index, as `name` in a `tenant`.
+    Key(usize),
+    /// A list, and fewer keys than it has.
+    List(&'static Branch, Vec<String>),
+}
+
+/// A word that makes no sense where it stands.
+#[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
+#[error("{reason}")]
+pub struct Misread {
+    /// Its index; that of the end of the line for a word that is missing.
+    pub word: usize,
+    /// Why, and what to type instead.
+    pub reason: String,
+}
+
+impl Misread {
+    /// The word at `index` of `words` is none of `known`.
+    pub fn unknown<'a>(
+        words: &[String],
+        index: usize,
+        known: impl IntoIterator<Item = &'a str>,
+    ) -> Self {
+        let known: Vec<_> = known.into_iter().collect();
+        let all = || known.join(", ");
+        let reason = match words.get(index) {
+            None => format!("something is missing here: {}", all()),
+            Some(word) => match nearest(word, known.iter().copied()) {
+                Some(near) => format!(
+                    "'{}' is not known here; did you mean {near}?",
+                    excerpt(word)
+                ),
+                None if known.is_empty() => "nothing can follow here".to_owned(),
+                None => format!(
+                    "'{}' is not known here; these are: {}",
+                    excerpt(word),
+                    all()
+                ),
+            },
+        };
+        Self {
+            word: index,
+            reason,
+        }
+    }
+
+    /// The word at `index` is no value of `leaf`, if that is so.
+    pub fn check(leaf: &Leaf, value: &str, index: usize) -> Result<(), Self> {
+        leaf.kind.check(value).map_err(|fault| Self {
+            word: index,
+            reason: format!("{}: {}; {}", leaf.name, fault.reason, fault.next_step),
+        })
+    }
+}
+
+impl Path {
+    /// From the top down.
+    pub fn steps(&self) -> &[Step] {
+        &self.0
+    }
+
+    /// What the block is.
+    pub fn branch(&self) -> &'static Branch {
+        self.0.last().map_or(&CONFIG, |step| step.branch)
+    }
+
+    /// The first `depth` steps of it.
+    #[must_use]
+    pub fn up_to(&self, depth: usize) -> Self {
+        Self(self.0.iter().take(depth).cloned().collect())
+    }
+
+    /// Its words behind `config`.
+    pub fn words(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().flat_map(|step| {
+            [step.branch.name]
+                .into_iter()
+                .chain(step.keys.iter().map(String::as_str))
+        })
+    }
+
+    /// Follows `words` from here for as long as they name blocks. Fails for a key that is no value.
+    pub fn follow(&self, words: &[String]) -> Result<Reach, Misread> {
+        let (mut path, mut used) = (self.clone(), 0);
+        let end = loop {
+            let (here, Some(word)) = (path.branch(), words.get(used)) else {
+                break End::Block;
+            };
+            let key = here.keys.iter().position(|key| key.name == word);
+            used += 1;
+            let branch = match (key, here.item(word)) {
+                (Some(index), _) => break End::Key(index),
+                (None, Some(Item::Leaf(leaf))) => break End::Leaf(leaf),
+                (None, Some(Item::Branch(branch))) => branch,
+                (None, None) => {
+                    used -= 1;
+                    break End::Block;
+                }
+            };
+            let mut keys = Vec::new();
+            for (leaf, key) in branch.keys.iter().zip(words.iter().skip(used)) {
+                Misread::check(leaf, key, used + keys.len())?;
+                keys.push(key.clone());
+            }
+            used += keys.len();
+            if keys.len() < branch.keys.len() {
+                break End::List(branch, keys);
+            }
+            path.0.push(Step { branch, keys });
+        };
+        Ok(Reach { path, end, used })
+    }
+
+    /// The path of `inner`, a block in the one here.
+    pub(crate) fn below(&self, inner: &Block) -> Self {
+        let mut path = self.clone();
+        path.0.push(Step::of(inner));
+        path
+    }
+
+    /// Another entry of the same list.
+    pub(super) fn with_keys(&self, keys: Vec<String>) -> Self {
+        let mut path = self.clone();
+        if let Some(last) = path.0.last_mut() {
+            last.keys = keys;
+        }
+        path
+    }
+}
+
+/// `config authority tenant lan`.
+impl fmt::Display for Path {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(CONFIG.name)?;
+        self.words()
+            .try_for_each(|word| write!(f, " {}", quote(word)))
+    }
+}

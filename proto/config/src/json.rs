@@ -1,0 +1,264 @@
+//! The configuration as JSON, for programs that make one, and the JSON Schema of that.
+//!
+//! A container is an object, a list an array of objects with their keys in them, a leaf a boolean, a whole number or a string,
+//! or an array of those if it takes several.
+
+use serde_json::{Map, Value, json};
+
+use crate::candidate::{Block, Candidate};
+use crate::grammar::quote;
+use crate::schema::{Branch, CONFIG, Item, Kind, Leaf, Presence};
+
+/// Where a JSON value is not what the schema has there.
+#[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
+#[error("{path}: {reason}")]
+pub struct Misshapen {
+    /// In the words of the grammar.
+    pub path: String,
+    /// What is wrong.
+    pub reason: String,
+}
+
+/// The object for `candidate`. Its secrets are in it.
+pub fn write(candidate: &Candidate) -> Value {
+    object(&candidate.config)
+}
+
+/// The lines of the grammar that say what `tree` does. Its values are not checked yet.
+pub fn read(tree: &Value) -> Result<String, Misshapen> {
+    let mut text = String::new();
+    lines(tree, &CONFIG, "", &mut text)?;
+    Ok(text)
+}
+
+/// Draft 2020-12, with `x-unit` and `x-disturbs` of our own. What values must be among each other is not in it.
+pub fn schema() -> Value {
+    let mut schema = of_branch(&CONFIG);
+    extend(
+        &mut schema,
+        "$schema",
+        json!("https://json-schema.org/draft/2020-12/schema"),
+    );
+    schema
+}
+
+fn members(branch: &'static Branch) -> impl Iterator<Item = Item> {
+    branch
+        .keys
+        .iter()
+        .map(|key| Item::Leaf(key))
+        .chain(branch.items.iter().copied())
+}
+
+const fn is_array(item: Item) -> bool {
+    match item {
+        Item::Leaf(leaf) => leaf.is_list(),
+        Item::Branch(branch) => !branch.keys.is_empty(),
+    }
+}
+
+fn object(block: &Block) -> Value {
+    let member = |item: Item| {
+        let mut all: Vec<_> = match item {
+            Item::Leaf(leaf) => block
+                .words(leaf)
+                .map(|word| scalar(leaf, &word.text))
+                .collect(),
+            Item::Branch(branch) => block.blocks(branch).map(object).collect(),
+        };
+        let value = if is_array(item) && !all.is_empty() {
+            all.into()
+        } else {
+            all.pop()?
+        };
+        Some((item.name().to_owned(), value))
+    };
+    Value::Object(members(block.branch).filter_map(member).collect())
+}
+
+fn scalar(leaf: &Leaf, text: &str) -> Value {
+    let typed = if let Kind::Number { .. } = leaf.kind {
+        text.parse::<u64>().ok().map(Value::from)
+    } else {
+        text.parse::<bool>()
+            .ok()
+            .filter(|_| matches!(leaf.kind, Kind::Flag))
+            .map(Value::from)
+    };
+    typed.unwrap_or_else(|| text.into())
+}
+
+fn lines(
+    value: &Value,
+    branch: &'static Branch,
+    above: &str,
+    text: &mut String,
+) -> Result<(), Misshapen> {
+    let mut path = format!("{above}{}", branch.name);
+    let wrong = |path: &str, reason: String| Misshapen {
+        path: path.to_owned(),
+        reason,
+    };
+    let word = |value: &Value| match value {
+        Value::String(text) => Some(quote(text)),
+        Value::Bool(_) | Value::Number(_) => Some(value.to_string()),
+        Value::Null | Value::Array(_) | Value::Object(_) => None,
+    };
+    let object = value
+        .as_object()
+        .ok_or_else(|| wrong(&path, "it is no object".to_owned()))?;
+    for key in branch.keys {
+        let value = object.get(key.name).and_then(word);
+        path = format!(
+            "{path} {}",
+            value.ok_or_else(|| wrong(&path, format!("an entry lacks its {}", key.name)))?
+        );
+    }
+    if let Some(unknown) = object
+        .keys()
+        .find(|name| !branch.words().any(|word| word == *name))
+    {
+        return Err(wrong(&path, format!("there is no {} here", quote(unknown))));
+    }
+    if !above.is_empty() {
+        text.extend([&path, "\n"]);
+    }
+    for (item, value) in branch
+        .items
+        .iter()
+        .filter_map(|item| Some((*item, object.get(item.name())?)))
+    {
+        let all = if is_array(item) {
+            value.as_array().map(Vec::as_slice)
+        } else {
+            Some(core::slice::from_ref(value))
+        };
+        for value in all.ok_or_else(|| wrong(&path, format!("{} is no array", item.name())))? {
+            match item {
+                Item::Branch(inner) => lines(value, inner, &format!("{path} "), text)?,
+                Item::Leaf(leaf) => {
+                    let value = word(value)
+                        .ok_or_else(|| wrong(&path, format!("{} is no plain value", leaf.name)))?;
+                    text.extend([&path, " ", leaf.name, " ", &value, "\n"]);
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+fn of_branch(branch: &'static Branch) -> Value {
+    let property = |item: Item| {
+        let one = match item {
+            Item::Leaf(leaf) => of_leaf(leaf),
+            Item::Branch(inner) => of_branch(inner),
+        };
+        (
+            item.name().to_owned(),
+            if is_array(item) {
+                json!({ "type": "array", "items": one })
+            } else {
+                one
+            },
+        )
+    };
+    let is_required = |item: &&Item| matches!(item, Item::Leaf(it) if matches!(it.presence, Presence::Required | Presence::AtLeastOne));
+    let keys = branch.keys.iter().map(|key| key.name);
+    json!({
+        "type": "object",
+        "description": branch.help,
+        "properties": members(branch).map(property).collect::<Map<_, _>>(),
+        "required": keys.chain(branch.items.iter().filter(is_required).map(Item::name)).collect::<Vec<_>>(),
+        "additionalProperties": false,
+    })
+}
+
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "whatever JSON has no type for is a string"
+)]
+fn of_leaf(leaf: &Leaf) -> Value {
+    let mut schema = match leaf.kind {
+        Kind::Flag => json!({ "type": "boolean" }),
+        Kind::Number { min, max, step } => {
+            json!({ "type": "integer", "minimum": min, "maximum": max, "multipleOf": step })
+        }
+        Kind::Choice(words) => json!({ "enum": words() }),
+        Kind::Only(word) => json!({ "const": word }),
+        kind => {
+            json!({ "type": "string", "title": kind.describe(), "writeOnly": kind.is_secret() })
+        }
+    };
+    extend(&mut schema, "description", json!(leaf.help));
+    extend(&mut schema, "x-disturbs", json!(leaf.disturbs.to_string()));
+    if let Some(default) = leaf.default_value() {
+        extend(&mut schema, "default", scalar(leaf, default));
+    }
+    if !leaf.unit.is_empty() {
+        extend(&mut schema, "x-unit", json!(leaf.unit));
+    }
+    schema
+}
+
+fn extend(object: &mut Value, name: &str, value: Value) {
+    if let Some(object) = object.as_object_mut() {
+        object.insert(name.to_owned(), value);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_example_goes_to_json_and_back() {
+        let site = crate::parse(include_str!("../examples/site.conf")).unwrap();
+        let tree = write(&site);
+        assert!(
+            tree["authority"]["router"][0]["node"][0]["device-interface"][0]["vrrp"]["vrid"]
+                .is_u64(),
+            "{tree}"
+        );
+        assert_eq!(crate::parse(&read(&tree).unwrap()).unwrap(), site);
+    }
+
+    #[test]
+    fn what_has_another_shape_is_refused_by_its_place() {
+        for (authority, why) in [
+            (
+                json!({ "tenant": {} }),
+                "config authority: tenant is no array",
+            ),
+            (
+                json!({ "tenant": [{}] }),
+                "config authority tenant: an entry lacks its name",
+            ),
+            (
+                json!({ "name": null }),
+                "config authority: name is no plain value",
+            ),
+            (
+                json!({ "nam": "x" }),
+                "config authority: there is no nam here",
+            ),
+        ] {
+            assert_eq!(
+                read(&json!({ "authority": authority }))
+                    .unwrap_err()
+                    .to_string(),
+                why
+            );
+        }
+    }
+
+    #[test]
+    fn the_schema_has_range_step_default_and_unit() {
+        let schema = schema();
+        let router = &schema["properties"]["authority"]["properties"]["router"]["items"];
+        let window = &router["properties"]["service-area-alarm-threshold-profile"]["properties"]["alarm-clear-waiting-window"];
+        let facts = ["minimum", "maximum", "multipleOf", "default", "x-unit"]
+            .map(|name| window[name].to_string());
+        assert_eq!(facts, ["5", "300", "5", "180", "\"s\""]);
+        assert_eq!(router["required"], json!(["name"]));
+    }
+}

@@ -1,0 +1,167 @@
+//! Who may do what (ssr-model 3.9).
+
+use types::access::Capability;
+
+use super::authority::NAME;
+use super::{Branch, Item, Kind, Leaf};
+use crate::keyword::words;
+
+/// What a role may do.
+pub static CAPABILITY: Leaf = Leaf::new(
+    "capability",
+    Kind::Choice(words::<Capability>),
+    "A right beside looking at the state; repeat the line for several.",
+)
+.at_least_one();
+
+/// Key of a resource.
+pub static RESOURCE_ID: Leaf = Leaf::new(
+    "id",
+    Kind::Path,
+    "A path of the configuration with slashes between its words, such as /authority/tenant, and all below it.",
+);
+
+/// Where it may write.
+pub static RESOURCE: Branch = Branch {
+    name: "resource",
+    keys: &[&RESOURCE_ID],
+    items: &[],
+    since: "0.1",
+    help: "A part of the configuration that config-write is confined to; without any, it holds for the whole.",
+};
+
+/// Rights under one name.
+pub static ROLE: Branch = Branch {
+    name: "role",
+    keys: &[&NAME],
+    items: &[Item::Leaf(&CAPABILITY), Item::Branch(&RESOURCE)],
+    since: "0.1",
+    help: "Rights that users have by name.",
+};
+
+/// Key of a user's role.
+pub static USER_ROLE_NAME: Leaf = Leaf::new("name", Kind::Reference("role"), "The role.");
+
+/// A role of a user.
+pub static USER_ROLE: Branch = Branch {
+    name: "role",
+    keys: &[&USER_ROLE_NAME],
+    items: &[],
+    since: "0.1",
+    help: "A role that the user has; without any, the user may only look at the state.",
+};
+
+/// Which account is this user.
+pub static UID: Leaf = Leaf::new(
+    "uid",
+    Kind::number(0, 4_294_967_294),
+    "The account on the nodes' machines that is this user without a password.",
+);
+
+/// What is kept of the password.
+pub static PASSWORD_HASH: Leaf = Leaf::new(
+    "password-hash",
+    Kind::Hash("$argon2id$"),
+    "Made by 'set password USER' in the shell.",
+);
+
+/// A person.
+pub static USER: Branch = Branch {
+    name: "user",
+    keys: &[&NAME],
+    items: &[
+        Item::Leaf(&UID),
+        Item::Leaf(&PASSWORD_HASH),
+        Item::Branch(&USER_ROLE),
+    ],
+    since: "0.1",
+    help: "An operator. Once there is one, nobody else is let in but root and the account that runs the node.",
+};
+
+/// What a key may do.
+pub static SCOPE: Leaf = Leaf::new(
+    "scope",
+    Kind::Choice(words::<Capability>),
+    "A right of the key; repeat the line for several.",
+)
+.at_least_one();
+
+/// Whose key it is.
+pub static KEY_USER: Leaf = Leaf::new(
+    "user",
+    Kind::Reference("user"),
+    "The user for whom it acts: it may do what both its scopes and the user's roles allow.",
+)
+.required();
+
+/// What is kept of the key.
+pub static KEY_HASH: Leaf = Leaf::new(
+    "key-hash",
+    Kind::Hash("sha256:"),
+    "Made by 'create api-key NAME' in the shell, which shows the key once.",
+)
+.required();
+
+/// A program.
+pub static API_KEY: Branch = Branch {
+    name: "api-key",
+    keys: &[&NAME],
+    items: &[
+        Item::Leaf(&KEY_USER),
+        Item::Leaf(&SCOPE),
+        Item::Leaf(&KEY_HASH),
+    ],
+    since: "0.1",
+    help: "What a program shows instead of a password.",
+};
+
+/// All of them.
+pub static ACCESS: Branch = Branch {
+    name: "access-management",
+    keys: &[],
+    items: &[
+        Item::Branch(&ROLE),
+        Item::Branch(&USER),
+        Item::Branch(&API_KEY),
+    ],
+    since: "0.1",
+    help: "Who may do what.",
+};
+
+/// How often a password may be wrong.
+pub static DENY: Leaf = Leaf::new(
+    "deny",
+    Kind::number(1, 65_535),
+    "After so many wrong passwords in a row a node refuses the right one too.",
+)
+.default("6");
+
+/// For how long.
+pub static UNLOCK_TIME: Leaf = Leaf::new(
+    "unlock-time",
+    Kind::number(1, 86_400),
+    "For how long it does.",
+)
+.default("1800")
+.unit("s");
+
+/// How short it may be.
+pub static MINIMUM_LENGTH: Leaf = Leaf::new(
+    "minimum-length",
+    Kind::number(8, 1_024),
+    "Fewest characters that 'set password' takes.",
+)
+.default("9");
+
+/// Rules for passwords.
+pub static PASSWORD_POLICY: Branch = Branch {
+    name: "password-policy",
+    keys: &[],
+    items: &[
+        Item::Leaf(&DENY),
+        Item::Leaf(&UNLOCK_TIME),
+        Item::Leaf(&MINIMUM_LENGTH),
+    ],
+    since: "0.1",
+    help: "What keeps passwords from being guessed.",
+};

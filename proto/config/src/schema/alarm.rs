@@ -1,0 +1,129 @@
+//! Alarms: when session processors are too busy, and which alarms nobody wants to see (ssr-model 3.7, 4.5).
+
+use types::alarm::{Category, Severity};
+
+use super::authority::NAME;
+use super::{Branch, Item, Kind, Leaf};
+use crate::keyword::words;
+use crate::valid::MatchType;
+
+const WINDOW: Kind = Kind::Number {
+    min: 5,
+    max: 300,
+    step: 5,
+};
+
+/// From where it is too much.
+pub static TRIGGER_THRESHOLD: Leaf = Leaf::new(
+    "alarm-trigger-threshold",
+    Kind::number(0, 100),
+    "Average use of a core by the node's session processors from which they are too busy.",
+)
+.default("85")
+.unit("%");
+
+/// For how long.
+pub static TRIGGER_WINDOW: Leaf = Leaf::new(
+    "alarm-trigger-waiting-window",
+    WINDOW,
+    "How long they must have been so, without a break, for the alarm to be raised.",
+)
+.default("180")
+.unit("s");
+
+/// From where it is little enough.
+pub static CLEAR_THRESHOLD: Leaf = Leaf::new(
+    "alarm-clear-threshold",
+    Kind::number(0, 100),
+    "Average use up to which they have time again; below alarm-trigger-threshold.",
+)
+.default("70")
+.unit("%");
+
+/// For how long.
+pub static CLEAR_WINDOW: Leaf = Leaf::new(
+    "alarm-clear-waiting-window",
+    WINDOW,
+    "How long they must have had it, without a break, for the alarm to be cleared.",
+)
+.default("180")
+.unit("s");
+
+/// The same for one of several.
+pub static THREAD_THRESHOLD: Leaf = Leaf::new("max-thread-trigger-threshold", Kind::number(0, 100), "Use from which the busiest of several session processors has an alarm of its own, with the same windows: one large flow hides in an average.").default("95").unit("%");
+
+/// When session processors are too busy.
+pub static THRESHOLD_PROFILE: Branch = Branch {
+    name: "service-area-alarm-threshold-profile",
+    keys: &[],
+    items: &[
+        Item::Leaf(&TRIGGER_THRESHOLD),
+        Item::Leaf(&TRIGGER_WINDOW),
+        Item::Leaf(&CLEAR_THRESHOLD),
+        Item::Leaf(&CLEAR_WINDOW),
+        Item::Leaf(&THREAD_THRESHOLD),
+    ],
+    since: "0.1",
+    help: "When session processors are too busy to take a burst.",
+};
+
+/// What a shelved alarm is about.
+pub static CATEGORY: Leaf = Leaf::new(
+    "category",
+    Kind::Choice(words::<Category>),
+    "Alarms of this category.",
+);
+
+/// How urgent it is.
+pub static SEVERITY: Leaf = Leaf::new(
+    "severity",
+    Kind::Choice(words::<Severity>),
+    "Alarms of this severity.",
+);
+
+/// Whose it is.
+pub static NODE_NAME: Leaf =
+    Leaf::new("node-name", Kind::Name, "Alarms whose source is this node.");
+
+/// Where it is.
+pub static ROUTER_NAME: Leaf = Leaf::new("router-name", Kind::Name, "Alarms of this router.");
+
+/// What it says.
+pub static MESSAGE_REGEX: Leaf = Leaf::new(
+    "message-regex",
+    Kind::Pattern,
+    "Alarms in whose message this is found.",
+);
+
+/// How these combine.
+pub static MATCH_TYPE: Leaf = Leaf::new(
+    "match-type",
+    Kind::Choice(words::<MatchType>),
+    "Whether all that the shelf names must be true of an alarm, or any of it.",
+)
+.default("all");
+
+/// Alarms that are put aside.
+pub static SHELF: Branch = Branch {
+    name: "shelf",
+    keys: &[&NAME],
+    items: &[
+        Item::Leaf(&CATEGORY),
+        Item::Leaf(&SEVERITY),
+        Item::Leaf(&NODE_NAME),
+        Item::Leaf(&ROUTER_NAME),
+        Item::Leaf(&MESSAGE_REGEX),
+        Item::Leaf(&MATCH_TYPE),
+    ],
+    since: "0.1",
+    help: "Alarms that only 'show alarms shelved' shows. They are raised, cleared and recorded like all others.",
+};
+
+/// All of those.
+pub static SHELVING: Branch = Branch {
+    name: "alarm-shelving",
+    keys: &[],
+    items: &[Item::Branch(&SHELF)],
+    since: "0.1",
+    help: "Alarms that nobody has to act on.",
+};

@@ -1,0 +1,67 @@
+//! The values of the operator's plane: times, metrics, texts, hashes.
+
+use types::retention::parse_span;
+use types::stat::Metric;
+
+use super::Fault;
+use crate::text;
+
+pub(super) fn check_span(text: &str) -> Result<(), Fault> {
+    let fault = || {
+        Fault::new(
+            "it is no time",
+            "type a number with s, m, h or d, such as 5m",
+        )
+    };
+    parse_span(text).map(drop).ok_or_else(fault)
+}
+
+pub(super) fn check_metric(text: &str) -> Result<(), Fault> {
+    if Metric::find(text).is_some() {
+        return Ok(());
+    }
+    let typed = format!("/stats/{}", text.strip_prefix("/stats/").unwrap_or(text));
+    let all: Vec<_> = Metric::all().map(Metric::id).collect();
+    // Who errs about the middle of a path more often has its end right than the other way round.
+    let end = typed.rsplit('/').next();
+    let ids = all.iter().map(String::as_str);
+    let same_end = ids.clone().filter(|id| id.rsplit('/').next() == end);
+    let near = text::nearest(&typed, same_end).or_else(|| text::nearest(&typed, ids));
+    let next_step = near.map_or_else(
+        || "'tandem show stats' lists them".to_owned(),
+        |near| format!("did you mean {near}?"),
+    );
+    Err(Fault::new("there is no such metric", next_step))
+}
+
+pub(super) fn check_text(text: &str) -> Result<(), Fault> {
+    if text.contains(char::is_control) {
+        return Err(Fault::new(
+            "it has a control character",
+            "type one plain line",
+        ));
+    }
+    Ok(())
+}
+
+pub(super) fn check_pattern(text: &str) -> Result<(), Fault> {
+    regex_lite::Regex::new(text).map(drop).map_err(|error| {
+        Fault::new(
+            format!("it is no regular expression ({error})"),
+            "type one such as 'wan|lan'",
+        )
+    })
+}
+
+pub(super) fn check_hash(text: &str, method: &str) -> Result<(), Fault> {
+    /// 256 bits in Base64.
+    const SHORTEST: usize = 43;
+    let rest = text.strip_prefix(method).unwrap_or_default();
+    if rest.len() >= SHORTEST && rest.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Ok(());
+    }
+    Err(Fault::new(
+        format!("it is no hash that begins with {method}"),
+        "let the shell make it: 'set password USER', or 'create api-key NAME'",
+    ))
+}

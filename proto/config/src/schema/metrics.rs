@@ -1,0 +1,220 @@
+//! Metrics: which are kept for longer, and how finely (ssr-model 3.6, 4.9).
+
+use types::retention::Tier;
+
+use super::authority::NAME;
+use super::{Branch, Item, Kind, Leaf};
+use crate::keyword::words;
+
+/// Key of a metric.
+pub static METRIC_ID: Leaf = Leaf::new(
+    "id",
+    Kind::Metric,
+    "Its path, such as /stats/process/thread/cpu/usage; 'tandem show stats' lists them.",
+);
+
+/// What it is kept for.
+pub static DESCRIPTION: Leaf = Leaf::new(
+    "description",
+    Kind::Text,
+    "Stands beside it in 'tandem show metrics retention'.",
+);
+
+/// A metric of a profile.
+pub static METRIC: Branch = Branch {
+    name: "metric",
+    keys: &[&METRIC_ID],
+    items: &[Item::Leaf(&DESCRIPTION)],
+    since: "0.1",
+    help: "A metric of the profile.",
+};
+
+/// Key of a filter.
+pub static PARAMETER: Leaf = Leaf::new(
+    "parameter",
+    Kind::Name,
+    "A label that all metrics of the profile have, such as thread-name.",
+);
+
+/// What passes it.
+pub static FILTER_VALUE: Leaf = Leaf::new(
+    "value",
+    Kind::Text,
+    "A value of it that is wanted; repeat the line for several.",
+)
+.at_least_one();
+
+/// Which series of them.
+pub static FILTER: Branch = Branch {
+    name: "filter",
+    keys: &[&PARAMETER],
+    items: &[Item::Leaf(&FILTER_VALUE)],
+    since: "0.1",
+    help: "Only series with one of these values; without any filter, all series.",
+};
+
+/// Metrics under one name.
+pub static METRICS_PROFILE: Branch = Branch {
+    name: "metrics-profile",
+    keys: &[&NAME],
+    items: &[Item::Branch(&METRIC), Item::Branch(&FILTER)],
+    since: "0.1",
+    help: "Metrics that routers may keep for longer than the others.",
+};
+
+/// Key of a router's profile.
+pub static PROFILE_NAME: Leaf = Leaf::new(
+    "name",
+    Kind::Reference("metrics-profile"),
+    "The metrics-profile.",
+);
+
+/// How long its metrics stay.
+pub static PROFILE_RETENTION: Leaf = Leaf::new("retention", Kind::Choice(words::<Tier>), "The coarsest tier that has them; the finer ones have them too. All metrics are in the short one.").required();
+
+/// A profile in use.
+pub static PROFILE: Branch = Branch {
+    name: "profile",
+    keys: &[&PROFILE_NAME],
+    items: &[Item::Leaf(&PROFILE_RETENTION)],
+    since: "0.1",
+    help: "A metrics-profile that this router keeps.",
+};
+
+/// Whether a tier is kept.
+pub static ENABLED: Leaf = Leaf::new(
+    "enabled",
+    Kind::Flag,
+    "Without it the coarser tiers are not kept either, and what they hold is deleted.",
+)
+.default("true");
+
+/// How fine the short tier is.
+pub static SHORT_INTERVAL: Leaf = Leaf::new(
+    "interval",
+    Kind::Span,
+    "Time between two samples, at most a minute.",
+)
+.default("5s");
+
+/// How far back it goes.
+pub static SHORT_DURATION: Leaf = Leaf::new(
+    "duration",
+    Kind::Span,
+    "How long points are kept: at least 12 of them, at most 100 000.",
+)
+.default("1h");
+
+/// The short tier.
+pub static SHORT: Branch = Branch {
+    name: "short",
+    keys: &[],
+    items: &[
+        Item::Leaf(&ENABLED),
+        Item::Leaf(&SHORT_INTERVAL),
+        Item::Leaf(&SHORT_DURATION),
+    ],
+    since: "0.1",
+    help: "The samples themselves, of all metrics.",
+};
+
+/// How fine the intermediate tier is.
+pub static INTERMEDIATE_INTERVAL: Leaf = Leaf::new(
+    "interval",
+    Kind::Span,
+    "What one point stands for: a multiple of the interval of the short tier.",
+)
+.default("5m");
+
+/// How far back it goes.
+pub static INTERMEDIATE_DURATION: Leaf = Leaf::new(
+    "duration",
+    Kind::Span,
+    "How long points are kept: at least 12 of them, at most 100 000.",
+)
+.default("1d");
+
+/// The intermediate tier.
+pub static INTERMEDIATE: Branch = Branch {
+    name: "intermediate",
+    keys: &[],
+    items: &[
+        Item::Leaf(&ENABLED),
+        Item::Leaf(&INTERMEDIATE_INTERVAL),
+        Item::Leaf(&INTERMEDIATE_DURATION),
+    ],
+    since: "0.1",
+    help: "Minimum, maximum, sum, count and last value, made from the short tier.",
+};
+
+/// How fine the long tier is.
+pub static LONG_INTERVAL: Leaf = Leaf::new(
+    "interval",
+    Kind::Span,
+    "What one point stands for: a multiple of the interval of the intermediate tier.",
+)
+.default("1h");
+
+/// How far back it goes.
+pub static LONG_DURATION: Leaf = Leaf::new(
+    "duration",
+    Kind::Span,
+    "How long points are kept: at least 12 of them, at most 100 000.",
+)
+.default("180d");
+
+/// The long tier.
+pub static LONG: Branch = Branch {
+    name: "long",
+    keys: &[],
+    items: &[
+        Item::Leaf(&ENABLED),
+        Item::Leaf(&LONG_INTERVAL),
+        Item::Leaf(&LONG_DURATION),
+    ],
+    since: "0.1",
+    help: "The same, made from the intermediate tier.",
+};
+
+/// Each tier with its branch, its interval and its duration.
+pub static TIERS: [(Tier, &Branch, &Leaf, &Leaf); 3] = [
+    (Tier::Short, &SHORT, &SHORT_INTERVAL, &SHORT_DURATION),
+    (
+        Tier::Intermediate,
+        &INTERMEDIATE,
+        &INTERMEDIATE_INTERVAL,
+        &INTERMEDIATE_DURATION,
+    ),
+    (Tier::Long, &LONG, &LONG_INTERVAL, &LONG_DURATION),
+];
+
+/// The tiers.
+pub static RETENTION: Branch = Branch {
+    name: "retention",
+    keys: &[],
+    items: &[
+        Item::Branch(&SHORT),
+        Item::Branch(&INTERMEDIATE),
+        Item::Branch(&LONG),
+    ],
+    since: "0.1",
+    help: "How finely and for how long metrics are kept, on both nodes.",
+};
+
+/// A router's metrics.
+pub static METRICS: Branch = Branch {
+    name: "metrics",
+    keys: &[],
+    items: &[Item::Branch(&PROFILE), Item::Branch(&RETENTION)],
+    since: "0.1",
+    help: "The history of metrics.",
+};
+
+/// What a router does beside routing.
+pub static SYSTEM: Branch = Branch {
+    name: "system",
+    keys: &[],
+    items: &[Item::Branch(&METRICS)],
+    since: "0.1",
+    help: "What the router keeps about itself.",
+};

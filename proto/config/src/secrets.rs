@@ -1,0 +1,178 @@
+//! Secrets go into the cluster and never come out: what is shown has a mark in their place, and what comes back with the
+//! mark keeps the secret that is there.
+//!
+//! Texts are changed in place, so that their layout and their comments stay as their author typed them.
+
+use std::collections::BTreeMap;
+
+use crate::candidate::{Block, Word};
+use crate::edit::Path;
+use crate::grammar::{quote, read, split};
+use crate::schema::{Item, Kind, Leaf};
+use crate::text::without_mark;
+
+/// What stands in the place of a secret. It is no value of any leaf.
+pub const HIDDEN: &str = "(hidden)";
+
+/// Whether `text`, which may be any line of the shell, could have a secret in it.
+pub fn may_be_in(text: &str) -> bool {
+    SECRET_WORDS.iter().any(|word| text.contains(word))
+}
+
+/// `text` with the mark in the place of each secret.
+pub fn hide(text: &str) -> String {
+    let is_secret = |word: &str| SECRET_WORDS.contains(&word);
+    if !may_be_in(text) {
+        return text.to_owned();
+    }
+    // The tree has the first place of a value only: a line may be repeated.
+    let values: Vec<_> = secrets(text)
+        .into_iter()
+        .map(|found| found.word.text)
+        .collect();
+    rewrite(text, |_, words| match words {
+        [.., (leaf, _), (value, _)] if is_secret(leaf) && values.contains(value) => {
+            Some(HIDDEN.to_owned())
+        }
+        _ => None,
+    })
+}
+
+/// `text` with the secrets of `from` where it has the mark. A mark without a secret at its place stays, and is not valid.
+pub fn restore(text: &str, from: &str) -> String {
+    if !text.contains(HIDDEN) {
+        return text.to_owned();
+    }
+    let known: BTreeMap<_, _> = secrets(from)
+        .into_iter()
+        .map(|it| (it.place, it.word.text))
+        .collect();
+    unmark(text, |found| known.get(&found.place).cloned())
+}
+
+/// `text` with some value of the right form where it has the mark: for checking all the rest where no secret is known.
+pub fn pretend(text: &str) -> String {
+    if !text.contains(HIDDEN) {
+        return text.to_owned();
+    }
+    unmark(text, |found| {
+        let method = if let Kind::Hash(method) = found.leaf.kind {
+            method
+        } else {
+            ""
+        };
+        Some(format!("{method}{}", "0".repeat(64)))
+    })
+}
+
+/// What may be shown of a value of `leaf`.
+pub(crate) const fn shown<'a>(leaf: &Leaf, value: &'a str) -> &'a str {
+    if leaf.kind.is_secret() { HIDDEN } else { value }
+}
+
+/// The names of all secret leaves: most texts have none, and need not be parsed.
+const SECRET_WORDS: [&str; 4] = ["secret", "auth-password", "password-hash", "key-hash"];
+
+struct Found {
+    place: String,
+    leaf: &'static Leaf,
+    word: Word,
+}
+
+fn unmark(text: &str, value: impl Fn(&Found) -> Option<String>) -> String {
+    let marks = secrets(text)
+        .into_iter()
+        .filter(|found| found.word.text == HIDDEN);
+    let values = marks.filter_map(|found| Some((found.word.at?.line, value(&found)?)));
+    let values: BTreeMap<_, _> = values.collect();
+    rewrite(text, |line, _| values.get(&line).cloned())
+}
+
+/// Replaces the last word of each line for which `value` has another one, and what follows it.
+fn rewrite(text: &str, value: impl Fn(u32, &[(String, u32)]) -> Option<String>) -> String {
+    let mut out = String::with_capacity(text.len());
+    for (number, line) in (1..).zip(without_mark(text).split_inclusive('\n')) {
+        let words = split(line).unwrap_or_default();
+        match value(number, &words).zip(words.last()) {
+            Some((value, (_, column))) => {
+                out.extend((1..*column).zip(line.chars()).map(|(_, letter)| letter));
+                out.push_str(&quote(&value));
+                out.push('\n');
+            }
+            None => out.push_str(line),
+        }
+    }
+    out
+}
+
+fn secrets(text: &str) -> Vec<Found> {
+    let mut found = Vec::new();
+    collect(&read(text).0.config, &Path::default(), &mut found);
+    found
+}
+
+fn collect(block: &Block, path: &Path, found: &mut Vec<Found>) {
+    for item in block.branch.items {
+        match *item {
+            Item::Leaf(leaf) if leaf.kind.is_secret() => {
+                found.extend(block.words(leaf).map(|word| Found {
+                    place: format!("{path} {}", leaf.name),
+                    leaf,
+                    word: word.clone(),
+                }));
+            }
+            Item::Leaf(_) => {}
+            Item::Branch(branch) => {
+                for inner in block.blocks(branch) {
+                    collect(inner, &path.below(inner), found);
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::schema::walk;
+
+    const TEXT: &str = "# ours\nconfig authority security s key 1 secret  \"one#1\" # of May\n\
+        config authority security s key 1 secret one#1\nconfig authority tenant secret\n";
+
+    #[test]
+    fn every_secret_leaf_is_looked_for() {
+        for place in walk() {
+            if let Item::Leaf(leaf) = place.item {
+                assert_eq!(
+                    leaf.kind.is_secret(),
+                    SECRET_WORDS.contains(&leaf.name),
+                    "{}",
+                    place.path
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn a_secret_is_hidden_as_often_as_it_was_typed_and_the_rest_stays() {
+        let hidden = "# ours\nconfig authority security s key 1 secret  (hidden)\n\
+            config authority security s key 1 secret (hidden)\nconfig authority tenant secret\n";
+        assert_eq!(hide(TEXT), hidden);
+    }
+
+    #[test]
+    fn a_mark_gets_the_secret_of_its_own_place_and_no_other() {
+        let text = "config authority security s key 1 secret (hidden)\nconfig authority security s key 2 secret (hidden)\n";
+        assert_eq!(restore(text, TEXT), text.replacen(HIDDEN, "one#1", 1));
+        assert!(Kind::Password.check(HIDDEN).is_err());
+    }
+
+    #[test]
+    fn no_problem_repeats_a_secret() {
+        let text = "config authority security s key 1 secret canary?\nconfig authority security s key 1 secret canary2\n\
+            config authority security s key 2 secret my canary\n";
+        let problems = crate::check(text).unwrap_err();
+        assert_eq!(problems.len(), 3, "{problems:?}");
+        assert!(!format!("{problems:?}").contains("canary"), "{problems:?}");
+    }
+}

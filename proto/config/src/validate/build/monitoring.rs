@@ -1,0 +1,81 @@
+//! Thresholds, shelves, retention.
+
+use core::time::Duration;
+
+use types::alarm::Thresholds;
+use types::retention::Retention;
+
+use super::authority::each;
+use crate::candidate::Block;
+use crate::problem::Problem;
+use crate::schema::alarm::{
+    CATEGORY, CLEAR_THRESHOLD, CLEAR_WINDOW, MATCH_TYPE, MESSAGE_REGEX, NODE_NAME, ROUTER_NAME,
+    SEVERITY, SHELF, SHELVING, THREAD_THRESHOLD, THRESHOLD_PROFILE, TRIGGER_THRESHOLD,
+    TRIGGER_WINDOW,
+};
+use crate::schema::authority::NAME;
+use crate::schema::metrics::{
+    DESCRIPTION, ENABLED, FILTER, FILTER_VALUE, METRIC, METRIC_ID, METRICS, METRICS_PROFILE,
+    PARAMETER, PROFILE, PROFILE_NAME, PROFILE_RETENTION, RETENTION, SYSTEM, TIERS,
+};
+use crate::valid::{KeptProfile, Monitoring, Shelf};
+
+pub(super) fn monitoring(authority: &Block, router: &Block) -> Result<Monitoring, Problem> {
+    let profile = router.within(&THRESHOLD_PROFILE);
+    let session_processing = Thresholds {
+        trigger_percent: profile.get(&TRIGGER_THRESHOLD)?,
+        trigger_window: Duration::from_secs(profile.get(&TRIGGER_WINDOW)?),
+        clear_percent: profile.get(&CLEAR_THRESHOLD)?,
+        clear_window: Duration::from_secs(profile.get(&CLEAR_WINDOW)?),
+    };
+    let metrics = router.within(&SYSTEM).within(&METRICS);
+    let mut retention = Vec::new();
+    for (tier, branch, interval, duration) in TIERS {
+        let block = metrics.within(&RETENTION).within(branch);
+        if !block.get::<bool>(&ENABLED)? {
+            break;
+        }
+        retention.push(Retention {
+            tier,
+            interval: block.get(interval)?,
+            duration: block.get(duration)?,
+        });
+    }
+    Ok(Monitoring {
+        session_processing,
+        busiest_thread: Thresholds {
+            trigger_percent: profile.get(&THREAD_THRESHOLD)?,
+            ..session_processing
+        },
+        retention,
+        profiles: each(metrics.blocks(&PROFILE), |used| kept(authority, used))?,
+    })
+}
+
+fn kept(authority: &Block, used: &Block) -> Result<KeptProfile, Problem> {
+    let mut profiles = authority.blocks(&METRICS_PROFILE);
+    let profile = profiles.find(|profile| profile.key() == used.key());
+    let profile = profile.ok_or_else(|| used.missing(&PROFILE_NAME))?;
+    let metric = |it: &Block| Ok((it.get(&METRIC_ID)?, it.find(&DESCRIPTION)?));
+    let filter = |it: &Block| Ok((it.get(&PARAMETER)?, it.all(&FILTER_VALUE)?));
+    Ok(KeptProfile {
+        name: profile.get(&NAME)?,
+        retention: used.get(&PROFILE_RETENTION)?,
+        metrics: each(profile.blocks(&METRIC), metric)?,
+        filters: each(profile.blocks(&FILTER), filter)?,
+    })
+}
+
+pub(super) fn shelves(authority: &Block) -> Result<Vec<Shelf>, Problem> {
+    each(authority.within(&SHELVING).blocks(&SHELF), |shelf| {
+        Ok(Shelf {
+            name: shelf.get(&NAME)?,
+            category: shelf.find(&CATEGORY)?,
+            severity: shelf.find(&SEVERITY)?,
+            node: shelf.find(&NODE_NAME)?,
+            router: shelf.find(&ROUTER_NAME)?,
+            message: shelf.find(&MESSAGE_REGEX)?,
+            match_type: shelf.get(&MATCH_TYPE)?,
+        })
+    })
+}

@@ -1,0 +1,186 @@
+//! Thresholds that can be crossed both ways, shelves that name something, tiers that fit into each other
+//! (observability.md 6.2).
+
+use core::time::Duration;
+
+use types::retention::{MAX_POINTS, Tier, span_words};
+use types::stat::Metric;
+
+use crate::candidate::Block;
+use crate::findings::Findings;
+use crate::schema::Leaf;
+use crate::schema::alarm::{
+    CATEGORY, CLEAR_THRESHOLD, MESSAGE_REGEX, NODE_NAME, ROUTER_NAME, SEVERITY, SHELF, SHELVING,
+    THREAD_THRESHOLD, THRESHOLD_PROFILE, TRIGGER_THRESHOLD,
+};
+use crate::schema::metrics::{
+    ENABLED, FILTER, METRIC, METRIC_ID, METRICS, METRICS_PROFILE, PARAMETER, PROFILE, PROFILE_NAME,
+    PROFILE_RETENTION, RETENTION, SYSTEM, TIERS,
+};
+
+/// Fewer points are no history.
+const MIN_POINTS: u64 = 12;
+/// Longest time between two samples.
+const SLOWEST: Duration = Duration::from_mins(1);
+
+pub(super) fn check_authority(authority: &Block, findings: &mut Findings) {
+    for profile in authority.blocks(&METRICS_PROFILE) {
+        if profile.block(&METRIC).is_none() {
+            findings.error(
+                profile.complain("it has no metric", "add one that 'tandem show stats' lists"),
+            );
+        }
+        for filter in profile.blocks(&FILTER) {
+            let mut metrics = profile
+                .blocks(&METRIC)
+                .filter_map(|it| it.peek::<Metric>(&METRIC_ID));
+            if let Some(metric) =
+                metrics.find(|it| !it.family.table().labels.contains(&filter.key()))
+            {
+                let reason = format!(
+                    "{} has no such label, so nothing of it would be kept",
+                    metric.id()
+                );
+                findings.error(filter.blame(
+                    &PARAMETER,
+                    reason,
+                    "give that metric a profile of its own",
+                ));
+            }
+        }
+    }
+    for shelf in authority.within(&SHELVING).blocks(&SHELF) {
+        let marks = [
+            &CATEGORY,
+            &SEVERITY,
+            &NODE_NAME,
+            &ROUTER_NAME,
+            &MESSAGE_REGEX,
+        ];
+        if marks.iter().all(|leaf| shelf.words(leaf).next().is_none()) {
+            let next_step =
+                "add a category, a severity, a node-name, a router-name or a message-regex";
+            findings.error(shelf.complain("it does not say which alarms it is for", next_step));
+        }
+    }
+}
+
+pub(super) fn check_router(authority: &Block, router: &Block, findings: &mut Findings) {
+    let profile = router.within(&THRESHOLD_PROFILE);
+    for leaf in [&TRIGGER_THRESHOLD, &THREAD_THRESHOLD] {
+        if let (Some(trigger), Some(clear)) = (
+            profile.peek::<u8>(leaf),
+            profile.peek::<u8>(&CLEAR_THRESHOLD),
+        ) && clear >= trigger
+        {
+            let reason = format!("it is not below {}, {trigger}", leaf.name);
+            findings.error(profile.blame(
+                &CLEAR_THRESHOLD,
+                reason,
+                "leave room between them, or the alarm flaps",
+            ));
+            break;
+        }
+    }
+    let metrics = router.within(&SYSTEM).within(&METRICS);
+    let coarsest = check_tiers(metrics.within(&RETENTION), findings);
+    for used in metrics.blocks(&PROFILE) {
+        let names = || authority.blocks(&METRICS_PROFILE).map(Block::key);
+        if !names().any(|name| name == used.key()) {
+            findings.error(used.unknown(&PROFILE_NAME, "metrics-profile", names()));
+        }
+        if used.peek(&PROFILE_RETENTION) > coarsest {
+            let reason = "that tier is not enabled, or a finer one is not";
+            findings.warning(used.blame(
+                &PROFILE_RETENTION,
+                reason,
+                "enable it, or name a finer one",
+            ));
+        }
+    }
+}
+
+/// A tier as it was typed.
+#[derive(Clone, Copy)]
+struct Typed<'a> {
+    block: &'a Block,
+    tier: Tier,
+    interval: (&'static Leaf, Duration),
+    duration: (&'static Leaf, Duration),
+}
+
+/// Gives the coarsest tier that is enabled.
+fn check_tiers(retention: &Block, findings: &mut Findings) -> Option<Tier> {
+    let mut finer = None;
+    for (tier, branch, interval, duration) in TIERS {
+        let block = retention.within(branch);
+        let typed = (
+            block.peek(&ENABLED),
+            block.peek(interval),
+            block.peek(duration),
+        );
+        let (Some(true), Some(step), Some(kept)) = typed else {
+            break;
+        };
+        let typed = Typed {
+            block,
+            tier,
+            interval: (interval, step),
+            duration: (duration, kept),
+        };
+        typed.check(findings);
+        if let Some(finer) = finer.replace(typed) {
+            typed.check_against(finer, findings);
+        }
+    }
+    finer.map(|coarsest| coarsest.tier)
+}
+
+impl Typed<'_> {
+    fn check(self, findings: &mut Findings) {
+        let (name, step) = (self.tier.as_str(), self.interval.1);
+        if self.tier == Tier::Short && step > SLOWEST {
+            findings.error(self.block.blame(
+                self.interval.0,
+                "samples are a minute apart at most",
+                "type 1s to 60s",
+            ));
+        }
+        let points = self.duration.1.as_secs() / step.as_secs();
+        if !(MIN_POINTS..=MAX_POINTS).contains(&points) {
+            let reason = format!(
+                "the {name} tier would have {points} points of {}",
+                span_words(step)
+            );
+            let next_step =
+                format!("choose interval and duration for {MIN_POINTS} to {MAX_POINTS} points");
+            findings.error(self.block.blame(self.duration.0, reason, next_step));
+        }
+    }
+
+    fn check_against(self, finer: Self, findings: &mut Findings) {
+        let (name, step) = (self.tier.as_str(), self.interval.1);
+        let (whole, part) = (step.as_secs(), finer.interval.1.as_secs());
+        // A point counts its samples in 16 bits: 18 hours of one a second.
+        if whole <= part || !whole.is_multiple_of(part) || step > Duration::from_hours(18) {
+            let reason = format!(
+                "points of the {name} tier, {}, are not made of several whole points of the {} tier, {}, within 18h",
+                span_words(step),
+                finer.tier.as_str(),
+                span_words(finer.interval.1)
+            );
+            findings.error(self.block.blame(
+                self.interval.0,
+                reason,
+                "make the one interval a multiple of the other",
+            ));
+        }
+        if finer.duration.1 < step * 2 {
+            let reason = format!(
+                "its points would be gone before those of the {name} tier are made of them"
+            );
+            let next_step = format!("type at least {}", span_words(step * 2));
+            findings.error(finer.block.blame(finer.duration.0, reason, next_step));
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! What an operator's call carries beside its message: who calls, and which node is meant.
+
+use tonic::metadata::{MetadataMap, MetadataValue};
+use tonic::service::Interceptor;
+use tonic::{Request, Status};
+use types::access::Credentials;
+
+const NODE: &str = "tandem-node";
+const USER: &str = "tandem-user-bin";
+const PASSWORD: &str = "tandem-password-bin";
+const KEY: &str = "tandem-key-bin";
+
+/// Both.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Badge {
+    /// What the caller shows.
+    pub credentials: Credentials,
+    /// `None` for the node whose socket it is.
+    pub node: Option<String>,
+}
+
+impl Badge {
+    /// That of a call. What is there and cannot be read is empty, so that it is nobody's and not the account's own.
+    pub fn of(metadata: &MetadataMap) -> Self {
+        let text = |name| {
+            let bytes = metadata.get_bin(name)?.to_bytes().unwrap_or_default();
+            Some(String::from_utf8_lossy(&bytes).into_owned())
+        };
+        let credentials = match (text(KEY), text(USER)) {
+            (Some(key), _) => Credentials::Key(key),
+            (None, Some(user)) => Credentials::Password(user, text(PASSWORD).unwrap_or_default()),
+            (None, None) => Credentials::None,
+        };
+        let node = metadata
+            .get(NODE)
+            .map(|node| node.to_str().unwrap_or_default().to_owned());
+        Self { credentials, node }
+    }
+}
+
+impl Interceptor for Badge {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        let shown = match &self.credentials {
+            Credentials::None => Vec::new(),
+            Credentials::Password(user, password) => vec![(USER, user), (PASSWORD, password)],
+            Credentials::Key(key) => vec![(KEY, key)],
+        };
+        for (name, value) in shown {
+            request
+                .metadata_mut()
+                .insert_bin(name, MetadataValue::from_bytes(value.as_bytes()));
+        }
+        if let Some(node) = &self.node {
+            let node = node
+                .parse()
+                .map_err(|_| Status::invalid_argument("no node has such a name"))?;
+            request.metadata_mut().insert(NODE, node);
+        }
+        Ok(request)
+    }
+}

@@ -1,0 +1,70 @@
+//! Questions of one node to the other one beside agreement: they need no quorum, and may go unanswered.
+//!
+//! They have the members' certificates and a connection of their own, so that no vote or entry waits behind one. What is asked is nobody's business here.
+
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use bytes::Bytes;
+use runtime::mailbox::mailbox;
+use runtime::{Mailbox, Outlet};
+use tokio::sync::oneshot;
+use types::NodeId;
+
+use crate::network::Failure;
+use crate::network::grpc::Grpc;
+
+/// Questions that wait to be taken; one more is refused, and who asked hears so.
+const BOUND: usize = 32;
+
+/// A question of the other node.
+#[derive(Debug)]
+pub struct Consultation {
+    /// What it asks.
+    pub question: Bytes,
+    /// Dropped, it tells the other node that there is no answer.
+    pub answer: oneshot::Sender<Bytes>,
+}
+
+/// The way to ask, and to be asked. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Counsel(pub(crate) Grpc);
+
+impl Counsel {
+    /// Asks `node`. Cancelling leaves open whether it is heard.
+    pub async fn ask(
+        &self,
+        node: NodeId,
+        question: Bytes,
+        patience: Duration,
+    ) -> Result<Bytes, Failure> {
+        Box::pin(self.0.consult(node, question, patience)).await
+    }
+
+    /// The other node's questions from now on, for the first who calls; until then they are refused.
+    pub fn listen(&self) -> Mailbox<Consultation> {
+        let (outlet, questions) = mailbox(BOUND);
+        let _first = self.0.local().counsellor.0.set(outlet);
+        questions
+    }
+}
+
+/// Who answers, once somebody does.
+#[derive(Debug, Default)]
+pub(crate) struct Counsellor(OnceLock<Outlet<Consultation>>);
+
+impl Counsellor {
+    pub(crate) async fn answer(&self, question: Bytes) -> Result<Bytes, Failure> {
+        let refused = |why: &str| Failure::Refused(why.to_owned());
+        let outlet = self
+            .0
+            .get()
+            .ok_or_else(|| refused("it does not run a configuration yet"))?;
+        let (answer, answered) = oneshot::channel();
+        let offered = outlet.offer(Consultation { question, answer });
+        offered.map_err(|_| refused("it has too many questions, or is stopping"))?;
+        answered
+            .await
+            .map_err(|_| Failure::Broken("it gave no answer".to_owned()))
+    }
+}
