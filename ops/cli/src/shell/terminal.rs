@@ -30,9 +30,7 @@ const HISTORY: usize = 1_000;
     reason = "Ctrl-C, and signals that the editor may have one day"
 )]
 pub(super) async fn converse(shell: &mut Shell) -> Result<(), Failure> {
-    println!(
-        "Tab completes, and a line that ends in ? says what may follow. 'config' enters the configuration."
-    );
+    println!("Tab completes; a line that ends in ? says what may follow.");
     let (mut editor, mut history) = (editor(), History::load());
     for line in &history.lines {
         let _or_forgotten = editor
@@ -50,7 +48,10 @@ pub(super) async fn converse(shell: &mut Shell) -> Result<(), Failure> {
         // Cancel safe: an edit is made without waiting, and of an order it is said.
         tokio::select! {
             shown = answer(shell, &text) => shown?,
-            _ = tokio::signal::ctrl_c() => eprintln!("\nInterrupted. An order that was sent may be followed all the same."),
+            _ = tokio::signal::ctrl_c() => {
+                let is_look = text.trim_start().starts_with("show");
+                eprintln!("{}", if is_look { "" } else { "\nInterrupted. An order that was sent may be followed all the same." });
+            }
         }
     }
     Ok(())

@@ -1,0 +1,168 @@
+//! Nothing is accepted that does nothing: for each leaf of the schema there is a valid configuration that comes to something else
+//! for the actors when that leaf changes. What they make of it is tried where they are.
+
+#![expect(clippy::unwrap_used, reason = "helpers of a test may fail it")]
+
+use std::collections::BTreeSet;
+
+use config::edit::{Edit, Path};
+use config::schema::{Item, Kind, Leaf, walk};
+use config::secrets::{hide, pretend};
+use config::{Candidate, Valid, parse};
+use types::stat::Metric;
+
+const SITE: &str = include_str!("../examples/site.conf");
+const PEERS: &str = include_str!("../examples/peers.conf");
+const EXAMPLES: [&str; 3] = [SITE, include_str!("../examples/dual-router.conf"), PEERS];
+
+/// The ends of the paths of leaves that cannot be tried so: the first is the shell's to read, the second has one value, and the
+/// others change only together with other lines, as in the tests of their rules.
+const OTHERWISE: [&str; 8] = [
+    "password-policy minimum-length",
+    "network-interface <name> type",
+    "neighborhood <name> topology",
+    "vrrp enabled",
+    "session-processor-mode",
+    "other-router",
+    "blackhole",
+    "use-learned-routes",
+];
+
+#[test]
+fn every_leaf_changes_what_the_actors_get() {
+    let more = include_str!("leaves/more.conf")
+        .split("\n\n")
+        .map(|more| [SITE, more, "\n"].concat());
+    let examples = EXAMPLES.map(str::to_owned).into_iter();
+    // Of those that have one value, all others are refused.
+    let mut idle: BTreeSet<_> = walk()
+        .filter(|it| {
+            matches!(it.item, Item::Leaf(leaf) if !matches!(leaf.kind, Kind::Only(_))) && !it.is_key
+        })
+        .map(|it| it.path)
+        .collect();
+    let of_peers = [PEERS, include_str!("leaves/peers.conf")].concat();
+    for text in examples.chain(more).chain([of_peers]) {
+        // The example of peers is not to run with its own secret.
+        let tree = parse(&pretend(&hide(&text))).unwrap();
+        let before = tree.validate().unwrap();
+        try_leaves(&tree, &before, &[Path::default()], "", &mut idle);
+    }
+    idle.retain(|path| !OTHERWISE.iter().any(|end| path.ends_with(end)));
+    assert!(idle.is_empty(), "no effect was seen of {idle:#?}");
+}
+
+/// Goes through the branch that all `blocks` are of, whose place in the schema is `above`.
+fn try_leaves(
+    tree: &Candidate,
+    before: &Valid,
+    blocks: &[Path],
+    above: &str,
+    idle: &mut BTreeSet<String>,
+) {
+    for item in blocks.first().map_or(&[][..], |block| block.branch().items) {
+        let place = format!("{above}{}", item.name());
+        match *item {
+            Item::Leaf(leaf) if idle.contains(&place) && has_effect(tree, before, blocks, leaf) => {
+                idle.remove(&place);
+            }
+            Item::Leaf(_) => {}
+            Item::Branch(branch) => {
+                let inside = |block: &Path| {
+                    let entries = if branch.keys.is_empty() {
+                        vec![Vec::new()]
+                    } else {
+                        tree.keys(block, branch)
+                    };
+                    let words = entries
+                        .into_iter()
+                        .map(|keys| [vec![branch.name.to_owned()], keys].concat());
+                    words
+                        .map(|words| block.follow(&words).unwrap().path)
+                        .collect::<Vec<_>>()
+                };
+                let inner: Vec<_> = blocks.iter().flat_map(inside).collect();
+                let keys: String = branch
+                    .keys
+                    .iter()
+                    .flat_map(|key| [" <", key.name, ">"])
+                    .collect();
+                try_leaves(tree, before, &inner, &format!("{place}{keys} "), idle);
+            }
+        }
+    }
+}
+
+/// Some leaves must be equal on both nodes: they are changed in all blocks, in those of one name, and in each alone.
+fn has_effect(tree: &Candidate, before: &Valid, blocks: &[Path], leaf: &'static Leaf) -> bool {
+    let without_node = |path: &Path| path.to_string().replace("node b", "node a");
+    let twins = blocks.iter().map(|one| {
+        blocks
+            .iter()
+            .filter(|it| without_node(it) == without_node(one))
+            .collect()
+    });
+    let groups: Vec<Vec<_>> = blocks
+        .iter()
+        .map(|one| vec![one])
+        .chain(twins)
+        .chain([blocks.iter().collect()])
+        .collect();
+    let changes = |group: &[&Path], value: Option<&String>| {
+        let (mut unchanged, mut changed) = (tree.clone(), tree.clone());
+        for block in group {
+            // A container may mean something by being there: that is not the leaf's doing.
+            unchanged.apply(&Edit::Create((*block).clone())).unwrap();
+            changed.apply(&Edit::Create((*block).clone())).unwrap();
+            let _or_unset = changed.apply(&match value {
+                Some(value) => Edit::Set((*block).clone(), leaf, value.clone()),
+                None => Edit::Unset((*block).clone(), leaf, None),
+            });
+        }
+        changed.validate().is_ok_and(|after| {
+            let unchanged = unchanged.validate();
+            let before = unchanged.as_ref().unwrap_or(before);
+            (after.authority(), after.routers()) != (before.authority(), before.routers())
+        })
+    };
+    let values = values(tree, blocks, leaf);
+    let mut values = values.iter().map(Some).chain([None]);
+    values.any(|value| groups.iter().any(|group| changes(group, value)))
+}
+
+fn values(tree: &Candidate, blocks: &[Path], leaf: &'static Leaf) -> Vec<String> {
+    let owned = |words: &[&str]| words.iter().map(ToString::to_string).collect();
+    match leaf.kind {
+        Kind::Flag => owned(&["true", "false"]),
+        Kind::Number { min, max, step } => {
+            let known = blocks
+                .iter()
+                .flat_map(|block| tree.values(block, leaf))
+                .chain(leaf.default_value().map(str::to_owned));
+            let near = known
+                .flat_map(|it| it.parse::<u64>())
+                .flat_map(|it| [it + step, it.saturating_sub(step)]);
+            near.chain([min, max, 24])
+                .map(|it| it.to_string())
+                .collect()
+        }
+        Kind::Choice(words) => owned(&words()),
+        Kind::Only(word) => owned(&[word]),
+        Kind::Reference(list) => tree.names(list),
+        Kind::Name
+        | Kind::DottedName
+        | Kind::Device
+        | Kind::Text
+        | Kind::Pattern
+        | Kind::Source => owned(&["other"]),
+        Kind::Prefix => owned(&["10.9.0.0/16"]),
+        Kind::Address => owned(&["192.0.2.99", "203.0.113.99"]),
+        Kind::Mac => owned(&["02:00:00:00:00:63"]),
+        Kind::Path => owned(&["/other"]),
+        Kind::Password => vec!["o".repeat(32)],
+        Kind::Hash(method) => vec![format!("{method}{}", "o".repeat(64))],
+        Kind::Percentage => owned(&["7"]),
+        Kind::Span => owned(&["10s", "10m", "2h", "2d"]),
+        Kind::Metric => Metric::all().map(Metric::id).take(1).collect(),
+    }
+}
