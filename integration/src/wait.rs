@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use nix::time::{ClockId, clock_gettime};
 
-/// Between two looks: short beside everything that is waited for, long beside a look's own cost.
-const LOOK: Duration = Duration::from_millis(5);
+/// Between two looks, at first and at last.
+const LOOKS: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(40));
 
 /// What anything here may take on a machine that is busy with something else.
 pub const PATIENCE: Duration = Duration::from_secs(30);
@@ -25,7 +25,7 @@ pub fn until<T>(what: &str, mut found: impl FnMut() -> Result<Option<T>>) -> Res
         if now().saturating_sub(begun) > PATIENCE {
             bail!("still waiting after {PATIENCE:?} for {what}: {seen}");
         }
-        std::thread::sleep(LOOK);
+        rest(begun);
     }
 }
 
@@ -39,9 +39,14 @@ pub fn throughout(span: Duration, mut holds: impl FnMut() -> Result<()>) -> Resu
     let begun = now();
     while now().saturating_sub(begun) < span {
         holds()?;
-        std::thread::sleep(LOOK);
+        rest(begun);
     }
     Ok(())
+}
+
+/// Short beside what has been waited for since `begun`. Most looks are processes, and a long wait must not take a core.
+fn rest(begun: Duration) {
+    std::thread::sleep((now().saturating_sub(begun) / 20).clamp(LOOKS.0, LOOKS.1));
 }
 
 /// Time since the machine's start; a machine without that clock has no deadlines.
