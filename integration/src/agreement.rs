@@ -139,10 +139,15 @@ impl Pair {
 
     /// `configure commit` of a text, based on what is newest at that node.
     pub fn commit(&self, side: Side, text: &str) -> Result<Printed> {
+        self.commit_with(side, text, &[])
+    }
+
+    /// The same with these options.
+    pub fn commit_with(&self, side: Side, text: &str, options: &[&str]) -> Result<Printed> {
         let file = self.directory().join("next.conf");
         std::fs::write(&file, text)?;
         let file = file.to_str().context("a path in Unicode")?;
-        self.tell(side, &["configure", "commit", file])
+        self.tell(side, &[&["configure", "commit", file], options].concat())
     }
 
     /// The site's file with one more tenant, by which a configuration is known again.

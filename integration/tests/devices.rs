@@ -139,7 +139,11 @@ fn a_node_goes_on_as_before_until_it_has_the_device(sandbox: &Sandbox) -> Result
     let load = Load::start(&pair, CONNECTIONS)?;
     pair.copied(load.sessions())?;
     let text = with_wan1(&pair, active)?;
-    pair.commit(active.other(), &text)?.did("is committed")?;
+    let objects = format!("node {} objects", active.name());
+    pair.commit(active.other(), &text)?
+        .is(1, &[&objects, "wan1"])?;
+    pair.commit_with(active.other(), &text, &["--validate-local"])?
+        .did("is committed")?;
     wait::until_true("the other node to run it", || {
         Ok(pair.runs(active.other())?.contains("wan1"))
     })?;

@@ -40,7 +40,8 @@ pub static ROLE: Branch = Branch {
 };
 
 /// Key of a user's role.
-pub static USER_ROLE_NAME: Leaf = Leaf::new("name", Kind::Reference("role"), "The role.");
+pub static USER_ROLE_NAME: Leaf =
+    Leaf::new("name", Kind::Reference("role"), "The name of the role.");
 
 /// A role of a user.
 pub static USER_ROLE: Branch = Branch {

@@ -94,11 +94,11 @@ fn snapshots_of_another_version_are_refused_by_number() {
     state.apply(&claim(B, 0, 3));
     let mut bytes = state.encode().unwrap();
     assert_eq!(ControlState::decode(&bytes), Ok(state));
-    *bytes.first_mut().unwrap() = 9;
+    *bytes.first_mut().unwrap() = 99;
     assert_eq!(
         ControlState::decode(&bytes),
         Err(SnapshotError::Version {
-            found: 9,
+            found: 99,
             known: ControlState::VERSION
         })
     );
