@@ -261,6 +261,11 @@ fn connect(pair: &Pair, side: Side, device: &str) -> Result<()> {
 }
 
 fn back_to(pair: &Pair, side: Side) -> Result<()> {
-    let told = pair.tell(side.other(), &["request", "ha", "switchover"])?;
+    // That a device was gone may reach the other node after it is back: until it knows both, it refuses and changes nothing.
+    let told = wait::until("the other node to see no harm in it", || {
+        let told = pair.tell(side.other(), &["request", "ha", "switchover"])?;
+        ensure!(!told.text.contains("add --force"), "{}", told.text);
+        Ok(Some(told))
+    })?;
     told.did(&format!("Node {} is active", side.name()))
 }

@@ -131,7 +131,7 @@ pub(crate) fn real_load_raises_one_alarm_for_both_nodes_and_calm_clears_it(
         "alarm-clear-waiting-window 10",
     ];
     if std::env::var_os(QUIET).is_none() {
-        lines.extend(["alarm-trigger-threshold 40", "alarm-clear-threshold 25"]);
+        lines.extend(["alarm-trigger-threshold 20", "alarm-clear-threshold 12"]);
     }
     lines.push("commit");
     lines.splice(

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ::ha::Reason;
 use config::Valid;
+use config::secrets::HIDDEN;
 use ops::{Commit, Unanswered};
 use proto::ops::{CommitConfigReply, ConfigReply};
 use raft::{MemberKind, ProposeError};
@@ -32,8 +33,8 @@ impl Desk {
         commit: Commit,
         author: String,
     ) -> Result<CommitConfigReply, Unanswered> {
-        if let Some(base) = commit.base {
-            // It may have been read at the other node a moment ago.
+        if let Some(base) = commit.base.filter(|_| commit.text.contains(HIDDEN)) {
+            // Its secrets are those of the base, which may have been read at the other node a moment ago.
             self.agreed(base).await;
         }
         let (desk, by) = (self.clone(), author.clone());
