@@ -12,6 +12,7 @@ mod complete;
 mod draft;
 mod edit;
 mod line;
+mod reading;
 mod secret;
 mod terminal;
 

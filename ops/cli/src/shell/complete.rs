@@ -11,10 +11,11 @@ use proto::ops::{ShowAlarmsRequest, ShowHaRequest, ShowStatsRequest};
 use types::stat::{Family, Metric};
 
 use super::Shell;
-use super::command::{Reading, Verb};
+use super::command::Verb;
 use super::draft::Draft;
 use super::edit::{WHITHER, reach};
 use super::line::{Line, PIPES, groups};
+use super::reading::Reading;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::show::{ALL, Page};

@@ -1,0 +1,211 @@
+//! Words against the table of commands. They become its options where they are named like one: `show sessions rows 5` is
+//! `show sessions --rows 5`.
+
+use clap::error::{ContextKind, ErrorKind};
+use clap::{Arg, ArgAction, Command};
+use config::edit::Misread;
+use types::stat::Family;
+
+/// Words, read as far as the table's commands and options go.
+pub(super) struct Reading<'a> {
+    /// The innermost command that they name.
+    pub(super) command: &'a Command,
+    /// The option whose value has to come next.
+    pub(super) awaits: Option<&'a Arg>,
+    /// Its words that are no options.
+    pub(super) operands: Vec<String>,
+    /// One for each word, as the table reads it.
+    pub(super) arguments: Vec<String>,
+}
+
+impl<'a> Reading<'a> {
+    pub(super) fn of(table: &'a Command, words: &[String]) -> Self {
+        let mut it = Self {
+            command: table,
+            awaits: None,
+            operands: Vec::new(),
+            arguments: Vec::new(),
+        };
+        for word in words {
+            let mut argument = word.clone();
+            let option = it
+                .command
+                .get_arguments()
+                .find(|arg| arg.get_long() == Some(word.trim_start_matches("--")));
+            let inner = it.inner(word);
+            if it.awaits.take().is_some() {
+                // A value is what it is.
+            } else if let Some(option) = option.filter(|_| {
+                !it.is_operand(word) && inner.is_none_or(|inner| inner.get_name() != word)
+            }) {
+                argument = format!("--{}", word.trim_start_matches("--"));
+                it.awaits = option.get_action().takes_values().then_some(option);
+            } else if let Some(inner) = inner {
+                (it.command, argument) = (inner, inner.get_name().to_owned());
+            } else {
+                it.operands.push(word.clone());
+            }
+            it.arguments.push(argument);
+        }
+        it
+    }
+
+    /// The command in this one that `word` names, or is the beginning of alone.
+    fn inner(&self, word: &str) -> Option<&'a Command> {
+        let mut begun = self
+            .command
+            .get_subcommands()
+            .filter(|it| it.get_name().starts_with(word) && it.get_name() != "help");
+        let only = begun
+            .next()
+            .filter(|_| begun.next().is_none() && !word.is_empty());
+        self.command
+            .find_subcommand(word)
+            .or(only)
+            .filter(|_| self.operands.is_empty())
+    }
+
+    /// Whether `word` goes on with the operands although an option has its name, as `node` may.
+    fn is_operand(&self, word: &str) -> bool {
+        if self.command.get_name() != "stats" {
+            let next = self.command.get_positionals().nth(self.operands.len());
+            return next.is_some_and(|arg| {
+                arg.get_possible_values()
+                    .iter()
+                    .any(|value| value.get_name() == word)
+            });
+        }
+        let path = format!("{}/{word}", self.operands.join("/"));
+        let last = self.operands.last().map_or("", String::as_str);
+        let is_value = self.operands.len() > 1
+            && Family::ALL
+                .iter()
+                .any(|it| it.table().labels.contains(&last));
+        is_value || Family::ALL.iter().any(|it| it.table().path == path)
+    }
+
+    /// Whether `word` may be the next operand, as far as there is a list of them.
+    fn takes(&self, word: &str) -> bool {
+        let several = self
+            .command
+            .get_positionals()
+            .last()
+            .filter(|it| matches!(it.get_action(), ArgAction::Append));
+        let values = self
+            .command
+            .get_positionals()
+            .nth(self.operands.len())
+            .or(several)
+            .map(Arg::get_possible_values);
+        values.is_some_and(|values| {
+            values.is_empty() || values.iter().any(|value| value.get_name() == word)
+        })
+    }
+
+    pub(super) fn has(&self, option: &str) -> bool {
+        let is_known = self
+            .command
+            .get_arguments()
+            .any(|arg| arg.get_long() == option.strip_prefix("--"));
+        !is_known || self.arguments.iter().any(|argument| argument == option)
+    }
+
+    /// The word that `table` does not take, and why.
+    pub(super) fn misread(
+        &self,
+        table: &Command,
+        words: &[String],
+        error: &clap::Error,
+    ) -> Misread {
+        let unknown = |reading: &Reading<'_>, index| {
+            let known: Vec<_> = reading.offers().into_iter().map(|(word, _)| word).collect();
+            Misread::unknown(words, index, known.iter().map(String::as_str))
+        };
+        let stranger = words.iter().enumerate().find_map(|(index, word)| {
+            let [before, with] = [index, index + 1]
+                .map(|end| Reading::of(table, words.get(..end).unwrap_or_default()));
+            (with.operands.len() > before.operands.len() && !before.takes(word))
+                .then(|| unknown(&before, index))
+        });
+        let is_missing = [
+            ErrorKind::MissingSubcommand,
+            ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand,
+        ]
+        .contains(&error.kind());
+        if let Some(misread) = stranger.or_else(|| is_missing.then(|| unknown(self, words.len()))) {
+            return misread;
+        }
+        let kinds = [ContextKind::InvalidValue, ContextKind::InvalidArg];
+        let blamed = kinds
+            .into_iter()
+            .find_map(|kind| Some(error.get(kind)?.to_string()));
+        let word = self
+            .arguments
+            .iter()
+            .rposition(|it| Some(it) == blamed.as_ref())
+            .unwrap_or(words.len());
+        let text = error.render().to_string();
+        let reason = text
+            .split("\n\n")
+            .next()
+            .unwrap_or_default()
+            .trim_start_matches("error: ");
+        Misread {
+            word,
+            reason: reason
+                .split_whitespace()
+                .collect::<Vec<_>>()
+                .join(" ")
+                .replace("--", ""),
+        }
+    }
+
+    /// What the table says may follow, each with its help.
+    pub(super) fn offers(&self) -> Vec<(String, String)> {
+        let help = |text: Option<&clap::builder::StyledStr>| {
+            text.map(ToString::to_string).unwrap_or_default()
+        };
+        let values = |arg: &Arg| {
+            let values = arg.get_possible_values().into_iter();
+            let values: Vec<_> = values
+                .map(|it| {
+                    (
+                        it.get_name().to_owned(),
+                        help(it.get_help().or(arg.get_help())),
+                    )
+                })
+                .collect();
+            let name = arg
+                .get_value_names()
+                .and_then(<[_]>::first)
+                .map_or_else(|| arg.get_id().as_str().to_uppercase(), ToString::to_string);
+            if values.is_empty() {
+                vec![(format!("<{name}>"), help(arg.get_help()))]
+            } else {
+                values
+            }
+        };
+        if let Some(option) = self.awaits {
+            return values(option);
+        }
+        let inner = self
+            .command
+            .get_subcommands()
+            .filter(|_| self.operands.is_empty());
+        let inner = inner.map(|it| (it.get_name().to_owned(), help(it.get_about())));
+        let operand = self
+            .command
+            .get_positionals()
+            .nth(self.operands.len())
+            .into_iter()
+            .flat_map(values);
+        let options = self
+            .command
+            .get_arguments()
+            .filter_map(|arg| Some((arg.get_long()?.to_owned(), help(arg.get_help()))));
+        inner
+            .chain(operand)
+            .chain(options.filter(|(name, _)| !["socket", "json", "help"].contains(&name.as_str())))
+            .collect()
+    }
+}
