@@ -1,0 +1,77 @@
+//! One WebSocket, which notices when its node has died without a word.
+
+use std::time::Duration;
+
+use futures::{SinkExt as _, StreamExt as _};
+use rustls::pki_types::ServerName;
+use serde_json::{Value, json};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::http::Uri;
+
+/// Of silence before a ping, and for anything to be answered.
+const QUIET: Duration = Duration::from_secs(1);
+const PATIENCE: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+pub(crate) struct Connection(WebSocketStream<TlsStream<TcpStream>>);
+
+/// It is over, with the server's close code and reason if it has said any.
+pub(crate) struct Dropped(pub(crate) Option<(u16, String)>);
+
+impl Connection {
+    pub(crate) async fn open(url: &str, tls: &TlsConnector) -> Result<Self, String> {
+        let opening = async {
+            let uri: Uri = url.parse()?;
+            let host = uri.host().ok_or("it has no host")?.trim_matches(['[', ']']);
+            let stream = TcpStream::connect((host, uri.port_u16().unwrap_or(443))).await?;
+            stream.set_nodelay(true)?;
+            let stream = tls
+                .connect(ServerName::try_from(host.to_owned())?, stream)
+                .await?;
+            Ok::<_, Box<dyn std::error::Error + Send + Sync>>(Self(
+                tokio_tungstenite::client_async(url, stream).await?.0,
+            ))
+        };
+        timeout(PATIENCE, opening)
+            .await
+            .map_err(|_| "it does not answer".to_owned())?
+            .map_err(|error| error.to_string())
+    }
+
+    pub(crate) async fn send(&mut self, message: &Value) -> Result<(), Dropped> {
+        let sent = timeout(PATIENCE, self.0.send(Message::text(message.to_string()))).await;
+        sent.ok().and_then(Result::ok).ok_or(Dropped(None))
+    }
+
+    pub(crate) async fn receive(&mut self) -> Result<Value, Dropped> {
+        loop {
+            let frame = if let Ok(frame) = timeout(QUIET, self.0.next()).await {
+                frame
+            } else {
+                self.send(&json!({ "type": "ping" })).await?;
+                timeout(PATIENCE, self.0.next())
+                    .await
+                    .map_err(|_| Dropped(None))?
+            };
+            match frame {
+                Some(Ok(Message::Text(text))) => {
+                    return serde_json::from_str(&text).map_err(|_| Dropped(None));
+                }
+                Some(Ok(Message::Close(frame))) => {
+                    return Err(Dropped(
+                        frame.map(|it| (it.code.into(), it.reason.to_string())),
+                    ));
+                }
+                Some(Ok(
+                    Message::Binary(_) | Message::Ping(_) | Message::Pong(_) | Message::Frame(_),
+                )) => {}
+                Some(Err(_)) | None => return Err(Dropped(None)),
+            }
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! Recover first; if that cannot be, begin anew and say so.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tokio_rustls::TlsConnector;
+
+use crate::connection::{Connection, Dropped};
+
+/// Between two tries, at the second and at last.
+const BACK_OFF: (Duration, Duration) = (Duration::from_millis(125), Duration::from_secs(5));
+
+/// What [`Client::next`] brings.
+#[derive(Clone, Debug, PartialEq)]
+pub enum News {
+    /// A message of kind `event`: each once, and in order.
+    Event(Value),
+    /// A new session has begun. Whatever was derived from an earlier one may lack something.
+    Begun {
+        /// Where.
+        node: String,
+    },
+    /// The session goes on; all that was missed has come before this.
+    Recovered {
+        /// Where.
+        node: String,
+        /// How many messages that were.
+        replayed: u64,
+    },
+}
+
+/// Why trying again is of no use.
+#[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
+pub enum Ended {
+    /// No node has ever been reached.
+    #[error("{url} cannot be reached: {why}")]
+    Unreachable {
+        /// What was tried.
+        url: String,
+        /// What came of it.
+        why: String,
+    },
+    /// The key or a subscription is no good: the whole response.
+    #[error("the router refuses: {0}")]
+    Refused(Value),
+    /// The key has ended, or another client has the session: the close code and its reason.
+    #[error("the router has ended the session: {1} ({0})")]
+    Closed(u16, String),
+}
+
+/// One session.
+pub struct Client {
+    /// The first is the one in use.
+    endpoints: VecDeque<String>,
+    key: String,
+    subscriptions: Value,
+    tls: TlsConnector,
+    connection: Option<Connection>,
+    /// What is still to be said on it.
+    requests: VecDeque<Value>,
+    token: Option<String>,
+    last_seq: u64,
+    /// In a row; `None` until a node has been reached.
+    failures: Option<u32>,
+    /// What the router has asked for before the next try.
+    pause: Duration,
+}
+
+impl Client {
+    /// A client of the node at `url`, with an API key and the list that `subscribe` takes. It connects when it is first asked.
+    pub fn new(url: &str, key: &str, subscriptions: Value, tls: rustls::ClientConfig) -> Self {
+        Self {
+            endpoints: [url.to_owned()].into(),
+            key: key.to_owned(),
+            subscriptions,
+            tls: Arc::new(tls).into(),
+            connection: None,
+            requests: VecDeque::new(),
+            token: None,
+            last_seq: 0,
+            failures: None,
+            pause: Duration::ZERO,
+        }
+    }
+
+    /// Waits for what comes next, through any failure that can be outlived. Cancelling loses no event.
+    pub async fn next(&mut self) -> Result<News, Ended> {
+        loop {
+            let Some(connection) = &mut self.connection else {
+                self.connect().await?;
+                continue;
+            };
+            let heard = match self.requests.front() {
+                Some(request) => connection.send(request).await.map(|()| None),
+                None => connection.receive().await.map(Some),
+            };
+            match heard {
+                Ok(None) => drop(self.requests.pop_front()),
+                Ok(Some(message)) => {
+                    if let Some(news) = self.hear(message)? {
+                        return Ok(news);
+                    }
+                }
+                Err(Dropped(Some((
+                    code @ (1002 | 1003 | 1007..=1009 | 4401 | 4403 | 4409),
+                    reason,
+                )))) => {
+                    return Err(Ended::Closed(code, reason));
+                }
+                Err(Dropped(_)) => {
+                    // Either node can go on with it, and the one that has just failed is the less likely.
+                    self.connection = None;
+                    self.endpoints.rotate_left(1);
+                }
+            }
+        }
+    }
+
+    async fn connect(&mut self) -> Result<(), Ended> {
+        let back_off = self
+            .failures
+            .and_then(|it| it.checked_sub(1))
+            .map(|it| (BACK_OFF.0 * (1 << it.min(8))).min(BACK_OFF.1));
+        tokio::time::sleep(back_off.unwrap_or_default().max(self.pause)).await;
+        let url = self.endpoints.front().cloned().unwrap_or_default();
+        let opened = Connection::open(&url, &self.tls).await;
+        match (opened, self.failures) {
+            (Ok(connection), _) => self.connection = Some(connection),
+            (Err(why), None) => return Err(Ended::Unreachable { url, why }),
+            (Err(_), Some(_)) => self.endpoints.rotate_left(1),
+        }
+        (self.failures, self.pause) = (Some(self.failures.unwrap_or(0) + 1), Duration::ZERO);
+        match &self.token {
+            Some(token) => {
+                let request = json!({ "type": "recover_session", "recovery_token": token, "last_seq_id": self.last_seq, "api_key": self.key });
+                self.requests = [request].into();
+            }
+            None => self.begin(),
+        }
+        Ok(())
+    }
+
+    fn begin(&mut self) {
+        (self.token, self.last_seq) = (None, 0);
+        let subscribe = json!({ "type": "subscribe", "subscriptions": self.subscriptions });
+        self.requests = [
+            json!({ "type": "auth", "api_key": self.key }),
+            json!({ "type": "enable_session_recovery" }),
+            subscribe,
+        ]
+        .into();
+    }
+
+    /// Keeps a token, and where it is good.
+    fn learn(&mut self, message: &Value) {
+        if let Some(token) = message.get("recovery_token").and_then(Value::as_str) {
+            self.token = Some(token.to_owned());
+            let named = message
+                .get("recovery_endpoints")
+                .and_then(Value::as_array)
+                .into_iter()
+                .flatten()
+                .filter_map(Value::as_str);
+            let new: Vec<_> = named
+                .map(str::to_owned)
+                .filter(|url| !self.endpoints.contains(url))
+                .collect();
+            self.endpoints.extend(new);
+        }
+    }
+
+    fn hear(&mut self, message: Value) -> Result<Option<News>, Ended> {
+        let text = |name| {
+            message
+                .get(name)
+                .and_then(Value::as_str)
+                .unwrap_or_default()
+        };
+        let number = |name| message.get(name).and_then(Value::as_u64);
+        match number("seq_id") {
+            Some(seq) if seq <= self.last_seq => return Ok(None),
+            Some(seq) if seq > self.last_seq + 1 => {
+                self.connection = None;
+                return Ok(None);
+            }
+            seq => self.last_seq = seq.unwrap_or(self.last_seq),
+        }
+        self.learn(&message);
+        let (node, has_failed) = (text("node").to_owned(), !text("error").is_empty());
+        let news = match (text("kind"), text("type"), has_failed) {
+            ("event", "superseded", _) => None,
+            ("event", ..) => return Ok(Some(News::Event(message))),
+            (_, "auth", false) => Some(News::Begun { node }),
+            // It has dropped before its subscriptions were heard.
+            (_, "recover_session", false)
+                if ["recovered_subscriptions", "dropped_subscriptions"]
+                    .iter()
+                    .all(|it| message.get(it) == Some(&json!([]))) =>
+            {
+                self.requests
+                    .push_back(json!({ "type": "subscribe", "subscriptions": self.subscriptions }));
+                Some(News::Begun { node })
+            }
+            (_, "recover_session", false) => Some(News::Recovered {
+                node,
+                replayed: number("buffered_messages_count").unwrap_or(0),
+            }),
+            (_, "auth" | "subscribe", true) => return Err(Ended::Refused(message)),
+            (_, "recover_session", true) => {
+                match number("retry_after_ms") {
+                    Some(time) => {
+                        (self.connection, self.pause) = (None, Duration::from_millis(time));
+                    }
+                    None => self.begin(),
+                }
+                None
+            }
+            (_, "goaway", _) => {
+                self.pause = Duration::from_millis(number("reconnect_in_ms").unwrap_or(0));
+                None
+            }
+            _ => None,
+        };
+        Ok(news.inspect(|_| self.failures = Some(0)))
+    }
+}

@@ -1,0 +1,261 @@
+//! The channels, and what a query chooses of each (§10).
+//!
+//! A query's field is compared with the field of that name in a message's data. Data that has no such field passes.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use types::alarm::Severity;
+use types::stat::Metric;
+
+use crate::Role;
+use crate::refusal::Refusal;
+
+/// Most bytes of a query: each message repeats it.
+const LONGEST: usize = 2_048;
+
+/// What can be subscribed to.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Channel {
+    /// Active alarms, and what becomes of them.
+    Alarms,
+    /// The cluster's log.
+    Events,
+    /// Figures of the registry.
+    Metrics,
+    /// The sessions that are forwarded.
+    Sessions,
+    /// Virtual routers.
+    Vrrp,
+    /// Nodes, verdict, leaders, failovers.
+    #[serde(alias = "ha")]
+    Cluster,
+    /// FIB and RIB.
+    Routes,
+    /// Network interfaces.
+    Interfaces,
+    /// Commits.
+    Config,
+    /// Who answers.
+    System,
+}
+
+/// What a field of a query takes.
+#[derive(Clone, Copy)]
+enum Takes {
+    Text,
+    Number,
+    Flag,
+    OneOf(&'static [&'static str]),
+    Severity,
+    Topics,
+    Metrics,
+    Labels,
+    Interval,
+}
+
+const TOPICS: &[&str] = &[
+    "admin", "alarm", "audit", "config", "ha", "routing", "system", "traffic",
+];
+
+impl Channel {
+    /// Its name.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Alarms => "alarms",
+            Self::Events => "events",
+            Self::Metrics => "metrics",
+            Self::Sessions => "sessions",
+            Self::Vrrp => "vrrp",
+            Self::Cluster => "cluster",
+            Self::Routes => "routes",
+            Self::Interfaces => "interfaces",
+            Self::Config => "config",
+            Self::System => "system",
+        }
+    }
+
+    pub(crate) const fn role(self) -> Role {
+        match self {
+            Self::System => Role::Anonymous,
+            Self::Config => Role::Operator,
+            Self::Alarms
+            | Self::Events
+            | Self::Metrics
+            | Self::Sessions
+            | Self::Vrrp
+            | Self::Cluster
+            | Self::Routes
+            | Self::Interfaces => Role::Viewer,
+        }
+    }
+
+    /// Whether entries of the cluster's log come on it.
+    pub(crate) const fn has_log(self) -> bool {
+        matches!(self, Self::Alarms | Self::Events | Self::Config)
+    }
+
+    pub(crate) const fn has_snapshot(self) -> bool {
+        !matches!(self, Self::Events)
+    }
+
+    #[rustfmt::skip]
+    const fn fields(self) -> &'static [(&'static str, Takes)] {
+        use Takes::{Flag, Number, OneOf, Text};
+        match self {
+            Self::Alarms => &[("severity_min", Takes::Severity), ("category", Text), ("node", Text), ("shelved", Flag)],
+            Self::Events => &[("types", Takes::Topics), ("severity_min", Takes::Severity), ("node", Text)],
+            Self::Metrics => &[("ids", Takes::Metrics), ("filters", Takes::Labels), ("interval_s", Takes::Interval),
+                ("mode", OneOf(&["sample", "on_change"])), ("node", Text)],
+            Self::Sessions => &[("summary", Flag), ("stream", Flag), ("service", Text), ("tenant", Text), ("proto", Text)],
+            Self::Vrrp => &[("vrid", Number), ("interface", Text), ("node", Text)],
+            Self::Routes => &[("table", OneOf(&["fib", "rib"])), ("family", OneOf(&["ipv4", "ipv6"])), ("protocol", Text), ("prefix", Text)],
+            Self::Interfaces => &[("name", Text), ("node", Text)],
+            Self::Cluster | Self::Config | Self::System => &[],
+        }
+    }
+}
+
+impl Takes {
+    /// What it should have been, if `value` is not that.
+    fn objection(self, value: &Value) -> Option<String> {
+        let is_among = |words: &[&str], value: &Value| {
+            value.as_str().is_some_and(|word| words.contains(&word))
+        };
+        let is_list = |of: &dyn Fn(&Value) -> bool| {
+            value
+                .as_array()
+                .is_some_and(|all| !all.is_empty() && all.iter().all(of))
+        };
+        let (is_good, wanted) = match self {
+            Self::Text => (value.is_string(), "a string".to_owned()),
+            Self::Number => (value.is_u64(), "a whole number".to_owned()),
+            Self::Flag => (value.is_boolean(), "true or false".to_owned()),
+            Self::OneOf(words) => (is_among(words, value), words.join(" or ")),
+            Self::Severity => (
+                severity(value).is_some(),
+                "info, minor, major or critical".to_owned(),
+            ),
+            Self::Topics => (
+                is_list(&|it| is_among(TOPICS, it)),
+                format!("a list of {}", TOPICS.join(", ")),
+            ),
+            Self::Metrics => (
+                is_list(&|it| it.as_str().and_then(Metric::find).is_some()),
+                "a list of paths that /api/v1/catalog has".to_owned(),
+            ),
+            Self::Labels => (
+                value
+                    .as_object()
+                    .is_some_and(|all| all.values().all(Value::is_string)),
+                "an object of strings".to_owned(),
+            ),
+            Self::Interval => (
+                matches!(value.as_u64(), Some(5 | 10 | 60 | 300)),
+                "5, 10, 60 or 300".to_owned(),
+            ),
+        };
+        (!is_good).then_some(wanted)
+    }
+}
+
+fn severity(word: &Value) -> Option<Severity> {
+    let found = Severity::WORDS.iter().find(|(known, _)| word == known);
+    found.map(|(_, severity)| *severity)
+}
+
+/// A channel with a query that suits it.
+#[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Topic {
+    pub(crate) channel: Channel,
+    pub(crate) query: Map<String, Value>,
+}
+
+impl Topic {
+    /// Reads the entry of a list that stands at `index`.
+    pub(crate) fn read(index: usize, entry: &Value) -> Result<Self, Refusal> {
+        let channel = entry
+            .get("channel")
+            .and_then(|name| Channel::deserialize(name).ok());
+        let channel = channel.ok_or_else(|| {
+            Refusal::BadSubscription(index, "there is no such channel".to_owned())
+        })?;
+        let wrong = |why: String| Refusal::BadQuery(index, channel, why);
+        let query = match entry.get("query") {
+            None => Map::new(),
+            Some(whole @ Value::Object(query)) if whole.to_string().len() <= LONGEST => {
+                query.clone()
+            }
+            Some(_) => {
+                return Err(wrong(format!(
+                    "query must be an object of {LONGEST} bytes at most"
+                )));
+            }
+        };
+        for (name, value) in &query {
+            let Some((_, takes)) = channel.fields().iter().find(|(known, _)| known == name) else {
+                let known: Vec<_> = channel.fields().iter().map(|(known, _)| *known).collect();
+                return Err(wrong(format!(
+                    "it has no field {name}; it has: {}",
+                    known.join(", ")
+                )));
+            };
+            if let Some(wanted) = takes.objection(value) {
+                return Err(wrong(format!("{name} must be {wanted}")));
+            }
+        }
+        if channel == Channel::Metrics && !query.contains_key("ids") {
+            return Err(wrong("ids is missing".to_owned()));
+        }
+        Ok(Self { channel, query })
+    }
+
+    /// Its bytes as JSON.
+    pub(crate) fn weight(&self) -> usize {
+        json!(self).to_string().len()
+    }
+
+    /// Whether a message with `data` is wanted.
+    pub(crate) fn admits(&self, data: &Value) -> bool {
+        let unsaid = |name: &str, value: Value| {
+            self.query.contains_key(name) || data.get(name).is_none_or(|it| *it == value)
+        };
+        let is_usual = unsaid("table", json!("fib")) && unsaid("stream", json!(false));
+        is_usual
+            && self
+                .query
+                .iter()
+                .all(|(name, wanted)| passes(name, wanted, data))
+    }
+}
+
+fn passes(name: &str, wanted: &Value, data: &Value) -> bool {
+    let field = |name| data.get(name).unwrap_or(&Value::Null);
+    let mut listed = wanted
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str);
+    match name {
+        "severity_min" => severity(field("severity")) >= severity(wanted),
+        "node" if wanted == "all" => true,
+        "shelved" => *wanted == !field("shelved").is_null(),
+        "stream" => *wanted == true || data.get("stream").is_none(),
+        "summary" => *wanted == true || data.get("stream").is_some(),
+        "types" => listed.any(|word| match field("topic").as_str().unwrap_or_default() {
+            "audit" | "config" if word == "admin" => true,
+            "routing" if word == "traffic" => true,
+            topic => topic == word,
+        }),
+        "ids" => {
+            let id = field("id").as_str().unwrap_or_default();
+            listed.any(|path| path == id || id.strip_prefix("/stats/") == Some(path))
+        }
+        "filters" => wanted
+            .as_object()
+            .into_iter()
+            .flatten()
+            .all(|(label, value)| field("labels").get(label) == Some(value)),
+        _ => data.get(name).is_none_or(|it| it == wanted),
+    }
+}

@@ -1,0 +1,140 @@
+//! What the hub is told, and what it wants done.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use types::Instant;
+
+use crate::{Answer, Channel, Close, Entry, Letter, Limits, Request, Row};
+
+/// Now: for deadlines, and for people. Only the first decides anything.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct Moment {
+    /// On the node's own clock.
+    pub at: Instant,
+    /// In milliseconds of Unix time.
+    pub unix_ms: u64,
+}
+
+/// One WebSocket; the shell counts them.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub struct ConnectionId(pub u64);
+
+/// Where the hub runs, as its configuration has it.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct Site {
+    /// This node's name.
+    pub node: String,
+    /// The router's.
+    pub router: String,
+    /// The URLs at which a session can be recovered, this node's first.
+    pub endpoints: Vec<String>,
+    /// What clients may.
+    pub limits: Limits,
+}
+
+/// Whose a session is.
+#[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
+pub struct Principal {
+    /// Names one key or one login on both nodes, and does not give it away.
+    pub id: String,
+    /// As the audit trail has it.
+    pub name: String,
+    /// What it may read.
+    pub role: Role,
+    /// How much longer it is good, if not for ever.
+    #[serde(skip)]
+    pub ends_in: Option<Duration>,
+}
+
+/// What somebody may read; each has all of the one before.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Role {
+    /// Nobody is known: the channel `system`.
+    Anonymous,
+    /// The router's state.
+    Viewer,
+    /// Its configuration and the audit trail.
+    Operator,
+    /// No more here, and everything elsewhere.
+    Admin,
+}
+
+/// What is known of the other node.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Peer {
+    /// It is there: its sessions are asked for.
+    Heard,
+    /// It is not heard, or there is none, and nobody has decided anything: its sessions are left alone.
+    Silent,
+    /// A quorum does without it: its sessions may be taken.
+    Dead,
+}
+
+/// What happens to a hub.
+#[derive(Debug)]
+pub enum Event {
+    /// A client has upgraded.
+    Opened(ConnectionId, IpAddr),
+    /// It has sent a message; whose the credential in it is, if there is one and it is good.
+    Said(ConnectionId, Request, Option<Principal>),
+    /// It has answered the ping with this number.
+    Pong(ConnectionId, u64),
+    /// The socket has taken all up to this `seq_id`.
+    Flushed(ConnectionId, u64),
+    /// The connection is over, with the code of whichever side has said one.
+    Closed(ConnectionId, Option<u16>),
+    /// The cluster's log goes on so.
+    Logged(Vec<Entry>),
+    /// A channel's state is this now.
+    Looked(Channel, Vec<Row>),
+    /// The principal with this id is this now, or nobody any more.
+    Rights(String, Option<Principal>),
+    /// The configuration has changed.
+    Configured(Site),
+    /// So it is with the other node now.
+    Peer(Peer),
+    /// The other node writes; the number comes back with the answer.
+    Asked(u64, Letter),
+    /// What has come of the [`Action::Ask`] with this number. Each has exactly one.
+    Answered(u64, Option<Answer>),
+    /// The node is going to stop, or to listen no more.
+    Leave,
+    /// The deadline has come.
+    Tick,
+}
+
+/// What the shell is to do.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Action {
+    /// Write this text; if it has a `seq_id`, say when it is [flushed](Event::Flushed).
+    Send(ConnectionId, Option<u64>, Arc<str>),
+    /// Write a ping frame with this number.
+    Ping(ConnectionId, u64),
+    /// Close it. The hub has forgotten it already.
+    Close(ConnectionId, Close),
+    /// Write to the other node.
+    Ask(u64, Letter),
+    /// Answer it.
+    Answer(u64, Answer),
+    /// Put a recovery on record.
+    Record(Attempt),
+}
+
+/// One `recover_session`, when it is over.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Attempt {
+    /// Where it came from.
+    pub address: IpAddr,
+    /// Whose credential it had, if that was good.
+    pub by: Option<String>,
+    /// How many messages were replayed, or the code of the error.
+    pub outcome: Result<u64, &'static str>,
+    /// The session was the other node's.
+    pub has_moved: bool,
+    /// From the request to the answer.
+    pub took: Duration,
+}

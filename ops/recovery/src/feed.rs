@@ -1,0 +1,209 @@
+//! What there is to tell, before anybody has subscribed: the cluster's log, and a table for each channel that has a state.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::{Channel, Role};
+
+/// Entries that are kept, as in the cluster's journal.
+const LOG: usize = 10_000;
+/// Most other strands in a bookmark: the present and the last life of two nodes.
+const BESIDE: usize = 4;
+
+/// A place in the log. Each life of each node writes a strand of its own, so that no write waits for a quorum.
+#[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
+pub struct Position {
+    /// The strand.
+    pub epoch: String,
+    /// Grows along it, and is above all that its author knew.
+    pub offset: u64,
+}
+
+/// How far somebody has read in each strand. It means the same on both nodes, in whatever order entries have reached them.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
+pub struct Cursor(BTreeMap<String, u64>);
+
+impl Cursor {
+    /// Moves on to `position`; whether that was news.
+    pub fn pass(&mut self, position: &Position) -> bool {
+        let is_news = self.is_before(&position.epoch, position.offset);
+        if is_news {
+            self.0.insert(position.epoch.clone(), position.offset);
+        }
+        is_news
+    }
+
+    pub(crate) fn bookmark(&self, position: &Position) -> Bookmark {
+        let mut others: Vec<_> = self
+            .0
+            .iter()
+            .filter(|(epoch, _)| **epoch != position.epoch)
+            .collect();
+        others.sort_by_key(|(_, offset)| core::cmp::Reverse(**offset));
+        let newest = others
+            .into_iter()
+            .take(BESIDE)
+            .map(|(epoch, offset)| (epoch.clone(), *offset));
+        Bookmark {
+            position: position.clone(),
+            beside: Some(Self(newest.collect())),
+        }
+    }
+
+    /// Whether that place is still to come.
+    pub fn is_before(&self, epoch: &str, offset: u64) -> bool {
+        self.0.get(epoch).is_none_or(|read| *read < offset)
+    }
+}
+
+/// A position as a client gets it and gives it back: with how far it had read in the other strands by then.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Bookmark {
+    #[serde(flatten)]
+    position: Position,
+    beside: Option<Cursor>,
+}
+
+/// One thing that has happened.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Entry {
+    /// Where it stands.
+    pub position: Position,
+    /// The channels that it comes on, each with the type that it has there.
+    pub types: Vec<(Channel, String)>,
+    /// Who may read it.
+    pub role: Role,
+    /// What it says.
+    pub data: Value,
+}
+
+/// One thing that is so now.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Row {
+    /// Tells it from the others of its channel.
+    pub key: String,
+    /// What is said when it changes.
+    pub names: Names,
+    /// An object.
+    pub data: Value,
+}
+
+/// The types of the events about a row; where one is empty, nothing is said.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct Names {
+    /// It is new.
+    pub added: &'static str,
+    /// It is different.
+    pub changed: &'static str,
+    /// It has gone.
+    pub removed: &'static str,
+    /// A client that is behind gets only the last of several (§7.4).
+    pub is_conflated: bool,
+}
+
+/// A row as clients see it: with its key.
+#[derive(Clone, Debug)]
+pub(crate) struct Change {
+    pub(crate) kind: &'static str,
+    pub(crate) row: Arc<Row>,
+    pub(crate) is_removal: bool,
+}
+
+pub(crate) type Table = BTreeMap<String, Arc<Row>>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Feeds {
+    /// In the order in which they have come here.
+    log: VecDeque<Entry>,
+    /// How many have left its front.
+    forgotten: usize,
+    /// Of somebody who has read all.
+    pub(crate) end: Cursor,
+    pub(crate) tables: BTreeMap<Channel, Table>,
+}
+
+impl Feeds {
+    pub(crate) fn log(&mut self, entries: Vec<Entry>) {
+        for entry in &entries {
+            self.end.pass(&entry.position);
+        }
+        self.log.extend(entries);
+        let too_many = self.log.len().saturating_sub(LOG);
+        self.log.drain(..too_many);
+        self.forgotten += too_many;
+    }
+
+    /// The number of the oldest entry that is kept.
+    pub(crate) const fn first(&self) -> usize {
+        self.forgotten
+    }
+
+    /// The entry that was the `number`th to come.
+    pub(crate) fn entry(&self, number: usize) -> Option<&Entry> {
+        self.log.get(number.checked_sub(self.forgotten)?)
+    }
+
+    /// The cursor of somebody who has read up to `bookmark`, and whether that is sure to miss nothing. If it is foreign or
+    /// forgotten, nothing old is to come.
+    pub(crate) fn resume(&self, bookmark: &Bookmark) -> (Cursor, bool) {
+        if self
+            .log
+            .iter()
+            .rev()
+            .all(|entry| entry.position != bookmark.position)
+        {
+            return (self.end.clone(), false);
+        }
+        let mut read = bookmark.beside.clone().unwrap_or_default();
+        let is_whole = bookmark
+            .beside
+            .as_ref()
+            .is_some_and(|it| it.0.len() < BESIDE);
+        read.pass(&bookmark.position);
+        // Strands that found no room in it had ended before those that did.
+        let unnamed = if is_whole {
+            0
+        } else {
+            read.0.values().copied().min().unwrap_or(0)
+        };
+        let cursor = self
+            .end
+            .0
+            .keys()
+            .map(|epoch| (epoch.clone(), read.0.get(epoch).copied().unwrap_or(unnamed)));
+        (Cursor(cursor.collect()), bookmark.beside.is_some())
+    }
+
+    /// Takes a channel's new state, and gives what has changed; nothing, if there was no old one.
+    pub(crate) fn look(&mut self, channel: Channel, rows: Vec<Row>) -> Vec<Change> {
+        let keyed = |mut row: Row| {
+            if let Some(data) = row.data.as_object_mut() {
+                data.insert("key".to_owned(), row.key.clone().into());
+            }
+            (row.key.clone(), Arc::new(row))
+        };
+        let new: Table = rows.into_iter().map(keyed).collect();
+        let mut changes = Vec::new();
+        if let Some(old) = self.tables.get(&channel) {
+            let change = |kind, row: &Arc<Row>, is_removal| Change {
+                kind,
+                row: Arc::clone(row),
+                is_removal,
+            };
+            let gone = old.values().filter(|row| !new.contains_key(&row.key));
+            changes.extend(gone.map(|row| change(row.names.removed, row, true)));
+            changes.extend(new.values().filter_map(|row| match old.get(&row.key) {
+                None => Some(change(row.names.added, row, false)),
+                Some(before) => {
+                    (before.data != row.data).then(|| change(row.names.changed, row, false))
+                }
+            }));
+        }
+        self.tables.insert(channel, new);
+        changes.retain(|change| !change.kind.is_empty());
+        changes
+    }
+}

@@ -1,0 +1,291 @@
+//! All connections and sessions of one node.
+//!
+//! An event changes sessions and marks them as touched. Then each of those numbers what is due, is shipped to the other node, and
+//! writes what it may: always in that order, and in one place.
+
+mod connection;
+mod handover;
+mod mirror;
+mod recover;
+mod requests;
+mod resume;
+mod rights;
+mod shipping;
+mod subscribe;
+mod sweep;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use types::Instant;
+
+use crate::feed::Feeds;
+use crate::limits::Attempts;
+use crate::press::{Counts, Press, message};
+use crate::session::{Presence, Session, SessionId};
+use crate::{Action, Channel, Close, ConnectionId, Event, Moment, Role, Row, Site};
+use connection::Connection;
+use mirror::Mirror;
+use recover::Claim;
+
+/// Between two looks at all timers of seconds.
+const SWEEP: Duration = Duration::from_millis(250);
+
+/// The machine.
+#[derive(Debug)]
+pub struct Hub {
+    site: Site,
+    connections: BTreeMap<ConnectionId, Connection>,
+    sessions: BTreeMap<SessionId, Session>,
+    /// Recoveries that wait for the other node.
+    claims: BTreeMap<ConnectionId, Claim>,
+    attempts: BTreeMap<IpAddr, Attempts>,
+    feeds: Feeds,
+    mirror: Mirror,
+    press: Press,
+    swept_at: Instant,
+    has_left: bool,
+    touched: BTreeSet<SessionId>,
+    actions: Vec<Action>,
+}
+
+/// How it is now.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct Census {
+    /// Open ones.
+    pub connections: usize,
+    /// Sessions with one.
+    pub attached: usize,
+    /// Sessions without.
+    pub detached: usize,
+    /// Sessions of the other node.
+    pub copies: usize,
+    /// Recoverable sessions whose messages do not wait for the other node.
+    pub unreplicated: usize,
+    /// Of the messages of all of them.
+    pub bytes: usize,
+    /// What has been.
+    pub counts: Counts,
+}
+
+impl Hub {
+    /// A hub without clients, whose other node is silent. Tokens are made of `seed`: it has to be secret and random.
+    pub fn new(site: Site, seed: &[u8; 32], now: Moment) -> Self {
+        let mut press = Press::new(seed, now);
+        Self {
+            site,
+            connections: BTreeMap::new(),
+            sessions: BTreeMap::new(),
+            claims: BTreeMap::new(),
+            attempts: BTreeMap::new(),
+            feeds: Feeds::default(),
+            mirror: Mirror::new(u64::try_from(press.draw() >> 64).unwrap_or_default()),
+            press,
+            swept_at: now.at,
+            has_left: false,
+            touched: BTreeSet::new(),
+            actions: Vec::new(),
+        }
+    }
+
+    /// What follows from `event`.
+    pub fn handle(&mut self, event: Event, now: Moment) -> Vec<Action> {
+        self.press.now = now;
+        match event {
+            Event::Opened(id, address) => self.open(id, address),
+            Event::Said(id, request, principal) => self.hear(id, request, principal),
+            Event::Pong(id, flushed) => self.lives(id, Some(flushed)),
+            Event::Flushed(id, seq) => {
+                if let Some((session, _)) = self.session_of(id) {
+                    session.flushed(seq, now.at);
+                }
+            }
+            Event::Closed(id, code) => self.forget(id, code),
+            Event::Logged(entries) => {
+                self.feeds.log(entries);
+                self.touched.extend(self.sessions.keys().cloned());
+            }
+            Event::Looked(channel, rows) => self.look(channel, rows),
+            Event::Rights(id, principal) => self.rights(&id, principal.as_ref()),
+            Event::Configured(site) => self.site = site,
+            Event::Peer(peer) => self.peer_is(peer),
+            Event::Asked(number, letter) => self.answer(number, letter),
+            Event::Answered(number, answer) => self.answered(number, answer),
+            Event::Leave => self.leave(),
+            Event::Tick => self.tick(),
+        }
+        self.settle();
+        std::mem::take(&mut self.actions)
+    }
+
+    /// When it wants [`Event::Tick`].
+    pub fn next_deadline(&self) -> Option<Instant> {
+        let claims = self.claims.values().map(|claim| claim.until);
+        claims
+            .chain(self.receipt_deadline())
+            .chain([self.swept_at + SWEEP])
+            .min()
+    }
+
+    /// The channels whose state it wants to hear of: its own sessions' and, to be ready for them, the other node's.
+    pub fn wanted(&self) -> BTreeSet<Channel> {
+        let records = self
+            .sessions
+            .values()
+            .map(|it| &it.record)
+            .chain(self.mirror.records());
+        let channels = records
+            .flat_map(|record| &record.subscriptions)
+            .map(|it| it.topic.channel);
+        channels.filter(|channel| channel.has_snapshot()).collect()
+    }
+
+    /// Whether the state of `channel` is known.
+    pub fn knows(&self, channel: Channel) -> bool {
+        self.feeds.tables.contains_key(&channel)
+    }
+
+    /// The principals whose [rights](Event::Rights) matter.
+    pub fn principals(&self) -> BTreeSet<String> {
+        let records = self
+            .sessions
+            .values()
+            .map(|it| &it.record)
+            .chain(self.mirror.records());
+        let ids: BTreeSet<_> = records
+            .filter_map(|record| Some(&record.principal.as_ref()?.id))
+            .collect();
+        ids.into_iter().cloned().collect()
+    }
+
+    /// Counts what there is.
+    pub fn census(&self) -> Census {
+        let count = |is: fn(&&Session) -> bool| self.sessions.values().filter(is).count();
+        let attached = count(|it| it.attachment().is_some());
+        Census {
+            connections: self.connections.len(),
+            attached,
+            detached: self.sessions.len() - attached,
+            copies: self.mirror.records().count(),
+            unreplicated: if self.mirror.is_in_step {
+                0
+            } else {
+                count(|it| it.is_recoverable())
+            },
+            bytes: self
+                .sessions
+                .values()
+                .map(|it| it.cache.bytes())
+                .sum::<usize>()
+                + self.mirror.bytes(),
+            counts: self.press.counts,
+        }
+    }
+
+    fn settle(&mut self) {
+        while let Some(id) = self.touched.pop_first() {
+            let Some(session) = self.sessions.get_mut(&id) else {
+                continue;
+            };
+            if !self.has_left {
+                session.pump(&self.feeds, &mut self.press);
+            }
+            if session.is_recoverable() && session.copied != Some(session.cache.last()) {
+                self.mirror.due.insert(id);
+            }
+            let written =
+                session.write(self.mirror.is_in_step, self.press.now.at, &mut self.actions);
+            if let (Err(close), Some(connection)) =
+                (written, session.attachment().map(|it| it.connection))
+            {
+                self.close(connection, close);
+            }
+        }
+        self.ship();
+    }
+
+    /// The session of a connection, which is touched by that.
+    fn session_of(&mut self, id: ConnectionId) -> Option<(&mut Session, &mut Press)> {
+        let session = self.connections.get(&id)?.session.as_ref()?;
+        self.touched.insert(session.clone());
+        Some((self.sessions.get_mut(session)?, &mut self.press))
+    }
+
+    fn close(&mut self, id: ConnectionId, close: Close) {
+        if self.connections.contains_key(&id) {
+            self.press.counts.slow += u64::from(close == Close::SLOW);
+            self.actions.push(Action::Close(id, close));
+            self.forget(id, Some(close.code));
+        }
+    }
+
+    fn forget(&mut self, id: ConnectionId, code: Option<u16>) {
+        self.claims.remove(&id);
+        let Some(id) = self.connections.remove(&id).and_then(|it| it.session) else {
+            return;
+        };
+        let now = self.press.now.at;
+        match self.sessions.get_mut(&id) {
+            Some(session) if session.is_recoverable() && !code.is_some_and(Close::ends_session) => {
+                session.presence = Presence::Detached {
+                    since: now,
+                    until: now + self.site.limits.ttl,
+                };
+                self.touched.insert(id);
+            }
+            Some(_) | None => self.end(&id),
+        }
+    }
+
+    /// Of a session that has no connection.
+    fn end(&mut self, id: &SessionId) {
+        if self
+            .sessions
+            .remove(id)
+            .is_some_and(|it| it.is_recoverable())
+        {
+            self.mirror.ended.push(id.clone());
+        }
+    }
+
+    /// Closes its connection, if it has one.
+    fn detach(&mut self, id: &SessionId, close: Close) {
+        if let Some(attachment) = self.sessions.get(id).and_then(Session::attachment) {
+            self.close(attachment.connection, close);
+        }
+    }
+
+    fn look(&mut self, channel: Channel, rows: Vec<Row>) {
+        let changes = self.feeds.look(channel, rows);
+        for (id, session) in self.sessions.iter_mut().filter(|_| !self.has_left) {
+            let (subscriptions, mut out) = session.parts(&mut self.press);
+            for subscription in subscriptions
+                .iter_mut()
+                .filter(|it| it.topic.channel == channel)
+            {
+                subscription.hear(&changes, &mut out);
+                self.touched.insert(id.clone());
+            }
+        }
+    }
+
+    /// An event about a session itself.
+    fn announce(&mut self, id: &SessionId, kind: &str, data: &Value) {
+        if let Some(session) = self.sessions.get_mut(id) {
+            let body = json!({ "kind": "event", "type": kind, "data": data });
+            session
+                .parts(&mut self.press)
+                .1
+                .number(&body, Role::Anonymous);
+            self.touched.insert(id.clone());
+        }
+    }
+
+    /// A message that has no number, and is never replayed.
+    fn say(&mut self, id: ConnectionId, body: &Value) {
+        let text = message(&self.press.stamp(None), body);
+        self.actions.push(Action::Send(id, None, text.into()));
+    }
+}

@@ -1,0 +1,153 @@
+//! What time does: pings, deadlines, and the end of the node.
+
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::{Hub, SWEEP};
+use crate::letter::Matter;
+use crate::session::{Presence, Session};
+use crate::{Action, Close, ConnectionId, Peer};
+
+/// For the first message, and for a session.
+const FIRST_WORD: Duration = Duration::from_secs(10);
+const FIRST_SESSION: Duration = Duration::from_mins(1);
+const PING: Duration = Duration::from_secs(15);
+const DEAD: Duration = Duration::from_secs(35);
+/// So long before its credential ends a client is told.
+const WARNING: Duration = Duration::from_mins(1);
+/// Most bytes in the caches of a node's own sessions.
+const BYTES: usize = 256 << 20;
+
+impl Hub {
+    pub(super) fn tick(&mut self) {
+        let now = self.press.now.at;
+        if self
+            .receipt_deadline()
+            .is_some_and(|deadline| deadline <= now)
+        {
+            self.set_in_step(false);
+        }
+        self.pursue_all();
+        if now < self.swept_at + SWEEP {
+            return;
+        }
+        self.swept_at = now;
+        for id in self.connections.keys().copied().collect::<Vec<_>>() {
+            if let Err(close) = self.look_after(id) {
+                self.close(id, close);
+            }
+        }
+        let is_over =
+            |it: &&Session| matches!(it.presence, Presence::Detached { until, .. } if until <= now);
+        for id in self
+            .sessions
+            .values()
+            .filter(is_over)
+            .map(|it| it.record.id.clone())
+            .collect::<Vec<_>>()
+        {
+            self.end(&id);
+        }
+        self.make_room();
+        self.mirror.expire(now);
+        self.mirror.due.retain(|id| self.sessions.contains_key(id));
+        self.attempts.retain(|_, attempts| !attempts.is_idle(now));
+        let wanted = self.wanted();
+        self.feeds
+            .tables
+            .retain(|channel, _| wanted.contains(channel));
+    }
+
+    fn look_after(&mut self, id: ConnectionId) -> Result<(), Close> {
+        let (Some(connection), now) = (self.connections.get_mut(&id), self.press.now.at) else {
+            return Ok(());
+        };
+        let attachment = connection
+            .session
+            .as_ref()
+            .and_then(|id| self.sessions.get(id)?.attachment());
+        let patience = if connection.is_used {
+            FIRST_SESSION
+        } else {
+            FIRST_WORD
+        };
+        if attachment.is_none() && now - connection.opened_at >= patience {
+            return Err(Close::AUTH_TIMEOUT);
+        }
+        if attachment.is_some_and(|it| it.is_stuck(now)) {
+            return Err(Close::SLOW);
+        }
+        if now - connection.heard_at >= DEAD {
+            return Err(Close::SILENT);
+        }
+        if now - connection.pinged_at >= PING {
+            connection.pinged_at = now;
+            self.actions
+                .push(Action::Ping(id, attachment.map_or(0, |it| it.flushed)));
+        }
+        match &mut connection.expiry {
+            Some((end, _)) if *end <= now => return Err(Close::EXPIRED),
+            Some((end, was_warned @ false)) if *end <= now + WARNING => {
+                *was_warned = true;
+                self.go_away(id, "credential_expiry", 0);
+            }
+            Some(_) | None => {}
+        }
+        Ok(())
+    }
+
+    /// The largest detached session goes first; then the largest attached ones lose what their clients have got, and at last
+    /// their connections.
+    fn make_room(&mut self) {
+        let mut bytes: usize = self.sessions.values().map(|it| it.cache.bytes()).sum();
+        while bytes > BYTES
+            && let Some(largest) = self
+                .sessions
+                .values_mut()
+                .max_by_key(|it| (it.attachment().is_none(), it.cache.bytes()))
+        {
+            let (id, before) = (largest.record.id.clone(), largest.cache.bytes());
+            let flushed = largest
+                .attachment()
+                .map(|it| it.flushed)
+                .filter(|flushed| *flushed > largest.cache.floor());
+            if let Some(flushed) = flushed {
+                largest.cache.forget(flushed);
+                bytes -= before - largest.cache.bytes();
+            } else {
+                self.detach(&id, Close::SLOW);
+                self.end(&id);
+                bytes -= before;
+            }
+        }
+    }
+
+    /// While the nodes are in step the other one has all that clients have seen: it only has to hear that it may go on (§8.9).
+    pub(super) fn leave(&mut self) {
+        self.has_left = true;
+        if self.mirror.peer == Peer::Heard {
+            self.write(Matter::Farewell);
+        }
+        for id in self.connections.keys().copied().collect::<Vec<_>>() {
+            let spread = self.press.draw() % 250;
+            self.go_away(id, "shutdown", spread);
+            self.close(id, Close::RESTART);
+        }
+        self.sessions.clear();
+    }
+
+    fn go_away(&mut self, id: ConnectionId, reason: &str, reconnect_in_ms: u128) {
+        let others = self
+            .site
+            .endpoints
+            .iter()
+            .skip(1)
+            .chain(self.site.endpoints.first());
+        let notice = json!({
+            "kind": "notice", "type": "goaway", "reason": reason, "reconnect_in_ms": reconnect_in_ms,
+            "recovery_endpoints": others.collect::<Vec<_>>(),
+        });
+        self.say(id, &notice);
+    }
+}

@@ -1,0 +1,79 @@
+//! What the hubs of two nodes write to each other. It is JSON, so that a field of a later release does no harm; no key and no
+//! token is in it.
+
+use serde::{Deserialize, Serialize};
+
+use crate::cache::Message;
+use crate::refusal::Refusal;
+use crate::request::Resumption;
+use crate::session::{Record, SessionId};
+
+/// To the other node.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Letter {
+    /// Of the hub that writes: another one has none of the sessions of the one before.
+    pub(crate) life: u64,
+    /// Grows with each letter of that life.
+    pub(crate) number: u64,
+    pub(crate) matter: Matter,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Matter {
+    /// Keep these.
+    Shipment {
+        parcels: Vec<Parcel>,
+        ended: Vec<SessionId>,
+        /// All recoverable sessions of the writer; not in every letter.
+        roster: Option<Vec<SessionId>>,
+    },
+    /// A client is here for a session of yours.
+    Claim {
+        asked: Resumption,
+        principal: String,
+    },
+    /// I stop: take mine without asking.
+    Farewell,
+}
+
+/// From the other node.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Answer {
+    pub(crate) life: u64,
+    pub(crate) verdict: Verdict,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Verdict {
+    /// It has all, but for these.
+    Receipt {
+        /// It wants them whole.
+        lacking: Vec<SessionId>,
+        /// They are its own, each in this generation.
+        taken: Vec<(SessionId, u64)>,
+    },
+    /// The session is yours now.
+    Granted(Box<Parcel>),
+    Refused(Refusal),
+    /// For all that I know it is yours.
+    Yours,
+}
+
+/// A session, or what is new of it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Parcel {
+    pub(crate) record: Record,
+    /// The node that sends it.
+    pub(crate) owner: String,
+    /// Nothing is kept up to this number.
+    pub(crate) floor: u64,
+    /// The number before the first of `messages`; `None` if they are all there is.
+    pub(crate) after: Option<u64>,
+    pub(crate) messages: Vec<Message>,
+}
+
+impl PartialEq for Parcel {
+    fn eq(&self, other: &Self) -> bool {
+        serde_json::to_value(self).ok() == serde_json::to_value(other).ok()
+    }
+}

@@ -1,0 +1,37 @@
+//! WebSocket sessions that outlive their connection and their node, without the socket (docs/protocol/websocket.md).
+//!
+//! ```text
+//!  log, tables ─► subscription ─► numbered ─► resend cache ─┬─► the other node's copy
+//!  requests ────────────────────►                           └─► the connection, once that copy is made
+//! ```
+//! The cache is the only queue. A connection is a cursor into it, so that a replay is nothing but a cursor set back, and nothing
+//! new can overtake it. Section numbers in this crate are those of websocket-api.md.
+
+mod cache;
+mod channel;
+mod event;
+mod feed;
+mod hub;
+mod letter;
+mod limits;
+mod press;
+mod refusal;
+mod request;
+mod session;
+mod subscription;
+
+pub use channel::Channel;
+pub use event::{Action, Attempt, ConnectionId, Event, Moment, Peer, Principal, Role, Site};
+pub use feed::{Cursor, Entry, Names, Position, Row};
+pub use hub::{Census, Hub};
+pub use letter::{Answer, Letter};
+pub use limits::{Bucket, Limits, network_of};
+pub use press::Counts;
+pub use refusal::Close;
+pub use request::{Credential, Request};
+
+/// What a client offers, and the server chooses, in `Sec-WebSocket-Protocol`.
+pub const PROTOCOL: &str = "tandem-ops.v1.json";
+
+/// Most bytes of a client's message.
+pub const LARGEST_REQUEST: usize = 64 << 10;

@@ -1,0 +1,136 @@
+//! What clients may (§9), and the counters that hold them to it.
+
+use std::collections::VecDeque;
+use std::net::{IpAddr, Ipv6Addr};
+use std::time::Duration;
+
+use ipnet::IpNet;
+use types::Instant;
+
+/// What an operator can set.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Limits {
+    /// For how long a session outlives its connection.
+    pub ttl: Duration,
+    /// For how long a message waits for the other node.
+    pub peer_ack_timeout: Duration,
+    /// Of the node; and as many sessions may wait for one.
+    pub connections: usize,
+    /// Of one principal.
+    pub connections_per_key: usize,
+    /// Addresses without limits of their own.
+    pub trusted: Vec<IpNet>,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            ttl: Duration::from_secs(30),
+            peer_ack_timeout: Duration::from_millis(250),
+            connections: 500,
+            connections_per_key: 20,
+            trusted: Vec::new(),
+        }
+    }
+}
+
+impl Limits {
+    /// Whether `address` has no limits of its own.
+    pub fn trusts(&self, address: IpAddr) -> bool {
+        self.trusted.iter().any(|prefix| prefix.contains(&address))
+    }
+}
+
+/// What counts as one address: who has one of an IPv6 subnet has all.
+pub fn network_of(address: IpAddr) -> IpAddr {
+    match address {
+        IpAddr::V4(_) => address,
+        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
+    }
+}
+
+/// A rate with a burst of two seconds' worth, as the time at which all is paid for (GCRA).
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Bucket(Instant);
+
+impl Bucket {
+    /// Takes one of `per_second`, or says how long it is until there is one.
+    pub fn take(&mut self, per_second: u32, now: Instant) -> Result<(), Duration> {
+        let paid = self.0.max(now) + Duration::from_secs(1) / per_second.max(1);
+        let early = paid.saturating_since(now + Duration::from_secs(2));
+        if !early.is_zero() {
+            return Err(early);
+        }
+        self.0 = paid;
+        Ok(())
+    }
+
+    /// Whether it is as good as a new one.
+    pub fn is_full(&self, now: Instant) -> bool {
+        self.0 <= now
+    }
+}
+
+/// The last `MOST` times, as far as they are within `SECONDS`.
+#[derive(Debug, Default)]
+pub(crate) struct Window<const MOST: usize, const SECONDS: u64>(VecDeque<Instant>);
+
+impl<const MOST: usize, const SECONDS: u64> Window<MOST, SECONDS> {
+    const SPAN: Duration = Duration::from_secs(SECONDS);
+
+    /// How long it is until there is room for one more; `None` if there is.
+    pub(crate) fn wait(&self, now: Instant) -> Option<Duration> {
+        let oldest = self.0.front().filter(|_| self.0.len() >= MOST)?;
+        Some((*oldest + Self::SPAN).saturating_since(now)).filter(|time| !time.is_zero())
+    }
+
+    /// Counts one; whether it is full now.
+    pub(crate) fn count(&mut self, now: Instant) -> bool {
+        if self.0.len() >= MOST {
+            self.0.pop_front();
+        }
+        self.0.push_back(now);
+        self.wait(now).is_some()
+    }
+
+    fn is_idle(&self, now: Instant) -> bool {
+        self.0.back().is_none_or(|last| *last + Self::SPAN <= now)
+    }
+}
+
+/// The recoveries of one address: three in ten seconds, and none for a minute after ten that failed (§8.10).
+#[derive(Debug, Default)]
+pub(crate) struct Attempts {
+    made: Window<3, 10>,
+    failed: Window<10, 60>,
+    barred_until: Instant,
+    /// Clients that were told to come back, and have not.
+    promised: u32,
+}
+
+impl Attempts {
+    /// Counts one, or says when to come back: each three a window later, so that a crowd behind one address drains in order.
+    pub(crate) fn admit(&mut self, now: Instant) -> Result<(), Duration> {
+        if now < self.barred_until {
+            return Err(self.barred_until - now);
+        }
+        if let Some(wait) = self.made.wait(now) {
+            let behind = Duration::from_secs(10) * (self.promised / 3);
+            self.promised = (self.promised + 1).min(33);
+            return Err(wait + behind);
+        }
+        self.promised = self.promised.saturating_sub(1);
+        self.made.count(now);
+        Ok(())
+    }
+
+    pub(crate) fn fail(&mut self, now: Instant) {
+        if self.failed.count(now) {
+            self.barred_until = now + Duration::from_mins(1);
+        }
+    }
+
+    pub(crate) fn is_idle(&self, now: Instant) -> bool {
+        self.made.is_idle(now) && self.failed.is_idle(now)
+    }
+}

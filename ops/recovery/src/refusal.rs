@@ -1,0 +1,152 @@
+//! Errors (§5.1, §5.2) and close codes (§5.4). The texts are the seed's, letter for letter.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::Channel;
+
+/// Why a request fails.
+#[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Refusal {
+    /// Of the two requests of recovery: what is wrong.
+    Payload(String),
+    /// Of any other: its type, and what is wrong.
+    Malformed(String, String),
+    Unauthenticated,
+    RateLimited(Duration),
+    AlreadyAuthorized,
+    HasSubscriptions,
+    NotPristine,
+    KeyNotVerified,
+    TokenUnknown,
+    TokenInUse,
+    SeqAhead,
+    Gap,
+    NotAuthorized,
+    SecondAuth,
+    BadKey,
+    Forbidden(usize),
+    KeyUsage,
+    /// Which entry, and why.
+    BadSubscription(usize, String),
+    BadQuery(usize, Channel, String),
+    TooManySubscriptions,
+    Full,
+    /// It was followed, too long ago to say how.
+    Forgotten,
+}
+
+/// After this a recovery that was in the way is over.
+const IN_USE: Duration = Duration::from_millis(250);
+
+impl Refusal {
+    /// Its code, and its text where that is always the same.
+    #[rustfmt::skip]
+    pub(crate) const fn words(&self) -> (&'static str, &'static str) {
+        match self {
+            Self::Payload(_) | Self::Malformed(..) => ("PAYLOAD_VALIDATION_ERROR", "PAYLOAD_VALIDATION_ERROR"),
+            Self::Unauthenticated => ("AUTHENTICATION_FAILED", "AUTHENTICATION_FAILED"),
+            Self::RateLimited(_) => ("RATE_LIMITED", "Rate limit exceeded"),
+            Self::AlreadyAuthorized => ("RECOVERY_ALREADY_AUTHORIZED", "Cannot recover session on an already authorized connection"),
+            Self::HasSubscriptions => ("RECOVERY_HAS_SUBSCRIPTIONS", "Cannot recover session on a connection with existing subscriptions"),
+            Self::NotPristine => ("RECOVERY_NOT_PRISTINE", "Cannot recover session on a connection that has already exchanged messages"),
+            Self::KeyNotVerified => ("API_KEY_VERIFICATION_FAILED", "API_KEY_VERIFICATION_FAILED"),
+            Self::TokenUnknown => ("RECOVERY_TOKEN_UNKNOWN", "Recovery token not found or expired"),
+            Self::TokenInUse => ("RECOVERY_IN_USE", "Recovery token is already in use"),
+            Self::SeqAhead => ("RECOVERY_SEQ_AHEAD", "Client last_seq_id exceeds detached session state"),
+            Self::Gap => ("RECOVERY_GAP", "Recovery gap expired from resend cache"),
+            Self::NotAuthorized => ("NOT_AUTHORIZED", "Not Authorized"),
+            Self::SecondAuth => ("ALREADY_AUTHORIZED", "Session already authorized"),
+            Self::BadKey => ("API_KEY_VERIFICATION_FAILED", "Failed to validate api key"),
+            Self::Forbidden(_) => ("FORBIDDEN", "FORBIDDEN"),
+            Self::KeyUsage => ("KEY_USAGE_EXCEEDED", "KEY_USAGE_EXCEEDED"),
+            Self::BadSubscription(..) => ("INVALID_SUBSCRIPTION", "Invalid subscription parameters"),
+            Self::BadQuery(..) => ("INVALID_QUERY", "Invalid query"),
+            Self::TooManySubscriptions => ("SUBSCRIPTION_LIMIT", "Subscription limit exceeded"),
+            Self::Full => ("SESSION_LIMIT", "Session limit exceeded"),
+            Self::Forgotten => ("RESPONSE_FORGOTTEN", "The request was followed, and its response is not kept"),
+        }
+    }
+
+    /// The fields of the response.
+    pub(crate) fn fields(&self) -> Value {
+        let (code, text) = self.words();
+        let after = |time: Duration| json!({ "retryable": true, "retry_after_ms": time.as_nanos().div_ceil(1_000_000) });
+        let at = |index: &usize, why: &str| json!([{ "index": index, "message": why }]);
+        let more = match self {
+            Self::Payload(why) => json!({ "details": [{ "message": why }] }),
+            Self::Malformed(kind, why) => {
+                json!({ "error": format!("invalid {kind} payload {why}") })
+            }
+            Self::RateLimited(time) => after(*time),
+            Self::TokenInUse => after(IN_USE),
+            Self::Forbidden(index) => json!({ "details": at(index, "it takes config-read") }),
+            Self::BadSubscription(index, why) => json!({ "details": at(index, why) }),
+            Self::BadQuery(index, channel, why) => {
+                json!({ "error": format!("{text} for {} channel", channel.as_str()), "details": at(index, why) })
+            }
+            Self::Unauthenticated
+            | Self::AlreadyAuthorized
+            | Self::HasSubscriptions
+            | Self::NotPristine
+            | Self::KeyNotVerified
+            | Self::TokenUnknown
+            | Self::SeqAhead
+            | Self::Gap
+            | Self::NotAuthorized
+            | Self::SecondAuth
+            | Self::BadKey
+            | Self::KeyUsage
+            | Self::TooManySubscriptions
+            | Self::Full
+            | Self::Forgotten => Value::Null,
+        };
+        crate::press::join(
+            json!({ "success": false, "error": text, "code": code, "retryable": false }),
+            more,
+        )
+    }
+}
+
+/// Why the server closes a connection.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct Close {
+    /// RFC 6455 §7.4.
+    pub code: u16,
+    /// For people.
+    pub reason: &'static str,
+}
+
+impl Close {
+    pub(crate) const BYE: Self = Self::new(1000, "bye");
+    pub(crate) const SILENT: Self = Self::new(1001, "no answer to pings");
+    /// The frames make no sense.
+    pub const PROTOCOL: Self = Self::new(1002, "protocol error");
+    /// A frame is binary.
+    pub const BINARY: Self = Self::new(1003, "binary");
+    /// A text is none.
+    pub const NOT_UTF8: Self = Self::new(1007, "bad UTF-8");
+    pub(crate) const POLICY: Self = Self::new(1008, "policy");
+    /// A message is longer than [`crate::LARGEST_REQUEST`].
+    pub const TOO_BIG: Self = Self::new(1009, "too big");
+    pub(crate) const REPLAY_FAILED: Self = Self::new(1011, "replay failed");
+    pub(crate) const RESTART: Self = Self::new(1012, "service restart");
+    pub(crate) const FULL: Self = Self::new(1013, "try again later");
+    pub(crate) const AUTH_TIMEOUT: Self = Self::new(4401, "auth timeout");
+    pub(crate) const EXPIRED: Self = Self::new(4401, "credential expired");
+    pub(crate) const REVOKED: Self = Self::new(4403, "key revoked");
+    pub(crate) const SLOW: Self = Self::new(4408, "slow consumer");
+    pub(crate) const TAKEN_OVER: Self = Self::new(4409, "taken over");
+    pub(crate) const RATE_LIMITED: Self = Self::new(4429, "rate limited");
+
+    const fn new(code: u16, reason: &'static str) -> Self {
+        Self { code, reason }
+    }
+
+    /// Whether a session is over when its connection ends with `code`. After 1011 its cache is not whole.
+    pub(crate) const fn ends_session(code: u16) -> bool {
+        matches!(code, 1000 | 1002 | 1003 | 1007..=1009 | 1011 | 4401 | 4403)
+    }
+}

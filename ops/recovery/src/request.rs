@@ -1,0 +1,233 @@
+//! What clients say (§3.1, §4). Any text is a request: one that makes no sense carries its refusal, which has its place in the
+//! order of the checks.
+
+use core::fmt;
+
+use serde_json::{Map, Value};
+
+use crate::channel::Topic;
+use crate::feed::Bookmark;
+use crate::press::Digest;
+use crate::refusal::Refusal;
+
+/// The largest number that JavaScript holds exactly.
+pub(crate) const LAST_SEQ: u64 = (1 << 53) - 1;
+/// Most characters of what is sent back as it came: an `id`, a `type`.
+const ECHOED: usize = 200;
+
+pub(crate) const ENABLE: &str = "enable_session_recovery";
+pub(crate) const RECOVER: &str = "recover_session";
+
+/// One message of a client.
+#[derive(Debug)]
+pub struct Request {
+    pub(crate) head: Head,
+    pub(crate) body: Result<Body, Refusal>,
+    credential: Option<Credential>,
+}
+
+/// What a response repeats of it.
+#[derive(Clone, Debug)]
+pub(crate) struct Head {
+    pub(crate) kind: String,
+    pub(crate) id: Option<Value>,
+    pub(crate) client_seq: Option<u64>,
+}
+
+/// What a client shows.
+#[derive(Clone, Eq, PartialEq)]
+pub enum Credential {
+    /// An API key, or the token of a login.
+    Key(String),
+    /// What it has got for one, to show once.
+    Ticket(String),
+}
+
+impl fmt::Debug for Credential {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Credential(..)")
+    }
+}
+
+#[derive(Debug)]
+pub(crate) enum Body {
+    Auth,
+    Enable,
+    Disable,
+    Recover(Resumption),
+    Subscribe(Vec<Wish>),
+    /// `None` for all.
+    Unsubscribe(Option<Vec<Wish>>),
+    List,
+    Snapshot(Topic),
+    Ping,
+    Ack(u64),
+    Logout,
+}
+
+/// Which session a client wants back, and from where on.
+#[derive(Clone, Debug, Eq, PartialEq, serde::Serialize, serde::Deserialize)]
+pub(crate) struct Resumption {
+    pub(crate) token: Digest,
+    pub(crate) last_seq: u64,
+    /// Better with a gap that is told than not at all (§8.7).
+    pub(crate) may_resync: bool,
+}
+
+/// One entry of `subscriptions`.
+#[derive(Debug)]
+pub(crate) struct Wish {
+    pub(crate) topic: Topic,
+    pub(crate) skips_snapshot: bool,
+    pub(crate) since: Option<Bookmark>,
+}
+
+impl Request {
+    /// Reads a text frame.
+    pub fn read(text: &str) -> Self {
+        let mut request = Self {
+            head: Head {
+                kind: "error".to_owned(),
+                id: None,
+                client_seq: None,
+            },
+            body: Ok(Body::Ping),
+            credential: None,
+        };
+        request.body = match serde_json::from_str(text) {
+            Ok(Value::Object(fields)) => request.understand(&fields),
+            Ok(_) => Err(request.wrong("it is not an object")),
+            Err(_) => Err(request.wrong("it is not JSON")),
+        };
+        request
+    }
+
+    /// What the shell has to check for it.
+    pub const fn credential(&self) -> Option<&Credential> {
+        self.credential.as_ref()
+    }
+
+    fn understand(&mut self, fields: &Map<String, Value>) -> Result<Body, Refusal> {
+        let text = |name| fields.get(name).and_then(Value::as_str);
+        let is_short = |text: &str| text.len() <= ECHOED;
+        let id = fields.get("id").filter(|id| !id.is_null());
+        self.head.id = id
+            .filter(|id| id.is_number() || id.as_str().is_some_and(is_short))
+            .cloned();
+        let kind = text("type").filter(|kind| is_short(kind));
+        kind.ok_or_else(|| self.wrong("it has no type"))?
+            .clone_into(&mut self.head.kind);
+        if id.is_some() && self.head.id.is_none() {
+            return Err(self.wrong("id must be a number or a short string"));
+        }
+        if fields.contains_key("client_seq") {
+            self.head.client_seq = Some(self.number(fields, "client_seq", 1)?);
+        }
+        Ok(match kind.unwrap_or_default() {
+            "auth" => self.shows(fields).map(|()| Body::Auth)?,
+            ENABLE => Body::Enable,
+            "disable_session_recovery" => Body::Disable,
+            RECOVER => {
+                let resumption = self.resumption(fields)?;
+                self.shows(fields).map(|()| Body::Recover(resumption))?
+            }
+            "subscribe" => Body::Subscribe(wishes(fields)?),
+            "unsubscribe" if fields.get("all") == Some(&Value::Bool(true)) => {
+                Body::Unsubscribe(None)
+            }
+            "unsubscribe" => Body::Unsubscribe(Some(wishes(fields)?)),
+            "list_subscriptions" => Body::List,
+            "snapshot" => Body::Snapshot(Topic::read(
+                0,
+                fields.get("subscription").unwrap_or(&Value::Null),
+            )?),
+            "ping" => Body::Ping,
+            "ack" => Body::Ack(self.number(fields, "last_seq_id", 0)?),
+            "logout" => Body::Logout,
+            _ => return Err(self.wrong("unknown message type")),
+        })
+    }
+
+    fn shows(&mut self, fields: &Map<String, Value>) -> Result<(), Refusal> {
+        let text = |name| fields.get(name).and_then(Value::as_str).map(str::to_owned);
+        let shown = text("api_key")
+            .map(Credential::Key)
+            .or_else(|| text("ticket").map(Credential::Ticket));
+        self.credential = Some(shown.ok_or_else(|| self.wrong("api_key must be a string"))?);
+        Ok(())
+    }
+
+    fn resumption(&self, fields: &Map<String, Value>) -> Result<Resumption, Refusal> {
+        let token = fields
+            .get("recovery_token")
+            .and_then(Value::as_str)
+            .filter(|token| is_uuid(token));
+        let token = token.ok_or_else(|| self.wrong("recovery_token must be a UUID"))?;
+        Ok(Resumption {
+            token: Digest::of(&token.to_ascii_lowercase()),
+            last_seq: self.number(fields, "last_seq_id", 0)?,
+            may_resync: match fields.get("on_gap").map(Value::as_str) {
+                None | Some(Some("error")) => false,
+                Some(Some("resync")) => true,
+                Some(_) => return Err(self.wrong("on_gap must be error or resync")),
+            },
+        })
+    }
+
+    fn number(&self, fields: &Map<String, Value>, name: &str, least: u64) -> Result<u64, Refusal> {
+        let number = fields
+            .get(name)
+            .and_then(Value::as_u64)
+            .filter(|it| (least..=LAST_SEQ).contains(it));
+        number.ok_or_else(|| {
+            self.wrong(&format!(
+                "{name} must be a whole number from {least} to 2^53-1"
+            ))
+        })
+    }
+
+    fn wrong(&self, why: &str) -> Refusal {
+        match self.head.kind.as_str() {
+            ENABLE | RECOVER => Refusal::Payload(why.to_owned()),
+            kind => Refusal::Malformed(kind.to_owned(), why.to_owned()),
+        }
+    }
+}
+
+fn wishes(fields: &Map<String, Value>) -> Result<Vec<Wish>, Refusal> {
+    let list = fields
+        .get("subscriptions")
+        .and_then(Value::as_array)
+        .filter(|list| !list.is_empty());
+    let list = list.ok_or_else(|| {
+        Refusal::BadSubscription(
+            0,
+            "subscriptions must be a list with something in it".to_owned(),
+        )
+    })?;
+    let wish = |(index, entry): (usize, &Value)| {
+        let topic = Topic::read(index, entry)?;
+        let wrong = |why: &str| Refusal::BadSubscription(index, why.to_owned());
+        let since = entry
+            .get("since")
+            .map(serde::Deserialize::deserialize)
+            .transpose();
+        if entry.get("since").is_some() && !topic.channel.has_log() {
+            return Err(wrong("this channel has no log to go on in"));
+        }
+        Ok(Wish {
+            topic,
+            skips_snapshot: entry.pointer("/options/skip_snapshot") == Some(&Value::Bool(true)),
+            since: since.map_err(|_| wrong("since must be the position of an event"))?,
+        })
+    };
+    list.iter().enumerate().map(wish).collect()
+}
+
+/// RFC 9562 §4.
+fn is_uuid(text: &str) -> bool {
+    text.split('-').map(str::len).eq([8, 4, 4, 4, 12])
+        && text
+            .bytes()
+            .all(|byte| byte == b'-' || byte.is_ascii_hexdigit())
+}

@@ -1,0 +1,306 @@
+//! From a channel to a session's messages: filter, snapshot, conflation. Numbers are given after all that, so none makes a hole.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use types::Instant;
+
+use crate::channel::Topic;
+use crate::feed::{Change, Cursor, Feeds, Table};
+use crate::press::join;
+use crate::session::Outbox;
+use crate::{Channel, Role, Row};
+
+/// Most bytes of rows in one part of a snapshot; a message has 256 KiB at most.
+const PART: usize = 128 << 10;
+/// Most rows that wait for a client that is behind; with more, a snapshot is shorter.
+const WAITING: usize = 500;
+
+/// What the other node needs to go on is serialised; the rest begins anew there.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Subscription {
+    pub(crate) id: String,
+    pub(crate) topic: Topic,
+    /// Of that.
+    pub(crate) weight: usize,
+    cursor: Cursor,
+    /// A snapshot is to come before anything else.
+    pub(crate) is_owed: bool,
+    /// Entries that it has passed may not have reached the client, which is to be told.
+    is_broken: bool,
+    /// The number of the last part of the last one.
+    pub(crate) snapshot_end: u64,
+    /// When the client has last asked for one.
+    #[serde(skip)]
+    pub(crate) asked_at: Option<Instant>,
+    /// The next entry of this node's log to look at, once it has looked at any.
+    #[serde(skip)]
+    next: Option<usize>,
+    /// The newest change of each row, and how many it has replaced.
+    #[serde(skip)]
+    waiting: BTreeMap<String, (Change, u64)>,
+    /// Of metrics: the series in the order of the snapshot, each with the value that was told last.
+    #[serde(skip)]
+    series: Vec<(String, Value)>,
+    /// Of metrics: a tick that is due, by its time, and how many it has replaced.
+    #[serde(skip)]
+    tick: Option<(u64, u64)>,
+}
+
+impl Subscription {
+    pub(crate) fn new(id: String, topic: Topic, cursor: Cursor, skips_snapshot: bool) -> Self {
+        Self {
+            id,
+            is_owed: topic.channel.has_snapshot() && !skips_snapshot,
+            weight: topic.weight(),
+            is_broken: false,
+            topic,
+            cursor,
+            snapshot_end: 0,
+            asked_at: None,
+            next: None,
+            waiting: BTreeMap::new(),
+            series: Vec::new(),
+            tick: None,
+        }
+    }
+
+    /// The same at another node, which has seen the channel's state at other moments.
+    pub(crate) fn moved(self) -> Self {
+        Self {
+            is_broken: self.is_broken,
+            ..Self::new(self.id, self.topic, self.cursor, false)
+        }
+    }
+
+    /// The client has not got all that was numbered for it.
+    pub(crate) const fn break_off(&mut self) {
+        (self.is_owed, self.is_broken) = (self.topic.channel.has_snapshot(), true);
+    }
+
+    /// Takes what has changed in its channel's table.
+    pub(crate) fn hear(&mut self, changes: &[Change], out: &mut Outbox<'_>) {
+        if self.is_owed {
+            return;
+        }
+        if self.topic.channel == Channel::Metrics {
+            let (every, t) = (
+                self.interval_s() * 1_000,
+                out.press.now.unix_ms / 5_000 * 5_000,
+            );
+            if t.is_multiple_of(every) {
+                out.press.counts.conflated += u64::from(self.tick.is_some());
+                self.tick = Some((t, self.tick.map_or(0, |(_, replaced)| replaced + 1)));
+            }
+            return;
+        }
+        for change in changes
+            .iter()
+            .filter(|change| self.topic.admits(&change.row.data))
+        {
+            let before = self
+                .waiting
+                .remove(&change.row.key)
+                .map(|(_, replaced)| replaced + 1);
+            out.press.counts.conflated += u64::from(before.is_some());
+            if change.row.names.is_conflated && out.is_behind() {
+                self.waiting.insert(
+                    change.row.key.clone(),
+                    (change.clone(), before.unwrap_or(0)),
+                );
+            } else {
+                self.tell(change, before.unwrap_or(0), out);
+            }
+        }
+        if self.waiting.len() > WAITING {
+            self.waiting.clear();
+            self.is_owed = true;
+        }
+    }
+
+    /// Numbers what is due, for as long as the client keeps up. The log waits where it is, and loses nothing.
+    pub(crate) fn pump(&mut self, feeds: &Feeds, out: &mut Outbox<'_>) {
+        let table = feeds.tables.get(&self.topic.channel);
+        if let Some(table) = table.filter(|_| !out.is_behind()) {
+            self.sample(table, out);
+            self.settle(feeds, out);
+        }
+        if self.is_owed {
+            return;
+        }
+        while !out.is_behind()
+            && let Some((_, (change, replaced))) = self.waiting.pop_first()
+        {
+            self.tell(&change, replaced, out);
+        }
+        if self.topic.channel.has_log() {
+            self.read(feeds, out);
+        }
+    }
+
+    /// Numbers the snapshot that is owed, if the channel's state is known.
+    pub(crate) fn settle(&mut self, feeds: &Feeds, out: &mut Outbox<'_>) {
+        let Some(table) = feeds
+            .tables
+            .get(&self.topic.channel)
+            .filter(|_| self.is_owed)
+        else {
+            return;
+        };
+        let rows = self.rows(table);
+        let (mut parts, mut part, mut bytes) = (Vec::new(), Vec::new(), 0);
+        for row in &rows {
+            let length = row.data.to_string().len();
+            if bytes + length > PART && !part.is_empty() {
+                parts.push(std::mem::take(&mut part));
+                bytes = 0;
+            }
+            bytes += length;
+            part.push(&row.data);
+        }
+        parts.push(part);
+        let (kind, id) = (
+            format!("{}.snapshot", self.topic.channel.as_str()),
+            format!("s-{}", out.next()),
+        );
+        for (number, items) in (1..).zip(&parts) {
+            let snapshot = json!({ "id": id, "part": number, "parts": parts.len() });
+            self.snapshot_end = self.emit(
+                &kind,
+                json!({ "snapshot": snapshot, "data": { "items": items } }),
+                Role::Anonymous,
+                out,
+            );
+        }
+        if self.topic.channel == Channel::Metrics {
+            self.series = rows
+                .iter()
+                .map(|row| (row.key.clone(), value(row)))
+                .collect();
+        }
+        (self.is_owed, self.tick) = (false, None);
+        self.waiting.clear();
+    }
+
+    fn read(&mut self, feeds: &Feeds, out: &mut Outbox<'_>) {
+        let mut next = self.next.unwrap_or(feeds.first());
+        if std::mem::take(&mut self.is_broken) || next < feeds.first() {
+            self.emit("log.gap", json!({ "data": {} }), Role::Anonymous, out);
+            next = next.max(feeds.first());
+        }
+        while !out.is_behind()
+            && let Some(entry) = feeds.entry(next)
+        {
+            next += 1;
+            let kind = entry
+                .types
+                .iter()
+                .find(|(channel, _)| *channel == self.topic.channel);
+            if self.cursor.pass(&entry.position)
+                && let Some((_, kind)) = kind
+                && entry.role <= out.role
+                && self.topic.admits(&entry.data)
+            {
+                self.emit(
+                    kind,
+                    json!({ "position": self.cursor.bookmark(&entry.position), "data": entry.data }),
+                    entry.role,
+                    out,
+                );
+            }
+        }
+        self.next = Some(next);
+    }
+
+    /// A series that the client does not know makes a new snapshot due; one that has gone is `null`.
+    fn sample(&mut self, table: &Table, out: &mut Outbox<'_>) {
+        let Some((t, replaced)) = self.tick.take() else {
+            return;
+        };
+        let known = self
+            .series
+            .iter()
+            .filter(|(key, _)| table.contains_key(key))
+            .count();
+        if self.rows(table).len() > known {
+            self.is_owed = true;
+            return;
+        }
+        let tells_all = self
+            .topic
+            .query
+            .get("mode")
+            .is_none_or(|mode| mode == "sample");
+        let mut points = Vec::new();
+        for (index, (key, told)) in self.series.iter_mut().enumerate() {
+            let now = table.get(key).map(|row| value(row)).unwrap_or_default();
+            if tells_all || now != *told {
+                points.push(json!([index, now]));
+                *told = now;
+            }
+        }
+        if tells_all || !points.is_empty() {
+            let data =
+                json!({ "data": { "t": t, "interval_s": self.interval_s(), "points": points } });
+            self.emit(
+                "metrics.tick",
+                join(data, conflated(replaced)),
+                Role::Anonymous,
+                out,
+            );
+        }
+    }
+
+    fn rows<'a>(&self, table: &'a Table) -> Vec<&'a Arc<Row>> {
+        table
+            .values()
+            .filter(|row| self.topic.admits(&row.data))
+            .collect()
+    }
+
+    fn interval_s(&self) -> u64 {
+        self.topic
+            .query
+            .get("interval_s")
+            .and_then(Value::as_u64)
+            .unwrap_or(5)
+    }
+
+    fn tell(&self, change: &Change, replaced: u64, out: &mut Outbox<'_>) {
+        let gone = if change.is_removal {
+            json!({ "removed": true })
+        } else {
+            Value::Null
+        };
+        let fields = json!({ "data": join(change.row.data.clone(), gone) });
+        self.emit(
+            change.kind,
+            join(fields, conflated(replaced)),
+            Role::Anonymous,
+            out,
+        );
+    }
+
+    /// It is for who has `role`, and the channel's.
+    fn emit(&self, kind: &str, fields: Value, role: Role, out: &mut Outbox<'_>) -> u64 {
+        let body = join(
+            json!({ "kind": "event", "type": kind, "subscription": self.topic }),
+            fields,
+        );
+        out.number(&body, role.max(self.topic.channel.role()))
+    }
+}
+
+fn value(series: &Row) -> Value {
+    series.data.get("value").cloned().unwrap_or_default()
+}
+
+fn conflated(replaced: u64) -> Value {
+    if replaced > 0 {
+        json!({ "conflated": replaced })
+    } else {
+        Value::Null
+    }
+}

@@ -1,0 +1,162 @@
+//! What goes wrong between the nodes, at chosen moments.
+
+use std::time::Duration;
+
+use recovery::{Event, Peer};
+use serde_json::{Value, json};
+
+use crate::world::{A, B, UNKNOWN, World};
+
+#[test]
+fn nothing_is_written_before_the_other_node_has_it_or_is_late() {
+    let mut world = World::pair();
+    let (id, _) = world.session("events");
+    world.is_slow = true;
+    world.happen(1);
+    world.pass(Duration::from_millis(249));
+    assert_eq!(world.last(id)["seq_id"], 3);
+    world.pass(Duration::from_millis(1));
+    assert_eq!(world.last(id)["data"], json!({ "durability": "node" }));
+    world.is_slow = false;
+    world.pass(Duration::from_secs(1));
+    assert_eq!(world.last(id)["data"], json!({ "durability": "cluster" }));
+}
+
+#[test]
+fn c43_a_damaged_message_ends_the_replay_with_1011() {
+    let mut world = World::pair();
+    let (_, token) = world.session("events");
+    world.tamper = |letter| letter.replace(r#"{\"seq_id\":10,"#, "{");
+    world.happen(13);
+    world.kill(A);
+    world.handle(B, Event::Peer(Peer::Dead));
+    let (id, last) = world.recover(B, &token, 3);
+    assert_eq!(
+        (
+            world.got(id).len(),
+            &last["seq_id"],
+            world.sockets[&id].closed
+        ),
+        (6, &json!(9), Some(1011))
+    );
+    assert_eq!(world.recover(B, &token, 9).1["error"], UNKNOWN);
+}
+
+#[test]
+fn c55_a_recovery_waits_for_the_verdict_and_the_window_counts_from_that() {
+    let mut world = World::pair();
+    let ((_, early), (_, late)) = (world.session("events"), world.session("events"));
+    world.is_slow = true;
+    world.kill(A);
+    let (id, nothing) = world.recover(B, &early, 3);
+    assert_eq!(nothing, Value::Null);
+    world.handle(B, Event::Peer(Peer::Silent));
+    world.pass(Duration::from_secs(1));
+    world.handle(B, Event::Peer(Peer::Dead));
+    assert_eq!(world.last(id)["previous_node"], "a");
+    world.pass(Duration::from_millis(29_900));
+    assert_eq!(world.recover(B, &late, 3).1["success"], true);
+}
+
+#[test]
+fn a_client_that_has_seen_more_than_the_copy_is_told_so_whatever_has_happened_since() {
+    let mut world = World::pair();
+    let (id, token) = world.session("events");
+    world.handle(A, Event::Peer(Peer::Silent));
+    world.happen(2);
+    let seen = world.last(id)["seq_id"].as_u64().unwrap();
+    world.kill(A);
+    world.happen(10);
+    world.handle(B, Event::Peer(Peer::Dead));
+    assert_eq!(
+        world.recover(B, &token, seen).1["code"],
+        "RECOVERY_SEQ_AHEAD"
+    );
+}
+
+#[test]
+fn a_node_that_is_back_before_it_was_missed_gets_its_sessions_from_the_other() {
+    for node in [A, B] {
+        let mut world = World::pair();
+        let (_, token) = world.session("events");
+        world.kill(A);
+        world.is_slow = true;
+        world.meet();
+        let (id, _) = world.recover(node, &token, 3);
+        while world.carry(true) {}
+        assert!(
+            world.got(id).iter().any(|it| it["recovered"] == true),
+            "{:?}",
+            world.got(id)
+        );
+    }
+}
+
+#[test]
+fn a_session_that_was_given_and_did_not_arrive_goes_on_at_either_node() {
+    for node in [A, B] {
+        let mut world = World::pair();
+        let (_, token) = world.session("events");
+        world.is_slow = true;
+        let (id, _) = world.recover(B, &token, 3);
+        world.carry(true);
+        world.carry(false);
+        world.is_slow = false;
+        world.pass(Duration::from_secs(2));
+        assert_eq!(world.last(id)["retryable"], true);
+        assert_eq!(world.recover(node, &token, 3).1["success"], true);
+    }
+}
+
+#[test]
+fn c57_a_client_is_told_to_come_back_while_a_quorum_may_form_and_not_for_ever() {
+    let mut world = World::pair();
+    let (_, token) = world.session("events");
+    world.handle(B, Event::Peer(Peer::Silent));
+    let codes = [0, 1, 2].map(|_| {
+        let (id, _) = world.recover(B, &token, 3);
+        world.pass(Duration::from_secs(2));
+        world.last(id)["code"].clone()
+    });
+    assert_eq!(
+        codes,
+        [
+            "RECOVERY_IN_USE",
+            "RECOVERY_IN_USE",
+            "RECOVERY_TOKEN_UNKNOWN"
+        ]
+    );
+}
+
+#[test]
+fn c44_what_has_ended_has_ended_on_both() {
+    let mut world = World::pair();
+    let (id, token) = world.session("events");
+    world.say(id, &json!({ "type": "logout" }));
+    world.handle(B, Event::Peer(Peer::Dead));
+    assert_eq!(world.recover(B, &token, 3).1["error"], UNKNOWN);
+}
+
+#[test]
+fn c65_what_a_later_release_has_written_is_kept_and_no_secret_crosses_the_link() {
+    let mut world = World::pair();
+    world.tamper = |letter| {
+        assert!(!letter.contains("recovery_token"), "{letter}");
+        letter
+            .replace(r#""generation":"#, r#""colour":"red","generation":"#)
+            .replace(r#""number":"#, r#""more":1,"number":"#)
+    };
+    let (_, token) = world.session("events");
+    world.kill(A);
+    world.handle(B, Event::Peer(Peer::Dead));
+    assert_eq!(world.recover(B, &token, 3).1["success"], true);
+    world.tamper = |letter| {
+        assert_eq!(
+            letter.contains(r#""record""#),
+            letter.contains(r#""colour":"red""#)
+        );
+        letter
+    };
+    world.meet();
+    assert_eq!(world.hubs[A].census().copies, 1);
+}

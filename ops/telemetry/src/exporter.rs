@@ -1,0 +1,165 @@
+//! The queue with its two ends: anybody puts in, one task takes out.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use crate::queue::{Piece, Queue};
+use crate::transport::Outcome;
+use crate::{Collector, Counts, Figure, Record, Resource, Signal, Span, Worth};
+
+/// For more to come that can go in the same request.
+const GATHERING: Duration = Duration::from_millis(500);
+/// After a failure, at first and at last.
+const BACK_OFF: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(15));
+
+/// Takes nothing until it is told [where to](Exporter::aim). Clones are the same.
+#[derive(Clone, Debug, Default)]
+pub struct Exporter(Arc<Shared>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    state: Mutex<State>,
+    news: Notify,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    aim: Option<Arc<(Collector, Resource)>>,
+    queue: Queue,
+    trouble: Option<String>,
+}
+
+impl Exporter {
+    /// From now on all goes to this collector, in this name. Without one, what waits is dropped.
+    pub fn aim(&self, aim: Option<(Collector, Resource)>) {
+        let mut state = self.0.state.lock();
+        if aim.is_none() {
+            state.queue.shed(0);
+            state.trouble = None;
+        }
+        state.aim = aim.map(Arc::new);
+    }
+
+    /// Queues `spans`.
+    pub fn spans(&self, spans: Vec<Span>, worth: Worth) {
+        self.push(Signal::Traces, worth, |resource| {
+            (spans.len(), resource.spans(spans))
+        });
+    }
+
+    /// Queues `record`.
+    pub fn record(&self, record: Record, worth: Worth) {
+        self.push(Signal::Logs, worth, |resource| (1, resource.record(record)));
+    }
+
+    /// Queues `figures`, as of that nanosecond of Unix time.
+    pub fn figures(&self, figures: &[Figure], unix_ns: u64) {
+        self.push(Signal::Metrics, Worth::Common, |resource| {
+            let (bytes, points) = resource.figures(figures, unix_ns);
+            (points, bytes)
+        });
+    }
+
+    /// What has become of a signal.
+    pub fn counts(&self, signal: Signal) -> Counts {
+        *self.0.state.lock().queue.counts(signal)
+    }
+
+    /// What was wrong with the last request, if anything.
+    pub fn trouble(&self) -> Option<String> {
+        self.0.state.lock().trouble.clone()
+    }
+
+    /// Sends for ever. Cancel safe.
+    pub async fn run(&self) {
+        let mut rest = BACK_OFF.0;
+        loop {
+            self.0.news.notified().await;
+            tokio::time::sleep(GATHERING).await;
+            while let Err(wanted) = self.flush().await {
+                tokio::time::sleep(wanted.unwrap_or(rest).clamp(BACK_OFF.0, 4 * BACK_OFF.1)).await;
+                rest = (rest * 2).min(BACK_OFF.1);
+            }
+            rest = BACK_OFF.0;
+        }
+    }
+
+    /// Sends until nothing waits, or a request fails: then with when the collector wants the next. Cancel safe.
+    pub async fn flush(&self) -> Result<(), Option<Duration>> {
+        loop {
+            let (aim, pieces) = {
+                let mut state = self.0.state.lock();
+                (state.aim.clone(), state.queue.take())
+            };
+            let mut taken = Taken(self, pieces);
+            let (Some(aim), Some(signal)) = (aim, taken.1.first().map(|it| it.signal)) else {
+                return Ok(());
+            };
+            let outcome = aim
+                .0
+                .send(
+                    signal,
+                    taken
+                        .1
+                        .iter()
+                        .map(|it| it.bytes.as_slice())
+                        .collect::<Vec<_>>()
+                        .concat(),
+                )
+                .await;
+            let items: u64 = taken.1.iter().map(|it| it.items).sum();
+            let mut state = self.0.state.lock();
+            let (rejected, trouble) = match outcome {
+                Outcome::Taken(rejected) => (rejected.min(items), None),
+                Outcome::Refused(why) => (items, Some(why)),
+                Outcome::Failed(why, wanted) => {
+                    state.queue.counts(signal).failures += 1;
+                    state.trouble = Some(why).filter(|_| state.aim.is_some());
+                    return Err(wanted);
+                }
+            };
+            taken.1.clear();
+            state.trouble = trouble.filter(|_| state.aim.is_some());
+            let counts = state.queue.counts(signal);
+            (counts.exported, counts.rejected) = (
+                counts.exported + items - rejected,
+                counts.rejected + rejected,
+            );
+        }
+    }
+
+    fn push(
+        &self,
+        signal: Signal,
+        worth: Worth,
+        encode: impl FnOnce(&Resource) -> (usize, Vec<u8>),
+    ) {
+        let Some(aim) = self.0.state.lock().aim.clone() else {
+            return;
+        };
+        let (items, bytes) = encode(&aim.1);
+        self.0.state.lock().queue.push(Piece {
+            signal,
+            worth,
+            items: items as u64,
+            bytes,
+        });
+        self.0.news.notify_one();
+    }
+}
+
+/// Pieces on their way: unless they have arrived, they go back into the queue.
+struct Taken<'a>(&'a Exporter, Vec<Piece>);
+
+impl Drop for Taken<'_> {
+    fn drop(&mut self) {
+        let mut state = self.0.0.state.lock();
+        state.queue.put_back(std::mem::take(&mut self.1));
+        if state.aim.is_none() {
+            state.queue.shed(0);
+        }
+    }
+}

@@ -1,0 +1,267 @@
+//! From a path of the registry to an instrument of OpenTelemetry (observability.md 4): its name, its unit, its attributes.
+//!
+//! The table has those that the catalogue names. Any other path is spelt with dots, and its unit is made a base unit.
+
+use types::stat::{Kind, Metric};
+
+/// One series of the registry, now.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Figure {
+    /// Of which metric.
+    pub metric: Metric,
+    /// A value for each label of its family.
+    pub labels: Vec<String>,
+    /// In the registry's unit.
+    pub value: f64,
+}
+
+/// How an instrument behaves.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Shape {
+    /// A monotonic sum.
+    Counter,
+    /// A sum that may shrink.
+    UpDown,
+    /// What makes no sense when added up.
+    Gauge,
+}
+
+/// What a metric is called elsewhere. Several may be one instrument, and differ by an attribute.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Instrument {
+    /// Such as `tandem.thread.queue.delay`.
+    pub name: String,
+    /// UCUM.
+    pub unit: String,
+    /// How it behaves.
+    pub shape: Shape,
+    /// What the registry's values are divided by.
+    divisor: f64,
+    /// What tells this metric from the others of its instrument.
+    pub attribute: Option<(&'static str, &'static str)>,
+}
+
+/// Path, name, the unit where it is not the usual one, and an attribute. Without a name it is not exported: it is the sum of others.
+#[rustfmt::skip]
+const CATALOGUE: &[(&str, &str, &str, &str)] = &[
+    ("process/thread/cpu/usage", "", "", ""),
+    ("process/thread/cpu/user-usage", "tandem.thread.cpu.utilization", "", "cpu.mode=user"),
+    ("process/thread/cpu/system-usage", "tandem.thread.cpu.utilization", "", "cpu.mode=system"),
+    ("process/thread/cpu/iowait", "tandem.thread.cpu.utilization", "", "cpu.mode=iowait"),
+    ("process/thread/queue/depth", "tandem.thread.queue.depth", "{item}", ""),
+    ("process/thread/queue/delay", "tandem.thread.queue.delay", "", ""),
+    ("process/thread/queue/total", "tandem.thread.queue.items", "{item}", ""),
+    ("process/thread/task/total", "tandem.thread.tasks", "{task}", ""),
+    ("process/thread/task/errors", "tandem.thread.task.errors", "{error}", ""),
+    ("process/thread/task/execution-time", "tandem.thread.task.execution_time", "", ""),
+    ("aggregate-session/node/session-arrival-rate", "tandem.session.arrival_rate", "", ""),
+    ("aggregate-session/node/session-count", "tandem.session.active", "", ""),
+    ("aggregate-session/node/session-modified", "tandem.session.modified", "", ""),
+    ("traffic-eng/internal-application/sent-success", "tandem.internal_application.sends", "", "outcome=success"),
+    ("traffic-eng/internal-application/sent-timeout", "tandem.internal_application.sends", "", "outcome=timeout"),
+    ("traffic-eng/internal-application/sent-retry", "tandem.internal_application.send.retries", "{retry}", ""),
+    ("traffic-eng/internal-application/schedule-success", "tandem.internal_application.schedules", "{attempt}", "outcome=success"),
+    ("traffic-eng/internal-application/schedule-failure", "tandem.internal_application.schedules", "{attempt}", "outcome=failure"),
+    ("traffic-eng/internal-application/scheduler-reset", "tandem.internal_application.scheduler.resets", "{reset}", ""),
+    ("traffic-eng/internal-application/per-traffic-class/dequeue-success-packets", "tandem.traffic_class.dequeued", "", ""),
+    ("traffic-eng/internal-application/per-traffic-class/schedule-success-packets", "tandem.traffic_class.scheduled", "", "outcome=success"),
+    ("traffic-eng/internal-application/per-traffic-class/schedule-failure-packets", "tandem.traffic_class.scheduled", "", "outcome=failure"),
+    ("traffic-eng/internal-application/per-traffic-class/buffer-capacity-exceeded-packets", "tandem.traffic_class.dropped", "", "error.type=buffer_capacity"),
+    ("traffic-eng/internal-application/per-traffic-class/dequeue-aqm-drop-packets", "tandem.traffic_class.dropped", "", "error.type=aqm"),
+    ("traffic-eng/internal-application/per-traffic-class/dequeue-max-latency-drop-packets", "tandem.traffic_class.dropped", "", "error.type=max_latency"),
+    ("session-sync/lag", "tandem.session_sync.delay", "", ""),
+    ("session-sync/pending", "tandem.session_sync.pending", "{entry}", ""),
+    ("session-sync/dropped", "tandem.session_sync.dropped", "{entry}", ""),
+    ("session-recovery/suspect", "tandem.session_recovery.flows", "{flow}", "state=suspect"),
+    ("session-recovery/probing", "tandem.session_recovery.flows", "{flow}", "state=probing"),
+    ("session-recovery/recovered", "tandem.session_recovery.flows", "{flow}", "state=recovered"),
+    ("session-recovery/lost", "tandem.session_recovery.flows", "{flow}", "state=lost"),
+    ("ha/what-if/gap-ms", "tandem.ha.what_if.gap", "", ""),
+    ("ha/raft/term", "tandem.raft.term", "", ""),
+    ("ha/raft/applied-index", "tandem.raft.applied_index", "{index}", ""),
+    ("ha/raft/last-index", "tandem.raft.last_index", "{index}", ""),
+    ("ha/raft/leader", "tandem.raft.role", "", "role=leader"),
+    ("vrrp/active", "tandem.vrrp.state", "", "state=active"),
+    ("vrrp/transitions", "tandem.vrrp.transitions", "{transition}", ""),
+    ("vrrp/advertisements-sent", "tandem.vrrp.advertisements", "", "network.io.direction=transmit"),
+    ("vrrp/advertisements-received", "tandem.vrrp.advertisements", "", "network.io.direction=receive"),
+    ("vrrp/invalid", "tandem.vrrp.errors", "{error}", ""),
+    ("vrrp/priority", "tandem.vrrp.priority", "{priority}", ""),
+    ("vrrp/garp-sent", "tandem.garp.packets", "", ""),
+    ("fib/entries", "tandem.fib.size", "", ""),
+    ("fib/stale-entries", "tandem.fib.stale", "", ""),
+    ("bfd/by-peer-path/latency", "tandem.peer_path.latency", "", ""),
+    ("bfd/by-peer-path/jitter", "tandem.peer_path.jitter", "", ""),
+    ("bfd/by-peer-path/loss", "tandem.peer_path.loss", "", ""),
+    ("bfd/by-peer-path/up", "tandem.peer_path.up", "", ""),
+    ("interface/received/bytes", "system.network.io", "", "network.io.direction=receive"),
+    ("interface/sent/bytes", "system.network.io", "", "network.io.direction=transmit"),
+    ("interface/received/packets", "system.network.packet.count", "", "network.io.direction=receive"),
+    ("interface/sent/packets", "system.network.packet.count", "", "network.io.direction=transmit"),
+    ("interface/received/dropped", "system.network.packet.dropped", "", "network.io.direction=receive"),
+    ("system/cpu/usage", "system.cpu.utilization", "", ""),
+    ("system/memory/usage", "system.memory.utilization", "", ""),
+    ("system/disk/usage", "system.filesystem.utilization", "", ""),
+    ("system/memory/resident", "process.memory.usage", "", ""),
+    ("metrics-store/series", "tandem.stats.series", "{series}", ""),
+    ("metrics-store/bytes", "tandem.stats.store.usage", "", ""),
+    ("metrics-store/dropped", "tandem.stats.samples.lost", "{sample}", ""),
+    ("websocket/connections", "tandem.ws.connections", "", ""),
+    ("websocket/sessions/attached", "tandem.ws.sessions", "", "state=attached"),
+    ("websocket/sessions/detached", "tandem.ws.sessions", "", "state=detached"),
+    ("websocket/sessions/copies", "tandem.ws.copies", "", ""),
+    ("websocket/sessions/unreplicated", "tandem.ws.replication.degraded", "", ""),
+    ("websocket/messages", "tandem.ws.messages", "", ""),
+    ("websocket/conflated", "tandem.ws.conflated", "", ""),
+    ("websocket/slow-disconnects", "tandem.ws.slow_disconnects", "", ""),
+    ("websocket/recoveries/here", "tandem.ws.recoveries", "", "outcome=ok"),
+    ("websocket/recoveries/moved", "tandem.ws.recoveries", "", "outcome=ok_peer"),
+    ("websocket/recoveries/refused", "tandem.ws.recoveries", "", "outcome=refused"),
+    ("websocket/cache-bytes", "tandem.ws.cache.usage", "", ""),
+    ("telemetry/queue-bytes", "tandem.telemetry.queue.usage", "", ""),
+];
+
+impl Instrument {
+    /// That of `metric`; `None` for one that is the sum of others.
+    pub fn of(metric: Metric) -> Option<Self> {
+        let path = format!("{}/{}", metric.family.table().path, metric.row.name);
+        let listed = CATALOGUE.iter().find(|(listed, ..)| *listed == path);
+        let (name, unit, attribute) = match listed {
+            Some((_, "", ..)) => return None,
+            Some((_, name, unit, attribute)) => ((*name).to_owned(), *unit, *attribute),
+            None => (
+                format!("tandem.{}", path.replace('/', ".").replace('-', "_")),
+                "",
+                "",
+            ),
+        };
+        let (usual, divisor) = base_unit(metric.row.unit);
+        let is_amount = [
+            "bytes",
+            "changes",
+            "connections",
+            "ports",
+            "routes",
+            "series",
+            "sessions",
+            "0/1",
+        ]
+        .contains(&metric.row.unit);
+        Some(Self {
+            name,
+            unit: if unit.is_empty() {
+                usual
+            } else {
+                unit.to_owned()
+            },
+            shape: match metric.row.kind {
+                Kind::Counter => Shape::Counter,
+                Kind::Gauge if is_amount => Shape::UpDown,
+                Kind::Gauge => Shape::Gauge,
+            },
+            divisor,
+            attribute: attribute.split_once('='),
+        })
+    }
+}
+
+fn base_unit(unit: &str) -> (String, f64) {
+    let (unit, divisor) = match unit {
+        "%" => ("1", 1e2),
+        "us" => ("s", 1e6),
+        "ms" => ("s", 1e3),
+        "bytes" => ("By", 1.0),
+        "0/1" => ("{state}", 1.0),
+        "sessions/s" => ("{session}/s", 1.0),
+        things => {
+            return (
+                format!("{{{}}}", things.strip_suffix('s').unwrap_or(things)),
+                1.0,
+            );
+        }
+    };
+    (unit.to_owned(), divisor)
+}
+
+fn attribute(label: &'static str) -> &'static str {
+    match label {
+        "thread-name" => "thread.name",
+        "process-name" => "tandem.process.name",
+        "internal-application" => "tandem.internal_application.name",
+        "interface" => "network.interface.name",
+        "family" => "network.type",
+        "reason" => "error.type",
+        other => other,
+    }
+}
+
+/// One series of an instrument: its attributes, and its value in the instrument's unit.
+pub(crate) type Point<'a> = (Vec<(&'static str, &'a str)>, f64);
+
+/// `figures` by instrument, each with a description.
+pub(crate) fn instruments(figures: &[Figure]) -> Vec<(Instrument, String, Vec<Point<'_>>)> {
+    let mut all: Vec<(Instrument, String, Vec<Point<'_>>)> = Vec::new();
+    for (metric, instrument) in
+        Metric::all().filter_map(|metric| Some((metric, Instrument::of(metric)?)))
+    {
+        let points = figures.iter().filter(|it| it.metric == metric).map(|it| {
+            let labels = metric
+                .family
+                .table()
+                .labels
+                .iter()
+                .zip(&it.labels)
+                .map(|(label, value)| (attribute(label), value.as_str()));
+            (
+                labels.chain(instrument.attribute).collect(),
+                it.value / instrument.divisor,
+            )
+        });
+        let points: Vec<_> = points.collect();
+        let help = format!("{}: {}", metric.id(), metric.row.help);
+        match all
+            .iter_mut()
+            .find(|(known, ..)| known.name == instrument.name)
+        {
+            Some((_, known, theirs)) => {
+                *known = format!("{known} {help}");
+                theirs.extend(points);
+            }
+            None => all.push((instrument, help, points)),
+        }
+    }
+    all.retain(|(.., points)| !points.is_empty());
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_line_of_the_catalogue_is_about_a_metric() {
+        for (path, ..) in CATALOGUE {
+            assert!(Metric::find(path).is_some(), "{path}");
+        }
+    }
+
+    #[test]
+    fn o01_metrics_of_one_name_agree_in_unit_and_shape_and_differ_by_an_attribute() {
+        let all: Vec<_> = Metric::all().filter_map(Instrument::of).collect();
+        for (index, one) in all.iter().enumerate() {
+            assert!(
+                one.name
+                    .bytes()
+                    .all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'.' | b'_')),
+                "{one:?}"
+            );
+            for other in all[..index].iter().filter(|other| other.name == one.name) {
+                assert!(
+                    (&one.unit, one.shape) == (&other.unit, other.shape)
+                        && one.attribute != other.attribute,
+                    "{one:?} {other:?}"
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,243 @@
+//! Our values as OTLP's requests, by its own protobufs. Requests of one signal may be concatenated: that is a request too.
+
+use opentelemetry_proto::tonic::common::v1::{AnyValue, InstrumentationScope, KeyValue, any_value};
+use opentelemetry_proto::tonic::logs::v1 as logs;
+use opentelemetry_proto::tonic::metrics::v1 as metrics;
+use opentelemetry_proto::tonic::resource::v1 as resource;
+use opentelemetry_proto::tonic::trace::v1 as traces;
+use prost::Message as _;
+use types::alarm::Severity;
+
+use crate::names::{Point, instruments};
+use crate::{Figure, Shape, Span, TraceId};
+
+/// Who tells it.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct Resource {
+    /// Never the role: that changes, and would cut every series in two.
+    pub attributes: Vec<(&'static str, String)>,
+    /// When counters were 0, in nanoseconds of Unix time.
+    pub started_unix_ns: u64,
+}
+
+/// The value of an attribute.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Attribute(any_value::Value);
+
+impl From<&str> for Attribute {
+    fn from(text: &str) -> Self {
+        Self(any_value::Value::StringValue(text.to_owned()))
+    }
+}
+
+impl From<u64> for Attribute {
+    fn from(number: u64) -> Self {
+        Self(any_value::Value::IntValue(
+            number.try_into().unwrap_or(i64::MAX),
+        ))
+    }
+}
+
+impl From<bool> for Attribute {
+    fn from(flag: bool) -> Self {
+        Self(any_value::Value::BoolValue(flag))
+    }
+}
+
+/// An event, as a log record.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Record {
+    /// What kind it is, such as `tandem.alarm.raised`.
+    pub name: &'static str,
+    /// When, in nanoseconds of Unix time.
+    pub unix_ns: u64,
+    /// How much it matters.
+    pub severity: Severity,
+    /// What people read.
+    pub body: String,
+    /// What programs do.
+    pub attributes: Vec<(&'static str, Attribute)>,
+    /// What it belongs to.
+    pub trace: Option<TraceId>,
+}
+
+fn pairs<'a, V: Into<Attribute>>(all: impl IntoIterator<Item = (&'a str, V)>) -> Vec<KeyValue> {
+    let pair = |(key, value): (&str, V)| KeyValue {
+        key: key.to_owned(),
+        value: Some(AnyValue {
+            value: Some(value.into().0),
+        }),
+        ..KeyValue::default()
+    };
+    all.into_iter().map(pair).collect()
+}
+
+fn scope() -> InstrumentationScope {
+    InstrumentationScope {
+        name: "tandem".to_owned(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        ..Default::default()
+    }
+}
+
+/// Each signal's `…Data` is its `Export…ServiceRequest` on the wire.
+impl Resource {
+    fn message(&self) -> resource::Resource {
+        resource::Resource {
+            attributes: pairs(
+                self.attributes
+                    .iter()
+                    .map(|(name, value)| (*name, value.as_str())),
+            ),
+            ..Default::default()
+        }
+    }
+
+    pub(crate) fn spans(&self, spans: Vec<Span>) -> Vec<u8> {
+        let scoped = traces::ScopeSpans {
+            scope: Some(scope()),
+            spans: spans.into_iter().map(span).collect(),
+            ..Default::default()
+        };
+        let all = traces::ResourceSpans {
+            resource: Some(self.message()),
+            scope_spans: vec![scoped],
+            ..Default::default()
+        };
+        traces::TracesData {
+            resource_spans: vec![all],
+        }
+        .encode_to_vec()
+    }
+
+    pub(crate) fn record(&self, record: Record) -> Vec<u8> {
+        let (severity_number, severity_text) = match record.severity {
+            Severity::Info => (9, "INFO"),
+            Severity::Minor => (13, "WARN"),
+            Severity::Major => (17, "ERROR"),
+            Severity::Critical => (18, "ERROR2"),
+        };
+        let root = record.trace.map(|trace| Span::root(trace, "", 0..0));
+        let record = logs::LogRecord {
+            time_unix_nano: record.unix_ns,
+            observed_time_unix_nano: record.unix_ns,
+            severity_number,
+            severity_text: severity_text.to_owned(),
+            event_name: record.name.to_owned(),
+            body: Some(AnyValue {
+                value: Some(any_value::Value::StringValue(record.body)),
+            }),
+            attributes: pairs(record.attributes),
+            trace_id: root
+                .as_ref()
+                .map(|it| it.trace.0.to_vec())
+                .unwrap_or_default(),
+            span_id: root.map(|it| it.id.to_vec()).unwrap_or_default(),
+            ..Default::default()
+        };
+        let scoped = logs::ScopeLogs {
+            scope: Some(scope()),
+            log_records: vec![record],
+            ..Default::default()
+        };
+        let all = logs::ResourceLogs {
+            resource: Some(self.message()),
+            scope_logs: vec![scoped],
+            ..Default::default()
+        };
+        logs::LogsData {
+            resource_logs: vec![all],
+        }
+        .encode_to_vec()
+    }
+
+    /// The request, and how many data points it has.
+    pub(crate) fn figures(&self, figures: &[Figure], unix_ns: u64) -> (Vec<u8>, usize) {
+        let point = |(attributes, value): Point<'_>| metrics::NumberDataPoint {
+            attributes: pairs(attributes),
+            start_time_unix_nano: self.started_unix_ns,
+            time_unix_nano: unix_ns,
+            value: Some(metrics::number_data_point::Value::AsDouble(value)),
+            ..Default::default()
+        };
+        let (mut all, mut count) = (Vec::new(), 0);
+        for (instrument, description, points) in instruments(figures) {
+            count += points.len();
+            let data_points = points.into_iter().map(point).collect();
+            let data = match instrument.shape {
+                Shape::Gauge => metrics::metric::Data::Gauge(metrics::Gauge { data_points }),
+                Shape::Counter | Shape::UpDown => metrics::metric::Data::Sum(metrics::Sum {
+                    data_points,
+                    aggregation_temporality: metrics::AggregationTemporality::Cumulative.into(),
+                    is_monotonic: instrument.shape == Shape::Counter,
+                }),
+            };
+            all.push(metrics::Metric {
+                name: instrument.name,
+                description,
+                unit: instrument.unit,
+                data: Some(data),
+                ..Default::default()
+            });
+        }
+        let scoped = metrics::ScopeMetrics {
+            scope: Some(scope()),
+            metrics: all,
+            ..Default::default()
+        };
+        let all = metrics::ResourceMetrics {
+            resource: Some(self.message()),
+            scope_metrics: vec![scoped],
+            ..Default::default()
+        };
+        (
+            metrics::MetricsData {
+                resource_metrics: vec![all],
+            }
+            .encode_to_vec(),
+            count,
+        )
+    }
+}
+
+fn span(span: Span) -> traces::Span {
+    let link = |(trace, id): (TraceId, [u8; 8])| traces::span::Link {
+        trace_id: trace.0.to_vec(),
+        span_id: id.to_vec(),
+        ..Default::default()
+    };
+    let failed = traces::Status {
+        code: traces::status::StatusCode::Error.into(),
+        ..Default::default()
+    };
+    traces::Span {
+        trace_id: span.trace.0.to_vec(),
+        span_id: span.id.to_vec(),
+        parent_span_id: span.parent.map(Vec::from).unwrap_or_default(),
+        name: span.name,
+        kind: if span.is_server {
+            traces::span::SpanKind::Server
+        } else {
+            traces::span::SpanKind::Internal
+        }
+        .into(),
+        start_time_unix_nano: span.time.start,
+        end_time_unix_nano: span.time.end.max(span.time.start),
+        attributes: pairs(span.attributes),
+        links: span.link.map(link).into_iter().collect(),
+        status: span.is_error.then_some(failed),
+        ..Default::default()
+    }
+}
+
+/// How many items a collector's response says that it has refused; the three signals' responses are alike in that.
+pub(crate) fn rejected(response: &[u8]) -> u64 {
+    let response =
+        opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse::decode(
+            response,
+        );
+    response
+        .ok()
+        .and_then(|it| it.partial_success?.rejected_spans.try_into().ok())
+        .unwrap_or(0)
+}

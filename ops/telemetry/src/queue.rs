@@ -1,0 +1,176 @@
+//! What waits for the collector: 8 MiB at most. When that is full the oldest of the least worth goes, and is counted.
+
+use std::collections::VecDeque;
+
+const BYTES: usize = 8 << 20;
+/// A request takes no more once it has this much; collectors refuse 4 MiB.
+const REQUEST: usize = 256 << 10;
+
+/// OTLP's three.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Signal {
+    /// Spans.
+    Traces,
+    /// Log records.
+    Logs,
+    /// Data points.
+    Metrics,
+}
+
+impl Signal {
+    /// All there are.
+    pub const ALL: [Self; 3] = [Self::Traces, Self::Logs, Self::Metrics];
+
+    /// As in OTLP's URLs.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Traces => "traces",
+            Self::Logs => "logs",
+            Self::Metrics => "metrics",
+        }
+    }
+}
+
+/// How much something would be missed.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub enum Worth {
+    /// There will be more of it: metrics, calls.
+    Common,
+    /// It has happened once: events.
+    Rare,
+    /// It is what somebody will look for, and the collector is often behind the path that has failed.
+    Failure,
+}
+
+/// What has become of one signal's items.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct Counts {
+    /// The collector has taken them.
+    pub exported: u64,
+    /// There was no room for them.
+    pub dropped: u64,
+    /// The collector will not have them.
+    pub rejected: u64,
+    /// Requests that are tried again.
+    pub failures: u64,
+    /// What waits now.
+    pub queue_bytes: usize,
+}
+
+/// A whole request.
+#[derive(Debug)]
+pub(crate) struct Piece {
+    pub(crate) signal: Signal,
+    pub(crate) worth: Worth,
+    pub(crate) items: u64,
+    pub(crate) bytes: Vec<u8>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Queue {
+    /// The oldest first.
+    pieces: VecDeque<Piece>,
+    counts: [Counts; 3],
+}
+
+impl Queue {
+    pub(crate) fn counts(&mut self, signal: Signal) -> &mut Counts {
+        let [traces, logs, metrics] = &mut self.counts;
+        match signal {
+            Signal::Traces => traces,
+            Signal::Logs => logs,
+            Signal::Metrics => metrics,
+        }
+    }
+
+    pub(crate) fn push(&mut self, mut piece: Piece) {
+        piece.bytes.shrink_to_fit();
+        self.counts(piece.signal).queue_bytes += piece.bytes.len();
+        self.pieces.push_back(piece);
+        self.shed(BYTES);
+    }
+
+    /// The next request, of the signal that has the oldest piece of the highest worth.
+    pub(crate) fn take(&mut self) -> Vec<Piece> {
+        let Some(signal) = self
+            .pieces
+            .iter()
+            .rev()
+            .max_by_key(|it| it.worth)
+            .map(|it| it.signal)
+        else {
+            return Vec::new();
+        };
+        let (mut taken, mut bytes) = (Vec::new(), 0);
+        for piece in std::mem::take(&mut self.pieces) {
+            if piece.signal == signal && bytes < REQUEST {
+                bytes += piece.bytes.len();
+                taken.push(piece);
+            } else {
+                self.pieces.push_back(piece);
+            }
+        }
+        self.counts(signal).queue_bytes -= bytes;
+        taken
+    }
+
+    /// What was taken is to be tried again.
+    pub(crate) fn put_back(&mut self, pieces: Vec<Piece>) {
+        for piece in pieces.into_iter().rev() {
+            self.counts(piece.signal).queue_bytes += piece.bytes.len();
+            self.pieces.push_front(piece);
+        }
+        self.shed(BYTES);
+    }
+
+    /// Drops until no more than `most` bytes are left.
+    pub(crate) fn shed(&mut self, most: usize) {
+        while self.counts.iter().map(|it| it.queue_bytes).sum::<usize>() > most
+            && let Some((oldest, _)) = self
+                .pieces
+                .iter()
+                .enumerate()
+                .min_by_key(|(_, it)| it.worth)
+            && let Some(piece) = self.pieces.remove(oldest)
+        {
+            let counts = self.counts(piece.signal);
+            counts.queue_bytes -= piece.bytes.len();
+            counts.dropped += piece.items;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn piece(signal: Signal, worth: Worth, mark: u8, bytes: usize) -> Piece {
+        Piece {
+            signal,
+            worth,
+            items: 10,
+            bytes: vec![mark; bytes],
+        }
+    }
+
+    #[test]
+    fn o19_a_flood_costs_the_oldest_metrics_and_never_the_failover() {
+        let mut queue = Queue::default();
+        queue.push(piece(Signal::Traces, Worth::Failure, 0, 1_000));
+        for mark in 1..=100 {
+            queue.push(piece(Signal::Metrics, Worth::Common, mark, 1 << 20));
+            let tried = queue.take();
+            queue.put_back(tried);
+        }
+        assert_eq!(
+            *queue.counts(Signal::Metrics),
+            Counts {
+                dropped: 930,
+                queue_bytes: 7 << 20,
+                ..Counts::default()
+            }
+        );
+        let marks = std::iter::from_fn(|| queue.take().first().map(|it| it.bytes[0]));
+        assert_eq!(marks.collect::<Vec<_>>(), [0, 94, 95, 96, 97, 98, 99, 100]);
+    }
+}
