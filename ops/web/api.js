@@ -1,0 +1,88 @@
+// The router as the page knows it: REST at whichever node has the WebSocket, and the tables that this keeps up to date.
+
+import { TandemClient } from "./tandem-client.js";
+
+export const CPU = "/stats/process/thread/cpu/usage";
+export const ARRIVALS = "/stats/aggregate-session/node/session-arrival-rate";
+const SUBSCRIPTIONS = [
+  ...["cluster", "alarms", "vrrp", "interfaces", "events", "system"].map((channel) => ({ channel, query: {} })),
+  { channel: "metrics", query: { ids: [CPU, ARRIVALS] } },
+];
+const EVENTS = 500;
+
+let base = location.origin;
+let key = null;
+const tables = new Map();
+
+/** Says "change" when anything is different, and "tick" with each sample of metrics. */
+export const live = Object.assign(new EventTarget(), { link: { state: "connecting" }, heardAt: Date.now(), events: [] });
+
+/** The rows of a channel whose keys begin so. */
+export const rows = (channel, prefix = "") => [...(tables.get(channel)?.values() ?? [])].filter((row) => row.key.startsWith(prefix));
+export const row = (channel, name) => tables.get(channel)?.get(name);
+
+export async function call(method, path, body, headers = {}) {
+  const response = await fetch(`${base}/api/v1${path}`, {
+    method,
+    headers: { ...(key && { authorization: `Bearer ${key}` }), ...(body && { "content-type": "application/json" }), ...headers },
+    body: body && JSON.stringify(body),
+    signal: AbortSignal.timeout(method === "GET" ? 6000 : 35_000),
+  });
+  const reply = await response.json();
+  if (!response.ok) throw Object.assign(new Error(reply.detail), reply);
+  return reply;
+}
+
+/** A list stands for a parameter that is repeated; what is empty is left out. */
+export function get(path, query = {}) {
+  const pairs = Object.entries(query).flatMap(([name, value]) => [value].flat().map((one) => [name, one]));
+  return call("GET", `${path}?${new URLSearchParams(pairs.filter(([, value]) => value != null && value !== ""))}`);
+}
+
+export const post = (path, body = {}) => call("POST", path, body);
+
+export function connect(secret) {
+  key = secret;
+  const client = new TandemClient({
+    url: `wss://${location.host}/api/v1/ws`,
+    key,
+    subscriptions: SUBSCRIPTIONS,
+    onEvent(event) {
+      apply(event);
+      live.heardAt = Date.now();
+      live.dispatchEvent(new Event("change"));
+      if (event.type === "metrics.tick") live.dispatchEvent(new Event("tick"));
+    },
+    onState(link) {
+      if (link.url) base = `https://${new URL(link.url).host}`;
+      if (link.state === "resynced") live.events = [];
+      live.link = link;
+      live.dispatchEvent(new Event("change"));
+      if (link.url) live.dispatchEvent(new Event("tick"));
+    },
+  });
+  addEventListener("pagehide", (event) => event.persisted || client.close());
+}
+
+function apply({ type, subscription, snapshot, data }) {
+  const channel = subscription?.channel;
+  const table = tables.get(channel);
+  if (snapshot) tables.set(channel, new Map(data.items.map((item) => [item.key, item])));
+  else if (type.startsWith("event.")) live.events = [data, ...live.events].slice(0, EVENTS);
+  else if (type === "metrics.tick") tick([...table.values()], data.points);
+  else if (data?.removed) table.delete(data.key);
+  else if (data?.key) table.set(data.key, data);
+}
+
+function tick(series, points) {
+  for (const [index, value] of points) series[index].value = value;
+}
+
+/** The worst verdict of the nodes that answer, with its checks. */
+export function verdict() {
+  const order = ["split-brain", "no-quorum", "unprotected", "degraded", "maintenance", "protected"];
+  return rows("cluster", "verdict/").sort((one, other) => order.indexOf(one.verdict) - order.indexOf(other.verdict))[0];
+}
+
+export const nodes = () => rows("cluster", "node/").sort((one, other) => one.node.localeCompare(other.node));
+export const routerName = () => row("system", "node")?.router;

@@ -1,0 +1,36 @@
+// Interfaces and virtual routers of both nodes, routes, routing protocols, paths to peers.
+
+import { get, row, rows } from "../api.js";
+import { badge, card, millis, number, table } from "../dom.js";
+
+export function network(view) {
+  const counted = (name) => (it) => number(row("interfaces", `interface.rates/${it.node}/${it.name}`)?.[name]);
+  const addresses = (it) => it.addresses.join(", ");
+  const interfaces = {
+    Node: "node", Name: "name", Device: "device", Link: (it) => badge(it.oper), Role: (it) => badge(it.redundancy.replace("vrrp-", "")), Addresses: addresses,
+    "Packets in": counted("rx_packets"), "Packets out": counted("tx_packets"), Dropped: counted("drops"),
+  };
+  const routers = {
+    Node: "node", Interface: "interface", VRID: "vrid", State: (it) => badge(it.state), Priority: "priority_effective",
+    "Active router": "active_router", Transitions: "transitions", Addresses: addresses,
+  };
+  return [
+    view.live(() => [
+      card("Interfaces", table(interfaces, rows("interfaces", "interface.state/"))),
+      card("VRRP", table(routers, rows("vrrp", "vrrp.transition/"))),
+    ]),
+    view.asked(async () => {
+      const [fib, routing, { paths }] = await Promise.all([get("/routing/fib"), get("/routing"), get("/peers")]);
+      const bgp = { Neighbour: "address", AS: "remote_as", State: (it) => badge(it.state), Prefixes: "prefixes_accepted" };
+      const ospf = { Neighbour: "router_id", Interface: "interface", State: "state" };
+      const path = { Peer: "peer", Interface: "interface", Destination: "destination", State: (it) => badge(it.status), Latency: (it) => millis(it.quality?.latency_us) };
+      const route = { Prefix: "prefix", Via: "via", Interface: "interface", Origin: "origin", State: "state" };
+      return [
+        routing.bgp_neighbors.length > 0 && card("BGP", table(bgp, routing.bgp_neighbors)),
+        routing.ospf_neighbors.length > 0 && card("OSPF", table(ospf, routing.ospf_neighbors)),
+        paths.length > 0 && card("Paths to peers", table(path, paths)),
+        card(`FIB of node ${fib.node}: ${number(fib.routes.length)} of ${number(fib.total)} routes`, table(route, fib.routes)),
+      ];
+    }),
+  ];
+}

@@ -1,0 +1,78 @@
+// The first glance: the verdict, what would happen if the active node died now, and both nodes.
+
+import { ARRIVALS, CPU, get, nodes, row, rows, verdict } from "../api.js";
+import { chart } from "../chart.js";
+import { badge, card, facts, fill, h, millis, number, table, time, tone } from "../dom.js";
+import { drill } from "./failovers.js";
+import { GRAPHS } from "./reports.js";
+import { topology } from "./topology.js";
+
+export function overview(view) {
+  let [consequences, members] = [[], []];
+  const [top, map] = [h("div.stack"), h("div")];
+  const [drawTop, drawMap] = [() => judgement(consequences), () => topology(members)];
+  const others = view.asked(async () => {
+    // A router of one node has nobody who could take over, and says so.
+    const unexplained = (error) => (error.status === 404 ? { consequences: [] } : Promise.reject(error));
+    const [explained, cluster] = await Promise.all([get("/ha/explain").catch(unexplained), get("/cluster")]);
+    [consequences, members] = [explained.consequences, cluster.groups[0]?.members ?? []];
+    fill(top, drawTop());
+    fill(map, drawMap());
+    const columns = { Part: part, Then: "effect", Gap: (it) => h("span.whole", gap(it)), "Sessions lost": "sessions_lost" };
+    return card("If this failed now", table(columns, consequences, "Nobody could take over."), h("div.row", drill()));
+  });
+  const hour = () => ({ since_ms: 3_600_000, shows: "avg" });
+  return [
+    view.live(drawTop, top),
+    view.live(() => nodes().map(node), h("div.grid")),
+    h("div.grid", card("Topology", view.live(drawMap, map)), others),
+    h("div.grid", [GRAPHS[0], GRAPHS[4]].map((graph) => chart(view, graph, hour))),
+  ];
+}
+
+const part = (it) => h("span.whole", it.kind === it.name ? it.kind : `${it.kind} ${it.name}`);
+const gap = (it) => (it.gap_ms == null ? "until mended" : it.gap_ms ? `${number(it.gap_ms)} ms` : "none");
+
+function judgement(consequences) {
+  const judged = verdict();
+  if (!judged) return h("p.faint", "Asking…");
+  const [last] = rows("cluster", "failover/").sort((one, other) => other.at_unix_ms - one.at_unix_ms);
+  const isActive = (it) => nodes().some((node) => node.node === it.name && node.role === "active");
+  const sentence = (it) => [
+    `If node ${it.name} died now${it.group ? ` (${it.group})` : ""}: `,
+    h("strong", it.effect),
+    it.gap_ms != null && `, in about ${number(it.gap_ms)} ms`,
+    it.sessions_lost != null && (it.sessions_lost ? `; at most ${number(it.sessions_lost)} sessions are lost` : "; no session is lost"),
+    ".",
+  ];
+  return h(
+    `section.card.verdict.${tone(judged.verdict)}`,
+    h("h1", judged.verdict),
+    h("div", { id: "what-if" }, consequences.filter((it) => it.kind === "active-node" && isActive(it)).map((it) => h("p", sentence(it)))),
+    judged.checks.map((it) => h("p", badge(it.verdict), ` ${it.name}: ${it.found}. `, h("span.faint", `Next: ${it.next_step}.`))),
+    last && h("p", h("span.faint", "Last takeover ", time(last.at_unix_ms), ` by node ${last.name}: ${last.cause}. `), h("a", { href: "#failovers" }, "Film")),
+  );
+}
+
+function node({ node: name, answers, role, ready, reasons, epoch, config_revision }) {
+  const title = (...states) => [`Node ${name} `, states.map((it) => [" ", badge(it), " "])];
+  if (!answers) return card(title("silent"), h("p", "It does not answer the node that serves this page."));
+  const [replication, leaders] = [row("cluster", `replication/${name}`), row("cluster", `leader/${name}`)?.leaders ?? {}];
+  const figures = (id) => rows("metrics", `${id} ${name} `);
+  const threads = figures(CPU).filter((it) => it.labels["thread-name"].startsWith("SessionProc"));
+  const load = (it) => [it.labels["thread-name"], [h("meter", { max: 100, high: 80, optimum: 0, value: it.value ?? 0 }), ` ${number(it.value, 1)} %`]];
+  const link = (it) => [`HA link ${it.name}`, [badge(it.state), it.up && ` ${millis(it.rtt_us)}, ${number(it.loss_percent, 1)} % lost`]];
+  const routers = rows("vrrp", `vrrp.transition/${name}/`).filter((it) => it.family === "ipv4");
+  return card(
+    title(role.split("-")[0], ready ? "ready" : "not ready"),
+    reasons.map((reason) => h("p.warn", reason)),
+    facts([
+      ["Sessions", `${number(replication?.sessions)}, ${number(figures(ARRIVALS)[0]?.value, 1)} new a second`],
+      ["Replication lag", `${number(replication?.session_lag_ms)} ms`],
+      ...(replication?.links ?? []).map(link),
+      ...routers.map((it) => [`VRRP ${it.vrid} ${it.interface}`, [badge(it.state), ` priority ${it.priority_effective}`]]),
+      ...threads.map(load),
+      ["Agreement", `revision ${config_revision}, epoch ${epoch}, leads ${Object.keys(leaders).filter((it) => leaders[it] === name).join(" and ") || "nothing"}`],
+    ]),
+  );
+}

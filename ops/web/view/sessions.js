@@ -1,0 +1,60 @@
+// The session table: search it, and have one session explained.
+
+import { get, nodes } from "../api.js";
+import { badge, button, card, facts, field, fill, form, h, number, select, table, tell } from "../dom.js";
+
+const PAGE = 50;
+const end = (ip, port) => `${ip.includes(":") ? `[${ip}]` : ip}:${port}`;
+const [source, destination] = [(flow) => end(flow.src_ip, flow.src_port), (flow) => end(flow.dst_ip, flow.dst_port)];
+const translated = (flow) => flow.nat_ip && end(flow.nat_ip, flow.nat_port);
+
+export function sessions() {
+  const found = h("div");
+  const search = async (query, offset = 0) => {
+    const reply = await get("/sessions", { ...query, offset, limit: PAGE });
+    const columns = {
+      Service: "service",
+      Tenant: "tenant",
+      Protocol: "protocol",
+      Source: (it) => source(it.forward),
+      Destination: (it) => destination(it.forward),
+      NAT: (it) => translated(it.forward),
+      State: (it) => badge(it.state),
+      "": (it) => button("Explain", () => explain(it, reply.node), ".small"),
+    };
+    found.replaceChildren(card(
+      `${number(reply.matched)} of ${number(reply.total)} sessions on node ${reply.node}`,
+      table(columns, reply.sessions, "None matches."),
+      h("div.row", offset > 0 && button("Previous", () => search(query, offset - PAGE)), offset + PAGE < reply.matched && button("Next", () => search(query, offset + PAGE))),
+    ));
+  };
+  const answering = nodes().filter((it) => it.answers).sort((one, other) => (other.role === "active") - (one.role === "active"));
+  search({ node: answering[0]?.node }).catch((error) => fill(found, h("p.bad", error.message)));
+  const fields = [
+    field("Address", h("input", { name: "address", type: "search" })),
+    field("Port", h("input", { name: "port", type: "number", min: 0, max: 65535 })),
+    field("Protocol", select({ name: "protocol" }, [["", "any"], [6, "TCP"], [17, "UDP"], [1, "ICMP"], [58, "ICMPv6"]])),
+    field("Service", h("input", { name: "service", size: 10 })),
+    field("Tenant", h("input", { name: "tenant", size: 10 })),
+    field("Node", select({ name: "node" }, answering.map((it) => it.node))),
+  ];
+  return [card("Search", form(search, fields, h("button.primary", "Search"))), found];
+}
+
+async function explain(it, node) {
+  const { forward, reverse, peer } = it;
+  const { routes } = await get("/routing/fib", { address: peer?.peer_waypoint.replace(/:\d+$|[[\]]/g, "") ?? forward.dst_ip, node });
+  const volume = (flow) => (flow.volume ? `${number(flow.volume.packets)} packets, ${number(Number(flow.volume.bytes))} bytes` : "not counted on this node");
+  tell(`Session ${it.id}`, facts([
+    ["Came in", `on ${forward.interface}, from ${source(forward)} to ${destination(forward)}, ${it.protocol}`],
+    ["Who", it.tenant ? `its source belongs to tenant ${it.tenant}` : "its source belongs to no tenant"],
+    ["What", `its destination is service ${it.service}, whose policy let it in`],
+    ["Leaves", `by ${reverse.interface}${translated(forward) ? `, translated to ${translated(forward)}` : ", untranslated"}`],
+    peer && ["Peer", `${peer.name}, between ${peer.waypoint} and ${peer.peer_waypoint}; moved ${peer.moves} times`],
+    ["The FIB says now", routes.map((route) => `${route.prefix} ${route.via} (${route.origin})`).join("; ") || "there is no route"],
+    ["State", `${it.state} for ${number(it.uptime_ms / 1000)} s; it ends after ${number(it.timeout_ms / 1000)} s of silence`],
+    ["Forward", volume(forward)],
+    ["Back", volume(reverse)],
+    ["Owner", `member ${it.owner}, since epoch ${it.epoch}`],
+  ]));
+}
