@@ -5,6 +5,7 @@
 //! and hear what the kernels at both ends say ([`sockets`], [`icmp`]).
 
 pub mod agreement;
+pub mod api;
 pub mod capture;
 pub mod disk;
 pub mod founding;

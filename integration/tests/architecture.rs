@@ -35,6 +35,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("metrics", &["types"]),
     ("access", &["types", "config"]),
     ("alarms", &["types", "config"]),
+    ("recovery", &["types"]),
     // what shells share
     ("runtime", &["types"]),
     // what the data plane's shell has in the kernel
@@ -55,7 +56,9 @@ const ARROWS: &[(&str, &[&str])] = &[
         "frr",
         &["types", "wire", "config", "fib", "routing", "runtime"],
     ),
-    ("ops", &["types", "proto", "runtime"]),
+    ("ops", &["types", "proto", "runtime", "recovery"]),
+    ("telemetry", &["types"]),
+    ("client", &[]),
     ("archive", &["types", "metrics", "alarms"]),
     ("cli", &["types", "proto", "config", "access"]),
     // proof
@@ -110,6 +113,7 @@ const PURE: &[&str] = &[
     "metrics",
     "alarms",
     "access",
+    "recovery",
     "history",
 ];
 

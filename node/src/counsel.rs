@@ -32,6 +32,8 @@ pub(crate) enum Question {
     Journal(Knowledge),
     /// Your metrics beyond these: [`archive::Shipment`].
     Metrics(Wanted),
+    /// A letter about WebSocket sessions: the bytes of its answer.
+    Sessions(bytes::Bytes),
 }
 
 /// A question or an answer on its way.
@@ -84,6 +86,9 @@ impl Desk {
         let Letter(question) = Letter::decode(question).ok()?;
         match question {
             Question::Relay(call) => letter(call.answer(place).await),
+            Question::Sessions(about) => {
+                letter(bytes::Bytes::from(self.web.deliver(about.into()).await?))
+            }
             Question::Objections(text) => {
                 let desk = self.clone();
                 let checked = tokio::task::spawn_blocking(move || desk.check(&text).err()).await;

@@ -19,6 +19,7 @@ mod coverage;
 mod devices;
 mod drift;
 mod drill;
+mod export;
 mod film;
 mod handover;
 mod health;

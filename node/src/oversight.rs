@@ -14,15 +14,20 @@ mod states;
 mod vault;
 mod warden;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use alarms::{Condition, Fact, Journal, Note, Picture};
 use anyhow::Context as _;
 use ops::{Place, Unanswered};
+use parking_lot::Mutex;
+use recovery::{Cursor, Position};
 use runtime::mailbox::mailbox;
 use runtime::{Mailbox, Outlet, Subsystem};
 use tokio::sync::{oneshot, watch};
+use types::Instant;
 
 use crate::operator::Desk;
 use crate::trial;
@@ -35,6 +40,10 @@ const POSTS: usize = 1_024;
 /// Jobs that wait for the disk; who has one more waits, for as long as it has patience.
 const JOBS: usize = 16;
 
+/// Refusals, logins and recoveries go on record so many at once, and then one in this time: it takes them days to fill the journal.
+const STRAYS: u32 = 1_000;
+const STRAY: Duration = Duration::from_secs(30);
+
 /// The way to all of it. Clones are the same.
 #[derive(Clone)]
 pub(crate) struct Oversight {
@@ -42,6 +51,8 @@ pub(crate) struct Oversight {
     pub(crate) kept: watch::Receiver<Kept>,
     posts: Outlet<Post>,
     jobs: Outlet<Job>,
+    /// When the strays that are on record are paid for, and how many were skipped since the last.
+    strays: Arc<Mutex<(Instant, u64)>>,
 }
 
 /// The journal, and what it comes to.
@@ -85,6 +96,7 @@ impl Oversight {
                 kept,
                 posts,
                 jobs,
+                strays: Arc::default(),
             },
             Ends {
                 board: board_sender,
@@ -98,6 +110,17 @@ impl Oversight {
     /// Puts `note` into the journal soon.
     pub(crate) fn note(&self, note: Note) {
         let _counted = self.posts.offer(Post::Own(note.into(), None));
+    }
+
+    /// Whether one more of what anybody can cause at will may go on record; if so, how many before it did not.
+    pub(crate) fn stray(&self, now: Instant) -> Option<u64> {
+        let (paid, skipped) = &mut *self.strays.lock();
+        if *paid > now + STRAY * STRAYS {
+            *skipped += 1;
+            return None;
+        }
+        *paid = now.max(*paid) + STRAY;
+        Some(std::mem::take(skipped))
     }
 
     /// Puts `fact` into the journal, and waits until it is on the board.
@@ -126,6 +149,31 @@ impl Oversight {
             .await
             .map_err(|_| Unanswered::NotRunning { part: "archive" })
     }
+}
+
+/// The events of `picture` that `cursor` has not passed, each with its position; it has passed them afterwards.
+pub(crate) fn news<'a>(
+    picture: &'a Picture,
+    cursor: &mut Cursor,
+) -> Vec<(&'a alarms::Event, Position)> {
+    let mut strands = BTreeMap::new();
+    let mut news = Vec::new();
+    for event in &picture.events {
+        let epoch = strands
+            .entry((&event.node, event.life))
+            .or_insert_with(|| format!("{}-{:x}", event.node, event.life));
+        if cursor.is_before(epoch, event.sequence) {
+            let (_, position) = news.push_mut((
+                event,
+                Position {
+                    epoch: epoch.clone(),
+                    offset: event.sequence,
+                },
+            ));
+            cursor.pass(position);
+        }
+    }
+    news
 }
 
 /// Starts all parts; they keep their files in `directory`, and answer the other node's operators at `place`.

@@ -17,6 +17,8 @@
 //!  watchman: looks at all of them ten times a second ──► verdict ──► operators, the other node
 //!  routing: FRR ──► RIB ──learnt routes──► forwarding, state group ──► the other node's routing ──► its forwarding
 //!  oversight: looks at the desk ──► alarms, events, metrics ◄──counsel──► the other node
+//!  web: REST, WebSocket, the page ──► operators' gate; its sessions ◄──counsel──► the other node
+//!  export: looks at the desk ──► queue ──► an OpenTelemetry collector
 //!  surveyor: is what the state group knows all here? ──► forwarding
 //! ```
 //! Heartbeat thread, takeover, film and placer are there once for each redundancy group.
@@ -49,7 +51,7 @@ use crate::replicate;
 use crate::roles::{Roles, seen_epoch};
 use crate::running::{self, Running};
 use crate::site::Site;
-use crate::{heartbeat_key, lifetime, plan, survivor, trace};
+use crate::{export, heartbeat_key, lifetime, plan, survivor, trace};
 
 /// Runs a node until it is told to stop or a part of it ends.
 pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()> {
@@ -96,13 +98,32 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     )?;
     heartbeat_key::follow(bootstrap, &parts.cluster, heartbeat_key, &mut subsystem);
     let directory = bootstrap.data_directory.clone();
-    oversight::start(&parts, ends, operators.clone(), directory, &mut subsystem)?;
+    look_in(&parts, ends, &operators, directory, &mut subsystem)?;
     let (contradiction, departure) = (parts.contradiction(), parts.departure());
     operators.take(parts);
     // Whoever holds on to the desk keeps the parts from ending, which have to hear that nobody asks them any more.
     drop(operators);
     tracing::info!(socket = %bootstrap.api_socket.display(), "node runs");
     lifetime::until_the_end(subsystem, farewell, Some(contradiction), Some(departure)).await
+}
+
+/// Starts all that looks at the node for people and programs.
+fn look_in(
+    desk: &Desk,
+    ends: oversight::Ends,
+    operators: &Place,
+    directory: PathBuf,
+    subsystem: &mut Subsystem,
+) -> anyhow::Result<()> {
+    oversight::start(desk, ends, operators.clone(), directory.clone(), subsystem)?;
+    export::start(desk, subsystem);
+    let started = desk.web.start(
+        desk.clone(),
+        operators.clone(),
+        (desk.clock, directory),
+        subsystem,
+    );
+    started.context("nobody can serve the API over HTTPS")
 }
 
 /// What was started, and what everybody has in common.
@@ -116,6 +137,7 @@ struct Parts {
     data_plane: forwarding::Handle,
     roles: Roles,
     grouping: Grouping,
+    pair_key: PairKey,
 }
 
 fn start(
@@ -164,6 +186,7 @@ fn start(
         data_plane,
         roles,
         grouping,
+        pair_key: heartbeat_key.clone(),
     };
     let (traces, followed) = mailbox(trace::BOUND);
     let films = outward::start(&parts, (packet_events, traces), role_events, subsystem);

@@ -17,7 +17,7 @@ use crate::{refusal, relay, server};
 
 /// What a call takes beside being let in.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Need {
+pub(crate) enum Need {
     Nothing,
     One(Capability),
     Everything,
@@ -25,7 +25,7 @@ enum Need {
 
 impl Need {
     /// A call that is not named here takes everything. So do those that let a machine in, which learns all secrets.
-    fn of(method: &str) -> Self {
+    pub(crate) fn of(method: &str) -> Self {
         match method {
             _ if method.starts_with("ShowConfig") || method == "CompareConfig" => {
                 Self::One(Capability::ConfigRead)
@@ -40,14 +40,22 @@ impl Need {
         }
     }
 
+    pub(crate) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Nothing => "no capability",
+            Self::One(capability) => capability.as_str(),
+            Self::Everything => "all capabilities, without resources",
+        }
+    }
+
     fn check(self, caller: &Caller) -> Result<(), Unanswered> {
-        let lacking = match self {
-            Self::One(capability) if !caller.may(capability) => capability.as_str(),
-            Self::Everything if !caller.is_administrator() => "all capabilities, without resources",
-            Self::Nothing | Self::One(_) | Self::Everything => return Ok(()),
+        let is_met = match self {
+            Self::Nothing => true,
+            Self::One(capability) => caller.may(capability),
+            Self::Everything => caller.is_administrator(),
         };
-        Err(Unanswered::Denied {
-            reason: format!("{caller} may not do that: it takes {lacking}"),
+        is_met.then_some(()).ok_or_else(|| Unanswered::Denied {
+            reason: format!("{caller} may not do that: it takes {}", self.as_str()),
         })
     }
 }
@@ -70,18 +78,23 @@ async fn admit(place: &Place, request: Request<Body>) -> Result<Response<Body>, 
         return Ok(serve(place, Caller::administrator(format!("uid {uid}")), request).await);
     };
     let badge = Badge::of(&MetadataMap::from_headers(request.headers().clone()));
-    let method = method(&request);
-    let denied = |by: &str, error: Unanswered| {
-        port.audit(by, &method, Some(&error.to_string()));
-        refusal::status(&error)
-    };
     let caller = port.admit(uid, badge.credentials).await;
-    let caller = caller.map_err(|error| denied(&format!("uid {uid}"), error))?;
-    Need::of(&method)
+    let caller = caller.map_err(|error| denied(port, &format!("uid {uid}"), &request, &error))?;
+    follow(place, caller, badge.node, request).await
+}
+
+/// Answers the call of somebody who was let in, if they may make it: here, or at `node`.
+pub(crate) async fn follow(
+    place: &Place,
+    caller: Caller,
+    node: Option<String>,
+    request: Request<Body>,
+) -> Result<Response<Body>, Status> {
+    let (port, here) = (place.management()?, place.node()?.header().node);
+    Need::of(&method(&request))
         .check(&caller)
-        .map_err(|error| denied(&caller.name, error))?;
-    let here = node.header().node;
-    match badge.node.filter(|node| *node != here) {
+        .map_err(|error| denied(port, &caller.name, &request, &error))?;
+    match node.filter(|node| *node != here) {
         None => Ok(serve(place, caller, request).await),
         Some(other) => {
             relay::pass_on(
@@ -98,6 +111,16 @@ async fn admit(place: &Place, request: Request<Body>) -> Result<Response<Body>, 
     }
 }
 
+fn denied(
+    port: &dyn ManagementPort,
+    by: &str,
+    request: &Request<Body>,
+    error: &Unanswered,
+) -> Status {
+    port.audit_stray(by, &method(request), Some(&error.to_string()));
+    refusal::status(error)
+}
+
 /// Answers a call of somebody who may make it.
 pub(crate) async fn serve(
     place: &Place,
@@ -109,6 +132,7 @@ pub(crate) async fn serve(
         by: caller.to_string(),
         method: method(&request),
         trail: Trail::default(),
+        is_denied: false,
         failure: Some("the caller has not waited for the outcome".to_owned()),
     };
     request.extensions_mut().insert(caller);
@@ -120,6 +144,7 @@ pub(crate) async fn serve(
         .is_some_and(|status| status.code() == Code::PermissionDenied)
     {
         record.trail.tell(record.trail.take().unwrap_or_default());
+        record.is_denied = true;
     }
     record.failure = status.map(|status| status.message().to_owned());
     response
@@ -141,6 +166,7 @@ struct Record<'a> {
     by: String,
     method: String,
     trail: Trail,
+    is_denied: bool,
     failure: Option<String>,
 }
 
@@ -148,7 +174,12 @@ impl Drop for Record<'_> {
     fn drop(&mut self) {
         if let (Some(port), Some(particulars)) = (self.port, self.trail.take()) {
             let what = format!("{} {particulars}", self.method);
-            port.audit(&self.by, what.trim_end(), self.failure.as_deref());
+            let audit = if self.is_denied {
+                ManagementPort::audit_stray
+            } else {
+                ManagementPort::audit
+            };
+            audit(port, &self.by, what.trim_end(), self.failure.as_deref());
         }
     }
 }

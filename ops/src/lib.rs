@@ -1,8 +1,8 @@
-//! People and programs looking in: the operators' API of one node, over a Unix socket.
+//! People and programs looking in: the operators' API of one node, over a Unix socket and over HTTPS.
 //!
 //! ```text
 //! tandem show … ──gRPC── tandem.sock ──► gate ──► server ──► ports::Node (filled by `node`)
-//!                                     └─► relay ──► the other node's gate
+//! browsers, programs ──HTTPS── web ───► └─► relay ──► the other node's gate
 //! ```
 //!
 //! This crate owns the socket and its connections. It knows nothing itself: every answer comes
@@ -23,6 +23,7 @@ mod server;
 mod socket;
 pub mod stats;
 pub mod view;
+pub mod web;
 
 pub use management::{EventFilter, HistoryQuery, ManagementPort};
 pub use members::{MembersPort, Removal};

@@ -4,16 +4,17 @@ use std::time::Duration;
 
 use proto::ops::management_server::Management;
 use proto::ops::{
-    AcknowledgeAlarmsReply, AcknowledgeAlarmsRequest, AlarmsReply, ClearStatsReply,
-    ClearStatsRequest, CompareConfigReply, CompareConfigRequest, ConfigHistoryReply, ConfigReply,
-    ConfirmConfigReply, ConfirmConfigRequest, EventsReply, QueryStatsRequest, RetentionReply,
-    ShowAlarmsRequest, ShowConfigCommittedRequest, ShowConfigHistoryRequest, ShowEventsRequest,
-    ShowRetentionRequest, StatsHistoryReply,
+    AcknowledgeAlarmsReply, AcknowledgeAlarmsRequest, AlarmsReply, CatalogMetric, CatalogReply,
+    ClearStatsReply, ClearStatsRequest, CompareConfigReply, CompareConfigRequest,
+    ConfigHistoryReply, ConfigReply, ConfirmConfigReply, ConfirmConfigRequest, EventsReply,
+    QueryStatsRequest, Report, RetentionReply, ShowAlarmsRequest, ShowCatalogRequest,
+    ShowConfigCommittedRequest, ShowConfigHistoryRequest, ShowEventsRequest, ShowRetentionRequest,
+    StatsHistoryReply,
 };
 use tonic::{Request, Status};
 use types::Revision;
 use types::access::{Caller, Capability, Credentials};
-use types::stat::Family;
+use types::stat::{Family, Metric};
 
 use crate::audit::{caller, order};
 use crate::ports::Answer;
@@ -31,6 +32,10 @@ pub trait ManagementPort: Send + Sync {
     fn admit(&self, uid: u32, credentials: Credentials) -> Answer<'_, Caller>;
     /// Puts on record that `by` has ordered `what`, and why that failed if it did. Never waits.
     fn audit(&self, by: &str, what: &str, failure: Option<&str>);
+    /// The same for what takes no right to cause, such as a refusal: of a flood only some are kept.
+    fn audit_stray(&self, by: &str, what: &str, failure: Option<&str>) {
+        self.audit(by, what, failure);
+    }
     /// Has the other `node` answer `call`.
     fn relay(&self, node: String, call: Relayed) -> Answer<'_, RelayedReply>;
     /// The commits that are kept.
@@ -60,6 +65,8 @@ pub trait ManagementPort: Send + Sync {
     fn history(&self, query: HistoryQuery) -> Answer<'_, StatsHistoryReply>;
     /// What is kept of it.
     fn retention(&self) -> Answer<'_, RetentionReply>;
+    /// The custom reports that are configured.
+    fn reports(&self) -> Vec<Report>;
 }
 
 /// Which events are wanted.
@@ -92,8 +99,7 @@ pub struct HistoryQuery {
 
 impl Api {
     fn port(&self) -> Result<&dyn ManagementPort, Status> {
-        let port = self.node()?.management_port();
-        port.ok_or_else(|| Status::unimplemented("this process keeps no past"))
+        self.place.management()
     }
 }
 
@@ -176,6 +182,28 @@ impl Management for Api {
 
     async fn show_retention(&self, _: Request<ShowRetentionRequest>) -> Reply<RetentionReply> {
         self.answer(self.port()?.retention()).await
+    }
+
+    async fn show_catalog(&self, _: Request<ShowCatalogRequest>) -> Reply<CatalogReply> {
+        let row = |metric: Metric| CatalogMetric {
+            id: metric.id(),
+            kind: metric.row.kind.as_str().to_owned(),
+            unit: metric.row.unit.to_owned(),
+            help: metric.row.help.to_owned(),
+            labels: metric
+                .family
+                .table()
+                .labels
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
+        };
+        let reply = CatalogReply {
+            metrics: Metric::all().map(row).collect(),
+            reports: self.port()?.reports(),
+            ..CatalogReply::default()
+        };
+        self.answer(Box::pin(async { Ok(reply) })).await
     }
 
     async fn clear_stats(&self, request: Request<ClearStatsRequest>) -> Reply<ClearStatsReply> {

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use tonic::Status;
 
 use crate::cleared::Cleared;
+use crate::management::ManagementPort;
 use crate::ports::Node;
 
 /// Where operators are answered. Whoever asks while nobody stands there hears what the node waits for.
@@ -44,6 +45,11 @@ impl Place {
         let node = self.node.get();
         node.map(AsRef::as_ref)
             .ok_or_else(|| Status::unavailable((self.waits_for)()))
+    }
+
+    pub(crate) fn management(&self) -> Result<&dyn ManagementPort, Status> {
+        let port = self.node()?.management_port();
+        port.ok_or_else(|| Status::unimplemented("this process keeps no past"))
     }
 }
 

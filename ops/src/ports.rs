@@ -127,6 +127,8 @@ pub struct Commit {
     pub base: Option<Revision>,
     /// Instead of the text: what ran so many commits before the base.
     pub rollback: Option<u32>,
+    /// Instead of the text: lines that change the base.
+    pub edits: Vec<String>,
     /// Why it is made; may be empty.
     pub comment: String,
     /// It is rolled back unless it is confirmed within this time.

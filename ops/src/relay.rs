@@ -14,7 +14,7 @@ use crate::server::LARGEST_REQUEST;
 use crate::{gate, refusal};
 
 /// Largest reply that is carried back: members' messages may be twice that.
-const LARGEST_REPLY: usize = 32 << 20;
+pub(crate) const LARGEST_REPLY: usize = 32 << 20;
 
 /// A call on its way between nodes.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
@@ -69,7 +69,7 @@ pub(crate) async fn pass_on(
         .map_err(|error| Status::internal(error.to_string()))
 }
 
-async fn whole(body: Body, most: usize) -> Result<Vec<u8>, Status> {
+pub(crate) async fn whole(body: Body, most: usize) -> Result<Vec<u8>, Status> {
     let collected = Limited::new(body, most).collect().await;
     let collected = collected
         .map_err(|error| Status::out_of_range(format!("it cannot be passed on: {error}")))?;

@@ -357,6 +357,7 @@ impl Operator for Api {
             text: asked.text,
             base: asked.base.map(Revision),
             rollback: asked.rollback,
+            edits: asked.edits,
             comment: asked.comment,
             confirm_within: asked.confirm_within_ms.map(Duration::from_millis),
             validate_local: asked.validate_local,

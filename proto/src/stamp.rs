@@ -70,6 +70,7 @@ stamped!(
     RemovedReply,
     RestartRoutingReply,
     RetentionReply,
+    CatalogReply,
     RevokedReply,
     RibReply,
     RotatedReply,

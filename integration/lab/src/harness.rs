@@ -18,6 +18,8 @@ pub type Case = fn(&Sandbox) -> anyhow::Result<()>;
 
 /// A case that has not ended by then hangs; so would the rest of the run.
 const PATIENCE: Duration = Duration::from_mins(3);
+/// Names other minutes, for who makes a case work longer than the gate does.
+const LONGER: &str = "TANDEM_CASE_MINUTES";
 
 /// libtest's exit code for failed tests.
 const FAILED: u8 = 101;
@@ -106,10 +108,14 @@ fn run_case(case: Case, sandbox: &Arc<Sandbox>) -> Result<(), String> {
             Err(payload) => Err(panic_text(payload.as_ref())),
         });
     });
+    let minutes = std::env::var(LONGER)
+        .ok()
+        .and_then(|it| it.parse::<u32>().ok());
+    let patience = minutes.map_or(PATIENCE, |minutes| Duration::from_mins(minutes.into()));
     ended
-        .recv_timeout(PATIENCE)
+        .recv_timeout(patience)
         .unwrap_or_else(|why| match why {
-            RecvTimeoutError::Timeout => Err(format!("still running after {PATIENCE:?}")),
+            RecvTimeoutError::Timeout => Err(format!("still running after {patience:?}")),
             RecvTimeoutError::Disconnected => Err("its thread vanished".to_owned()),
         })
 }

@@ -29,3 +29,15 @@ fn lock() -> io::Result<()> {
     let when_used = MlockAllFlags::from_bits_retain(libc::MCL_ONFAULT);
     Ok(mlockall(MlockAllFlags::MCL_FUTURE | when_used)?)
 }
+
+/// Lets the process open as many files and sockets as it may be let, and says how many that is.
+pub fn most_descriptors() -> usize {
+    use nix::sys::resource::{Resource, getrlimit, setrlimit};
+    /// What nearly every system begins with.
+    const USUAL: u64 = 1_024;
+    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap_or((USUAL, USUAL));
+    // Children inherit it, and FRR's daemons size tables by it.
+    let wanted = hard.min(16 * USUAL).max(soft);
+    let most = setrlimit(Resource::RLIMIT_NOFILE, wanted, hard).map_or(soft, |()| wanted);
+    usize::try_from(most).unwrap_or(usize::MAX)
+}

@@ -80,22 +80,7 @@ impl Desk {
             may_read && it.unix_ms >= from && topic.is_none_or(|topic| topic == it.topic.as_str())
         };
         let wanted: Vec<_> = picture.events.iter().filter(is_wanted).collect();
-        let row = |it: &&alarms::Event| {
-            let key = it.alarm.as_ref().map(|(_, key)| key);
-            Event {
-                sequence: it.sequence,
-                node: it.node.clone(),
-                at_unix_ms: it.unix_ms,
-                topic: it.topic.as_str().to_owned(),
-                severity: it.severity.as_str().to_owned(),
-                by: it.by.clone(),
-                message: it.message.clone(),
-                change: it.alarm.as_ref().map(|(change, _)| (*change).to_owned()),
-                source: key.map(|key| self.source(key)),
-                category: key.map(|key| Definition::of(&key.kind).category.as_str().to_owned()),
-                shelved: key.and_then(|key| shelves.as_ref()?.reason(key, &it.message)),
-            }
-        };
+        let row = |it: &&alarms::Event| self.event(it, shelves.as_ref());
         let older = filter
             .limit
             .map_or(0, |limit| wanted.len().saturating_sub(limit));
@@ -104,6 +89,27 @@ impl Desk {
             matched: wanted.len().try_into().unwrap_or(u64::MAX),
             ..EventsReply::default()
         })
+    }
+
+    pub(super) fn event(&self, it: &alarms::Event, shelves: Option<&Shelves<'_>>) -> Event {
+        let key = it.alarm.as_ref().map(|(_, key)| key);
+        Event {
+            sequence: it.sequence,
+            node: it.node.clone(),
+            at_unix_ms: it.unix_ms,
+            topic: it.topic.as_str().to_owned(),
+            severity: it.severity.as_str().to_owned(),
+            by: it.by.clone(),
+            message: it.message.clone(),
+            change: it.alarm.as_ref().map(|(change, _)| (*change).to_owned()),
+            source: key.map(|key| self.source(key)),
+            category: key.map(|key| Definition::of(&key.kind).category.as_str().to_owned()),
+            shelved: key.and_then(|key| shelves?.reason(key, &it.message)),
+        }
+    }
+
+    pub(super) fn alarm_id(&self, raised_by: &str, number: u64) -> String {
+        format!("{raised_by}.{}:{number}", self.site.router)
     }
 
     /// The most urgent first, then the oldest.
@@ -124,7 +130,7 @@ impl Desk {
             let message = found.map_or(&alarm.message, |it| &it.message);
             let (acknowledged_by, comment) = alarm.acknowledged.clone().unzip();
             let row = Alarm {
-                id: format!("{}.{}:{}", alarm.raised_by, self.site.router, alarm.number),
+                id: self.alarm_id(&alarm.raised_by, alarm.number),
                 at_unix_ms: alarm.unix_ms,
                 severity: definition.severity.as_str().to_owned(),
                 source: self.source(key),
@@ -149,7 +155,7 @@ impl Desk {
         all.into_iter().map(row).collect()
     }
 
-    fn shelves<'a>(&self, valid: &'a Valid) -> Option<Shelves<'a>> {
+    pub(super) fn shelves<'a>(&self, valid: &'a Valid) -> Option<Shelves<'a>> {
         Some(Shelves::new(
             &valid.authority().shelves,
             valid.router(&self.site.router)?,

@@ -33,7 +33,10 @@ impl Desk {
         commit: Commit,
         author: String,
     ) -> Result<CommitConfigReply, Unanswered> {
-        if let Some(base) = commit.base.filter(|_| commit.text.contains(HIDDEN)) {
+        if let Some(base) = commit
+            .base
+            .filter(|_| commit.text.contains(HIDDEN) || !commit.edits.is_empty())
+        {
             // Its secrets are those of the base, which may have been read at the other node a moment ago.
             self.agreed(base).await;
         }

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use access::Denied;
+use access::{Denied, Doorkeeper};
 use alarms::{Note, Topic};
 use ops::{Answer, EventFilter, HistoryQuery, ManagementPort, Relayed, RelayedReply, Unanswered};
 use proto::ops::{
     AcknowledgeAlarmsReply, AlarmsReply, CompareConfigReply, ConfigHistoryReply, ConfigReply,
-    ConfirmConfigReply, EventsReply, RetentionReply, StatsHistoryReply,
+    ConfirmConfigReply, EventsReply, Report, ReportGraph, RetentionReply, StatsHistoryReply,
 };
 use raft::seam::Failure;
+use tokio::sync::Mutex;
 use types::Revision;
 use types::access::{Caller, Credentials};
 use types::alarm::Severity;
@@ -26,10 +27,7 @@ const RELAY: Duration = Duration::from_millis(29_500);
 impl ManagementPort for Desk {
     fn admit(&self, uid: u32, credentials: Credentials) -> Answer<'_, Caller> {
         Box::pin(async move {
-            let (valid, clock) = (self.valid(), self.clock);
-            let denied = |denied: Denied| Unanswered::Denied {
-                reason: denied.to_string(),
-            };
+            let valid = self.valid();
             let Credentials::Password(user, password) = credentials else {
                 let key = if let Credentials::Key(key) = &credentials {
                     Some(key.as_str())
@@ -38,20 +36,23 @@ impl ManagementPort for Desk {
                 };
                 let own_uid = nix::unistd::geteuid().as_raw();
                 return access::recognize(&valid.authority().access, [uid, own_uid], key)
-                    .map_err(denied);
+                    .map_err(|why| denied(&why));
             };
-            let mut door = Arc::clone(&self.doorkeeper).lock_owned().await;
-            aside(move || {
-                door.admit(
-                    &valid.authority().access,
-                    uid,
-                    (&user, &password),
-                    clock.now(),
-                )
-                .map_err(denied)
-            })
-            .await
+            let [door, _] = &self.doorkeepers;
+            self.check_password(door, uid, (user, password)).await
         })
+    }
+
+    fn audit_stray(&self, by: &str, what: &str, failure: Option<&str>) {
+        match self.oversight.stray(self.clock.now()) {
+            Some(0) => self.audit(by, what, failure),
+            Some(skipped) => self.audit(
+                by,
+                &format!("{what} (after {skipped} of its kind that are not recorded)"),
+                failure,
+            ),
+            None => {}
+        }
     }
 
     fn audit(&self, by: &str, what: &str, failure: Option<&str>) {
@@ -134,7 +135,55 @@ impl ManagementPort for Desk {
         Box::pin(self.answer_stats_history(query))
     }
 
+    fn reports(&self) -> Vec<Report> {
+        let graph = |it: &config::valid::Graph| ReportGraph {
+            name: it.name.to_string(),
+            metric: it.metric.id(),
+            node_name: it.node.as_ref().map(ToString::to_string),
+            series: it.series.clone(),
+        };
+        let valid = self.valid();
+        let reports = valid.authority().reports.iter();
+        reports
+            .map(|it| Report {
+                name: it.name.to_string(),
+                graphs: it.graphs.iter().map(graph).collect(),
+            })
+            .collect()
+    }
+
     fn retention(&self) -> Answer<'_, RetentionReply> {
         Box::pin(self.answer_retention())
+    }
+}
+
+impl Desk {
+    pub(super) async fn check_password(
+        &self,
+        door: &Arc<Mutex<Doorkeeper>>,
+        uid: u32,
+        (user, password): (String, String),
+    ) -> Result<Caller, Unanswered> {
+        let (valid, clock, mut door) = (
+            self.valid(),
+            self.clock,
+            Arc::clone(door).lock_owned().await,
+        );
+        aside(move || {
+            door.admit(
+                &valid.authority().access,
+                uid,
+                (&user, &password),
+                clock.now(),
+            )
+            .map_err(|why| denied(&why))
+        })
+        .await
+    }
+}
+
+fn denied(why: &Denied) -> Unanswered {
+    Unanswered::Denied {
+        reason: why.to_string(),
     }
 }

@@ -32,6 +32,7 @@ mod stats;
 mod switchover;
 mod threads;
 mod vrrp;
+mod web;
 
 use std::sync::Arc;
 
@@ -92,8 +93,12 @@ pub(crate) struct Desk {
     /// Whoever wants the role to move has it for as long as that takes.
     pub(crate) turn: Arc<tokio::sync::Mutex<()>>,
     pub(crate) oversight: Oversight,
+    pub(crate) web: ops::web::Web,
+    pub(crate) telemetry: telemetry::Exporter,
     /// One password is checked at a time: each takes memory, and counts before the next one is looked at.
-    pub(crate) doorkeeper: Arc<tokio::sync::Mutex<access::Doorkeeper>>,
+    /// The socket has one and the network another, so that nobody there can lock an operator out of the shell.
+    pub(crate) doorkeepers: [Arc<tokio::sync::Mutex<access::Doorkeeper>>; 2],
+    pub(crate) pair_key: wire::PairKey,
 }
 
 impl Desk {
@@ -227,7 +232,18 @@ impl ops::Node for Desk {
     }
 
     fn commit(&self, commit: Commit, by: String) -> Answer<'_, CommitConfigReply> {
-        Box::pin(self.commit_config(commit, by))
+        Box::pin(async move {
+            let begun = self.clock.now();
+            let reply = self.commit_config(commit, by.clone()).await?;
+            if reply.outcome == "committed" {
+                self.trace_commit(
+                    types::Revision(reply.revision),
+                    &by,
+                    self.clock.now() - begun,
+                );
+            }
+            Ok(reply)
+        })
     }
 
     fn go_on(&self, order: GoOn, by: String) -> Answer<'_, LineageReply> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use config::Candidate;
-use config::edit::{Change, conflicts, diff};
+use config::edit::{Change, Edit, conflicts, diff};
 use config::secrets::{HIDDEN, hide, restore};
 use ops::{Commit, Unanswered};
 use proto::ops::{CommitConfigReply, ConfigCommit, ConfigConflict};
@@ -51,7 +51,9 @@ impl Proposal {
             ));
         }
         check_trial(known, author, commit.resources.is_some())?;
-        let needs_base = commit.text.contains(HIDDEN) || commit.confirm_within.is_some();
+        let needs_base = commit.text.contains(HIDDEN)
+            || !commit.edits.is_empty()
+            || commit.confirm_within.is_some();
         if let Some(base) = commit
             .base
             .filter(|base| needs_base && *base > known.revision())
@@ -66,12 +68,24 @@ impl Proposal {
             commit.base.unwrap_or_else(|| known.revision()),
             std::mem::take(&mut commit.text),
         );
+        let ways = [
+            !typed.is_empty(),
+            !commit.edits.is_empty(),
+            commit.rollback.is_some(),
+        ];
+        if ways.into_iter().filter(|is_taken| *is_taken).count() > 1 {
+            return Err(refused(
+                "a commit has a text, or edits, or is a rollback: only one of them",
+            ));
+        }
         let text = if let Some(back) = commit.rollback {
             let record = kept(known, Revision(base.0.saturating_sub(back.into())))?;
             if commit.comment.is_empty() {
                 commit.comment = format!("rollback to revision {}", record.revision.0);
             }
             record.text.clone()
+        } else if !commit.edits.is_empty() {
+            edited(kept(known, base).and_then(tree)?, &commit.edits)?
         } else {
             // One whose base is forgotten will hear that it is stale, and not that it lacks secrets.
             let from = known.history().get(base).or(known.config());
@@ -145,6 +159,22 @@ impl Proposal {
     fn tree(&self) -> Candidate {
         config::parse(&self.text).unwrap_or_default()
     }
+}
+
+/// The text that `lines` make of `tree`. A line is named by its number: it may hold a secret.
+fn edited(mut tree: Candidate, lines: &[String]) -> Result<String, Unanswered> {
+    if lines.len() > LISTED {
+        return Err(refused(&format!(
+            "more than {LISTED} edits are too many: send the whole text"
+        )));
+    }
+    for (number, line) in (1..).zip(lines) {
+        let wrong = |why: String| refused(&format!("edit {number}: {why}"));
+        let edit = Edit::read(line).map_err(|error| wrong(error.to_string()))?;
+        tree.apply(&edit)
+            .map_err(|error| wrong(error.to_string()))?;
+    }
+    Ok(config::render(&tree))
 }
 
 /// The commits after `base` that are still kept. A checksum of a secret would give it away.

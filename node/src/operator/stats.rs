@@ -4,6 +4,7 @@
 use fib::Origin;
 use proto::ops::{HaConsequence, HaLinkDetail, Interface, PeerPath, Stat, VirtualRouter};
 use raft::GroupStatus;
+use telemetry::Signal;
 use types::DropReason;
 use types::stat::Family;
 
@@ -55,6 +56,11 @@ impl Desk {
                     .collect()
             }
             Family::Host => self.host_stats(),
+            Family::WebSocket => of_sockets(self.web.census()),
+            Family::Telemetry => Signal::ALL
+                .into_iter()
+                .flat_map(|it| of_signal(it, self.telemetry.counts(it)))
+                .collect(),
             Family::Store => {
                 let kept = *self.oversight.kept.borrow();
                 stats(
@@ -145,6 +151,35 @@ impl Desk {
         ];
         stats(&[], figures)
     }
+}
+
+fn of_sockets(now: recovery::Census) -> Vec<Stat> {
+    let figures = [
+        ("cache-bytes", size(now.bytes)),
+        ("conflated", count(now.counts.conflated)),
+        ("connections", size(now.connections)),
+        ("messages", count(now.counts.messages)),
+        ("recoveries here", count(now.counts.recovered_here)),
+        ("recoveries moved", count(now.counts.recovered_moved)),
+        ("recoveries refused", count(now.counts.refused)),
+        ("sessions attached", size(now.attached)),
+        ("sessions copies", size(now.copies)),
+        ("sessions detached", size(now.detached)),
+        ("sessions unreplicated", size(now.unreplicated)),
+        ("slow-disconnects", count(now.counts.slow)),
+    ];
+    stats(&[], figures)
+}
+
+fn of_signal(signal: Signal, counts: telemetry::Counts) -> Vec<Stat> {
+    let figures = [
+        ("dropped", count(counts.dropped)),
+        ("exported", count(counts.exported)),
+        ("failures", count(counts.failures)),
+        ("queue-bytes", size(counts.queue_bytes)),
+        ("rejected", count(counts.rejected)),
+    ];
+    stats(&[signal.as_str()], figures)
 }
 
 fn of_path(path: &PeerPath) -> Vec<Stat> {
@@ -245,6 +280,10 @@ pub(super) fn stat(metric: &str, labels: &[&str], value: f64) -> Stat {
 )]
 const fn count(count: u64) -> Option<f64> {
     Some(exact(count))
+}
+
+fn size(size: usize) -> Option<f64> {
+    size.try_into().ok().map(exact)
 }
 
 fn flag(is_so: bool) -> Option<f64> {

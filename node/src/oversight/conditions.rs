@@ -23,6 +23,7 @@ pub(super) fn all(desk: &Desk) -> Vec<Condition> {
     found.interfaces();
     found.routing();
     found.peers();
+    found.onlookers();
     if desk.oversight.kept.borrow().is_dropping {
         found.of_node(
             "metrics-dropped",
@@ -67,6 +68,33 @@ impl Found<'_> {
             next_step: None,
             reading: Reading::High,
         })
+    }
+
+    /// The API over HTTPS, and the collector.
+    fn onlookers(&mut self) {
+        let desk = self.desk;
+        if let Some(why) = desk.web.trouble() {
+            self.of_node(
+                "api-unavailable",
+                "",
+                format!("the API is not served: {why}"),
+            );
+        }
+        let alone = desk.web.census().unreplicated;
+        if alone > 0 && desk.site.peer().is_some() {
+            self.of_node(
+                "api-sessions-unreplicated",
+                "",
+                "recoverable WebSocket sessions are on this node only".to_owned(),
+            );
+        }
+        if let Some(why) = desk.telemetry.trouble() {
+            self.of_node(
+                "collector-unreachable",
+                "",
+                format!("the collector takes no telemetry: {why}"),
+            );
+        }
     }
 
     fn of_node(&mut self, kind: &str, subject: &str, message: String) -> &mut Condition {

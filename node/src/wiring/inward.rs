@@ -92,7 +92,10 @@ pub(super) fn start(
         conditions,
         turn: Arc::default(),
         oversight,
-        doorkeeper: Arc::default(),
+        web: ops::web::Web::default(),
+        telemetry: telemetry::Exporter::default(),
+        doorkeepers: Default::default(),
+        pair_key: parts.pair_key.clone(),
     })
 }
 

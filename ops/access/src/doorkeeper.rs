@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use config::valid::{Access, User};
+use config::valid::{Access, ApiKey, User};
 use types::access::{Caller, Capability};
 use types::{Instant, Name};
 
@@ -50,19 +50,19 @@ pub fn recognize(
         .iter()
         .find(|known| known.hash.0 == hash)
         .ok_or(Denied::Key)?;
-    let user = access
-        .users
-        .iter()
-        .find(|user| user.name == key.user)
-        .ok_or(Denied::Key)?;
-    let of_user = caller(user, &format!("key {}, uid {uid}", key.name));
+    of_key(access, key, &format!("key {}, uid {uid}", key.name)).ok_or(Denied::Key)
+}
+
+/// A key may do what both its scopes and its user's roles allow.
+pub(crate) fn of_key(access: &Access, key: &ApiKey, how: &str) -> Option<Caller> {
+    let of_user = caller(access.users.iter().find(|user| user.name == key.user)?, how);
     let capabilities = key
         .scopes
         .iter()
         .copied()
         .filter(|scope| of_user.may(*scope))
         .collect();
-    Ok(Caller {
+    Some(Caller {
         capabilities,
         ..of_user
     })
@@ -127,7 +127,7 @@ impl Doorkeeper {
     }
 }
 
-fn caller(user: &User, how: &str) -> Caller {
+pub(crate) fn caller(user: &User, how: &str) -> Caller {
     let writing = || {
         user.roles
             .iter()
@@ -151,7 +151,7 @@ fn caller(user: &User, how: &str) -> Caller {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use core::time::Duration;
 
     use super::*;
@@ -159,7 +159,7 @@ mod tests {
 
     const OWN: u32 = 500;
 
-    fn access(lines: &[&str]) -> Access {
+    pub(crate) fn access(lines: &[&str]) -> Access {
         let lines = lines
             .iter()
             .map(|line| ["config authority ", line, "\n"].concat());
@@ -168,7 +168,7 @@ mod tests {
         config::check(&text).unwrap().authority().access.clone()
     }
 
-    fn team() -> Access {
+    pub(crate) fn team() -> Access {
         access(&[
             "password-policy deny 2",
             "password-policy unlock-time 60",

@@ -7,8 +7,10 @@
 //!                └─ the user with that uid, or nobody
 //! ```
 
+mod bearer;
 mod doorkeeper;
 mod secret;
 
+pub use bearer::Realm;
 pub use doorkeeper::{Denied, Doorkeeper, recognize};
 pub use secret::{hash_password, new_key};

@@ -120,6 +120,24 @@ pub static CATALOG: &[Definition] = &[
         next_step: "See 'tandem show metrics retention' and the node's log.",
     },
     Definition {
+        kind: "api-unavailable", category: Category::System, severity: Severity::Minor, seconds: (5, 0),
+        cause: "A node cannot listen at its api-address, or cannot use its certificate.",
+        impact: "It serves neither the API over HTTPS nor the web page. The shell works.",
+        next_step: "Mend what the message says; the node tries again by itself.",
+    },
+    Definition {
+        kind: "api-sessions-unreplicated", category: Category::Redundancy, severity: Severity::Minor, seconds: (10, 5),
+        cause: "The other node does not say within peer-ack-timeout that it has the messages of recoverable WebSocket sessions.",
+        impact: "If this node fails, their clients have to begin anew.",
+        next_step: "See 'tandem show ha'.",
+    },
+    Definition {
+        kind: "collector-unreachable", category: Category::System, severity: Severity::Minor, seconds: (60, 0),
+        cause: "The OpenTelemetry collector does not take what is sent to it.",
+        impact: "Telemetry waits in memory, and the oldest is dropped; failovers' traces go last.",
+        next_step: "Mend what the message says; 'tandem show stats telemetry' counts what is lost.",
+    },
+    Definition {
         kind: "unconfirmed-commit", category: Category::System, severity: Severity::Minor, seconds: (0, 0),
         cause: "The running configuration was committed on trial.",
         impact: "It is rolled back when its time is over.",

@@ -31,18 +31,39 @@ pub struct Event {
     pub sequence: u64,
     /// Who saw it.
     pub node: String,
+    /// In which of its lives.
+    pub life: u64,
     /// When, in milliseconds of Unix time.
     pub unix_ms: u64,
     /// What it is about.
     pub topic: Topic,
     /// Of an alarm: `add`, `acknowledge` or `clear`, and which.
     pub alarm: Option<(&'static str, Key)>,
+    /// Of an alarm too: who has raised it, and its number.
+    pub raised: Option<(String, u64)>,
     /// How much it matters.
     pub severity: Severity,
     /// Who did it, if anybody did.
     pub by: Option<String>,
     /// What.
     pub message: String,
+}
+
+impl Event {
+    fn of(entry: &Entry, topic: Topic, severity: Severity, message: &str) -> Self {
+        Self {
+            sequence: entry.sequence,
+            node: entry.author.node.clone(),
+            life: entry.author.life,
+            unix_ms: entry.unix_ms,
+            topic,
+            alarm: None,
+            raised: None,
+            severity,
+            by: None,
+            message: message.to_owned(),
+        }
+    }
 }
 
 /// Both, equal on nodes whose journals are.
@@ -67,17 +88,9 @@ impl Picture {
 
     fn follow(&mut self, entry: &Entry) -> Option<Event> {
         let node = &entry.author.node;
-        let event = |topic, severity, message: &str| Event {
-            sequence: entry.sequence,
-            node: node.clone(),
-            unix_ms: entry.unix_ms,
-            topic,
-            alarm: None,
-            severity,
-            by: None,
-            message: message.to_owned(),
-        };
-        let of_alarm = |change, key: &Key, message: &str| Event {
+        let event = |topic, severity, message: &str| Event::of(entry, topic, severity, message);
+        let of_alarm = |change, key: &Key, alarm: &Alarm, message: &str| Event {
+            raised: Some((alarm.raised_by.clone(), alarm.number)),
             alarm: Some((change, key.clone())),
             ..event(Topic::Alarm, Definition::of(&key.kind).severity, message)
         };
@@ -97,7 +110,7 @@ impl Picture {
                     acknowledged: None,
                 });
                 alarm.holders.insert(node.clone());
-                is_new.then(|| of_alarm("add", key, message))
+                is_new.then(|| of_alarm("add", key, alarm, message))
             }
             Fact::Released { key, holder } => {
                 let others = &mut self.alarms.get_mut(key)?.holders;
@@ -108,14 +121,19 @@ impl Picture {
                 } else {
                     format!(" (node {holder} is not heard any more)")
                 };
-                Some(of_alarm("clear", key, &format!("{}{why}", alarm.message)))
+                Some(of_alarm(
+                    "clear",
+                    key,
+                    &alarm,
+                    &format!("{}{why}", alarm.message),
+                ))
             }
             Fact::Acknowledged { key, by, comment } => {
                 let alarm = self.alarms.get_mut(key)?;
                 alarm.acknowledged = Some((by.clone(), comment.clone()));
                 Some(Event {
                     by: Some(by.clone()),
-                    ..of_alarm("acknowledge", key, &alarm.message)
+                    ..of_alarm("acknowledge", key, alarm, &alarm.message)
                 })
             }
         }

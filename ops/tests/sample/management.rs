@@ -188,6 +188,10 @@ impl ManagementPort for Sample {
         })
     }
 
+    fn reports(&self) -> Vec<proto::ops::Report> {
+        Vec::new()
+    }
+
     fn retention(&self) -> Answer<'_, RetentionReply> {
         let off = RetentionTier {
             tier: "long".into(),

@@ -7,6 +7,7 @@
 //! ```
 
 mod diff;
+mod line;
 mod merge;
 mod path;
 

@@ -213,3 +213,7 @@ impl Keyword for FastPathChoice {
 impl Keyword for PortChoice {
     const WORDS: &'static [(&'static str, Self)] = &[("raw", Self::Raw), ("pnet", Self::Pnet)];
 }
+
+impl Keyword for crate::valid::OtlpProtocol {
+    const WORDS: &'static [(&'static str, Self)] = &[("http", Self::Http), ("grpc", Self::Grpc)];
+}

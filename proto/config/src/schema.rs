@@ -12,6 +12,7 @@ use core::fmt;
 
 pub mod access;
 pub mod alarm;
+pub mod api;
 pub mod authority;
 pub mod bgp;
 pub mod condition;

@@ -208,6 +208,7 @@ fn canonical(leaf: &Leaf, text: &str) -> String {
         | Kind::DottedName
         | Kind::Reference(_)
         | Kind::Device
+        | Kind::Origin
         | Kind::Path
         | Kind::Password
         | Kind::Source => None,

@@ -158,6 +158,7 @@ fn values(tree: &Candidate, blocks: &[Path], leaf: &'static Leaf) -> Vec<String>
         Kind::Prefix => owned(&["10.9.0.0/16"]),
         Kind::Address => owned(&["192.0.2.99", "203.0.113.99"]),
         Kind::Mac => owned(&["02:00:00:00:00:63"]),
+        Kind::Origin => owned(&["https://other.example"]),
         Kind::Path => owned(&["/other"]),
         Kind::Password => vec!["o".repeat(32)],
         Kind::Hash(method) => vec![format!("{method}{}", "o".repeat(64))],

@@ -85,6 +85,17 @@ impl Caller {
     }
 }
 
+/// Somebody who has shown a secret over the network.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Holder {
+    /// Names that secret on both nodes, and does not give it away.
+    pub id: String,
+    /// Who it is.
+    pub caller: Caller,
+    /// When the secret ends, in seconds of Unix time, if it does.
+    pub until_unix_s: Option<u64>,
+}
+
 /// Who, and from where.
 impl core::fmt::Display for Caller {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {

@@ -45,11 +45,15 @@ pub enum Family {
     Host,
     /// `metrics-store`.
     Store,
+    /// `websocket`.
+    WebSocket,
+    /// `telemetry`.
+    Telemetry,
 }
 
 impl Family {
     /// All there are.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 19] = [
         Self::Threads,
         Self::InternalApplication,
         Self::Sessions,
@@ -67,6 +71,8 @@ impl Family {
         Self::Fib,
         Self::Host,
         Self::Store,
+        Self::WebSocket,
+        Self::Telemetry,
     ];
 
     /// What the registry says of it.
@@ -89,6 +95,8 @@ impl Family {
             Self::Fib => &tables::FIB,
             Self::Host => &tables::HOST,
             Self::Store => &tables::STORE,
+            Self::WebSocket => &tables::WEBSOCKET,
+            Self::Telemetry => &tables::TELEMETRY,
         }
     }
 

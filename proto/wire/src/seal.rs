@@ -52,6 +52,17 @@ impl From<Option<[u8; 32]>> for PairKey {
 }
 
 impl PairKey {
+    /// A secret for `purpose` that both nodes have, and that tells nothing of the key; empty where nothing is signed.
+    pub fn derive(&self, purpose: &str) -> Vec<u8> {
+        let keys = self.0.load();
+        // No heartbeat begins like this.
+        let signed = keys
+            .present
+            .as_ref()
+            .map(|key| hmac::sign(key, ["derived for ", purpose].concat().as_bytes()));
+        signed.map(|tag| tag.as_ref().to_vec()).unwrap_or_default()
+    }
+
     /// `key` counts from now on, and is the only one as soon as something comes that is signed with it.
     pub fn renew(&self, key: [u8; 32]) {
         self.0.rcu(|keys| Keys {

@@ -2,10 +2,12 @@
 
 use std::fs::{self, File};
 use std::path::Path;
+use std::process::{Command, Stdio};
 
 use anyhow::Context as _;
 use nix::mount::{MsFlags, mount};
 
+use super::Deployment;
 use super::stage::Stage;
 use crate::cluster::Member;
 use crate::host::Host;
@@ -13,7 +15,7 @@ use crate::sandbox::{NETNS, Sandbox};
 use crate::topology::Side;
 
 /// Prints how to look around and waits for Ctrl-C.
-pub(super) fn stay(stage: &Stage, sandbox: &Sandbox) -> anyhow::Result<()> {
+pub(super) fn stay(stage: &Stage, sandbox: &Sandbox, deployment: Deployment) -> anyhow::Result<()> {
     let folder = sandbox.directory().join(NETNS);
     fs::create_dir_all(&folder)?;
     let hosts = stage.cluster.network().hosts();
@@ -36,6 +38,18 @@ pub(super) fn stay(stage: &Stage, sandbox: &Sandbox) -> anyhow::Result<()> {
             socket.display()
         );
     }
+    if deployment == Deployment::DualNode {
+        let key = serve_page(
+            sandbox.program(),
+            &stage.cluster.socket(Member::Node(Side::A)),
+        )?;
+        let [a, b] = Side::BOTH.map(|side| format!("https://{}", side.ha0()));
+        println!(
+            "The web page and the API are at {a} and {b}, for a browser or curl in this shell:"
+        );
+        println!("  {}", sandbox.way_in(&folder.join("witness")));
+        println!("  with the API key {key}");
+    }
     println!("Their logs and files: {}", sandbox.directory().display());
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -43,6 +57,46 @@ pub(super) fn stay(stage: &Stage, sandbox: &Sandbox) -> anyhow::Result<()> {
     runtime
         .block_on(tokio::signal::ctrl_c())
         .context("cannot wait for Ctrl-C")
+}
+
+/// Types what docs/operate/api.md begins with, and gives the key.
+fn serve_page(program: &Path, socket: &Path) -> anyhow::Result<String> {
+    let access = [
+        "role demo capability config-write",
+        "role demo capability provisioning",
+        "user demo role demo",
+        "api-key demo user demo",
+        "api-key demo scope config-write",
+        "api-key demo scope provisioning",
+    ];
+    let address = |side: Side| {
+        format!(
+            "config authority router pair node {} api-address {}",
+            side.name(),
+            side.ha0()
+        )
+    };
+    let mut shell = Command::new(program);
+    shell
+        .arg("shell")
+        .arg("--socket")
+        .arg(socket)
+        .stdin(Stdio::null());
+    shell
+        .args(access.map(|line| format!("config authority access-management {line}")))
+        .args(Side::BOTH.map(address));
+    let output = shell.args(["create api-key demo", "commit"]).output()?;
+    let said = String::from_utf8_lossy(&output.stdout);
+    let key = said
+        .lines()
+        .find(|line| line.starts_with("tandem_"))
+        .filter(|_| output.status.success());
+    key.map(str::to_owned).with_context(|| {
+        format!(
+            "the API cannot be turned on: {}",
+            String::from_utf8_lossy(&output.stderr)
+        )
+    })
 }
 
 /// Gives a namespace a name in the file system, as `ip netns` would.

@@ -106,7 +106,7 @@ fn perform(args: &DemoArgs, sandbox: &Sandbox) -> anyhow::Result<DemoReport> {
         write_json(&report, file)?;
     }
     if args.keep {
-        keep::stay(&stage, sandbox)?;
+        keep::stay(&stage, sandbox, args.topology)?;
     }
     Ok(report)
 }

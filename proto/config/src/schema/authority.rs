@@ -255,6 +255,7 @@ pub static AUTHORITY: Branch = Branch {
         Item::Branch(&peer::SECURITY),
         Item::Branch(&peer::SESSION_RECOVERY),
         Item::Branch(&metrics::METRICS_PROFILE),
+        Item::Branch(&super::api::REPORT),
         Item::Branch(&alarm::SHELVING),
         Item::Branch(&access::ACCESS),
         Item::Branch(&access::PASSWORD_POLICY),

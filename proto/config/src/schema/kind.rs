@@ -45,6 +45,8 @@ pub enum Kind {
     Source,
     /// What follows the host in a URL (RFC 9112 §3.2.1).
     Path,
+    /// The beginning of a URL, up to its port (RFC 6454 §6.2).
+    Origin,
     /// A word that both ends of a connection know.
     Password,
     /// From 0 to 100, with up to two decimals.
@@ -122,6 +124,7 @@ impl Kind {
             )),
             Self::Password => check_password(text),
             Self::Hash(method) => plane::check_hash(text, method),
+            Self::Origin => plane::check_origin(text),
             Self::Span => plane::check_span(text),
             Self::Metric => plane::check_metric(text),
             Self::Text => plane::check_text(text),
@@ -152,6 +155,7 @@ impl Kind {
             Self::Mac => "MAC address".to_owned(),
             Self::Source => "tenant, prefix, tenant@prefix".to_owned(),
             Self::Path => "path of a URL".to_owned(),
+            Self::Origin => "URL without a path".to_owned(),
             Self::Password => "password".to_owned(),
             Self::Percentage => "0–100, two decimals".to_owned(),
             Self::Span => "time: 5s, 10m, 24h, 180d".to_owned(),

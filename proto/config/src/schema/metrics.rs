@@ -2,6 +2,7 @@
 
 use types::retention::Tier;
 
+use super::api::{API, OPENTELEMETRY};
 use super::authority::NAME;
 use super::{Branch, Item, Kind, Leaf};
 use crate::keyword::words;
@@ -214,7 +215,11 @@ pub static METRICS: Branch = Branch {
 pub static SYSTEM: Branch = Branch {
     name: "system",
     keys: &[],
-    items: &[Item::Branch(&METRICS)],
+    items: &[
+        Item::Branch(&METRICS),
+        Item::Branch(&API),
+        Item::Branch(&OPENTELEMETRY),
+    ],
     since: "0.1",
-    help: "What the router keeps about itself.",
+    help: "What the router keeps and tells about itself.",
 };

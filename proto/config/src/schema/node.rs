@@ -46,6 +46,7 @@ pub static NODE: Branch = Branch {
         Item::Leaf(&SESSION_SETUP_SCALING),
         Item::Leaf(&SESSION_PROCESSOR_MODE),
         Item::Leaf(&SESSION_PROCESSOR_COUNT),
+        Item::Leaf(&super::api::API_ADDRESS),
         Item::Branch(&DEVICE_INTERFACE),
     ],
     since: "0.1",

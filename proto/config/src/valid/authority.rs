@@ -27,6 +27,8 @@ pub struct Authority {
     pub session_recovery: SessionRecovery,
     /// Alarms that nobody has to act on.
     pub shelves: Vec<Shelf>,
+    /// What the web page shows under "Reports".
+    pub reports: Vec<super::Report>,
     /// Who may do what.
     pub access: Access,
 }

@@ -33,6 +33,10 @@ pub struct Router {
     pub protocols: Option<Protocols>,
     /// What it keeps about itself, and when it complains.
     pub monitoring: Monitoring,
+    /// How it is looked at over HTTPS.
+    pub api: super::Api,
+    /// Where its telemetry goes.
+    pub collector: Option<super::Collector>,
     /// One or two nodes.
     pub nodes: Vec<Node>,
 }
@@ -234,6 +238,8 @@ pub struct Node {
     pub name: Name,
     /// How many session processors it runs.
     pub session_processors: SessionProcessors,
+    /// Where it serves the API over HTTPS, if it does.
+    pub api_address: Option<IpAddr>,
     /// Its ports; those with `enabled false` are left out.
     pub device_interfaces: Vec<DeviceInterface>,
 }

@@ -3,6 +3,7 @@
 //! A value that should be there and is not still comes out as a problem, not as a guess.
 
 mod access;
+mod api;
 mod authority;
 mod interface;
 mod monitoring;

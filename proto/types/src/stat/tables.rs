@@ -268,3 +268,38 @@ pub(super) static STORE: Table = Table {
         gauge("series", "series", "Of this node in the last sample."),
     ],
 };
+
+#[rustfmt::skip]
+pub(super) static WEBSOCKET: Table = Table {
+    path: "websocket",
+    title: "WebSocket Stats",
+    labels: &[],
+    rows: &[
+        gauge("cache-bytes", "bytes", "In the resend caches, the copies of the other node's included."),
+        counter("conflated", "messages", "Were replaced by newer ones while their client was behind."),
+        gauge("connections", "connections", "Open now."),
+        counter("messages", "messages", "Were numbered."),
+        counter("recoveries/here", "attempts", "Succeeded with a session of this node."),
+        counter("recoveries/moved", "attempts", "Succeeded with a session of the other node."),
+        counter("recoveries/refused", "attempts", "Failed."),
+        gauge("sessions/attached", "sessions", "Have a connection here."),
+        gauge("sessions/copies", "sessions", "Of the other node, which could go on here."),
+        gauge("sessions/detached", "sessions", "Wait for their client."),
+        gauge("sessions/unreplicated", "sessions", "Are recoverable, and on this node only."),
+        counter("slow-disconnects", "connections", "Were closed because their client did not read."),
+    ],
+};
+
+#[rustfmt::skip]
+pub(super) static TELEMETRY: Table = Table {
+    path: "telemetry",
+    title: "OpenTelemetry Export Stats",
+    labels: &["signal"],
+    rows: &[
+        counter("dropped", "items", "Spans, log records or data points that found no room to wait in."),
+        counter("exported", "items", "Were taken by the collector."),
+        counter("failures", "requests", "Did not get through, and are tried again."),
+        gauge("queue-bytes", "bytes", "Wait for the collector."),
+        counter("rejected", "items", "Were refused by the collector for good."),
+    ],
+};

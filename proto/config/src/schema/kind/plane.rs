@@ -65,3 +65,33 @@ pub(super) fn check_hash(text: &str, method: &str) -> Result<(), Fault> {
         "let the shell make it: 'set password USER', or 'create api-key NAME'",
     ))
 }
+
+pub(super) fn check_origin(text: &str) -> Result<(), Fault> {
+    let is_origin = |rest: &str| {
+        let (host, port) = match rest.rsplit_once(':') {
+            Some((host, port)) if !rest.ends_with(']') => (host, port),
+            Some(_) | None => (rest, "1"),
+        };
+        let is_name = !host.is_empty()
+            && host
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte));
+        let literal = host
+            .strip_prefix('[')
+            .and_then(|host| host.strip_suffix(']'));
+        (is_name || literal.is_some_and(|ip| ip.parse::<std::net::Ipv6Addr>().is_ok()))
+            && port
+                .parse::<std::num::NonZeroU16>()
+                .is_ok_and(|number| number.to_string() == port)
+    };
+    let rest = text
+        .strip_prefix("https://")
+        .or(text.strip_prefix("http://"));
+    if rest.is_some_and(is_origin) {
+        return Ok(());
+    }
+    Err(Fault::new(
+        "it is no URL that ends with its host or port",
+        "type one such as https://noc.example:8443",
+    ))
+}

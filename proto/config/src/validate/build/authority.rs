@@ -41,6 +41,7 @@ pub(super) fn authority(block: &Block) -> Result<Authority, Problem> {
         securities: each(block.blocks(&SECURITY), peer::security)?,
         session_recovery: peer::recovery(block)?,
         shelves: monitoring::shelves(block)?,
+        reports: super::api::reports(block)?,
         access: access::access(block)?,
     })
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::authority::each;
-use super::{interface, monitoring, peer, routing};
+use super::{api, interface, monitoring, peer, routing};
 use crate::candidate::Block;
 use crate::keyword::ProcessorMode;
 use crate::problem::Problem;
@@ -64,6 +64,8 @@ pub(super) fn router<'a>(
         static_routes: each(static_routes, |route| static_route(view, route))?,
         protocols: routing::protocols(view)?,
         monitoring: monitoring::monitoring(authority, block)?,
+        api: api::api(block)?,
+        collector: api::collector(block)?,
         nodes: view.nodes.iter().map(node).collect::<Result<_, _>>()?,
     })
 }
@@ -145,6 +147,7 @@ fn node(view: &view::Node<'_>) -> Result<Node, Problem> {
     Ok(Node {
         name: block.get(&NAME)?,
         session_processors,
+        api_address: block.find(&crate::schema::api::API_ADDRESS)?,
         device_interfaces: view
             .devices
             .iter()

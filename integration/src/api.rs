@@ -1,0 +1,66 @@
+//! A pair that serves the API over HTTPS on the HA network, where the witness's host is its client.
+
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+
+use anyhow::Result;
+use lab::cluster::Member;
+use lab::host::Change;
+use lab::sandbox::Sandbox;
+use lab::topology::Side;
+use lab::topology::pair_witness::{WITNESS, net};
+
+use crate::pair::{Files, Pair};
+use crate::wait;
+
+/// Where both nodes listen.
+pub const PORT: u16 = 8443;
+
+/// Starts it with these more `lines` below `config authority`. The client's own address is trusted; it has 198.18.0.64 to .127
+/// besides, which are not.
+pub fn start(sandbox: &Sandbox, program: &str, lines: &[String]) -> Result<Pair> {
+    let settings = [
+        format!("port {PORT}"),
+        format!("trusted-prefix {WITNESS}/32"),
+        "max-connections 1500".to_owned(),
+        "max-connections-per-key 1500".to_owned(),
+        // A debug build among its clients on two cores is held up for longer than the default.
+        "peer-ack-timeout 3000".to_owned(),
+        "prometheus true".to_owned(),
+    ];
+    let all = settings.map(|it| format!("system api {it}")).into_iter();
+    let all = all
+        .chain(Side::BOTH.map(|side| format!("node {} api-address {}", side.name(), side.ha0())));
+    let all = all
+        .map(|it| format!("router pair {it}"))
+        .chain(lines.iter().cloned());
+    let more: String = all
+        .flat_map(|line| ["config authority ".to_owned(), line, "\n".to_owned()])
+        .collect();
+    let edit =
+        |name: &str, text: &str| [text, if name == "site.conf" { &more } else { "" }].concat();
+    let (pair, _) = Pair::start_all(
+        sandbox,
+        program,
+        Files {
+            edit: &edit,
+            ..Files::default()
+        },
+    )?;
+    let others: Vec<_> = (64..128)
+        .map(|host| Change::Address("ha0", net(Ipv4Addr::new(198, 18, 0, host), 24)))
+        .collect();
+    pair.network.witness.apply(&others)?;
+    wait::until_true("the nodes' certificates", || {
+        Ok(Side::BOTH
+            .iter()
+            .all(|side| certificate(&pair, *side).exists()))
+    })?;
+    Ok(pair)
+}
+
+/// The one that a node has made for itself.
+pub fn certificate(pair: &Pair, side: Side) -> PathBuf {
+    pair.home(Member::Node(side))
+        .join(format!("data/api-{}.crt", side.ha0()))
+}

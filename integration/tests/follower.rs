@@ -1,0 +1,143 @@
+//! The reference client against a running pair: the part of the API's tests that needs nothing but Rust.
+//!
+//! See `failover.rs` for the rules of the house, and `onlookers.rs` for the rest.
+
+use std::process::ExitCode;
+
+use anyhow::{Result, bail, ensure};
+use client::{Client, Ended, News};
+use integration::{Pair, api, wait};
+use lab::cluster::Member;
+use lab::harness::{self, Case};
+use lab::sandbox::Sandbox;
+use lab::topology::Side;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use serde_json::json;
+
+const TANDEM: &str = env!("CARGO_BIN_EXE_tandem");
+
+const CASES: &[(&str, Case)] = &[(
+    "a_client_outlives_one_node_and_then_the_other",
+    a_client_outlives_one_node_and_then_the_other,
+)];
+
+fn main() -> ExitCode {
+    harness::main(CASES)
+}
+
+fn a_client_outlives_one_node_and_then_the_other(sandbox: &Sandbox) -> Result<()> {
+    let (key, hash) = access::new_key(&[7; 32]);
+    let lines = [
+        "role r capability config-read",
+        "user u role r",
+        "api-key k user u",
+        "api-key k scope config-read",
+        &format!("api-key k key-hash {hash}"),
+    ];
+    let mut pair = api::start(
+        sandbox,
+        TANDEM,
+        &lines.map(|it| format!("access-management {it}")),
+    )?;
+    let tls = trusting(&pair)?;
+    let (url, wanted) = (
+        format!("wss://{}:{}/api/v1/ws", Side::A.ha0(), api::PORT),
+        json!([{ "channel": "config" }]),
+    );
+    let mut stranger = Follower::new(Client::new(&url, "guessed", wanted.clone(), tls.clone()))?;
+    let refusal = stranger
+        .next(&pair)
+        .err()
+        .and_then(|error| error.downcast::<Ended>().ok());
+    ensure!(
+        matches!(refusal, Some(Ended::Refused(_))),
+        "a stranger has got {refusal:?}"
+    );
+
+    let mut follower = Follower::new(Client::new(&url, &key, wanted, tls))?;
+    ensure!(
+        follower.next(&pair)?
+            == News::Begun {
+                node: "a".to_owned()
+            }
+    );
+    while !matches!(follower.next(&pair)?, News::Event(event) if event.get("snapshot").is_some()) {}
+    for (revision, side) in [(2, Side::A), (3, Side::B)] {
+        wait::until_true("the other node to have the session", || {
+            let figure = |side, path| {
+                Ok::<_, anyhow::Error>(pair.show(side, path)?.pointer("/stats/0/value").cloned())
+            };
+            Ok(
+                figure(side.other(), "stats websocket sessions copies")? == Some(json!(1.0))
+                    && figure(side, "stats websocket sessions unreplicated")? == Some(json!(0.0)),
+            )
+        })?;
+        pair.fail(side)?;
+        let tenant = format!("config authority tenant t{revision}");
+        wait::until_true("a commit", || {
+            Ok(pair.tell(side.other(), &["shell", &tenant, "commit"])?.exit == Some(0))
+        })?;
+        follower.finds(&pair, side.other(), revision)?;
+        pair.network.plug_in(side)?;
+        pair.start(Member::Node(side))?;
+        pair.ready()?;
+    }
+    Ok(())
+}
+
+fn trusting(pair: &Pair) -> Result<rustls::ClientConfig> {
+    let mut roots = rustls::RootCertStore::empty();
+    for side in Side::BOTH {
+        roots.add(CertificateDer::from_pem_file(api::certificate(pair, side))?)?;
+    }
+    Ok(rustls::ClientConfig::builder()
+        .with_root_certificates(roots)
+        .with_no_client_auth())
+}
+
+/// The client, on the witness's host.
+struct Follower(tokio::runtime::Runtime, Client);
+
+impl Follower {
+    fn new(client: Client) -> Result<Self> {
+        Ok(Self(
+            tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()?,
+            client,
+        ))
+    }
+
+    fn next(&mut self, pair: &Pair) -> Result<News> {
+        let Self(runtime, client) = self;
+        Ok(pair.network.witness.run(|| {
+            runtime.block_on(async { tokio::time::timeout(wait::PATIENCE, client.next()).await })
+        })???)
+    }
+
+    /// Reads until it has recovered at `side`, and has heard once from there of the `revision` that was made while it was away.
+    fn finds(&mut self, pair: &Pair, side: Side, revision: u64) -> Result<()> {
+        let (mut is_back, mut heard) = (false, 0);
+        while !is_back || heard == 0 {
+            match self.next(pair)? {
+                News::Begun { .. } => bail!("the session was lost"),
+                News::Recovered { node, .. } => is_back = node == side.name(),
+                News::Event(event) => {
+                    let is_there = event.pointer("/data/node") == Some(&json!(side.name()));
+                    heard += u32::from(
+                        is_there
+                            && event
+                                .to_string()
+                                .contains(&format!("revision {revision} by")),
+                    );
+                }
+            }
+        }
+        ensure!(
+            heard == 1,
+            "it has heard {heard} times of revision {revision}"
+        );
+        Ok(())
+    }
+}

@@ -1,0 +1,285 @@
+//! The bridge to OpenTelemetry: what this node has done, as metrics, spans and log records (ADR 37).
+//!
+//! Each node tells its own part and no more. All is read from what the node keeps anyway, so nothing here is on anybody's way.
+
+mod failover;
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use alarms::Topic;
+use config::valid::OtlpProtocol;
+use ops::web::Served;
+use recovery::{Attempt, Cursor};
+use runtime::Subsystem;
+use telemetry::{Attribute, Collector, Figure, Record, Resource, Span, TraceId, Worth};
+use types::alarm::Severity;
+use types::{Instant, Revision};
+
+use crate::operator::Desk;
+
+/// Between two looks at what has happened.
+const GLANCE: Duration = Duration::from_secs(1);
+/// For what waits when the node stops.
+const LAST_WORDS: Duration = Duration::from_secs(1);
+/// A call that takes longer is always traced.
+const SLOW: Duration = Duration::from_secs(1);
+
+/// Exports whenever the configuration names a collector.
+pub(crate) fn start(desk: &Desk, subsystem: &mut Subsystem) {
+    let (desk, mut shutdown) = (desk.clone(), subsystem.shutdown());
+    subsystem.spawn("export", async move {
+        let mut teller = Teller {
+            desk: &desk,
+            log: (Cursor::default(), Arc::default()),
+            failovers: failover::Told::default(),
+        };
+        // Cancel safe: what is taken from the queue goes back into it.
+        tokio::select! {
+            () = desk.telemetry.run() => {}
+            () = follow_configuration(&desk) => {}
+            () = teller.run() => {}
+            () = shutdown.requested() => {}
+        }
+        teller.tell(true);
+        let _or_lost = tokio::time::timeout(LAST_WORDS, desk.telemetry.flush()).await;
+        shutdown.requested().await;
+    });
+}
+
+/// Aims the exporter, and traces each revision that comes into force.
+async fn follow_configuration(desk: &Desk) {
+    let (mut running, mut last) = (desk.running.clone(), None);
+    loop {
+        let record = running.borrow_and_update().record.clone();
+        let collector = desk.collector().map(|it| Collector {
+            endpoint: it.endpoint,
+            is_grpc: it.protocol == OtlpProtocol::Grpc,
+            ca_file: it.ca_file,
+        });
+        desk.telemetry
+            .aim(collector.map(|collector| (collector, desk.resource())));
+        if last
+            .replace(record.revision)
+            .is_some_and(|last| last != record.revision)
+        {
+            let time = record.at_unix_ms.saturating_mul(1_000_000)..desk.unix_nanos();
+            desk.telemetry.spans(
+                vec![Span::child(
+                    desk.commit_trace(record.revision),
+                    &desk.site.node,
+                    "config.apply",
+                    time,
+                )],
+                Worth::Rare,
+            );
+        }
+        if running.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+struct Teller<'a> {
+    desk: &'a Desk,
+    /// How far the journal is told, and the picture in which that was looked up.
+    log: (Cursor, Arc<alarms::Picture>),
+    failovers: failover::Told,
+}
+
+impl Teller<'_> {
+    async fn run(&mut self) {
+        let (desk, mut sampled) = (self.desk, 0);
+        loop {
+            tokio::time::sleep(GLANCE).await;
+            self.tell(false);
+            let step = desk
+                .collector()
+                .map(|it| desk.clock.unix_millis() / 1_000 / it.interval.as_secs().max(1));
+            if step.is_some_and(|step| std::mem::replace(&mut sampled, step) != step) {
+                desk.telemetry.figures(&desk.figures(), desk.unix_nanos());
+            }
+        }
+    }
+
+    /// What has happened here in this life, and is not told yet.
+    fn tell(&mut self, is_last: bool) {
+        let desk = self.desk;
+        if desk.collector().is_none() {
+            return;
+        }
+        self.failovers.tell(desk, is_last);
+        let picture = Arc::clone(&desk.oversight.board.borrow().picture);
+        if Arc::ptr_eq(
+            &std::mem::replace(&mut self.log.1, Arc::clone(&picture)),
+            &picture,
+        ) {
+            return;
+        }
+        let is_own = |event: &alarms::Event| {
+            event.node == desk.site.node && event.life >= desk.clock.unix_nanos(Instant::START)
+        };
+        for (event, _) in crate::oversight::news(&picture, &mut self.log.0)
+            .into_iter()
+            .filter(|(event, _)| is_own(event))
+        {
+            desk.telemetry.record(
+                record(event),
+                if matches!(event.topic, Topic::Alarm | Topic::Ha) {
+                    Worth::Failure
+                } else {
+                    Worth::Rare
+                },
+            );
+        }
+    }
+}
+
+fn record(event: &alarms::Event) -> Record {
+    let (name, severity) = match (event.topic, event.alarm.as_ref().map(|(change, _)| *change)) {
+        (Topic::Alarm, Some("add")) => ("tandem.alarm.raised", event.severity),
+        (Topic::Alarm, Some("clear")) => ("tandem.alarm.cleared", Severity::Info),
+        (Topic::Alarm, _) => ("tandem.alarm.acknowledged", Severity::Info),
+        (Topic::Audit, _) => ("tandem.audit", event.severity),
+        (Topic::Config, _) => ("tandem.config.committed", event.severity),
+        (Topic::Ha, _) => ("tandem.ha.state", event.severity),
+        (Topic::Routing, _) => ("tandem.routing.state", event.severity),
+        (Topic::System, _) => ("tandem.system.state", event.severity),
+    };
+    let mut attributes: Vec<(_, Attribute)> =
+        vec![("tandem.event.sequence", event.sequence.into())];
+    attributes.extend(event.by.as_deref().map(|by| ("user.name", by.into())));
+    if let Some((_, key)) = &event.alarm {
+        attributes.extend([
+            ("tandem.alarm.kind", key.kind.as_str().into()),
+            ("tandem.alarm.severity", event.severity.as_str().into()),
+            (
+                "tandem.alarm.category",
+                alarms::Definition::of(&key.kind).category.as_str().into(),
+            ),
+        ]);
+    }
+    Record {
+        name,
+        unix_ns: event.unix_ms.saturating_mul(1_000_000),
+        severity,
+        body: event.message.clone(),
+        attributes,
+        trace: None,
+    }
+}
+
+impl Desk {
+    fn collector(&self) -> Option<config::valid::Collector> {
+        self.valid().router(&self.site.router)?.collector.clone()
+    }
+
+    /// Who this node is to a monitoring system (observability.md 2).
+    pub(crate) fn resource(&self) -> Resource {
+        let (cluster, router, node) = (self.cluster.id(), &self.site.router, &self.site.node);
+        let attributes = [
+            ("service.namespace", self.valid().authority().name.as_str()),
+            ("service.name", "tandem"),
+            ("service.instance.id", &format!("{cluster}/{router}/{node}")),
+            ("service.version", env!("CARGO_PKG_VERSION")),
+            ("service.criticality", "critical"),
+            ("host.name", node),
+            ("os.type", std::env::consts::OS),
+            ("tandem.cluster.id", cluster),
+            ("tandem.router.name", router),
+            ("tandem.node.name", node),
+        ]
+        .map(|(name, value)| (name, value.to_owned()));
+        Resource {
+            attributes: attributes.into(),
+            started_unix_ns: self.clock.unix_nanos(Instant::START),
+        }
+    }
+
+    pub(crate) fn figures(&self) -> Vec<Figure> {
+        self.readings()
+            .into_iter()
+            .map(|(metric, it)| Figure {
+                metric,
+                labels: it.series.labels,
+                value: it.value,
+            })
+            .collect()
+    }
+
+    /// A commit that has made `revision` and has taken so long. Each node adds when it has come into force there.
+    pub(crate) fn trace_commit(&self, revision: Revision, by: &str, took: Duration) {
+        let span = Span::root(
+            self.commit_trace(revision),
+            "config.commit",
+            self.until_now(took),
+        );
+        self.telemetry.spans(
+            vec![
+                span.with("tandem.config.revision", revision.0)
+                    .with("user.name", by),
+            ],
+            Worth::Rare,
+        );
+    }
+
+    /// One call in ten, and each that fails, is slow, or is sampled by its caller.
+    pub(crate) fn trace_call(&self, call: Served<'_>) {
+        let mut span = self.served_span(&format!("{} {}", call.method, call.route), call.took);
+        let is_sampled = call
+            .traceparent
+            .and_then(|header| span.follow(header))
+            .unwrap_or_else(|| span.is_chosen());
+        span.is_error = call.status >= 500;
+        if is_sampled || call.status >= 400 || call.took > SLOW {
+            let span = span
+                .with("http.request.method", call.method)
+                .with("http.route", call.route)
+                .with("url.scheme", "https");
+            self.telemetry.spans(
+                vec![span.with("http.response.status_code", u64::from(call.status))],
+                Worth::Common,
+            );
+        }
+    }
+
+    /// Each that has moved a session here, and one in ten of the others.
+    pub(crate) fn trace_recovery(&self, attempt: &Attempt) {
+        let mut span = self
+            .served_span("ws.recover", attempt.took)
+            .with("tandem.ws.moved", attempt.has_moved);
+        span.is_error = attempt.outcome.is_err();
+        if attempt.has_moved || span.is_chosen() {
+            let span = match attempt.outcome {
+                Ok(replayed) => span.with("tandem.ws.replayed", replayed),
+                Err(code) => span.with("error.type", code),
+            };
+            self.telemetry.spans(vec![span], Worth::Common);
+        }
+    }
+
+    fn served_span(&self, name: &str, took: Duration) -> Span {
+        let when = self.clock.unix_nanos(self.clock.now()).to_string();
+        let mut span = Span::root(
+            TraceId::derive(&["call", self.cluster.id(), &self.site.node, &when]),
+            name,
+            self.until_now(took),
+        );
+        span.is_server = true;
+        span
+    }
+
+    fn commit_trace(&self, revision: Revision) -> TraceId {
+        TraceId::derive(&["commit", self.cluster.id(), &revision.0.to_string()])
+    }
+
+    fn until_now(&self, took: Duration) -> Range<u64> {
+        let now = self.unix_nanos();
+        now.saturating_sub(took.as_nanos().try_into().unwrap_or(u64::MAX))..now
+    }
+
+    fn unix_nanos(&self) -> u64 {
+        self.clock.unix_millis().saturating_mul(1_000_000)
+    }
+}

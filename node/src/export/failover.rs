@@ -1,0 +1,215 @@
+//! One trace for each takeover, across both nodes (observability.md 8.3), made from the cluster's record of it.
+//!
+//! The node that took the role tells the root and its phases. The one that had it adds how it left; if it died, when it is back.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use raft_state::{ControlState, RoleChange, TakeoverPhases};
+use telemetry::{Record, Span, TraceId, Worth};
+use types::alarm::Severity;
+use types::{Epoch, Instant, Name};
+
+use crate::operator::Desk;
+
+/// For the count of lost sessions, which is recorded after the takeover.
+const AFTERMATH: Duration = Duration::from_secs(3);
+
+/// The takeovers that were seen on record: since when, and whether this node's part is told.
+#[derive(Debug, Default)]
+pub(super) struct Told(BTreeMap<(Name, Epoch), (Instant, bool)>);
+
+impl Told {
+    pub(super) fn tell(&mut self, desk: &Desk, is_last: bool) {
+        let (state, now) = (desk.cluster.control.state(), desk.clock.now());
+        let started_ms = desk.clock.unix_nanos(Instant::START) / 1_000_000;
+        let all = || state.role_changes().iter();
+        self.0
+            .retain(|(group, epoch), _| all().any(|it| (&it.group, it.epoch) == (group, *epoch)));
+        for (taken, phases) in all().filter_map(|it| Some((it, it.takeover?))) {
+            let (seen_at, is_told) = self
+                .0
+                .entry((taken.group.clone(), taken.epoch))
+                .or_insert((now, false));
+            let of_group = || all().filter(|it| it.group == taken.group);
+            let before = of_group()
+                .filter(|it| it.takeover.is_some() && it.epoch < taken.epoch)
+                .max_by_key(|it| it.epoch);
+            let film = Film {
+                desk,
+                state: &state,
+                taken,
+                before,
+            };
+            let is_whole = is_last
+                || state.aftermaths().of(&taken.group, taken.epoch).is_some()
+                || now - *seen_at >= AFTERMATH;
+            if *is_told {
+                continue;
+            }
+            if taken.node == desk.site.id {
+                *is_told = is_whole;
+                if is_whole && taken.at_unix_ms >= started_ms {
+                    film.took(phases);
+                }
+            } else if let Some(had) = before.filter(|it| it.node == desk.site.id) {
+                let left = of_group().find(|it| {
+                    it.takeover.is_none()
+                        && it.node == had.node
+                        && (had.epoch..=taken.epoch).contains(&it.epoch)
+                });
+                let has_died = left.is_none() && had.at_unix_ms < started_ms;
+                *is_told = left.is_some() || has_died;
+                if has_died && of_group().all(|it| it.epoch <= taken.epoch) {
+                    film.left(taken.at_unix_ms..started_ms, "its process had ended");
+                } else if let Some(left) = left.filter(|it| it.at_unix_ms >= started_ms) {
+                    film.left(left.at_unix_ms..left.at_unix_ms, &left.cause);
+                }
+            }
+        }
+    }
+}
+
+struct Film<'a> {
+    desk: &'a Desk,
+    state: &'a ControlState,
+    taken: &'a RoleChange,
+    /// The takeover before it.
+    before: Option<&'a RoleChange>,
+}
+
+impl Film<'_> {
+    fn trace(&self, taken: &RoleChange) -> TraceId {
+        TraceId::derive(&[
+            "failover",
+            self.desk.cluster.id(),
+            taken.group.as_str(),
+            &taken.epoch.to_string(),
+        ])
+    }
+
+    fn marked(&self, span: Span, phase: &str) -> Span {
+        let span = span
+            .with("tandem.node.name", self.desk.site.node.as_str())
+            .with("tandem.failover.phase", phase);
+        span.with("tandem.ha.epoch", self.taken.epoch.to_string().as_str())
+            .with("tandem.ha.group", self.taken.group.as_str())
+    }
+
+    fn took(&self, phases: TakeoverPhases) {
+        let (taken, trace, node) = (self.taken, self.trace(self.taken), &self.desk.site.node);
+        let parts = parts(taken, phases);
+        let part = |(name, phase, time): (_, _, Option<_>)| {
+            Some(self.marked(Span::child(trace, node, name, time?), phase))
+        };
+        let mut spans: Vec<_> = parts.into_iter().filter_map(part).collect();
+        let begun = spans
+            .iter()
+            .map(|it| it.time.start)
+            .min()
+            .unwrap_or_default();
+        let end = spans.iter().map(|it| it.time.end).max().unwrap_or_default();
+        let mut root = self
+            .marked(Span::root(trace, "ha.failover", begun..end), "total")
+            .after(self.before.map(|it| self.trace(it)));
+        root = root
+            .with("tandem.failover.cause", taken.cause.as_str())
+            .with("tandem.failover.sessions.kept", phases.sessions);
+        if let Some(lost) = self
+            .state
+            .aftermaths()
+            .of(&taken.group, taken.epoch)
+            .map(|it| it.lost)
+        {
+            root = root.with(
+                "tandem.failover.sessions.lost",
+                lost.not_replicated + lost.no_room + lost.port_collision,
+            );
+        }
+        spans.push(root);
+        self.desk.telemetry.spans(spans, Worth::Failure);
+        self.log(
+            "tandem.ha.failover.completed",
+            end,
+            format!("node {node} has taken {}: {}", taken.group, taken.cause),
+        );
+    }
+
+    fn left(&self, unix_ms: Range<u64>, cause: &str) {
+        let (node, [start, end]) = (
+            &self.desk.site.node,
+            [unix_ms.start, unix_ms.end].map(|it| it.saturating_mul(1_000_000)),
+        );
+        let span = self.marked(
+            Span::child(self.trace(self.taken), node, "ha.demote", start..end),
+            "demote",
+        );
+        self.desk.telemetry.spans(
+            vec![span.with("tandem.failover.cause", cause)],
+            Worth::Failure,
+        );
+        self.log(
+            "tandem.ha.demoted",
+            start,
+            format!("node {node} has left {}: {cause}", self.taken.group),
+        );
+    }
+
+    fn log(&self, name: &'static str, unix_ns: u64, body: String) {
+        let attributes = vec![(
+            "tandem.ha.epoch",
+            self.taken.epoch.to_string().as_str().into(),
+        )];
+        let record = Record {
+            name,
+            unix_ns,
+            severity: Severity::Info,
+            body,
+            attributes,
+            trace: Some(self.trace(self.taken)),
+        };
+        self.desk.telemetry.record(record, Worth::Failure);
+    }
+}
+
+/// The spans of a takeover, each with its phase and, if it has come to that, its time.
+fn parts(
+    taken: &RoleChange,
+    phases: TakeoverPhases,
+) -> [(&'static str, &'static str, Option<Range<u64>>); 5] {
+    let decided = taken.at_unix_ms.saturating_mul(1_000_000);
+    let earlier = |us: u64| decided.saturating_sub(us.saturating_mul(1_000));
+    let later = |us: u64| decided.saturating_add(us.saturating_mul(1_000));
+    let (begun, programmed) = (
+        earlier(phases.last_heard_us.unwrap_or(phases.detected_us)),
+        later(phases.programmed_us),
+    );
+    [
+        (
+            "ha.detect",
+            "detect",
+            Some(begun..earlier(phases.detected_us)),
+        ),
+        (
+            "ha.decide",
+            "decide",
+            Some(earlier(phases.detected_us)..decided),
+        ),
+        ("session.activate", "dataplane", Some(decided..programmed)),
+        (
+            "vrrp.garp",
+            "vip",
+            phases
+                .announced_us
+                .map(|us| programmed.min(later(us))..later(us)),
+        ),
+        (
+            "ha.first_packet",
+            "forwarding",
+            phases
+                .first_packet_us
+                .map(|us| programmed.min(later(us))..later(us)),
+        ),
+    ]
+}

@@ -1,0 +1,270 @@
+//! The port of the API over HTTPS, filled.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use access::Realm;
+use alarms::{Picture, Topic};
+use config::Valid;
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
+use ops::web::{Served, Settings, WebPort};
+use ops::{Answer, ManagementPort as _, Unanswered};
+use raft::{GroupStatus, Health, MemberRole};
+use recovery::{Attempt, Channel, Cursor, Entry, Limits, Peer, Position, Role, Site};
+use types::NodeId;
+use types::access::Holder;
+
+use super::Desk;
+use super::members::refused;
+use crate::counsel::Question;
+
+/// For how long a login is good: a shift.
+const LOGIN: Duration = Duration::from_hours(8);
+/// What a wrong password takes, however soon it is known.
+const REFUSAL: Duration = Duration::from_secs(1);
+/// More than lies between two members' answers to one round of heartbeats.
+const SINCE: Duration = Duration::from_millis(150);
+/// For the other node's answer to a letter. Sessions go on without it much sooner; this is when the next one is tried.
+const LETTER: Duration = Duration::from_secs(5);
+
+impl WebPort for Desk {
+    fn settings(&self) -> Option<Settings> {
+        let (valid, peer) = (
+            self.valid(),
+            self.site.peer().map(|peer| peer.name.to_string()),
+        );
+        let router = valid.router(&self.site.router)?;
+        let api = &router.api;
+        let address =
+            |node: &String| Some(SocketAddr::new(router.node(node)?.api_address?, api.port));
+        let listen = address(&self.site.node)?;
+        let addresses = [Some(listen), peer.as_ref().and_then(address)]
+            .into_iter()
+            .flatten();
+        // Browsers leave out the usual port.
+        let hosts: Vec<_> = addresses
+            .filter(|it| !it.ip().is_unspecified())
+            .map(|it| it.to_string().trim_end_matches(":443").to_owned())
+            .collect();
+        let limits = Limits {
+            ttl: api.recovery_ttl,
+            peer_ack_timeout: api.peer_ack_timeout,
+            connections: api.connections.into(),
+            connections_per_key: api.connections_per_key.into(),
+            trusted: api.trusted.clone(),
+        };
+        let endpoints = hosts
+            .iter()
+            .map(|host| format!("wss://{host}/api/v1/ws"))
+            .collect();
+        Some(Settings {
+            listen,
+            site: Site {
+                node: self.site.node.clone(),
+                router: self.site.router.clone(),
+                endpoints,
+                limits,
+            },
+            peer,
+            origins: hosts
+                .iter()
+                .map(|host| format!("https://{host}"))
+                .chain(api.origins.iter().cloned())
+                .collect(),
+            requests_per_second: api.requests_per_second.into(),
+            prometheus: api.prometheus,
+        })
+    }
+
+    fn bearer(&self, secret: &str) -> Option<Holder> {
+        self.realm(&self.valid())
+            .bearer(secret, self.clock.unix_millis() / 1_000)
+    }
+
+    fn holder(&self, id: &str) -> Option<Holder> {
+        self.realm(&self.valid())
+            .holder(id, self.clock.unix_millis() / 1_000)
+    }
+
+    fn login(&self, user: String, password: String, from: IpAddr) -> Answer<'_, String> {
+        Box::pin(async move {
+            // The token is signed with the password that is checked, not with one that has replaced it meanwhile.
+            let (valid, begun) = (self.valid(), self.clock.now());
+            let [_, door] = &self.doorkeepers;
+            if let Err(denied) = self.check_password(door, 0, (user.clone(), password)).await {
+                let is_known = valid
+                    .authority()
+                    .access
+                    .users
+                    .iter()
+                    .any(|it| it.name.as_str() == user);
+                self.audit_stray(
+                    &format!("{} from {from}", if is_known { &user } else { "nobody" }),
+                    "Login",
+                    Some(&denied.to_string()),
+                );
+                // Neither the words nor the time tell a stranger who exists.
+                self.clock.wait_until(Some(begun + REFUSAL)).await;
+                return Err(refused(
+                    "the name or the password is wrong, or has been so too often",
+                ));
+            }
+            let until = self.clock.unix_millis() / 1_000 + LOGIN.as_secs();
+            self.audit_stray(&format!("{user} from {from}"), "Login", None);
+            let token =
+                identity::random().and_then(|nonce| self.realm(&valid).login(&user, until, &nonce));
+            token.ok_or_else(|| refused("no token could be made: try again"))
+        })
+    }
+
+    /// Dead is who is silent on every HA link, while this node leads a quorum without it.
+    fn peer(&self) -> Peer {
+        let Some(peer) = self.site.peer() else {
+            return Peer::Silent;
+        };
+        let is_silent = self
+            .verdict
+            .borrow()
+            .pair
+            .as_ref()
+            .and_then(|it| it.peer.as_ref())
+            .is_some_and(|it| !it.heard);
+        let does_without = |group: GroupStatus| leads_without(&group, self.site.id, peer.id);
+        if is_silent
+            && (does_without(self.cluster.state.status())
+                || does_without(self.cluster.control.status()))
+        {
+            Peer::Dead
+        } else if self.is_heard(peer.name.as_str()) {
+            Peer::Heard
+        } else {
+            Peer::Silent
+        }
+    }
+
+    fn post(&self, letter: Vec<u8>) -> Answer<'_, Vec<u8>> {
+        Box::pin(async move {
+            let answer = self
+                .consult::<bytes::Bytes>(Question::Sessions(letter.into()), LETTER)
+                .await;
+            answer.map(Vec::from).map_err(|_| Unanswered::NotRunning {
+                part: "other node's API",
+            })
+        })
+    }
+
+    fn log(&self) -> BoxStream<'static, Vec<Entry>> {
+        let start = (self.clone(), Cursor::default(), Arc::default());
+        let next = async |(mut desk, mut cursor, seen): (Self, Cursor, Arc<Picture>)| {
+            let picture = Arc::clone(
+                &desk
+                    .oversight
+                    .board
+                    .wait_for(|board| !Arc::ptr_eq(&board.picture, &seen))
+                    .await
+                    .ok()?
+                    .picture,
+            );
+            Some((desk.entries(&picture, &mut cursor), (desk, cursor, picture)))
+        };
+        futures::stream::unfold(start, next).boxed()
+    }
+
+    fn exposition(&self) -> String {
+        telemetry::exposition(&self.resource(), &self.figures())
+    }
+
+    fn served(&self, call: Served<'_>) {
+        self.trace_call(call);
+    }
+
+    fn recovered(&self, attempt: &Attempt) {
+        self.trace_recovery(attempt);
+        // Strangers are counted only.
+        if let Some(by) = &attempt.by {
+            let replayed = attempt.outcome.map(|count| {
+                format!(
+                    " ({count} replayed{})",
+                    if attempt.has_moved {
+                        ", from the other node"
+                    } else {
+                        ""
+                    }
+                )
+            });
+            self.audit_stray(
+                &format!("{by} from {}", attempt.address),
+                &format!("RecoverSession{}", replayed.as_deref().unwrap_or_default()),
+                attempt.outcome.err(),
+            );
+        }
+    }
+}
+
+/// A leader believes in its quorum for a while after it has gone: a third voter has to have answered since `peer` last did.
+fn leads_without(group: &GroupStatus, own: NodeId, peer: NodeId) -> bool {
+    let gone = group
+        .member(peer)
+        .and_then(|it| it.heard_ago)
+        .unwrap_or(Duration::MAX);
+    let mut others = group
+        .members
+        .iter()
+        .filter(|it| it.id != own && it.role == MemberRole::Voter)
+        .peekable();
+    let is_backed = others.peek().is_none()
+        || others.any(|it| it.heard_ago.is_some_and(|ago| ago + SINCE < gone));
+    group.health == Health::Ok && group.leader == Some(own) && is_backed
+}
+
+impl Desk {
+    fn realm<'a>(&self, valid: &'a Valid) -> Realm<'a> {
+        Realm {
+            access: &valid.authority().access,
+            secret: self.pair_key.derive("logins"),
+        }
+    }
+
+    /// The events of `picture` that `cursor` has not passed yet.
+    fn entries(&self, picture: &Picture, cursor: &mut Cursor) -> Vec<Entry> {
+        let valid = self.valid();
+        let shelves = self.shelves(&valid);
+        let entry = |(event, position): (&alarms::Event, Position)| {
+            let mut data =
+                serde_json::to_value(self.event(event, shelves.as_ref())).unwrap_or_default();
+            if let (Some(data), Some((raised_by, number))) = (data.as_object_mut(), &event.raised) {
+                data.insert("id".to_owned(), self.alarm_id(raised_by, *number).into());
+            }
+            let own = match (event.topic, event.alarm.as_ref().map(|(change, _)| *change)) {
+                (Topic::Config, _) => Some((Channel::Config, "config.committed")),
+                (_, Some("add")) => Some((Channel::Alarms, "alarm.raised")),
+                (_, Some("clear")) => Some((Channel::Alarms, "alarm.cleared")),
+                (_, Some(_)) => Some((Channel::Alarms, "alarm.acked")),
+                (_, None) => None,
+            };
+            let everywhere = (Channel::Events, format!("event.{}", event.topic.as_str()));
+            let types = own
+                .map(|(channel, kind)| (channel, kind.to_owned()))
+                .into_iter()
+                .chain([everywhere])
+                .collect();
+            let role = if matches!(event.topic, Topic::Audit | Topic::Config) {
+                Role::Operator
+            } else {
+                Role::Viewer
+            };
+            Entry {
+                position,
+                types,
+                role,
+                data,
+            }
+        };
+        crate::oversight::news(picture, cursor)
+            .into_iter()
+            .map(entry)
+            .collect()
+    }
+}

@@ -1,0 +1,249 @@
+//! The actor around [`recovery::Hub`]: it owns the ways to all WebSockets, and carries letters to the other node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use recovery::{Action, Answer, Channel, ConnectionId, Event, Hub, Moment, Principal, Role};
+use runtime::{Clock, Mailbox, Outlet};
+use tokio::sync::{oneshot, watch};
+use tokio::time::MissedTickBehavior;
+use types::access::{Capability, Holder};
+
+use super::socket::Frame;
+use super::{Context, Settings, Web};
+
+/// Posts that wait for the driver. Who has one more waits: for a client, that is TCP's back pressure.
+const POSTS: usize = 256;
+/// Between two looks at the other node and at what is wanted, and at who may still do what.
+const GLANCE: Duration = Duration::from_millis(50);
+const RIGHTS: u32 = 10;
+/// For the other node to hear the farewell, and for clients to be told.
+const FAREWELL: Duration = Duration::from_millis(500);
+const LAST_WORDS: Duration = Duration::from_millis(100);
+
+#[derive(Debug)]
+pub(super) enum Post {
+    /// A client has upgraded, and is told its number.
+    Opened(IpAddr, Line, oneshot::Sender<ConnectionId>),
+    Event(Event),
+    /// Of the other node, with the way back.
+    Letter(Vec<u8>, oneshot::Sender<Vec<u8>>),
+    Leave,
+}
+
+/// The way to one WebSocket.
+#[derive(Debug)]
+pub(super) struct Line {
+    pub(super) frames: Outlet<Frame>,
+    /// Dropped, it reaches a socket that is stuck in a write too.
+    pub(super) _open: oneshot::Sender<()>,
+}
+
+/// The channels whose state the hub wants, each with whether it has it.
+pub(super) type Wanted = BTreeSet<(Channel, bool)>;
+
+pub(super) struct Driver {
+    context: Arc<Context>,
+    web: Web,
+    hub: Hub,
+    settings: Arc<Settings>,
+    lines: BTreeMap<ConnectionId, Line>,
+    /// Connections and letters that have come.
+    count: u64,
+    letters: FuturesUnordered<BoxFuture<'static, (u64, Option<Answer>)>>,
+    answers: BTreeMap<u64, oneshot::Sender<Vec<u8>>>,
+    wanted: watch::Sender<Wanted>,
+    glances: u32,
+}
+
+pub(super) fn mailbox() -> (Outlet<Post>, Mailbox<Post>) {
+    runtime::mailbox::mailbox(POSTS)
+}
+
+pub(super) fn random() -> Option<[u8; 32]> {
+    ring::rand::generate(&ring::rand::SystemRandom::new())
+        .ok()
+        .map(ring::rand::Random::expose)
+}
+
+pub(super) fn principal(holder: Holder, clock: Clock) -> Principal {
+    let role = if holder.caller.is_administrator() {
+        Role::Admin
+    } else if holder.caller.may(Capability::ConfigRead) {
+        Role::Operator
+    } else {
+        Role::Viewer
+    };
+    let ends_in = holder.until_unix_s.map(|until| {
+        Duration::from_secs(until).saturating_sub(Duration::from_millis(clock.unix_millis()))
+    });
+    Principal {
+        id: holder.id,
+        name: holder.caller.name,
+        role,
+        ends_in,
+    }
+}
+
+fn moment(clock: Clock) -> Moment {
+    Moment {
+        at: clock.now(),
+        unix_ms: clock.unix_millis(),
+    }
+}
+
+impl Driver {
+    pub(super) fn new(
+        context: &Arc<Context>,
+        web: Web,
+    ) -> Result<(Self, watch::Receiver<Wanted>), String> {
+        let (settings, (wanted, receiver)) = (context.settings(), watch::channel(Wanted::new()));
+        let driver = Self {
+            context: Arc::clone(context),
+            web,
+            hub: Hub::new(
+                settings.site.clone(),
+                &random().ok_or("the system has no random numbers")?,
+                moment(context.clock),
+            ),
+            settings,
+            lines: BTreeMap::new(),
+            count: 0,
+            letters: FuturesUnordered::new(),
+            answers: BTreeMap::new(),
+            wanted,
+            glances: 0,
+        };
+        Ok((driver, receiver))
+    }
+
+    /// Until it is told to leave.
+    pub(super) async fn run(mut self, mut posts: Mailbox<Post>) {
+        let (clock, mut glance) = (self.context.clock, tokio::time::interval(GLANCE));
+        glance.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            // Cancel safe: nothing is taken until one of them wins. A receipt that is here counts before its deadline does.
+            tokio::select! {
+                biased;
+                Some((number, answer)) = self.letters.next() => self.handle(Event::Answered(number, answer)),
+                () = clock.wait_until(self.hub.next_deadline()) => self.handle(Event::Tick),
+                _ = glance.tick() => self.look_around(),
+                post = posts.next() => match post {
+                    Some(Post::Event(event)) => self.handle(event),
+                    Some(Post::Opened(address, line, name)) => self.open(address, line, name),
+                    Some(Post::Letter(letter, answer)) => self.read(&letter, answer),
+                    Some(Post::Leave) | None => break,
+                },
+            }
+        }
+        self.handle(Event::Leave);
+        drop(posts);
+        let _or_late = tokio::time::timeout(FAREWELL, self.letters.count()).await;
+        tokio::time::sleep(LAST_WORDS).await;
+    }
+
+    fn open(&mut self, address: IpAddr, line: Line, name: oneshot::Sender<ConnectionId>) {
+        self.count += 1;
+        let id = ConnectionId(self.count);
+        if name.send(id).is_ok() {
+            self.lines.insert(id, line);
+            self.handle(Event::Opened(id, address));
+        }
+    }
+
+    fn read(&mut self, letter: &[u8], answer: oneshot::Sender<Vec<u8>>) {
+        if let Ok(letter) = serde_json::from_slice(letter) {
+            self.count += 1;
+            self.answers.insert(self.count, answer);
+            self.handle(Event::Asked(self.count, letter));
+        }
+    }
+
+    fn look_around(&mut self) {
+        self.handle(Event::Peer(self.context.port.peer()));
+        let wanted = self
+            .hub
+            .wanted()
+            .into_iter()
+            .map(|channel| (channel, self.hub.knows(channel)))
+            .collect();
+        self.wanted
+            .send_if_modified(|before| std::mem::replace(before, wanted) != *before);
+        self.glances = self.glances.wrapping_add(1);
+        if !self.glances.is_multiple_of(RIGHTS) {
+            return;
+        }
+        for id in self.hub.principals() {
+            let now = self
+                .context
+                .port
+                .holder(&id)
+                .map(|holder| principal(holder, self.context.clock));
+            self.handle(Event::Rights(id, now));
+        }
+        let settings = self.context.settings();
+        if std::mem::replace(&mut self.settings, Arc::clone(&settings)) != settings {
+            self.handle(Event::Configured(settings.site.clone()));
+        }
+        self.web
+            .0
+            .send_modify(|status| status.census = self.hub.census());
+    }
+
+    fn handle(&mut self, event: Event) {
+        let mut events = vec![event];
+        while let Some(event) = events.pop() {
+            if let Event::Closed(id, _) = &event {
+                self.lines.remove(id);
+            }
+            for action in self.hub.handle(event, moment(self.context.clock)) {
+                events.extend(
+                    self.perform(action)
+                        .map(|cut_off| Event::Closed(cut_off, None)),
+                );
+            }
+        }
+    }
+
+    /// Gives the connection that had no room for its frame. It gets none behind that one: a hole is worse than an end.
+    fn perform(&mut self, action: Action) -> Option<ConnectionId> {
+        let (id, frame) = match action {
+            Action::Send(id, seq, text) => (id, Frame::Text(seq, text)),
+            Action::Ping(id, number) => (id, Frame::Ping(number)),
+            Action::Close(id, close) => {
+                let _or_cut_off = self.lines.remove(&id)?.frames.offer(Frame::Close(close));
+                return None;
+            }
+            Action::Ask(number, letter) => {
+                let port = Arc::clone(&self.context.port);
+                let asked = async move {
+                    serde_json::from_slice(
+                        &port.post(serde_json::to_vec(&letter).ok()?).await.ok()?,
+                    )
+                    .ok()
+                };
+                self.letters
+                    .push(Box::pin(async move { (number, asked.await) }));
+                return None;
+            }
+            Action::Answer(number, answer) => {
+                let _or_gone = self
+                    .answers
+                    .remove(&number)?
+                    .send(serde_json::to_vec(&answer).ok()?);
+                return None;
+            }
+            Action::Record(attempt) => {
+                self.context.port.recovered(&attempt);
+                return None;
+            }
+        };
+        self.lines.get(&id)?.frames.offer(frame).err()?;
+        self.lines.remove(&id).map(|_| id)
+    }
+}

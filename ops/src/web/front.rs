@@ -1,0 +1,261 @@
+//! What every request passes: origin, rate, who calls. And the routes that are no calls: login, tickets, Prometheus.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::{MethodFilter, get, on, post};
+use data_encoding::BASE64URL_NOPAD;
+use parking_lot::Mutex;
+use recovery::{Bucket, Credential, network_of};
+use serde_json::{Value, json};
+use types::Instant;
+use types::access::{Caller, Holder};
+
+use super::calls::{BASE, ROUTES};
+use super::listener::Client;
+use super::problem::Problem;
+use super::rest::{self, reply_with, text};
+use super::{Context, openapi, page, socket};
+
+/// For how long a ticket is good, and how many may be open.
+const TICKET: Duration = Duration::from_secs(30);
+const TICKETS: usize = 4_096;
+/// Addresses whose rate is known; while there are more, new ones share one.
+const ADDRESSES: usize = 4_096;
+/// Each takes a core for some tens of milliseconds.
+const LOGINS_PER_SECOND: u32 = 2;
+
+pub(super) struct Front {
+    pub(super) context: Arc<Context>,
+    /// By address, and whether it is that of logins.
+    rates: Mutex<BTreeMap<(Option<IpAddr>, bool), Bucket>>,
+    /// The holder's id, and when it ends.
+    tickets: Mutex<BTreeMap<String, (String, Instant)>>,
+}
+
+pub(super) fn router(context: &Arc<Context>) -> Router {
+    let front = Arc::new(Front {
+        context: Arc::clone(context),
+        rates: Mutex::default(),
+        tickets: Mutex::default(),
+    });
+    let mut router = Router::new();
+    for route in ROUTES {
+        if let Ok(method) = MethodFilter::try_from(route.method.clone()) {
+            let answer = move |State(front), request| rest::answer(front, route, request);
+            router = router.route(&[BASE, route.path].concat(), on(method, answer));
+        }
+    }
+    router
+        .route("/api/v1/openapi.json", get(async || reply_with(openapi())))
+        .route("/api/v1/login", post(login))
+        .route("/api/v1/ws/ticket", post(ticket))
+        .route("/api/v1/ws", get(socket::upgrade))
+        .route("/metrics", get(metrics))
+        .method_not_allowed_fallback(async || {
+            Problem::new(
+                StatusCode::METHOD_NOT_ALLOWED,
+                "method",
+                "this path takes other methods: see Allow",
+            )
+        })
+        .fallback(page::answer)
+        .layer(from_fn_with_state(Arc::clone(&front), guard))
+        .with_state(front)
+}
+
+/// Refuses foreign pages and floods, and tells browsers what they may.
+async fn guard(State(front): State<Arc<Front>>, request: Request, next: Next) -> Response {
+    let settings = front.context.settings();
+    let own = format!(
+        "https://{}",
+        text(request.headers(), "host").unwrap_or_default()
+    );
+    let origin = text(request.headers(), "origin")
+        .map(|origin| origin == own || settings.origins.iter().any(|it| it == origin));
+    let allowed = request
+        .headers()
+        .get(header::ORIGIN)
+        .filter(|_| origin == Some(true))
+        .cloned();
+    let mut response = match (
+        origin,
+        front.pace(address(&request), false, settings.requests_per_second),
+    ) {
+        (Some(false), _) => Problem::new(
+            StatusCode::FORBIDDEN,
+            "origin",
+            "pages of this origin are not let in: see 'system api allowed-origin'",
+        )
+        .into_response(),
+        (_, Err(problem)) => problem.into_response(),
+        (Some(true), Ok(())) if request.method() == Method::OPTIONS => PREFLIGHT.into_response(),
+        (Some(true) | None, Ok(())) => next.run(request).await,
+    };
+    let headers = response.headers_mut();
+    headers.extend(allowed.map(|origin| (header::ACCESS_CONTROL_ALLOW_ORIGIN, origin)));
+    for (name, value) in [
+        (
+            header::ACCESS_CONTROL_EXPOSE_HEADERS,
+            "etag, link, retry-after",
+        ),
+        (header::CACHE_CONTROL, "no-store"),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    ] {
+        headers.insert(name, HeaderValue::from_static(value));
+    }
+    response
+}
+
+const PREFLIGHT: (StatusCode, [(&str, &str); 3]) = (
+    StatusCode::NO_CONTENT,
+    [
+        ("access-control-allow-methods", "GET, POST, PUT, PATCH"),
+        (
+            "access-control-allow-headers",
+            "authorization, content-type, if-match, if-none-match, traceparent",
+        ),
+        ("access-control-max-age", "600"),
+    ],
+);
+
+pub(super) fn address(request: &Request) -> IpAddr {
+    request
+        .extensions()
+        .get()
+        .map_or(IpAddr::from([0; 4]), |Client(address)| *address)
+}
+
+impl Front {
+    /// Who has sent `request`, and from where.
+    pub(super) fn caller(&self, request: &Request) -> Result<Caller, Problem> {
+        let caller = self.holder(request)?.caller;
+        Ok(Caller {
+            name: format!("{} from {}", caller.name, address(request)),
+            ..caller
+        })
+    }
+
+    fn holder(&self, request: &Request) -> Result<Holder, Problem> {
+        let shown =
+            text(request.headers(), "authorization").and_then(|value| value.split_once(' '));
+        let secret = shown.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+        secret.and_then(|(_, secret)| self.context.port.bearer(secret.trim())).ok_or_else(|| {
+            let detail = "send 'Authorization: Bearer KEY' with a key that 'create api-key' has made in the shell, or with a login's token";
+            Problem::new(StatusCode::UNAUTHORIZED, "unauthenticated", detail)
+        })
+    }
+
+    /// Whose the credential in a WebSocket's message is. A ticket is used up by that.
+    pub(super) fn redeem(&self, credential: &Credential) -> Option<Holder> {
+        match credential {
+            Credential::Key(secret) => self.context.port.bearer(secret),
+            Credential::Ticket(ticket) => {
+                let (id, _) = self
+                    .tickets
+                    .lock()
+                    .remove(ticket)
+                    .filter(|(_, end)| self.context.clock.now() < *end)?;
+                self.context.port.holder(&id)
+            }
+        }
+    }
+
+    fn pace(&self, address: IpAddr, is_login: bool, per_second: u32) -> Result<(), Problem> {
+        if !is_login && self.context.settings().site.limits.trusts(address) {
+            return Ok(());
+        }
+        let (mut rates, now) = (self.rates.lock(), self.context.clock.now());
+        if rates.len() >= ADDRESSES {
+            rates.retain(|_, bucket| !bucket.is_full(now));
+        }
+        let own = (Some(network_of(address)), is_login);
+        let key = if rates.len() < ADDRESSES || rates.contains_key(&own) {
+            own
+        } else {
+            (None, is_login)
+        };
+        rates
+            .entry(key)
+            .or_default()
+            .take(per_second, now)
+            .map_err(|wait| {
+                let mut problem = Problem::new(
+                    StatusCode::TOO_MANY_REQUESTS,
+                    "rate",
+                    format!("one address may ask {per_second} times a second"),
+                );
+                problem.retry_after_s = Some(wait.as_secs() + 1);
+                problem
+            })
+    }
+}
+
+async fn login(State(front): State<Arc<Front>>, request: Request) -> Result<Response, Problem> {
+    let (address, port) = (address(&request), &front.context.port);
+    front.pace(address, true, LOGINS_PER_SECOND)?;
+    let fields = rest::object(request.into_body(), 4 << 10).await?;
+    let [Some(user), Some(password)] = ["user", "password"]
+        .map(|name| fields.get(name).and_then(Value::as_str).map(str::to_owned))
+    else {
+        return Err(Problem::invalid("user and password must be strings"));
+    };
+    let token = port.login(user, password, address).await;
+    let token = token.map_err(|why| {
+        Problem::new(StatusCode::UNAUTHORIZED, "unauthenticated", why.to_string())
+    })?;
+    let holder = port.bearer(&token).ok_or_else(|| {
+        Problem::new(
+            StatusCode::CONFLICT,
+            "refused",
+            "the password has just been changed",
+        )
+    })?;
+    Ok(reply_with(
+        &json!({ "token": token, "expires_unix_ms": holder.until_unix_s.map(|seconds| seconds * 1_000) }),
+    ))
+}
+
+async fn ticket(State(front): State<Arc<Front>>, request: Request) -> Result<Response, Problem> {
+    let (holder, now) = (front.holder(&request)?, front.context.clock.now());
+    let mut tickets = front.tickets.lock();
+    tickets.retain(|_, (_, end)| now < *end);
+    let ticket = super::driver::random()
+        .filter(|_| tickets.len() < TICKETS)
+        .map(|random| BASE64URL_NOPAD.encode(&random));
+    let ticket = ticket.ok_or_else(|| {
+        Problem::new(
+            StatusCode::TOO_MANY_REQUESTS,
+            "rate",
+            "too many tickets are open",
+        )
+    })?;
+    tickets.insert(ticket.clone(), (holder.id, now + TICKET));
+    Ok(reply_with(
+        &json!({ "ticket": ticket, "ttl_seconds": TICKET.as_secs() }),
+    ))
+}
+
+async fn metrics(State(front): State<Arc<Front>>, request: Request) -> Result<Response, Problem> {
+    front.holder(&request)?;
+    if !front.context.settings().prometheus {
+        return Err(Problem::unknown(
+            "it is off: set 'system api prometheus true'",
+        ));
+    }
+    Ok((
+        [(
+            header::CONTENT_TYPE,
+            "text/plain; version=0.0.4; charset=utf-8",
+        )],
+        front.context.port.exposition(),
+    )
+        .into_response())
+}

@@ -1,0 +1,142 @@
+//! TCP, TLS and HTTP/1.1, with a limit on everything that a stranger can make the node hold.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::{Extension, Router};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use parking_lot::Mutex;
+use proto::Guest;
+use recovery::network_of;
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::task::JoinSet;
+use tokio_rustls::TlsAcceptor;
+use tower::Layer as _;
+
+use super::tls::Certificate;
+use super::{Context, front};
+
+/// Connections beside the WebSockets that are configured, and of one address.
+const SPARE: usize = 128;
+const OF_ONE_ADDRESS: usize = 100;
+/// Descriptors that clients leave to the data plane, the store and the other members.
+const RESERVED: usize = 512;
+/// For a handshake; and for the head of a request, so for an idle connection too.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// For a client to take what is sent.
+const UNREAD: Duration = Duration::from_secs(30);
+/// What the kernel holds for one client. Left to itself it would hide a slow one behind megabytes.
+const SEND_BUFFER: u32 = 128 << 10;
+const BACKLOG: u32 = 1_024;
+/// After the kernel could give no connection.
+const REST: Duration = Duration::from_millis(100);
+/// Between two looks at the operator's certificate.
+const REFRESH: Duration = Duration::from_secs(5);
+
+/// Where a request comes from.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Client(pub(super) IpAddr);
+
+/// Connections by address.
+type Seats = Arc<Mutex<BTreeMap<IpAddr, usize>>>;
+
+/// One of them; it goes with the stream, also into a WebSocket.
+struct Seat(Seats, IpAddr);
+
+impl Drop for Seat {
+    fn drop(&mut self) {
+        let mut seats = self.0.lock();
+        if let Some(others) = seats.remove(&self.1).filter(|taken| *taken > 1) {
+            seats.insert(self.1, others - 1);
+        }
+    }
+}
+
+pub(super) fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() {
+        TcpSocket::new_v4()
+    } else {
+        TcpSocket::new_v6()
+    }?;
+    socket.set_reuseaddr(true)?;
+    socket.set_send_buffer_size(SEND_BUFFER)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
+}
+
+/// Serves for ever. Cancelled, it ends all connections but the WebSockets.
+pub(super) async fn run(
+    listener: TcpListener,
+    mut certificate: Certificate,
+    context: &Arc<Context>,
+) {
+    let (router, seats, mut connections) =
+        (front::router(context), Seats::default(), JoinSet::new());
+    let descriptors = runtime::resident::most_descriptors().saturating_sub(RESERVED);
+    let mut refresh = tokio::time::interval(REFRESH);
+    loop {
+        // Cancel safe: nothing is taken until one of them wins.
+        let accepted = tokio::select! {
+            accepted = listener.accept() => accepted,
+            Some(_) = connections.join_next() => continue,
+            _ = refresh.tick() => {
+                certificate.refresh();
+                continue;
+            }
+        };
+        let Ok((stream, from)) = accepted else {
+            tokio::time::sleep(REST).await;
+            continue;
+        };
+        let (address, settings) = (from.ip().to_canonical(), context.settings());
+        let (limits, network, mut taken) =
+            (&settings.site.limits, network_of(address), seats.lock());
+        let is_crowded = !limits.trusts(address)
+            && taken
+                .get(&network)
+                .is_some_and(|taken| *taken >= OF_ONE_ADDRESS);
+        if !is_crowded
+            && taken.values().sum::<usize>() < descriptors.min(limits.connections + SPARE)
+        {
+            *taken.entry(network).or_default() += 1;
+            let seat = Seat(Arc::clone(&seats), network);
+            drop(taken);
+            connections.spawn(serve(
+                stream,
+                (seat, Client(address)),
+                certificate.acceptor.clone(),
+                router.clone(),
+            ));
+        }
+    }
+}
+
+/// How it ends is the client's business.
+async fn serve(
+    stream: TcpStream,
+    (seat, client): (Seat, Client),
+    acceptor: TlsAcceptor,
+    router: Router,
+) -> Option<()> {
+    stream.set_nodelay(true).ok()?;
+    socket2::SockRef::from(&stream)
+        .set_tcp_user_timeout(Some(UNREAD))
+        .ok()?;
+    let stream = tokio::time::timeout(PATIENCE, acceptor.accept(Guest::new(stream, seat)))
+        .await
+        .ok()?
+        .ok()?;
+    let service = TowerToHyperService::new(Extension(client).layer(router));
+    let mut http = hyper::server::conn::http1::Builder::new();
+    http.timer(TokioTimer::new())
+        .header_read_timeout(PATIENCE)
+        .max_buf_size(64 << 10);
+    http.serve_connection(TokioIo::new(stream), service)
+        .with_upgrades()
+        .await
+        .ok()
+}

@@ -1,0 +1,221 @@
+//! The channels about packets: interfaces, virtual routers, routes, sessions.
+
+use recovery::{Names, Row};
+use serde_json::{Value, json};
+
+use super::{Looker, each, latest, list, pick, with, word};
+
+/// With more routes or sessions than this, their channel has only the number.
+const ROUTES: u64 = 2_000;
+const SESSIONS: u64 = 500;
+
+impl Looker<'_> {
+    pub(super) async fn interfaces(&self) -> Vec<Row> {
+        let state = (
+            each("interface.state"),
+            &[
+                "name",
+                "device",
+                "admin",
+                "oper",
+                "redundancy",
+                "mac",
+                "addresses",
+            ][..],
+        );
+        let rates = (
+            latest("interface.rates"),
+            &[
+                "name",
+                "rx_packets",
+                "rx_bytes",
+                "tx_packets",
+                "tx_bytes",
+                "drops",
+            ][..],
+        );
+        self.tables(("ShowInterfaces", "interfaces"), &["name"], [state, rates])
+            .await
+    }
+
+    pub(super) async fn vrrp(&self) -> Vec<Row> {
+        let state = &[
+            "interface",
+            "vrid",
+            "family",
+            "state",
+            "priority_effective",
+            "active_router",
+            "transitions",
+            "addresses",
+        ][..];
+        let timers = &[
+            "interface",
+            "vrid",
+            "family",
+            "interval_ms",
+            "down_interval_us",
+            "adverts_sent",
+            "adverts_received",
+        ][..];
+        let views = [
+            (each("vrrp.transition"), state),
+            (latest("vrrp.timers"), timers),
+        ];
+        self.tables(
+            ("ShowVrrp", "virtual_routers"),
+            &["interface", "family"],
+            views,
+        )
+        .await
+    }
+
+    pub(super) async fn routes(&self) -> Option<Vec<Row>> {
+        let names = Names {
+            added: "route.added",
+            changed: "route.changed",
+            removed: "route.withdrawn",
+            is_conflated: true,
+        };
+        let mut rows = Vec::new();
+        for (table, call) in [("fib", "ShowFib"), ("rib", "ShowRib")] {
+            let (total, routes) = self.few(call, "routes", ROUTES).await?;
+            let data = json!({ "table": table, "total": total, "is_listed": total <= ROUTES });
+            rows.push(Row {
+                key: table.to_owned(),
+                names: latest("routes.summary"),
+                data,
+            });
+            for route in routes {
+                let [prefix, origin, via] =
+                    ["prefix", "origin", "via"].map(|name| word(&route, name));
+                let family = if prefix.contains(':') { "ipv6" } else { "ipv4" };
+                let key = format!(
+                    "{table} {prefix} {origin} {via} {}",
+                    word(&route, "interface")
+                );
+                rows.push(Row {
+                    key,
+                    names,
+                    data: with(
+                        with(with(route, "table", table), "family", family),
+                        "protocol",
+                        origin,
+                    ),
+                });
+            }
+        }
+        Some(rows)
+    }
+
+    pub(super) async fn sessions(&self) -> Option<Vec<Row>> {
+        // Who asks for sessions makes the processors walk their tables; the verdict has the number.
+        let total = self
+            .ask(None, "ShowHa", &Value::Null)
+            .await?
+            .get("sessions")?
+            .as_u64()?;
+        let listed = if total <= SESSIONS {
+            Some(
+                self.ask(None, "ShowSessions", &json!({ "limit": SESSIONS }))
+                    .await?,
+            )
+        } else {
+            None
+        };
+        let summary = Row {
+            key: "summary".to_owned(),
+            names: latest("sessions.summary"),
+            data: json!({ "total": total, "is_listed": listed.is_some() }),
+        };
+        Some(
+            listed
+                .iter()
+                .flat_map(|reply| list(reply, "sessions"))
+                .map(session)
+                .chain([summary])
+                .collect(),
+        )
+    }
+
+    /// Two rows for each item of both nodes' lists.
+    async fn tables(
+        &self,
+        (call, name): (&str, &str),
+        keys: &[&str],
+        views: [(Names, &[&str]); 2],
+    ) -> Vec<Row> {
+        let mut rows = Vec::new();
+        for (node, reply) in self.both(call, &Value::Null).await {
+            for item in reply.iter().flat_map(|reply| list(reply, name)) {
+                let key = keys
+                    .iter()
+                    .map(|key| word(item, key))
+                    .collect::<Vec<_>>()
+                    .join("/");
+                rows.extend(views.map(|(names, fields)| Row {
+                    key: format!("{}/{node}/{key}", names.changed),
+                    names,
+                    data: with(pick(item, fields), "node", &*node),
+                }));
+            }
+        }
+        rows
+    }
+
+    /// How many there are, and all of them if that is no more than `most`.
+    async fn few(&self, call: &str, name: &str, most: u64) -> Option<(u64, Vec<Value>)> {
+        let total = self
+            .ask(None, call, &json!({ "limit": 1 }))
+            .await?
+            .get("total")?
+            .as_u64()?;
+        if total > most {
+            return Some((total, Vec::new()));
+        }
+        Some((
+            total,
+            list(
+                &self.ask(None, call, &json!({ "limit": most })).await?,
+                name,
+            )
+            .cloned()
+            .collect(),
+        ))
+    }
+}
+
+fn session(it: &Value) -> Row {
+    let names = Names {
+        added: "session.created",
+        changed: "session.moved",
+        removed: "session.closed",
+        is_conflated: true,
+    };
+    let flow = pick(
+        it.get("forward").unwrap_or(&Value::Null),
+        &[
+            "interface",
+            "src_ip",
+            "src_port",
+            "dst_ip",
+            "dst_port",
+            "nat_ip",
+            "nat_port",
+        ],
+    );
+    let data = with(
+        with(
+            pick(it, &["id", "service", "tenant", "owner"]),
+            "proto",
+            word(it, "protocol"),
+        ),
+        "forward",
+        flow,
+    );
+    Row {
+        key: word(it, "id"),
+        names,
+        data: with(data, "stream", true),
+    }
+}

@@ -1,0 +1,245 @@
+//! The description of the REST API (OpenAPI 3.1), made from the routes and from the schema with its comments.
+
+use std::sync::LazyLock;
+
+use axum::http::Method;
+use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor};
+use serde_json::{Map, Value, json};
+
+use super::calls::{self, BASE, Manner, ROUTES, Route};
+use super::rest::{FARTHEST, LONGEST_PAGE, PAGE};
+use crate::gate::Need;
+
+/// What `/api/v1/openapi.json` has.
+pub fn openapi() -> &'static Value {
+    static DOCUMENT: LazyLock<Value> = LazyLock::new(document);
+    &DOCUMENT
+}
+
+fn document() -> Value {
+    let mut schemas = Map::new();
+    schemas.insert("Problem".to_owned(), problem());
+    let mut paths = sessions();
+    for route in ROUTES {
+        let path = paths
+            .entry([BASE, route.path].concat())
+            .or_insert_with(|| json!({}));
+        if let (Some(path), Some(operation)) =
+            (path.as_object_mut(), operation(route, &mut schemas))
+        {
+            path.insert(route.method.as_str().to_lowercase(), operation);
+        }
+    }
+    json!({
+        "openapi": "3.1.0",
+        "info": {
+            "title": "Tandem", "version": env!("CARGO_PKG_VERSION"),
+            "description": "All that the shell can do. Replies are what --json prints. The WebSocket at /api/v1/ws is described in docs/protocol/websocket.md.",
+        },
+        "security": [{ "bearer": [] }],
+        "paths": paths,
+        "components": {
+            "schemas": schemas,
+            "securitySchemes": { "bearer": { "type": "http", "scheme": "bearer", "description": "An API key, or the token of a login." } },
+        },
+    })
+}
+
+fn operation(route: &Route, schemas: &mut Map<String, Value>) -> Option<Value> {
+    let call = calls::described(route.call).ok()?;
+    let mut parameters = vec![parameter(
+        "node",
+        "query",
+        &json!({ "type": "string", "description": "The node that is to answer; without it, this one." }),
+    )];
+    let mut operation = json!({
+        "operationId": format!("{}{}", route.call, if route.method == Method::PATCH { "Edits" } else { "" }),
+        "tags": [route.path.split('/').nth(1)],
+        "description": format!("{} It takes {}.", comment(&call.parent_file(), call.path()), Need::of(route.call).as_str()),
+    });
+    let mut responses = responses(&reference(&call.output(), schemas));
+    match route.manner {
+        Manner::Plain => {}
+        Manner::Pages(_) | Manner::PagesBack(_) => {
+            let limit = json!({ "type": "integer", "minimum": 1, "maximum": LONGEST_PAGE, "default": PAGE, "description": "Rows of a page; the header Link names the next." });
+            let offset = json!({ "type": "integer", "minimum": 0, "maximum": FARTHEST, "description": "Rows to skip; of events, from the newest." });
+            parameters.extend([
+                parameter("limit", "query", &limit),
+                parameter("offset", "query", &offset),
+            ]);
+        }
+        Manner::Tagged => {
+            parameters.push(parameter(
+                "If-None-Match",
+                "header",
+                &json!({ "type": "string", "description": "The ETag of an earlier reply." }),
+            ));
+            responses.insert(
+                "304".to_owned(),
+                json!({ "description": "It is still that revision." }),
+            );
+        }
+        Manner::Conditional => {
+            let tag = json!({ "type": "string", "pattern": "^\"[0-9]+\"$", "description": "The ETag of what was changed; or send `base`. Stale is 412, neither 428." });
+            parameters.push(parameter("If-Match", "header", &tag));
+        }
+    }
+    let fields = operation.as_object_mut()?;
+    if route.method == Method::GET {
+        let input = call.input();
+        parameters.extend(
+            input
+                .fields()
+                .filter(|it| it.name() != "limit")
+                .map(|it| parameter(it.name(), "query", &value(&it, schemas))),
+        );
+    } else {
+        let schema = reference(&call.input(), schemas);
+        fields.insert(
+            "requestBody".to_owned(),
+            json!({ "content": { "application/json": { "schema": schema } } }),
+        );
+    }
+    fields.extend([
+        ("parameters".to_owned(), parameters.into()),
+        ("responses".to_owned(), responses.into()),
+    ]);
+    Some(operation)
+}
+
+fn parameter(name: &str, place: &str, schema: &Value) -> Value {
+    json!({ "name": name, "in": place, "schema": schema })
+}
+
+fn responses(schema: &Value) -> Map<String, Value> {
+    let failed = |why| json!({ "description": why, "content": { "application/problem+json": { "schema": { "$ref": "#/components/schemas/Problem" } } } });
+    Map::from_iter([
+        (
+            "200".to_owned(),
+            json!({ "description": "It is done.", "content": { "application/json": { "schema": schema } } }),
+        ),
+        ("4XX".to_owned(), failed("It is not done.")),
+        (
+            "5XX".to_owned(),
+            failed("The node could not answer. After outcome-unknown it may be done all the same."),
+        ),
+    ])
+}
+
+/// Adds `message` and all that it holds to `schemas`.
+fn reference(message: &MessageDescriptor, schemas: &mut Map<String, Value>) -> Value {
+    let name = message.name();
+    if !schemas.contains_key(name) {
+        let is_request = name.ends_with("Request");
+        let property = |field: FieldDescriptor| {
+            let schema = value(&field, schemas);
+            // Arithmetic that has no result is null in JSON.
+            let may_be_null = field.supports_presence() || field.kind() == Kind::Double;
+            (
+                field.name().to_owned(),
+                if may_be_null {
+                    json!({ "anyOf": [schema, { "type": "null" }] })
+                } else {
+                    schema
+                },
+            )
+        };
+        let properties: Map<_, _> = message.fields().map(property).collect();
+        let schema = json!({
+            "type": "object", "description": comment(&message.parent_file(), message.path()),
+            "required": properties.keys().filter(|_| !is_request).collect::<Vec<_>>(),
+            "additionalProperties": !is_request, "properties": properties,
+        });
+        schemas.insert(name.to_owned(), schema);
+    }
+    json!({ "$ref": format!("#/components/schemas/{name}") })
+}
+
+fn value(field: &FieldDescriptor, schemas: &mut Map<String, Value>) -> Value {
+    let one = match field.kind() {
+        Kind::Message(message) => reference(&message, schemas),
+        Kind::Bool => json!({ "type": "boolean" }),
+        Kind::String | Kind::Bytes => json!({ "type": "string" }),
+        Kind::Double | Kind::Float => json!({ "type": "number" }),
+        Kind::Uint32 | Kind::Fixed32 => {
+            json!({ "type": "integer", "minimum": 0, "maximum": u32::MAX })
+        }
+        Kind::Uint64 | Kind::Fixed64 => {
+            json!({ "type": "integer", "minimum": 0, "maximum": u64::MAX })
+        }
+        Kind::Int32
+        | Kind::Int64
+        | Kind::Sint32
+        | Kind::Sint64
+        | Kind::Sfixed32
+        | Kind::Sfixed64
+        | Kind::Enum(_) => json!({ "type": "integer" }),
+    };
+    let mut schema = if field.is_list() {
+        json!({ "type": "array", "items": one })
+    } else {
+        one
+    };
+    let comment = comment(&field.parent_file(), field.path());
+    if let Some(schema) = schema.as_object_mut().filter(|_| !comment.is_empty()) {
+        schema.insert("description".to_owned(), comment.into());
+    }
+    schema
+}
+
+/// What stands above the item at `path` in the schema's text.
+fn comment(file: &FileDescriptor, path: &[i32]) -> String {
+    let mut places = file
+        .file_descriptor_proto()
+        .source_code_info
+        .iter()
+        .flat_map(|source| &source.location);
+    let above = places
+        .find(|place| place.path == path)
+        .and_then(|place| place.leading_comments.as_deref());
+    above
+        .unwrap_or_default()
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ")
+}
+
+fn problem() -> Value {
+    json!({
+        "type": "object", "description": "RFC 9457.", "required": ["type", "title", "status", "detail"],
+        "properties": {
+            "type": { "type": "string", "description": "urn:tandem:problem: and a word that programs may rely on." },
+            "title": { "type": "string" }, "status": { "type": "integer" }, "detail": { "type": "string" },
+            "reply": { "type": ["object", "null"], "description": "Of a stale commit: the CommitConfigReply." },
+        },
+    })
+}
+
+/// The paths that are no calls of the socket.
+fn sessions() -> Map<String, Value> {
+    let object = |properties: Value| {
+        let required: Vec<_> = properties
+            .as_object()
+            .into_iter()
+            .flat_map(Map::keys)
+            .cloned()
+            .collect();
+        json!({ "type": "object", "required": required, "properties": properties })
+    };
+    let (text, number) = (json!({ "type": "string" }), json!({ "type": "integer" }));
+    let login = json!({
+        "operationId": "Login", "tags": ["access"], "security": [],
+        "description": "A token for eight hours, good on both nodes, for a user's password.",
+        "requestBody": { "required": true, "content": { "application/json": { "schema": object(json!({ "user": text, "password": text })) } } },
+        "responses": responses(&object(json!({ "token": text, "expires_unix_ms": number }))),
+    });
+    let ticket = json!({
+        "operationId": "Ticket", "tags": ["access"],
+        "description": "What a WebSocket of this node takes once instead of the key. It takes no capability.",
+        "responses": responses(&object(json!({ "ticket": text, "ttl_seconds": number }))),
+    });
+    Map::from_iter([
+        (format!("{BASE}/login"), json!({ "post": login })),
+        (format!("{BASE}/ws/ticket"), json!({ "post": ticket })),
+    ])
+}

@@ -1,0 +1,88 @@
+//! The web page: the files of `ops/web`, as they are, inside the program.
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::http::{Method, header};
+use axum::response::{IntoResponse as _, Response};
+
+use super::front::Front;
+use super::problem::Problem;
+
+macro_rules! files {
+    ($($name:literal)*) => {
+        &[$(($name, include_str!(concat!("../../web/", $name)))),*]
+    };
+}
+
+static FILES: &[(&str, &str)] = files! {
+    "index.html" "icon.svg" "style.css" "app.js" "api.js" "chart.js" "commit.js" "dom.js" "tandem-client.js" "words.js"
+    "view/alarms.js" "view/config.js" "view/events.js" "view/failovers.js" "view/network.js" "view/overview.js"
+    "view/reports.js" "view/retention.js" "view/sessions.js" "view/topology.js"
+    "vendor/uPlot.iife.min.js" "vendor/uPlot.min.css"
+};
+
+pub(super) async fn answer(
+    State(front): State<Arc<Front>>,
+    request: Request,
+) -> Result<Response, Problem> {
+    let name = request
+        .uri()
+        .path()
+        .strip_prefix('/')
+        .filter(|name| !name.is_empty())
+        .unwrap_or("index.html");
+    let file = FILES.iter().find(|(known, _)| {
+        *known == name && matches!(*request.method(), Method::GET | Method::HEAD)
+    });
+    let (_, content) = file.ok_or_else(|| {
+        Problem::unknown("there is no such path: /api/v1/openapi.json lists them")
+    })?;
+    let kind = match name.rsplit('.').next() {
+        Some("html") => "text/html; charset=utf-8",
+        Some("css") => "text/css; charset=utf-8",
+        Some("svg") => "image/svg+xml",
+        Some(_) | None => "text/javascript; charset=utf-8",
+    };
+    // A source of the policy cannot be an IPv6 address: then its scheme has to do.
+    let source = |socket: &String| match socket
+        .strip_prefix("wss://")
+        .and_then(|rest| rest.split('/').next())
+    {
+        Some(host) if !host.starts_with('[') => format!(" wss://{host} https://{host}"),
+        Some(_) | None => " wss: https:".to_owned(),
+    };
+    let nodes: String = front
+        .context
+        .settings()
+        .site
+        .endpoints
+        .iter()
+        .map(source)
+        .collect();
+    let policy = format!(
+        "default-src 'self'; connect-src 'self'{nodes}; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+    );
+    Ok((
+        [(header::CONTENT_TYPE, kind)],
+        [(header::CONTENT_SECURITY_POLICY, policy)],
+        *content,
+    )
+        .into_response())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_page_has_less_than_400_kib_even_without_compression() {
+        assert!(
+            FILES
+                .iter()
+                .map(|(_, content)| content.len())
+                .sum::<usize>()
+                < 400 << 10
+        );
+    }
+}

@@ -1,0 +1,86 @@
+//! Errors as problem details (RFC 9457).
+
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use serde_json::{Value, json};
+use tonic::{Code, Status};
+
+#[derive(Debug)]
+pub(super) struct Problem {
+    status: StatusCode,
+    /// The end of its `type`, for programs.
+    kind: &'static str,
+    detail: String,
+    /// What the node has said beside that.
+    pub(super) reply: Option<Box<Value>>,
+    pub(super) retry_after_s: Option<u64>,
+}
+
+impl Problem {
+    pub(super) fn new(status: StatusCode, kind: &'static str, detail: impl Into<String>) -> Self {
+        Self {
+            status,
+            kind,
+            detail: detail.into(),
+            reply: None,
+            retry_after_s: None,
+        }
+    }
+
+    pub(super) fn invalid(detail: &str) -> Self {
+        crate::refusal::invalid(&detail).into()
+    }
+
+    pub(super) fn unknown(detail: &str) -> Self {
+        Self::new(StatusCode::NOT_FOUND, "not-found", detail)
+    }
+}
+
+impl From<Status> for Problem {
+    fn from(said: Status) -> Self {
+        let (status, kind) = match said.code() {
+            Code::InvalidArgument => (StatusCode::BAD_REQUEST, "invalid"),
+            Code::Unauthenticated => (StatusCode::UNAUTHORIZED, "unauthenticated"),
+            Code::PermissionDenied => (StatusCode::FORBIDDEN, "forbidden"),
+            Code::NotFound | Code::Unimplemented => (StatusCode::NOT_FOUND, "not-found"),
+            Code::FailedPrecondition | Code::AlreadyExists => (StatusCode::CONFLICT, "refused"),
+            Code::Aborted => (StatusCode::CONFLICT, "needs-force"),
+            Code::OutOfRange | Code::ResourceExhausted => {
+                (StatusCode::PAYLOAD_TOO_LARGE, "too-large")
+            }
+            Code::Unavailable | Code::Cancelled => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
+            Code::DeadlineExceeded => (StatusCode::GATEWAY_TIMEOUT, "late"),
+            Code::Unknown => (StatusCode::GATEWAY_TIMEOUT, "outcome-unknown"),
+            Code::Ok | Code::Internal | Code::DataLoss => {
+                (StatusCode::INTERNAL_SERVER_ERROR, "internal")
+            }
+        };
+        Self::new(status, kind, said.message())
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let body = json!({
+            "type": format!("urn:tandem:problem:{}", self.kind), "title": self.status.canonical_reason(),
+            "status": self.status.as_u16(), "detail": self.detail, "reply": self.reply,
+        });
+        let mut response = (
+            self.status,
+            [(header::CONTENT_TYPE, "application/problem+json")],
+            body.to_string(),
+        )
+            .into_response();
+        if self.status == StatusCode::UNAUTHORIZED {
+            response
+                .headers_mut()
+                .insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+        }
+        if let Some(seconds) = self.retry_after_s {
+            response
+                .headers_mut()
+                .insert(header::RETRY_AFTER, seconds.into());
+        }
+        response
+    }
+}

@@ -1,0 +1,250 @@
+//! A REST call: parameters, pages and entity tags around a call of the gate.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::Request;
+use axum::http::{HeaderMap, HeaderName, Method, StatusCode, header};
+use axum::response::{AppendHeaders, IntoResponse as _, Response};
+use serde_json::{Map, Value};
+use types::access::Caller;
+
+use super::Served;
+use super::calls::{self, BASE, Manner, Route};
+use super::front::Front;
+use super::json;
+use super::problem::Problem;
+use crate::server::LARGEST_REQUEST;
+
+/// Rows of a page, unless `limit` says otherwise; the most that it may say; the most that may be skipped.
+pub(super) const PAGE: u64 = 100;
+pub(super) const LONGEST_PAGE: u64 = 1_000;
+pub(super) const FARTHEST: u64 = 10_000;
+/// For the body of a request to come.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+pub(super) async fn answer(front: Arc<Front>, route: &'static Route, request: Request) -> Response {
+    let (begun, traceparent) = (
+        front.context.clock.now(),
+        text(request.headers(), "traceparent").map(str::to_owned),
+    );
+    let response = match front.caller(&request) {
+        Ok(caller) => follow(&front, route, caller, request).await.into_response(),
+        // Strangers leave no trace: they would fill the collector.
+        Err(problem) => return problem.into_response(),
+    };
+    front.context.port.served(Served {
+        method: route.method.as_str(),
+        route: &[BASE, route.path].concat(),
+        status: response.status().as_u16(),
+        took: front.context.clock.now() - begun,
+        traceparent: traceparent.as_deref(),
+    });
+    response
+}
+
+async fn follow(
+    front: &Front,
+    route: &Route,
+    caller: Caller,
+    request: Request,
+) -> Result<Response, Problem> {
+    let (head, body) = request.into_parts();
+    let query = head.uri.query().unwrap_or_default();
+    let Asked {
+        mut fields,
+        node,
+        offset,
+    } = Asked::read(route, query).map_err(|why| Problem::invalid(&why))?;
+    if route.method != Method::GET {
+        fields = object(body, LARGEST_REQUEST).await?;
+    }
+    let mut limit = PAGE;
+    match route.manner {
+        Manner::Pages(_) | Manner::PagesBack(_) => {
+            let asked = fields
+                .get("limit")
+                .map_or(Some(PAGE), Value::as_u64)
+                .filter(|it| (1..=LONGEST_PAGE).contains(it));
+            limit = asked.ok_or_else(|| {
+                Problem::invalid(&format!("limit must be a number from 1 to {LONGEST_PAGE}"))
+            })?;
+            // One more tells whether there is another page.
+            fields.insert("limit".to_owned(), (offset + limit + 1).into());
+        }
+        Manner::Conditional => name_base(&head.headers, &mut fields)?,
+        Manner::Plain | Manner::Tagged => {}
+    }
+    let mut reply = calls::call(&front.context.place, (caller, node), route.call, &fields).await?;
+    let tag = reply
+        .get("revision")
+        .map(|revision| format!("\"{revision}\""))
+        .unwrap_or_default();
+    let more: Option<(HeaderName, String)> = match route.manner {
+        Manner::Plain => None,
+        Manner::Pages(list) | Manner::PagesBack(list) => {
+            let has_more = cut(
+                &mut reply,
+                list,
+                route.manner == Manner::PagesBack(list),
+                (offset, limit),
+            );
+            (has_more && offset + limit <= FARTHEST)
+                .then(|| (header::LINK, next_page(route, query, offset + limit)))
+        }
+        Manner::Tagged if text(&head.headers, "if-none-match") == Some(&tag) => {
+            return Ok((StatusCode::NOT_MODIFIED, [(header::ETAG, tag)]).into_response());
+        }
+        Manner::Conditional
+            if reply
+                .get("outcome")
+                .is_some_and(|outcome| outcome == "stale") =>
+        {
+            return Err(stale(&tag, reply));
+        }
+        Manner::Tagged | Manner::Conditional => Some((header::ETAG, tag)),
+    };
+    Ok((AppendHeaders(more), reply_with(&reply)).into_response())
+}
+
+fn stale(tag: &str, reply: Value) -> Problem {
+    let detail = format!(
+        "the configuration is {tag} by now: 'reply' has what others have changed, and where that crosses yours"
+    );
+    let mut problem = Problem::new(StatusCode::PRECONDITION_FAILED, "stale", detail);
+    problem.reply = Some(Box::new(reply));
+    problem
+}
+
+/// What a URL's query says.
+struct Asked {
+    fields: Map<String, Value>,
+    node: Option<String>,
+    offset: u64,
+}
+
+impl Asked {
+    fn read(route: &Route, query: &str) -> Result<Self, String> {
+        let shape = calls::described(route.call)
+            .map_err(|error| error.message().to_owned())?
+            .input();
+        let mut asked = Self {
+            fields: Map::new(),
+            node: None,
+            offset: 0,
+        };
+        for (name, value) in form_urlencoded::parse(query.as_bytes()) {
+            match &*name {
+                "node" => asked.node = Some(value.into_owned()),
+                "offset" if matches!(route.manner, Manner::Pages(_) | Manner::PagesBack(_)) => {
+                    let offset = value.parse().ok().filter(|offset| *offset <= FARTHEST);
+                    asked.offset = offset.ok_or_else(|| {
+                        format!(
+                            "offset must be a number up to {FARTHEST}: narrow the question instead"
+                        )
+                    })?;
+                }
+                _ if route.method == Method::GET => {
+                    json::parameter(&shape, (&name, &value), &mut asked.fields)?;
+                }
+                _ => {
+                    return Err(format!(
+                        "'{name}' has no place in the URL: all but 'node' belongs into the body"
+                    ));
+                }
+            }
+        }
+        Ok(asked)
+    }
+}
+
+/// No commit without its base: a lost update is impossible.
+fn name_base(headers: &HeaderMap, fields: &mut Map<String, Value>) -> Result<(), Problem> {
+    let in_body = fields.get("base").filter(|base| !base.is_null());
+    let Some(tag) = text(headers, "if-match") else {
+        let detail = "say which revision this was made from: send the ETag of GET /api/v1/config as If-Match";
+        return in_body
+            .map(drop)
+            .ok_or_else(|| Problem::new(StatusCode::PRECONDITION_REQUIRED, "no-base", detail));
+    };
+    let base = tag
+        .trim_matches('"')
+        .parse::<u64>()
+        .ok()
+        .filter(|base| in_body.is_none_or(|said| said == base));
+    let base = base.ok_or_else(|| {
+        Problem::invalid("If-Match must be the ETag of GET /api/v1/config, and agree with 'base'")
+    })?;
+    fields.insert("base".to_owned(), base.into());
+    Ok(())
+}
+
+/// Leaves one page of `list` in `reply`; whether there was more behind it.
+fn cut(reply: &mut Value, list: &str, is_from_end: bool, (offset, limit): (u64, u64)) -> bool {
+    let Some(rows) = reply.get_mut(list).and_then(Value::as_array_mut) else {
+        return false;
+    };
+    let [offset, end] = [offset, offset + limit]
+        .map(|it| usize::try_from(it).unwrap_or(usize::MAX).min(rows.len()));
+    let all = rows.len();
+    *rows = rows
+        .drain(if is_from_end {
+            all - end..all - offset
+        } else {
+            offset..end
+        })
+        .collect();
+    end < all
+}
+
+/// RFC 8288.
+fn next_page(route: &Route, query: &str, offset: u64) -> String {
+    let others = form_urlencoded::parse(query.as_bytes()).filter(|(name, _)| name != "offset");
+    let query = form_urlencoded::Serializer::new(String::new())
+        .extend_pairs(others)
+        .append_pair("offset", &offset.to_string())
+        .finish();
+    format!("<{BASE}{}?{query}>; rel=\"next\"", route.path)
+}
+
+/// The JSON object in a body of `most` bytes; an empty body is an empty one.
+pub(super) async fn object(
+    body: axum::body::Body,
+    most: usize,
+) -> Result<Map<String, Value>, Problem> {
+    let bytes = tokio::time::timeout(PATIENCE, axum::body::to_bytes(body, most)).await;
+    let bytes = bytes
+        .map_err(|_| Problem::new(StatusCode::REQUEST_TIMEOUT, "late", "the body did not come"))?;
+    let bytes = bytes.map_err(|_| {
+        Problem::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            "too-large",
+            format!("a body has {most} bytes at most"),
+        )
+    })?;
+    if bytes.is_empty() {
+        return Ok(Map::new());
+    }
+    // What the parser has found there may be a secret.
+    serde_json::from_slice(&bytes).map_err(|error| {
+        Problem::invalid(&format!(
+            "the body is no JSON object: see line {}, column {}",
+            error.line(),
+            error.column()
+        ))
+    })
+}
+
+pub(super) fn reply_with(value: &Value) -> Response {
+    (
+        [(header::CONTENT_TYPE, "application/json")],
+        value.to_string(),
+    )
+        .into_response()
+}
+
+pub(super) fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    headers
+        .get(name)
+        .map(|value| value.to_str().unwrap_or_default())
+}

@@ -1,0 +1,126 @@
+//! The certificate of the API: the operator's if there is one, else one that the node has made for itself.
+
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use data_encoding::HEXLOWER;
+use runtime::Clock;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::TlsAcceptor;
+
+use super::Settings;
+
+/// The operator's key and chain, in one file so that they change together.
+const GIVEN: &str = "api.pem";
+/// Apple's systems refuse a certificate that is good for longer than 825 days.
+const LIFE: Duration = Duration::from_hours(800 * 24);
+/// One of the node's own that is older is made anew when it begins to listen.
+const RENEWAL: Duration = Duration::from_hours(400 * 24);
+
+pub(super) struct Certificate {
+    pub(super) acceptor: TlsAcceptor,
+    leaf: Vec<u8>,
+    /// The operator's file, and what was last read there.
+    given: (PathBuf, Vec<u8>),
+}
+
+impl Certificate {
+    pub(super) fn load(
+        directory: &Path,
+        settings: &Settings,
+        clock: Clock,
+    ) -> Result<Self, String> {
+        let given = directory.join(GIVEN);
+        let own = directory.join(format!("api-{}.pem", settings.listen.ip()));
+        let now = Duration::from_millis(clock.unix_millis());
+        let made = own
+            .metadata()
+            .and_then(|it| it.modified())
+            .ok()
+            .and_then(|at| at.duration_since(std::time::UNIX_EPOCH).ok());
+        let file = if given.exists() { &given } else { &own };
+        let wrong =
+            |error: &dyn std::fmt::Display| format!("it cannot use {}: {error}", file.display());
+        if *file == own && made.is_none_or(|made| now.abs_diff(made) > RENEWAL) {
+            make(&own, settings, now).map_err(|error| wrong(&error))?;
+        }
+        let pem = std::fs::read(file).map_err(|error| wrong(&error))?;
+        Self::of(&pem, (given.clone(), pem.clone())).map_err(|error| wrong(&error))
+    }
+
+    fn of(pem: &[u8], given: (PathBuf, Vec<u8>)) -> Result<Self, Box<dyn std::error::Error>> {
+        let chain = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>()?;
+        let leaf = chain
+            .first()
+            .ok_or("there is no certificate in it")?
+            .to_vec();
+        let key =
+            PrivateKeyDer::from_pem_slice(pem).map_err(|_| "there is no private key in it")?;
+        let builder = rustls::ServerConfig::builder_with_provider(Arc::new(
+            rustls::crypto::ring::default_provider(),
+        ));
+        let mut config = builder
+            .with_safe_default_protocol_versions()?
+            .with_no_client_auth()
+            .with_single_cert(chain, key)?;
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        Ok(Self {
+            acceptor: Arc::new(config).into(),
+            leaf,
+            given,
+        })
+    }
+
+    /// Takes the operator's file if that has changed. One that is no good changes nothing.
+    pub(super) fn refresh(&mut self) {
+        let (file, read) = &mut self.given;
+        let Some(pem) = std::fs::read(&file).ok().filter(|pem| pem != read) else {
+            return;
+        };
+        *read = pem;
+        match Self::of(read, (file.clone(), read.clone())) {
+            Ok(next) => *self = next,
+            Err(error) => {
+                tracing::warn!(%error, file = %file.display(), "the API keeps its certificate");
+            }
+        }
+    }
+
+    /// SHA-256, as browsers show it.
+    pub(super) fn fingerprint(&self) -> String {
+        HEXLOWER.encode(ring::digest::digest(&ring::digest::SHA256, &self.leaf).as_ref())
+    }
+}
+
+/// Writes `file` with key and certificate, and the certificate alone beside it, for clients to trust.
+fn make(file: &Path, settings: &Settings, now: Duration) -> Result<(), Box<dyn std::error::Error>> {
+    let mut parameters = rcgen::CertificateParams::new([settings.listen.ip().to_string()])?;
+    let name = format!(
+        "Tandem node {}.{}",
+        settings.site.node, settings.site.router
+    );
+    parameters
+        .distinguished_name
+        .push(rcgen::DnType::CommonName, name);
+    parameters.not_before =
+        rcgen::date_time_ymd(1970, 1, 1) + now.saturating_sub(Duration::from_hours(24));
+    parameters.not_after = parameters.not_before + LIFE;
+    parameters.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
+    let key = rcgen::KeyPair::generate()?;
+    let certificate = parameters.self_signed(&key)?.pem();
+    std::fs::write(file.with_extension("crt"), &certificate)?;
+    let draft = file.with_extension("new");
+    let mut written = std::fs::File::options()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(&draft)?;
+    written.write_all((key.serialize_pem() + &certificate).as_bytes())?;
+    written.sync_all()?;
+    Ok(std::fs::rename(draft, file)?)
+}

@@ -1,0 +1,72 @@
+//! Edits as lines, for programs: what `compare` prints can be sent back.
+
+use super::{Edit, End, Misread, Path, Reach};
+use crate::grammar::split;
+
+impl Edit {
+    /// Reads `authority …`, which makes a block or sets a leaf, or `delete authority …`; `config` may stand before the path.
+    pub fn read(line: &str) -> Result<Self, Misread> {
+        let misread = |word, reason: &str| Misread {
+            word,
+            reason: reason.to_owned(),
+        };
+        let words =
+            split(line).map_err(|_| misread(0, "a quote or a letter in it cannot be read"))?;
+        let mut words = words.into_iter().map(|(word, _)| word).peekable();
+        let deletes = words.next_if_eq("delete").is_some();
+        words.next_if_eq("config");
+        let words: Vec<_> = words.collect();
+        let Reach { path, end, used } = Path::default().follow(&words)?;
+        match (end, words.get(used..).unwrap_or_default(), deletes) {
+            (End::Block, [], false) if used > 0 => Ok(Self::Create(path)),
+            (End::Block, [], true) if used > 0 => Ok(Self::Delete(path)),
+            (End::Block, ..) => Err(Misread::unknown(&words, used, path.branch().words())),
+            (End::Leaf(leaf), [value], false) => {
+                Misread::check(leaf, value, used)?;
+                Ok(Self::Set(path, leaf, value.clone()))
+            }
+            (End::Leaf(leaf), rest @ ([] | [_]), true) => {
+                Ok(Self::Unset(path, leaf, rest.first().cloned()))
+            }
+            (End::Leaf(_), ..) => Err(misread(
+                used,
+                "it takes one value; quote one that has blanks",
+            )),
+            (End::Key(_), ..) => Err(misread(used, "the key of an entry cannot be changed")),
+            (End::List(..), ..) => Err(misread(used, "the key of the entry is missing")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_is_read_as_the_edit_that_prints_it() {
+        for line in [
+            "config authority tenant guest",
+            "delete config authority tenant guest",
+            "config authority report r graph g series \"Service Area\"",
+            "delete config authority report r graph g series",
+        ] {
+            assert_eq!(Edit::read(line).unwrap().to_string(), line);
+        }
+    }
+
+    #[test]
+    fn half_a_line_is_no_edit() {
+        for line in [
+            "",
+            "delete",
+            "delete config",
+            "authority tenant",
+            "authority tenant a b",
+            "authority name",
+            "authority name a b",
+            "\"",
+        ] {
+            assert!(Edit::read(line).is_err(), "{line}");
+        }
+    }
+}

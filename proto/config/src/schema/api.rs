@@ -1,0 +1,200 @@
+//! Programs and browsers looking in: the API over HTTPS, its WebSocket sessions, reports, and the export of telemetry.
+
+use super::authority::NAME;
+use super::{Branch, Item, Kind, Leaf};
+use crate::keyword::words;
+use crate::valid::OtlpProtocol;
+
+/// Where a node listens.
+pub static API_ADDRESS: Leaf = Leaf::new(
+    "api-address",
+    Kind::Address,
+    "One of the kernel's addresses on this machine, where it serves the API and the web page; without it, it serves neither.",
+);
+
+/// The port there.
+pub static PORT: Leaf = Leaf::new(
+    "port",
+    Kind::number(1, 65_535),
+    "The TCP port at each node's api-address.",
+)
+.default("443");
+
+/// How fast a client may ask.
+pub static REQUESTS: Leaf = Leaf::new(
+    "requests-per-second",
+    Kind::number(1, 10_000),
+    "REST calls of one address; twice as many may come at once.",
+)
+.default("50");
+
+/// How many clients there may be.
+pub static CONNECTIONS: Leaf = Leaf::new(
+    "max-connections",
+    Kind::number(1, 10_000),
+    "WebSocket connections of one node.",
+)
+.default("500");
+
+/// How many of them may have one key.
+pub static CONNECTIONS_PER_KEY: Leaf = Leaf::new(
+    "max-connections-per-key",
+    Kind::number(1, 10_000),
+    "Those of them that have one API key, or one login.",
+)
+.default("20");
+
+/// How long a session waits for its client.
+pub static RECOVERY_TTL: Leaf = Leaf::new(
+    "recovery-ttl",
+    Kind::number(5, 600),
+    "For how long a WebSocket session can be recovered after its connection has dropped.",
+)
+.default("30")
+.unit("s");
+
+/// How long a message waits for the other node.
+pub static PEER_ACK_TIMEOUT: Leaf = Leaf::new("peer-ack-timeout", Kind::number(10, 5_000),
+    "For how long a message of a recoverable session waits for the other node to have it; then it is sent without.").default("250").unit("ms");
+
+/// Whether there is `/metrics`.
+pub static PROMETHEUS: Leaf = Leaf::new(
+    "prometheus",
+    Kind::Flag,
+    "Whether /metrics gives the node's figures to who shows an API key.",
+)
+.default("false");
+
+/// Key of a trusted prefix.
+pub static PREFIX: Leaf = Leaf::new("prefix", Kind::Prefix, "The clients' addresses.");
+
+/// Clients without limits by address.
+pub static TRUSTED_PREFIX: Branch = Branch {
+    name: "trusted-prefix",
+    keys: &[&PREFIX],
+    items: &[],
+    since: "0.1",
+    help: "Addresses that many clients share, such as a NOC's: the limits of one address do not hold for them.",
+};
+
+/// Key of an origin.
+pub static ORIGIN: Leaf = Leaf::new(
+    "url",
+    Kind::Origin,
+    "Scheme, host and port, as a browser sends them.",
+);
+
+/// Pages that may call the API.
+pub static ALLOWED_ORIGIN: Branch = Branch {
+    name: "allowed-origin",
+    keys: &[&ORIGIN],
+    items: &[],
+    since: "0.1",
+    help: "Where pages come from that may call the API, beside the nodes' own addresses.",
+};
+
+/// The API over HTTPS.
+pub static API: Branch = Branch {
+    name: "api",
+    keys: &[],
+    items: &[
+        Item::Leaf(&PORT),
+        Item::Leaf(&REQUESTS),
+        Item::Leaf(&CONNECTIONS),
+        Item::Leaf(&CONNECTIONS_PER_KEY),
+        Item::Leaf(&RECOVERY_TTL),
+        Item::Leaf(&PEER_ACK_TIMEOUT),
+        Item::Leaf(&PROMETHEUS),
+        Item::Branch(&TRUSTED_PREFIX),
+        Item::Branch(&ALLOWED_ORIGIN),
+    ],
+    since: "0.1",
+    help: "REST, WebSocket and the web page, on the nodes that have an api-address.",
+};
+
+/// Where the collector is.
+pub static ENDPOINT: Leaf = Leaf::new(
+    "endpoint",
+    Kind::Origin,
+    "The collector, such as http://192.0.2.50:4318.",
+)
+.required();
+
+/// How it is spoken to.
+pub static PROTOCOL: Leaf = Leaf::new(
+    "protocol",
+    Kind::Choice(words::<OtlpProtocol>),
+    "How OTLP is carried.",
+)
+.default("http");
+
+/// How often it gets metrics.
+pub static INTERVAL: Leaf = Leaf::new(
+    "metrics-interval",
+    Kind::number(1, 3_600),
+    "Between two exports of all metrics.",
+)
+.default("15")
+.unit("s");
+
+/// Whom its certificate is from.
+pub static CA_FILE: Leaf = Leaf::new(
+    "ca-file",
+    Kind::Text,
+    "The file on each node with the authorities that are believed about an https collector.",
+)
+.default("/etc/ssl/certs/ca-certificates.crt");
+
+/// The export.
+pub static OPENTELEMETRY: Branch = Branch {
+    name: "opentelemetry",
+    keys: &[],
+    items: &[
+        Item::Leaf(&ENDPOINT),
+        Item::Leaf(&PROTOCOL),
+        Item::Leaf(&INTERVAL),
+        Item::Leaf(&CA_FILE),
+    ],
+    since: "0.1",
+    help: "Each node sends its metrics, traces and events to a collector.",
+};
+
+/// What a graph shows.
+pub static GRAPH_METRIC: Leaf = Leaf::new(
+    "metric",
+    Kind::Metric,
+    "Its path, such as /stats/process/thread/cpu/usage.",
+)
+.required();
+
+/// Of which node.
+pub static GRAPH_NODE: Leaf = Leaf::new("node-name", Kind::Name, "Only the series of this node.");
+
+/// Which series.
+pub static GRAPH_SERIES: Leaf = Leaf::new(
+    "series",
+    Kind::Text,
+    "Only series with a label like this; * stands for anything, as in SessionProc-*.",
+);
+
+/// A graph of a report.
+pub static GRAPH: Branch = Branch {
+    name: "graph",
+    keys: &[&NAME],
+    items: &[
+        Item::Leaf(&GRAPH_METRIC),
+        Item::Leaf(&GRAPH_NODE),
+        Item::Leaf(&GRAPH_SERIES),
+    ],
+    since: "0.1",
+    help: "One metric over time.",
+};
+
+/// A custom report.
+pub static REPORT: Branch = Branch {
+    name: "report",
+    keys: &[&NAME],
+    items: &[Item::Branch(&GRAPH)],
+    since: "0.1",
+    help: "Graphs that the web page shows together.",
+};

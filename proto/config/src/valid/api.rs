@@ -1,0 +1,78 @@
+//! How a router is looked at from elsewhere.
+
+use core::time::Duration;
+
+use ipnet::IpNet;
+use types::Name;
+use types::stat::Metric;
+
+/// The API over HTTPS, the same on both nodes.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Api {
+    /// At each node's address.
+    pub port: u16,
+    /// REST calls of one address.
+    pub requests_per_second: u16,
+    /// WebSocket connections of one node.
+    pub connections: u16,
+    /// Those of them with one key.
+    pub connections_per_key: u16,
+    /// For how long a session outlives its connection.
+    pub recovery_ttl: Duration,
+    /// For how long a message waits for the other node.
+    pub peer_ack_timeout: Duration,
+    /// Whether `/metrics` is served.
+    pub prometheus: bool,
+    /// Addresses without limits of their own.
+    pub trusted: Vec<IpNet>,
+    /// Origins of pages that may call, beside the nodes'.
+    pub origins: Vec<String>,
+}
+
+/// An OpenTelemetry collector.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Collector {
+    /// Scheme, host and perhaps a port.
+    pub endpoint: String,
+    /// How it is spoken to.
+    pub protocol: OtlpProtocol,
+    /// Between two exports of metrics.
+    pub interval: Duration,
+    /// The authorities that are believed about it, as PEM.
+    pub ca_file: String,
+}
+
+/// What carries OTLP.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum OtlpProtocol {
+    /// Protobuf in a POST.
+    Http,
+    /// gRPC.
+    Grpc,
+}
+
+/// Graphs under one name.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Report {
+    /// That name.
+    pub name: Name,
+    /// In the order in which they are shown.
+    pub graphs: Vec<Graph>,
+}
+
+/// One metric over time.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Graph {
+    /// Its title.
+    pub name: Name,
+    /// What it shows.
+    pub metric: Metric,
+    /// Only this node's series.
+    pub node: Option<Name>,
+    /// Only series with a label like this, where `*` stands for anything.
+    pub series: Option<String>,
+}

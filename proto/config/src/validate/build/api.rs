@@ -1,0 +1,63 @@
+//! The API, the collector, reports.
+
+use core::time::Duration;
+
+use super::authority::each;
+use crate::candidate::Block;
+use crate::problem::Problem;
+use crate::schema::api::{
+    ALLOWED_ORIGIN, API, CA_FILE, CONNECTIONS, CONNECTIONS_PER_KEY, ENDPOINT, GRAPH, GRAPH_METRIC,
+    GRAPH_NODE, GRAPH_SERIES, INTERVAL, OPENTELEMETRY, ORIGIN, PEER_ACK_TIMEOUT, PORT, PREFIX,
+    PROMETHEUS, PROTOCOL, RECOVERY_TTL, REPORT, REQUESTS, TRUSTED_PREFIX,
+};
+use crate::schema::authority::NAME;
+use crate::schema::metrics::SYSTEM;
+use crate::valid::{Api, Collector, Graph, Report};
+
+pub(super) fn api(router: &Block) -> Result<Api, Problem> {
+    let block = router.within(&SYSTEM).within(&API);
+    Ok(Api {
+        port: block.get(&PORT)?,
+        requests_per_second: block.get(&REQUESTS)?,
+        connections: block.get(&CONNECTIONS)?,
+        connections_per_key: block.get(&CONNECTIONS_PER_KEY)?,
+        recovery_ttl: Duration::from_secs(block.get(&RECOVERY_TTL)?),
+        peer_ack_timeout: Duration::from_millis(block.get(&PEER_ACK_TIMEOUT)?),
+        prometheus: block.get(&PROMETHEUS)?,
+        trusted: each(block.blocks(&TRUSTED_PREFIX), |it| it.get(&PREFIX))?,
+        origins: each(block.blocks(&ALLOWED_ORIGIN), |it| it.get(&ORIGIN))?,
+    })
+}
+
+pub(super) fn collector(router: &Block) -> Result<Option<Collector>, Problem> {
+    let collector = |block: &Block| {
+        Ok(Collector {
+            endpoint: block.get(&ENDPOINT)?,
+            protocol: block.get(&PROTOCOL)?,
+            interval: Duration::from_secs(block.get(&INTERVAL)?),
+            ca_file: block.get(&CA_FILE)?,
+        })
+    };
+    router
+        .within(&SYSTEM)
+        .block(&OPENTELEMETRY)
+        .map(collector)
+        .transpose()
+}
+
+pub(super) fn reports(authority: &Block) -> Result<Vec<Report>, Problem> {
+    let graph = |it: &Block| {
+        Ok(Graph {
+            name: it.get(&NAME)?,
+            metric: it.get(&GRAPH_METRIC)?,
+            node: it.find(&GRAPH_NODE)?,
+            series: it.find(&GRAPH_SERIES)?,
+        })
+    };
+    each(authority.blocks(&REPORT), |it| {
+        Ok(Report {
+            name: it.get(&NAME)?,
+            graphs: each(it.blocks(&GRAPH), graph)?,
+        })
+    })
+}
