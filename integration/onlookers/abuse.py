@@ -1,0 +1,121 @@
+"""Clients that are slow, idle, mad or restless, while a good one listens."""
+
+import asyncio
+import os
+import random
+import resource
+import socket
+import time
+from asyncio import to_thread
+from contextlib import suppress
+
+import lab
+from talk import MARKS, Talk, listener, made, stranger
+from websockets.exceptions import WebSocketException
+
+RECONNECTS = int(os.environ.get("TANDEM_RECONNECTS", 600))
+resource.setrlimit(resource.RLIMIT_NOFILE, (4096, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
+
+
+def bystander(case):
+    """Beside `case` a good client gets all, and the node grows by less than 64 MiB."""
+
+    async def watched():
+        talk, before = await listener(), lab.resident_mib("a")
+        marks = await case() or []
+        marks += await made("a", 3)
+        await talk.upto(marks[-1])
+        grown = lab.resident_mib("a") - before
+        print(f"  the node has grown by {grown:.1f} MiB")
+        assert talk.marks() == list(range(talk.marks()[0], marks[-1] + 1)) and set(marks) <= set(talk.marks()) and grown < 64
+        await talk.ws.close()
+
+    watched.__name__ = case.__name__
+    return watched
+
+
+async def few(count, work, at_once=20):
+    turns = asyncio.Semaphore(at_once)
+
+    async def one():
+        async with turns:
+            return await work()
+
+    return await asyncio.gather(*(one() for _ in range(count)))
+
+
+@bystander
+async def c60_a_client_that_stops_reading_is_closed_and_recovers_with_all():
+    slow = await listener(receive_buffer=4096)
+    # Each event is told once for each subscription, and repeats its query.
+    wide = [{**MARKS, "query": {**MARKS["query"], "types": ["audit"] * n}} for n in range(200, 208)]
+    await slow.ask("subscribe", subscriptions=wide)
+    slow.ws.transport.pause_reading()
+    marks = await made("a", 80)
+    await to_thread(lab.until, "4408", lambda: lab.stat("a", "websocket/slow-disconnects") == 1)
+    slow.ws.transport.resume_reading()
+    assert await slow.closed() == 4408
+    slow, _ = await slow.moved("a")
+    while len(slow.marks()) < 9 * len(marks):
+        await slow.read()
+    assert sorted(slow.marks()) == sorted(marks * 9)
+    await slow.ws.close()
+    return marks
+
+
+@bystander
+async def a_thousand_idle_clients_cost_little():
+    talks = await few(1000, Talk.session)
+    await to_thread(lab.until, "all to be counted", lambda: lab.stat("a", "websocket/sessions/attached") > 1000)
+    print(f"  with 1000 idle clients the node has {lab.resident_mib('a'):.0f} MiB")
+    await asyncio.gather(*(it.ws.close() for it in talks))
+
+
+@bystander
+async def c64_garbage_is_closed_at_every_layer():
+    dice = random.Random(64)
+    for _ in range(30):
+        with socket.create_connection((lab.ADDRESS["a"], lab.PORT)) as raw, suppress(OSError):
+            (lab.TLS.wrap_socket(raw, server_hostname=lab.ADDRESS["a"]) if dice.random() < 0.5 else raw).sendall(dice.randbytes(5000))
+        talk = await Talk.session()
+        talk.ws.transport.write(dice.randbytes(200) + b"\xff" * 70_000)
+        assert await talk.closed() in (1002, 1003, 1007, 1009, None)
+    for text, code in [("{", 1008), ('{"type":"ping"}', 4429)]:
+        talk = await Talk.open()
+        with suppress(WebSocketException):
+            for _ in range(200):
+                await talk.ws.send(text)
+        assert await talk.closed() == code
+
+
+@bystander
+async def one_address_has_fifty_connections():
+    crowd = stranger()
+    talks = [await Talk.session(source=crowd) for _ in range(50)]
+    assert await (await Talk.open(source=crowd)).closed() == 1013
+    await asyncio.gather(*(it.ws.close() for it in talks))
+
+
+@bystander
+async def reconnects_leave_nothing_behind():
+    async def restless():
+        talk = await Talk.session()
+        for _ in range(RECONNECTS // 10):
+            talk.drop()
+            talk, _ = await talk.recovered()
+        await talk.ws.close()
+
+    begun = time.monotonic()
+    await few(10, restless)
+    print(f"  {RECONNECTS} recoveries in {time.monotonic() - begun:.1f} s")
+    left = lambda: [lab.stat(*it) for it in [("a", "websocket/connections"), ("b", "websocket/sessions/copies")]]
+    await to_thread(lab.until, "the sessions to be gone", lambda: max(left()) < 40)
+
+
+lab.run(
+    c60_a_client_that_stops_reading_is_closed_and_recovers_with_all,
+    a_thousand_idle_clients_cost_little,
+    c64_garbage_is_closed_at_every_layer,
+    one_address_has_fifty_connections,
+    reconnects_leave_nothing_behind,
+)

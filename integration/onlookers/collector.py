@@ -1,0 +1,148 @@
+"""A collector made of OTLP's own protobufs, for HTTP and for gRPC. TANDEM_OUTAGE_S says for how long it is a black hole."""
+
+import os
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import grpc
+import lab
+from lab import HERE, order, stat, until
+from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsServiceRequest
+from opentelemetry.proto.collector.metrics.v1.metrics_service_pb2 import ExportMetricsServiceRequest
+from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
+
+REQUESTS = {"traces": ExportTraceServiceRequest, "logs": ExportLogsServiceRequest, "metrics": ExportMetricsServiceRequest}
+SERVICES = {"traces": "trace.v1.TraceService", "logs": "logs.v1.LogsService", "metrics": "metrics.v1.MetricsService"}
+SETTING = "authority router pair system opentelemetry"
+# In five minutes the queue is full; in the gate's seconds it is not.
+OUTAGE_S = int(os.environ.get("TANDEM_OUTAGE_S", 8))
+# Each item with its node; the statuses that the next requests for traces get; and whether anything is answered.
+got, statuses, is_open = {it: [] for it in REQUESTS}, [], threading.Event()
+is_open.set()
+
+
+def attributes(item):
+    return {it.key: getattr(it.value, it.value.WhichOneof("value")) for it in item.attributes}
+
+
+def take(signal, body):
+    request, name = REQUESTS[signal].FromString(body), {"traces": "spans"}.get(signal, signal)
+    for resource in getattr(request, f"resource_{name}"):
+        for scope in getattr(resource, f"scope_{name}"):
+            got[signal] += [(attributes(resource.resource)["tandem.node.name"], it) for it in getattr(scope, {"logs": "log_records"}.get(name, name))]
+    return b""
+
+
+class Http(BaseHTTPRequestHandler):
+    def do_POST(self):
+        signal, body = self.path.removeprefix("/v1/"), self.rfile.read(int(self.headers["content-length"]))
+        if not is_open.is_set():
+            return time.sleep(6)
+        status = statuses.pop(0) if statuses and signal == "traces" else 200
+        if status == 200:
+            take(signal, body)
+        self.send_response(status)
+        self.send_header("content-length", "0")
+        self.end_headers()
+
+    def log_message(self, *_):
+        pass
+
+
+def failover(has_died):
+    """Causes one; gives the two nodes and the epoch."""
+    old = lab.whole()
+    if has_died:
+        order(f"kill {old}")
+        until("the takeover", lambda: lab.get(lab.other(old), "/ha/history")["changes"][0]["name"] == lab.other(old))
+        order(f"start {old}")
+    else:
+        assert lab.Rest(old)("POST", "/ha/switchover", {"force": True}).status == 200
+    return old, lab.other(old), lab.get(lab.whole(), "/ha")["epoch"]
+
+
+def one_trace(old, new, epoch):
+    spans = lambda: [(node, it) for node, it in got["traces"] if attributes(it).get("tandem.ha.epoch") == epoch]
+    until("spans of both nodes", lambda: {(new, "ha.failover"), (old, "ha.demote")} <= {(node, it.name) for node, it in spans()})
+    [root] = [it for _, it in spans() if not it.parent_span_id]
+    assert all(it.trace_id == root.trace_id and it.parent_span_id in (b"", root.span_id) for _, it in spans())
+    ends = {it.name: it.end_time_unix_nano for _, it in spans()}
+    assert root.start_time_unix_nano <= ends["ha.detect"] <= ends["ha.decide"] <= ends["session.activate"] <= root.end_time_unix_nano
+    linked = lambda: {(node, it.event_name) for node, it in got["logs"] if it.trace_id == root.trace_id}
+    until("its logs", lambda: linked() == {(new, "tandem.ha.failover.completed"), (old, "tandem.ha.demoted")})
+    return root
+
+
+def case_metrics_have_the_catalogue_s_names_and_units():
+    lab.edit(f"{SETTING} endpoint http://{HERE}:4318", f"{SETTING} metrics-interval 1")
+    for node in "ab":
+        metrics = until("metrics", lambda: {it.name: it for by, it in got["metrics"] if by == node})
+        shape = lambda it: (it.unit, it.WhichOneof("data"), it.sum.is_monotonic)
+        assert shape(metrics["tandem.thread.cpu.utilization"]) == ("1", "gauge", False)
+        assert shape(metrics["tandem.thread.queue.delay"]) == ("s", "gauge", False)
+        assert shape(metrics["tandem.session.arrival_rate"]) == ("{session}/s", "gauge", False)
+        assert shape(metrics["tandem.session.active"]) == ("{session}", "sum", False)
+        assert shape(metrics["tandem.internal_application.sends"]) == ("{packet}", "sum", True)
+        sizes = {attributes(it)["origin"]: it.as_double for it in metrics["tandem.fib.size"].sum.data_points}
+        assert sizes["connected"] == stat(node, "fib/entries", "connected")
+
+
+def case_a_commit_is_one_trace_and_a_call_goes_on_in_its_caller_s():
+    lab.edit("authority tenant traced")
+    revision = lab.get("a", "/config")["revision"]
+    [root] = until("the commit", lambda: [it for _, it in got["traces"] if attributes(it).get("tandem.config.revision") == revision])
+    until("both nodes' parts", lambda: {node for node, it in got["traces"] if it.parent_span_id == root.span_id} == {"a", "b"})
+    lab.Rest("a")("GET", "/ha", traceparent=f"00-{'ab' * 16}-{'cd' * 8}-01")
+    [call] = until("the call", lambda: [it for _, it in got["traces"] if it.trace_id.hex() == "ab" * 16])
+    assert (call.name, call.parent_span_id.hex()) == ("GET /api/v1/ha", "cd" * 8)
+
+
+def case_o20_what_may_do_better_is_tried_again_and_the_rest_is_counted():
+    before = {it: sum(stat(node, f"telemetry/{it}", "traces") for node in "ab") for it in ["failures", "rejected"]}
+    statuses.extend([429, 503, 400])
+    lab.Rest("a")("GET", "/ha", traceparent=f"00-{'ef' * 16}-{'cd' * 8}-01")
+    grown = lambda name: sum(stat(node, f"telemetry/{name}", "traces") for node in "ab") - before[name]
+    until("the counts", lambda: grown("failures") == 2 and grown("rejected") > 0)
+
+
+def case_o16_o19_the_trace_of_a_death_waits_for_a_collector_that_is_a_black_hole():
+    is_open.clear()
+    end, (old, new, epoch) = time.monotonic() + OUTAGE_S, failover(has_died=True)
+    before = lab.resident_mib(new)
+    while time.monotonic() < end:
+        assert stat(new, "telemetry/queue-bytes", "metrics") <= 8 << 20
+        time.sleep(1)
+    print(f"  {stat(new, 'telemetry/dropped', 'metrics'):.0f} data points dropped; the node has grown by {lab.resident_mib(new) - before:.1f} MiB")
+    assert lab.resident_mib(new) - before < 32 and (stat(new, "telemetry/dropped", "metrics") > 0) == (OUTAGE_S >= 300)
+    is_open.set()
+    one_trace(old, new, epoch)
+
+
+def case_o17_o18_by_grpc_a_switchover_is_one_trace_with_a_link_to_the_last():
+    earlier = [it.trace_id for _, it in got["traces"] if it.name == "ha.failover"]
+    lab.edit(f"{SETTING} endpoint http://{HERE}:4317", f"{SETTING} protocol grpc")
+    is_open.clear()
+    root = one_trace(*failover(has_died=False))
+    assert root.links[0].trace_id in earlier
+    got["metrics"].clear()
+    until("metrics", lambda: {node for node, _ in got["metrics"]} == {"a", "b"})
+
+
+def case_o21_o24_a_dead_collector_does_not_hold_up_the_end_and_has_seen_no_secret():
+    assert not any(secret in it.SerializeToString() for items in got.values() for _, it in items for secret in (b"key-of-", b"argon2"))
+    lab.edit(f"{SETTING} endpoint http://{HERE}:4318", f"{SETTING} protocol http")
+    until("a request that hangs", lambda: stat("a", "telemetry/queue-bytes", "metrics") > 0)
+    # It fails if any part is late.
+    order("stop a")
+
+
+threading.Thread(target=ThreadingHTTPServer((HERE, 4318), Http).serve_forever, daemon=True).start()
+server = grpc.server(ThreadPoolExecutor(2))
+for signal, service in SERVICES.items():
+    export = grpc.unary_unary_rpc_method_handler(lambda body, _, signal=signal: take(signal, body))
+    server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(f"opentelemetry.proto.collector.{service}", {"Export": export})])
+server.add_insecure_port(f"{HERE}:4317")
+server.start()
+lab.run(*lab.cases(globals(), "case_"))

@@ -1,0 +1,203 @@
+"""The web page in headless Chromium: each view, with a screenshot in TANDEM_SCREENSHOTS, and the death of its node."""
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import lab
+from lab import order
+from playwright.sync_api import expect, sync_playwright
+from talk import emit
+
+SHOTS = Path(os.environ["TANDEM_SCREENSHOTS"])
+QUIET = ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update"]
+TRAFFIC = """
+import socket, time
+ends = [socket.socket(socket.AF_INET, socket.SOCK_DGRAM) for _ in range(60)]
+while True:
+    for end in ends:
+        end.sendto(b"x", ("203.0.113.10", 7))
+        time.sleep(0.02)
+"""
+expect.set_options(timeout=30_000)
+
+
+def shoot(page, name):
+    page.screenshot(path=SHOTS / f"{name}.png", full_page=True)
+    assert page.evaluate("document.documentElement.scrollWidth <= innerWidth"), f"{name} is wider than its window"
+
+
+def go(page, key, view):
+    page.locator("main").focus()
+    page.keyboard.type("g" + key)
+    expect(page.locator("main")).to_have_attribute("data-view", view)
+
+
+def press(page, name):
+    page.get_by_role("button", name=name, exact=True).first.click()
+
+
+def commit(page, change):
+    expect(page.get_by_role("dialog")).to_contain_text(change)
+    press(page, "Commit")
+    expect(page.get_by_role("dialog")).to_have_count(0)
+
+
+def login(page, node):
+    page.goto(f"https://{lab.ADDRESS[node]}:{lab.PORT}/")
+    page.get_by_label("User", exact=True).fill("admin")
+    paint = lab.until("the first paint", lambda: page.evaluate("performance.getEntriesByName('first-contentful-paint')[0]?.startTime"))
+    size = page.evaluate("performance.getEntries().reduce((sum, it) => sum + (it.transferSize ?? 0), 0)")
+    print(f"  first paint after {paint:.0f} ms, {size / 1024:.0f} KiB")
+    assert size < 400 << 10 and (paint < 1000 or not lab.IS_QUIET)
+    shoot(page, "login")
+    page.get_by_label("Password").fill("correct horse")
+    page.keyboard.press("Enter")
+
+
+def overview(page, active):
+    expect(page.locator(".verdict h1")).to_have_text("protected")
+    expect(page.locator("#what-if")).to_contain_text(f"If node {active} died now: node {lab.other(active)} takes over")
+    expect(page.get_by_role("heading", name=f"Node {lab.other(active)}")).to_contain_text("standby")
+    expect(page.locator("svg.topology")).to_contain_text("the witness is heard")
+    expect(page.locator(".chart canvas")).to_have_count(2)
+    shoot(page, "overview")
+
+
+def sessions(page):
+    page.keyboard.press("/")
+    page.get_by_label("Address").fill("192.0.2.100")
+    page.keyboard.press("Enter")
+    press(page, "Next")
+    expect(page.locator("tbody tr")).to_have_count(10)
+    press(page, "Explain")
+    expect(page.get_by_role("dialog")).to_contain_text("by wan, translated to 203.0.113.1:")
+    shoot(page, "sessions")
+    page.keyboard.press("Escape")
+
+
+def reports(page):
+    go(page, "r", "reports")
+    page.get_by_label("Name").fill("Head end")
+    press(page, "Create…")
+    commit(page, "authority report Head_end")
+    page.get_by_label("Title").fill("CPU")
+    page.get_by_label("Metric").select_option("/stats/process/thread/cpu/usage")
+    page.get_by_label("Process, thread").fill("SessionProc-*")
+    press(page, "Add…")
+    commit(page, "graph CPU series")
+    expect(page.locator(".u-legend")).to_contain_text("b SessionProc-00")
+    for kind, beginning in [("CSV", b"time,node,series,unit,min,avg,max\r\n2"), ("PNG", b"\x89PNG")]:
+        with page.expect_download() as download:
+            press(page, kind)
+        assert Path(download.value.path()).read_bytes().startswith(beginning)
+    shoot(page, "report")
+    lab.until("the other node", lambda: lab.get("b", "/catalog")["reports"][0]["graphs"][0]["series"] == "SessionProc-*")
+
+
+def retention(page):
+    go(page, "m", "retention")
+    page.get_by_label("Profile, new or known").fill("threads")
+    press(page, "Add…")
+    commit(page, "system metrics profile threads retention long")
+    expect(page.get_by_role("cell", name="threads", exact=True)).to_be_visible()
+    page.get_by_label("long duration").fill("90d")
+    press(page, "Save…")
+    commit(page, "retention long duration 90d")
+    assert lab.get("a", "/stats/retention")["tiers"][-1]["duration_ms"] == 90 * 86_400_000
+    shoot(page, "retention")
+
+
+def configuration(page):
+    go(page, "c", "config")
+    editor = page.get_by_label("Configuration")
+    editor.fill(editor.input_value() + "config authority tenant guests\n")
+    press(page, "Check and commit…")
+    page.get_by_label("Why").fill("<b>for visitors</b>")
+    shoot(page, "commit")
+    commit(page, "authority tenant guests")
+    expect(page.get_by_role("cell", name="<b>for visitors</b>")).to_be_visible()
+    shoot(page, "configuration")
+
+
+def others(page):
+    go(page, "n", "network")
+    expect(page.locator("main")).to_contain_text("203.0.113.0/24")
+    shoot(page, "network")
+    go(page, "f", "failovers")
+    press(page, "Drill…")
+    press(page, "Begin")
+    expect(page.get_by_role("dialog")).to_contain_text("The drill is over")
+    press(page, "Close")
+    expect(page.locator("main")).to_contain_text("passed")
+    expect(page.locator(".film").first).to_contain_text("Programmed")
+    shoot(page, "failovers")
+    go(page, "p", "processing")
+    expect(page.locator(".chart canvas")).to_have_count(6)
+    shoot(page, "processing")
+
+
+def o25_death(page, active):
+    lab.whole()
+    go(page, "e", "events")
+    page.get_by_label("Containing").fill("mark-")
+    page.evaluate("window.isTheSamePage = true")
+    marks = emit(active)
+    expect(page.locator("tbody tr")).to_have_count(1)
+    order(f"power-off {active}")
+    marks += emit(lab.other(active), 3)
+    expect(page.locator("#link")).to_contain_text(f"from node {lab.other(active)}; recovered")
+    expect(page.locator("tbody tr")).to_have_count(len(marks))
+    shoot(page, "events")
+    go(page, "o", "overview")
+    expect(page.locator(".verdict h1")).to_have_text("unprotected")
+    expect(page.get_by_role("heading", name=f"Node {active}")).to_contain_text("silent")
+    expect(page.locator("#what-if")).to_contain_text(f"If node {lab.other(active)} died now: nobody")
+    expect(page.locator(".chart canvas")).to_have_count(2)
+    shoot(page, "overview-after-failover")
+    go(page, "a", "alarms")
+    press(page, "Acknowledge…")
+    press(page, "Acknowledge")
+    expect(page.locator("dt", has_text="Acknowledged")).to_be_visible()
+    shoot(page, "alarms")
+    assert page.evaluate("window.isTheSamePage")
+
+
+def narrow(page):
+    page.set_viewport_size({"width": 380, "height": 800})
+    page.emulate_media(color_scheme="dark")
+    for key, view in zip("afpsnermco", "alarms failovers processing sessions network events reports retention config overview".split()):
+        go(page, key, view)
+        expect(page.locator("main .card").first).to_be_visible()
+        shoot(page, f"narrow-{view}")
+
+
+def each_view_works_and_the_page_outlives_its_node():
+    active, errors = lab.whole(), []
+    traffic = subprocess.Popen(lab.inside("client a", sys.executable, "-c", TRAFFIC))
+    with sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=QUIET)
+        page = browser.new_context(ignore_https_errors=True, viewport={"width": 1280, "height": 800}).new_page()
+        page.on("console", lambda it: it.type == "error" and errors.append(it.text))
+        page.on("pageerror", lambda it: errors.append(it.stack))
+        try:
+            login(page, active)
+            overview(page, active)
+            for view in [sessions, reports, retention, configuration, others]:
+                view(page)
+            assert errors == []
+            o25_death(page, active)
+            narrow(page)
+            # The browser itself tells of connections to the dead node.
+            assert [it for it in errors if "net::ERR" not in it and "WebSocket" not in it] == []
+        except Exception:
+            print(errors)
+            page.screenshot(path=SHOTS / "failure.png", full_page=True)
+            raise
+        finally:
+            traffic.kill()
+
+
+lab.run(each_view_works_and_the_page_outlives_its_node)

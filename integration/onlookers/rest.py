@@ -1,0 +1,133 @@
+"""REST and /metrics: the description, who may call what, HTTP's manners, and a fuzzer."""
+
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import lab
+from lab import Rest, get
+from openapi_spec_validator import validate
+from prometheus_client.parser import text_string_to_metric_families
+
+# Who may call what is not for every holder of a key. It is written down here, and not read from the router.
+READ, WRITE, ORDER = {"admin", "reader", "writer"}, {"admin", "writer"}, {"admin", "operator"}
+EVERYBODY = READ | ORDER | {"viewer"}
+ONLY = {
+    **{("GET", f"/config{it}"): READ for it in ["", "/compare", "/history", "/running"]},
+    **{it: WRITE for it in [("PUT", "/config"), ("PATCH", "/config"), ("POST", "/config/confirm")]},
+    **{("POST", f"/cluster/{it}"): {"admin"} for it in ["invite", "replace"]},
+    **{("POST", it): EVERYBODY for it in ["/stats/clear", "/ws/ticket"]},
+}
+# What lets an order pass the gate and do nothing.
+HARMLESS = {"/ha/switchover": {"dry_run": True}, "/ha/drill": {"group": "none"}, "/ha/maintenance": {"end": True}, "/config": {"base": 1}}
+
+
+def case_the_description_is_valid_openapi():
+    validate(Rest("a", None)("GET", "/openapi.json").json)
+
+
+def case_each_route_lets_in_the_roles_that_it_should():
+    paths, tried = get("a", "/openapi.json")["paths"], 0
+    for path, method in [(path.removeprefix("/api/v1"), it.upper()) for path in paths for it in paths[path] if not path.endswith("login")]:
+        allowed = ONLY.get((method, path), EVERYBODY if method == "GET" else ORDER)
+        for role in [None, "nobody", *sorted(EVERYBODY)]:
+            reply = Rest("a", role and f"key-of-{role}")(method, path, None if method == "GET" else HARMLESS.get(path, {}))
+            wanted = 401 if role not in EVERYBODY else None if role in allowed else 403
+            assert reply.status < 500 and (reply.status if reply.status in (401, 403) else None) == wanted, (method, path, role, reply.text)
+            tried += 1
+    print(f"  {tried} pairs of route and role")
+    assert Rest("a", None)("GET", "/metrics").status == 401
+    assert Rest("a", "key-of-viewer")("GET", "/config?node=b").status == 403
+
+
+def case_either_node_answers_for_both_what_the_shell_prints():
+    for here in "ab":
+        assert [get(here, f"/system/version?node={it}")["node"] for it in "ab"] == ["a", "b"]
+    shell = [os.environ["TANDEM_PROGRAM"], "show", "fib", "--json", "--socket", "b/tandem.sock"]
+    assert json.loads(subprocess.check_output(shell))["routes"] == get("a", "/routing/fib?node=b")["routes"]
+
+
+def case_a_login_is_good_on_both_nodes():
+    log_in = lambda password: Rest("a", None)("POST", "/login", {"user": "admin", "password": password})
+    wrong, unknown = log_in("wrong horse"), Rest("a", None)("POST", "/login", {"user": "nobody", "password": "x"})
+    assert wrong.status == 401 and wrong.text == unknown.text
+    assert Rest("b", log_in("correct horse").json["token"])("GET", "/config").status == 200
+
+
+def case_no_update_is_lost():
+    rest = Rest("a")
+    shown = rest("GET", "/config")
+    tag = shown.headers["etag"]
+    assert "argon2" not in shown.text and "sha256" not in shown.text
+    assert rest("GET", "/config", if_none_match=tag).status == 304
+    assert rest("PATCH", "/config", {"edits": ["authority tenant one"]}).status == 428
+    won = rest("PUT", "/config", {"text": shown.json["text"] + "config authority tenant one\n"}, if_match=tag)
+    assert won.status == 200 and won.headers["etag"] != tag, won.text
+    lost = Rest("b")("PATCH", "/config", {"edits": ["authority tenant two"]}, if_match=tag)
+    assert (lost.status, lost.headers["content-type"]) == (412, "application/problem+json")
+    assert [it["line"] for it in lost.json["reply"]["changes"]] == ["config authority tenant one"], lost.text
+    assert rest("POST", "/ha/switchover", {"dryrun": True}).status == 400
+
+
+def case_pages_make_the_whole():
+    for path, name in [("/routing/fib", "routes"), ("/events?topic=config", "events")]:
+        pages, link = [], f"{path}{'&' if '?' in path else '?'}limit=1"
+        while link:
+            reply = Rest("a")("GET", link)
+            pages += reply.json[name]
+            link = reply.headers.get("link", "").partition(">")[0].removeprefix("</api/v1")
+        assert len(pages) > 1 and pages[:: -1 if name == "events" else 1] == get("a", path)[name]
+
+
+def case_an_address_is_held_to_its_rate():
+    lab.edit("authority router pair system api requests-per-second 1")
+    rest = Rest("a", source="198.18.0.64")
+    reply = lab.until("429", lambda: (it := rest("GET", "/system/version")).status == 429 and it)
+    assert int(reply.headers["retry-after"]) >= 1 and Rest("a", source="198.18.0.65")("GET", "/system/version").status == 200
+
+
+def case_refusals_do_not_push_the_past_out_of_the_journal():
+    rest = Rest("a", "key-of-viewer")
+    assert {rest("GET", "/config").status for _ in range(1500)} == {403}
+    assert 900 < get("a", "/events?topic=audit")["matched"] < 1300
+
+
+def case_o02_o22_prometheus_reads_what_the_registry_has():
+    text = Rest("a", "key-of-viewer")("GET", "/metrics").text
+    families = list(text_string_to_metric_families(text))
+    samples = {(it.name, *sorted(it.labels.items())): it.value for family in families for it in family.samples}
+    assert len(samples) == sum(len(it.samples) for it in families) and len({it.name for it in families}) == len(families)
+    assert not [it.name for it in families if it.type == "gauge" and it.name.endswith("_total")]
+    assert samples["tandem_fib_size", ("origin", "connected")] == lab.stat("a", "fib/entries", "connected") > 0
+
+
+def case_the_operator_s_certificate_is_taken_while_it_runs():
+    names = ["-subj", "/CN=given", "-addext", f"subjectAltName=IP:{lab.ADDRESS['b']}"]
+    made = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", "-", *names]
+    pem = subprocess.check_output(made, stderr=subprocess.DEVNULL, text=True)
+    Path("b/data/api.pem").write_text(pem)
+    lab.TLS.load_verify_locations(cadata=pem[pem.index("-----BEGIN CERTIFICATE") :])
+
+    def subject():
+        (rest := Rest("b")).http.connect()
+        return rest.http.sock.getpeercert()["subject"]
+
+    lab.until("the certificate", lambda: subject() == ((("commonName", "given"),),))
+
+
+def case_a_fuzzer_finds_no_failure():
+    # Without the other node, orders that would move the role are refused and not followed.
+    lab.order("stop b")
+    lab.until("a quorum", lambda: get("a", "/ha")["leaders"]["control"] == "a")
+    checks = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance"
+    fuzzer = [Path(sys.executable).with_name("schemathesis"), "--no-color", "run", f"https://{lab.ADDRESS['a']}:{lab.PORT}/api/v1/openapi.json"]
+    options = ["--tls-verify", "nodes.crt", "-H", f"Authorization: Bearer {lab.KEY}", "--checks", checks, "--request-timeout", "15"]
+    effort = ["--phases", "coverage,fuzzing", "--max-examples", os.environ.get("TANDEM_EXAMPLES", "10"), "--seed", os.environ.get("TANDEM_SEED", "1")]
+    done = subprocess.run(fuzzer + options + effort, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout[-8000:] + done.stderr
+    print("  " + next(line.strip() for line in done.stdout.splitlines() if "generated," in line))
+
+
+lab.run(*lab.cases(globals(), "case_"))

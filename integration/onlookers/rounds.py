@@ -1,0 +1,108 @@
+"""200 clients get 1 000 messages a second, and the node that has their sessions dies, again and again.
+
+TANDEM_ROUNDS says how often, TANDEM_SEED when and how. Events are made on both nodes all the time. In the end each client must
+have each that the cluster's log has or that any client has seen: once, and each node's in their order.
+"""
+
+import asyncio
+import os
+import random
+import statistics
+import time
+from asyncio import to_thread
+from contextlib import suppress
+from http.client import HTTPException
+
+import lab
+from lab import order, other, whole
+from talk import MARKS, Talk, emit, made, mark_of
+from websockets.exceptions import ConnectionClosed
+
+CLIENTS, EVENTS_PER_SECOND = 200, 5
+ROUNDS, SEED = int(os.environ.get("TANDEM_ROUNDS", 3)), int(os.environ.get("TANDEM_SEED", 1))
+
+
+class Client:
+    def __init__(self, talk):
+        self.talk, self.got, self.back_at, self.is_safe = talk, [], 0, talk.terms["durability"] == "cluster"
+
+    async def listen(self, node):
+        while True:
+            with suppress(ConnectionClosed):
+                while True:
+                    self.take()
+                    await self.talk.read()
+            self.take()
+            node = other(node)
+            self.talk, response = await self.talk.moved(node)
+            assert response["recovered"]
+            self.back_at = time.monotonic()
+
+    def take(self):
+        for it in self.talk.seen:
+            self.is_safe = it.get("data", it).get("durability", "cluster" if self.is_safe else "node") == "cluster"
+            if mark := mark_of(it):
+                self.got.append((it["data"]["node"], mark))
+        self.talk.seen.clear()
+        self.talk.texts.clear()
+
+
+async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
+    if lab.IS_QUIET:
+        await to_thread(lab.edit, "delete authority router pair system api peer-ack-timeout")
+    dice, owner, gaps, spreads, alive = random.Random(SEED), "a", [], [], {"a", "b"}
+    clients = [Client(it) for it in await asyncio.gather(*(Talk.session(MARKS) for _ in range(CLIENTS)))]
+
+    async def make(node):
+        while True:
+            pause = asyncio.create_task(asyncio.sleep(len(alive) / EVENTS_PER_SECOND))
+            if node in alive:
+                with suppress(OSError, HTTPException):
+                    await asyncio.wait_for(to_thread(emit, node), 2)
+            await pause
+
+    async def everybody(what, is_there):
+        end = time.monotonic() + 30
+        while not all(map(is_there, clients)):
+            assert time.monotonic() < end, f"{sum(map(is_there, clients))} clients {what}"
+            await asyncio.sleep(0.02)
+
+    async with asyncio.TaskGroup() as tasks:
+        listeners = [tasks.create_task(it.listen(owner)) for it in clients]
+        makers = [tasks.create_task(make(node)) for node in "ab"]
+        for _ in range(ROUNDS):
+            await everybody("are on both nodes", lambda it: it.is_safe)
+            await asyncio.sleep(dice.uniform(0.3, 1.3))
+            has_power, talks, killed_at = dice.random() < 0.7, [it.talk for it in clients], time.monotonic()
+            await to_thread(order, f"{'kill' if has_power else 'power-off'} {owner}")
+            alive.remove(owner)
+            if not has_power:
+                for talk in talks:
+                    talk.drop()
+            await everybody("are back", lambda it: it.back_at > killed_at)
+            gaps.append(max(it.back_at for it in clients) - killed_at)
+            spreads.append(gaps[-1] + killed_at - min(it.back_at for it in clients))
+            await to_thread(lambda: (has_power or order(f"plug-in {owner}"), order(f"start {owner}"), whole()))
+            alive.add(owner)
+            owner = other(owner)
+        for it in makers:
+            it.cancel()
+        await asyncio.sleep(1)
+        ends = {(node, (await made(node))[0]) for node in "ab"}
+        await everybody("have the last events", lambda it: ends <= set(it.got[-20:]))
+        for it in listeners:
+            it.cancel()
+
+    pages = [lab.get(owner, f"/events?topic=audit&limit=1000&offset={n}000")["events"] for n in range(10)]
+    logged = {(it["node"], mark_of(it)) for page in pages for it in page if mark_of(it)}
+    everything = sorted(logged.union(*(it.got for it in clients)))
+    for client in clients:
+        # The sort is stable: each node's events stay as they have come.
+        assert sorted(client.got, key=lambda it: it[0]) == everything, set(everything) - set(client.got)
+    print(f"  seed {SEED}, {ROUNDS} rounds, {len(everything) * CLIENTS} messages: 0 lost, 0 duplicated, 0 reordered")
+    print(f"  from the kill until the last client is back: median {statistics.median(gaps):.2f} s, worst {max(gaps):.2f} s")
+    print(f"  from the first client, whose answer waits for the quorum, to the last: worst {max(spreads):.2f} s")
+    assert max(spreads) < 1 or not lab.IS_QUIET
+
+
+lab.run(c53_c54_no_message_is_lost_doubled_or_out_of_order)
