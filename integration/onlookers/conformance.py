@@ -143,7 +143,7 @@ async def c32_c33_until_the_client_has_spoken_both_tokens_work_once():
         first = await dropped(SYSTEM)
         second, _ = await first.recovered(last_seq_id=2)
         second.drop()
-        await sleep(1)
+        await sleep(3)
         third, _ = await (first if uses_old else second).recovered(last_seq_id=2)
         assert third.texts[3] == second.texts[3]
         await third.ask("ping")
@@ -152,10 +152,12 @@ async def c32_c33_until_the_client_has_spoken_both_tokens_work_once():
 
 
 async def c34_the_window_is_thirty_seconds():
-    early, late = await dropped(), await dropped()
-    await sleep(27)
+    early, late = await Talk.session(), await Talk.session()
+    early.drop()
+    late.drop()
+    await sleep(25)
     await early.recovered()
-    await sleep(7)
+    await sleep(10)
     assert await late.refused() == UNKNOWN
 
 
@@ -246,7 +248,7 @@ async def c_a_ticket_is_good_once():
     assert [(await (await Talk.open()).ask("auth", ticket=ticket))["success"] for _ in range(2)] == [True, False]
 
 
-async def c_every_channel_has_both_nodes_and_what_rest_has():
+async def alone_every_channel_has_both_nodes_and_what_rest_has():
     async def snapshot(channel, **query):
         talk = await Talk.session({"channel": channel, "query": query})
         return talk, [item for it in talk.seen if "snapshot" in it for item in it["data"]["items"]]
@@ -278,6 +280,8 @@ async def alone_c22_what_was_missed_comes_byte_for_byte_and_then_the_response():
 
 
 async def alone_c27_c36_c37_the_cache_has_the_last_thousand():
+    await to_thread(lab.edit, "authority router pair system api recovery-ttl 120")
+    await sleep(1.5)
     unread, away, attached = await listener(), await listener(), await listener()
     [begun] = await made("a")
     for talk in (unread, away, attached):
@@ -301,16 +305,14 @@ async def alone_c27_c36_c37_the_cache_has_the_last_thousand():
 
 
 async def alone_c30_c46_nothing_overtakes_a_replay_wherever_the_connection_drops():
-    talk, dice, marks = await listener(), random.Random(30), []
+    talk, dice = await listener(), random.Random(30)
     flowing = asyncio.create_task(to_thread(emit, "a", 300))
-    while not (flowing.done() and flowing.result()[-1] in marks):
-        for _ in range(dice.randrange(1, 20)):
-            if not (flowing.done() and flowing.result()[-1] in talk.marks()):
-                await talk.read()
-        talk.drop()
-        talk, _ = await talk.moved("a")
-        marks = talk.marks()
-    assert marks == flowing.result()
+    while len(talk.marks()) < 300:
+        await talk.read()
+        if dice.random() < 0.1:
+            talk.drop()
+            talk, _ = await talk.moved("a")
+    assert talk.marks() == await flowing
 
 
 async def alone_c49_nothing_of_a_subscription_follows_its_end():
@@ -354,5 +356,12 @@ async def alone_c50_who_may_less_gets_numbers_without_content():
     assert {it["type"] for it in again.seen[:-1]} == {"redacted"} and "mark-" not in json.dumps(again.seen)
 
 
+async def calm():
+    """The nodes are in step, so that no change of that comes between what the cases count."""
+    talk = await Talk.session()
+    if talk.terms["durability"] != "cluster":
+        await talk.until(lambda it: it["type"] == "session.durability")
+
+
 every = lab.cases(globals())
-lab.run([it for it in every if it.__name__[0] == "c"], *(it for it in every if it.__name__.startswith("alone")))
+lab.run(calm, [it for it in every if it is not calm and it.__name__[0] == "c"], *(it for it in every if it.__name__.startswith("alone")))

@@ -1,6 +1,7 @@
 """The web page in headless Chromium: each view, with a screenshot in TANDEM_SCREENSHOTS, and the death of its node."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -106,7 +107,7 @@ def retention(page):
     page.get_by_label("long duration").fill("90d")
     press(page, "Save…")
     commit(page, "retention long duration 90d")
-    assert lab.get("a", "/stats/retention")["tiers"][-1]["duration_ms"] == 90 * 86_400_000
+    lab.until("it to be in force", lambda: lab.get("a", "/stats/retention")["tiers"][-1]["duration_ms"] == 90 * 86_400_000)
     shoot(page, "retention")
 
 
@@ -139,13 +140,15 @@ def others(page):
     shoot(page, "processing")
 
 
-def o25_death(page, active):
+def o25_death(page):
     lab.whole()
+    active = re.search(r"from node (\w)", page.locator("#link").inner_text())[1]
     go(page, "e", "events")
     page.get_by_label("Containing").fill("mark-")
     page.evaluate("window.isTheSamePage = true")
     marks = emit(active)
     expect(page.locator("tbody tr")).to_have_count(1)
+    lab.until("the copy", lambda: lab.stat(active, "websocket/sessions/unreplicated") == 0)
     order(f"power-off {active}")
     marks += emit(lab.other(active), 3)
     expect(page.locator("#link")).to_contain_text(f"from node {lab.other(active)}; recovered")
@@ -184,11 +187,11 @@ def each_view_works_and_the_page_outlives_its_node():
         page.on("pageerror", lambda it: errors.append(it.stack))
         try:
             login(page, active)
-            overview(page, active)
+            overview(page, lab.whole())
             for view in [sessions, reports, retention, configuration, others]:
                 view(page)
             assert errors == []
-            o25_death(page, active)
+            o25_death(page)
             narrow(page)
             # The browser itself tells of connections to the dead node.
             assert [it for it in errors if "net::ERR" not in it and "WebSocket" not in it] == []

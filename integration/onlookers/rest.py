@@ -46,7 +46,7 @@ def case_either_node_answers_for_both_what_the_shell_prints():
     for here in "ab":
         assert [get(here, f"/system/version?node={it}")["node"] for it in "ab"] == ["a", "b"]
     shell = [os.environ["TANDEM_PROGRAM"], "show", "fib", "--json", "--socket", "b/tandem.sock"]
-    assert json.loads(subprocess.check_output(shell))["routes"] == get("a", "/routing/fib?node=b")["routes"]
+    lab.until("the same routes", lambda: json.loads(subprocess.check_output(shell))["routes"] == get("a", "/routing/fib?node=b")["routes"])
 
 
 def case_a_login_is_good_on_both_nodes():
@@ -120,7 +120,9 @@ def case_the_operator_s_certificate_is_taken_while_it_runs():
 def case_a_fuzzer_finds_no_failure():
     # Without the other node, orders that would move the role are refused and not followed.
     lab.order("stop b")
-    lab.until("a quorum", lambda: get("a", "/ha")["leaders"]["control"] == "a")
+    lab.until("a quorum", lambda: get("a", "/ha")["leaders"] == {"control": "a", "state": "a"})
+    # Until the node is known to be silent, a question for it has an unknown outcome: 504.
+    lab.until("it to be given up", lambda: Rest("a")("GET", "/ha?node=b").status == 409)
     checks = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance"
     fuzzer = [Path(sys.executable).with_name("schemathesis"), "--no-color", "run", f"https://{lab.ADDRESS['a']}:{lab.PORT}/api/v1/openapi.json"]
     options = ["--tls-verify", "nodes.crt", "-H", f"Authorization: Bearer {lab.KEY}", "--checks", checks, "--request-timeout", "15"]

@@ -42,7 +42,7 @@ class Client:
         for it in self.talk.seen:
             self.is_safe = it.get("data", it).get("durability", "cluster" if self.is_safe else "node") == "cluster"
             if mark := mark_of(it):
-                self.got.append((it["data"]["node"], mark))
+                self.got.append((it["data"]["node"], it["data"]["at_unix_ms"], it["data"]["sequence"], mark))
         self.talk.seen.clear()
         self.talk.texts.clear()
 
@@ -58,7 +58,7 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
             pause = asyncio.create_task(asyncio.sleep(len(alive) / EVENTS_PER_SECOND))
             if node in alive:
                 with suppress(OSError, HTTPException):
-                    await asyncio.wait_for(to_thread(emit, node), 2)
+                    await to_thread(emit, node)
             await pause
 
     async def everybody(what, is_there):
@@ -88,13 +88,13 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
         for it in makers:
             it.cancel()
         await asyncio.sleep(1)
-        ends = {(node, (await made(node))[0]) for node in "ab"}
-        await everybody("have the last events", lambda it: ends <= set(it.got[-20:]))
+        ends = {(await made(node))[0] for node in "ab"}
+        await everybody("have the last events", lambda it: ends <= {mark for *_, mark in it.got[-20:]})
         for it in listeners:
             it.cancel()
 
     pages = [lab.get(owner, f"/events?topic=audit&limit=1000&offset={n}000")["events"] for n in range(10)]
-    logged = {(it["node"], mark_of(it)) for page in pages for it in page if mark_of(it)}
+    logged = {(it["node"], it["at_unix_ms"], it["sequence"], mark_of(it)) for page in pages for it in page if mark_of(it)}
     everything = sorted(logged.union(*(it.got for it in clients)))
     for client in clients:
         # The sort is stable: each node's events stay as they have come.

@@ -44,6 +44,13 @@ const JOBS: usize = 16;
 const STRAYS: u32 = 1_000;
 const STRAY: Duration = Duration::from_secs(30);
 
+/// Whose they are: guessing passwords must not hide who has logged in.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub(crate) enum Stray {
+    Known,
+    Stranger,
+}
+
 /// The way to all of it. Clones are the same.
 #[derive(Clone)]
 pub(crate) struct Oversight {
@@ -52,7 +59,7 @@ pub(crate) struct Oversight {
     posts: Outlet<Post>,
     jobs: Outlet<Job>,
     /// When the strays that are on record are paid for, and how many were skipped since the last.
-    strays: Arc<Mutex<(Instant, u64)>>,
+    strays: Arc<Mutex<BTreeMap<Stray, (Instant, u64)>>>,
 }
 
 /// The journal, and what it comes to.
@@ -113,8 +120,9 @@ impl Oversight {
     }
 
     /// Whether one more of what anybody can cause at will may go on record; if so, how many before it did not.
-    pub(crate) fn stray(&self, now: Instant) -> Option<u64> {
-        let (paid, skipped) = &mut *self.strays.lock();
+    pub(crate) fn stray(&self, kind: Stray, now: Instant) -> Option<u64> {
+        let mut strays = self.strays.lock();
+        let (paid, skipped) = strays.entry(kind).or_default();
         if *paid > now + STRAY * STRAYS {
             *skipped += 1;
             return None;

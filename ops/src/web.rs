@@ -231,11 +231,17 @@ impl Keeper {
                 configured.send_replace(Arc::new(now));
             }
         };
+        let working = async {
+            let log = feeder::begin(&context).await;
+            tokio::join!(
+                listener::run(listener, certificate, &context),
+                feeder::run(&context, log, wanted)
+            );
+        };
         let serving = async {
             // Cancel safe: the connections that are left are the driver's.
             tokio::select! {
-                () = listener::run(listener, certificate, &context) => {}
-                () = feeder::run(&context, wanted) => {}
+                () = working => {}
                 () = following => {}
             }
             let _or_gone = context.driver.send(Post::Leave).await;

@@ -68,6 +68,7 @@ function apply({ type, subscription, snapshot, data }) {
   const channel = subscription?.channel;
   const table = tables.get(channel);
   if (snapshot) tables.set(channel, new Map(data.items.map((item) => [item.key, item])));
+  else if (type === "log.gap") live.link = { ...live.link, state: "resynced" };
   else if (type.startsWith("event.")) live.events = [data, ...live.events].slice(0, EVENTS);
   else if (type === "metrics.tick") tick([...table.values()], data.points);
   else if (data?.removed) table.delete(data.key);

@@ -20,6 +20,7 @@ use super::Desk;
 use super::configure::aside;
 use super::members::refused;
 use crate::counsel::Question;
+use crate::oversight::Stray;
 
 /// For the other node's answer: longer than its longest order takes, and shorter than a client waits.
 const RELAY: Duration = Duration::from_millis(29_500);
@@ -44,15 +45,7 @@ impl ManagementPort for Desk {
     }
 
     fn audit_stray(&self, by: &str, what: &str, failure: Option<&str>) {
-        match self.oversight.stray(self.clock.now()) {
-            Some(0) => self.audit(by, what, failure),
-            Some(skipped) => self.audit(
-                by,
-                &format!("{what} (after {skipped} of its kind that are not recorded)"),
-                failure,
-            ),
-            None => {}
-        }
+        self.audit_sparingly(Stray::Known, by, what, failure);
     }
 
     fn audit(&self, by: &str, what: &str, failure: Option<&str>) {
@@ -158,6 +151,18 @@ impl ManagementPort for Desk {
 }
 
 impl Desk {
+    pub(super) fn audit_sparingly(&self, kind: Stray, by: &str, what: &str, failure: Option<&str>) {
+        match self.oversight.stray(kind, self.clock.now()) {
+            Some(0) => self.audit(by, what, failure),
+            Some(skipped) => self.audit(
+                by,
+                &format!("{what} (after {skipped} others that are not recorded)"),
+                failure,
+            ),
+            None => {}
+        }
+    }
+
     pub(super) async fn check_password(
         &self,
         door: &Arc<Mutex<Doorkeeper>>,

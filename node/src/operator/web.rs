@@ -19,6 +19,7 @@ use types::access::Holder;
 use super::Desk;
 use super::members::refused;
 use crate::counsel::Question;
+use crate::oversight::Stray;
 
 /// For how long a login is good: a shift.
 const LOGIN: Duration = Duration::from_hours(8);
@@ -100,7 +101,8 @@ impl WebPort for Desk {
                     .users
                     .iter()
                     .any(|it| it.name.as_str() == user);
-                self.audit_stray(
+                self.audit_sparingly(
+                    Stray::Stranger,
                     &format!("{} from {from}", if is_known { &user } else { "nobody" }),
                     "Login",
                     Some(&denied.to_string()),
@@ -162,7 +164,9 @@ impl WebPort for Desk {
                 &desk
                     .oversight
                     .board
-                    .wait_for(|board| !Arc::ptr_eq(&board.picture, &seen))
+                    .wait_for(|board| {
+                        !Arc::ptr_eq(&board.picture, &seen) && !board.picture.events.is_empty()
+                    })
                     .await
                     .ok()?
                     .picture,

@@ -149,11 +149,15 @@ impl Feeds {
     /// The cursor of somebody who has read up to `bookmark`, and whether that is sure to miss nothing. If it is foreign or
     /// forgotten, nothing old is to come.
     pub(crate) fn resume(&self, bookmark: &Bookmark) -> (Cursor, bool) {
-        if self
-            .log
-            .iter()
-            .rev()
-            .all(|entry| entry.position != bookmark.position)
+        let Position { epoch, offset } = &bookmark.position;
+        // One of the other node may be ahead of what has come here.
+        let is_ahead = self.end.0.get(epoch).is_some_and(|newest| newest < offset);
+        if !is_ahead
+            && self
+                .log
+                .iter()
+                .rev()
+                .all(|entry| entry.position != bookmark.position)
         {
             return (self.end.clone(), false);
         }
@@ -174,7 +178,10 @@ impl Feeds {
             .0
             .keys()
             .map(|epoch| (epoch.clone(), read.0.get(epoch).copied().unwrap_or(unnamed)));
-        (Cursor(cursor.collect()), bookmark.beside.is_some())
+        (
+            Cursor(cursor.chain(read.0.clone()).collect()),
+            bookmark.beside.is_some(),
+        )
     }
 
     /// Takes a channel's new state, and gives what has changed; nothing, if there was no old one.

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::future::join_all;
-use recovery::{Channel, Event};
+use futures::stream::BoxStream;
+use recovery::{Channel, Entry, Event};
 use tokio::sync::watch;
 
 use super::Context;
@@ -14,12 +15,21 @@ use super::looker::Looker;
 /// Between two looks; at metrics, each fifth.
 const LOOK_MS: u64 = 1_000;
 
-pub(super) async fn run(context: &Context, wanted: watch::Receiver<Wanted>) {
-    tokio::join!(follow_log(context), follow_states(context, wanted));
+type Log = BoxStream<'static, Vec<Entry>>;
+
+/// Gives the hub the log as it is, so that no client takes the past for news; the rest of it is for [`run`].
+pub(super) async fn begin(context: &Context) -> Log {
+    let mut log = context.port.log();
+    let past = log.next().await.unwrap_or_default();
+    let _or_gone = context.driver.send(Post::Event(Event::Logged(past))).await;
+    log
 }
 
-async fn follow_log(context: &Context) {
-    let mut log = context.port.log();
+pub(super) async fn run(context: &Context, log: Log, wanted: watch::Receiver<Wanted>) {
+    tokio::join!(follow_log(context, log), follow_states(context, wanted));
+}
+
+async fn follow_log(context: &Context, mut log: Log) {
     while let Some(entries) = log.next().await {
         // Alarms are not to wait for the next look.
         if entries

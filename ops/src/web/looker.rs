@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::future::join_all;
-use recovery::{Channel, Names, Row};
+use recovery::{Channel, Names, Peer, Row};
 use serde_json::{Map, Value, json};
 use types::access::Caller;
 use types::stat::Family;
 
 use super::{Context, calls};
 
-/// For an answer: a node that has just died gives none.
-const PATIENCE: Duration = Duration::from_millis(700);
+/// For an answer, and how often that much for a node that is still heard: one that is only late must not lose its rows.
+const PATIENCE: (Duration, u32) = (Duration::from_millis(250), 20);
 
 /// Every change is told, or the last one is enough.
 const fn each(name: &'static str) -> Names {
@@ -34,7 +34,7 @@ const fn latest(name: &'static str) -> Names {
     }
 }
 
-/// Where this node does not answer, it gives `None`, and the state stays what it was.
+/// A node that does not answer has no rows. Where a channel is of this node alone, its state stays what it was then.
 pub(super) struct Looker<'a>(pub(super) &'a Context);
 
 impl Looker<'_> {
@@ -54,6 +54,7 @@ impl Looker<'_> {
     }
 
     async fn ask(&self, node: Option<String>, call: &str, fields: &Value) -> Option<Value> {
+        let is_elsewhere = node.is_some() && node == self.0.settings().peer;
         let (caller, empty) = (
             Caller::administrator("the API's channels".to_owned()),
             Map::new(),
@@ -64,7 +65,16 @@ impl Looker<'_> {
             call,
             fields.as_object().unwrap_or(&empty),
         );
-        tokio::time::timeout(PATIENCE, asked).await.ok()?.ok()
+        let mut asked = std::pin::pin!(asked);
+        for _ in 0..PATIENCE.1 {
+            if let Ok(answer) = tokio::time::timeout(PATIENCE.0, &mut asked).await {
+                return answer.ok();
+            }
+            if is_elsewhere && self.0.port.peer() != Peer::Heard {
+                break;
+            }
+        }
+        None
     }
 
     /// Each node's name, and its answer.
