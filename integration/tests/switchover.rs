@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use integration::{Files, Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{self, Case};
@@ -99,7 +99,12 @@ fn packets_pass_while_the_role_moves_on_request(sandbox: &Sandbox) -> Result<()>
 
     for _ in 0..ROUNDS {
         let next = active.other();
-        let told = pair.tell(active, &SWITCHOVER)?;
+        let told = std::thread::scope(|scope| {
+            let order = scope.spawn(|| pair.tell(active, &SWITCHOVER));
+            pair.active(next)?;
+            ensure!(!pair.ha(active)?.is_active(), "both say they are active");
+            order.join().map_err(|_| anyhow!("the order panicked"))?
+        })?;
         told.did(&format!("Node {} is active", next.name()))?;
         active = pair.ready()?;
         ensure!(

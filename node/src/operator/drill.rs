@@ -49,7 +49,7 @@ impl Desk {
         self.drills.offer((order, reply)).map_err(|_| stopped())?;
         let figures = ended.await.map_err(|_| stopped())?;
         let figures = figures.map_err(|setback| refused(setback.to_string()))?;
-        self.see_role(role, true).await;
+        self.see_roles().await;
         Ok(DrillReply {
             to: self.site.name(way.to),
             taken_after_us: micros(figures.taken_after.unwrap_or_default()),

@@ -1,9 +1,10 @@
 //! `show ha`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use ::ha::Failover;
 use ::ha::verdict::{Check, Failed};
+use ::ha::{Failover, NodeRole};
 use ::vrrp::{GroupStatus, LinkStatus};
 use proto::ops::{FailedCheck, HaGroup, HaLink, HaPeer, HaReply, HaStorage, Leaders};
 use raft::GroupStatus as RaftStatus;
@@ -11,9 +12,31 @@ use types::{Epoch, PeerState};
 
 use super::{Desk, links};
 use crate::handover::Role;
+use crate::health::Verdict;
 use crate::words::millis;
 
+/// Longer than between two looks at this node.
+const SEEN: Duration = Duration::from_secs(1);
+
 impl Desk {
+    /// Until the verdict is one on the roles as they are. It is made ten times a second and a role moves in a millisecond:
+    /// told as it stands, it would call a node active whose successor says the same already.
+    pub(super) async fn see_roles(&self) {
+        let is_current = |verdict: &Verdict| {
+            let groups = verdict.pair.iter().flat_map(|pair| &pair.groups);
+            let mut groups = groups.zip(self.roles.several());
+            (verdict.assessment.role == NodeRole::Active) == self.roles.is_active()
+                && groups.all(|(seen, role)| seen.here.is_some() == role.is_ours())
+        };
+        let mut verdict = self.verdict.clone();
+        let given_up = Some(self.clock.now() + SEEN);
+        // Cancel safe: both only wait.
+        tokio::select! {
+            _ = verdict.wait_for(is_current) => {}
+            () = self.clock.wait_until(given_up) => {}
+        }
+    }
+
     pub(super) fn answer_ha(&self) -> HaReply {
         let verdict = self.verdict.borrow().clone();
         let redundancy = self.roles.status();
@@ -61,7 +84,7 @@ impl Desk {
     }
 
     /// The failed checks. What to do about a lack of a quorum is said in the words of `show cluster`.
-    fn checks(&self, failed: Vec<Failed>) -> Vec<FailedCheck> {
+    pub(super) fn checks(&self, failed: Vec<Failed>) -> Vec<FailedCheck> {
         let way_on = self.way_on_without_quorum();
         let with_way_on = |failed: Failed| match (failed.check, &way_on) {
             (Check::Quorum, Some(way_on)) => Failed {

@@ -163,7 +163,10 @@ impl ops::Node for Desk {
     }
 
     fn ha(&self) -> Answer<'_, HaReply> {
-        Box::pin(async { Ok(self.answer_ha()) })
+        Box::pin(async {
+            self.see_roles().await;
+            Ok(self.answer_ha())
+        })
     }
 
     fn ha_drift(&self) -> Answer<'_, HaDriftReply> {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::ha::NodeRole;
 use ::ha::verdict::{Check, Failed};
 use ::vrrp::GroupStatus;
 use ops::{SwitchOver, Unanswered};
@@ -14,14 +13,10 @@ use types::{Instant, NodeId, Parting, PeerState};
 use super::Desk;
 use super::ha::check;
 use crate::handover::{Obstacle, Outcome, Role, heir, would_lose_something};
-use crate::health::Verdict;
 use crate::placing::{worth_here, worth_there};
 
 /// For the other node to take the role. It needs one message, and its answer one more.
 const PATIENCE: Duration = Duration::from_secs(3);
-
-/// Longer than between two looks at this node.
-const SEEN: Duration = Duration::from_secs(1);
 
 const NOTHING_SHARED: &str =
     "this router shares no addresses with another node: there is no role to give away";
@@ -133,7 +128,7 @@ impl Desk {
         let to = self.site.name(way.to);
         let outcome = way.role.hand_over_since(begun, parting, PATIENCE).await;
         if matches!(outcome, Outcome::Taken(_)) {
-            self.see_role(&way.role, false).await;
+            self.see_roles().await;
         }
         match outcome {
             Outcome::Taken(handover) if !way.role.is_ours() => {
@@ -149,23 +144,6 @@ impl Desk {
                      show ha' says who has it"
                 ),
             }),
-        }
-    }
-
-    /// Until `show ha` says the same: whoever has ordered it looks there next.
-    pub(super) async fn see_role(&self, role: &Role, is_here: bool) {
-        let is_seen_here = |verdict: &Verdict| {
-            let mut groups = verdict.pair.iter().flat_map(|pair| &pair.groups);
-            let group = groups.find(|group| group.name == role.name);
-            let is_active = verdict.assessment.role == NodeRole::Active;
-            group.map_or(is_active, |group| group.here.is_some())
-        };
-        let mut verdict = self.verdict.clone();
-        let given_up = Some(self.clock.now() + SEEN);
-        // Cancel safe: both only wait.
-        tokio::select! {
-            _ = verdict.wait_for(|verdict| is_seen_here(verdict) == is_here) => {}
-            () = self.clock.wait_until(given_up) => {}
         }
     }
 
