@@ -24,6 +24,7 @@
 
 #include "fast_path.h"
 #include "gates.h"
+#include "sums.h"
 
 /* UDP (RFC 5881 §4, RFC 5883 §5) */
 #define BFD_CONTROL 3784
@@ -113,18 +114,6 @@ struct transport {
 	__u16 sum; /* of TCP and UDP */
 };
 
-static __always_inline __u32 fold(__u32 sum)
-{
-	sum = (sum & 0xffff) + (sum >> 16);
-	return (sum & 0xffff) + (sum >> 16);
-}
-
-/* RFC 1624, equation 3. `change` is the sum of all new words and of the complements of the old ones. */
-static __always_inline __u16 changed(__u16 checksum, __u16 change)
-{
-	return ~fold((__u16)~checksum + change);
-}
-
 /* Whether a payload begins like a peer's metadata (wire::svr::COOKIE): it is some, or has to be told from it. */
 static __always_inline int has_cookie(void *payload, void *end)
 {
@@ -195,16 +184,6 @@ static __always_inline int read_transport(void *l4, void *end, __u32 length, str
 	out->src_port = ports[0];
 	out->dst_port = ports[1];
 	return 1;
-}
-
-/*
- * A sender on this host may leave the sum to a card that is not there: its header then has that of the pseudo header
- * alone. A whole sum can look the same, once in 65 536 packets, and that packet takes the long way.
- */
-static __always_inline int lacks_sum(const struct transport *transport, __u32 addresses, __u32 length)
-{
-	/* Never 0, which stands for none and is what an echo has here. */
-	return transport->sum == fold(addresses + bpf_htons(transport->protocol) + bpf_htons(length));
 }
 
 /* Gives the transport's header its new ports and its new sum. */
@@ -374,7 +353,8 @@ static __always_inline int ipv4(struct xdp_md *ctx, struct ethhdr *frame, void *
 	key.dst = ip->daddr;
 	key.src_port = transport.src_port;
 	key.dst_port = transport.dst_port;
-	if (lacks_sum(&transport, words[6] + words[7] + words[8] + words[9], length - sizeof(*ip)))
+	sum = words[6] + words[7] + words[8] + words[9];
+	if (lacks_sum(transport.sum, transport.protocol, sum, l4, end, length - sizeof(*ip)))
 		return XDP_PASS;
 	if (transport.decides)
 		return processor(ctx, frame, &transport);
@@ -421,7 +401,7 @@ static __always_inline int ipv6(struct xdp_md *ctx, struct ethhdr *frame, void *
 #pragma unroll
 	for (int i = 0; i < 16; i++)
 		sum += ((__u16 *)&ip->saddr)[i];
-	if (lacks_sum(&transport, sum, length))
+	if (lacks_sum(transport.sum, transport.protocol, sum, l4, end, length))
 		return XDP_PASS;
 	if (transport.decides)
 		return processor(ctx, frame, &transport);

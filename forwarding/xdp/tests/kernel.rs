@@ -223,7 +223,7 @@ fn a_packet_whose_checksum_is_left_to_a_card_takes_the_long_way() {
         bench.teach(&flow);
         forwarded.set(forwarded.get() + u32::from(bench.run(&frame).is_some()));
         partial::leave_to_card(&mut frame);
-        if matches!(key.protocol, Protocol::TCP | Protocol::UDP) {
+        if partial::is_left_to_card(&frame) {
             prop_assert_eq!(bench.run(&frame), None);
         }
         bench.forget(&key);
@@ -231,6 +231,39 @@ fn a_packet_whose_checksum_is_left_to_a_card_takes_the_long_way() {
     };
     runner(1_000).run(&spec(), case).unwrap();
     assert!(forwarded.get() > 500, "only {} passed", forwarded.get());
+}
+
+/// On the long way it would be overtaken by the next ones of its flow.
+#[test]
+fn a_packet_whose_checksum_only_looks_so_stays_in_the_kernel() {
+    let (mut bench, mut runner) = (Bench::new(), runner(1));
+    let mut tried = 0;
+    while tried < 40 {
+        let mut spec = mostly_plain(spec().new_tree(&mut runner).unwrap().current(), 1);
+        spec.data.resize([2, 3, 1_399, 1_400][tried % 4], 0x5a);
+        let mut left = spec.frame();
+        partial::leave_to_card(&mut left);
+        let Ok(Frame::Ip(ip)) = parse(&left) else {
+            continue;
+        };
+        // Two bytes of its data make up for what that checksum is off.
+        let off = wire::checksum::transport(ip.src, ip.dst, ip.protocol, ip.l4(&left)).unwrap();
+        let word = wire::checksum::Sum::new()
+            .bytes(&spec.data[..2])
+            .word(off)
+            .fold();
+        spec.data[..2].copy_from_slice(&word.to_be_bytes());
+        let (frame, key) = (spec.frame(), spec.key());
+        if let Some(expected) =
+            expected(&frame, &key).filter(|_| partial::looks_left_to_card(&frame))
+        {
+            let flow = bench.flow(&frame, key, key);
+            bench.teach(&flow);
+            assert_eq!(bench.run(&frame), Some(expected));
+            bench.forget(&key);
+            tried += 1;
+        }
+    }
 }
 
 #[test]

@@ -28,7 +28,16 @@ pub(crate) fn leave_to_card(frame: &mut [u8]) {
     }
 }
 
-/// Whether a frame looks like that: one whole one in 65 536 does.
+/// Whether a frame has been left so: one whole one in 65 536 looks the same, and adds up.
+pub(crate) fn is_left_to_card(frame: &[u8]) -> bool {
+    let Ok(Frame::Ip(ip)) = parse(frame) else {
+        return false;
+    };
+    let adds_up = wire::checksum::transport(ip.src, ip.dst, ip.protocol, ip.l4(frame)) == Some(0);
+    looks_left_to_card(frame) && !adds_up
+}
+
+/// Whether its checksum is that of the pseudo header alone.
 pub(crate) fn looks_left_to_card(frame: &[u8]) -> bool {
     let mut left = frame.to_vec();
     leave_to_card(&mut left);

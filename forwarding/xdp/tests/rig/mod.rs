@@ -113,7 +113,7 @@ pub(crate) fn expected(frame: &[u8], leaves: &FlowKey) -> Option<Vec<u8>> {
     let is_ours = matches!(ip.payload, Payload::Echo { .. }) && wire::presence::is_ours(&ip);
     // So does whoever speaks BFD.
     let is_ours = is_ours || wire::bfd::is_control(&ip);
-    if !plain || is_ours || ip.ip_len() > 1500 || partial::looks_left_to_card(frame) {
+    if !plain || is_ours || ip.ip_len() > 1500 || partial::is_left_to_card(frame) {
         return None;
     }
     let mut frame = frame.to_vec();
