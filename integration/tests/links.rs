@@ -73,12 +73,20 @@ fn the_loss_of_either_link_is_shown_and_not_felt(sandbox: &Sandbox) -> Result<()
         figures == [0.0, 0.0, 1.0].map(Some),
         "gap, sessions lost, survived: {cost}"
     );
+    let cost = pair.show(active, "stats ha what-if part active-node")?;
+    let gap = cost.pointer("/stats/0/value").and_then(Value::as_f64);
+    ensure!(gap > Some(100.0), "a takeover needs its timers: {cost}");
 
     // The network that the witness is on, for the standby alone: agreement goes over the other link.
     let node = pair.network.node(standby);
     pair.network.cut(standby, &node.ha, Cut::Silent)?;
     links_are(&pair, ["down", "up"])?;
     says(&pair, active, "degraded")?;
+    let explained = pair.show(active, "ha explain")?;
+    ensure!(
+        explained.to_string().contains("\"name\":\"ha-links\""),
+        "{explained}"
+    );
     load.open(&pair, 10)?;
     pair.copied(load.sessions())?;
     pair.nobody_moves(active, Duration::from_secs(1))?;

@@ -24,7 +24,9 @@ impl Desk {
         } else {
             None
         };
+        let failed = self.verdict.borrow().judgement.failed.clone();
         Ok(HaExplainReply {
+            checks: self.checks(failed),
             consequences: self.consequences(answers_on.as_ref())?,
             ..HaExplainReply::default()
         })

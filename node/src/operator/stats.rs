@@ -94,6 +94,10 @@ impl Desk {
         let figures = [
             ("active", flag(self.roles.is_active())),
             (
+                "failed-checks",
+                count(verdict.judgement.failed.len() as u64),
+            ),
+            (
                 "protected",
                 flag(verdict.judgement.verdict == ha::verdict::Verdict::Protected),
             ),

@@ -56,6 +56,12 @@ pub(super) fn ha_explain() -> HaExplainReply {
     ];
     HaExplainReply {
         consequences,
+        checks: vec![proto::ops::FailedCheck {
+            name: "interfaces".to_owned(),
+            verdict: "unprotected".to_owned(),
+            found: "interface lan of node a is down".to_owned(),
+            next_step: "look at its cable".to_owned(),
+        }],
         ..HaExplainReply::default()
     }
 }

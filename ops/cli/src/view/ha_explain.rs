@@ -5,6 +5,7 @@ use proto::ops::{HaConsequence, HaExplainReply};
 use crate::args::{Event, ExplainArgs};
 use crate::failure::Failure;
 use crate::render::Table;
+use crate::view::order::complaints;
 use crate::view::{Look, View};
 
 impl View for HaExplainReply {
@@ -32,7 +33,8 @@ impl View for HaExplainReply {
             "Gap about",
             "Sessions lost at most",
         ];
-        Table::with_rows(titles, self.consequences.iter().map(row)).render(look.rows)
+        let table = Table::with_rows(titles, self.consequences.iter().map(row));
+        table.render(look.rows) + &complaints(&self.checks)
     }
 }
 

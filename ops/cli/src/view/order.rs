@@ -107,7 +107,7 @@ impl View for DrillReply {
     }
 }
 
-fn complaints(checks: &[FailedCheck]) -> String {
+pub(super) fn complaints(checks: &[FailedCheck]) -> String {
     checks.iter().fold(String::new(), |text, check| {
         let next = &check.next_step;
         text + &format!("Not as it should be: {}. Next: {next}.\n", check.found)

@@ -146,6 +146,7 @@ pub(super) static PAIR: Table = Table {
     labels: &[],
     rows: &[
         gauge("active", "0/1", "Whether this node forwards for a redundancy group."),
+        gauge("failed-checks", "checks", "How many of those of 'show ha' fail."),
         gauge("protected", "0/1", "Whether either node may fail now without a loss."),
         gauge("ready", "0/1", "Whether this node has all that its role needs."),
     ],
