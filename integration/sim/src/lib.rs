@@ -10,7 +10,7 @@
 //!                  └─ invariant what must hold, one a file
 //! ```
 //! One seed is one history, down to the byte: [`run`] with a kept [`Trace`] shows it again.
-//! [`campaign`] runs many seeds on all processors.
+//! [`campaign`] runs many seeds on all processors, and [`shrink()`] finds the faults that a failure takes.
 
 pub mod campaign;
 pub mod clock;
@@ -23,6 +23,7 @@ mod operator;
 mod policy;
 pub mod random;
 mod seeds;
+mod shrink;
 mod topology;
 mod trace;
 mod workload;
@@ -30,6 +31,7 @@ mod world;
 
 pub use clock::Millis;
 pub use seeds::{BeyondLastSeed, Seeds};
+pub use shrink::{Shrunk, shrink};
 pub use topology::{Topology, UnknownTopology};
 pub use trace::Trace;
 pub use workload::{Opened, Request, RequestId, Told};

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ::sim::campaign::{Campaign, Report, StopAt};
-use ::sim::{Seeds, Topology, Trace};
+use ::sim::{Seeds, Shrunk, Topology, Trace};
 use anyhow::Context as _;
 use clap::{Args, ValueEnum};
 use comfy_table::Table;
@@ -17,7 +17,8 @@ use crate::progress::Progress;
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Exit status:
-  0 everything held in every run   1 something did not; the seed and how to see it again are printed
+  0 everything held in every run   1 something did not; the seed, the faults that it takes and how to
+  see it again are printed
 
 Examples:
   tandem lab sim --seeds 500
@@ -117,6 +118,7 @@ fn try_run(args: &SimArgs) -> anyhow::Result<bool> {
         .saturating_since(types::Instant::START)
         .as_secs_f64();
     print(&report, seconds);
+    print_shrunk(&report, &campaign.topologies);
     if args.json {
         let figures = json!({
             "seeds": seeds.count(), "first_seed": seeds.first(),
@@ -155,6 +157,31 @@ fn print(report: &Report, seconds: f64) {
             "seed {} of {}: {}\n  again: tandem lab sim --seeds 1 --first-seed {} --topology {} --trace",
             failure.seed, failure.topology, failure.violation, failure.seed, failure.topology
         );
+    }
+}
+
+/// Of the first failure alone: it takes some dozen runs.
+fn print_shrunk(report: &Report, topologies: &[Topology]) {
+    let shrunk = report.failures.first().and_then(|first| {
+        let topology = topologies.iter().find(|it| it.name() == first.topology)?;
+        Some((first.seed, ::sim::shrink(*topology, first.seed)?))
+    });
+    if let Some((
+        seed,
+        Shrunk {
+            faults,
+            of,
+            violation,
+        },
+    )) = shrunk
+    {
+        println!(
+            "seed {seed} needs {} of its {of} faults for {violation}",
+            faults.len()
+        );
+        for (at, fault) in faults {
+            println!("  at {} ms: {fault}", at.0);
+        }
     }
 }
 

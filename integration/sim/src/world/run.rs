@@ -50,6 +50,20 @@ pub fn run_plain(topology: Topology, seed: u64, trace: Trace) -> Run {
     live(World::new(topology, seed, trace, true))
 }
 
+/// The faults that are planned for the world of `seed`.
+pub(crate) fn faults_of(topology: Topology, seed: u64) -> Vec<(Millis, Fault)> {
+    let world = World::new(topology, seed, Trace::default(), false);
+    raft::seam::seed(None);
+    world.plan.into()
+}
+
+/// Runs that world with these instead.
+pub(crate) fn run_with(topology: Topology, seed: u64, faults: &[(Millis, Fault)]) -> Run {
+    let mut world = World::new(topology, seed, Trace::default(), false);
+    world.plan = faults.to_vec().into();
+    live(world)
+}
+
 fn live(mut world: World) -> Run {
     let outcome = world.live();
     // The thread's next run, or whatever else comes, draws its own.
