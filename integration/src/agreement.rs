@@ -198,6 +198,17 @@ impl Pair {
         })
     }
 
+    /// Waits until a node has an alarm of this kind, and gives the messages of all such.
+    pub fn alarmed(&self, side: Side, kind: &str) -> Result<Vec<String>> {
+        wait::until(&format!("the alarm {kind} on {}", side.name()), || {
+            let reply = self.show(side, "alarms")?;
+            let alarms = crate::reply::list(&reply, "alarms").iter();
+            let alarms = alarms.filter(|alarm| word(alarm, "kind") == kind);
+            let messages: Vec<_> = alarms.map(|it| word(it, "message")).collect();
+            Ok(Some(messages).filter(|messages| !messages.is_empty()))
+        })
+    }
+
     /// Waits for a verdict of `show ha`.
     pub fn verdict(&self, side: Side, expected: &str) -> Result<Value> {
         wait::until(&format!("{} to say {expected}", side.name()), || {

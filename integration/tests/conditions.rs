@@ -9,6 +9,7 @@ use integration::reply::{list, word};
 use integration::{Files, Pair, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{self, Case};
+use lab::link::{Cut, Plug};
 use lab::process::Process;
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::SERVER;
@@ -27,6 +28,10 @@ const CASES: &[(&str, Case)] = &[
     (
         "who_preempts_waits_for_its_sessions",
         who_preempts_waits_for_its_sessions,
+    ),
+    (
+        "the_role_leaves_a_node_without_its_uplink_and_stops_flapping",
+        the_role_leaves_a_node_without_its_uplink_and_stops_flapping,
     ),
 ];
 
@@ -128,4 +133,56 @@ fn who_preempts_waits_for_its_sessions(sandbox: &Sandbox) -> Result<()> {
     pair.reunite(Side::A, &[])?;
     pair.active(Side::A)?;
     sockets::bulk(&mut client, &mut server)
+}
+
+/// The uplink is of node a alone, and no member of the group.
+fn the_role_leaves_a_node_without_its_uplink_and_stops_flapping(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let network = &pair.network;
+    network.switch.bridge("uplink")?;
+    let host = &network.node(Side::A).host;
+    let uplink = network.switch.connect(host, Plug::new("uplink", "up0"))?;
+    let commit = |below: &str, lines: &[&str]| {
+        let line = |line: &&str| ["config authority router pair ", below, line, "\n"].concat();
+        let text = pair.runs(first)? + &lines.iter().map(line).collect::<String>();
+        pair.commit(first, &text)?.did("runs it")
+    };
+    let interface = [
+        "interface-name up0",
+        "network-interface up global-id 9",
+        "network-interface up address 198.51.100.1 prefix-length 24",
+    ];
+    commit("node a device-interface up ", &interface)?;
+    wait::until_true("the uplink to be up", || {
+        let reply = pair.show(Side::A, "interfaces")?;
+        let mut interfaces = list(&reply, "interfaces").iter();
+        Ok(interfaces.any(|it| word(it, "name") == "up" && word(it, "oper") == "up"))
+    })?;
+    commit(
+        "redundancy-group pair ",
+        &["track-interface a up weight 50", "revert policy immediate"],
+    )?;
+    wait::until_true("the uplink to be seen", || {
+        Ok(state(&pair, Side::A)? == "holds")
+    })?;
+    pair.active(Side::A)?;
+    pair.network.cut(Side::A, &uplink, Cut::Carrier)?;
+    pair.active(Side::B)?;
+    ensure!(state(&pair, Side::A)? == "fails");
+    pair.network.restore(Side::A, &uplink)?;
+    pair.active(Side::A)?;
+
+    // It may go back three times in an hour, and has done so once or twice.
+    let lan = pair.network.node(Side::A).lan.clone();
+    for _ in 0..3 {
+        pair.network.cut(Side::A, &lan, Cut::Carrier)?;
+        pair.active(Side::B)?;
+        pair.network.restore(Side::A, &lan)?;
+        wait::until_true("the role to go back, or to be held", || {
+            let groups = pair.show(Side::B, "redundancy-groups")?.to_string();
+            Ok(groups.contains("3 times within an hour") || pair.ha(Side::A)?.is_active())
+        })?;
+    }
+    pair.alarmed(Side::A, "role-held")?;
+    pair.nobody_moves(Side::B, Duration::from_secs(1))
 }

@@ -3,7 +3,7 @@
 //! Needs packages, therefore the feature `peers`: `cargo test -p node --features peers --test frr`.
 
 use std::fmt::Write as _;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::process::ExitCode;
 
 use anyhow::{Result, ensure};
@@ -28,8 +28,9 @@ const CASES: &[(&str, Case)] = &[(
 
 /// A host behind the gateway; the same machine plays it.
 const FAR: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 7);
-/// Of both nodes: with the gateway in two families, and with the host behind it.
-const SESSIONS: usize = 6;
+const FAR_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 9, 0, 0, 0, 0, 7);
+/// Of both nodes: with the gateway and with the host behind it, in two families.
+const SESSIONS: usize = 8;
 
 const PROGRAMS: [(&str, &str); 3] = [("zebra", "frr"), ("bfdd", "frr"), ("vtysh", "frr")];
 
@@ -50,6 +51,8 @@ fn ends() -> Result<[(IpAddr, IpAddr); SESSIONS]> {
         ("2001:db8:2::3".parse()?, SERVER_V6.into()),
         (Side::A.wan().into(), FAR.into()),
         (Side::B.wan().into(), FAR.into()),
+        ("2001:db8:2::2".parse()?, FAR_V6.into()),
+        ("2001:db8:2::3".parse()?, FAR_V6.into()),
     ])
 }
 
@@ -57,21 +60,11 @@ fn bfdd_and_both_nodes_agree_on_a_session_in_both_families(sandbox: &Sandbox) ->
     let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
     let server = &pair.network.server;
     server.apply(&[Change::Up("lo"), Change::Address("lo", net(FAR, 32))])?;
+    server.apply(&[Change::Address("lo", net(FAR_V6, 128))])?;
     // With BFD that alone counts.
     server.set("ipv4.icmp_echo_ignore_all", "1")?;
     let gateway = Frr::start(server, pair.directory(), "bfdd", &configuration()?)?;
-    let mut text = pair.runs(active)?;
-    let track = "config authority router pair redundancy-group pair track";
-    let _infallible = writeln!(text, "{track} {FAR} gateway-ip {SERVER}");
-    for address in [IpAddr::from(SERVER), SERVER_V6.into(), FAR.into()] {
-        let bfd = format!("{track} {address} bfd");
-        for (leaf, value) in [
-            ("desired-tx-interval", 50),
-            ("required-min-rx-interval", 50),
-        ] {
-            let _infallible = writeln!(text, "{bfd} {leaf} {value}");
-        }
-    }
+    let text = pair.runs(active)? + &tracking();
     pair.commit(active, &text)?.is(0, &["is committed"])?;
 
     says(&gateway, "all sessions to be up at their pace", |peer| {
@@ -118,6 +111,29 @@ fn bfdd_and_both_nodes_agree_on_a_session_in_both_families(sandbox: &Sandbox) ->
     })
 }
 
+/// The gateway and the host behind it are tracked by BFD.
+fn tracking() -> String {
+    let mut text = String::new();
+    let track = "config authority router pair redundancy-group pair track";
+    let _infallible = writeln!(text, "{track} {FAR} gateway-ip {SERVER}");
+    let _infallible = writeln!(text, "{track} {FAR_V6} gateway-ip {SERVER_V6}");
+    for address in [
+        IpAddr::from(SERVER),
+        SERVER_V6.into(),
+        FAR.into(),
+        FAR_V6.into(),
+    ] {
+        let bfd = format!("{track} {address} bfd");
+        for (leaf, value) in [
+            ("desired-tx-interval", 50),
+            ("required-min-rx-interval", 50),
+        ] {
+            let _infallible = writeln!(text, "{bfd} {leaf} {value}");
+        }
+    }
+    text
+}
+
 fn own_addresses(side: Side) -> Result<[IpAddr; 2]> {
     let [(a4, _), (b4, _), (a6, _), (b6, _), ..] = ends()?;
     Ok(match side {
@@ -141,12 +157,11 @@ fn says(gateway: &Frr, what: &str, is_so: impl Fn(&Value) -> bool) -> Result<()>
 fn configuration() -> Result<String> {
     let mut text = "bfd\n".to_owned();
     for (node, own) in ends()? {
-        let place = if own == FAR {
-            "multihop"
+        let (before, behind) = if own == FAR || own == FAR_V6 {
+            ("multihop", "")
         } else {
-            "interface wan0"
+            ("", "interface wan0")
         };
-        let (before, behind) = if own == FAR { (place, "") } else { ("", place) };
         let _infallible = write!(
             text,
             " peer {node} {before} local-address {own} {behind}\n  receive-interval 50\n  transmit-interval 50\n  \

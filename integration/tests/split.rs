@@ -14,7 +14,8 @@ use lab::host::Change;
 use lab::link::Cut;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
-use lab::topology::pair_witness::{SERVER, net};
+use lab::topology::pair_witness::{SERVER, SERVER_V6, net};
+use runtime::Clock;
 use support::Load;
 
 const TANDEM: &str = env!("CARGO_BIN_EXE_tandem");
@@ -39,6 +40,14 @@ const CASES: &[(&str, Case)] = &[
     (
         "a_standby_that_misses_advertisements_gets_nothing",
         a_standby_that_misses_advertisements_gets_nothing,
+    ),
+    (
+        "bfd_between_the_nodes_tells_a_dead_one_from_a_split_lan",
+        bfd_between_the_nodes_tells_a_dead_one_from_a_split_lan,
+    ),
+    (
+        "announcements_settle_what_advertisements_cannot",
+        announcements_settle_what_advertisements_cannot,
     ),
 ];
 
@@ -87,6 +96,7 @@ fn connections_of_a_silent_split_survive_its_end_whoever_wins(sandbox: &Sandbox)
     let reset = pair.dropped(winner, "mid-flow-tcp")?;
     ensure!(reset == 0, "{reset} packets were answered with a reset");
     pair.copied(load.sessions())?;
+    is_told_once(&pair)?;
     load.stop_unharmed()
 }
 
@@ -170,6 +180,98 @@ fn of_a_split_lan_the_tracked_half_has_the_gateway(sandbox: &Sandbox) -> Result<
     let listener = sockets::listener(&pair.network.server, SERVER.into())?;
     sockets::connect(&core, listener.local_addr()?)?;
     pair.nobody_moves(first.other(), 2 * LONG_ENOUGH)
+}
+
+/// Both nodes have one alarm and one report of two that were active.
+fn is_told_once(pair: &Pair) -> Result<()> {
+    const REPORT: &str = "both nodes were active for at most";
+    for side in Side::BOTH {
+        let alarms = pair.alarmed(side, "dual-active")?;
+        ensure!(
+            matches!(&alarms[..], [one] if one.contains(REPORT)),
+            "{alarms:?}"
+        );
+        wait::until_true("one report", || {
+            let history = pair.show(side, "ha history")?.to_string();
+            Ok(history.matches(REPORT).count() == 1)
+        })?;
+    }
+    Ok(())
+}
+
+/// No multicast reaches either node, and then nothing else connects them: only their ARP tells each of the other.
+fn announcements_settle_what_advertisements_cannot(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, first, load) = under_load(sandbox, Files::default())?;
+    let second = first.other();
+    let ports = Side::BOTH.map(|side| pair.network.node(side));
+    let ports = ports.map(|node| [node.lan.clone(), node.wan.clone()]);
+    for (side, ports) in Side::BOTH.into_iter().zip(&ports) {
+        for port in ports {
+            pair.network.cut(side, port, Cut::Deaf)?;
+        }
+    }
+    let epoch = pair.ha(second)?.epoch;
+    pair.network.cut_ha(second)?;
+    wait::until_true("the standby to have claimed the role", || {
+        Ok(pair.ha(second)?.epoch != epoch)
+    })?;
+    // By its priority.
+    wait::until_true("node b to give way", || Ok(!pair.ha(Side::B)?.is_active()))?;
+    pair.nobody_moves(Side::A, LONG_ENOUGH)?;
+    load.everything_goes_on()?;
+    pair.network.restore_ha(second)?;
+    is_told_once(&pair)?;
+    pair.nobody_moves(Side::A, Duration::from_secs(1))?;
+    load.stop_unharmed()
+}
+
+/// Advertisements alone would need five seconds, and with heartbeats at their own pace two.
+fn bfd_between_the_nodes_tells_a_dead_one_from_a_split_lan(sandbox: &Sandbox) -> Result<()> {
+    let files = Files {
+        advertisement_ms: 2_000,
+        ..Files::default()
+    };
+    let (mut pair, first, load) = under_load(sandbox, files)?;
+    let second = first.other();
+    let bfd = "config authority router pair redundancy-group pair bfd multiplier 4\n";
+    pair.commit(first, &(pair.runs(first)? + bfd))?
+        .did("is committed")?;
+    let sessions_up = |pair: &Pair, expected: usize| {
+        wait::until_true(&format!("{expected} sessions of BFD"), || {
+            let groups = pair.show(second, "redundancy-groups")?.to_string();
+            let timely = groups.matches("\"detection_time_us\":400000").count();
+            Ok(groups.matches("\"state\":\"up\"").count() == expected && timely >= expected)
+        })
+    };
+    sessions_up(&pair, 2)?;
+
+    let node = pair.network.node(second);
+    let ports = [node.lan.clone(), node.wan.clone()];
+    for port in &ports {
+        pair.network.cut(second, port, Cut::Silent)?;
+    }
+    sessions_up(&pair, 0)?;
+    pair.nobody_moves(first, Duration::from_secs(1))?;
+    for port in &ports {
+        pair.network.restore(second, port)?;
+    }
+    sessions_up(&pair, 2)?;
+    pair.verdict(first, "protected")?;
+
+    let listener = sockets::listener(&pair.network.server, SERVER_V6.into())?;
+    let mut over_v6 = sockets::connect(&pair.network.client, listener.local_addr()?)?;
+    let mut accepted = listener.accept()?.0;
+    pair.copied(load.sessions() + 1)?;
+
+    let clock = Clock::start();
+    let begun = clock.now();
+    pair.fail(first)?;
+    pair.active(second)?;
+    let took = clock.now() - begun;
+    ensure!(took < Duration::from_millis(1_800), "it took {took:?}");
+    sockets::bulk(&mut over_v6, &mut accepted)?;
+    load.everything_goes_on()?;
+    load.stop_unharmed()
 }
 
 /// A pair that is ready, its active node, and traffic of which both nodes know every session.

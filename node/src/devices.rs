@@ -98,7 +98,7 @@ impl Watch {
                 // Each group picks those that it started with.
                 let members = plan::redundancy::members(node.device_interfaces.iter(), &found);
                 for role in roles.iter() {
-                    let tracked = |group| plan::redundancy::neighbors(group, node, &found);
+                    let tracked = |group| plan::neighbors::of((router, node), group, &found);
                     role.redundancy.follow(&members);
                     role.redundancy
                         .track(role.configured(router).map(tracked).unwrap_or_default());

@@ -236,7 +236,7 @@ impl Placer {
         let Some(there) = other_node(router, here) else {
             return false;
         };
-        let neighbors = status.neighbors.iter();
+        let neighbors = status.weighed_by();
         let lost = neighbors.filter(|neighbor| neighbor.standing == Standing::Lost);
         let without = status.members.iter().filter(|member| !member.link_up);
         let devices = lost.map(|lost| &lost.device);

@@ -99,6 +99,10 @@ impl Takeover {
             &self.site,
             (&self.group.redundancy.status(), &self.data_plane),
         );
+        let cause = match transition.dual_active {
+            Some(report) => format!("{report}: {cause}"),
+            None => cause,
+        };
         tracing::info!(%from, %to, %epoch, cause, group = %self.group.name, "redundancy group");
         if to != StateName::Active {
             self.role.send_replace(None);

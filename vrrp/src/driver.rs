@@ -8,6 +8,7 @@ mod act;
 mod devices;
 mod feint;
 mod orders;
+mod rivals;
 mod snapshot;
 mod tracking;
 
@@ -24,7 +25,9 @@ use nix::sys::time::TimeSpec;
 use runtime::scheduling::{run_in_real_time, run_in_short_slices};
 use runtime::{Clock, Outlet, Shutdown};
 use types::{Epoch, EpochGate, Instant};
-use vrrp_machine::{Cause, Event as MachineEvent, Group, Handicap, MemberId, PeerClaim};
+use vrrp_machine::{
+    Cause, DualActive, Event as MachineEvent, Group, Handicap, MemberId, PeerClaim,
+};
 
 use crate::event::{Event, Transition};
 use crate::ha_links::{self, HaLinks};
@@ -83,6 +86,7 @@ pub(crate) struct Driver {
     last_transition: Option<Transition>,
     last_departure: Option<Cause>,
     last_handover: Option<Handover>,
+    last_dual_active: Option<DualActive>,
     conflict_over_at: Option<Instant>,
     transitions: u64,
     scheduling: Scheduling,
@@ -137,6 +141,7 @@ impl Driver {
             last_transition: None,
             last_departure: None,
             last_handover: None,
+            last_dual_active: None,
             conflict_over_at: None,
             transitions: 0,
             scheduling,
@@ -188,6 +193,7 @@ impl Driver {
         }
         self.drain_members(now);
         self.drain_links(now);
+        self.listen_for_rivals(now);
         self.end_feint_if_over(now);
         self.look_at_neighbors(now);
         self.note_lateness(late, now);
@@ -240,6 +246,7 @@ impl Driver {
         let mut polled: Vec<_> = fixed
             .into_iter()
             .chain(members)
+            .chain(self.members.iter().filter_map(Member::claims))
             .chain(self.links.readable())
             .chain(self.neighbors.readable())
             .map(|fd| PollFd::new(fd, PollFlags::POLLIN))

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use types::{Epoch, Instant, Name, NodeId};
-use vrrp_machine::{Cause, Standing, StateName};
+use vrrp_machine::{Cause, DualActive, Standing, StateName};
 
 /// Something that others must know or record.
 #[derive(Clone, Debug, PartialEq)]
@@ -83,6 +83,8 @@ pub struct Transition {
     pub epoch: Epoch,
     /// Why.
     pub cause: Cause,
+    /// It ends a time in which both nodes were Active.
+    pub dual_active: Option<DualActive>,
     /// When the Active router was last heard, by advert or heartbeat.
     pub last_heard_at: Option<Instant>,
     /// When the first evidence for the cause came in.

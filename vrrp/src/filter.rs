@@ -76,6 +76,17 @@ impl Filter {
         }
     }
 
+    /// Whoever says that it has `address`: any ARP that is sent from there, and Neighbor Advertisements.
+    pub(crate) fn claims(address: IpAddr) -> Self {
+        match address {
+            IpAddr::V4(ip) => Self {
+                ether_type: EtherType::ARP,
+                conditions: vec![Load::Word.is(14, ip.to_bits())],
+            },
+            IpAddr::V6(_) => Self::answers(address),
+        }
+    }
+
     /// A host's answers to our pings (RFC 792, RFC 4443 §4.2).
     pub(crate) fn echoes(host: IpAddr) -> Self {
         let protocol = match host {

@@ -95,6 +95,11 @@ impl HaLinks {
         self.peer = peer;
     }
 
+    /// From the next heartbeat on they come so often, and say so.
+    pub(crate) const fn promise(&mut self, interval: Duration) {
+        self.interval = interval;
+    }
+
     /// Whether heartbeats are sent.
     fn has_listener(&self) -> bool {
         self.peer.is_some() && !self.links.is_empty()

@@ -9,8 +9,8 @@ use types::{Instant, MacAddr};
 use vrrp_machine::{
     Advert, AdvertInterval, MemberId, Priority, RouterState, StateName, VirtualRouter,
 };
-use wire::build;
 use wire::vrrp::ChecksumForm;
+use wire::{build, ethernet};
 
 use crate::announce::Announcer;
 use crate::frame::{Framer, Invalid};
@@ -33,6 +33,11 @@ pub(crate) struct Member {
     /// `None` while the device is gone.
     port: Option<Arc<FramePort>>,
     unicast: UnicastPeers,
+    claims: Option<Arc<FramePort>>,
+    /// An advert has come in a broadcast frame since [`Member::hears_rival`] was asked.
+    was_shouted_at: bool,
+    /// Its own go out that way, which leads wherever ARP does.
+    pub(crate) shouts: bool,
     pub(crate) link_up: bool,
     pub(crate) announcer: Announcer,
     figures: Figures,
@@ -61,7 +66,12 @@ struct Figures {
 
 impl Member {
     pub(crate) fn new(id: MemberId, placed: Placed, checksum: ChecksumForm) -> Self {
-        let Placed { plan, port, peers } = placed;
+        let Placed {
+            plan,
+            port,
+            peers,
+            claims,
+        } = placed;
         let mut unicast = UnicastPeers::default();
         unicast.follow(peers);
         let framer = framer(&plan, checksum);
@@ -71,6 +81,9 @@ impl Member {
             framer,
             port,
             unicast,
+            claims,
+            was_shouted_at: false,
+            shouts: false,
             link_up: false,
             figures: Figures::default(),
             frame: Vec::with_capacity(2_048),
@@ -96,7 +109,13 @@ impl Member {
             (plan.found, plan.mac, how, addresses)
         };
         let is_news = told(&next.plan) != told(&self.plan);
-        let Placed { plan, port, peers } = next.clone();
+        let Placed {
+            plan,
+            port,
+            peers,
+            claims,
+        } = next.clone();
+        self.claims = claims;
         self.unicast.follow(peers);
         self.plan = plan;
         self.port = port;
@@ -122,6 +141,24 @@ impl Member {
         self.port.as_deref().map(FramePort::readable)
     }
 
+    /// What to poll for [`Member::hears_rival`].
+    pub(crate) fn claims(&self) -> Option<BorrowedFd<'_>> {
+        self.claims.as_deref().map(FramePort::readable)
+    }
+
+    /// Whether another router has announced its address since the last call, or has advertised to everybody. A station with a MAC
+    /// address of its own is no router, unless routers have none in common.
+    pub(crate) fn hears_rival(&mut self, buffer: &mut [u8]) -> bool {
+        let mut is_heard = std::mem::take(&mut self.was_shouted_at);
+        if let Some(port) = &self.claims {
+            port.each(buffer, |frame| {
+                let from = ethernet::Header::parse(frame).map(|(header, _)| header.src);
+                is_heard |= self.plan.mac.is_none_or(|mac| from == Some(mac));
+            });
+        }
+        is_heard
+    }
+
     /// The next valid advert that has arrived; invalid frames before it are counted.
     pub(crate) fn next_advert(&mut self, buffer: &mut [u8], now: Instant) -> Next {
         // Any error is consumed by asking: a device that goes down reports itself once this way.
@@ -132,6 +169,7 @@ impl Member {
         let frame = buffer.get(..length).unwrap_or(&[]);
         match self.framer.parse(frame) {
             Ok(received) => {
+                self.was_shouted_at |= frame.starts_with(&MacAddr::BROADCAST.0);
                 self.figures.adverts_received += 1;
                 self.figures.other_addresses += u64::from(!received.same_addresses);
                 let pseudo = received.checksum == ChecksumForm::PseudoHeader;
@@ -188,6 +226,9 @@ impl Member {
         }
         let mut is_sent = false;
         if self.unicast.is_empty() {
+            if let Some(to) = self.frame.first_chunk_mut().filter(|_| self.shouts) {
+                *to = MacAddr::BROADCAST.0;
+            }
             is_sent = self.send();
         } else {
             let for_all = self.frame.clone();

@@ -155,7 +155,7 @@ impl Neighbors {
     /// How long after a loss it is sure that the other node would have said so if it had the same. Questions are doubted
     /// there before they are given up here, so that is only the way of a word; a session of BFD ends there a packet later.
     pub(crate) fn doubt(&self) -> Duration {
-        let tracked = self.tracked.iter();
+        let tracked = self.tracked.iter().filter(|it| !it.plan.is_other_router);
         let lost = tracked.filter(|neighbor| neighbor.tracker.standing() == Standing::Lost);
         let doubts = lost.map(|lost| {
             lost.spoken()
@@ -325,6 +325,7 @@ impl Neighbor {
             http_status: self.way.as_ref().and_then(|way| way.http_status),
             device: self.plan.device.clone(),
             weight: self.plan.weight,
+            is_other_router: self.plan.is_other_router,
             standing: self.tracker.standing(),
             asked: self.asked,
             answered: self.answered,

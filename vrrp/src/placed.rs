@@ -16,6 +16,8 @@ pub(crate) struct Placed {
     /// `None` while there is no device, or the kernel refuses.
     pub(crate) port: Option<Arc<FramePort>>,
     pub(crate) peers: Vec<PeerPort>,
+    /// Where others are heard that announce its first address.
+    pub(crate) claims: Option<Arc<FramePort>>,
 }
 
 impl Placed {
@@ -42,7 +44,17 @@ impl Placed {
             }
         });
         let peers = peers.collect();
-        Self { plan, port, peers }
+        let first = |plan: &MemberPlan| plan.addresses.virtual_addresses().first().copied();
+        let claims = before.filter(|known| first(&known.plan) == first(&plan));
+        let claims = claims.and_then(|known| known.claims.clone());
+        let open = || shared(FramePort::open(plan.found?, &Filter::claims(first(&plan)?)));
+        let claims = claims.or_else(open);
+        Self {
+            plan,
+            port,
+            peers,
+            claims,
+        }
     }
 
     /// Whether it is what `plan` says, with nothing left to open.
@@ -51,7 +63,7 @@ impl Placed {
             .peers
             .iter()
             .map(|peer| &peer.answers)
-            .chain([&self.port]);
+            .chain([&self.port, &self.claims]);
         self.plan == *plan && ports.all(|port| port.is_some() == plan.found.is_some())
     }
 }

@@ -9,6 +9,7 @@ use vrrp_machine::{Family, InvalidGroup, InvalidInterval, ReservedPriority};
 use wire::PairKey;
 use wire::vrrp::ChecksumForm;
 
+use crate::link::MISSED;
 use crate::socket::Device;
 
 /// A redundancy group of this node.
@@ -62,10 +63,15 @@ impl GroupPlan {
         }
     }
 
-    /// The time between two heartbeats.
+    /// The time between two heartbeats. They are missed no later than the other node's BFD: until then they forbid a takeover.
     pub fn heartbeat_interval(&self) -> Duration {
-        self.heartbeat_interval
-            .unwrap_or_else(|| Self::default_heartbeat_interval(self.interval))
+        let others = self.neighbors.iter().filter(|it| it.is_other_router);
+        let paces = others.filter_map(|it| it.bfd).map(|bfd| {
+            bfd.desired_min_tx.max(bfd.required_min_rx) * u32::from(bfd.detect_mult) / MISSED
+        });
+        let chosen = self.heartbeat_interval;
+        let chosen = chosen.unwrap_or_else(|| Self::default_heartbeat_interval(self.interval));
+        paces.fold(chosen, Duration::min)
     }
 }
 

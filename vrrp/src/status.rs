@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use types::{Epoch, Giid, Instant, Name, NodeId, Parting, PeerState, Vrid};
 use vrrp_machine::group::links_down;
-use vrrp_machine::{AdvertInterval, Family, GroupState, Standing, StateName};
+use vrrp_machine::{AdvertInterval, DualActive, Family, GroupState, Standing, StateName};
 
 use crate::event::Transition;
 use crate::frame::Invalid;
@@ -83,6 +83,8 @@ pub struct GroupStatus {
     pub last_departure: Option<vrrp_machine::Cause>,
     /// The last time that this node gave the role away and another one took it.
     pub last_handover: Option<Handover>,
+    /// When this node last gave way to a peer that was Active too.
+    pub last_dual_active: Option<DualActive>,
     /// When both nodes were last active at the same time, and no more.
     pub conflict_over_at: Option<Instant>,
     /// How often the state changed.
@@ -132,6 +134,11 @@ pub struct PeerStatus {
 }
 
 impl GroupStatus {
+    /// The neighbours by which a node is weighed.
+    pub fn weighed_by(&self) -> impl Iterator<Item = &NeighborStatus> {
+        self.neighbors.iter().filter(|it| !it.is_other_router)
+    }
+
     /// How many virtual routers have no link here.
     pub const fn links_down(&self) -> u16 {
         links_down(self.lost)
@@ -162,6 +169,8 @@ pub struct NeighborStatus {
     pub device: String,
     /// What is taken from the priority while it is out of reach.
     pub weight: u8,
+    /// It shares the virtual addresses with this node: that it is missed says nothing of what either of them reaches.
+    pub is_other_router: bool,
     /// What is known of it.
     pub standing: Standing,
     /// Questions that it was sent.

@@ -142,7 +142,7 @@ fn tracked_on(
     counts: impl Fn(&NeighborStatus) -> bool,
 ) -> impl Iterator<Item = &MemberStatus> {
     status.members.iter().filter(move |member| {
-        let mut neighbors = status.neighbors.iter();
+        let mut neighbors = status.weighed_by();
         neighbors.any(|neighbor| neighbor.device == member.device && counts(neighbor))
     })
 }

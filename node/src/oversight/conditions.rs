@@ -1,8 +1,10 @@
 //! All that this node finds wrong now, under the names of the catalog.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use alarms::{Condition, Key, Reading};
+use ha::placement::Outlook;
 use ha::verdict::Check;
 use proto::ops::{BgpNeighbor, PeerPath};
 use raft_state::Trial;
@@ -13,12 +15,16 @@ use crate::operator::Desk;
 const MEMORY: (u8, u8) = (90, 80);
 const CPU: (u8, u8) = (85, 70);
 
+/// For how long what was over in a moment stays an alarm, so that somebody sees it.
+const LATCHED: Duration = Duration::from_mins(10);
+
 pub(super) fn all(desk: &Desk) -> Vec<Condition> {
     let mut found = Found {
         desk,
         all: Vec::new(),
     };
     found.checks();
+    found.roles();
     found.load();
     found.interfaces();
     found.routing();
@@ -117,6 +123,23 @@ impl Found<'_> {
             match self.all.iter_mut().find(|it| it.key.kind == kind) {
                 Some(first) => first.message.extend(["; ", &failed.found]),
                 None => self.of_router(kind, "", failed.found).next_step = Some(failed.next_step),
+            }
+        }
+    }
+
+    fn roles(&mut self) {
+        let desk = self.desk;
+        for (status, placement) in desk.roles.statuses().iter().zip(&desk.placements) {
+            let (group, node) = (status.group.as_str(), &desk.site.node);
+            let report = status.last_dual_active;
+            if let Some(report) = report.filter(|it| desk.clock.now() - it.ended_at < LATCHED) {
+                let message = format!("{report}; node {node} has given {group} up");
+                self.of_router("dual-active", group, message);
+            }
+            let outlook = placement.borrow().outlook;
+            if matches!(outlook, Outlook::IsHeld(_)) {
+                let message = format!("{group} has moved too often, and stays on node {node}");
+                self.of_router("role-held", group, message);
             }
         }
     }

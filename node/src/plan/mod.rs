@@ -14,6 +14,7 @@
 
 pub(crate) mod cluster;
 pub(crate) mod forwarding;
+pub(crate) mod neighbors;
 mod peers;
 mod policy;
 pub(crate) mod redundancy;

@@ -11,11 +11,9 @@ use config::valid::{
 use forwarding::{Device, FabricLink, FabricPlan};
 use ha::placement::{Hours, Policy};
 use types::{Epoch, Giid, GroupId, Name, NodeId};
-use vrrp::{Addresses, BfdPlan, GroupPlan, LinkPlan, MemberPlan, NeighborPlan};
+use vrrp::{Addresses, GroupPlan, LinkPlan, MemberPlan};
 use wire::PairKey;
 use wire::vrrp::ChecksumForm;
-
-use crate::anchors::{OnLink, on_link};
 
 /// A process that has just started leaves the role to others for at least this long: its sockets
 /// are younger than its peer's adverts.
@@ -97,7 +95,7 @@ pub(crate) fn compile(
         uptime_tiebreaker: vrrp.use_uptime_tiebreaker,
         interval: vrrp.interval,
         members: members(devices(group, node), found),
-        neighbors: neighbors(group, node, found),
+        neighbors: super::neighbors::of((router, node), group, found),
         peer_sources: peer_sources(router, &node.name),
         peer,
         links: links(bootstrap, place),
@@ -111,52 +109,7 @@ pub(crate) fn compile(
     })
 }
 
-/// The neighbours that this node should reach while it is active, and the way to each.
-pub(crate) fn neighbors(group: &RedundancyGroup, node: &Node, found: &Found) -> Vec<NeighborPlan> {
-    let tracked = group.tracked.iter();
-    tracked
-        .filter_map(|tracked| {
-            let neighbour = tracked.gateway.unwrap_or(tracked.address);
-            let OnLink { device, source } = on_link(neighbour, node)?;
-            Some(NeighborPlan {
-                address: tracked.address,
-                gateway: tracked.gateway,
-                tcp_port: tracked.tcp_port,
-                http_path: tracked.http_path.clone(),
-                found: found_as(&device, node, found),
-                device,
-                source,
-                weight: if tracked.is_other_router {
-                    0
-                } else {
-                    tracked.weight
-                },
-                is_other_router: tracked.is_other_router,
-                bfd: tracked.bfd.map(|bfd| BfdPlan {
-                    desired_min_tx: bfd.desired_tx_interval,
-                    required_min_rx: bfd.required_min_rx_interval,
-                    detect_mult: bfd.multiplier,
-                }),
-            })
-        })
-        .collect()
-}
-
-/// The device that the data plane has in service by this name.
-fn found_as(name: &str, node: &Node, found: &Found) -> Option<vrrp::Device> {
-    let mut named = node
-        .device_interfaces
-        .iter()
-        .filter(|device| device.interface_name == name);
-    named.find_map(|device| {
-        device
-            .network_interfaces
-            .iter()
-            .find_map(|interface| found_for(interface, found))
-    })
-}
-
-fn found_for(interface: &NetworkInterface, found: &Found) -> Option<vrrp::Device> {
+pub(super) fn found_for(interface: &NetworkInterface, found: &Found) -> Option<vrrp::Device> {
     let device = found.get(&interface.giid)?;
     Some(vrrp::Device {
         index: device.ifindex,

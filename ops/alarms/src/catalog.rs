@@ -144,6 +144,18 @@ pub static CATALOG: &[Definition] = &[
         next_step: "'tandem configure confirm' keeps it.",
     },
     Definition {
+        kind: "dual-active", category: Category::Redundancy, severity: Severity::Major, seconds: (0, 0),
+        cause: "The nodes lost each other and both took the role. One has given way since; this stands for ten minutes.",
+        impact: "Packets went both ways meanwhile, and sessions that began then may have broken.",
+        next_step: "'tandem show ha history' has the report. Look at what the HA links and the shared interfaces have in common.",
+    },
+    Definition {
+        kind: "role-held", category: Category::Redundancy, severity: Severity::Major, seconds: (0, 2),
+        cause: "The role should move, and has done so for the same reason too often in the last hour.",
+        impact: "It stays on a node that has the lower priority, or reaches less. A failure still moves it.",
+        next_step: "'tandem show ha history' says what flaps, and 'tandem show redundancy-groups' for how long the role is held.",
+    },
+    Definition {
         kind: "peer", category: Category::System, severity: Severity::Critical, seconds: (2, 2),
         cause: "The other node is not heard, or does not say how it is.",
         impact: "Nobody would take over.",

@@ -18,6 +18,7 @@
 mod action;
 mod active;
 mod backup;
+mod contest;
 mod event;
 mod heartbeat;
 mod link;
@@ -28,7 +29,7 @@ mod weight;
 
 use types::{Epoch, Instant, NodeId, PeerState};
 
-pub use self::action::{Action, Cause, Report, StateName, Transition};
+pub use self::action::{Action, Cause, DualActive, Messenger, Report, StateName, Transition};
 pub use self::event::{Event, GroupPlan, InvalidGroup, MemberId, MemberPlan, PeerClaim};
 pub use self::rehearsal::REHEARSAL;
 pub use self::weight::{LINK, links_down};
@@ -200,6 +201,7 @@ impl Group {
                 .iter()
                 .filter_map(|member| member.router.next_deadline())
                 .chain(self.silence.map(|silence| silence.ends_at))
+                .chain(self.peer.reminder)
                 .min(),
         }
     }
@@ -231,6 +233,7 @@ impl Group {
             }
             Event::PeerHeartbeat(claim) => self.heartbeat(claim, now),
             Event::PeerSilent => self.peer_silent(now),
+            Event::Rivalled => self.rivalled(now),
             Event::RouterSilent(member, silence) => self.router_silent(member, silence, now),
             Event::SeenEpoch(epoch) => self.seen_epoch(epoch, now),
             Event::OtherGroupsEpoch(epoch) => {
@@ -307,6 +310,7 @@ impl Group {
                     Vec::new()
                 };
                 actions.extend(self.drive_all(RouterEvent::Tick, now));
+                actions.extend(self.remind_rival(now));
                 actions
             }
         }

@@ -21,8 +21,8 @@ pub mod tracking;
 
 pub use advert::{Advert, Family, Priority, ReservedPriority};
 pub use group::{
-    Action, Cause, Event, Group, GroupPlan, GroupState, InvalidGroup, MemberId, MemberPlan,
-    PeerClaim, REHEARSAL, Report, StateName, Transition,
+    Action, Cause, DualActive, Event, Group, GroupPlan, GroupState, InvalidGroup, MemberId,
+    MemberPlan, Messenger, PeerClaim, REHEARSAL, Report, StateName, Transition,
 };
 pub use router::{RouterAction, RouterEvent, RouterPlan, RouterState, VirtualRouter};
 pub use timers::{AdvertInterval, InvalidInterval};

@@ -103,6 +103,9 @@ impl Driver {
                     to: change.to,
                     epoch: change.epoch,
                     cause: change.cause,
+                    dual_active: self
+                        .last_dual_active
+                        .filter(|it| it.ended_at == now && change.from == StateName::Active),
                     last_heard_at: change.last_heard_at,
                     detected_at: change.detected_at,
                     decided_at: change.decided_at,
@@ -118,6 +121,10 @@ impl Driver {
                 Event::Transition(transition)
             }
             Report::Conflict { ours, theirs } => Event::Conflict { ours, theirs },
+            Report::DualActive(report) => {
+                self.last_dual_active = Some(report);
+                return;
+            }
             Report::ConflictOver => {
                 self.conflict_over_at = Some(now);
                 self.next_status_at = now;

@@ -38,6 +38,7 @@ pub(super) fn first(
         last_transition: None,
         last_departure: None,
         last_handover: None,
+        last_dual_active: None,
         conflict_over_at: None,
         transitions: 0,
         peer: None,
@@ -74,6 +75,7 @@ impl Driver {
             last_transition: self.last_transition,
             last_departure: self.last_departure,
             last_handover: self.last_handover,
+            last_dual_active: self.last_dual_active,
             conflict_over_at: self.conflict_over_at,
             transitions: self.transitions,
             peer: self.peer.map(|claim| PeerStatus {

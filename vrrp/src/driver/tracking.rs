@@ -12,6 +12,8 @@ impl Driver {
         let wanted = self.orders.neighbors();
         if !std::sync::Arc::ptr_eq(&wanted, &self.tracked) {
             self.neighbors.follow(&wanted, now);
+            self.plan.neighbors = wanted.to_vec();
+            self.links.promise(self.plan.heartbeat_interval());
             self.tracked = wanted;
         }
         self.weigh_neighbors(now);

@@ -95,7 +95,7 @@ pub static TRACK_OTHER_ROUTER: Leaf = Leaf::new(
 pub static BFD_ENABLED: Leaf = Leaf::new(
     "enabled",
     Kind::Flag,
-    "Whether both nodes speak BFD with the neighbour, which has to know both.",
+    "Whether both nodes speak BFD. A tracked neighbour has to know both.",
 )
 .default("true")
 .disturbs(Disturbs::Failover);
@@ -141,6 +141,12 @@ pub static BFD: Branch = Branch {
     ],
     since: "0.1",
     help: "Bidirectional Forwarding Detection (RFC 5880), with a host behind a gateway-ip over several hops (RFC 5883): finds out sooner, and in both directions.",
+};
+
+/// BFD between the nodes of a pair.
+pub static BETWEEN_NODES: Branch = Branch {
+    help: "Both nodes speak BFD with each other on the group's interfaces, between their utility addresses, and their heartbeats keep its pace: a dead node is replaced after the detection time, however slow advertisements are, and also without HA links.",
+    ..BFD
 };
 
 /// A neighbour without which a node is worth less.
@@ -231,6 +237,7 @@ pub static REDUNDANCY_GROUP: Branch = Branch {
         Item::Leaf(&ROUTING_WEIGHT),
         Item::Leaf(&SESSIONS_WEIGHT),
         Item::Branch(&MEMBER),
+        Item::Branch(&BETWEEN_NODES),
         Item::Branch(&TRACK),
         Item::Branch(&TRACK_INTERFACE),
         Item::Branch(&TRACK_PROCESS),

@@ -58,6 +58,8 @@ pub struct RedundancyGroup {
     pub members: Vec<Member>,
     /// The neighbours that its active node should reach.
     pub tracked: Vec<Tracked>,
+    /// How its two nodes speak BFD with each other; `None` for not at all.
+    pub bfd: Option<Bfd>,
     /// What else a node is worth less without, each with its weight: 1 to 253.
     pub conditions: Vec<(Condition, u8)>,
     /// Whether and when the better node gets the role back; `None` for never.

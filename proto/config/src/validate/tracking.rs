@@ -14,8 +14,8 @@ use crate::schema::condition::{
 };
 use crate::schema::interface::{PREEMPT, PRIORITY};
 use crate::schema::router::{
-    BFD, BFD_ENABLED, TRACK, TRACK_ADDRESS, TRACK_GATEWAY, TRACK_HTTP_PATH, TRACK_OTHER_ROUTER,
-    TRACK_TCP_PORT, TRACK_WEIGHT,
+    BETWEEN_NODES, BFD, BFD_ENABLED, TRACK, TRACK_ADDRESS, TRACK_GATEWAY, TRACK_HTTP_PATH,
+    TRACK_OTHER_ROUTER, TRACK_TCP_PORT, TRACK_WEIGHT,
 };
 
 /// Each one is asked several times a second by both nodes.
@@ -60,6 +60,7 @@ pub(super) fn check(
             ));
         }
     }
+    check_between_nodes(router, group, members, findings);
     check_interfaces(router, group, findings);
     check_preemption(router, group, members, findings);
     check_weights(group, members, findings);
@@ -119,14 +120,41 @@ fn is_other_router(tracked: &Block) -> bool {
     tracked.peek(&TRACK_OTHER_ROUTER) == Some(true)
 }
 
+fn check_between_nodes(
+    router: &Router<'_>,
+    group: &Block,
+    members: &[&Device<'_>],
+    findings: &mut Findings,
+) {
+    let bfd = group.block(&BETWEEN_NODES);
+    let Some(bfd) = bfd.filter(|bfd| bfd.peek(&BFD_ENABLED) != Some(false)) else {
+        return;
+    };
+    let has_own_address = |device: &&Device<'_>| {
+        let mut addresses = device.interfaces.iter().flat_map(|it| &it.addresses);
+        addresses.any(|address| address.utility.is_some())
+    };
+    if router.nodes.len() < 2 {
+        findings.error(bfd.complain(
+            "this router has no second node",
+            "track the other router's own address instead, with other-router true and bfd",
+        ));
+    } else if !members.iter().all(has_own_address) {
+        findings.error(bfd.complain(
+            "a member has no address of its own to speak from",
+            "give each one a utility-ip-address",
+        ));
+    }
+}
+
 fn check_other_router(router: &Router<'_>, tracked: &Block, findings: &mut Findings) {
     let bfd = tracked.block(&BFD);
     let (reason, next_step) = if !is_other_router(tracked) {
         return;
     } else if router.nodes.len() > 1 {
         (
-            "this router has two nodes, whose heartbeats do the same on every HA link",
-            "take it away",
+            "this router has two nodes, which know each other's addresses",
+            "take this track away, and type bfd below the redundancy-group",
         )
     } else if tracked.words(&TRACK_GATEWAY).next().is_some() {
         (

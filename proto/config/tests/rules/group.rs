@@ -199,6 +199,13 @@ fn of_the_node_itself_routing_counts_unasked_and_no_shared_link_twice() {
 }
 
 #[test]
+fn the_nodes_of_a_pair_may_speak_bfd() {
+    Site::good()
+        .with("R redundancy-group pair bfd multiplier 4")
+        .is_good();
+}
+
+#[test]
 fn a_pair_has_no_other_router() {
     let track = " redundancy-group pair track 192.0.2.9";
     Site::good()

@@ -43,6 +43,15 @@ fn a_single_node_shares_with_another_router() {
 }
 
 #[test]
+fn a_single_node_has_nobody_to_speak_bfd_with() {
+    Site::good()
+        .without("B ")
+        .without("R redundancy-group pair member b")
+        .with("R redundancy-group pair bfd multiplier 4")
+        .fails(&[(" redundancy-group pair bfd", "no second node")]);
+}
+
+#[test]
 fn timers_are_the_same_on_both_halves() {
     for (node, interval, reason) in [
         ("A", 10, "it is 10 in the other half"),

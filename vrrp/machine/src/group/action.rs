@@ -50,6 +50,8 @@ pub enum Report {
         /// The peer's.
         theirs: Epoch,
     },
+    /// Both were Active because they had lost each other, and this node gives way: the transition follows.
+    DualActive(DualActive),
     /// The peer has noticed and is Active no longer.
     ConflictOver,
     /// We stay Active and claim a newer epoch, because a higher one than ours had been used.
@@ -69,6 +71,43 @@ pub enum Report {
         /// The peer.
         peer: NodeId,
     },
+}
+
+/// Both nodes of a pair had the role. Only the one that gives way says so: once for each time.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
+pub struct DualActive {
+    /// What told it.
+    pub found_by: Messenger,
+    /// For how long this node had had the role without being in touch with the other one.
+    pub at_most: Duration,
+    /// When it gave way.
+    pub ended_at: Instant,
+}
+
+/// What can tell a node that the other one is Active too.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
+pub enum Messenger {
+    /// A heartbeat on an HA link.
+    Heartbeat,
+    /// An advertisement on a shared interface.
+    Advertisement,
+    /// The epoch that the cluster has on record, which may have come by the witness.
+    Cluster,
+}
+
+impl fmt::Display for DualActive {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let by = match self.found_by {
+            Messenger::Heartbeat => "a heartbeat",
+            Messenger::Advertisement => "an advertisement",
+            Messenger::Cluster => "the cluster's record",
+        };
+        let millis = self.at_most.as_micros().div_ceil(1_000);
+        write!(
+            f,
+            "both nodes were active for at most {millis} ms, until {by} told"
+        )
+    }
 }
 
 /// Name of a group's state.

@@ -2,9 +2,9 @@
 
 use core::cmp::Ordering;
 
-use types::{Epoch, Instant, NodeId, Parting, PeerState};
+use types::{Epoch, Instant, Parting, PeerState};
 
-use super::action::{Action, Cause, Report};
+use super::action::{Action, Cause, DualActive, Messenger, Report};
 use super::backup::Backup;
 use super::event::{MemberId, PeerClaim};
 use super::{Group, Role};
@@ -35,38 +35,8 @@ impl Group {
         match (self.peer.audible(), self.peer.node()) {
             // Its heartbeat brings the epoch, which decides; an answer here would only echo.
             (Some(claim), _) if claim.hears_us => Vec::new(),
-            (Some(_) | None, Some(node)) => {
-                let interval = self.plan.interval.duration();
-                if !self.peer.rivals_for_an_interval(interval, now) {
-                    return Vec::new();
-                }
-                match self.judge_unheard((advert.priority, node)) {
-                    Verdict::Yield => self.yield_all(Cause::BetterPeer(node), now),
-                    Verdict::Stay => vec![
-                        Action::Advertise {
-                            member: id,
-                            priority: self.effective_priority(),
-                        },
-                        Action::Announce { member: id },
-                    ],
-                }
-            }
+            (Some(_) | None, Some(node)) => self.contest(id, (advert.priority, node), now),
             (Some(_) | None, None) => self.heard_by_rfc(id, advert, now),
-        }
-    }
-
-    /// Whether the peer is right, which is Active too and does not hear our heartbeats, or is not heard by its own.
-    fn judge_unheard(&self, theirs: (Priority, NodeId)) -> Verdict {
-        let links_down = self.links_down();
-        let heard = self.peer.audible().map(|claim| claim.links_down());
-        match heard.map_or(Ordering::Equal, |theirs| links_down.cmp(&theirs)) {
-            Ordering::Less => Verdict::Stay,
-            // Missing links are in the priorities.
-            Ordering::Equal => {
-                let ours = (self.effective_priority(), self.plan.node);
-                election::by_node(ours, theirs)
-            }
-            Ordering::Greater => Verdict::Yield,
         }
     }
 
@@ -103,14 +73,16 @@ impl Group {
         if claim.state == PeerState::Active {
             let verdict = election::by_epoch(epoch, claim.epoch);
             match (self.precedence(&claim), verdict) {
-                (Ordering::Greater, _) => self.yield_all(Cause::BetterPeer(claim.node), now),
+                (Ordering::Greater, _) => {
+                    self.yield_all(Cause::BetterPeer(claim.node), Messenger::Heartbeat, now)
+                }
                 (Ordering::Less, Verdict::Yield) => {
                     let mut actions = self.raise_epoch(epoch);
                     actions.extend(self.announce_all());
                     actions
                 }
                 (Ordering::Equal, Verdict::Yield) => {
-                    self.yield_all(Cause::HigherEpoch(claim.epoch), now)
+                    self.yield_all(Cause::HigherEpoch(claim.epoch), Messenger::Heartbeat, now)
                 }
                 (Ordering::Less | Ordering::Equal, Verdict::Stay) => {
                     self.insist(epoch, claim.epoch)
@@ -154,7 +126,7 @@ impl Group {
                 if seen.owner() == Some(self.plan.node) {
                     self.raise_epoch(epoch)
                 } else {
-                    self.yield_all(Cause::HigherEpoch(seen), now)
+                    self.yield_all(Cause::HigherEpoch(seen), Messenger::Cluster, now)
                 }
             }
             Role::Initialize | Role::Backup(_) | Role::Active { .. } => {
@@ -183,6 +155,7 @@ impl Group {
         self.highest = epoch;
         self.claimed = epoch;
         self.role = Role::Active { epoch };
+        self.peer.reminder = None;
         epoch
     }
 
@@ -200,7 +173,12 @@ impl Group {
     }
 
     /// Somebody else has the role already: all members go at once and say nothing on the wire.
-    pub(super) fn yield_all(&mut self, cause: Cause, now: Instant) -> Vec<Action> {
+    pub(super) fn yield_all(
+        &mut self,
+        cause: Cause,
+        found_by: Messenger,
+        now: Instant,
+    ) -> Vec<Action> {
         if let Some(silence) = self.silence {
             return self.replaced(silence, now);
         }
@@ -211,6 +189,14 @@ impl Group {
         self.active_heard_at = Some(now);
         self.peer.in_conflict = false;
         actions.push(Action::Heartbeat);
+        // A peer that preempts has been heard all the time.
+        actions.extend(self.peer.apart_since.map(|since| {
+            Action::Report(Report::DualActive(DualActive {
+                found_by,
+                at_most: now - since,
+                ended_at: now,
+            }))
+        }));
         actions.push(self.transition(from, cause, now, now));
         actions
     }

@@ -20,6 +20,11 @@ impl Group {
         if claim.state == PeerState::Active {
             self.active_heard_at = Some(now);
         }
+        if !claim.hears_us {
+            self.peer.apart_since.get_or_insert(now);
+        } else if claim.state != PeerState::Active || !matches!(self.role, Role::Active { .. }) {
+            self.peer.apart_since = None;
+        }
         match self.role {
             Role::Initialize => {
                 self.highest = self.highest.max(claim.epoch);
@@ -39,6 +44,7 @@ impl Group {
         };
         self.peer.hearing = Hearing::Silent(claim);
         self.peer.in_conflict = false;
+        self.peer.apart_since.get_or_insert(now);
         match self.role {
             Role::Initialize => Vec::new(),
             Role::Backup(_) => self.peer_silent_as_backup(claim, now),

@@ -28,8 +28,13 @@ pub(super) struct Peer {
     pub(super) hearing: Hearing,
     /// Both of us are Active and we have said so.
     pub(super) in_conflict: bool,
+    /// Since when the two do not hear each other both ways, or this node has the role if that came later. It ends when they do,
+    /// and no more than one is Active.
+    pub(super) apart_since: Option<Instant>,
     /// Its adverts while we are Active and its heartbeats are silent.
     rival: Option<Rival>,
+    /// When it is told a second time that the role stays here.
+    pub(super) reminder: Option<Instant>,
 }
 
 /// A row of adverts of an Active peer whose epoch is unknown.
@@ -45,22 +50,20 @@ impl Peer {
             sources,
             hearing: Hearing::Never,
             in_conflict: false,
+            apart_since: Some(Instant::START),
             rival: None,
+            reminder: None,
         }
     }
 
-    /// Notes an advert of the Active peer and says whether it has gone on for one interval. A split
-    /// that heals everywhere at once brings a heartbeat in that time, and the heartbeat the epoch.
-    pub(super) fn rivals_for_an_interval(&mut self, interval: Duration, now: Instant) -> bool {
-        let first_at = match self.rival {
-            Some(rival) if now - rival.last_at < interval * 3 => rival.first_at,
-            Some(_) | None => now,
-        };
+    /// Notes an advert of the Active peer, and says for how long those have been coming; `None` for the first.
+    pub(super) fn note_rival(&mut self, interval: Duration, now: Instant) -> Option<Duration> {
+        let known = self.rival.filter(|it| now - it.last_at < interval * 3);
         self.rival = Some(Rival {
-            first_at,
+            first_at: known.map_or(now, |rival| rival.first_at),
             last_at: now,
         });
-        now - first_at >= interval
+        known.map(|rival| now - rival.first_at)
     }
 
     /// Adds addresses; old ones stay, since a late advert may still carry them.

@@ -3,10 +3,57 @@
 use std::time::Duration;
 
 use types::{Epoch, NodeId};
-use vrrp_machine::{Action, Cause, Event, Report};
+use vrrp_machine::{Action, Cause, Event, Messenger, Report};
 
 use crate::pace::{INTERVAL, last_cause};
-use crate::world::{Setup, World};
+use crate::world::{LATENCY, Setup, World};
+
+/// What either node has said of two that were Active.
+fn reports(world: &World) -> Vec<(Messenger, Duration)> {
+    let actions = world.nodes.iter().flat_map(|node| &node.actions);
+    let reports = actions.filter_map(|(_, action)| match action {
+        Action::Report(Report::DualActive(it)) => Some((it.found_by, it.at_most)),
+        _ => None,
+    });
+    reports.collect()
+}
+
+#[test]
+fn each_time_is_reported_once_with_what_has_ended_it() {
+    for (lan_cut, ha_cut, messenger) in [
+        (true, false, Messenger::Heartbeat),
+        (false, true, Messenger::Advertisement),
+        (true, true, Messenger::Cluster),
+    ] {
+        let mut world = World::settled(&Setup::default());
+        (world.lan_cut, world.ha_cut) = ([true; 2], true);
+        world.run_for(Duration::from_secs(1));
+        (world.lan_cut, world.ha_cut) = ([lan_cut; 2], ha_cut);
+        if messenger == Messenger::Cluster {
+            world.give(0, Event::SeenEpoch(world.nodes[1].gate.unwrap()));
+        }
+        world.run_for(INTERVAL * 2);
+        let [(found_by, at_most)] = reports(&world)[..] else {
+            panic!("{:?}", reports(&world));
+        };
+        assert_eq!(found_by, messenger);
+        assert!((world.dual_active..world.dual_active + INTERVAL * 4).contains(&at_most));
+    }
+}
+
+#[test]
+fn who_is_preempted_reports_nothing() {
+    let mut world = World::new(&Setup {
+        preempt: true,
+        ..Setup::default()
+    });
+    for node in [1, 0] {
+        world.start(node);
+        world.run_for(Duration::from_secs(1));
+        assert_eq!(world.active(), [node]);
+    }
+    assert_eq!(reports(&world), []);
+}
 
 #[test]
 fn a_split_of_the_lan_alone_makes_no_second_active() {
@@ -84,28 +131,32 @@ fn a_complete_split_heals_by_epoch_within_one_interval() {
     assert!(announced >= 2, "switches and neighbours are called back");
 }
 
-/// The HA link stays cut: epochs are unknown, and all members must agree on one winner.
+/// The HA link stays cut: epochs are unknown, and all members must agree on one winner. It heals at each moment between two
+/// adverts, whichever of the two speaks next.
 #[test]
-fn a_healed_split_without_ha_links_leaves_one_active_on_every_member() {
-    let mut world = World::settled(&Setup {
-        priorities: [100, 100],
-        ..Setup::default()
-    });
-    assert_eq!(world.active(), [1]);
-    world.lan_cut = [true; 2];
-    world.ha_cut = true;
-    world.run_for(Duration::from_secs(1));
-    assert_eq!(world.active(), [0, 1]);
-    world.forget();
-    world.lan_cut = [false; 2];
-    world.run_for(Duration::from_secs(1));
-    assert_eq!(world.active(), [1]);
-    assert!(
-        world.dual_active <= INTERVAL * 2 + crate::world::LATENCY,
-        "{:?}",
-        world.dual_active
-    );
-    assert_eq!(world.outage, Duration::ZERO);
+fn a_split_that_heals_without_ha_links_ends_within_an_interval_of_the_first_advert() {
+    for (priorities, winner) in [([100, 100], 1), ([110, 100], 0)] {
+        for phase in 0..20 {
+            let mut world = World::settled(&Setup {
+                priorities,
+                ..Setup::default()
+            });
+            (world.lan_cut, world.ha_cut) = ([true; 2], true);
+            world.run_for(Duration::from_secs(1) + INTERVAL * phase / 20);
+            assert_eq!(world.active(), [0, 1]);
+            world.forget();
+            world.lan_cut = [false; 2];
+            let healed = world.now;
+            world.run_for(Duration::from_secs(1));
+            assert_eq!(world.active(), [winner]);
+            let actions = world.nodes.iter().flat_map(|node| &node.actions);
+            let adverts = actions.filter(|(_, action)| matches!(action, Action::Advertise { .. }));
+            let unnoticed = adverts.map(|(at, _)| *at - healed).min().unwrap() + LATENCY;
+            let lasts = world.dual_active.saturating_sub(unnoticed);
+            assert!(lasts <= INTERVAL, "{lasts:?} in phase {phase}");
+            assert_eq!(world.outage, Duration::ZERO);
+        }
+    }
 }
 
 #[test]
