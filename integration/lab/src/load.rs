@@ -1,4 +1,4 @@
-//! The usual traffic through the pair: TCP connections, a fast UDP probe, pings over both families.
+//! The usual traffic through the pair: TCP connections, a fast UDP probe and pings, each over both families.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -35,6 +35,7 @@ pub(crate) struct Load {
     _server: EchoServer,
     pub(crate) tcp: TcpTraffic,
     udp: UdpProbe,
+    udp_v6: UdpProbe,
     pings: [Ping; 2],
 }
 
@@ -56,11 +57,26 @@ impl Load {
         clock: Clock,
         progress: &Progress,
     ) -> anyhow::Result<Self> {
+        let options = TcpOptions::new((SERVER, ECHO).into(), connections);
+        Self::with(network, options, clock, progress)
+    }
+
+    /// The same with other TCP connections than usual.
+    pub(crate) fn with(
+        network: &PairWitness,
+        options: TcpOptions,
+        clock: Clock,
+        progress: &Progress,
+    ) -> anyhow::Result<Self> {
+        let connections = options.connections;
         progress.step(&format!(
-            "opening {connections} TCP connections through the NAT, a 1 kHz UDP probe, pings"
+            "opening {connections} TCP connections, half through the NAT and half over IPv6; 1 kHz UDP probes, pings"
         ));
         let server = EchoServer::start(&network.server, ECHO)?;
-        let options = TcpOptions::new((SERVER, ECHO).into(), connections);
+        let options = TcpOptions {
+            every_second: Some((SERVER_V6, ECHO).into()),
+            ..options
+        };
         let tcp = TcpTraffic::start(&network.client, options, clock)?;
         let deadline = clock.now() + OPEN_DEADLINE;
         while !tcp.is_settled() {
@@ -75,8 +91,14 @@ impl Load {
             );
             std::thread::sleep(LOOK);
         }
-        let target = (SERVER, ECHO).into();
-        let udp = UdpProbe::start(&network.client, target, Duration::from_millis(1))?;
+        let probe = |server: IpAddr| {
+            UdpProbe::start(
+                &network.client,
+                (server, ECHO).into(),
+                Duration::from_millis(1),
+            )
+        };
+        let (udp, udp_v6) = (probe(SERVER.into())?, probe(SERVER_V6.into())?);
         let ping =
             |target: IpAddr| Ping::start(&network.client, target, Duration::from_millis(20), clock);
         let pings = [ping(SERVER.into())?, ping(SERVER_V6.into())?];
@@ -84,6 +106,7 @@ impl Load {
             _server: server,
             tcp,
             udp,
+            udp_v6,
             pings,
         })
     }
@@ -114,13 +137,19 @@ impl Load {
     }
 
     /// What became of the probes since `from`, once each has been answered or never will be: the
-    /// UDP probe, the IPv4 ping, the IPv6 ping; and whether they were answered lately.
-    pub(crate) fn since(&self, from: u64) -> [(ProbeReport, bool); 3] {
+    /// UDP probes of IPv4 and IPv6, then the pings of both; and whether they were answered lately.
+    pub(crate) fn since(&self, from: u64) -> [(ProbeReport, bool); 4] {
         let until = unix_nanos();
         std::thread::sleep(GRACE);
         let late = until.saturating_sub(u64::try_from(WATCH.as_nanos() / 4).unwrap_or(0));
         let [v4, v6] = &self.pings;
-        [self.udp.timeline(), v4.timeline(), v6.timeline()].map(|timeline| {
+        [
+            self.udp.timeline(),
+            self.udp_v6.timeline(),
+            v4.timeline(),
+            v6.timeline(),
+        ]
+        .map(|timeline| {
             (
                 timeline.window(from, until),
                 timeline.first_answer_after(late).is_some(),
@@ -128,18 +157,15 @@ impl Load {
         })
     }
 
-    /// Sessions that a router has for it now: one for each connection, the probe and each ping.
+    /// Sessions that a router has for it now: one for each connection, probe and ping.
     pub(crate) fn sessions(&self) -> u64 {
-        self.tcp.report().alive + 3
+        self.tcp.report().alive + 4
     }
 
     /// Ends everything and counts.
     pub(crate) fn stop(self) -> anyhow::Result<Ended> {
         let Self {
-            _server,
-            tcp,
-            udp,
-            pings: _,
+            _server, tcp, udp, ..
         } = self;
         let udp = udp.stop();
         let (tcp, deaths) = tcp.stop()?;

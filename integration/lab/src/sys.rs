@@ -14,7 +14,9 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use nix::sched::CloneFlags;
+use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::sys::signal::{self, SigHandler, SigSet, Signal};
+use nix::unistd::Pid;
 use socket2::{Domain, Socket, Type};
 
 pub(crate) use packet_ring::PacketRing;
@@ -55,6 +57,24 @@ pub(crate) fn run_first() {
     if refused != 0 {
         tracing::debug!(error = %io::Error::last_os_error(), "no real-time priority for a probe");
     }
+}
+
+/// Threads that `start` starts all run on one core, the last of those that the caller may use.
+pub(crate) fn on_one_core<T>(start: impl FnOnce() -> T) -> io::Result<T> {
+    let this = Pid::from_raw(0);
+    let (all, mut one) = (sched_getaffinity(this)?, CpuSet::new());
+    let last = (0..CpuSet::count()).rfind(|core| all.is_set(*core) == Ok(true));
+    one.set(last.unwrap_or(0))?;
+    sched_setaffinity(this, &one)?;
+    let started = start();
+    sched_setaffinity(this, &all)?;
+    Ok(started)
+}
+
+/// Gives a socket as much room for what it has not read yet as this machine allows. The usual room is that of some fifty
+/// frames that a driver's program has sent on, a page each: a reader that is five milliseconds late would blame the router.
+pub(crate) fn make_room(socket: &impl AsFd) -> io::Result<()> {
+    socket2::SockRef::from(socket).set_recv_buffer_size(16 << 20)
 }
 
 /// A value that the ethtool interface can set on a device.

@@ -11,8 +11,6 @@ use crate::topology::{PairWitness, Side};
 pub(super) trait Pair {
     /// The network.
     fn network(&self) -> &PairWitness;
-    /// Whether it routes IPv6 too.
-    fn routes_v6(&self) -> bool;
     /// Waits until one router is active and the other could take over, with at least `copies` of sessions; gives the
     /// active one.
     fn wait_until_ready(&mut self, copies: Copies, progress: &Progress) -> anyhow::Result<Side>;
@@ -60,10 +58,6 @@ const COPYING: u64 = 50;
 impl Pair for Stage {
     fn network(&self) -> &PairWitness {
         Cluster::network(&self.cluster)
-    }
-
-    fn routes_v6(&self) -> bool {
-        true
     }
 
     fn wait_until_ready(&mut self, copies: Copies, progress: &Progress) -> anyhow::Result<Side> {

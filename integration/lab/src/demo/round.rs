@@ -87,7 +87,12 @@ pub(super) fn play(
     let survivor = active.other();
     let view = stage.ha(survivor).context("the survivor does not answer")?;
     let film = latest(&view.failovers, &copies.failovers);
-    let [(udp, udp_lives), (ping_v4, v4_lives), (ping_v6, v6_lives)] = traffic.since(failed_at);
+    let [
+        (udp, udp_lives),
+        _,
+        (ping_v4, v4_lives),
+        (ping_v6, v6_lives),
+    ] = traffic.since(failed_at);
     Ok(Round {
         number,
         killed: active.name(),

@@ -80,6 +80,11 @@ impl Side {
         }
     }
 
+    /// The MAC address of its device on the LAN (1), the WAN (2) or the HA network (3).
+    pub(crate) const fn mac(self, network: u8) -> MacAddr {
+        MacAddr([0x02, 0, 0, 0, network, self.number()])
+    }
+
     /// Its own address on the LAN, beside the virtual one.
     pub const fn lan(self) -> Ipv4Addr {
         Ipv4Addr::new(192, 0, 2, 1 + self.number())
@@ -306,7 +311,7 @@ fn node_host(switch: &Switch, side: Side, unknown: Unknown) -> Result<NodeHost, 
     // Before the devices exist: they never get a link-local address.
     host.set("ipv6.conf.default.disable_ipv6", "1")?;
     let connect = |network: u8, bridge: &str, device: &str, unknown: Unknown| {
-        let mac = Some(MacAddr([0x02, 0, 0, 0, network, side.number()]));
+        let mac = Some(side.mac(network));
         switch.connect(
             &host,
             Plug {

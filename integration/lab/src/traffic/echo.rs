@@ -47,6 +47,7 @@ impl EchoServer {
             let datagram = Socket::new(Domain::IPV6, Type::DGRAM, Some(Protocol::UDP))?;
             datagram.set_only_v6(false)?;
             datagram.bind(&any)?;
+            sys::make_room(&datagram)?;
             datagram.set_read_timeout(Some(GLANCE))?;
             Ok((stream.into(), datagram.into()))
         };

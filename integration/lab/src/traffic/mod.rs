@@ -7,6 +7,7 @@ pub mod echo;
 pub mod pattern;
 pub mod ping;
 pub(crate) mod stamped;
+pub(crate) mod tap;
 pub mod tcp;
 pub mod timeline;
 pub mod udp_probe;

@@ -32,6 +32,8 @@ const CONNECTING: usize = 64;
 pub struct TcpOptions {
     /// The echo server.
     pub target: SocketAddr,
+    /// Where every second connection goes instead.
+    pub every_second: Option<SocketAddr>,
     /// How many connections.
     pub connections: u32,
     /// Time between a connection's blocks.
@@ -45,6 +47,7 @@ impl TcpOptions {
     pub const fn new(target: SocketAddr, connections: u32) -> Self {
         Self {
             target,
+            every_second: None,
             connections,
             interval: Duration::from_millis(100),
             deadline: Duration::from_secs(10),
@@ -232,12 +235,11 @@ impl Connection {
     }
 
     async fn open(&self) -> io::Result<TcpStream> {
-        let stream = timeout(
-            self.options.deadline,
-            TcpStream::connect(self.options.target),
-        )
-        .await
-        .map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
+        let other = self.options.every_second.filter(|_| self.number % 2 == 1);
+        let target = other.unwrap_or(self.options.target);
+        let stream = timeout(self.options.deadline, TcpStream::connect(target))
+            .await
+            .map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
         stream.set_nodelay(true)?;
         Ok(stream)
     }

@@ -20,8 +20,8 @@ use crate::host::Host;
 use crate::netns::NamespaceError;
 use crate::sys;
 
-/// Marks our datagrams; anything else that comes back is corrupt.
-const MARK: u64 = 0x7461_6e64_656d_7570;
+/// With a probe's own port it marks that one's datagrams, also behind a translation; anything else that comes back is corrupt.
+const MARK: u64 = 0x7461_6e64_656d_0000;
 
 /// The datagram: mark and sequence number.
 const LENGTH: usize = 16;
@@ -32,6 +32,7 @@ const LONGEST: Duration = Duration::from_mins(15);
 /// A running probe; dropped, it ends.
 #[derive(Debug)]
 pub struct UdpProbe {
+    mark: u64,
     timeline: Arc<Timeline>,
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<Result<(), NamespaceError>>>,
@@ -44,7 +45,7 @@ impl UdpProbe {
         target: SocketAddr,
         interval: Duration,
     ) -> Result<Self, TrafficError> {
-        let open = || -> io::Result<(UdpSocket, UdpSocket)> {
+        let open = || -> io::Result<(u16, UdpSocket, UdpSocket)> {
             let any: SocketAddr = if target.is_ipv4() {
                 ([0; 4], 0).into()
             } else {
@@ -54,23 +55,33 @@ impl UdpProbe {
             socket.connect(target)?;
             socket.set_read_timeout(Some(GLANCE))?;
             stamped::ask_for_stamps(&socket)?;
-            Ok((socket.try_clone()?, socket))
+            sys::make_room(&socket)?;
+            Ok((socket.local_addr()?.port(), socket.try_clone()?, socket))
         };
-        let (sending, receiving) = host.run(open)?.map_err(socket_error("UDP socket"))?;
+        let (port, sending, receiving) = host.run(open)?.map_err(socket_error("UDP socket"))?;
+        let mark = MARK | u64::from(port);
         let probes = LONGEST.as_nanos() / interval.as_nanos().max(1);
         let timeline = Arc::new(Timeline::new(usize::try_from(probes).unwrap_or(0)));
         let stop = Arc::<AtomicBool>::default();
         let (table, flag) = (Arc::clone(&timeline), Arc::clone(&stop));
-        let receiver = host.thread("probe-receive", move || receive(&receiving, &table, &flag))?;
+        let receiver = host.thread("probe-receive", move || {
+            receive(&receiving, mark, &table, &flag);
+        })?;
         let (table, flag) = (Arc::clone(&timeline), Arc::clone(&stop));
         let sender = host.thread("probe-send", move || {
-            send(&sending, interval, &table, &flag);
+            send(&sending, mark, interval, &table, &flag);
         })?;
         Ok(Self {
+            mark,
             timeline,
             stop,
             threads: vec![sender, receiver],
         })
+    }
+
+    /// The first eight bytes of its datagrams.
+    pub(super) const fn mark(&self) -> u64 {
+        self.mark
     }
 
     /// The probes so far; it stays readable after the probe's end.
@@ -99,7 +110,7 @@ impl Drop for UdpProbe {
     }
 }
 
-fn send(socket: &UdpSocket, interval: Duration, timeline: &Timeline, stop: &AtomicBool) {
+fn send(socket: &UdpSocket, mark: u64, interval: Duration, timeline: &Timeline, stop: &AtomicBool) {
     sys::run_first();
     let clock = ClockId::CLOCK_MONOTONIC;
     let Ok(start) = clock_gettime(clock) else {
@@ -111,9 +122,9 @@ fn send(socket: &UdpSocket, interval: Duration, timeline: &Timeline, stop: &Atom
             tracing::warn!("the UDP probe has reached its longest time and ends");
             return;
         };
-        let [mark, number] = [MARK.to_be_bytes(), sequence.to_be_bytes()];
+        let words = [mark, sequence].map(u64::to_be_bytes);
         // A refused send (no route, a full queue) is a lost probe, and counted as one.
-        let _unsent = socket.send([mark, number].as_flattened());
+        let _unsent = socket.send(words.as_flattened());
         due += interval;
         // When it is late it catches up: the numbers of a second stay the same.
         let _interrupted = clock_nanosleep(
@@ -124,10 +135,11 @@ fn send(socket: &UdpSocket, interval: Duration, timeline: &Timeline, stop: &Atom
     }
 }
 
-fn receive(socket: &UdpSocket, timeline: &Timeline, stop: &AtomicBool) {
+fn receive(socket: &UdpSocket, mark: u64, timeline: &Timeline, stop: &AtomicBool) {
+    sys::run_first();
     // After the stop it reads on until nothing comes for one glance.
     loop {
-        match receive_one(socket) {
+        match receive_one(socket, mark) {
             Ok(Some((sequence, at))) => timeline.note_answer(sequence, at),
             Ok(None) => timeline.note_corrupt(),
             // The deadline, or an ICMP error about a probe, which will be counted as lost.
@@ -138,14 +150,15 @@ fn receive(socket: &UdpSocket, timeline: &Timeline, stop: &AtomicBool) {
 }
 
 /// An answer's number and the moment it arrived; `None` when it is not one of ours.
-fn receive_one(socket: &UdpSocket) -> io::Result<Option<(u64, u64)>> {
+fn receive_one(socket: &UdpSocket, mark: u64) -> io::Result<Option<(u64, u64)>> {
     let mut bytes = [0; LENGTH + 1];
     let (length, at) = stamped::receive(socket, &mut bytes)?;
-    Ok(parse(bytes.get(..length).unwrap_or_default()).map(|sequence| (sequence, at)))
+    Ok(parse(bytes.get(..length).unwrap_or_default(), mark).map(|sequence| (sequence, at)))
 }
 
-fn parse(bytes: &[u8]) -> Option<u64> {
-    let (mark, rest) = bytes.split_first_chunk()?;
+/// The number of a datagram that has this mark.
+pub(super) fn parse(bytes: &[u8], mark: u64) -> Option<u64> {
+    let (first, rest) = bytes.split_first_chunk()?;
     let number = u64::from_be_bytes(rest.try_into().ok()?);
-    (u64::from_be_bytes(*mark) == MARK).then_some(number)
+    (u64::from_be_bytes(*first) == mark).then_some(number)
 }

@@ -1,9 +1,10 @@
 //! Who says on the LAN that it is active, and for how long two do.
 //!
-//! A host that has nothing else to do hears the advertisements of both routers, as their neighbours do.
+//! A host that has nothing else to do hears the advertisements of both routers, as their neighbours do. One router that has
+//! IPv4 while the other one has IPv6 counts as two.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
@@ -106,19 +107,22 @@ fn read(frame: &[u8], at: u64) -> Option<Claim> {
     let Ok(Frame::Ip(packet)) = wire::packet::parse(frame) else {
         return None;
     };
-    let (Payload::Vrrp, IpAddr::V4(src), IpAddr::V4(dst)) =
-        (packet.payload, packet.src, packet.dst)
-    else {
-        return None;
+    let (ttl, message) = (packet.ttl, packet.l4(frame));
+    let header = match (packet.payload, packet.src, packet.dst) {
+        (Payload::Vrrp, IpAddr::V4(src), IpAddr::V4(dst)) => {
+            vrrp::parse_v4(Carrier { src, dst, ttl }, message, |_| true)
+                .ok()?
+                .header
+        }
+        (Payload::Vrrp, IpAddr::V6(src), IpAddr::V6(dst)) => {
+            vrrp::parse_v6(Carrier { src, dst, ttl }, message, |_| true)
+                .ok()?
+                .header
+        }
+        _ => return None,
     };
-    let by = Side::BOTH.into_iter().find(|side| side.lan() == src)?;
-    let carrier = Carrier::<Ipv4Addr> {
-        src,
-        dst,
-        ttl: packet.ttl,
-    };
-    let advertisement = vrrp::parse_v4(carrier, packet.l4(frame), |_| true).ok()?;
-    let gives_up = advertisement.header.priority == 0;
+    let is_of = |side: &Side| packet.src == side.lan() || packet.src == side.mac(1).link_local();
+    let (by, gives_up) = (Side::BOTH.into_iter().find(is_of)?, header.priority == 0);
     Some(Claim { at, by, gives_up })
 }
 

@@ -73,7 +73,7 @@ pub struct FailoverArgs {
     /// forwarding then forwards before it has taken over, and ours drops them as RFC 9568 demands.
     #[arg(long)]
     pub flooding: bool,
-    /// Measure one side only; then there is no verdict.
+    /// Measure one side only; then outages are not compared.
     #[arg(long, value_enum)]
     pub only: Option<Contestant>,
 }
@@ -238,12 +238,17 @@ fn verdict(args: &FailoverArgs, outcome: &Outcome) -> Case {
         peer,
         peer_name: peer::NAME.to_owned(),
         ratio: compared.map(|(ours, peer)| ours / peer),
-        bar: "median outage <= the peer's or < one interval, no longer over IPv6, no TCP connection dies, never two active \
-              for longer than one interval, the role moves only with a reason, and is found afterwards"
-            .to_owned(),
-        pass: compared.map(|(ours, peer)| {
+        bar: format!(
+            "{} no longer over IPv6, no TCP connection dies, never two active for longer than one interval, the role \
+             moves only with a reason, and is found afterwards",
+            peer.map_or(
+                "median outage",
+                |_| "median outage <= the peer's or < one interval,"
+            )
+        ),
+        pass: ours.map(|ours| {
             let has_reason = scenario.moves_the_role() || our_rounds.iter().all(|cost| !cost.moved);
-            let is_short = ours <= peer || ours < interval;
+            let is_short = peer.is_none_or(|peer| ours <= peer) || ours < interval;
             let is_well = all_survived(our_rounds) && our_rounds.iter().all(|cost| cost.is_found);
             is_short && v6_keeps_up(our_rounds) && is_well && both_active <= interval && has_reason
         }),
@@ -318,11 +323,11 @@ mod tests {
         };
         assert_eq!(pass(lost, slow), Some(false));
         let v6 = |ms| Cost {
-            outage_v6_ms: Some(ms),
+            outage_v6_ms: ms,
             ..good
         };
-        assert_eq!(pass(v6(59.0), slow), Some(true));
-        assert_eq!(pass(v6(61.0), slow), Some(false));
+        assert_eq!(pass(v6(22.0), slow), Some(true));
+        assert_eq!(pass(v6(24.0), slow), Some(false));
     }
 
     #[test]
@@ -334,7 +339,7 @@ mod tests {
             ..Cost::default()
         };
         let of = |scenario| {
-            let (ours, peer) = (vec![moved], vec![Cost::default()]);
+            let (ours, peer) = (vec![moved], Vec::new());
             verdict(
                 &args,
                 &Outcome {

@@ -16,8 +16,8 @@ use crate::load::Load;
 use crate::progress::Progress;
 use crate::topology::Side;
 
-/// Between two pings.
-const PING_STEP_MS: f64 = 20.0;
+/// Two probes, a millisecond apart each, that wait for the same cores see the same outage so differently.
+const PROBES_DIFFER_MS: f64 = 3.0;
 /// Calm before something happens.
 const CALM: Duration = Duration::from_millis(500);
 
@@ -45,8 +45,8 @@ pub(in crate::bench) struct Trial {
 pub(in crate::bench) struct Cost {
     /// The longest time without an answer while it lasted.
     pub(in crate::bench) outage_ms: f64,
-    /// The same over IPv6, in steps of a ping; only where the pair routes it.
-    pub(in crate::bench) outage_v6_ms: Option<f64>,
+    /// The same over IPv6.
+    pub(in crate::bench) outage_v6_ms: f64,
     /// The longest time without an answer after it was mended.
     pub(in crate::bench) mending_ms: f64,
     /// For how long both routers said that they are active.
@@ -57,7 +57,7 @@ pub(in crate::bench) struct Cost {
     pub(in crate::bench) tcp_stall_ms: u64,
     /// The other router had the role afterwards.
     pub(in crate::bench) moved: bool,
-    /// Hosts of both networks reached each other when it was over, in every family that the pair routes: neighbours and
+    /// Hosts of both networks reached each other when it was over, in both families: neighbours and
     /// switches know where the active router is.
     pub(in crate::bench) is_found: bool,
 }
@@ -142,15 +142,15 @@ fn once(
     load.tcp.demand_proof();
     let after = load.watch(clock, progress, || pair.check_running())?;
     let survivors = load.tcp.proven().min(after.alive);
-    let [(probe, _), _, (v6, _)] = load.since(begun);
+    let [(probe, _), (v6, _), ..] = load.since(begun);
     let mended = crate::traffic::unix_nanos();
     trial.scenario.mend(pair, active, trial.seed)?;
     load.tcp.demand_proof();
     let whole = load.watch(clock, progress, || pair.check_running())?;
-    let [(again, by_udp), (_, by_v4), (_, by_v6)] = load.since(mended);
+    let probes @ [(again, _), ..] = load.since(mended);
     let cost = Cost {
         outage_ms: probe.longest_gap_ms,
-        outage_v6_ms: pair.routes_v6().then_some(v6.longest_gap_ms),
+        outage_v6_ms: v6.longest_gap_ms,
         mending_ms: again.longest_gap_ms,
         // Known when everything is well again.
         both_active_ms: 0.0,
@@ -159,7 +159,7 @@ fn once(
         tcp_after: survivors.min(load.tcp.proven()).min(whole.alive),
         tcp_stall_ms: after.longest_stall_ms,
         moved: false,
-        is_found: by_udp && by_v4 && (by_v6 || !pair.routes_v6()),
+        is_found: probes.iter().all(|(_, is_answered)| *is_answered),
     };
     Ok((begun, cost))
 }
@@ -168,12 +168,14 @@ pub(in crate::bench) fn all_survived(costs: &[Cost]) -> bool {
     costs.iter().all(|cost| cost.tcp_after >= cost.tcp_before)
 }
 
-/// Whether IPv6 was without an answer for no longer than IPv4, as far as pings can tell.
+/// Whether IPv6 was without an answer for no longer than IPv4, in the median.
 pub(super) fn v6_keeps_up(costs: &[Cost]) -> bool {
-    costs.iter().all(|cost| {
-        let longest = cost.outage_ms + 2.0 * PING_STEP_MS;
-        cost.outage_v6_ms.is_none_or(|v6| v6 <= longest)
-    })
+    let over_v4 = median(&outages(costs));
+    median(&outages_v6(costs)) <= over_v4.map(|ms| ms + PROBES_DIFFER_MS)
+}
+
+fn outages_v6(costs: &[Cost]) -> Vec<f64> {
+    costs.iter().map(|cost| cost.outage_v6_ms).collect()
 }
 
 pub(in crate::bench) fn outages(costs: &[Cost]) -> Vec<f64> {
@@ -191,7 +193,8 @@ pub(in crate::bench) fn table(rows: &[(String, &Vec<Cost>)]) -> Table {
         "",
         "outage median",
         "worst",
-        "IPv6 worst",
+        "IPv6 median",
+        "worst",
         "when mended, worst",
         "both active, worst",
         "probes lost, worst",
@@ -209,7 +212,8 @@ pub(in crate::bench) fn table(rows: &[(String, &Vec<Cost>)]) -> Table {
             name.clone(),
             ms(median(&outages(costs))),
             of(|cost| cost.outage_ms),
-            ms(worst(costs.iter().filter_map(|cost| cost.outage_v6_ms))),
+            ms(median(&outages_v6(costs))),
+            of(|cost| cost.outage_v6_ms),
             of(|cost| cost.mending_ms),
             of(|cost| cost.both_active_ms),
             most(|cost| cost.lost).to_string(),

@@ -6,7 +6,9 @@ use std::io;
 use std::path::Path;
 
 use crate::topology::Side;
-use crate::topology::pair_witness::{LAN_GATEWAY, SERVER, WAN_ADDRESS};
+use crate::topology::pair_witness::{
+    LAN_GATEWAY, LAN_GATEWAY_V6, SERVER, WAN_ADDRESS, WAN_ADDRESS_V6,
+};
 
 /// Writes all files of a router below `home`.
 pub(super) fn write(home: &Path, side: Side, advertisement_ms: u16, crowd: u32) -> io::Result<()> {
@@ -20,7 +22,7 @@ pub(super) fn write(home: &Path, side: Side, advertisement_ms: u16, crowd: u32) 
     fs::write(home.join("nat.nft"), nat())
 }
 
-/// VRRPv3 without preemption; both virtual routers move together. A start that hears nothing for a
+/// VRRPv3 without preemption; all virtual routers move together. A start that hears nothing for a
 /// second first: with intervals of milliseconds a router would call itself master before its socket
 /// has read anything.
 fn keepalived(home: &Path, side: Side, advertisement_ms: u16) -> String {
@@ -30,7 +32,7 @@ fn keepalived(home: &Path, side: Side, advertisement_ms: u16) -> String {
         Side::B => 100,
     };
     let interval = f64::from(advertisement_ms) / 1_000.0;
-    let mut text = format!(
+    let text = format!(
         "global_defs {{
     router_id {name}
     vrrp_version 3
@@ -49,6 +51,8 @@ vrrp_sync_group pair {{
     group {{
         lan
         wan
+        lan6
+        wan6
     }}
     track_file {{
         gateway
@@ -56,19 +60,40 @@ vrrp_sync_group pair {{
 }}
 "
     );
-    for (instance, vrid, address) in [("lan", 10, LAN_GATEWAY), ("wan", 20, WAN_ADDRESS)] {
+    text + &instances(priority, interval)
+}
+
+/// A virtual router for each network and family.
+fn instances(priority: u8, interval: f64) -> String {
+    let mut text = String::new();
+    for (network, family, vrid, address) in [
+        ("lan", "", 10, format!("{LAN_GATEWAY}/32")),
+        ("wan", "", 20, format!("{WAN_ADDRESS}/32")),
+        (
+            "lan",
+            "6",
+            10,
+            format!("fe80::1/64\n        {LAN_GATEWAY_V6}/128"),
+        ),
+        (
+            "wan",
+            "6",
+            20,
+            format!("fe80::1/64\n        {WAN_ADDRESS_V6}/128"),
+        ),
+    ] {
         let _infallible = write!(
             text,
-            "vrrp_instance {instance} {{
+            "vrrp_instance {network}{family} {{
     state BACKUP
     nopreempt
-    interface {instance}0
-    use_vmac vrrp.{vrid}
+    interface {network}0
+    use_vmac vrrp{family}.{vrid}
     virtual_router_id {vrid}
     priority {priority}
     advert_int {interval}
     virtual_ipaddress {{
-        {address}/32
+        {address}
     }}
 }}
 "
@@ -163,12 +188,20 @@ done
     )
 }
 
+/// IPv6 is not translated; as with Tandem, only the LAN may begin a session.
 fn nat() -> String {
     format!(
         "table ip nat {{
     chain postrouting {{
         type nat hook postrouting priority srcnat;
         oifname {{ \"wan0\", \"vrrp.20\" }} ip saddr 192.0.2.0/24 snat to {WAN_ADDRESS}
+    }}
+}}
+table ip6 filter {{
+    chain forward {{
+        type filter hook forward priority filter; policy drop;
+        ct state established,related accept
+        ip6 saddr 2001:db8:1::/64 accept
     }}
 }}
 "

@@ -3,12 +3,12 @@
 
 mod files;
 
+use std::net::Ipv6Addr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use ipnet::IpNet;
 use runtime::Clock;
 use types::Instant;
 
@@ -17,6 +17,7 @@ use crate::host::{Change, Host, Unknown};
 use crate::process::Process;
 use crate::progress::Progress;
 use crate::sandbox::Sandbox;
+use crate::topology::pair_witness::net;
 use crate::topology::{PairWitness, Side};
 use crate::traffic::unix_nanos;
 
@@ -254,11 +255,6 @@ impl Pair for Peer {
         &self.network
     }
 
-    /// Its virtual routers are IPv4's.
-    fn routes_v6(&self) -> bool {
-        false
-    }
-
     fn wait_until_ready(&mut self, wanted: Copies, progress: &Progress) -> anyhow::Result<Side> {
         let patience = wanted.patience(READY_DEADLINE);
         let deadline = self.clock.now() + patience;
@@ -340,14 +336,29 @@ impl Pair for Peer {
 /// A router's kernel: own addresses, forwarding, and no answers for the virtual addresses from the
 /// devices below the virtual MACs.
 fn prepare_kernel(host: &Host, side: Side) -> anyhow::Result<()> {
-    for (device, address) in [("lan0", side.lan()), ("wan0", side.wan())] {
-        host.apply(&[Change::Address(device, IpNet::new(address.into(), 24)?)])?;
+    host.set("ipv6.conf.default.disable_ipv6", "0")?;
+    for (device, address, subnet) in [("lan0", side.lan(), 1), ("wan0", side.wan(), 2)] {
+        let v6 = Ipv6Addr::new(
+            0x2001,
+            0xdb8,
+            subnet,
+            0,
+            0,
+            0,
+            0,
+            1 + u16::from(side.number()),
+        );
+        host.set(&format!("ipv6.conf.{device}.disable_ipv6"), "0")?;
+        host.apply(&[
+            Change::Address(device, net(address, 24)),
+            Change::Address(device, net(v6, 64)),
+        ])?;
         host.set(&format!("ipv4.conf.{device}.arp_ignore"), "1")?;
         host.set(&format!("ipv4.conf.{device}.rp_filter"), "0")?;
     }
     host.set("ipv4.conf.all.rp_filter", "0")?;
     host.set("ipv4.conf.default.rp_filter", "0")?;
-    Ok(host.set("ipv4.ip_forward", "1")?)
+    Ok(host.forward()?)
 }
 
 pub(super) fn program(name: &str) -> anyhow::Result<PathBuf> {
