@@ -39,7 +39,7 @@ const PATIENCE: u64 = 2_000;
 pub(crate) struct Passage {
     /// Seen on their way into a router, and out of it.
     pub(crate) passed: u64,
-    /// Those of them that left behind one that had entered the same router later.
+    /// Those of them that left behind one that had entered later, the same router or the other one.
     pub(crate) reordered: u64,
     /// Seen on their way in only.
     pub(crate) swallowed: u64,
@@ -167,8 +167,8 @@ struct Ledger {
     /// Datagrams that are in a router, by their number, each with its turn among all that have entered one.
     inside: BTreeMap<(u64, Lane), u64>,
     turns: u64,
-    /// The latest turn that has left.
-    latest: BTreeMap<Lane, u64>,
+    /// The latest turn that has left either router, for questions and for answers.
+    latest: BTreeMap<bool, u64>,
     passage: Passage,
 }
 
@@ -188,7 +188,7 @@ impl Ledger {
         let Some(turn) = self.inside.remove(&(number, lane)) else {
             return;
         };
-        let latest = self.latest.entry(lane).or_default();
+        let latest = self.latest.entry(lane.1).or_default();
         self.passage.passed += 1;
         self.passage.reordered += u64::from(turn < *latest);
         *latest = turn.max(*latest);
@@ -223,10 +223,10 @@ mod tests {
     }
 
     #[test]
-    fn it_is_the_switch_that_sends_a_later_datagram_another_way() {
+    fn what_waits_in_the_old_router_can_be_overtaken_in_the_new_one() {
         assert_eq!(
             after(&[(OLD, 1), (NEW, 2)], &[(NEW, 2), (OLD, 1)]),
-            [2, 0, 0]
+            [2, 1, 0]
         );
     }
 

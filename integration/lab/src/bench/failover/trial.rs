@@ -18,6 +18,8 @@ use crate::topology::Side;
 
 /// Two probes, a millisecond apart each, that wait for the same cores see the same outage so differently.
 const PROBES_DIFFER_MS: f64 = 3.0;
+/// The same in a single round.
+const ROUNDS_DIFFER_MS: f64 = 40.0;
 /// Calm before something happens.
 const CALM: Duration = Duration::from_millis(500);
 
@@ -168,10 +170,12 @@ pub(in crate::bench) fn all_survived(costs: &[Cost]) -> bool {
     costs.iter().all(|cost| cost.tcp_after >= cost.tcp_before)
 }
 
-/// Whether IPv6 was without an answer for no longer than IPv4, in the median.
+/// Whether IPv6 was without an answer for no longer than IPv4.
 pub(super) fn v6_keeps_up(costs: &[Cost]) -> bool {
     let over_v4 = median(&outages(costs));
-    median(&outages_v6(costs)) <= over_v4.map(|ms| ms + PROBES_DIFFER_MS)
+    let is_near = |cost: &Cost| cost.outage_v6_ms <= cost.outage_ms + ROUNDS_DIFFER_MS;
+    costs.iter().all(is_near)
+        && median(&outages_v6(costs)) <= over_v4.map(|ms| ms + PROBES_DIFFER_MS)
 }
 
 fn outages_v6(costs: &[Cost]) -> Vec<f64> {
