@@ -9,12 +9,14 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::{Files, Pair, sockets, wait};
+use lab::cluster::Member;
 use lab::harness::{self, Case};
 use lab::host::Change;
 use lab::link::Cut;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::{SERVER, SERVER_V6, net};
+use nix::sys::signal::Signal;
 use runtime::Clock;
 use support::Load;
 
@@ -225,7 +227,7 @@ fn announcements_settle_what_advertisements_cannot(sandbox: &Sandbox) -> Result<
     load.stop_unharmed()
 }
 
-/// Advertisements alone would need five seconds, and with heartbeats at their own pace two.
+/// Advertisements alone would need five seconds, and three with heartbeats at their own pace.
 fn bfd_between_the_nodes_tells_a_dead_one_from_a_split_lan(sandbox: &Sandbox) -> Result<()> {
     let files = Files {
         advertisement_ms: 2_000,
@@ -258,20 +260,39 @@ fn bfd_between_the_nodes_tells_a_dead_one_from_a_split_lan(sandbox: &Sandbox) ->
     sessions_up(&pair, 2)?;
     pair.verdict(first, "protected")?;
 
-    let listener = sockets::listener(&pair.network.server, SERVER_V6.into())?;
-    let mut over_v6 = sockets::connect(&pair.network.client, listener.local_addr()?)?;
-    let mut accepted = listener.accept()?.0;
-    pair.copied(load.sessions() + 1)?;
+    let explained = pair.show(first, "ha explain")?;
+    let gap = explained.pointer("/consequences/0/gap_ms");
+    ensure!(gap == Some(&400.into()), "{explained}");
 
-    let clock = Clock::start();
-    let begun = clock.now();
-    pair.fail(first)?;
-    pair.active(second)?;
-    let took = clock.now() - begun;
-    ensure!(took < Duration::from_millis(1_800), "it took {took:?}");
-    sockets::bulk(&mut over_v6, &mut accepted)?;
+    is_replaced_soon(&mut pair, second, |pair| {
+        pair.signal(Member::Node(first), Signal::SIGSTOP)
+    })?;
+    pair.signal(Member::Node(first), Signal::SIGCONT)?;
+    pair.verdict(second, "protected")?;
+    sessions_up(&pair, 2)?;
+    is_replaced_soon(&mut pair, first, |pair| pair.fail(second).map(drop))?;
     load.everything_goes_on()?;
     load.stop_unharmed()
+}
+
+/// `next` has the role sooner after `failure` than slow advertisements would give it, with a connection over IPv6.
+fn is_replaced_soon(
+    pair: &mut Pair,
+    next: Side,
+    failure: impl FnOnce(&mut Pair) -> Result<()>,
+) -> Result<()> {
+    let listener = sockets::listener(&pair.network.server, SERVER_V6.into())?;
+    let mut client = sockets::connect(&pair.network.client, listener.local_addr()?)?;
+    let mut server = listener.accept()?.0;
+    sockets::bulk(&mut client, &mut server)?;
+    pair.copied(1)?;
+    let clock = Clock::start();
+    let begun = clock.now();
+    failure(pair)?;
+    pair.active(next)?;
+    let took = clock.now() - begun;
+    ensure!(took < Duration::from_millis(2_500), "it took {took:?}");
+    sockets::bulk(&mut client, &mut server)
 }
 
 /// A pair that is ready, its active node, and traffic of which both nodes know every session.

@@ -47,6 +47,8 @@ pub(crate) struct Bfd {
     hops: Hops,
     src_port: u16,
     verdict: Verdict,
+    /// The node plays dead: nothing is sent.
+    pub(crate) is_mute: bool,
     /// The silence that would have been a failure when the session was last Up.
     detection_time: Duration,
     frame: Vec<u8>,
@@ -82,6 +84,7 @@ impl Bfd {
             hops,
             src_port: FIRST_SOURCE_PORT + place,
             verdict: Verdict::Unknown,
+            is_mute: false,
             detection_time: Duration::ZERO,
             frame: Vec::new(),
         })
@@ -123,7 +126,7 @@ impl Bfd {
                         src_port: self.src_port,
                         hops: self.hops,
                     };
-                    if bfd_control(&mut self.frame, &ends, &control) {
+                    if bfd_control(&mut self.frame, &ends, &control) && !self.is_mute {
                         // What is not sent is not heard, and that is what it means.
                         let _unsent = self.port.send(&self.frame);
                     }

@@ -43,7 +43,7 @@ use crate::status::{GroupStatus, Handover, Scheduling};
 const FIFO_PRIORITY: i32 = 50;
 /// Lateness is reported at most this often.
 const LATENESS_EVERY: Duration = Duration::from_secs(1);
-/// Advertisement intervals for which the gate counts where it is read while this thread stands still. The next step
+/// How many times [`GroupPlan::pace`] the gate counts where it is read while this thread stands still. The next step
 /// comes within one of them, and the peer takes over after the third (RFC 9568 §6.1).
 const VOUCHED_INTERVALS: u32 = 2;
 /// Frames that one socket may hand over before the others have their turn.
@@ -83,6 +83,9 @@ pub(crate) struct Driver {
     resignations: VecDeque<(Instant, MemberId)>,
     status: Arc<ArcSwap<GroupStatus>>,
     next_status_at: Instant,
+    next_vouch_at: Instant,
+    /// See [`rivals`].
+    next_call_at: Instant,
     last_transition: Option<Transition>,
     last_departure: Option<Cause>,
     last_handover: Option<Handover>,
@@ -138,6 +141,8 @@ impl Driver {
             resignations: VecDeque::new(),
             status: Arc::new(ArcSwap::from_pointee(status)),
             next_status_at: now,
+            next_vouch_at: now,
+            next_call_at: now,
             last_transition: None,
             last_departure: None,
             last_handover: None,
@@ -215,9 +220,10 @@ impl Driver {
         self.vouch(now);
     }
 
-    fn vouch(&self, now: Instant) {
-        let until = now + self.plan.interval * VOUCHED_INTERVALS;
-        self.outputs.gate.vouch(until);
+    fn vouch(&mut self, now: Instant) {
+        let pace = self.plan.pace();
+        self.outputs.gate.vouch(now + pace * VOUCHED_INTERVALS);
+        self.next_vouch_at = now + pace;
     }
 
     fn next_deadline(&self) -> Instant {
@@ -225,6 +231,7 @@ impl Driver {
         let announcements = announcers.filter_map(|member| member.announcer.next_deadline());
         [
             Some(self.next_status_at),
+            Some(self.next_vouch_at),
             Some(self.monitor.next_check_at()),
             self.group.next_deadline(),
             self.links.next_deadline(),

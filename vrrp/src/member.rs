@@ -10,7 +10,7 @@ use vrrp_machine::{
     Advert, AdvertInterval, MemberId, Priority, RouterState, StateName, VirtualRouter,
 };
 use wire::vrrp::ChecksumForm;
-use wire::{build, ethernet};
+use wire::{build, ethernet, presence};
 
 use crate::announce::Announcer;
 use crate::frame::{Framer, Invalid};
@@ -153,7 +153,11 @@ impl Member {
         if let Some(port) = &self.claims {
             port.each(buffer, |frame| {
                 let from = ethernet::Header::parse(frame).map(|(header, _)| header.src);
-                is_heard |= self.plan.mac.is_none_or(|mac| from == Some(mac));
+                // The filter has all of an IPv4 address, and the end of an IPv6 one.
+                let mut addresses = self.plan.addresses.virtual_addresses().into_iter();
+                let is_ours =
+                    addresses.any(|ip| ip.is_ipv4() || presence::answer(frame, ip).is_some());
+                is_heard |= is_ours && self.plan.mac.is_none_or(|mac| from == Some(mac));
             });
         }
         is_heard

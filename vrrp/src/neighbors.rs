@@ -116,21 +116,32 @@ impl Neighbors {
         let mut changes = Vec::new();
         for neighbor in &mut self.tracked {
             neighbor.hear(buffer, &mut self.frame, now);
+            let had_deserted = neighbor.desertion().is_some();
             neighbor.speak_bfd(buffer, &mut self.number, now);
+            // A session that has just come back may end again before anybody relies on it.
+            let deserted = neighbor.desertion().filter(|_| !had_deserted);
             if neighbor.tracker.ask_at() <= now {
                 neighbor.ask(&mut self.frame, now);
             }
             let standing = neighbor.tracker.standing();
-            if standing != neighbor.told {
+            if standing != neighbor.told || deserted.is_some() {
                 neighbor.told = standing;
                 changes.push(Change {
                     address: neighbor.plan.address,
                     standing,
-                    deserted: neighbor.desertion(),
+                    deserted,
                 });
             }
         }
         changes
+    }
+
+    /// While the node plays dead the other one hears no BFD either.
+    pub(crate) fn play_dead(&mut self, is_silent: bool) {
+        let others = self.tracked.iter_mut().filter(|it| it.plan.is_other_router);
+        for bfd in others.filter_map(|it| it.bfd.as_mut()) {
+            bfd.is_mute = is_silent;
+        }
     }
 
     /// The process ends: whoever speaks BFD with it need not count that as a failure.

@@ -65,13 +65,18 @@ impl GroupPlan {
 
     /// The time between two heartbeats. They are missed no later than the other node's BFD: until then they forbid a takeover.
     pub fn heartbeat_interval(&self) -> Duration {
+        let chosen = self.heartbeat_interval;
+        let chosen = chosen.unwrap_or_else(|| Self::default_heartbeat_interval(self.interval));
+        chosen.min(self.pace())
+    }
+
+    /// A third of the silence after which another router may take over: the advertisement interval, unless its BFD is quicker.
+    pub(crate) fn pace(&self) -> Duration {
         let others = self.neighbors.iter().filter(|it| it.is_other_router);
         let paces = others.filter_map(|it| it.bfd).map(|bfd| {
             bfd.desired_min_tx.max(bfd.required_min_rx) * u32::from(bfd.detect_mult) / MISSED
         });
-        let chosen = self.heartbeat_interval;
-        let chosen = chosen.unwrap_or_else(|| Self::default_heartbeat_interval(self.interval));
-        paces.fold(chosen, Duration::min)
+        paces.fold(self.interval, Duration::min)
     }
 }
 

@@ -134,6 +134,20 @@ pub struct PeerStatus {
 }
 
 impl GroupStatus {
+    /// After how long the other router is missed on all interfaces, if BFD with it is up on each.
+    pub fn missed_after(&self) -> Option<Duration> {
+        let on = |member: &MemberStatus| {
+            let mut others = self.neighbors.iter().filter(|it| it.is_other_router);
+            let other = others.find(|it| it.device == member.device)?;
+            other
+                .bfd
+                .filter(|bfd| bfd.state == types::bfd::State::Up)?
+                .detection_time
+        };
+        let times: Option<Vec<_>> = self.members.iter().map(on).collect();
+        times?.into_iter().max()
+    }
+
     /// The neighbours by which a node is weighed.
     pub fn weighed_by(&self) -> impl Iterator<Item = &NeighborStatus> {
         self.neighbors.iter().filter(|it| !it.is_other_router)

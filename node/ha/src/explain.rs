@@ -21,6 +21,8 @@ pub struct Timers {
     pub heartbeat: Duration,
     /// Between two advertisements.
     pub advertisement: Duration,
+    /// The detection time of BFD between the nodes, while that is up on every interface.
+    pub bfd: Option<Duration>,
     /// What the standby waits longer, by its priority (RFC 9568 §6.1).
     pub skew: Duration,
 }
@@ -33,7 +35,8 @@ impl Timers {
         } else {
             self.advertisement * 3
         };
-        silence + self.skew
+        let by_timers = silence + self.skew;
+        self.bfd.map_or(by_timers, |bfd| bfd.min(by_timers))
     }
 }
 

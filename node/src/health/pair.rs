@@ -281,7 +281,7 @@ fn is_advertised(status: &Redundancy, now: Instant) -> bool {
 
 /// Tracked neighbours that are not relied on.
 fn out_of_reach(status: &Redundancy) -> Vec<String> {
-    let neighbors = status.neighbors.iter();
+    let neighbors = status.weighed_by();
     let lost =
         neighbors.filter(|neighbor| neighbor.standing != Standing::Reached || neighbor.lacks_bfd);
     lost.map(|lost| match lost.tcp_port {

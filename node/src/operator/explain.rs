@@ -107,6 +107,7 @@ fn timers(status: &GroupStatus) -> Timers {
     Timers {
         heartbeat: status.heartbeat,
         advertisement: status.interval,
+        bfd: status.missed_after(),
         skew: status.interval * (256 - u32::from(priority)) / 256,
     }
 }

@@ -136,6 +136,22 @@ impl Found<'_> {
                 let message = format!("{report}; node {node} has given {group} up");
                 self.of_router("dual-active", group, message);
             }
+            // Of a dead node there is another alarm.
+            let is_there = status.peer.is_some() || desk.site.peer().is_none();
+            for other in status
+                .neighbors
+                .iter()
+                .filter(|it| it.is_other_router && is_there)
+            {
+                if other
+                    .bfd
+                    .is_none_or(|bfd| bfd.state != types::bfd::State::Up)
+                {
+                    let message =
+                        format!("BFD with {} on {} is not up", other.address, other.device);
+                    self.of_node("other-router-bfd", &other.device, message);
+                }
+            }
             let outlook = placement.borrow().outlook;
             if matches!(outlook, Outlook::IsHeld(_)) {
                 let message = format!("{group} has moved too often, and stays on node {node}");

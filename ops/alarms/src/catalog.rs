@@ -150,6 +150,12 @@ pub static CATALOG: &[Definition] = &[
         next_step: "'tandem show ha history' has the report. Look at what the HA links and the shared interfaces have in common.",
     },
     Definition {
+        kind: "other-router-bfd", category: Category::Redundancy, severity: Severity::Minor, seconds: (10, 2),
+        cause: "BFD with the other node, or the other router, does not come up on a shared interface.",
+        impact: "A takeover would wait for advertisements there.",
+        next_step: "See 'tandem show redundancy-groups', and whether UDP port 3784 passes between the two.",
+    },
+    Definition {
         kind: "role-held", category: Category::Redundancy, severity: Severity::Major, seconds: (0, 2),
         cause: "The role should move, and has done so for the same reason too often in the last hour.",
         impact: "It stays on a node that has the lower priority, or reaches less. A failure still moves it.",

@@ -233,7 +233,7 @@ impl Group {
             }
             Event::PeerHeartbeat(claim) => self.heartbeat(claim, now),
             Event::PeerSilent => self.peer_silent(now),
-            Event::Rivalled => self.rivalled(now),
+            Event::OtherWay => self.call_rival(),
             Event::RouterSilent(member, silence) => self.router_silent(member, silence, now),
             Event::SeenEpoch(epoch) => self.seen_epoch(epoch, now),
             Event::OtherGroupsEpoch(epoch) => {

@@ -21,6 +21,7 @@ impl Driver {
 
     /// Whatever has arrived is heard before anybody is missed.
     pub(super) fn look_at_neighbors(&mut self, now: Instant) {
+        self.neighbors.play_dead(self.group.is_silent());
         let changes = self.neighbors.turn(&mut self.buffer, now);
         self.weigh_neighbors(now);
         for change in changes {

@@ -4,6 +4,7 @@ use super::*;
 use crate::verdict::tests::{healthy, report};
 
 const TIMERS: Timers = Timers {
+    bfd: None,
     heartbeat: Duration::from_millis(5),
     advertisement: Duration::from_millis(10),
     skew: Duration::from_millis(6),

@@ -57,8 +57,12 @@ impl Group {
             RouterState::Initialize | RouterState::Backup { .. } => {
                 member.note(advert, now);
                 self.active_heard_at = Some(now);
+                // A peer whose heartbeats were never heard is judged like anybody.
+                let report = self.report_dual_active(Messenger::Advertisement, now);
+                let report = report.filter(|_| self.peer.sends_from(advert.source));
                 // The one that heard is Backup already; the others leave their addresses free.
-                self.step_down(Cause::BetterRouter(advert.source), now)
+                let actions = self.step_down(Cause::BetterRouter(advert.source), now);
+                report.into_iter().chain(actions).collect()
             }
         }
     }
@@ -123,7 +127,7 @@ impl Group {
         match self.role {
             Role::Active { epoch } if seen > epoch => {
                 self.highest = self.highest.max(seen);
-                if seen.owner() == Some(self.plan.node) {
+                if seen.owner() == Some(self.plan.node) || self.has_just_won(now) {
                     self.raise_epoch(epoch)
                 } else {
                     self.yield_all(Cause::HigherEpoch(seen), Messenger::Cluster, now)
@@ -155,7 +159,6 @@ impl Group {
         self.highest = epoch;
         self.claimed = epoch;
         self.role = Role::Active { epoch };
-        self.peer.reminder = None;
         epoch
     }
 
@@ -189,16 +192,20 @@ impl Group {
         self.active_heard_at = Some(now);
         self.peer.in_conflict = false;
         actions.push(Action::Heartbeat);
-        // A peer that preempts has been heard all the time.
-        actions.extend(self.peer.apart_since.map(|since| {
-            Action::Report(Report::DualActive(DualActive {
-                found_by,
-                at_most: now - since,
-                ended_at: now,
-            }))
-        }));
+        actions.extend(self.report_dual_active(found_by, now));
         actions.push(self.transition(from, cause, now, now));
         actions
+    }
+
+    /// Nothing of a peer that preempts, which has been heard all the time; nor of a process that has stood still, and learns in
+    /// one moment that it was out of touch and that it has been replaced.
+    fn report_dual_active(&self, found_by: Messenger, now: Instant) -> Option<Action> {
+        let since = self.peer.apart_since.filter(|since| *since < now)?;
+        Some(Action::Report(Report::DualActive(DualActive {
+            found_by,
+            at_most: now - since,
+            ended_at: now,
+        })))
     }
 
     /// The role is given away in peace. Packets go on through this node until another one has it, and if nobody takes it, it

@@ -295,7 +295,7 @@ impl Group {
         };
         let from = self.state_name();
         let epoch = self.claim_next_epoch();
-        self.peer.apart_since = self.peer.apart_since.and(Some(now));
+        self.peer.note_takeover(now);
         self.weigh(now);
         let mut actions = vec![Action::OpenGate(epoch)];
         let (adverts, announcements): (Vec<_>, Vec<_>) = self

@@ -1,6 +1,7 @@
 //! Both nodes are Active and heartbeats do not get through, so nobody knows the other one's epoch: adverts have to settle it.
 
 use core::cmp::Ordering;
+use core::time::Duration;
 
 use types::{Instant, NodeId};
 
@@ -9,6 +10,9 @@ use super::event::MemberId;
 use super::{Group, Role};
 use crate::advert::Priority;
 use crate::election::{self, Verdict};
+
+/// For a claim to be agreed on, an election included.
+const ON_RECORD: Duration = Duration::from_secs(2);
 
 impl Group {
     /// An advert of the peer. Who is right says so at once, and again after three quarters
@@ -23,13 +27,15 @@ impl Group {
         let interval = self.plan.interval.duration();
         let lasts = self.peer.note_rival(interval, now);
         let is_due = lasts >= Some(interval * 5 / 8);
-        match self.judge_unheard(theirs) {
+        let verdict = self.judge_unheard(theirs);
+        self.peer.beaten_at = (verdict == Verdict::Stay).then_some(now);
+        match verdict {
             Verdict::Yield if is_due => {
                 self.yield_all(Cause::BetterPeer(theirs.1), Messenger::Advertisement, now)
             }
             Verdict::Stay if is_due => self.assert_role(id),
             Verdict::Stay if lasts.is_none() => {
-                self.remind_later(now);
+                self.peer.reminder = Some(now + interval * 3 / 4);
                 vec![self.advert_on(id)]
             }
             Verdict::Yield | Verdict::Stay => Vec::new(),
@@ -37,17 +43,17 @@ impl Group {
     }
 
     /// Who is right is not known yet: the peer judges by what it hears now, or answers.
-    pub(super) fn rivalled(&mut self, now: Instant) -> Vec<Action> {
+    pub(super) fn call_rival(&self) -> Vec<Action> {
         let Role::Active { .. } = self.role else {
             return Vec::new();
         };
-        self.remind_later(now);
         let linked = self.members.iter().filter(|member| member.link_up);
         linked.map(|member| self.advert_on(member.id)).collect()
     }
 
-    fn remind_later(&mut self, now: Instant) {
-        self.peer.reminder = Some(now + self.plan.interval.duration() * 3 / 4);
+    /// Whether the cluster's news of a higher epoch may be of a claim that has given way to this node since.
+    pub(super) fn has_just_won(&self, now: Instant) -> bool {
+        self.peer.beaten_at.is_some_and(|at| now - at < ON_RECORD)
     }
 
     /// The second word to a rival. That one's own last frames may have called the switches away, so it is said on all members.

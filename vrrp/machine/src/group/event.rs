@@ -133,8 +133,8 @@ pub enum Event {
     PeerHeartbeat(PeerClaim),
     /// No heartbeat on any HA link for the detection time.
     PeerSilent,
-    /// The peer was heard with our addresses and may have missed all adverts so far; the next ones go by another way.
-    Rivalled,
+    /// An Active peer may have missed all adverts so far, and the next ones go by another way.
+    OtherWay,
     /// The other router's BFD has fallen silent on a member's link (RFC 5882 §3), for this detection time.
     RouterSilent(MemberId, Duration),
     /// Somebody else (the cluster's log) knows of this epoch.

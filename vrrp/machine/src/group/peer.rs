@@ -33,6 +33,8 @@ pub(super) struct Peer {
     pub(super) apart_since: Option<Instant>,
     /// Its adverts while we are Active and its heartbeats are silent.
     rival: Option<Rival>,
+    /// When such an advert last was the worse one.
+    pub(super) beaten_at: Option<Instant>,
     /// When it is told a second time that the role stays here.
     pub(super) reminder: Option<Instant>,
 }
@@ -52,8 +54,15 @@ impl Peer {
             in_conflict: false,
             apart_since: Some(Instant::START),
             rival: None,
+            beaten_at: None,
             reminder: None,
         }
+    }
+
+    /// This node takes the role: no contest of an earlier time goes on.
+    pub(super) fn note_takeover(&mut self, now: Instant) {
+        self.apart_since = self.apart_since.and(Some(now));
+        (self.beaten_at, self.reminder) = (None, None);
     }
 
     /// Notes an advert of the Active peer, and says for how long those have been coming; `None` for the first.

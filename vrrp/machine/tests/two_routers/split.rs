@@ -42,6 +42,19 @@ fn each_time_is_reported_once_with_what_has_ended_it() {
 }
 
 #[test]
+fn who_wins_by_adverts_does_not_give_way_to_the_record_of_the_loser() {
+    let mut world = World::settled(&Setup::default());
+    (world.lan_cut, world.ha_cut) = ([true; 2], true);
+    world.run_for(Duration::from_secs(1));
+    let lost = world.nodes[1].gate.unwrap();
+    world.lan_cut = [false; 2];
+    world.run_for(INTERVAL * 5);
+    world.give(0, Event::SeenEpoch(lost));
+    assert_eq!(world.active(), [0]);
+    assert!(world.nodes[0].gate > Some(lost));
+}
+
+#[test]
 fn who_is_preempted_reports_nothing() {
     let mut world = World::new(&Setup {
         preempt: true,
