@@ -14,10 +14,16 @@ use support::Load;
 
 const TANDEM: &str = env!("CARGO_BIN_EXE_tandem");
 
-const CASES: &[(&str, Case)] = &[(
-    "connections_that_the_standby_never_heard_of_are_counted_as_lost",
-    connections_that_the_standby_never_heard_of_are_counted_as_lost,
-)];
+const CASES: &[(&str, Case)] = &[
+    (
+        "connections_that_the_standby_never_heard_of_are_counted_as_lost",
+        connections_that_the_standby_never_heard_of_are_counted_as_lost,
+    ),
+    (
+        "a_switchover_is_told_by_the_clocks_of_both_nodes",
+        a_switchover_is_told_by_the_clocks_of_both_nodes,
+    ),
+];
 
 fn main() -> ExitCode {
     harness::main(CASES)
@@ -59,5 +65,36 @@ fn connections_that_the_standby_never_heard_of_are_counted_as_lost(
         "{film}"
     );
     ensure!(load.stop_unharmed().is_err(), "nothing was lost");
+    Ok(())
+}
+
+fn a_switchover_is_told_by_the_clocks_of_both_nodes(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    stays_in_memory_or_warns(&pair, Member::Node(active))?;
+    pair.tell(active, &["request", "ha", "switchover"])?
+        .did("is active")?;
+    let left_after_us = wait::until("the film to have both nodes", || {
+        let history = pair.show(active, "ha history")?;
+        let changes = history.get("changes").and_then(Value::as_array);
+        let mut changes = changes.into_iter().flatten();
+        Ok(changes.find_map(|change| change.pointer("/takeover/left_after_us")?.as_i64()))
+    })?;
+    // It leaves first. Both moments are whole milliseconds, and the clocks' distance is measured by a round trip.
+    ensure!(
+        (-1_000_000..250_000).contains(&left_after_us),
+        "{left_after_us} us"
+    );
+    Ok(())
+}
+
+/// No phase of a film is to wait for a disk.
+fn stays_in_memory_or_warns(pair: &Pair, node: Member) -> Result<()> {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", pair.process_id(node)?))?;
+    let locked = status.lines().find_map(|line| line.strip_prefix("VmLck:"));
+    let is_locked = locked.is_some_and(|size| size.trim() != "0 kB");
+    let warns = pair
+        .last_words(node, 10_000)
+        .contains("memory cannot be locked");
+    ensure!(is_locked != warns, "locked: {locked:?}; a warning: {warns}");
     Ok(())
 }

@@ -16,6 +16,8 @@ use crate::handover::Role;
 const WATCHED: Duration = Duration::from_secs(10);
 /// Between two attempts to have it agreed on.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// Between two readings of the counters on standby.
+const READ: Duration = Duration::from_secs(1);
 /// Takeovers that wait for that, at most: the oldest is given up.
 const WAITING: usize = 32;
 
@@ -42,9 +44,16 @@ impl Assessor {
     pub(crate) async fn run(mut self) {
         let mut begun: Option<Begun> = None;
         let mut untold = Vec::new();
+        // Packets pass before this task hears of the role, so what they count is measured from a reading before that.
+        let mut on_standby = Some(Counts::default());
         loop {
-            let retry = (!untold.is_empty()).then(|| self.clock.now() + PATIENCE);
-            let due = begun.as_ref().map(|begun| begun.until).or(retry);
+            let counts = self.data_plane.counts();
+            if !self.group.is_ours() {
+                on_standby = Some(counts);
+            }
+            let pause = if untold.is_empty() { READ } else { PATIENCE };
+            let due = begun.as_ref().map(|begun| begun.until);
+            let due = due.or(Some(self.clock.now() + pause));
             // Cancel safe: both only wait.
             let has_moved = tokio::select! {
                 changed = self.role.changed() => match changed {
@@ -57,7 +66,7 @@ impl Assessor {
             untold.drain(..untold.len().saturating_sub(WAITING));
             if has_moved {
                 let epoch = *self.role.borrow_and_update();
-                begun = epoch.map(|epoch| self.begin(epoch));
+                begun = epoch.map(|epoch| self.begin(epoch, on_standby.take()));
             }
             // A proposal may take long, and what begins meanwhile would be watched late.
             if !has_moved || begun.is_none() {
@@ -66,7 +75,8 @@ impl Assessor {
         }
     }
 
-    fn begin(&self, epoch: Epoch) -> Begun {
+    /// `before` is missing where only the epoch is new.
+    fn begin(&self, epoch: Epoch, before: Option<Counts>) -> Begun {
         let status = self.group.redundancy.status();
         let told = status
             .links
@@ -76,7 +86,7 @@ impl Assessor {
         Begun {
             epoch,
             clock_ahead_us: best.and_then(|link| link.clock_ahead_us),
-            counts: self.data_plane.counts(),
+            counts: before.unwrap_or_else(|| self.data_plane.counts()),
             until: self.clock.now() + WATCHED,
         }
     }
