@@ -17,10 +17,13 @@ QUIET = ["--disable-gpu", "--disable-quic", "--disable-background-networking", "
 TRAFFIC = """
 import socket, time
 ends = [socket.socket(socket.AF_INET, socket.SOCK_DGRAM) for _ in range(60)]
+for end in ends:
+    end.sendto(b"x", ("203.0.113.10", 7))
+# Too few for a drill to judge by: this sender is not as even as a site.
 while True:
     for end in ends:
         end.sendto(b"x", ("203.0.113.10", 7))
-        time.sleep(0.02)
+        time.sleep(0.05)
 """
 expect.set_options(timeout=30_000)
 
@@ -70,7 +73,9 @@ def overview(page, active):
 def sessions(page):
     page.keyboard.press("/")
     page.get_by_label("Address").fill("192.0.2.100")
+    unfiltered = page.wait_for_selector("tbody")
     page.keyboard.press("Enter")
+    unfiltered.wait_for_element_state("hidden")
     press(page, "Next")
     expect(page.locator("tbody tr")).to_have_count(10)
     press(page, "Explain")

@@ -73,12 +73,15 @@ def case_no_update_is_lost():
 
 def case_pages_make_the_whole():
     for path, name in [("/routing/fib", "routes"), ("/events?topic=config", "events")]:
-        pages, link = [], f"{path}{'&' if '?' in path else '?'}limit=1"
-        while link:
-            reply = Rest("a")("GET", link)
-            pages += reply.json[name]
-            link = reply.headers.get("link", "").partition(">")[0].removeprefix("</api/v1")
-        assert len(pages) > 1 and pages[:: -1 if name == "events" else 1] == get("a", path)[name]
+        # The events of the last commit may still be coming.
+        whole = None
+        while whole != (whole := get("a", path)[name]):
+            pages, link = [], f"{path}{'&' if '?' in path else '?'}limit=1"
+            while link:
+                reply = Rest("a")("GET", link)
+                pages += reply.json[name]
+                link = reply.headers.get("link", "").partition(">")[0].removeprefix("</api/v1")
+        assert len(pages) > 1 and pages[:: -1 if name == "events" else 1] == whole
 
 
 def case_an_address_is_held_to_its_rate():
@@ -126,7 +129,7 @@ def case_a_fuzzer_finds_no_failure():
     checks = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance"
     fuzzer = [Path(sys.executable).with_name("schemathesis"), "--no-color", "run", f"https://{lab.ADDRESS['a']}:{lab.PORT}/api/v1/openapi.json"]
     options = ["--tls-verify", "nodes.crt", "-H", f"Authorization: Bearer {lab.KEY}", "--checks", checks, "--request-timeout", "15"]
-    effort = ["--phases", "coverage,fuzzing", "--max-examples", os.environ.get("TANDEM_EXAMPLES", "10"), "--seed", os.environ.get("TANDEM_SEED", "1")]
+    effort = ["--suppress-health-check", "too_slow", "--phases", "coverage,fuzzing", "--max-examples", os.environ.get("TANDEM_EXAMPLES", "10"), "--seed", os.environ.get("TANDEM_SEED", "1")]
     done = subprocess.run(fuzzer + options + effort, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout[-8000:] + done.stderr
     print("  " + next(line.strip() for line in done.stdout.splitlines() if "generated," in line))

@@ -116,6 +116,8 @@ struct Context {
     clock: Clock,
     settings: watch::Receiver<Arc<Settings>>,
     driver: Outlet<Post>,
+    /// Each WebSocket subscribes, so that the end of the last one can be waited for.
+    sockets: watch::Sender<()>,
 }
 
 impl Context {
@@ -216,6 +218,7 @@ impl Keeper {
             clock: self.clock,
             settings,
             driver,
+            sockets: watch::Sender::new(()),
         });
         let (driver, wanted) = driver::Driver::new(&context, self.web.clone())?;
         self.web.0.send_replace(Status {

@@ -24,7 +24,6 @@ const GLANCE: Duration = Duration::from_millis(50);
 const RIGHTS: u32 = 10;
 /// For the other node to hear the farewell, and for clients to be told.
 const FAREWELL: Duration = Duration::from_millis(500);
-const LAST_WORDS: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(super) enum Post {
@@ -143,8 +142,8 @@ impl Driver {
         }
         self.handle(Event::Leave);
         drop(posts);
-        let _or_late = tokio::time::timeout(FAREWELL, self.letters.count()).await;
-        tokio::time::sleep(LAST_WORDS).await;
+        let heard = futures::future::join(self.letters.count(), self.context.sockets.closed());
+        let _or_late = tokio::time::timeout(FAREWELL, heard).await;
     }
 
     fn open(&mut self, address: IpAddr, line: Line, name: oneshot::Sender<ConnectionId>) {

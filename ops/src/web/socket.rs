@@ -67,6 +67,7 @@ pub(super) async fn upgrade(
 
 async fn run(front: &Front, socket: WebSocket, address: IpAddr) -> Option<()> {
     let context = &*front.context;
+    let _counted = context.sockets.subscribe();
     let ((frames, queued), (open, closed), (name, named)) =
         (mailbox(FRAMES), oneshot::channel(), oneshot::channel());
     context

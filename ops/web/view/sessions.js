@@ -10,8 +10,11 @@ const translated = (flow) => flow.nat_ip && end(flow.nat_ip, flow.nat_port);
 
 export function sessions() {
   const found = h("div");
+  let asked = 0;
   const search = async (query, offset = 0) => {
+    const mine = ++asked;
     const reply = await get("/sessions", { ...query, offset, limit: PAGE });
+    if (mine !== asked) return;
     const columns = {
       Service: "service",
       Tenant: "tenant",
