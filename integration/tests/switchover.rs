@@ -14,7 +14,7 @@ use lab::link::Cut;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::SERVER;
-use lab::traffic::UdpProbe;
+use lab::traffic::{UdpProbe, unix_nanos};
 use serde_json::Value;
 use support::{ECHO, Load};
 
@@ -80,7 +80,12 @@ fn under_load(sandbox: &Sandbox) -> Result<(Pair, Side, Load, UdpProbe)> {
 }
 
 fn nothing_was_missed(probe: UdpProbe) -> Result<()> {
-    let report = probe.stop().whole();
+    let end = unix_nanos();
+    wait::until_true("what is under way to arrive", || {
+        let later = probe.timeline().window(end, unix_nanos());
+        Ok(later.sent > later.lost)
+    })?;
+    let report = probe.stop().window(0, end);
     ensure!(report.sent > 0 && report.lost <= STRAYS, "{report:?}");
     Ok(())
 }
@@ -93,8 +98,17 @@ fn packets_pass_while_the_role_moves_on_request(sandbox: &Sandbox) -> Result<()>
         active.name()
     );
     refusal.is(1, &[&advice])?;
-    let dry_run = pair.tell(active, &[&SWITCHOVER[..], &["--dry-run"]].concat())?;
+    let dry_run = pair.tell(active, &[&SWITCHOVER[..], &["dry-run"]].concat())?;
     dry_run.did("could take over now")?;
+    wait::until_true("the standby's own words in the active node's table", || {
+        let peer = pair
+            .show(active, "ha")?
+            .get("peer")
+            .cloned()
+            .unwrap_or_default();
+        Ok(peer.get("role") == Some(&"standby-ready".into())
+            && peer.get("ready") == Some(&true.into()))
+    })?;
     ensure!(pair.ready()? == active, "a dry run has done something");
 
     for _ in 0..ROUNDS {

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, CommandFactory as _, Parser, Subcommand};
 
 /// Two Linux machines, one gateway: a session-smart router that survives its own death.
 #[derive(Debug, Parser)]
@@ -13,6 +13,24 @@ pub(crate) struct Arguments {
     pub(crate) command: Option<Command>,
     #[command(flatten)]
     pub(crate) shell: cli::ShellArgs,
+}
+
+impl Arguments {
+    /// Those of this process, which ends here if they make no sense. `show` and `request` may be written as in the shell.
+    pub(crate) fn read() -> Self {
+        Self::try_parse().unwrap_or_else(|error| {
+            let words = std::env::args_os().map(|word| word.into_string().ok());
+            let words: Option<Vec<_>> = words.skip(1).collect();
+            let is_shared = |words: &Vec<String>| {
+                matches!(words.first().map(String::as_str), Some("show" | "request"))
+            };
+            let again = words.filter(is_shared).and_then(|words| {
+                Some(cli::with_dashes(&Self::command(), &words)).filter(|again| *again != words)
+            });
+            let again = again.unwrap_or_else(|| error.exit());
+            Self::parse_from(["tandem".to_owned()].into_iter().chain(again))
+        })
+    }
 }
 
 const EXAMPLES: &str = "\

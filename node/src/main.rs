@@ -58,7 +58,6 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
-use clap::Parser;
 use config::bootstrap::{self, Bootstrap};
 use config::text_file::MAX_BOOTSTRAP_BYTES;
 use tracing_subscriber::EnvFilter;
@@ -72,7 +71,7 @@ const DEFAULT_LOG: &str = "info,openraft=off,h2=off,hyper=off,tonic=off,tower=of
 const LAST_QUESTIONS: Duration = Duration::from_secs(1);
 
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
+    let arguments = Arguments::read();
     let shell = Command::Shell {
         lines: Vec::new(),
         args: arguments.shell,

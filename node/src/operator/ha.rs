@@ -53,7 +53,7 @@ impl Desk {
             epoch: epoch.to_string(),
             ready: verdict.assessment.ready,
             reasons: reasons.map(ToString::to_string).collect(),
-            peer: self.peer(&statuses),
+            peer: self.peer(&statuses, &verdict),
             leaders: Some(Leaders {
                 control: self.leader(&self.cluster.control.status()),
                 state: self.leader(&self.cluster.state.status()),
@@ -112,7 +112,7 @@ impl Desk {
         status.leader.map(|leader| self.site.name(leader))
     }
 
-    fn peer(&self, statuses: &[Arc<GroupStatus>]) -> Option<HaPeer> {
+    fn peer(&self, statuses: &[Arc<GroupStatus>], verdict: &Verdict) -> Option<HaPeer> {
         let peer = self.site.peer()?;
         let mut heard = statuses.iter().filter_map(|status| status.peer);
         let epoch = heard.clone().map(|peer| peer.epoch).max();
@@ -124,9 +124,19 @@ impl Desk {
             .into_iter()
             .filter_map(|status| status.member(peer.id)?.heard_ago)
             .min();
+        // Heartbeats are faster: a report from before the role has moved is not told.
+        let facts = verdict.pair.as_ref().and_then(|pair| pair.peer.as_ref());
+        let report = facts.and_then(|peer| peer.report.as_ref());
+        let report = report.filter(|it| heard.is_some() && it.active.is_some() == active.is_some());
+        let standby = report.filter(|it| it.active.is_none());
         Some(HaPeer {
             name: peer.name.to_string(),
-            role: heard.map(|peer| peer.state.to_string()),
+            role: report
+                .map(|it| it.role.to_string())
+                .or_else(|| heard.map(|peer| peer.state.to_string())),
+            config_revision: report.map(|it| it.revision.0),
+            session_lag_ms: report.map(|it| millis(it.lag)),
+            ready: standby.map(|it| it.role == NodeRole::StandbyReady),
             epoch: epoch.map(|epoch| epoch.to_string()),
             last_heard_ms: heard_ago.map(millis),
         })

@@ -50,7 +50,7 @@ pub use members::{MembersQuestion, members, run_members};
 pub use regular_file::text_of;
 pub use render::date_line;
 pub use request::{request, run_request};
-pub use shell::{SHELL_EXAMPLES, Shell, ShellArgs, run_shell};
+pub use shell::{SHELL_EXAMPLES, Shell, ShellArgs, run_shell, with_dashes};
 pub use show::{Page, run_show, show};
 pub use top::{TopArgs, run_top, top_once};
 pub use validate::{Inspect, Verdict, run_validate, validate};

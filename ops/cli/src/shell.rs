@@ -16,6 +16,8 @@ mod reading;
 mod secret;
 mod terminal;
 
+pub use reading::with_dashes;
+
 use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 use std::process::ExitCode;

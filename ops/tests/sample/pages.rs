@@ -60,12 +60,7 @@ pub(super) fn ha() -> HaReply {
         epoch: "8.2".to_owned(),
         ready: false,
         reasons: vec!["the peer is silent on every HA link".to_owned()],
-        peer: Some(HaPeer {
-            name: "a".to_owned(),
-            role: Some("active".to_owned()),
-            epoch: Some("7.1".to_owned()),
-            last_heard_ms: Some(90_030),
-        }),
+        peer: Some(silent_peer()),
         leaders: Some(Leaders {
             control: Some("b".to_owned()),
             state: None,
@@ -272,5 +267,15 @@ pub(super) fn session(id: u128, port: u16) -> SessionRecord {
         timeout_ms: 1_900_000,
         opened_unix_ms: NOW_MS - 90_061_000,
         peering: None,
+    }
+}
+
+fn silent_peer() -> HaPeer {
+    HaPeer {
+        name: "a".to_owned(),
+        role: Some("active".to_owned()),
+        epoch: Some("7.1".to_owned()),
+        last_heard_ms: Some(90_030),
+        ..HaPeer::default()
     }
 }

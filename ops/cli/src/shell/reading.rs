@@ -18,6 +18,11 @@ pub(super) struct Reading<'a> {
     pub(super) arguments: Vec<String>,
 }
 
+/// `words` with two dashes before each that names an option of its command in `table`, as the shell reads them.
+pub fn with_dashes(table: &Command, words: &[String]) -> Vec<String> {
+    Reading::of(table, words).arguments
+}
+
 impl<'a> Reading<'a> {
     pub(super) fn of(table: &'a Command, words: &[String]) -> Self {
         let mut it = Self {

@@ -97,7 +97,7 @@ fn nodes(reply: &HaReply) -> String {
     table.render(Rows::All)
 }
 
-/// What only the peer itself knows stays open: ask it at its own socket.
+/// What the peer has not told stays open: `--node` asks it.
 fn peer_row(reply: &HaReply, peer: &HaPeer) -> [String; 10] {
     [
         reply.router.clone(),
@@ -105,11 +105,11 @@ fn peer_row(reply: &HaReply, peer: &HaPeer) -> [String; 10] {
         or_unknown(peer.role.as_ref()),
         or_unknown(peer.epoch.as_ref()),
         leader_of(reply.leaders.as_ref(), &peer.name),
-        UNKNOWN.to_owned(),
-        UNKNOWN.to_owned(),
+        or_unknown(peer.config_revision),
+        or_unknown(peer.session_lag_ms.map(span)),
         peer.last_heard_ms.map_or_else(|| "never".to_owned(), span),
         UNKNOWN.to_owned(),
-        UNKNOWN.to_owned(),
+        or_unknown(peer.ready.map(|ready| if ready { "yes" } else { "no" })),
     ]
 }
 
