@@ -85,6 +85,7 @@ impl Placer {
                 | Outlook::Doubts
                 | Outlook::AwaitsReadiness
                 | Outlook::Holds(_)
+                | Outlook::AwaitsOrder
                 | Outlook::AwaitsWindow
                 | Outlook::IsHeld(_) => None,
             };
@@ -116,6 +117,7 @@ impl Placer {
             | Outlook::Doubts
             | Outlook::AwaitsReadiness
             | Outlook::Holds(_)
+            | Outlook::AwaitsOrder
             | Outlook::AwaitsWindow
             | Outlook::Leaves
             | Outlook::IsOffered

@@ -328,7 +328,9 @@ impl Placement {
         let is_whole = facts.successor == Successor::Whole && facts.reaches_all;
         self.ready_since = is_whole.then(|| self.ready_since.unwrap_or(now));
         let outlook = match policy {
-            Policy::Never | Policy::Manual => Outlook::Stays,
+            Policy::Never => Outlook::Stays,
+            Policy::Manual if is_whole => Outlook::AwaitsOrder,
+            Policy::Manual => Outlook::AwaitsReadiness,
             _ if arrival.was_ordered || facts.in_maintenance => Outlook::IsWantedHere,
             _ if facts.wish == Wish::HereForNow => Outlook::IsWantedHere,
             Policy::Immediate if facts.successor >= Successor::Able && facts.reaches_all => {

@@ -11,7 +11,7 @@ pub enum Outlook {
     /// Nothing: the role is where it belongs, or not this node's.
     #[default]
     AtHome,
-    /// Nothing: the policy leaves it here, or to an operator.
+    /// Nothing: the policy leaves it here.
     Stays,
     /// Nothing: an operator wants it here.
     IsWantedHere,
@@ -23,6 +23,8 @@ pub enum Outlook {
     AwaitsReadiness,
     /// It has to lack nothing for so much longer.
     Holds(Duration),
+    /// The other node lacks nothing, and the policy leaves the way back to an operator.
+    AwaitsOrder,
     /// It is the wrong time of the day.
     AwaitsWindow,
     /// The role has gone back too often; for so much longer it does not.
@@ -62,6 +64,9 @@ impl fmt::Display for Outlook {
                 f,
                 "the other node has the higher priority, and gets the role in {} s",
                 rest.as_secs() + 1
+            ),
+            Self::AwaitsOrder => f.write_str(
+                "the other node has the higher priority and lacks nothing: 'tandem request ha switchover' gives it the role",
             ),
             Self::AwaitsWindow => {
                 f.write_str("the other node gets the role back when the window opens")

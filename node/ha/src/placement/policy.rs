@@ -8,7 +8,7 @@ pub enum Policy {
     /// Not by itself.
     #[default]
     Never,
-    /// When an operator says so; it is shown that the role is away.
+    /// When an operator says so; it is shown when that node lacks nothing.
     Manual,
     /// As soon as that node could take it, whatever it still lacks.
     Immediate,

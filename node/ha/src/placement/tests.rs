@@ -257,7 +257,11 @@ fn each_policy_has_its_own_patience() {
     };
     for (policy, early, late) in [
         (Policy::Never, Outlook::Stays, Outlook::Stays),
-        (Policy::Manual, Outlook::Stays, Outlook::Stays),
+        (
+            Policy::Manual,
+            Outlook::AwaitsReadiness,
+            Outlook::AwaitsOrder,
+        ),
         (Policy::Immediate, Outlook::GoesBack, Outlook::GoesBack),
         (
             Policy::WhenReady,
