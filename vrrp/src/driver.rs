@@ -8,7 +8,6 @@ mod act;
 mod devices;
 mod feint;
 mod orders;
-mod rivals;
 mod snapshot;
 mod tracking;
 
@@ -70,6 +69,7 @@ pub(crate) struct Driver {
     /// What the machine knows of them.
     handicap: Handicap,
     in_maintenance: bool,
+    is_paired: bool,
     feint: Option<feint::Feint>,
     /// What the members follow.
     followed: Arc<Vec<Placed>>,
@@ -84,8 +84,6 @@ pub(crate) struct Driver {
     status: Arc<ArcSwap<GroupStatus>>,
     next_status_at: Instant,
     next_vouch_at: Instant,
-    /// See [`rivals`].
-    next_call_at: Instant,
     last_transition: Option<Transition>,
     last_departure: Option<Cause>,
     last_handover: Option<Handover>,
@@ -127,6 +125,7 @@ impl Driver {
             tracked: Arc::default(),
             handicap: Handicap::default(),
             in_maintenance: false,
+            is_paired: false,
             feint: None,
             followed: orders.members(),
             seen_epoch: plan.initial_epoch,
@@ -142,7 +141,6 @@ impl Driver {
             status: Arc::new(ArcSwap::from_pointee(status)),
             next_status_at: now,
             next_vouch_at: now,
-            next_call_at: now,
             last_transition: None,
             last_departure: None,
             last_handover: None,
@@ -198,7 +196,7 @@ impl Driver {
         }
         self.drain_members(now);
         self.drain_links(now);
-        self.listen_for_rivals(now);
+        self.drain_probes(now);
         self.end_feint_if_over(now);
         self.look_at_neighbors(now);
         self.note_lateness(late, now);
@@ -253,7 +251,7 @@ impl Driver {
         let mut polled: Vec<_> = fixed
             .into_iter()
             .chain(members)
-            .chain(self.members.iter().filter_map(Member::claims))
+            .chain(self.members.iter().filter_map(Member::probes))
             .chain(self.links.readable())
             .chain(self.neighbors.readable())
             .map(|fd| PollFd::new(fd, PollFlags::POLLIN))
@@ -278,6 +276,16 @@ impl Driver {
                     member::Next::Empty => break,
                 }
             }
+        }
+    }
+
+    fn drain_probes(&mut self, now: Instant) {
+        let mut heard = Vec::new();
+        for member in &self.members {
+            member.each_probe(&mut self.buffer, |probe| heard.push((member.id, probe)));
+        }
+        for (member, probe) in heard {
+            self.give(MachineEvent::Probed { member, probe }, now);
         }
     }
 

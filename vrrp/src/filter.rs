@@ -1,6 +1,6 @@
 //! Which frames reach a socket of the heartbeat thread: all others' are none of its business.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
 use socket2::SockFilter;
 use types::Protocol;
@@ -61,29 +61,35 @@ impl Filter {
                 ether_type: EtherType::ARP,
                 conditions: vec![Load::Half.is(6, 2), Load::Word.is(14, ip.to_bits())],
             },
+            IpAddr::V6(ip) => Self::about(ip, ndp::NEIGHBOR_ADVERTISEMENT),
+        }
+    }
+
+    /// Whoever asks as nobody whether `address` is taken.
+    pub(crate) fn probes(address: IpAddr) -> Self {
+        match address {
+            IpAddr::V4(ip) => Self {
+                ether_type: EtherType::ARP,
+                conditions: vec![Load::Word.is(14, 0), Load::Word.is(24, ip.to_bits())],
+            },
             IpAddr::V6(ip) => {
-                // The end of the target tells neighbours apart; all of it is read later.
-                let [.., a, b, c, d] = ip.octets();
-                Self {
-                    ether_type: EtherType::IPV6,
-                    conditions: vec![
-                        Load::Byte.is(6, Protocol::ICMPV6.0.into()),
-                        Load::Byte.is(40, ndp::NEIGHBOR_ADVERTISEMENT.into()),
-                        Load::Word.is(60, u32::from_be_bytes([a, b, c, d])),
-                    ],
-                }
+                let mut filter = Self::about(ip, ndp::NEIGHBOR_SOLICITATION);
+                filter.conditions.push(Load::Word.is(8, 0));
+                filter
             }
         }
     }
 
-    /// Whoever says that it has `address`: any ARP that is sent from there, and Neighbor Advertisements.
-    pub(crate) fn claims(address: IpAddr) -> Self {
-        match address {
-            IpAddr::V4(ip) => Self {
-                ether_type: EtherType::ARP,
-                conditions: vec![Load::Word.is(14, ip.to_bits())],
-            },
-            IpAddr::V6(_) => Self::answers(address),
+    /// Neighbor Discovery of one type. The end of the target tells addresses apart; all of it is read later.
+    fn about(target: Ipv6Addr, kind: u8) -> Self {
+        let [.., a, b, c, d] = target.octets();
+        Self {
+            ether_type: EtherType::IPV6,
+            conditions: vec![
+                Load::Byte.is(6, Protocol::ICMPV6.0.into()),
+                Load::Byte.is(40, kind.into()),
+                Load::Word.is(60, u32::from_be_bytes([a, b, c, d])),
+            ],
         }
     }
 

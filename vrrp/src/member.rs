@@ -5,12 +5,12 @@ use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
-use types::{Instant, MacAddr};
+use types::{Instant, MacAddr, Probe};
 use vrrp_machine::{
     Advert, AdvertInterval, MemberId, Priority, RouterState, StateName, VirtualRouter,
 };
 use wire::vrrp::ChecksumForm;
-use wire::{build, ethernet, presence};
+use wire::{build, probe};
 
 use crate::announce::Announcer;
 use crate::frame::{Framer, Invalid};
@@ -33,11 +33,7 @@ pub(crate) struct Member {
     /// `None` while the device is gone.
     port: Option<Arc<FramePort>>,
     unicast: UnicastPeers,
-    claims: Option<Arc<FramePort>>,
-    /// An advert has come in a broadcast frame since [`Member::hears_rival`] was asked.
-    was_shouted_at: bool,
-    /// Its own go out that way, which leads wherever ARP does.
-    pub(crate) shouts: bool,
+    probes: Option<Arc<FramePort>>,
     pub(crate) link_up: bool,
     pub(crate) announcer: Announcer,
     figures: Figures,
@@ -70,7 +66,7 @@ impl Member {
             plan,
             port,
             peers,
-            claims,
+            probes,
         } = placed;
         let mut unicast = UnicastPeers::default();
         unicast.follow(peers);
@@ -81,9 +77,7 @@ impl Member {
             framer,
             port,
             unicast,
-            claims,
-            was_shouted_at: false,
-            shouts: false,
+            probes,
             link_up: false,
             figures: Figures::default(),
             frame: Vec::with_capacity(2_048),
@@ -113,9 +107,9 @@ impl Member {
             plan,
             port,
             peers,
-            claims,
+            probes,
         } = next.clone();
-        self.claims = claims;
+        self.probes = probes;
         self.unicast.follow(peers);
         self.plan = plan;
         self.port = port;
@@ -141,26 +135,29 @@ impl Member {
         self.port.as_deref().map(FramePort::readable)
     }
 
-    /// What to poll for [`Member::hears_rival`].
-    pub(crate) fn claims(&self) -> Option<BorrowedFd<'_>> {
-        self.claims.as_deref().map(FramePort::readable)
+    /// What to poll for [`Member::each_probe`].
+    pub(crate) fn probes(&self) -> Option<BorrowedFd<'_>> {
+        self.probes.as_deref().map(FramePort::readable)
     }
 
-    /// Whether another router has announced its address since the last call, or has advertised to everybody. A station with a MAC
-    /// address of its own is no router, unless routers have none in common.
-    pub(crate) fn hears_rival(&mut self, buffer: &mut [u8]) -> bool {
-        let mut is_heard = std::mem::take(&mut self.was_shouted_at);
-        if let Some(port) = &self.claims {
-            port.each(buffer, |frame| {
-                let from = ethernet::Header::parse(frame).map(|(header, _)| header.src);
-                // The filter has all of an IPv4 address, and the end of an IPv6 one.
-                let mut addresses = self.plan.addresses.virtual_addresses().into_iter();
-                let is_ours =
-                    addresses.any(|ip| ip.is_ipv4() || presence::answer(frame, ip).is_some());
-                is_heard |= is_ours && self.plan.mac.is_none_or(|mac| from == Some(mac));
-            });
+    /// Shows `take` the conflict probes for its address that have come.
+    pub(crate) fn each_probe(&self, buffer: &mut [u8], mut take: impl FnMut(Probe)) {
+        let Some(port) = &self.probes else { return };
+        port.each(buffer, |frame| {
+            // The filter has only the end of an IPv6 address.
+            let ours = probe::parse(frame).filter(|it| Some(it.0) == self.plan.probed());
+            if let Some((_, probe)) = ours {
+                take(probe);
+            }
+        });
+    }
+
+    /// Sends one of its own.
+    pub(crate) fn probe(&mut self, probe: Probe) {
+        if let (Some(device), Some(address)) = (self.plan.found, self.plan.probed()) {
+            probe::write(&mut self.frame, device.mac, address, probe);
+            self.send();
         }
-        is_heard
     }
 
     /// The next valid advert that has arrived; invalid frames before it are counted.
@@ -173,7 +170,6 @@ impl Member {
         let frame = buffer.get(..length).unwrap_or(&[]);
         match self.framer.parse(frame) {
             Ok(received) => {
-                self.was_shouted_at |= frame.starts_with(&MacAddr::BROADCAST.0);
                 self.figures.adverts_received += 1;
                 self.figures.other_addresses += u64::from(!received.same_addresses);
                 let pseudo = received.checksum == ChecksumForm::PseudoHeader;
@@ -230,9 +226,6 @@ impl Member {
         }
         let mut is_sent = false;
         if self.unicast.is_empty() {
-            if let Some(to) = self.frame.first_chunk_mut().filter(|_| self.shouts) {
-                *to = MacAddr::BROADCAST.0;
-            }
             is_sent = self.send();
         } else {
             let for_all = self.frame.clone();

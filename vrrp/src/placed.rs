@@ -2,12 +2,20 @@
 //! group takes a lock of the kernel's that a slow network command elsewhere may hold, and the heartbeat thread waits for nobody.
 
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use crate::filter::Filter;
 use crate::plan::MemberPlan;
 use crate::socket::FramePort;
 use crate::unicast::PeerPort;
+
+impl MemberPlan {
+    /// The address that stands for the virtual router in conflict probes.
+    pub(crate) fn probed(&self) -> Option<IpAddr> {
+        self.addresses.virtual_addresses().first().copied()
+    }
+}
 
 /// A plan that can be followed at once.
 #[derive(Clone, Debug)]
@@ -16,8 +24,8 @@ pub(crate) struct Placed {
     /// `None` while there is no device, or the kernel refuses.
     pub(crate) port: Option<Arc<FramePort>>,
     pub(crate) peers: Vec<PeerPort>,
-    /// Where others are heard that announce its first address.
-    pub(crate) claims: Option<Arc<FramePort>>,
+    /// Where conflict probes for its address are heard.
+    pub(crate) probes: Option<Arc<FramePort>>,
 }
 
 impl Placed {
@@ -44,16 +52,20 @@ impl Placed {
             }
         });
         let peers = peers.collect();
-        let first = |plan: &MemberPlan| plan.addresses.virtual_addresses().first().copied();
-        let claims = before.filter(|known| first(&known.plan) == first(&plan));
-        let claims = claims.and_then(|known| known.claims.clone());
-        let open = || shared(FramePort::open(plan.found?, &Filter::claims(first(&plan)?)));
-        let claims = claims.or_else(open);
+        let probes = before.filter(|known| known.plan.probed() == plan.probed());
+        let probes = probes.and_then(|known| known.probes.clone());
+        let open = || {
+            shared(FramePort::open(
+                plan.found?,
+                &Filter::probes(plan.probed()?),
+            ))
+        };
+        let probes = probes.or_else(open);
         Self {
             plan,
             port,
             peers,
-            claims,
+            probes,
         }
     }
 
@@ -63,7 +75,7 @@ impl Placed {
             .peers
             .iter()
             .map(|peer| &peer.answers)
-            .chain([&self.port, &self.claims]);
+            .chain([&self.port, &self.probes]);
         self.plan == *plan && ports.all(|port| port.is_some() == plan.found.is_some())
     }
 }

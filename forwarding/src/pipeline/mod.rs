@@ -100,6 +100,12 @@ impl<O: Outbox> Pipeline<'_, O> {
             .ok_or(DropReason::NotForUs)?;
         let ip = match parse(frame)? {
             Frame::Arp(_) if stage == Stage::Spoken => return Ok(Outcome::Consumed),
+            // The heartbeat thread's business. An answer would call the switches to a node that may be about to give way.
+            Frame::Arp(_)
+            | Frame::Ip(IpPacket {
+                payload: Payload::Ndp(_),
+                ..
+            }) if wire::probe::parse(frame).is_some() => return Ok(Outcome::Consumed),
             Frame::Arp(packet) => return Ok(self.arp(interface, packet)),
             Frame::Ip(ip) => ip,
         };

@@ -279,3 +279,19 @@ fn vrrp_is_left_to_its_own_socket() {
     let other = Build::new(CLIENT_MAC, group, CLIENT, SERVER).udp(1, 2, b"x");
     assert_eq!(bench.receive(LAN, other), Err(DropReason::Multicast));
 }
+
+#[test]
+fn the_other_nodes_conflict_probes_are_not_answered() {
+    let mut bench = Bench::active();
+    let probe = types::Probe {
+        epoch: types::Epoch::NONE.next_for(types::NodeId(2)),
+        links_down: 0,
+        hears_us: false,
+    };
+    for address in [GATEWAY, GATEWAY_V6] {
+        let mut frame = Vec::new();
+        wire::probe::write(&mut frame, CLIENT_MAC, address.parse().unwrap(), probe);
+        assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Consumed));
+        assert!(bench.sent().is_empty());
+    }
+}

@@ -25,6 +25,7 @@ pub mod ipv6;
 pub mod ndp;
 pub mod packet;
 pub mod presence;
+pub mod probe;
 pub mod rewrite;
 pub mod svr;
 pub mod tcp;

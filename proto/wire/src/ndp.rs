@@ -8,7 +8,8 @@ use types::MacAddr;
 use crate::bytes::{array, byte};
 
 pub(crate) const ROUTER_SOLICITATION: u8 = 133;
-pub(crate) const NEIGHBOR_SOLICITATION: u8 = 135;
+/// The ICMPv6 type of a Neighbor Solicitation (RFC 4861 §4.3).
+pub const NEIGHBOR_SOLICITATION: u8 = 135;
 /// The ICMPv6 type of a Neighbor Advertisement (RFC 4861 §4.4).
 pub const NEIGHBOR_ADVERTISEMENT: u8 = 136;
 
@@ -16,6 +17,8 @@ pub const NEIGHBOR_ADVERTISEMENT: u8 = 136;
 pub(crate) const SOURCE_LINK_LAYER: u8 = 1;
 /// Kind of the option with the target's link-layer address.
 pub(crate) const TARGET_LINK_LAYER: u8 = 2;
+/// Kind of the option with a nonce (RFC 3971 §5.3.2).
+pub(crate) const NONCE: u8 = 14;
 
 pub(crate) const FLAG_ROUTER: u8 = 0x80;
 pub(crate) const FLAG_SOLICITED: u8 = 0x40;

@@ -1,7 +1,7 @@
 //! Who is right when two routers are Active: three rules for three kinds of rivals.
 //!
 //! A third party knows only VRRP, so priority and address decide (RFC 9568 §6.4.3). Our own pair
-//! has epochs, which say who took the role last. When the pair's HA links are silent the epoch of
+//! has epochs, which say who took the role last. When neither heartbeats nor probes pass, the epoch of
 //! the rival is unknown; then priority and node decide, the same for every member of the group:
 //! addresses could name one winner on the LAN and the other one on the WAN.
 
@@ -39,7 +39,7 @@ pub fn by_epoch(ours: Epoch, theirs: Epoch) -> Verdict {
     verdict(ours.cmp(&theirs))
 }
 
-/// The pair without its HA links: the higher priority, then the greater node number.
+/// The pair that hears nothing but adverts: the higher priority, then the greater node number.
 pub fn by_node(ours: (Priority, NodeId), theirs: (Priority, NodeId)) -> Verdict {
     verdict(ours.cmp(&theirs))
 }

@@ -24,6 +24,7 @@ mod heartbeat;
 mod link;
 mod member;
 mod peer;
+mod probing;
 mod rehearsal;
 mod weight;
 
@@ -35,8 +36,10 @@ pub use self::rehearsal::REHEARSAL;
 pub use self::weight::{LINK, links_down};
 
 use self::backup::Backup;
+use self::contest::Contest;
 use self::member::Member;
 use self::peer::Peer;
+use self::probing::Probing;
 use self::rehearsal::Silence;
 use self::weight::Weight;
 use crate::advert::{Advert, Priority};
@@ -76,6 +79,8 @@ pub struct Group {
     members: Vec<Member>,
     role: Role,
     peer: Peer,
+    contest: Contest,
+    probing: Probing,
     weight: Weight,
     /// Others are to take this node for dead.
     silence: Option<Silence>,
@@ -114,6 +119,8 @@ impl Group {
             members,
             role: Role::Initialize,
             peer: Peer::new(plan.peer_sources.clone()),
+            contest: Contest::default(),
+            probing: Probing::default(),
             weight: Weight::of(plan.priority),
             silence: None,
             is_feint: false,
@@ -201,15 +208,17 @@ impl Group {
                 .iter()
                 .filter_map(|member| member.router.next_deadline())
                 .chain(self.silence.map(|silence| silence.ends_at))
-                .chain(self.peer.reminder)
+                .chain(self.contest.reminder)
+                .chain(self.probe_due_at())
                 .min(),
         }
     }
 
     /// One step. The actions' order is part of their meaning.
     pub fn handle(&mut self, event: Event, now: Instant) -> Vec<Action> {
-        let actions = self.step(event, now);
+        let mut actions = self.step(event, now);
         self.weigh(now);
+        self.probe_if_due(&mut actions, now);
         self.hush(actions)
     }
 
@@ -233,7 +242,11 @@ impl Group {
             }
             Event::PeerHeartbeat(claim) => self.heartbeat(claim, now),
             Event::PeerSilent => self.peer_silent(now),
-            Event::OtherWay => self.call_rival(),
+            Event::Paired(is_paired) => {
+                self.probing.is_paired = is_paired;
+                Vec::new()
+            }
+            Event::Probed { member, probe } => self.probed(member, probe, now),
             Event::RouterSilent(member, silence) => self.router_silent(member, silence, now),
             Event::SeenEpoch(epoch) => self.seen_epoch(epoch, now),
             Event::OtherGroupsEpoch(epoch) => {
@@ -317,11 +330,10 @@ impl Group {
     }
 
     fn heard(&mut self, member: MemberId, advert: Advert, now: Instant) -> Vec<Action> {
-        let place = self.members.get(usize::from(member.0));
-        if place.is_none_or(|member| !member.link_up) {
-            // It was read after its link had gone.
+        if !self.is_linked(member) {
             return Vec::new();
         }
+        self.hear_more_than_probes();
         match self.role {
             Role::Initialize => Vec::new(),
             Role::Backup(_) => self.heard_as_backup(member, advert, now),

@@ -7,7 +7,7 @@
 //!
 //! ```text
 //!   neighbours' answers ──► Tracker ─ handicap ─┐
-//!   adverts, link events, heartbeats, ticks ──► Group ──► gate, adverts, announcements, heartbeats
+//!   adverts, probes, heartbeats, links, ticks ► Group ──► gate, adverts, announcements, probes, heartbeats
 //!                                                │ owns
 //!                                  VirtualRouter × members (LAN v4, LAN v6, WAN v4, WAN v6 …)
 //! ```

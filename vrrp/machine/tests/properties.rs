@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use proptest::prelude::*;
-use types::{Epoch, Instant, NodeId, Parting, PeerState, Vrid};
+use types::{Epoch, Instant, NodeId, Parting, PeerState, Probe, Vrid};
 use vrrp_machine::{
     Action, Advert, AdvertInterval, Event, Family, Group, GroupPlan, GroupState, Handicap,
     MemberId, MemberPlan, PeerClaim, Priority, RouterState,
@@ -41,7 +41,10 @@ proptest! {
                 Event::SeenEpoch(epoch) => *epoch,
                 _ => Epoch::NONE,
             };
+            let probed = if let Event::Probed { probe, .. } = &event { Some(probe.epoch) } else { None };
             let actions = group.handle(event, now);
+            // A probe is not always believed.
+            let told = probed.filter(|epoch| *epoch == group.highest_epoch()).unwrap_or(told);
             check_order(&actions, (gate, lingers))?;
             for action in &actions {
                 match action {
@@ -197,7 +200,7 @@ fn check_order(
             Action::Advertise { priority, .. } => {
                 prop_assert_eq!(open, *priority != Priority::RELEASE);
             }
-            Action::Announce { .. } => prop_assert!(open),
+            Action::Announce { .. } | Action::Probe(_) => prop_assert!(open),
             Action::Heartbeat | Action::Report(_) => {}
         }
     }
@@ -226,6 +229,7 @@ fn group(preempt_mode: bool) -> Group {
     for id in 0..MEMBERS {
         group.handle(Event::LinkUp(MemberId(id)), Instant::START);
     }
+    group.handle(Event::Paired(true), Instant::START);
     group.handle(Event::Startup, Instant::START);
     group
 }
@@ -237,6 +241,7 @@ fn event() -> impl Strategy<Value = Event> {
         1 => Just(Event::Shutdown),
         20 => Just(Event::Tick),
         8 => (member(), advert()).prop_map(|(member, advert)| Event::Heard { member, advert }),
+        3 => (member(), probe()).prop_map(|(member, probe)| Event::Probed { member, probe }),
         2 => member().prop_map(Event::LinkUp),
         1 => member().prop_map(Event::LinkDown),
         1 => (member(), 19_u8..23).prop_map(|(member, last)| Event::Source {
@@ -269,6 +274,16 @@ fn advert() -> impl Strategy<Value = Advert> {
             interval: AdvertInterval::from_centiseconds(interval).unwrap(),
             source: IpAddr::from([192, 0, 2, host]),
         })
+}
+
+fn probe() -> impl Strategy<Value = Probe> {
+    (0_u64..6, 0_u8..4, 0_u8..2, any::<bool>()).prop_map(|(count, node, links_down, hears_us)| {
+        Probe {
+            epoch: epoch(count, node),
+            links_down,
+            hears_us,
+        }
+    })
 }
 
 fn claim() -> impl Strategy<Value = PeerClaim> {

@@ -69,6 +69,11 @@ impl Driver {
                     }
                 }
             }
+            Action::Probe(probe) => {
+                for member in self.members.iter_mut().filter(|member| member.link_up) {
+                    member.probe(probe);
+                }
+            }
             Action::Heartbeat => self.send_heartbeats(now),
             Action::Report(report) => self.report(&report, done, now),
         }

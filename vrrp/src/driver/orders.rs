@@ -47,6 +47,10 @@ impl Driver {
             }
         }
         self.links.expect_peer(self.orders.peer());
+        if self.orders.peer().is_some() != self.is_paired {
+            self.is_paired = !self.is_paired;
+            self.give(MachineEvent::Paired(self.is_paired), now);
+        }
         self.follow_neighbors(now);
         self.follow_members(now);
     }

@@ -2,10 +2,10 @@
 //! flow key, its checksums are as right as they were, and back it is the same.
 
 use super::shared::{endpoint, repair_ipv4, sums};
-use types::{FlowKey, Protocol};
+use types::{FlowKey, MacAddr, Protocol};
 use wire::packet::{IpPacket, Payload, parse};
 use wire::presence::{CALLERS, Page};
-use wire::{Frame, build, icmp, rewrite};
+use wire::{Frame, build, icmp, probe, rewrite};
 
 /// One input.
 pub fn run(data: &[u8]) {
@@ -15,6 +15,11 @@ pub fn run(data: &[u8]) {
         .unwrap_or_default();
     let mut frame = data.to_vec();
     let _verdict = parse(&frame);
+    if let Some((address, said)) = probe::parse(&frame) {
+        let mut again = Vec::new();
+        probe::write(&mut again, MacAddr::ZERO, address, said);
+        assert_eq!(probe::parse(&again), Some((address, said)));
+    }
     repair_ipv4(&mut frame);
     let Ok(Frame::Ip(packet)) = parse(&frame) else {
         return;

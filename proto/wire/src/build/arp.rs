@@ -41,6 +41,17 @@ pub fn arp_request_to(out: &mut Vec<u8>, sender: Station, neighbor: Station) {
     );
 }
 
+/// Asks as nobody whether the address of `target` is taken (RFC 5227 §2.1.1).
+pub(crate) fn arp_probe(out: &mut Vec<u8>, mac: MacAddr, target: Station) {
+    let ip = Ipv4Addr::UNSPECIFIED;
+    let packet = Packet {
+        operation: Operation::Request,
+        sender: Station { mac, ip },
+        target,
+    };
+    frame(out, MacAddr::BROADCAST, packet);
+}
+
 /// Answers `asker`: `owner` has its address.
 pub fn arp_reply(out: &mut Vec<u8>, owner: Station, asker: Station) {
     let packet = Packet {

@@ -18,12 +18,14 @@ use crate::checksum::pseudo;
 use crate::ethernet::{self, EtherType};
 use crate::{ipv4, ipv6};
 
+pub(crate) use arp::arp_probe;
 pub use arp::{arp_reply, arp_request, arp_request_to, gratuitous_arp};
 pub use bfd::{Ends, bfd_control};
 pub use echo::echo_reply_in_place;
 pub(crate) use echo::echo_request;
 pub use fragments::{FragmentError, fragments};
 pub use icmp_error::{Refusal, icmp_error, icmp_error_allowed};
+pub(crate) use ndp::duplicate_probe;
 pub use ndp::{
     neighbor_advertisement, neighbor_solicitation, neighbor_solicitation_to, unsolicited_na,
 };

@@ -9,7 +9,7 @@ use super::{Covers, Envelope, TOS_CONTROL};
 use crate::icmp;
 use crate::ndp::{
     FLAG_OVERRIDE, FLAG_ROUTER, FLAG_SOLICITED, NEIGHBOR_ADVERTISEMENT, NEIGHBOR_SOLICITATION,
-    SOURCE_LINK_LAYER, Station, TARGET_LINK_LAYER,
+    NONCE, SOURCE_LINK_LAYER, Station, TARGET_LINK_LAYER,
 };
 
 const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
@@ -32,6 +32,22 @@ pub fn neighbor_solicitation(out: &mut Vec<u8>, sender: Station, target: Ipv6Add
 /// Asks a known neighbour whether it is still there (RFC 4861 §7.3.3).
 pub fn neighbor_solicitation_to(out: &mut Vec<u8>, sender: Station, neighbor: Station) {
     solicit(out, sender, neighbor, neighbor.ip);
+}
+
+/// Asks as nobody, in a broadcast frame, whether `target` is taken. The nonce has 6 bytes, or 14 (RFC 7527 §4.1).
+pub(crate) fn duplicate_probe(out: &mut Vec<u8>, mac: MacAddr, target: Ipv6Addr, nonce: &[u8]) {
+    let ip = Ipv6Addr::UNSPECIFIED;
+    let to = Station {
+        mac: MacAddr::BROADCAST,
+        ip: solicited_node(target),
+    };
+    let probe = Message {
+        kind: NEIGHBOR_SOLICITATION,
+        flags: 0,
+        target,
+        option: Some((NONCE, nonce)),
+    };
+    message(out, Station { mac, ip }, to, &probe);
 }
 
 /// Answers `asker`: `owner`, a router, has its address.
@@ -57,7 +73,7 @@ pub fn unsolicited_na(out: &mut Vec<u8>, owner: Station) {
 }
 
 fn solicit(out: &mut Vec<u8>, sender: Station, to: Station, target: Ipv6Addr) {
-    let option = (!sender.ip.is_unspecified()).then_some((SOURCE_LINK_LAYER, sender.mac));
+    let option = (!sender.ip.is_unspecified()).then_some((SOURCE_LINK_LAYER, &sender.mac.0[..]));
     message(
         out,
         sender,
@@ -72,7 +88,7 @@ fn solicit(out: &mut Vec<u8>, sender: Station, to: Station, target: Ipv6Addr) {
 }
 
 fn advertise(out: &mut Vec<u8>, owner: Station, to: Station, flags: u8) {
-    let option = Some((TARGET_LINK_LAYER, owner.mac));
+    let option = Some((TARGET_LINK_LAYER, &owner.mac.0[..]));
     let kind = NEIGHBOR_ADVERTISEMENT;
     message(
         out,
@@ -87,14 +103,15 @@ fn advertise(out: &mut Vec<u8>, owner: Station, to: Station, flags: u8) {
     );
 }
 
-struct Message {
+struct Message<'a> {
     kind: u8,
     flags: u8,
     target: Ipv6Addr,
-    option: Option<(u8, MacAddr)>,
+    /// Its kind, and what fills it to a multiple of eight bytes.
+    option: Option<(u8, &'a [u8])>,
 }
 
-fn message(out: &mut Vec<u8>, from: Station, to: Station, message: &Message) {
+fn message(out: &mut Vec<u8>, from: Station, to: Station, message: &Message<'_>) {
     let envelope = Envelope {
         dst_mac: to.mac,
         src_mac: from.mac,
@@ -105,16 +122,21 @@ fn message(out: &mut Vec<u8>, from: Station, to: Station, message: &Message) {
         // Proof that no router passed it on (RFC 4861 §7.1).
         ttl: 255,
     };
-    let length = if message.option.is_some() { 32 } else { 24 };
+    let units = message
+        .option
+        .map_or(0, |(_, content)| (2 + content.len()) / 8);
+    let units = u8::try_from(units).unwrap_or_default();
     // Both addresses are IPv6 and the message is as long as its checksum's place: neither fails.
-    let written = envelope.write(length, out).and_then(|()| {
-        out.extend_from_slice(&[message.kind, 0, 0, 0, message.flags, 0, 0, 0]);
-        out.extend_from_slice(&message.target.octets());
-        if let Some((kind, mac)) = message.option {
-            out.extend_from_slice(&[kind, 1]);
-            out.extend_from_slice(&mac.0);
-        }
-        envelope.seal(icmp::CHECKSUM, Covers::PseudoHeader, out)
-    });
+    let written = envelope
+        .write(24 + 8 * u16::from(units), out)
+        .and_then(|()| {
+            out.extend_from_slice(&[message.kind, 0, 0, 0, message.flags, 0, 0, 0]);
+            out.extend_from_slice(&message.target.octets());
+            if let Some((kind, content)) = message.option {
+                out.extend_from_slice(&[kind, units]);
+                out.extend_from_slice(content);
+            }
+            envelope.seal(icmp::CHECKSUM, Covers::PseudoHeader, out)
+        });
     debug_assert!(written.is_some());
 }

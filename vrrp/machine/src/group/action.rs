@@ -5,7 +5,7 @@ use core::time::Duration;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
-use types::{Epoch, Instant, NodeId, Parting};
+use types::{Epoch, Instant, NodeId, Parting, Probe};
 
 use super::event::MemberId;
 use crate::advert::Priority;
@@ -32,6 +32,8 @@ pub enum Action {
         /// Whose addresses.
         member: MemberId,
     },
+    /// Send this conflict probe on every member that has a link.
+    Probe(Probe),
     /// Send a heartbeat on every HA link without waiting for the next one's time.
     Heartbeat,
     /// Tell people and other parts of the node.
@@ -91,6 +93,8 @@ pub enum Messenger {
     Heartbeat,
     /// An advertisement on a shared interface.
     Advertisement,
+    /// Conflict probes alone, by ARP or Neighbor Discovery.
+    Probe,
     /// The epoch that the cluster has on record, which may have come by the witness.
     Cluster,
 }
@@ -100,6 +104,7 @@ impl fmt::Display for DualActive {
         let by = match self.found_by {
             Messenger::Heartbeat => "a heartbeat",
             Messenger::Advertisement => "an advertisement",
+            Messenger::Probe => "a conflict probe",
             Messenger::Cluster => "the cluster's record",
         };
         let millis = self.at_most.as_micros().div_ceil(1_000);
@@ -181,7 +186,7 @@ pub enum Cause {
     HigherEpoch(Epoch),
     /// A router of a third party is better by the rules of VRRP.
     BetterRouter(IpAddr),
-    /// The peer has more links, or the HA links are silent and it is better by priority and node number.
+    /// The peer has more links, or its epoch is not known and it is better by priority and node number.
     BetterPeer(NodeId),
     /// A member's link went down.
     LinkDown(MemberId),

@@ -6,6 +6,7 @@ use types::{Epoch, Instant, Parting, PeerState};
 
 use super::action::{Action, Cause, DualActive, Messenger, Report};
 use super::backup::Backup;
+use super::contest::Word;
 use super::event::{MemberId, PeerClaim};
 use super::{Group, Role};
 use crate::advert::{Advert, Priority};
@@ -35,7 +36,9 @@ impl Group {
         match (self.peer.audible(), self.peer.node()) {
             // Its heartbeat brings the epoch, which decides; an answer here would only echo.
             (Some(claim), _) if claim.hears_us => Vec::new(),
-            (Some(_) | None, Some(node)) => self.contest(id, (advert.priority, node), now),
+            (Some(_) | None, Some(node)) => {
+                self.contest(id, Word::Advert(advert.priority, node), now)
+            }
             (Some(_) | None, None) => self.heard_by_rfc(id, advert, now),
         }
     }

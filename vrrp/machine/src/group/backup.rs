@@ -296,6 +296,7 @@ impl Group {
         let from = self.state_name();
         let epoch = self.claim_next_epoch();
         self.peer.note_takeover(now);
+        self.forget_contest();
         self.weigh(now);
         let mut actions = vec![Action::OpenGate(epoch)];
         let (adverts, announcements): (Vec<_>, Vec<_>) = self

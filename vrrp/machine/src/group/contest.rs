@@ -1,9 +1,17 @@
-//! Both nodes are Active and heartbeats do not get through, so nobody knows the other one's epoch: adverts have to settle it.
+//! Both nodes are Active and heartbeats do not get through: what passes on the shared links has to settle it.
+//!
+//! ```text
+//!   first word of the other ──► a probe ──► its probe ──► a probe that says "heard"       (both know both epochs)
+//!   who is right:  says so at once ──── 3/4 interval ────► says so again
+//!   who is wrong:  ──────────── a word more than half an interval after the first ──► Backup
+//! ```
+//! By then a split that heals everywhere has brought a heartbeat, and a last word of somebody who is gone has no second. Both
+//! have to judge by one rule, so epochs count only for who knows that the other one has its own; else priorities do.
 
 use core::cmp::Ordering;
 use core::time::Duration;
 
-use types::{Instant, NodeId};
+use types::{Epoch, Instant, NodeId, Probe};
 
 use super::action::{Action, Cause, Messenger};
 use super::event::MemberId;
@@ -14,53 +22,154 @@ use crate::election::{self, Verdict};
 /// For a claim to be agreed on, an election included.
 const ON_RECORD: Duration = Duration::from_secs(2);
 
+/// What the other Active node is heard to say.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Word {
+    Advert(Priority, NodeId),
+    Probe(Probe),
+}
+
+/// What an Active node remembers of it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Contest {
+    row: Option<Row>,
+    /// When the other one last was wrong.
+    beaten_at: Option<Instant>,
+    /// When it is told a second time that the role stays here.
+    pub(super) reminder: Option<Instant>,
+}
+
+/// Words that follow each other within three intervals. What an earlier row has said may be of another claim.
+#[derive(Clone, Copy, Debug)]
+struct Row {
+    first_at: Instant,
+    last_at: Instant,
+    advert: Option<(Priority, NodeId)>,
+    probe: Option<Probe>,
+    /// When it was last told who is right.
+    answered_at: Option<Instant>,
+}
+
+impl Row {
+    /// Its probe, if it has had ours.
+    fn mutual(&self) -> Option<Probe> {
+        self.probe.filter(|theirs| theirs.hears_us)
+    }
+}
+
+impl Contest {
+    /// Whether a probe of the other one has come in the present row.
+    pub(super) fn has_probe(&self, interval: Duration, now: Instant) -> bool {
+        self.row(interval, now)
+            .is_some_and(|row| row.probe.is_some())
+    }
+
+    fn row(&self, interval: Duration, now: Instant) -> Option<Row> {
+        self.row.filter(|row| now - row.last_at < interval * 3)
+    }
+}
+
 impl Group {
-    /// An advert of the peer. Who is right says so at once, and again after three quarters
-    /// of an interval; the other one gives way when it has heard that for more than half of one. By then a split that heals
-    /// everywhere has brought a heartbeat and with it the epoch, and a last advert of somebody who is gone has no second.
-    pub(super) fn contest(
-        &mut self,
-        id: MemberId,
-        theirs: (Priority, NodeId),
-        now: Instant,
-    ) -> Vec<Action> {
+    pub(super) fn contest(&mut self, id: MemberId, word: Word, now: Instant) -> Vec<Action> {
         let interval = self.plan.interval.duration();
-        let lasts = self.peer.note_rival(interval, now);
-        let is_due = lasts >= Some(interval * 5 / 8);
-        let verdict = self.judge_unheard(theirs);
-        self.peer.beaten_at = (verdict == Verdict::Stay).then_some(now);
-        match verdict {
-            Verdict::Yield if is_due => {
-                self.yield_all(Cause::BetterPeer(theirs.1), Messenger::Advertisement, now)
+        let known = self.contest.row(interval, now);
+        let mut row = known.unwrap_or(Row {
+            first_at: now,
+            last_at: now,
+            advert: None,
+            probe: None,
+            answered_at: None,
+        });
+        row.last_at = now;
+        let is_news = match word {
+            Word::Advert(priority, node) => {
+                row.advert = Some((priority, node));
+                known.is_none()
             }
-            Verdict::Stay if is_due => self.assert_role(id),
-            Verdict::Stay if lasts.is_none() => {
-                self.peer.reminder = Some(now + interval * 3 / 4);
-                vec![self.advert_on(id)]
+            Word::Probe(probe) => row.probe.replace(probe).is_none(),
+        };
+        self.probing.answer(is_news, now);
+        self.contest.row = Some(row);
+        let is_due = now - row.first_at >= interval * 5 / 8;
+        match self.judge(&row) {
+            None => Vec::new(),
+            Some((Verdict::Stay, _)) => {
+                self.end_holds();
+                let mut actions = self.outbid(&row, now);
+                actions.extend(self.stay(id, row, now));
+                actions
             }
-            Verdict::Yield | Verdict::Stay => Vec::new(),
+            Some((Verdict::Yield, cause)) => {
+                (self.contest.beaten_at, self.contest.reminder) = (None, None);
+                if is_due {
+                    let by = row
+                        .advert
+                        .map_or(Messenger::Probe, |_| Messenger::Advertisement);
+                    return self.yield_all(cause, by, now);
+                }
+                // If its "heard" were lost, the other one might give way too, by priority.
+                if row.mutual().is_some() && row.answered_at.is_none() {
+                    self.probing
+                        .again_at
+                        .get_or_insert(row.first_at + interval / 2);
+                    self.contest.row = Some(Row {
+                        answered_at: Some(now),
+                        ..row
+                    });
+                }
+                Vec::new()
+            }
         }
     }
 
-    /// Who is right is not known yet: the peer judges by what it hears now, or answers.
-    pub(super) fn call_rival(&self) -> Vec<Action> {
-        let Role::Active { .. } = self.role else {
+    /// Who wins by its links needs the higher epoch as well, or its records would lose against the loser's.
+    fn outbid(&mut self, row: &Row, now: Instant) -> Vec<Action> {
+        match self.role {
+            Role::Active { epoch } if self.highest > epoch && row.mutual().is_some() => {
+                self.probing.answer(false, now);
+                self.raise_epoch(epoch)
+            }
+            Role::Initialize | Role::Backup(_) | Role::Active { .. } => Vec::new(),
+        }
+    }
+
+    /// The other one is told that it is wrong, but not with each word: it might think the same of this node for a moment.
+    fn stay(&mut self, id: MemberId, mut row: Row, now: Instant) -> Vec<Action> {
+        let interval = self.plan.interval.duration();
+        let was_right = self.contest.beaten_at.replace(now).is_some();
+        let answered_at = row.answered_at.filter(|_| was_right);
+        if answered_at.is_some_and(|at| now - at < interval * 5 / 8) {
             return Vec::new();
-        };
-        let linked = self.members.iter().filter(|member| member.link_up);
-        linked.map(|member| self.advert_on(member.id)).collect()
+        }
+        row.answered_at = Some(now);
+        self.contest.row = Some(row);
+        if answered_at.is_some() {
+            return self.assert_role(id);
+        }
+        self.contest.reminder = Some(now + interval * 3 / 4);
+        vec![self.advert_on(id)]
+    }
+
+    /// This node takes the role: nothing of an earlier time goes on.
+    pub(super) fn forget_contest(&mut self) {
+        self.contest = Contest::default();
+        self.probing.begin();
+        self.end_holds();
     }
 
     /// Whether the cluster's news of a higher epoch may be of a claim that has given way to this node since.
     pub(super) fn has_just_won(&self, now: Instant) -> bool {
-        self.peer.beaten_at.is_some_and(|at| now - at < ON_RECORD)
+        self.contest
+            .beaten_at
+            .is_some_and(|at| now - at < ON_RECORD)
     }
 
     /// The second word to a rival. That one's own last frames may have called the switches away, so it is said on all members.
     pub(super) fn remind_rival(&mut self, now: Instant) -> Vec<Action> {
-        if self.peer.reminder.take_if(|at| *at <= now).is_none() {
+        if self.contest.reminder.take_if(|at| *at <= now).is_none() {
             return Vec::new();
         }
+        self.probing.answer(true, now);
         let linked = self.members.iter().filter(|member| member.link_up);
         linked
             .flat_map(|member| self.assert_role(member.id))
@@ -71,13 +180,31 @@ impl Group {
         vec![self.advert_on(member), Action::Announce { member }]
     }
 
-    fn advert_on(&self, member: MemberId) -> Action {
+    pub(super) fn advert_on(&self, member: MemberId) -> Action {
         let priority = self.effective_priority();
         Action::Advertise { member, priority }
     }
 
-    /// Whether the peer is right, which is Active too and does not hear our heartbeats, or is not heard by its own.
-    fn judge_unheard(&self, theirs: (Priority, NodeId)) -> Verdict {
+    /// Who is right, and why it would be the other one; `None` while nothing says so that both know.
+    fn judge(&self, row: &Row) -> Option<(Verdict, Cause)> {
+        if let (Role::Active { epoch }, Some(theirs)) = (self.role, row.mutual()) {
+            let sender = theirs.sender()?;
+            let count = theirs.lead_over(epoch).map(|lead| epoch.count() + lead);
+            let whole = count.map_or(Epoch::NONE, |count| {
+                Epoch((count << 8) | u64::from(sender.0))
+            });
+            return Some(match self.links_down().cmp(&theirs.links_down.into()) {
+                Ordering::Less => (Verdict::Stay, Cause::BetterPeer(sender)),
+                Ordering::Greater => (Verdict::Yield, Cause::BetterPeer(sender)),
+                Ordering::Equal => (election::by_epoch(epoch, whole), Cause::HigherEpoch(whole)),
+            });
+        }
+        let theirs = row.advert?;
+        Some((self.judge_by_priority(theirs), Cause::BetterPeer(theirs.1)))
+    }
+
+    /// Its heartbeats may come, although ours do not get there.
+    fn judge_by_priority(&self, theirs: (Priority, NodeId)) -> Verdict {
         let links_down = self.links_down();
         let heard = self.peer.audible().map(|claim| claim.links_down());
         match heard.map_or(Ordering::Equal, |theirs| links_down.cmp(&theirs)) {

@@ -5,7 +5,7 @@ use core::time::Duration;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
-use types::{Epoch, NodeId, Parting, PeerState, Vrid};
+use types::{Epoch, NodeId, Parting, PeerState, Probe, Vrid};
 
 use crate::advert::{Advert, Family, Priority};
 use crate::timers::AdvertInterval;
@@ -133,8 +133,15 @@ pub enum Event {
     PeerHeartbeat(PeerClaim),
     /// No heartbeat on any HA link for the detection time.
     PeerSilent,
-    /// An Active peer may have missed all adverts so far, and the next ones go by another way.
-    OtherWay,
+    /// The router has a second node from now on, or no longer.
+    Paired(bool),
+    /// A conflict probe for its address reached a member.
+    Probed {
+        /// Where it came in.
+        member: MemberId,
+        /// What it says.
+        probe: Probe,
+    },
     /// The other router's BFD has fallen silent on a member's link (RFC 5882 §3), for this detection time.
     RouterSilent(MemberId, Duration),
     /// Somebody else (the cluster's log) knows of this epoch.

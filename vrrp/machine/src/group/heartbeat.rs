@@ -17,6 +17,7 @@ impl Group {
         }
         let was_active = self.peer.claimed_active();
         self.peer.hearing = Hearing::Audible(claim);
+        self.hear_more_than_probes();
         if claim.state == PeerState::Active {
             self.active_heard_at = Some(now);
         }
@@ -48,8 +49,11 @@ impl Group {
         match self.role {
             Role::Initialize => Vec::new(),
             Role::Backup(_) => self.peer_silent_as_backup(claim, now),
-            // Nobody is left for whom it could play dead.
-            Role::Active { .. } => self.speak_again(),
+            Role::Active { .. } => {
+                self.probing.hears_more = false;
+                // Nobody is left for whom it could play dead.
+                self.speak_again()
+            }
         }
     }
 
@@ -64,6 +68,7 @@ impl Group {
         let member = self.members.get_mut(usize::from(id.0));
         let member = member.filter(|it| it.last.is_none_or(|last| last.at + silence / 2 < now));
         if let (Some(member), Role::Backup(backup)) = (member, &mut self.role) {
+            member.held_until = None;
             member.drive(RouterEvent::Expire, now);
             backup.note_silence(now);
         }

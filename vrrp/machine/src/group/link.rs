@@ -114,4 +114,10 @@ impl Group {
             .map(|member| member.id)
             .collect()
     }
+
+    /// A frame may be read after its link has gone.
+    pub(super) fn is_linked(&self, member: MemberId) -> bool {
+        let place = self.members.get(usize::from(member.0));
+        place.is_some_and(|member| member.link_up)
+    }
 }

@@ -24,6 +24,8 @@ pub(super) struct Member {
     pub(super) router: VirtualRouter,
     pub(super) link_up: bool,
     pub(super) last: Option<LastAdvert>,
+    /// Until then a probe, and nothing else, says that the peer is Active here.
+    pub(super) held_until: Option<Instant>,
 }
 
 impl Member {
@@ -40,6 +42,7 @@ impl Member {
             }),
             link_up: false,
             last: None,
+            held_until: None,
         }
     }
 
@@ -65,9 +68,9 @@ impl Member {
     }
 
     /// When the Active router counts as gone here; `None` unless Backup.
-    pub(super) const fn active_down_at(&self) -> Option<Instant> {
+    pub(super) fn active_down_at(&self) -> Option<Instant> {
         match self.router.state() {
-            RouterState::Backup { active_down_at } => Some(active_down_at),
+            RouterState::Backup { active_down_at } => self.held_until.max(Some(active_down_at)),
             RouterState::Initialize | RouterState::Active { .. } => None,
         }
     }
@@ -80,7 +83,7 @@ impl Member {
         let interval = self.router.active_adver_interval();
         let missing_at = last.at + interval.duration() * 3 / 2;
         let quick = silent_at.max(missing_at) + self.skew();
-        Some(quick.min(down_at))
+        self.held_until.max(Some(quick.min(down_at)))
     }
 
     fn skew(&self) -> Duration {

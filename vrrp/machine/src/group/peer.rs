@@ -1,6 +1,5 @@
 //! What the group knows about the other node of its pair.
 
-use core::time::Duration;
 use std::net::IpAddr;
 
 use types::{Instant, NodeId, PeerState};
@@ -31,19 +30,6 @@ pub(super) struct Peer {
     /// Since when the two do not hear each other both ways, or this node has the role if that came later. It ends when they do,
     /// and no more than one is Active.
     pub(super) apart_since: Option<Instant>,
-    /// Its adverts while we are Active and its heartbeats are silent.
-    rival: Option<Rival>,
-    /// When such an advert last was the worse one.
-    pub(super) beaten_at: Option<Instant>,
-    /// When it is told a second time that the role stays here.
-    pub(super) reminder: Option<Instant>,
-}
-
-/// A row of adverts of an Active peer whose epoch is unknown.
-#[derive(Clone, Copy, Debug)]
-struct Rival {
-    first_at: Instant,
-    last_at: Instant,
 }
 
 impl Peer {
@@ -53,26 +39,12 @@ impl Peer {
             hearing: Hearing::Never,
             in_conflict: false,
             apart_since: Some(Instant::START),
-            rival: None,
-            beaten_at: None,
-            reminder: None,
         }
     }
 
-    /// This node takes the role: no contest of an earlier time goes on.
+    /// This node takes the role.
     pub(super) fn note_takeover(&mut self, now: Instant) {
         self.apart_since = self.apart_since.and(Some(now));
-        (self.beaten_at, self.reminder) = (None, None);
-    }
-
-    /// Notes an advert of the Active peer, and says for how long those have been coming; `None` for the first.
-    pub(super) fn note_rival(&mut self, interval: Duration, now: Instant) -> Option<Duration> {
-        let known = self.rival.filter(|it| now - it.last_at < interval * 3);
-        self.rival = Some(Rival {
-            first_at: known.map_or(now, |rival| rival.first_at),
-            last_at: now,
-        });
-        known.map(|rival| now - rival.first_at)
     }
 
     /// Adds addresses; old ones stay, since a late advert may still carry them.
@@ -110,6 +82,11 @@ impl Peer {
             Hearing::Audible(claim) => Some(claim),
             Hearing::Never | Hearing::Silent(_) => None,
         }
+    }
+
+    /// Whether heartbeats pass both ways.
+    pub(super) fn is_in_touch(&self) -> bool {
+        self.audible().is_some_and(|claim| claim.hears_us)
     }
 
     /// What it said last, heard or not.

@@ -90,7 +90,10 @@ impl Group {
         }
         if self.is_silent() {
             actions.retain(|action| match action {
-                Action::Advertise { .. } | Action::Announce { .. } | Action::Heartbeat => false,
+                Action::Advertise { .. }
+                | Action::Announce { .. }
+                | Action::Probe(_)
+                | Action::Heartbeat => false,
                 Action::OpenGate(_) | Action::Linger | Action::CloseGate | Action::Report(_) => {
                     true
                 }

@@ -2,12 +2,15 @@
 //!
 //! Each case is a script of faults from a seed that a failure prints, made as short as it still fails.
 
+mod script;
+
 use std::time::Duration;
 
 use proptest::prelude::*;
 use types::{Epoch, Instant, Parting};
 use vrrp_machine::Event;
 
+use self::script::{Fault, fault};
 use crate::pace::INTERVAL;
 use crate::world::{LATENCY, MEMBERS, Node, Setup, World, plan};
 
@@ -15,74 +18,14 @@ use crate::world::{LATENCY, MEMBERS, Node, Setup, World, plan};
 /// after which a role that nobody wanted is taken back.
 const RECOVERY: Duration = Duration::from_millis(300);
 
+/// What is added to that once a probe may have come without its adverts.
+const HELD: Duration = Duration::from_millis(3_500);
+
 /// After this time with the role, everybody who can hear it has heard of it.
 const SETTLED: Duration = Duration::from_millis(60);
 
 /// For the node that has the role to see that the other one has more links.
 const PLACEMENT: Duration = Duration::from_millis(50);
-
-#[derive(Clone, Copy, Debug)]
-enum Fault {
-    /// A switch restarts: both nodes lose the link or get it back, one right after the other.
-    Switch {
-        first: usize,
-        member: u8,
-        up: bool,
-    },
-    Kill(usize),
-    Start(usize),
-    Link {
-        node: usize,
-        member: u8,
-        up: bool,
-    },
-    /// Who gets nothing on this LAN.
-    Lan {
-        member: u8,
-        deaf: [bool; 2],
-    },
-    /// Who gets nothing on the HA link.
-    Ha {
-        deaf: [bool; 2],
-    },
-    Sleep {
-        node: usize,
-        millis: u64,
-    },
-    /// What all wires lose, in percent.
-    Loss(u64),
-    /// An operator moves the role.
-    Switchover,
-    /// Whoever has the role plays dead.
-    Rehearsal,
-    /// Somebody works on a node, or no longer.
-    Maintenance {
-        node: usize,
-        begins: bool,
-    },
-}
-
-fn fault() -> impl Strategy<Value = Fault> {
-    let node = || 0_usize..2;
-    let member = || 0..MEMBERS;
-    let deaf = || prop_oneof![2 => Just([false; 2]), 3 => any::<[bool; 2]>()];
-    prop_oneof![
-        1 => node().prop_map(Fault::Kill),
-        2 => node().prop_map(Fault::Start),
-        3 => (node(), member(), any::<bool>())
-            .prop_map(|(node, member, up)| Fault::Link { node, member, up }),
-        2 => (member(), deaf()).prop_map(|(member, deaf)| Fault::Lan { member, deaf }),
-        2 => deaf().prop_map(|deaf| Fault::Ha { deaf }),
-        1 => (node(), 1_u64..80).prop_map(|(node, millis)| Fault::Sleep { node, millis }),
-        2 => (node(), member(), any::<bool>())
-            .prop_map(|(first, member, up)| Fault::Switch { first, member, up }),
-        1 => prop_oneof![Just(0), Just(10), Just(40)].prop_map(Fault::Loss),
-        1 => Just(Fault::Switchover),
-        1 => Just(Fault::Rehearsal),
-        1 => (node(), any::<bool>())
-            .prop_map(|(node, begins)| Fault::Maintenance { node, begins }),
-    ]
-}
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: ProptestConfig::default().cases.max(1_000), failure_persistence: None, ..ProptestConfig::default() })]
@@ -154,6 +97,7 @@ struct Trial {
     /// Since when both have the role and could tell each other over the HA link, or by all LANs alone.
     conflict_since: [Option<Instant>; 2],
     dark_since: Option<Instant>,
+    has_lost_adverts: bool,
     /// Since when each node has the role, lacks nothing and is heard.
     sound_since: [Option<Instant>; 2],
     /// Which node had the role and all its links a moment ago.
@@ -173,6 +117,7 @@ impl Trial {
             kept: [Epoch::NONE; 2],
             conflict_since: [None; 2],
             dark_since: None,
+            has_lost_adverts: false,
             sound_since: [None; 2],
             was_active: [false; 2],
             outweighed_since: None,
@@ -214,6 +159,9 @@ impl Trial {
                 self.calm_since += Duration::from_millis(millis);
             }
             Fault::Loss(percent) => world.loss = percent,
+            Fault::Filter { adverts, probes } => {
+                (world.drops_adverts, world.drops_probes) = (adverts, probes);
+            }
             Fault::Switchover => {
                 if let [active] = world.active()[..]
                     && world.nodes[active].is_awake()
@@ -241,6 +189,7 @@ impl Trial {
     fn mend(&mut self) {
         self.strike(Fault::Ha { deaf: [false; 2] });
         self.strike(Fault::Loss(0));
+        (self.world.drops_adverts, self.world.drops_probes) = (false, false);
         for member in 0..MEMBERS {
             self.strike(Fault::Lan {
                 member,
@@ -277,10 +226,15 @@ impl Trial {
         for (kept, node) in self.kept.iter_mut().zip(&self.world.nodes) {
             *kept = (*kept).max(node.group.highest_epoch());
         }
+        self.has_lost_adverts |= self.world.loss > 0 || self.world.drops_adverts;
         self.somebody_forwards(now)?;
         self.conflicts_end(now)?;
         self.the_better_one_serves(now)?;
         self.nobody_takes_over_for_nothing(now)
+    }
+
+    fn is_in_time(&self, recovery: Duration) -> bool {
+        recovery <= RECOVERY || (self.has_lost_adverts && recovery <= RECOVERY + HELD)
     }
 
     fn somebody_forwards(&mut self, now: Instant) -> Result<(), TestCaseError> {
@@ -293,7 +247,7 @@ impl Trial {
         if let Some(since) = self.dark_since {
             let since = since.max(self.calm_since);
             let lasts = now.saturating_since(since);
-            prop_assert!(lasts <= RECOVERY, "nobody forwards since {since}");
+            prop_assert!(self.is_in_time(lasts), "nobody forwards since {since}");
         }
         Ok(())
     }
@@ -303,7 +257,8 @@ impl Trial {
         let conflict = world.active().len() == 2 && world.nodes.iter().all(Node::is_awake);
         let whole = world.nodes.iter().all(|node| !node.links.contains(&false));
         let by_ha = world.loss == 0 && world.ha_deaf == [false; 2];
-        let by_lan = world.loss == 0 && whole && !world.lan_deaf.as_flattened().contains(&true);
+        let passes = !world.drops_adverts && !world.lan_deaf.as_flattened().contains(&true);
+        let by_lan = world.loss == 0 && whole && passes;
         for (since, (heard, most)) in self.conflict_since.iter_mut().zip([
             (by_ha, INTERVAL + LATENCY * 2),
             // What heartbeats said counts until three are missed; only then is the other one a rival, for an interval.
@@ -341,7 +296,7 @@ impl Trial {
         let since = *self.outweighed_since.get_or_insert(now);
         let lasts = now.saturating_since(since.max(self.calm_since));
         prop_assert!(
-            lasts <= RECOVERY,
+            self.is_in_time(lasts),
             "node {active} has the role with fewer links"
         );
         if by_ha && now - since >= PLACEMENT {

@@ -12,6 +12,7 @@ mod faults;
 mod handover;
 mod links;
 mod pace;
+mod probes;
 mod split;
 mod takeover;
 mod third_party;

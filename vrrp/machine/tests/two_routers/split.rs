@@ -9,7 +9,7 @@ use crate::pace::{INTERVAL, last_cause};
 use crate::world::{LATENCY, Setup, World};
 
 /// What either node has said of two that were Active.
-fn reports(world: &World) -> Vec<(Messenger, Duration)> {
+pub(crate) fn reports(world: &World) -> Vec<(Messenger, Duration)> {
     let actions = world.nodes.iter().flat_map(|node| &node.actions);
     let reports = actions.filter_map(|(_, action)| match action {
         Action::Report(Report::DualActive(it)) => Some((it.found_by, it.at_most)),
@@ -27,7 +27,7 @@ fn each_time_is_reported_once_with_what_has_ended_it() {
     ] {
         let mut world = World::settled(&Setup::default());
         (world.lan_cut, world.ha_cut) = ([true; 2], true);
-        world.run_for(Duration::from_secs(1));
+        world.run_for(Duration::from_millis(1_500));
         (world.lan_cut, world.ha_cut) = ([lan_cut; 2], ha_cut);
         if messenger == Messenger::Cluster {
             world.give(0, Event::SeenEpoch(world.nodes[1].gate.unwrap()));
@@ -47,6 +47,7 @@ fn who_wins_by_adverts_does_not_give_way_to_the_record_of_the_loser() {
     (world.lan_cut, world.ha_cut) = ([true; 2], true);
     world.run_for(Duration::from_secs(1));
     let lost = world.nodes[1].gate.unwrap();
+    world.drops_probes = true;
     world.lan_cut = [false; 2];
     world.run_for(INTERVAL * 5);
     world.give(0, Event::SeenEpoch(lost));
@@ -144,16 +145,22 @@ fn a_complete_split_heals_by_epoch_within_one_interval() {
     assert!(announced >= 2, "switches and neighbours are called back");
 }
 
-/// The HA link stays cut: epochs are unknown, and all members must agree on one winner. It heals at each moment between two
+/// The HA link stays cut, and all members must agree on one winner: by epoch, or by priority where no probes tell that. It heals at each moment between two
 /// adverts, whichever of the two speaks next.
 #[test]
 fn a_split_that_heals_without_ha_links_ends_within_an_interval_of_the_first_advert() {
-    for (priorities, winner) in [([100, 100], 1), ([110, 100], 0)] {
+    for (priorities, drops_probes, winner) in [
+        ([100, 100], true, 1),
+        ([110, 100], true, 0),
+        ([100, 100], false, 0),
+        ([110, 100], false, 1),
+    ] {
         for phase in 0..20 {
             let mut world = World::settled(&Setup {
                 priorities,
                 ..Setup::default()
             });
+            world.drops_probes = drops_probes;
             (world.lan_cut, world.ha_cut) = ([true; 2], true);
             world.run_for(Duration::from_secs(1) + INTERVAL * phase / 20);
             assert_eq!(world.active(), [0, 1]);

@@ -39,6 +39,10 @@ pub struct World {
     /// Which LANs are cut between the nodes.
     pub lan_cut: [bool; MEMBERS as usize],
     pub ha_cut: bool,
+    /// The LANs drop VRRP, and nothing else.
+    pub drops_adverts: bool,
+    /// They drop conflict probes.
+    pub drops_probes: bool,
     /// Who gets nothing on which LAN.
     pub lan_deaf: [[bool; 2]; MEMBERS as usize],
     /// Who gets nothing on the HA link.
@@ -129,6 +133,8 @@ impl World {
             nodes: [node(1, first), node(2, second)],
             lan_cut: [false; MEMBERS as usize],
             ha_cut: false,
+            drops_adverts: false,
+            drops_probes: false,
             lan_deaf: [[false; 2]; MEMBERS as usize],
             ha_deaf: [false; 2],
             loss: 0,
@@ -160,6 +166,7 @@ impl World {
                 self.give(node, Event::LinkUp(MemberId(member)));
             }
         }
+        self.give(node, Event::Paired(true));
         self.give(node, Event::Startup);
     }
 
@@ -218,6 +225,7 @@ impl World {
                 | Action::CloseGate
                 | Action::Advertise { .. }
                 | Action::Announce { .. }
+                | Action::Probe(_)
                 | Action::Heartbeat => None,
             })
             .collect()

@@ -1,11 +1,13 @@
 //! What goes from one node to the other, and what a node does beside.
 
+use types::Probe;
 use vrrp_machine::{Action, Advert, AdvertInterval, Event, MemberId, PeerClaim};
 
-use super::{LATENCY, World, plan};
+use super::{LATENCY, MEMBERS, World, plan};
 
 pub(super) enum Message {
     Advert(MemberId, Advert),
+    Probe(MemberId, Probe),
     Heartbeat(PeerClaim),
 }
 
@@ -26,6 +28,7 @@ impl World {
                         self.give(to, Event::Heard { member, advert });
                     }
                 }
+                Message::Probe(member, probe) => self.give(to, Event::Probed { member, probe }),
                 Message::Heartbeat(claim) => {
                     self.nodes[to].peer_heard_at = Some(now);
                     let sources = plan(claim.node.0, 100).members;
@@ -47,6 +50,13 @@ impl World {
             let at = self.now + LATENCY;
             self.wire.push((at, 1 - node, Message::Heartbeat(claim)));
         }
+    }
+
+    /// Whether a frame of `node` gets to the other one.
+    fn passes(&mut self, node: usize, member: MemberId) -> bool {
+        let index = usize::from(member.0);
+        let is_cut = self.lan_cut[index] || self.lan_deaf[index][1 - node];
+        !is_cut && self.nodes[node].links[index] && !self.is_lost()
     }
 
     /// Whether a message is among those that get lost.
@@ -72,8 +82,7 @@ impl World {
             Action::Advertise { member, priority } => {
                 let index = usize::from(member.0);
                 let id = u8::try_from(node + 1).unwrap();
-                let is_cut = self.lan_cut[index] || self.lan_deaf[index][1 - node];
-                if !is_cut && self.nodes[node].links[index] && !self.is_lost() {
+                if !self.drops_adverts && self.passes(node, *member) {
                     let advert = Advert {
                         priority: *priority,
                         interval: AdvertInterval::from_centiseconds(1).unwrap(),
@@ -82,6 +91,14 @@ impl World {
                     let at = self.now + LATENCY;
                     let message = Message::Advert(*member, advert);
                     self.wire.push((at, 1 - node, message));
+                }
+            }
+            Action::Probe(probe) => {
+                for member in (0..MEMBERS).map(MemberId) {
+                    if !self.drops_probes && self.passes(node, member) {
+                        let message = Message::Probe(member, *probe);
+                        self.wire.push((self.now + LATENCY, 1 - node, message));
+                    }
                 }
             }
             Action::Announce { .. } | Action::Report(_) => {}

@@ -1,0 +1,122 @@
+//! Conflict probes: "does anybody else have this virtual address?", with the asker's epoch.
+//!
+//! To everybody else it is an ARP probe (RFC 5227 §2.1.1), or duplicate address detection with a nonce (RFC 4862 §5.4.2,
+//! RFC 7527 §4). It comes from the device's own MAC address and from no IP address, so it changes no table of any host, and
+//! calls no switch away. Both go to the broadcast address: a network that loses advertisements may well lose all multicast.
+//!
+//! Six bytes are ours: ARP's target hardware address, which means nothing in a request, or the end of the nonce.
+//!
+//! ```text
+//!   0      1            2 … 4         5
+//!   mark   links down   epoch count   node
+//! ```
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use types::{Epoch, MacAddr, Probe};
+
+use crate::packet::{self, Frame, Payload};
+use crate::{arp, build, ndp};
+
+/// The marks of who has not heard the other node, and of who has. Either begins a local unicast MAC address.
+const MARKS: [u8; 2] = [0x72, 0x76];
+/// How our nonces begin. Those of hosts are random, and must be answered.
+const NONCE: [u8; 8] = *b"tandem\0\x01";
+/// A solicitation before its options, and an option before its content.
+const BEFORE_NONCE: usize = 24 + 2;
+
+/// Writes into `out` the probe of the device `mac` for `address`.
+pub fn write(out: &mut Vec<u8>, mac: MacAddr, address: IpAddr, probe: Probe) {
+    let [unheard, heard] = MARKS;
+    let mark = if probe.hears_us { heard } else { unheard };
+    let [.., high, middle, low, node] = Probe::told(probe.epoch).0.to_be_bytes();
+    let ours = [mark, probe.links_down, high, middle, low, node];
+    match address {
+        IpAddr::V4(ip) => {
+            let target = arp::Station {
+                mac: MacAddr(ours),
+                ip,
+            };
+            build::arp_probe(out, mac, target);
+        }
+        IpAddr::V6(ip) => build::duplicate_probe(out, mac, ip, &[&NONCE[..], &ours].concat()),
+    }
+}
+
+/// The address that `frame` probes for, and what it says; `None` for every other frame.
+pub fn parse(frame: &[u8]) -> Option<(IpAddr, Probe)> {
+    let (address, ours) = match packet::parse(frame).ok()? {
+        Frame::Arp(packet) => {
+            let asks = packet.operation == arp::Operation::Request;
+            (asks && packet.sender.ip == Ipv4Addr::UNSPECIFIED)
+                .then_some((packet.target.ip.into(), packet.target.mac.0))?
+        }
+        Frame::Ip(packet) => {
+            let Payload::Ndp(ndp::Message::NeighborSolicitation { target, .. }) = packet.payload
+            else {
+                return None;
+            };
+            let message = frame.get(packet.layout.l4..packet.layout.end)?;
+            let (before, nonce) = message.split_at_checked(BEFORE_NONCE)?;
+            let is_probe = packet.src.is_unspecified() && before.ends_with(&[ndp::NONCE, 2]);
+            let ours = nonce.strip_prefix(&NONCE).filter(|_| is_probe)?;
+            (target.into(), ours.try_into().ok()?)
+        }
+    };
+    let [mark, links_down, high, middle, low, node] = ours;
+    let probe = Probe {
+        epoch: Epoch(u32::from_be_bytes([high, middle, low, node]).into()),
+        links_down,
+        hears_us: MARKS.iter().position(|known| *known == mark)? == 1,
+    };
+    probe.sender().and(Some((address, probe)))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::presence;
+
+    const MAC: MacAddr = MacAddr([2, 0, 0, 0, 0, 1]);
+
+    fn address() -> impl Strategy<Value = IpAddr> {
+        let both = ["192.0.2.1", "2001:db8::1"].map(|text| text.parse::<IpAddr>().unwrap());
+        prop::sample::select(both.to_vec())
+    }
+
+    proptest! {
+        #[test]
+        fn what_was_written_is_read_back_and_no_part_of_it_is_a_probe(
+            address in address(),
+            (count, node) in (0_u64..1 << 25, 1_u64..256),
+            (links_down, hears_us) in any::<(u8, bool)>(),
+        ) {
+            let epoch = Epoch((count << 8) | node);
+            let probe = Probe { epoch, links_down, hears_us };
+            let mut frame = Vec::new();
+            write(&mut frame, MAC, address, probe);
+            prop_assert!(frame.starts_with(&MacAddr::BROADCAST.0));
+            let told = Probe { epoch: Probe::told(epoch), ..probe };
+            prop_assert_eq!(parse(&frame), Some((address, told)));
+            for length in 0..frame.len() {
+                prop_assert_eq!(parse(&frame[..length]), None);
+            }
+        }
+
+        #[test]
+        fn the_probes_of_hosts_are_none_of_ours(address in address(), nonce in any::<[u8; 6]>()) {
+            let mut frame = Vec::new();
+            match address {
+                IpAddr::V4(_) => {
+                    let nobody = Ipv4Addr::UNSPECIFIED.into();
+                    presence::question(&mut frame, (MAC, nobody), (None, address)).unwrap();
+                }
+                IpAddr::V6(ip) => build::duplicate_probe(&mut frame, MAC, ip, &nonce),
+            }
+            prop_assert!(packet::parse(&frame).is_ok());
+            prop_assert_eq!(parse(&frame), None);
+        }
+    }
+}
