@@ -9,6 +9,7 @@ use anyhow::Result;
 use integration::sockets::{bulk, tcp_pair};
 use integration::{Files, Pair, wait};
 use lab::harness::{self, Case};
+use lab::host::Change;
 use lab::link::Cut;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
@@ -54,6 +55,10 @@ fn the_active_node_uses_the_link_that_only_the_other_one_has(sandbox: &Sandbox) 
     load.everything_goes_on()?;
     // New connections, and frames that the HA links carry in pieces only.
     load.open(&pair, CONNECTIONS)?;
+    for side in Side::BOTH {
+        let narrow = ["ha0", "ha1"].map(|device| Change::Mtu(device, 1_280));
+        pair.network.node(side).host.apply(&narrow)?;
+    }
     for server in [IpAddr::from(SERVER), SERVER_V6.into()] {
         let (mut client, mut server, _) = tcp_pair(&pair.network, server)?;
         bulk(&mut client, &mut server)?;

@@ -87,8 +87,13 @@ fn bfdd_and_both_nodes_agree_on_a_session_in_both_families(sandbox: &Sandbox) ->
 
     // Nothing speaks against the node that stands by.
     let order = ["request", "ha", "switchover", "--dry-run"];
-    wait::until_true("the role to be free to move", || {
-        Ok(pair.tell(active, &order)?.exit == Some(0))
+    // A busy machine may have moved it, at this pace.
+    let active = wait::until("the role to be free to move", || {
+        let is_free = |side: &Side| {
+            pair.tell(*side, &order)
+                .is_ok_and(|told| told.exit == Some(0))
+        };
+        Ok(Side::BOTH.into_iter().find(is_free))
     })?;
 
     // A link that leads nowhere: both ends see it, and the role leaves it.

@@ -8,14 +8,14 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::{Files, Pair, sockets, wait};
+use integration::{ALONE_ON_THE_LAN_MS, Files, Pair, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{self, Case};
 use lab::host::Change;
 use lab::link::Cut;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
-use lab::topology::pair_witness::{SERVER, SERVER_V6, net};
+use lab::topology::pair_witness::{BEYOND, SERVER, SERVER_V6};
 use nix::sys::signal::Signal;
 use runtime::Clock;
 use support::Load;
@@ -48,8 +48,8 @@ const CASES: &[(&str, Case)] = &[
         bfd_between_the_nodes_tells_a_dead_one_from_a_split_lan,
     ),
     (
-        "announcements_settle_what_advertisements_cannot",
-        announcements_settle_what_advertisements_cannot,
+        "probes_settle_what_advertisements_cannot",
+        probes_settle_what_advertisements_cannot,
     ),
 ];
 
@@ -66,7 +66,7 @@ const LONG_ENOUGH: Duration = Duration::from_secs(4);
 /// wins when the split ends: but the connections that began meanwhile are the other node's, and reach
 /// it only then.
 fn connections_of_a_silent_split_survive_its_end_whoever_wins(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first, mut load) = under_load(sandbox, Files::default())?;
+    let (mut pair, first, mut load) = under_load(sandbox, patient())?;
     let second = first.other();
     let node = pair.network.node(second);
     let ports = [node.lan.clone(), node.wan.clone(), node.ha.clone()];
@@ -104,7 +104,7 @@ fn connections_of_a_silent_split_survive_its_end_whoever_wins(sandbox: &Sandbox)
 
 /// The same, but the HA links alone are mended: the node that reaches nobody has won by then, and the other one serves.
 fn who_is_cut_off_does_not_keep_the_role(sandbox: &Sandbox) -> Result<()> {
-    let (pair, first, load) = under_load(sandbox, Files::default())?;
+    let (pair, first, load) = under_load(sandbox, patient())?;
     let second = first.other();
     let node = pair.network.node(second);
     for port in [&node.lan, &node.wan] {
@@ -133,7 +133,7 @@ fn who_is_cut_off_does_not_keep_the_role(sandbox: &Sandbox) -> Result<()> {
 
 /// Its carrier stays, no neighbour is tracked, and the HA links are whole. On the WAN there is one host, which only answers.
 fn the_role_leaves_a_switch_that_leads_nowhere(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first, load) = under_load(sandbox, Files::default())?;
+    let (mut pair, first, load) = under_load(sandbox, patient())?;
     let second = first.other();
     let (lan, wan) = (
         pair.network.node(first).lan.clone(),
@@ -153,7 +153,7 @@ fn the_role_leaves_a_switch_that_leads_nowhere(sandbox: &Sandbox) -> Result<()> 
 
 /// Its switch drops multicast. Hosts reach the active node, and so does the standby when it is asked.
 fn a_standby_that_misses_advertisements_gets_nothing(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first, load) = under_load(sandbox, Files::default())?;
+    let (mut pair, first, load) = under_load(sandbox, patient())?;
     let second = first.other();
     let node = pair.network.node(second);
     for port in [&node.lan, &node.wan] {
@@ -169,18 +169,20 @@ fn a_standby_that_misses_advertisements_gets_nothing(sandbox: &Sandbox) -> Resul
 
 /// Hosts answer on both halves, so that only the configuration can say which one matters.
 fn of_a_split_lan_the_tracked_half_has_the_gateway(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first, _load) = under_load(sandbox, Files::default())?;
-    let core = pair
-        .network
-        .split_lan(first.other(), net([192, 0, 2, 200], 24))?;
+    let (mut pair, first, _load) = under_load(sandbox, patient())?;
+    pair.network.split_lan(first.other()).map(drop)?;
     pair.verdict(first, "unprotected")?;
     pair.nobody_moves(first, LONG_ENOUGH)?;
-    let track = "config authority router pair redundancy-group pair track 192.0.2.200 weight 100\n";
-    pair.commit(first, &(pair.runs(first)? + track))?
+    let track =
+        format!("config authority router pair redundancy-group pair track {BEYOND} weight 100\n");
+    pair.commit(first, &(pair.runs(first)? + &track))?
         .did("is committed")?;
     pair.active(first.other())?;
     let listener = sockets::listener(&pair.network.server, SERVER.into())?;
-    sockets::connect(&core, listener.local_addr()?)?;
+    sockets::connect(
+        pair.network.split_lan(first.other())?,
+        listener.local_addr()?,
+    )?;
     pair.nobody_moves(first.other(), 2 * LONG_ENOUGH)
 }
 
@@ -201,9 +203,9 @@ fn is_told_once(pair: &Pair) -> Result<()> {
     Ok(())
 }
 
-/// No multicast reaches either node, and then nothing else connects them: only their ARP tells each of the other.
-fn announcements_settle_what_advertisements_cannot(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first, load) = under_load(sandbox, Files::default())?;
+/// No multicast reaches either node, and then nothing else connects them: only ARP and Neighbor Discovery tell each of the other.
+fn probes_settle_what_advertisements_cannot(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, first, load) = under_load(sandbox, patient())?;
     let second = first.other();
     let ports = Side::BOTH.map(|side| pair.network.node(side));
     let ports = ports.map(|node| [node.lan.clone(), node.wan.clone()]);
@@ -217,13 +219,17 @@ fn announcements_settle_what_advertisements_cannot(sandbox: &Sandbox) -> Result<
     wait::until_true("the standby to have claimed the role", || {
         Ok(pair.ha(second)?.epoch != epoch)
     })?;
-    // By its priority.
-    wait::until_true("node b to give way", || Ok(!pair.ha(Side::B)?.is_active()))?;
-    pair.nobody_moves(Side::A, LONG_ENOUGH)?;
+    wait::until_true("the lower epoch to give way", || {
+        Ok(!pair.ha(first)?.is_active())
+    })?;
+    // Longer than one probe holds it back.
+    pair.nobody_moves(second, LONG_ENOUGH)?;
     load.everything_goes_on()?;
     pair.network.restore_ha(second)?;
     is_told_once(&pair)?;
-    pair.nobody_moves(Side::A, Duration::from_secs(1))?;
+    let history = pair.show(second, "ha history")?.to_string();
+    ensure!(history.contains("until a conflict probe told"), "{history}");
+    pair.nobody_moves(second, Duration::from_secs(1))?;
     load.stop_unharmed()
 }
 
@@ -260,9 +266,12 @@ fn bfd_between_the_nodes_tells_a_dead_one_from_a_split_lan(sandbox: &Sandbox) ->
     sessions_up(&pair, 2)?;
     pair.verdict(first, "protected")?;
 
-    let explained = pair.show(first, "ha explain")?;
-    let gap = explained.pointer("/consequences/0/gap_ms");
-    ensure!(gap == Some(&400.into()), "{explained}");
+    wait::until("the gap to be that of BFD", || {
+        let explained = pair.show(first, "ha explain")?;
+        let gap = explained.pointer("/consequences/0/gap_ms");
+        ensure!(gap == Some(&400.into()), "{explained}");
+        Ok(Some(()))
+    })?;
 
     is_replaced_soon(&mut pair, second, |pair| {
         pair.signal(Member::Node(first), Signal::SIGSTOP)
@@ -293,6 +302,14 @@ fn is_replaced_soon(
     let took = clock.now() - begun;
     ensure!(took < Duration::from_millis(2_500), "it took {took:?}");
     sockets::bulk(&mut client, &mut server)
+}
+
+/// In most cases here one path alone says that the active node lives.
+fn patient() -> Files<'static> {
+    Files {
+        advertisement_ms: ALONE_ON_THE_LAN_MS,
+        ..Files::default()
+    }
 }
 
 /// A pair that is ready, its active node, and traffic of which both nodes know every session.

@@ -183,15 +183,13 @@ impl Switch {
         }
     }
 
-    /// Takes `ports` to a bridge of their own that is called `half`: they reach each other, and nobody else.
-    pub fn split(&self, half: &str, ports: &[&Port]) -> Result<(), HostError> {
-        let joins = ports.iter().map(|port| Change::Join {
+    /// Takes `port` to another bridge.
+    pub fn replug(&self, port: &Port, bridge: &str) -> Result<(), HostError> {
+        self.host.apply(&[Change::Join {
             device: &port.name,
-            bridge: half,
+            bridge,
             unknown: port.unknown,
-        });
-        self.bridge(half)?;
-        self.host.apply(&joins.collect::<Vec<_>>())
+        }])
     }
 
     /// Undoes every kind of cut. A host's IPv6 addresses and routes through the device do not

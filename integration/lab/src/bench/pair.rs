@@ -63,6 +63,7 @@ impl Pair for Stage {
     fn wait_until_ready(&mut self, copies: Copies, progress: &Progress) -> anyhow::Result<Side> {
         let patience = copies.patience(READY_DEADLINE);
         let active = self.wait_until_ready_for(patience, progress)?;
+        self.agree_on_epoch(progress)?;
         if copies.all() > 0 {
             self.wait_for_copies(active, copies.all().into(), patience, progress)?;
         }

@@ -25,6 +25,8 @@ pub(crate) struct Stage {
     pub(crate) cluster: Cluster,
     pub(crate) clock: Clock,
     pub(crate) deployment: Deployment,
+    /// How many takeovers both nodes knew of when they were last asked.
+    pub(crate) takeovers: u64,
 }
 
 impl Stage {
@@ -65,6 +67,7 @@ impl Stage {
             cluster,
             clock,
             deployment: Deployment::DualNode,
+            takeovers: 0,
         })
     }
 
@@ -91,6 +94,7 @@ impl Stage {
             cluster,
             clock,
             deployment: Deployment::DualRouter,
+            takeovers: 0,
         })
     }
 
@@ -134,6 +138,22 @@ impl Stage {
                 active.sessions >= sessions && (gets_none || standby.sessions >= active.sessions);
             (same && standby.ready).then(|| views.clone())
         })
+    }
+
+    /// Waits until both nodes of a cluster tell one epoch, and fails if that is older than the last one they told.
+    pub(crate) fn agree_on_epoch(&mut self, progress: &Progress) -> anyhow::Result<()> {
+        if self.deployment == Deployment::DualRouter {
+            return Ok(());
+        }
+        let same = |[a, b]: &[HaView; 2]| (a.epoch == b.epoch).then(|| a.epoch.clone());
+        let epoch = self.wait(READY_DEADLINE, progress, same)?;
+        let count = epoch.split('.').next().unwrap_or_default().parse()?;
+        let before = std::mem::replace(&mut self.takeovers, count);
+        anyhow::ensure!(
+            count >= before,
+            "the epoch has gone back from {before} to {epoch}"
+        );
+        Ok(())
     }
 
     /// Looks at both nodes until `wanted` finds in their answers what it wants.

@@ -28,6 +28,8 @@ pub struct SiteOptions {
     pub udp_timeout: Option<Duration>,
     /// Whether the active node should reach the server, at both its addresses.
     pub tracks_server: bool,
+    /// The same of the client, which then says which half of a split LAN counts.
+    pub tracks_client: bool,
     /// Where the nodes listen for other members.
     pub listening: Listening,
     /// Which interfaces move together.
@@ -90,6 +92,7 @@ impl Default for SiteOptions {
             arbiter: Arbiter::Witness,
             udp_timeout: None,
             tracks_server: false,
+            tracks_client: false,
             listening: Listening::BesideTheWitness,
             groups: Groups::One,
         }
@@ -171,7 +174,9 @@ pub(super) fn site(router: &str, sides: &[Side], options: SiteOptions) -> String
     let nodes: String = sides.iter().map(|side| node(*side, options)).collect();
     let timeouts = options.udp_timeout.map(session_type).unwrap_or_default();
     let router = format!("        router  {router}\n            name  {router}\n");
-    let groups = options.groups.text(sides, options.tracks_server);
+    let groups = options
+        .groups
+        .text(sides, options.tracks_server, options.tracks_client);
     format!(
         "{BEGINNING}{timeouts}{AUTHORITY}{router}{groups}{DELIVERY}{nodes}        exit\n    exit\nexit\n"
     )

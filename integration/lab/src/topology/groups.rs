@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use super::Side;
-use super::pair_witness::{SERVER, SERVER_V6};
+use super::pair_witness::{CLIENT, SERVER, SERVER_V6};
 
 /// Which interfaces move together.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -31,7 +31,7 @@ impl Groups {
     }
 
     /// Their blocks. The provider's end of the WAN, as far as this network has one, may be tracked.
-    pub(super) fn text(self, sides: &[Side], tracks_server: bool) -> String {
+    pub(super) fn text(self, sides: &[Side], tracks_server: bool, tracks_client: bool) -> String {
         let track = |server: IpAddr| {
             format!(
                 "                track  {server}\n                    weight  100\n                exit\n"
@@ -42,10 +42,12 @@ impl Groups {
         } else {
             String::new()
         };
+        let client = tracks_client.then(|| track(CLIENT.into()));
+        let client = client.unwrap_or_default();
         match self {
-            Self::One => group("pair", sides, &["lan", "wan"], &tracked),
+            Self::One => group("pair", sides, &["lan", "wan"], &(tracked + &client)),
             Self::Apart => {
-                group("lan", sides, &["lan"], REVERT)
+                group("lan", sides, &["lan"], &(client + REVERT))
                     + &group("wan", sides, &["wan"], &(tracked + REVERT))
             }
         }

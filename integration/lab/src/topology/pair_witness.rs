@@ -14,11 +14,15 @@
 //! The nodes' `lan0` and `wan0` have no address and no IPv6: the kernel has nothing to answer there.
 //! IPv6 is routed without translation, so the server has a route back to the LAN.
 
+mod halves;
+
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::OnceLock;
 
 use ipnet::IpNet;
 use types::MacAddr;
 
+pub use self::halves::BEYOND;
 use crate::host::{Change, Host, HostError, Unknown};
 use crate::link::{Cut, Plug, Port, Switch, Wire};
 use crate::traffic::unix_nanos;
@@ -134,6 +138,8 @@ pub struct PairWitness {
     a: NodeHost,
     b: NodeHost,
     direct: Option<Wire>,
+    /// The host on the other half of the LAN, once that has fallen in two.
+    beyond: OnceLock<Host>,
     /// What the switch does with frames for unknown addresses at the routers' ports.
     unknown: Unknown,
 }
@@ -183,6 +189,7 @@ impl PairWitness {
             a,
             b,
             direct: Some(direct),
+            beyond: OnceLock::new(),
             unknown,
         })
     }
@@ -290,19 +297,6 @@ impl PairWitness {
     /// Undoes [`PairWitness::cut`].
     pub fn restore(&self, side: Side, port: &Port) -> Result<(), HostError> {
         self.switch.restore(&self.node(side).host, port)
-    }
-
-    /// The LAN falls in two, once: the client stays with one node, and a new host with `address` is with the one on `side`.
-    pub fn split_lan(&self, side: Side, address: IpNet) -> Result<Host, HostError> {
-        let host = Host::new("beyond")?;
-        let port = self.switch.connect(&host, Plug::new("lan", "lan0"))?;
-        let gateway = Change::Route {
-            to: net(SERVER, 24).trunc(),
-            via: LAN_GATEWAY.into(),
-        };
-        host.apply(&[Change::Address("lan0", address), gateway])?;
-        self.switch.split("half", &[&port, &self.node(side).lan])?;
-        Ok(host)
     }
 }
 

@@ -159,6 +159,7 @@ fn compare(args: &FailoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         let options = SiteOptions {
             advertisement_ms: args.advertisement_interval,
             tracks_server: true,
+            tracks_client: args.scenarios().contains(&Scenario::Halves),
             ..SiteOptions::default()
         };
         let mut pair = Stage::build_with(args.unknown(), sandbox, options, clock, &progress)?;
@@ -206,10 +207,15 @@ fn told(args: &FailoverArgs, outcomes: &[Outcome]) -> bool {
         .iter()
         .map(|outcome| verdict(args, outcome))
         .collect();
-    for case in &cases {
-        if let Some(pass) = case.pass {
-            let word = if pass { "passed" } else { "MISSED" };
-            println!("{}: {}: {word}", case.name, case.bar);
+    for (case, outcome) in cases.iter().zip(outcomes) {
+        match case.pass {
+            Some(true) => println!("{}: {}: passed", case.name, case.bar),
+            Some(false) => println!(
+                "{}: MISSED: {}",
+                case.name,
+                misses(args, outcome).join("; ")
+            ),
+            None => {}
         }
     }
     if args.json {
@@ -222,6 +228,35 @@ fn told(args: &FailoverArgs, outcomes: &[Outcome]) -> bool {
     cases.iter().all(|case| case.pass != Some(false))
 }
 
+/// What of the bar does not hold.
+fn misses(args: &FailoverArgs, outcome: &Outcome) -> Vec<&'static str> {
+    let rounds = &outcome.ours;
+    let Some(ours) = median(&outages(rounds)) else {
+        return Vec::new();
+    };
+    let interval = f64::from(args.advertisement_interval);
+    let is_short =
+        median(&outages(&outcome.peer)).is_none_or(|peer| ours <= peer) || ours < interval;
+    let both_active = worst(rounds.iter().map(|cost| cost.both_active_ms)).unwrap_or(0.0);
+    let has_reason = outcome.scenario.moves_the_role() || rounds.iter().all(|cost| !cost.moved);
+    let conditions = [
+        (is_short, "the median outage is above the peer's"),
+        (v6_keeps_up(rounds), "it is longer over IPv6 than over IPv4"),
+        (all_survived(rounds), "a TCP connection has died"),
+        (
+            both_active <= interval,
+            "two were active for longer than one interval",
+        ),
+        (has_reason, "the role has moved without a reason"),
+        (
+            rounds.iter().all(|cost| cost.is_found),
+            "hosts did not find the gateway afterwards",
+        ),
+    ];
+    let missed = conditions.into_iter().filter(|(holds, _)| !holds);
+    missed.map(|(_, what)| what).collect()
+}
+
 fn verdict(args: &FailoverArgs, outcome: &Outcome) -> Case {
     let Outcome {
         scenario,
@@ -230,7 +265,7 @@ fn verdict(args: &FailoverArgs, outcome: &Outcome) -> Case {
     } = outcome;
     let [ours, peer] = [our_rounds, peer_rounds].map(|costs| median(&outages(costs)));
     let interval = f64::from(args.advertisement_interval);
-    let both_active = worst(our_rounds.iter().map(|cost| cost.both_active_ms)).unwrap_or(0.0);
+    let missed = misses(args, outcome);
     let compared = ours.zip(peer);
     Case {
         name: format!("{}, {interval} ms adverts", scenario.name()),
@@ -246,15 +281,11 @@ fn verdict(args: &FailoverArgs, outcome: &Outcome) -> Case {
                 |_| "median outage <= the peer's or < one interval,"
             )
         ),
-        pass: ours.map(|ours| {
-            let has_reason = scenario.moves_the_role() || our_rounds.iter().all(|cost| !cost.moved);
-            let is_short = peer.is_none_or(|peer| ours <= peer) || ours < interval;
-            let is_well = all_survived(our_rounds) && our_rounds.iter().all(|cost| cost.is_found);
-            is_short && v6_keeps_up(our_rounds) && is_well && both_active <= interval && has_reason
-        }),
+        pass: ours.and(Some(missed.is_empty())),
         details: json!({
             "statistic": "median outage",
             "switch": if args.flooding { "floods unknown unicast to routers" } else { "keeps unknown unicast from routers" },
+            "missed": missed,
             "ours": our_rounds,
             "peer": peer_rounds,
         }),

@@ -44,6 +44,9 @@ pub enum Scenario {
     Uplink,
     /// The LAN's switch falls into two: the standby is alone, and both carriers stay.
     Split,
+    /// The same with a host on each half: the standby is with the client, which Tandem is told to track, in all
+    /// scenarios of that run.
+    Halves,
     /// The standby no longer gets multicast, advertisements among it, and is heard itself.
     OneWay,
     /// The links between the routers are cut.
@@ -76,6 +79,7 @@ impl Scenario {
             | Self::Lan
             | Self::Wan
             | Self::Silent
+            | Self::Halves
             // Afterwards, while one of them has yet to see that the link that is back leads somewhere.
             | Self::Crossed
             | Self::Uplink
@@ -123,6 +127,7 @@ impl Scenario {
                 return Ok(begun);
             }
             Self::Split => network.cut(active.other(), &standby.lan, Cut::Silent)?,
+            Self::Halves => network.split_lan(active).map(drop)?,
             Self::OneWay => {
                 network.cut(active.other(), &standby.lan, Cut::Deaf)?;
                 network.cut(active.other(), &standby.wan, Cut::Deaf)?;
@@ -148,12 +153,9 @@ impl Scenario {
                 node.host.thaw()?;
             }
             Self::Busy => {
-                let mut programs = Vec::new();
-                for host in [&node.host, &standby.host] {
-                    for _ in 0..PROGRAMS {
-                        programs.push(Idler::start(host)?);
-                    }
-                }
+                let hosts = [[&node.host; PROGRAMS], [&standby.host; PROGRAMS]].concat();
+                let programs = hosts.into_iter().map(Idler::start);
+                let _computing = programs.collect::<anyhow::Result<Vec<_>>>()?;
                 sleep(BUSY);
             }
             Self::Random => Script::of(seed).strike(pair, active)?,
@@ -167,7 +169,7 @@ impl Scenario {
         let (node, standby) = (network.node(active), network.node(active.other()));
         match self {
             Self::Node => return pair.bring_back(active),
-            Self::Lan => network.restore(active, &node.lan)?,
+            Self::Lan | Self::Halves => network.restore(active, &node.lan)?,
             Self::Wan | Self::Silent => network.restore(active, &node.wan)?,
             Self::Crossed => {
                 network.restore(active, &node.wan)?;

@@ -129,6 +129,7 @@ fn start(sandbox: &Sandbox, clock: Clock) -> Result<Stage> {
         cluster,
         clock,
         deployment: Deployment::DualNode,
+        takeovers: 0,
     })
 }
 

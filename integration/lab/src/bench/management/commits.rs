@@ -44,6 +44,7 @@ pub(super) fn measure(
         cluster,
         clock,
         deployment: Deployment::DualNode,
+        takeovers: 0,
     };
     stage.wait_until_ready(progress)?;
     let operators = Side::BOTH.map(|side| stage.cluster.operator(side));
