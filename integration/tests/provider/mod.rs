@@ -245,7 +245,8 @@ fn bird(speech: Speech) -> String {
     let signed = "password \"s3cr3t!\"; bfd on;";
     let protocols = match speech {
         Speech::Bgp => sessions(""),
-        Speech::UngracefulBgp => sessions("graceful restart off;"),
+        // It takes no new session before a keepalive has shown it that the old one is gone.
+        Speech::UngracefulBgp => sessions("graceful restart off; hold time 15;"),
         Speech::BgpWithBoth => {
             let bfd = "protocol bfd { interface \"wan0\" { interval 200 ms; }; }\n";
             session("203.0.113.2", signed) + &session("203.0.113.3", signed) + bfd
