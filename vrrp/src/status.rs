@@ -85,6 +85,8 @@ pub struct GroupStatus {
     pub last_handover: Option<Handover>,
     /// When this node last gave way to a peer that was Active too.
     pub last_dual_active: Option<DualActive>,
+    /// It stands by, and conflict probes are all that it hears of the active node.
+    pub is_held_by_probes: bool,
     /// When both nodes were last active at the same time, and no more.
     pub conflict_over_at: Option<Instant>,
     /// How often the state changed.

@@ -125,10 +125,15 @@ impl Epoch {
     /// Of a session that is offered to a group: nobody ever claims it, and every claim is above it.
     pub const OFFER: Self = Self(0xff);
 
+    /// The `count`th claim, made by `node`.
+    pub const fn new(count: u64, node: NodeId) -> Self {
+        Self((count << 8) | node.0 as u64)
+    }
+
     /// The next epoch that `node` may claim after having seen `self`.
     #[must_use]
     pub const fn next_for(self, node: NodeId) -> Self {
-        Self((((self.0 >> 8) + 1) << 8) | node.0 as u64)
+        Self::new(self.count() + 1, node)
     }
 
     /// The node that claimed this epoch; `None` for [`Epoch::NONE`].

@@ -39,6 +39,7 @@ pub(super) fn first(
         last_departure: None,
         last_handover: None,
         last_dual_active: None,
+        is_held_by_probes: false,
         conflict_over_at: None,
         transitions: 0,
         peer: None,
@@ -76,6 +77,7 @@ impl Driver {
             last_departure: self.last_departure,
             last_handover: self.last_handover,
             last_dual_active: self.last_dual_active,
+            is_held_by_probes: self.group.is_held_by_probes(now),
             conflict_over_at: self.conflict_over_at,
             transitions: self.transitions,
             peer: self.peer.map(|claim| PeerStatus {

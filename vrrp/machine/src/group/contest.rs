@@ -46,8 +46,10 @@ struct Row {
     last_at: Instant,
     advert: Option<(Priority, NodeId)>,
     probe: Option<Probe>,
-    /// When it was last told who is right.
+    /// When it was last told that it is wrong.
     answered_at: Option<Instant>,
+    /// It is right, and one more probe says that it was heard.
+    is_conceded: bool,
 }
 
 impl Row {
@@ -79,6 +81,7 @@ impl Group {
             advert: None,
             probe: None,
             answered_at: None,
+            is_conceded: false,
         });
         row.last_at = now;
         let is_news = match word {
@@ -108,12 +111,10 @@ impl Group {
                     return self.yield_all(cause, by, now);
                 }
                 // If its "heard" were lost, the other one might give way too, by priority.
-                if row.mutual().is_some() && row.answered_at.is_none() {
-                    self.probing
-                        .again_at
-                        .get_or_insert(row.first_at + interval / 2);
+                if row.mutual().is_some() && !row.is_conceded {
+                    self.probing.repeat_at(row.first_at + interval / 2);
                     self.contest.row = Some(Row {
-                        answered_at: Some(now),
+                        is_conceded: true,
                         ..row
                     });
                 }
@@ -190,9 +191,7 @@ impl Group {
         if let (Role::Active { epoch }, Some(theirs)) = (self.role, row.mutual()) {
             let sender = theirs.sender()?;
             let count = theirs.lead_over(epoch).map(|lead| epoch.count() + lead);
-            let whole = count.map_or(Epoch::NONE, |count| {
-                Epoch((count << 8) | u64::from(sender.0))
-            });
+            let whole = count.map_or(Epoch::NONE, |count| Epoch::new(count, sender));
             return Some(match self.links_down().cmp(&theirs.links_down.into()) {
                 Ordering::Less => (Verdict::Stay, Cause::BetterPeer(sender)),
                 Ordering::Greater => (Verdict::Yield, Cause::BetterPeer(sender)),

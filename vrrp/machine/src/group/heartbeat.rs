@@ -50,7 +50,7 @@ impl Group {
             Role::Initialize => Vec::new(),
             Role::Backup(_) => self.peer_silent_as_backup(claim, now),
             Role::Active { .. } => {
-                self.probing.hears_more = false;
+                self.probing.lose_sight();
                 // Nobody is left for whom it could play dead.
                 self.speak_again()
             }

@@ -31,15 +31,25 @@ pub(super) struct Probing {
     /// Until when probes are believed up to which count of takeovers.
     ceiling: (Instant, u64),
     /// One more goes then, whatever has gone before.
-    pub(super) again_at: Option<Instant>,
+    again_at: Option<Instant>,
     /// An advert or a heartbeat has come since this node started, took the role, or lost sight of its peer with it.
-    pub(super) hears_more: bool,
+    hears_more: bool,
 }
 
 impl Probing {
     /// Under a new claim the first one goes at once.
     pub(super) const fn begin(&mut self) {
         (self.next_at, self.again_at, self.hears_more) = (Instant::START, None, false);
+    }
+
+    /// One more goes `at` that time, unless one more is planned already.
+    pub(super) fn repeat_at(&mut self, at: Instant) {
+        self.again_at.get_or_insert(at);
+    }
+
+    /// Heartbeats have stopped, so probes may be all that comes from now on.
+    pub(super) const fn lose_sight(&mut self) {
+        self.hears_more = false;
     }
 
     /// The other node is Active too. It is told at once what `is_news` to it, and soon in case that was lost.
@@ -50,6 +60,12 @@ impl Probing {
 }
 
 impl Group {
+    /// Whether this node is Backup only because the Active one's probes come: no advert does, and no heartbeat.
+    pub fn is_held_by_probes(&self, now: Instant) -> bool {
+        let mut holds = self.members.iter().filter_map(|member| member.held_until);
+        matches!(self.role, Role::Backup(_)) && holds.any(|until| now < until)
+    }
+
     /// When the next one goes; `None` while there is no reason.
     pub(super) fn probe_due_at(&self) -> Option<Instant> {
         let Probing {
@@ -86,21 +102,20 @@ impl Group {
 
     /// Nothing proves who has sent a probe, so it counts only while heartbeats cannot tell.
     pub(super) fn probed(&mut self, id: MemberId, probe: Probe, now: Instant) -> Vec<Action> {
-        let is_peer = probe.sender().is_some_and(|sender| {
-            sender != self.plan.node && self.peer.node().is_none_or(|peer| peer == sender)
+        let peer = probe.sender().filter(|sender| {
+            *sender != self.plan.node && self.peer.node().is_none_or(|peer| peer == *sender)
         });
-        if !is_peer || !self.is_apart() || !self.is_linked(id) || self.is_silent() {
+        let counts = self.is_apart() && self.is_linked(id) && !self.is_silent();
+        let Some(sender) = peer.filter(|_| counts) else {
             return Vec::new();
-        }
+        };
         // Who takes the role for a reason must not lose it again for an old epoch.
         if let Some(lead) = probe.lead_over(self.highest) {
             if self.probing.ceiling.0 <= now {
                 self.probing.ceiling = (now + PACE, self.highest.count() + BELIEVED);
             }
             let count = (self.highest.count() + lead).min(self.probing.ceiling.1);
-            self.highest = self
-                .highest
-                .max(Epoch((count << 8) | (probe.epoch.0 & 0xff)));
+            self.highest = self.highest.max(Epoch::new(count, sender));
         }
         // Who has more links would win, and so takes over.
         let holds = !self.probing.hears_more && u16::from(probe.links_down) <= self.links_down();
