@@ -225,6 +225,10 @@ fn probes_settle_what_advertisements_cannot(sandbox: &Sandbox) -> Result<()> {
     // Longer than one probe holds it back.
     pair.nobody_moves(second, LONG_ENOUGH)?;
     load.everything_goes_on()?;
+    wait::until_true("the standby to say what it misses", || {
+        let checks = pair.show(first, "ha")?.to_string();
+        Ok(checks.contains("advertisements do not arrive"))
+    })?;
     pair.network.restore_ha(second)?;
     is_told_once(&pair)?;
     let history = pair.show(second, "ha history")?.to_string();

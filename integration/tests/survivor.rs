@@ -317,7 +317,7 @@ fn nobody_goes_on_alone_beside_a_witness(sandbox: &Sandbox) -> Result<()> {
     let survive = pair.tell(first, &["request", "cluster", "survive"])?;
     survive.is(
         5,
-        &["the witness witness does not answer either", "--force"],
+        &["the witness (witness) does not answer either", "--force"],
     )?;
 
     pair.network.restore(second, lan)?;

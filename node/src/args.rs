@@ -16,21 +16,30 @@ pub(crate) struct Arguments {
 }
 
 impl Arguments {
-    /// Those of this process, which ends here if they make no sense. `show` and `request` may be written as in the shell.
+    /// Those of this process, which ends here if they make no sense.
     pub(crate) fn read() -> Self {
         Self::try_parse().unwrap_or_else(|error| {
             let words = std::env::args_os().map(|word| word.into_string().ok());
             let words: Option<Vec<_>> = words.skip(1).collect();
-            let is_shared = |words: &Vec<String>| {
-                matches!(words.first().map(String::as_str), Some("show" | "request"))
-            };
-            let again = words.filter(is_shared).and_then(|words| {
-                Some(cli::with_dashes(&Self::command(), &words)).filter(|again| *again != words)
-            });
+            let again = words.and_then(|words| Some(reworded(&words)).filter(|it| *it != words));
             let again = again.unwrap_or_else(|| error.exit());
             Self::parse_from(["tandem".to_owned()].into_iter().chain(again))
         })
     }
+}
+
+/// `words` as the table reads them: `--socket` may come before the command, and `show` and `request` may be written as in the shell.
+fn reworded(words: &[String]) -> Vec<String> {
+    let (socket, command) = words.split_at(match words {
+        [option, _, _, ..] if option == "--socket" => 2,
+        [option, _, ..] if option.starts_with("--socket=") => 1,
+        _ => 0,
+    });
+    let command = match command.first().map(String::as_str) {
+        Some("show" | "request") => cli::with_dashes(&Arguments::command(), command),
+        _ => command.to_vec(),
+    };
+    [&command, socket].concat()
 }
 
 const EXAMPLES: &str = "\
@@ -89,4 +98,23 @@ pub(crate) struct ProcessArgs {
     /// The bootstrap file: name, members, HA links, data directory.
     #[arg(long, value_name = "FILE", default_value = "/etc/tandem/node.toml")]
     pub(crate) config: PathBuf,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_socket_may_come_first_and_options_without_dashes() {
+        for (typed, read) in [
+            ("--socket s show ha json", "show ha --json --socket s"),
+            ("--socket=s cluster status", "cluster status --socket=s"),
+            ("--socket s", "--socket s"),
+        ] {
+            let words: Vec<_> = typed.split(' ').map(str::to_owned).collect();
+            let words = reworded(&words);
+            assert_eq!(words.join(" "), read);
+            Arguments::try_parse_from(["tandem".to_owned()].into_iter().chain(words)).unwrap();
+        }
+    }
 }

@@ -22,7 +22,9 @@ impl Watchman {
     /// are not known to lead somewhere.
     pub(super) fn avoid_deaf_links(&self) {
         let (statuses, now) = (self.roles.statuses(), self.clock.now());
-        let members = statuses.iter().flat_map(|status| deaf(status, now));
+        let members = statuses
+            .iter()
+            .flat_map(|status| deaf(status, claimed(status).is_some(), now));
         let members = members.chain(statuses.iter().flat_map(|status| unanswered(status)));
         self.data_plane
             .deaf_on(members.map(|member| member.giid).collect());
@@ -114,9 +116,12 @@ impl Watchman {
     }
 }
 
-/// Virtual routers on which nothing of an active node is heard that is heard on the HA links.
-fn deaf(status: &GroupStatus, now: Instant) -> impl Iterator<Item = &MemberStatus> {
-    let is_active_there = claimed(status).is_some();
+/// Virtual routers on which no advertisement comes, though the other node `is_active_there`.
+fn deaf(
+    status: &GroupStatus,
+    is_active_there: bool,
+    now: Instant,
+) -> impl Iterator<Item = &MemberStatus> {
     status.members.iter().filter(move |member| {
         let listens = !member.is_retired && member.state == StateName::Backup && member.link_up;
         let patience = (member.interval.duration() * MISSED).max(SILENCE);
@@ -149,7 +154,8 @@ fn tracked_on(
 
 /// The devices of the deaf ones.
 pub(super) fn deaf_devices(status: &GroupStatus, now: Instant) -> Vec<Name> {
-    let mut devices: Vec<_> = deaf(status, now)
+    let is_active_there = claimed(status).is_some() || status.is_held_by_probes;
+    let mut devices: Vec<_> = deaf(status, is_active_there, now)
         .map(|member| Name::from(member.device.as_str()))
         .collect();
     // Once for both families.

@@ -1,5 +1,7 @@
 //! `show ha history`.
 
+use std::collections::BTreeMap;
+
 use proto::ops::{DrillReport, HaHistoryReply, LostSessions, Takeover};
 use raft_state::{ControlState, RoleChange, TakeoverPhases};
 
@@ -8,7 +10,7 @@ use super::Desk;
 impl Desk {
     pub(super) fn answer_history(&self) -> HaHistoryReply {
         let state = self.cluster.control.state();
-        let changes = state.role_changes().iter().rev();
+        let changes = in_time(state.role_changes().iter()).into_iter().rev();
         HaHistoryReply {
             changes: changes
                 .map(|change| self.role_change(change, &state))
@@ -49,6 +51,23 @@ impl Desk {
             takeover: takeover.map(|taken| film(change, taken, state)),
         }
     }
+}
+
+/// Changes that are `by_epoch`, oldest first by the clock. A clock that is wrong puts nothing before its group's last takeover.
+fn in_time<'a>(by_epoch: impl Iterator<Item = &'a RoleChange>) -> Vec<&'a RoleChange> {
+    let mut last_taken = BTreeMap::new();
+    let mut timed: Vec<_> = by_epoch
+        .map(|change| {
+            let taken_at = last_taken.entry(&change.group).or_default();
+            let at = change.at_unix_ms.max(*taken_at);
+            if change.takeover.is_some() {
+                *taken_at = at;
+            }
+            (at, change)
+        })
+        .collect();
+    timed.sort_by_key(|(at, _)| *at);
+    timed.into_iter().map(|(_, change)| change).collect()
 }
 
 /// All that is on record of one takeover, from both nodes.
@@ -100,6 +119,28 @@ mod tests {
     use types::{Epoch, NodeId};
 
     use super::*;
+
+    #[test]
+    fn changes_go_by_the_clock_but_never_before_the_takeover_that_they_follow() {
+        let by_epoch = [
+            ("one", 1, 100, true),
+            // It had not heard that the other node was active too.
+            ("one", 1, 300, false),
+            ("two", 1, 400, true),
+            ("one", 2, 200, true),
+            ("one", 3, 5, true),
+        ];
+        let by_epoch = by_epoch.map(|(group, count, at_unix_ms, is_taken)| RoleChange {
+            group: group.into(),
+            epoch: Epoch::new(count, NodeId(1)),
+            node: NodeId(1),
+            at_unix_ms,
+            cause: String::new(),
+            takeover: is_taken.then(TakeoverPhases::default),
+        });
+        let times = in_time(by_epoch.iter()).into_iter().map(|it| it.at_unix_ms);
+        assert_eq!(times.collect::<Vec<_>>(), [100, 200, 5, 300, 400]);
+    }
 
     #[test]
     fn the_other_nodes_part_is_put_on_this_nodes_clock() {

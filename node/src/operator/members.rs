@@ -169,7 +169,7 @@ impl Desk {
             member.kind == MemberKind::Witness && member.role == MemberRole::Absent
         })?;
         Some(format!(
-            "the witness {} has no vote yet, and a node that comes after {name} could not take it in: start it first, or \
+            "the witness ({}) has no vote yet, and a node that comes after {name} could not take it in: start it first, or \
              remove it as well",
             waits.name
         ))

@@ -70,7 +70,7 @@ impl Desk {
         // Whatever they agree on would give way to a node that goes on alone.
         let majority = self.silent_witness().map(|witness| {
             format!(
-                "the witness {witness} does not answer either: it and the other node may go on together, and what they \
+                "the witness ({witness}) does not answer either: it and the other node may go on together, and what they \
                  commit would become candidates"
             )
         });

@@ -170,7 +170,7 @@ impl Desk {
         }
         if let Some(witness) = self.silent_witness() {
             return format!(
-                "start node {peer} and the witness {witness}, or mend the way to them; if you know that both are off, \
+                "start node {peer} and the witness ({witness}), or mend the way to them; if you know that both are off, \
                  'tandem request cluster survive --force' goes on without them"
             );
         }

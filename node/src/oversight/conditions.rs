@@ -134,7 +134,9 @@ impl Found<'_> {
             let report = status.last_dual_active;
             if let Some(report) = report.filter(|it| desk.clock.now() - it.ended_at < LATCHED) {
                 let message = format!("{report}; node {node} has given {group} up");
-                self.of_router("dual-active", group, message);
+                // Each time has an alarm of its own, so that no id is one text here and another there.
+                let time = format!("{group} on {node} at {}", report.ended_at);
+                self.of_router("dual-active", &time, message);
             }
             // Of a dead node there is another alarm.
             let is_there = status.peer.is_some() || desk.site.peer().is_none();

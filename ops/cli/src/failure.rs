@@ -135,7 +135,7 @@ pub enum Failure {
         cause: ReadError,
     },
     /// Nothing of that name could fail.
-    #[error("nothing called {name} could fail so: ask about one of {known}")]
+    #[error("there is no {name} of that kind: ask about one of {known}")]
     NothingToFail {
         /// What was asked for.
         name: String,

@@ -288,7 +288,10 @@ fn witness(facts: &PairFacts, failed: &mut Vec<Failed>) {
         may_go: false,
         check: Check::Witness,
         verdict: Verdict::Degraded,
-        found: format!("witness {} {found}", witness.name),
+        found: match witness.name.as_str() {
+            "witness" => format!("the witness {found}"),
+            name => format!("witness {name} {found}"),
+        },
         next_step: format!("{next_step}: without it the loss of a node costs the quorum"),
     });
 }

@@ -42,10 +42,11 @@ impl View for HaReply {
 
 /// The word first: who reads no further has read the most important.
 fn verdict(reply: &HaReply) -> String {
-    let state = if reply.verdict == "maintenance" {
-        "in maintenance"
-    } else {
-        &reply.verdict
+    let state = match reply.verdict.as_str() {
+        "maintenance" => "in maintenance",
+        "no-quorum" => "without a quorum (no-quorum)",
+        "split-brain" => "active on both nodes (split-brain)",
+        word => word,
     };
     let mut text = format!("The pair is {state}\n");
     for (number, check) in (1..).zip(&reply.checks) {

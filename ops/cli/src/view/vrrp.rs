@@ -84,11 +84,13 @@ fn what_it_is(router: &VirtualRouter) -> [(&'static str, String); 7] {
     let since = or_unknown(router.last_change_unix_ms.map(moment));
     let link = if router.link_up { "up" } else { "down" };
     let patience = micros(router.down_interval_us);
+    let taken = match transitions {
+        0 => "never active".to_owned(),
+        1 => "once active".to_owned(),
+        more => format!("{more} times active"),
+    };
     [
-        (
-            "State",
-            format!("{state} since {since}, {transitions} times active"),
-        ),
+        ("State", format!("{state} since {since}, {taken}")),
         ("Device", format!("{}, link {link}", router.device)),
         ("Virtual addresses", router.addresses.join(", ")),
         ("Virtual MAC", router.mac.clone()),

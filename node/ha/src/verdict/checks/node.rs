@@ -195,9 +195,10 @@ pub(super) fn deaf(node: &NodeFacts, failed: &mut Vec<Failed>) {
             )
         } else {
             (
-                "and no host there answers",
+                "and no host there has answered it so far",
                 format!(
-                    "if hosts use that network, node {name} is cut off from it, though its link is up: see its switch port"
+                    "see whether a filter or a switch holds back VRRP (IP protocol 112, to 224.0.0.18 and ff02::12). If hosts use that \
+                     network and still none answers in half a minute, node {name} is cut off though its link is up: see its switch port"
                 ),
             )
         };
