@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use session::table::{Held, Repair};
+use session::table::{Held, Repair, Share};
 use tokio::sync::oneshot;
 use types::{Instant, SessionChange, SessionId, SessionRecord, ShardSet};
 
@@ -47,6 +47,11 @@ pub(crate) enum Command {
         sessions: Vec<SessionId>,
         /// Where to.
         reply: oneshot::Sender<Vec<(SessionId, Volumes)>>,
+    },
+    /// "Whose are they?"
+    Shares {
+        /// Where to.
+        reply: oneshot::Sender<Vec<Share>>,
     },
     /// "What does the table sum up to?"
     Digest {

@@ -83,6 +83,7 @@ pub use reconfigure::ReconfigureError;
 pub use routing::{Routing, Speaker};
 pub use start::{start, start_on};
 pub use status::{
-    Counts, DropCount, InterfaceRole, InterfaceStatus, ProcessorStatus, Traffic, Work,
+    Counts, DropCount, InterfaceRole, InterfaceStatus, MAX_NEIGHBORS, PORTS_OF_AN_ADDRESS,
+    ProcessorStatus, Traffic, Work,
 };
 pub use twin::Twin;

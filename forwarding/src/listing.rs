@@ -1,5 +1,8 @@
 //! What operators ask about sessions, in pieces small enough that no packet waits for them.
 
+use std::net::IpAddr;
+
+use session::Share;
 use tokio::sync::oneshot;
 use types::{Direction, SessionId, SessionRecord, Volume};
 
@@ -49,6 +52,23 @@ impl Handle {
             }
         }
         Ok(())
+    }
+
+    /// Whose the sessions are, by each processor. What has come and gone is told once: there is to be one caller.
+    pub async fn take_shares(&self) -> Result<Vec<Share>, Stopped> {
+        let _stay = self.0.moving.read().await;
+        let mut shares = Vec::new();
+        for worker in &self.0.crew.load_full().workers {
+            let (reply, answer) = oneshot::channel();
+            worker.send(Command::Shares { reply }).await?;
+            shares.extend(answer.await.map_err(|_| Stopped)?);
+        }
+        Ok(shares)
+    }
+
+    /// For each address that sessions are translated to: the ports that they have, in its busiest protocol.
+    pub fn ports_in_use(&self) -> Vec<(IpAddr, u32)> {
+        self.0.shared.nat.lock().busiest().collect()
     }
 
     /// What this node has seen of some sessions. Those that are gone by now are not in the answer.

@@ -7,6 +7,11 @@ use types::{DropReason, Giid, MacAddr, Name};
 use crate::device::LinkState;
 use crate::fast_path::Way;
 
+/// Neighbours that there is room for, on all interfaces together.
+pub const MAX_NEIGHBORS: usize = neighbor::Settings::MAX_ENTRIES;
+/// Ports that an address has for sessions that are translated to it, in each protocol.
+pub const PORTS_OF_AN_ADDRESS: u64 = nat::Block::COUNT as u64 * nat::Block::PORTS as u64;
+
 /// An interface's part in redundancy, now.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum InterfaceRole {

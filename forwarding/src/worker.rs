@@ -160,6 +160,9 @@ impl Worker {
             Command::Volumes { sessions, reply } => {
                 let _unwanted = reply.send(self.shard.volumes(&sessions, &self.io));
             }
+            Command::Shares { reply } => {
+                let _unwanted = reply.send(self.shard.state.table.take_shares());
+            }
             Command::Digest { reply } => {
                 let mut report = self.shard.report();
                 report.lags = std::mem::take(&mut self.lags);

@@ -239,6 +239,13 @@ impl Nat {
         spaces.map(Space::in_use).sum()
     }
 
+    /// Each address with the ports that sessions have of it in its busiest protocol.
+    pub fn busiest(&self) -> impl Iterator<Item = (IpAddr, u32)> {
+        let busiest = |address: &Address| address.spaces.iter().map(Space::in_use).max();
+        let addresses = self.addresses.iter();
+        addresses.map(move |address| (address.ip, busiest(address).unwrap_or(0)))
+    }
+
     /// An address that needs more blocks. Each is told once, and again after a grant that was not enough.
     pub fn take_low_water(&mut self) -> Option<IpAddr> {
         self.low.pop_front()

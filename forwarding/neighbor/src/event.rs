@@ -16,11 +16,16 @@ pub struct Settings {
     pub retransmit: Duration,
 }
 
-/// RFC 4861 §10's times, and room for a /20 full of neighbours.
+impl Settings {
+    /// Room for a /20 full of neighbours.
+    pub const MAX_ENTRIES: usize = 4096;
+}
+
+/// RFC 4861 §10's times.
 impl Default for Settings {
     fn default() -> Self {
         Self {
-            max_entries: 4096,
+            max_entries: Self::MAX_ENTRIES,
             reachable: Duration::from_secs(30),
             retransmit: Duration::from_secs(1),
         }

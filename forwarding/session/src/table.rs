@@ -20,6 +20,7 @@ mod moving;
 mod offer;
 mod peered;
 mod session;
+mod tally;
 mod taught;
 mod tenure;
 mod warmth;
@@ -39,10 +40,12 @@ pub use install::Installed;
 pub use moving::Moving;
 pub use peered::Peered;
 pub use session::{Hops, NewSession, Session};
+pub use tally::Share;
 pub use taught::{Repeated, Untaught};
 
 use changes::Changes;
 use graves::Graves;
+use tally::Tally;
 use tenure::Tenure;
 
 /// More sessions than this do not fit into the index of one table.
@@ -99,6 +102,7 @@ pub struct Table {
     limit: usize,
     tenures: PerGroup<Tenure>,
     digest: Digest,
+    tally: Tally,
     /// Flows that the fast path must not repeat any more, not yet told.
     untaught: Vec<Untaught>,
     collisions: u64,
@@ -117,6 +121,7 @@ impl Table {
             wheel: Wheel::new(),
             changes: Changes::new(limit),
             graves: Graves::new(hasher.clone()),
+            tally: Tally::new(hasher.clone()),
             hasher,
             limit,
             tenures: PerGroup::default(),
@@ -177,6 +182,7 @@ impl Table {
         if self.lookup(&new.forward).is_some() || self.lookup(&new.reverse).is_some() {
             return Err(DropReason::UnsolicitedInbound);
         }
+        self.tally.of(&new.service, new.tenant.as_ref()).opened += 1;
         let slot = self.insert(Session::open(new, now), now);
         self.changes.mark(slot.0);
         Ok(slot)
@@ -235,6 +241,7 @@ impl Table {
     /// Ends a session at once and tells the cluster. Its record is for NAT's release.
     pub fn remove(&mut self, slot: Slot) -> Option<SessionRecord> {
         let record = self.take_out(slot.0)?;
+        self.tally.of(&record.service, record.tenant.as_ref()).ended += 1;
         self.changes.removed(&record);
         self.graves.bury(&record);
         Some(record)
@@ -313,6 +320,7 @@ impl Table {
         let id = self.hash_id(session.id());
         let deadline = now + session.idle_timeout();
         self.digest.add(session.id(), session.fingerprint());
+        self.tally.add(&session);
         let place = self.sessions.insert(session);
         self.keys.insert(forward, pack(place, Direction::Forward));
         self.keys.insert(reverse, pack(place, Direction::Reverse));
@@ -332,6 +340,7 @@ impl Table {
     fn detach(&mut self, place: u32) -> Option<Session> {
         let session = self.sessions.remove(place)?;
         self.digest.remove(session.id(), session.fingerprint());
+        self.tally.remove(&session);
         for direction in [Direction::Forward, Direction::Reverse] {
             let key = self.hash_key(&session.key(direction));
             self.keys.remove(key, pack(place, direction));

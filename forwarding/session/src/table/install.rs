@@ -181,7 +181,9 @@ impl Table {
             // The fast path knows its packets by where they arrived until now.
             taught::unteach(session, &mut self.untaught);
         }
+        self.tally.remove(session);
         session.update(record.clone(), now);
+        self.tally.add(session);
         if !session.is_settled() {
             taught::unteach(session, &mut self.untaught);
         }

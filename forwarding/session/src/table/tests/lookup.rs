@@ -47,3 +47,25 @@ fn a_table_takes_no_more_than_its_limit_and_no_key_twice() {
 fn a_session_takes_176_bytes() {
     assert_eq!(size_of::<Option<Session>>(), 176);
 }
+
+#[test]
+fn shares_count_what_is_there_and_tell_once_what_came_and_went() {
+    let mut table = active();
+    let of_mail = NewSession {
+        service: Name::from("mail"),
+        ..udp(3)
+    };
+    let [_, second, mail] = [udp(1), udp(2), of_mail].map(|new| table.open(new, at(0)).unwrap());
+    table.remove(second);
+    table.remove(mail);
+    let mut take = || {
+        let shares = table.take_shares().into_iter();
+        let mut shares: Vec<_> = shares
+            .map(|it| [it.sessions, it.opened, it.ended])
+            .collect();
+        shares.sort_unstable();
+        shares
+    };
+    assert_eq!(take(), [[0, 1, 1], [1, 2, 1]]);
+    assert_eq!(take(), [[1, 0, 0]]);
+}
