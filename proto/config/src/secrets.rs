@@ -30,12 +30,39 @@ pub fn hide(text: &str) -> String {
         .into_iter()
         .map(|found| found.word.text)
         .collect();
-    rewrite(text, |_, words| match words {
+    let live = rewrite(text, |_, words| match words {
         [.., (leaf, _), (value, _)] if is_secret(leaf) && values.contains(value) => {
             Some(HIDDEN.to_owned())
         }
         _ => None,
-    })
+    });
+    let lines = live.split_inclusive('\n');
+    lines.map(|line| hide_in_comment(line, &values)).collect()
+}
+
+/// A comment is cut where it has one of the `values` in force, or what would be a secret if the line were none.
+fn hide_in_comment(line: &str, values: &[String]) -> String {
+    let words = split(line).ok();
+    let is_start = |(at, _): &(usize, &str)| split(line.split_at(*at).0).ok() == words;
+    let Some((start, _)) = line.match_indices('#').find(is_start) else {
+        return line.to_owned();
+    };
+    let comment = line.split_at(start).1;
+    let in_force = values.iter().filter(|value| *value != HIDDEN);
+    let in_force = in_force.filter_map(|value| comment.find(value.as_str()));
+    let marks = comment.len() - comment.trim_start_matches('#').len();
+    let words = split(&comment.replacen('#', " ", marks)).unwrap_or_default();
+    let former = match words.as_slice() {
+        [.., (leaf, _), (_, column)] if SECRET_WORDS.contains(&leaf.as_str()) => (1..)
+            .zip(comment.char_indices())
+            .find(|(it, _)| it == column)
+            .map(|(_, (at, _))| at),
+        _ => None,
+    };
+    match in_force.chain(former).min() {
+        Some(at) => format!("{}{HIDDEN}\n", line.split_at(start + at).0),
+        None => line.to_owned(),
+    }
 }
 
 /// `text` with the secrets of `from` where it has the mark. A mark without a secret at its place stays, and is not valid.
@@ -158,6 +185,15 @@ mod tests {
         let hidden = "# ours\nconfig authority security s key 1 secret  (hidden)\n\
             config authority security s key 1 secret (hidden)\nconfig authority tenant secret\n";
         assert_eq!(hide(TEXT), hidden);
+    }
+
+    #[test]
+    fn a_comment_gives_away_neither_a_secret_in_force_nor_a_former_one() {
+        let comments = "## config authority security s key 2 secret \"öld one\" # until May\n\
+            config authority name \"a #b\" # they have one#1 too\n# the secret is in the safe\n";
+        let hidden = "## config authority security s key 2 secret (hidden)\n\
+            config authority name \"a #b\" # they have (hidden)\n# the secret is in the safe\n";
+        assert_eq!(hide(&[TEXT, comments].concat()), hide(TEXT) + hidden);
     }
 
     #[test]

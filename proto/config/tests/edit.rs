@@ -133,6 +133,36 @@ fn conflicts_are_shown_three_ways_and_the_winner_keeps_a_whole_block() {
 }
 
 #[test]
+fn two_orders_of_one_list_conflict_and_the_winner_has_all_of_its_own() {
+    let with = |names: &str| {
+        candidate(
+            &names
+                .chars()
+                .map(|it| format!("tenant {it}"))
+                .collect::<Vec<_>>(),
+        )
+    };
+    let (base, ours, theirs) = (with("abc"), with("bca"), with("cba"));
+    let merged = merge(&base, &ours, &theirs, Side::Ours);
+    let rows = merged
+        .conflicts
+        .iter()
+        .map(|it| [&it.path, &it.base, &it.ours, &it.theirs]);
+    let expected = [
+        "config authority tenant (order)",
+        "a, b, c",
+        "b, c, a",
+        "c, b, a",
+    ];
+    assert_eq!(rows.collect::<Vec<_>>(), [expected]);
+    assert_eq!(merged.candidate, ours);
+    assert_eq!(merge(&base, &ours, &theirs, Side::Theirs).candidate, theirs);
+    for theirs in ["bca", "abcd"] {
+        assert_eq!(merge(&base, &ours, &with(theirs), Side::Ours).conflicts, []);
+    }
+}
+
+#[test]
 fn a_block_that_comes_back_has_its_values_in_our_order() {
     let with = |lines: [&str; 3]| candidate(&lines.map(|line| format!("service s {line}")));
     let base = with(["enabled true", "address 10.1.0.0/16", "address 10.2.0.0/16"]);

@@ -1,11 +1,11 @@
 //! Two candidates that were made of the same base, brought together.
 //!
-//! They conflict where both gave one leaf different values, and where one changed something in a block that the other one
-//! deleted. All else goes together; whether it is valid together is not said here.
+//! They conflict where both gave one leaf different values, where one changed something in a block that the other one
+//! deleted, and where both put the entries of one list into different orders. All else goes together; whether it is valid together is not said here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Edit, Path, diff};
+use super::{Edit, Path, Whither, diff};
 use crate::candidate::Candidate;
 use crate::schema::Leaf;
 
@@ -59,7 +59,59 @@ pub fn conflicts(base: &Candidate, ours: &Candidate, theirs: &Candidate) -> Vec<
             theirs,
         }
     };
-    places.into_iter().map(conflict).collect()
+    let orders = crossed_orders(base, ours, theirs).into_iter();
+    let orders = orders.map(|(path, entry)| {
+        let [base, ours, theirs] = [base, ours, theirs].map(|side| {
+            let entries = siblings(side, &entry)
+                .into_iter()
+                .map(|keys| keys.join(" "));
+            entries.collect::<Vec<_>>().join(", ")
+        });
+        Conflict {
+            path,
+            base,
+            ours,
+            theirs,
+        }
+    });
+    places.into_iter().map(conflict).chain(orders).collect()
+}
+
+/// The lists that both have put in another order, and not in the same: by name, with an entry of each.
+fn crossed_orders(
+    base: &Candidate,
+    ours: &Candidate,
+    theirs: &Candidate,
+) -> BTreeMap<String, Path> {
+    let moved = |side| {
+        let moves = edits(base, side)
+            .into_iter()
+            .filter(|edit| matches!(edit, Edit::Move(..)));
+        moves
+            .map(|edit| (list_of(edit.path()), edit.path().clone()))
+            .collect::<BTreeMap<_, _>>()
+    };
+    let (mut lists, their_lists) = (moved(ours), moved(theirs));
+    lists.retain(|name, entry| {
+        let [mut one, mut other] = [ours, theirs].map(|side| siblings(side, entry));
+        one.retain(|keys| other.contains(keys));
+        other.retain(|keys| one.contains(keys));
+        their_lists.contains_key(name) && one != other
+    });
+    lists
+}
+
+fn list_of(entry: &Path) -> String {
+    format!("{} {} (order)", above(entry), entry.branch().name)
+}
+
+/// The keys of all entries in the list of `entry`, in their order.
+fn siblings(side: &Candidate, entry: &Path) -> Vec<Vec<String>> {
+    side.keys(&above(entry), entry.branch())
+}
+
+fn above(path: &Path) -> Path {
+    path.up_to(path.steps().len().saturating_sub(1))
 }
 
 /// Brings what `ours` has changed of `base` into `theirs`.
@@ -67,7 +119,11 @@ pub fn merge(base: &Candidate, ours: &Candidate, theirs: &Candidate, winner: Sid
     let their_edits = edits(base, theirs);
     let marks = Marks::of(&their_edits);
     let (mut candidate, mut restored) = (theirs.clone(), BTreeSet::new());
+    let orders = crossed_orders(base, ours, theirs);
     for edit in edits(base, ours) {
+        if matches!(&edit, Edit::Move(entry, _) if orders.contains_key(&list_of(entry))) {
+            continue;
+        }
         let crossed = marks.against(&edit);
         let is_restored = and_above(edit.path()).any(|path| restored.contains(&path.to_string()));
         if is_restored || crossed.is_some() && winner == Side::Theirs {
@@ -87,6 +143,11 @@ pub fn merge(base: &Candidate, ours: &Candidate, theirs: &Candidate, winner: Sid
         for edit in changes.unwrap_or_else(|| vec![edit]) {
             // What is to go may have gone already.
             let _done_or_needless = candidate.apply(&edit);
+        }
+    }
+    for entry in orders.values().filter(|_| winner == Side::Ours) {
+        for keys in siblings(ours, entry) {
+            let _done_or_gone = candidate.apply(&Edit::Move(entry.with_keys(keys), Whither::Last));
         }
     }
     Merged {
