@@ -59,7 +59,10 @@ fn a_shared_mac_of_the_operators_choice_moves_with_the_role(sandbox: &Sandbox) -
         ..Files::default()
     };
     let (mut pair, first) = Pair::start_all(sandbox, TANDEM, files)?;
-    there_and_back(&mut pair, first)
+    there_and_back(&mut pair, first)?;
+    let mac = gateway_s_mac(&pair)?;
+    ensure!(mac == "02:00:5e:10:00:01", "{mac}");
+    Ok(())
 }
 
 fn without_a_mac_that_moves_hosts_learn_the_next_node_s_own(sandbox: &Sandbox) -> Result<()> {
@@ -76,7 +79,29 @@ fn without_a_mac_that_moves_hosts_learn_the_next_node_s_own(sandbox: &Sandbox) -
     })?;
     load.everything_goes_on()?;
     load.stop_unharmed()?;
-    there_and_back(&mut pair, first)
+    there_and_back(&mut pair, first)?;
+    let (mac, own) = (
+        gateway_s_mac(&pair)?,
+        pair.show(first.other(), "interfaces")?.to_string(),
+    );
+    ensure!(
+        !mac.starts_with("00:00:5e") && own.contains(&mac),
+        "{mac} in {own}"
+    );
+    Ok(())
+}
+
+/// As the client's kernel knows it.
+fn gateway_s_mac(pair: &Pair) -> Result<String> {
+    let table = pair
+        .network
+        .client
+        .run(|| std::fs::read_to_string("/proc/thread-self/net/arp"))??;
+    let line = table
+        .lines()
+        .find(|line| line.starts_with(&format!("{LAN_GATEWAY} ")));
+    let mac = line.and_then(|line| line.split_whitespace().nth(3));
+    Ok(mac.context("the client knows no gateway")?.to_owned())
 }
 
 /// RFC 5227 §2.4: the whole LAN would follow it.

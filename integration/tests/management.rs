@@ -4,6 +4,8 @@
 
 #[path = "management/commits.rs"]
 mod commits;
+#[path = "management/load.rs"]
+mod load;
 #[path = "management/monitoring.rs"]
 mod monitoring;
 
@@ -25,7 +27,11 @@ const CASES: &[(&str, Case)] = &[
     ),
     (
         "real_load_raises_one_alarm_for_both_nodes_and_calm_clears_it",
-        monitoring::real_load_raises_one_alarm_for_both_nodes_and_calm_clears_it,
+        load::real_load_raises_one_alarm_for_both_nodes_and_calm_clears_it,
+    ),
+    (
+        "ports_that_run_out_are_alarmed_and_it_is_told_whose_they_are",
+        load::ports_that_run_out_are_alarmed_and_it_is_told_whose_they_are,
     ),
     (
         "history_and_events_outlive_their_node_and_are_whole_when_it_is_back",

@@ -57,8 +57,10 @@ Examples:
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run a router node: forwarding, VRRP, replication, operator API.
+    #[command(after_help = "Examples:\n  tandem node\n  tandem node --config /etc/tandem/a.toml")]
     Node(ProcessArgs),
     /// Run a witness: it votes, it holds no sessions and forwards nothing.
+    #[command(after_help = "Examples:\n  tandem witness --config /etc/tandem/witness.toml")]
     Witness(ProcessArgs),
     /// Build a lab in namespaces of its own, kill the active router, and show what was lost.
     Demo(lab::demo::DemoArgs),
@@ -103,6 +105,30 @@ pub(crate) struct ProcessArgs {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Those of `show` and `request` are run in the tests of the shell.
+    #[test]
+    fn every_command_has_an_example_and_all_that_end_have_json() {
+        let mut open = vec![("tandem".to_owned(), Arguments::command())];
+        while let Some((words, command)) = open.pop() {
+            let inner = command.get_subcommands().filter(|it| !it.is_hide_set());
+            open.extend(inner.map(|it| (format!("{words} {}", it.get_name()), it.clone())));
+            if command.is_subcommand_required_set() {
+                continue;
+            }
+            let help = command.get_after_help().map(ToString::to_string);
+            assert!(
+                help.is_some_and(|it| it.contains(&format!("\n  {words}"))),
+                "{words} has no example"
+            );
+            let goes_on = ["tandem", "tandem node", "tandem witness", "tandem shell"]
+                .contains(&words.as_str());
+            let has_json = command
+                .get_arguments()
+                .any(|it| it.get_long() == Some("json"));
+            assert!(has_json || goes_on, "{words} has no --json");
+        }
+    }
 
     #[test]
     fn the_socket_may_come_first_and_options_without_dashes() {

@@ -9,15 +9,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alarms::Topic;
-use config::valid::OtlpProtocol;
 use ops::web::Served;
 use recovery::{Attempt, Cursor};
 use runtime::Subsystem;
-use telemetry::{Attribute, Collector, Figure, Record, Resource, Span, TraceId, Worth};
+use telemetry::{Attribute, Figure, Record, Resource, Span, TraceId, Worth};
 use types::alarm::Severity;
 use types::{Instant, Revision};
 
 use crate::operator::Desk;
+use crate::plan;
 
 /// Between two looks at what has happened.
 const GLANCE: Duration = Duration::from_secs(1);
@@ -53,11 +53,10 @@ async fn follow_configuration(desk: &Desk) {
     let (mut running, mut last) = (desk.running.clone(), None);
     loop {
         let record = running.borrow_and_update().record.clone();
-        let collector = desk.collector().map(|it| Collector {
-            endpoint: it.endpoint,
-            is_grpc: it.protocol == OtlpProtocol::Grpc,
-            ca_file: it.ca_file,
-        });
+        let collector = desk
+            .valid()
+            .router(&desk.site.router)
+            .and_then(plan::operators::collector);
         desk.telemetry
             .aim(collector.map(|collector| (collector, desk.resource())));
         if last

@@ -10,6 +10,7 @@
 
 mod conditions;
 mod recorder;
+mod shares;
 mod states;
 mod vault;
 mod warden;
@@ -31,6 +32,7 @@ use types::Instant;
 
 use crate::operator::Desk;
 use crate::trial;
+pub(crate) use shares::{Shares, Turnover};
 use vault::Job;
 pub(crate) use vault::Vault;
 use warden::Post;
@@ -56,6 +58,7 @@ pub(crate) enum Stray {
 pub(crate) struct Oversight {
     pub(crate) board: watch::Receiver<Board>,
     pub(crate) kept: watch::Receiver<Kept>,
+    pub(crate) shares: watch::Receiver<Arc<Shares>>,
     posts: Outlet<Post>,
     jobs: Outlet<Job>,
     /// When the strays that are on record are paid for, and how many were skipped since the last.
@@ -69,6 +72,8 @@ pub(crate) struct Board {
     pub(crate) picture: Arc<Picture>,
     /// What this node finds wrong now, for long enough or not.
     pub(crate) conditions: Arc<[Condition]>,
+    /// Entries that this node has added to the audit trail since its start.
+    pub(crate) audited: u64,
 }
 
 /// How the store of metrics is.
@@ -86,6 +91,7 @@ pub(crate) struct Kept {
 pub(crate) struct Ends {
     board: watch::Sender<Board>,
     kept: watch::Sender<Kept>,
+    shares: watch::Sender<Arc<Shares>>,
     posts: Mailbox<Post>,
     jobs: Mailbox<Job>,
 }
@@ -96,11 +102,13 @@ impl Oversight {
             watch::channel(Board::default()),
             watch::channel(Kept::default()),
         );
+        let (shares_sender, shares) = watch::channel(Arc::default());
         let ((posts, posted), (jobs, queued)) = (mailbox(POSTS), mailbox(JOBS));
         (
             Self {
                 board,
                 kept,
+                shares,
                 posts,
                 jobs,
                 strays: Arc::default(),
@@ -108,6 +116,7 @@ impl Oversight {
             Ends {
                 board: board_sender,
                 kept: kept_sender,
+                shares: shares_sender,
                 posts: posted,
                 jobs: queued,
             },
@@ -195,6 +204,7 @@ pub(crate) fn start(
     let Ends {
         board,
         kept,
+        shares,
         posts,
         jobs,
     } = ends;
@@ -216,6 +226,7 @@ pub(crate) fn start(
             () = vault::keep_journal(&desk.oversight) => {}
             () = recorder::record(&desk, &kept) => {}
             () = recorder::follow_peer(&desk) => {}
+            () = shares::follow(&desk, &shares) => {}
             () = trial::watch(desk.cluster.control.clone(), desk.clock) => {}
             () = answering => {}
             () = shutdown.requested() => {}

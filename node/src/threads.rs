@@ -46,6 +46,15 @@ pub(crate) struct Thread {
     pub(crate) tasks: Option<Tasks>,
 }
 
+impl Thread {
+    /// In percent. A session processor that has work and waits for a core has no time either: on a crowded machine, or a virtual
+    /// one whose host is, it never gets a whole core however far behind it is.
+    pub(crate) fn utilization(&self) -> f64 {
+        let occupied = self.tasks.map_or(0.0, |it| it.rate * it.execution_us / 1e4);
+        self.cpu.usage().max(occupied.min(100.0))
+    }
+}
+
 /// Shares of one core in percent; or, before two of them are compared, ticks of the kernel.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Cpu {
@@ -151,10 +160,7 @@ impl Meter {
             .map(|look| compare(&last, look))
             .unwrap_or_default();
         for (name, thread) in &mut census.threads {
-            let lately = second
-                .threads
-                .get(name)
-                .map_or(0.0, |thread| thread.cpu.usage());
+            let lately = second.threads.get(name).map_or(0.0, Thread::utilization);
             thread.peak = self
                 .peaks
                 .entry(name.clone())

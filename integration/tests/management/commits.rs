@@ -220,6 +220,9 @@ pub(crate) fn users_and_keys_may_what_their_roles_say_and_no_secret_comes_out(
          access-management\nrole tenants capability config-write\nrole tenants resource /authority/tenant\nexit\nuser ann role tenants\nexit\n\
          api-key watch user ann\napi-key watch scope provisioning\ncommit\n"
     );
+    let too_short =
+        format!("config authority password-policy minimum-length 28\nset password ann\n{CANARY}\n");
+    end(begin(&pair, Side::A, &too_short)?, "")?.is(REFUSED, &["28 characters at least"])?;
     let made = end(begin(&pair, Side::A, &lines)?, "")?;
     made.did("is committed")?;
     let key = made.text.lines().next().context("the key")?;

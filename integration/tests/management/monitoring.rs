@@ -1,7 +1,6 @@
 //! Figures, alarms and events.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::{Files, Pair, sockets, wait};
@@ -9,18 +8,12 @@ use lab::cluster::Member;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::SERVER;
-use nix::sched::{CpuSet, sched_setaffinity};
-use nix::unistd::Pid;
 use serde_json::Value;
 use types::stat::{Family, Metric};
 
 use crate::{TANDEM, field, rows, shell};
 
-const DETAIL: &str = "show system utilization session-processors detail";
-/// Set on a machine that has two cores to spare: then the load has to reach the 85 % of the default profile. Among other programs
-/// no thread is sure of so much, and lower thresholds are tried.
-const QUIET: &str = "TANDEM_QUIET_MACHINE";
-const THRESHOLDS: &str = "config authority router pair service-area-alarm-threshold-profile";
+pub(crate) const DETAIL: &str = "show system utilization session-processors detail";
 
 #[expect(clippy::too_many_lines, reason = "one story on one pair")]
 pub(crate) fn the_seed_s_examples_give_the_seed_s_shapes(sandbox: &Sandbox) -> Result<()> {
@@ -34,7 +27,11 @@ pub(crate) fn the_seed_s_examples_give_the_seed_s_shapes(sandbox: &Sandbox) -> R
     let other = active.other();
     shell(&pair, other, &["show metrics retention"])?.is(
         0,
-        &["180d", "long        /stats/process/thread/queue/depth"],
+        &[
+            "180d",
+            "long        /stats/process/thread/queue/depth",
+            "Length of the queue",
+        ],
     )?;
 
     let usage =
@@ -82,6 +79,7 @@ pub(crate) fn the_seed_s_examples_give_the_seed_s_shapes(sandbox: &Sandbox) -> R
         ],
     )?;
 
+    one_session_is_found_by_its_id(&pair, active)?;
     all_figures_are_those_of_the_registry(&pair, active)?;
     let sent = || -> Result<f64> {
         let stats = rows(&pair, active, "stats ha link sent", "stats")?;
@@ -92,6 +90,26 @@ pub(crate) fn the_seed_s_examples_give_the_seed_s_shapes(sandbox: &Sandbox) -> R
     shell(&pair, active, &["clear stats"])?.did("count from 0 for you")?;
     ensure!(sent()? < before, "the counter goes on");
     pair.check_running()
+}
+
+fn one_session_is_found_by_its_id(pair: &Pair, side: Side) -> Result<()> {
+    let server = sockets::udp(&pair.network.server, SERVER.into())?;
+    for _ in 0..2 {
+        sockets::udp_to(&pair.network.client, server.local_addr()?)?.send(b"")?;
+        sockets::receive(&server)?;
+    }
+    let id = field(
+        rows(pair, side, "sessions", "sessions")?
+            .last()
+            .context("a session")?,
+        "/id",
+    );
+    let found = rows(pair, side, &format!("sessions by-id {id}"), "sessions")?;
+    ensure!(
+        matches!(&found[..], [one] if field(one, "/id") == id),
+        "{found:?}"
+    );
+    Ok(())
 }
 
 /// A figure under another name would be neither shown nor kept. Those that need a peer are tried where there is one.
@@ -116,137 +134,6 @@ fn all_figures_are_those_of_the_registry(pair: &Pair, side: Side) -> Result<()> 
 }
 
 #[expect(clippy::too_many_lines, reason = "one story on one pair")]
-pub(crate) fn real_load_raises_one_alarm_for_both_nodes_and_calm_clears_it(
-    sandbox: &Sandbox,
-) -> Result<()> {
-    // It is not about failover, and both cores will be busy.
-    let files = Files {
-        advertisement_ms: 1_000,
-        ..Files::default()
-    };
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
-    let mut lines = vec![
-        THRESHOLDS,
-        "alarm-trigger-waiting-window 5",
-        "alarm-clear-waiting-window 10",
-    ];
-    if std::env::var_os(QUIET).is_none() {
-        lines.extend(["alarm-trigger-threshold 20", "alarm-clear-threshold 12"]);
-    }
-    lines.push("commit");
-    lines.splice(
-        0..0,
-        [
-            "config authority router pair node a session-setup-scaling false",
-            "config authority router pair node b session-setup-scaling false",
-        ],
-    );
-    shell(&pair, active, &lines)?.did("is committed")?;
-    let alarms = |side| -> Result<Vec<Value>> {
-        let mut alarms = rows(&pair, side, "alarms", "alarms")?;
-        alarms.retain(|it| field(it, "/kind") == "session-processing");
-        Ok(alarms)
-    };
-
-    let node = pair.process_id(Member::Node(active))?;
-    // One session, so that the other node has no share in the load; and datagrams in many fragments, which cost who forwards more than who sends.
-    let server = sockets::udp(&pair.network.server, SERVER.into())?;
-    let (socket, is_over) = (
-        sockets::udp_to(&pair.network.client, server.local_addr()?)?,
-        AtomicBool::new(false),
-    );
-    std::thread::scope(|scope| {
-        scope.spawn(|| {
-            // Or the kernel keeps the two on one core, where each wakes the other.
-            if std::env::var_os(QUIET).is_some() {
-                part_from(node)
-                    .unwrap_or_else(|error| eprintln!("the load has no core of its own: {error}"));
-            }
-            while !is_over.load(Ordering::Relaxed) {
-                let _or_dropped = socket.send(&[0; 16_000]);
-            }
-        });
-        let raised = after_its_window(&pair, active, "pending-trigger", "triggered");
-        is_over.store(true, Ordering::Relaxed);
-        raised
-    })?;
-    let id = wait::until("the alarm on both nodes", || {
-        let [here, there] = [alarms(active)?, alarms(active.other())?]
-            .map(|all| all.iter().map(|it| field(it, "/id")).collect::<Vec<_>>());
-        ensure!(here.len() == 1 && here == there, "{here:?}, {there:?}");
-        Ok(here.into_iter().next())
-    })?;
-    shell(&pair, active, &[DETAIL])?.did("alarmTriggered")?;
-    shell(
-        &pair,
-        active.other(),
-        &[&format!("request alarms acknowledge {id}")],
-    )?
-    .did(&id)?;
-
-    after_its_window(&pair, active, "pending-clear", "normal")?;
-    wait::until_true("its history on the other node", || {
-        let events = rows(&pair, active.other(), "events alarm", "events")?;
-        let ours = events
-            .iter()
-            .filter(|it| field(it, "/category") == "platform-stat");
-        let changes: Vec<_> = ours.map(|it| field(it, "/change")).collect();
-        ensure!(changes == ["add", "acknowledge", "clear"], "{changes:?}");
-        Ok(alarms(active)?.is_empty())
-    })?;
-    pair.check_running()
-}
-
-/// Gives the session processors of the process `node` the first core; its other threads, and this one, the second.
-fn part_from(node: u32) -> Result<()> {
-    let tie = |thread, core| -> Result<()> {
-        let mut cores = CpuSet::new();
-        cores.set(core)?;
-        Ok(sched_setaffinity(Pid::from_raw(thread), &cores)?)
-    };
-    for task in std::fs::read_dir(format!("/proc/{node}/task"))?.flatten() {
-        let is_processor =
-            std::fs::read_to_string(task.path().join("comm"))?.starts_with("SessionProc");
-        tie(
-            task.file_name().to_string_lossy().parse()?,
-            usize::from(!is_processor),
-        )?;
-    }
-    tie(0, 1)
-}
-
-/// Waits for the state `next`, which has to come when the time that was told in the state `pending` is over. The node looks once
-/// a second, and what it tells may be a second old.
-fn after_its_window(pair: &Pair, side: Side, pending: &str, next: &str) -> Result<()> {
-    let mut promised = None;
-    let late_by = wait::until(next, || {
-        // Whoever asks all the time takes the core that is to be busy.
-        std::thread::sleep(Duration::from_millis(250));
-        let seen = pair.show(side, "processors")?;
-        let (state, now) = (
-            field(&seen, "/alarm_state"),
-            field(&seen, "/unix_ms").parse::<i64>()?,
-        );
-        if state == pending {
-            let left: i64 = field(&seen, "/changes_in_ms").parse()?;
-            let earlier = promised.filter(|(_, before)| left <= *before);
-            promised = Some((earlier.map_or(now + left, |(at, _)| at), left));
-        }
-        ensure!(
-            state == next,
-            "{state} at {} %",
-            field(&seen, "/average_percent")
-        );
-        Ok(Some(promised.map(|(at, _)| now - at)))
-    })?;
-    ensure!(
-        late_by.is_some_and(|ms| (-1_500..3_000).contains(&ms)),
-        "{next} came {late_by:?} ms late"
-    );
-    Ok(())
-}
-
-#[expect(clippy::too_many_lines, reason = "one story on one pair")]
 pub(crate) fn history_and_events_outlive_their_node_and_are_whole_when_it_is_back(
     sandbox: &Sandbox,
 ) -> Result<()> {
@@ -254,6 +141,10 @@ pub(crate) fn history_and_events_outlive_their_node_and_are_whole_when_it_is_bac
     let second = first.other();
     let lines = [
         "config authority router pair system metrics retention short interval 1s",
+        "config authority router pair system metrics retention intermediate interval 2s",
+        "config authority metrics-profile lan metric /stats/interface/up",
+        "config authority metrics-profile lan filter interface value lan",
+        "config authority router pair system metrics profile lan retention intermediate",
         "config authority alarm-shelving shelf works category system",
         "commit",
     ];
@@ -288,6 +179,12 @@ pub(crate) fn history_and_events_outlive_their_node_and_are_whole_when_it_is_bac
     };
     wait::until_true("three samples on the other node", || {
         Ok(history(&pair, second, first)?.0.len() >= 3)
+    })?;
+
+    wait::until_true("the one series of the profile in its tier", || {
+        let mut tiers = rows(&pair, first, "metrics retention", "tiers")?;
+        tiers.retain(|it| field(it, "/of_node") == first.name() && field(it, "/tier") != "short");
+        Ok(tiers.iter().map(|it| field(it, "/series")).eq(["1", "0"]))
     })?;
 
     let (before, _) = history(&pair, first, first)?;
@@ -334,6 +231,8 @@ pub(crate) fn history_and_events_outlive_their_node_and_are_whole_when_it_is_bac
                     .to_lowercase()
                     .contains("is active here")
         };
+        let numbers: BTreeSet<_> = a.iter().map(|it| field(it, "/sequence")).collect();
+        ensure!(numbers.len() == a.len(), "a number comes twice: {a:?}");
         Ok(a == b
             && a.iter().any(takes_over)
             && !kinds(&pair, "alarms shelved")?.contains(&"peer".to_owned()))

@@ -55,6 +55,7 @@ pub struct Timeline {
     departures: VecDeque<Departure>,
     /// A first packet may be reported before the takeover that allowed it.
     early: Option<(Epoch, Instant)>,
+    takeovers: u64,
 }
 
 impl Timeline {
@@ -69,6 +70,12 @@ impl Timeline {
             self.films.pop_front();
         }
         self.films.push_back(film);
+        self.takeovers += 1;
+    }
+
+    /// How many films were begun, the forgotten ones included.
+    pub const fn takeovers(&self) -> u64 {
+        self.takeovers
     }
 
     /// The first packet under `epoch` went out at `at`.

@@ -1,5 +1,6 @@
 //! Whether the standby has had the role lately: a takeover that nobody has tried for long is a hope.
 
+use config::valid::RedundancyGroup;
 use ha::verdict::Untried;
 use raft_state::{ControlState, DrillOutcome, DrillReport, RoleChange};
 use types::{Name, NodeId};
@@ -13,9 +14,10 @@ pub(super) fn untried(
     state: &ControlState,
     group: Option<&str>,
     (standby, name): (NodeId, &str),
-    interval: u16,
+    configured: &RedundancyGroup,
     now_ms: u64,
 ) -> Option<Untried> {
+    let interval = configured.drill_interval?;
     let changes = state.role_changes();
     let taken = changes.iter().filter(|change| change.takeover.is_some());
     let taken = taken.filter(|change| group.is_none_or(|group| change.group.as_str() == group));
@@ -70,6 +72,12 @@ mod tests {
     const A: NodeId = NodeId(1);
     const B: NodeId = NodeId(2);
 
+    fn monthly() -> RedundancyGroup {
+        let site = include_str!("../../../proto/config/examples/site.conf");
+        let line = "config authority router pair redundancy-group pair drill-interval 30\n";
+        config::check(&[site, line].concat()).unwrap().routers()[0].redundancy_groups[0].clone()
+    }
+
     /// After takeovers by these nodes on these days.
     fn record(takeovers: &[(NodeId, u64)]) -> ControlState {
         let mut state = ControlState::default();
@@ -92,7 +100,7 @@ mod tests {
     fn a_standby_that_has_not_served_for_too_long_is_named() {
         let days = |takeovers: &[(NodeId, u64)], now: u64| {
             let state = record(takeovers);
-            let found = untried(&state, None, (B, "b"), 30, now * DAY);
+            let found = untried(&state, None, (B, "b"), &monthly(), now * DAY);
             found.map(|untried| (untried.days, untried.never))
         };
         assert_eq!(days(&[], 1_000), None);
@@ -120,7 +128,7 @@ mod tests {
                 taken_after_us: None,
                 loss_percent,
             }));
-            let untried = untried(&state, None, (B, "b"), 30, 131 * DAY);
+            let untried = untried(&state, None, (B, "b"), &monthly(), 131 * DAY);
             (
                 untried.is_some(),
                 failed(&state, &"pair".into(), B).is_some(),

@@ -75,11 +75,11 @@ impl Watchman {
         };
         let running = self.running.borrow();
         let (router, _) = plan::locate(&running.valid, &self.site.router, &self.site.node).ok()?;
-        let interval = role.configured(router)?.drill_interval?;
+        let configured = role.configured(router)?;
         let state = self.cluster.control.state();
         let group = self.roles.label(role);
         let now = self.clock.unix_millis();
-        drill::untried(&state, group.as_deref(), standby, interval, now)
+        drill::untried(&state, group.as_deref(), standby, configured, now)
     }
 
     /// Nodes whose last drill for a group has failed, each with what was found.

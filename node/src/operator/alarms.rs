@@ -35,6 +35,13 @@ impl Desk {
         })
     }
 
+    /// Those that are not shelved.
+    pub(super) fn alarm_count(&self) -> u32 {
+        let all = self.all_alarms();
+        let shown = all.iter().filter(|(_, it)| it.shelved.is_none());
+        shown.count().try_into().unwrap_or(u32::MAX)
+    }
+
     pub(super) async fn acknowledge_alarms(
         &self,
         ids: Vec<String>,

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ::ha::Reason;
-use config::Valid;
 use config::secrets::HIDDEN;
+use config::{Candidate, Valid};
 use ops::{Commit, Unanswered};
 use proto::ops::{CommitConfigReply, ConfigReply};
 use raft::{MemberKind, ProposeError};
@@ -40,13 +40,10 @@ impl Desk {
             // Its secrets are those of the base, which may have been read at the other node a moment ago.
             self.agreed(base).await;
         }
-        let (desk, by) = (self.clone(), author.clone());
-        let (proposal, mut reply) = aside(move || desk.prepare(commit, &by)).await?;
-        if reply.outcome == "stale" {
-            return Ok(reply);
-        }
-        reply.unchecked = self.ask_for_objections(&proposal).await?;
-        if proposal.commit.dry_run {
+        let (known, by) = (self.cluster.control.state(), author.clone());
+        let proposal = Arc::new(aside(move || Proposal::of(commit, &by, known)).await?);
+        let reply = self.examine(&proposal).await?;
+        if reply.outcome == "stale" || proposal.commit.dry_run {
             return Ok(reply);
         }
         let base = proposal.base;
@@ -85,29 +82,35 @@ impl Desk {
         }
     }
 
-    /// All that this node can say of `commit` by itself.
-    fn prepare(
-        &self,
-        commit: Commit,
-        author: &str,
-    ) -> Result<(Proposal, CommitConfigReply), Unanswered> {
-        let known = self.cluster.control.state();
-        let proposal = Proposal::of(commit, author, &known)?;
-        let (valid, dry_run) = (self.check(&proposal.text)?, proposal.commit.dry_run);
-        if let Some(reason) = self.standstill().filter(|_| !dry_run) {
+    /// All that both nodes can say of `proposal`. Each of the three parts reads a whole configuration, so they go side by side.
+    async fn examine(&self, proposal: &Arc<Proposal>) -> Result<CommitConfigReply, Unanswered> {
+        let (desk, [checked, compared]) = (self.clone(), [proposal; 2].map(Arc::clone));
+        let (effects, reply, unchecked) = tokio::join!(
+            aside(move || {
+                let valid = desk.check_tree(checked.tree(), &checked.text)?;
+                Ok((desk.impact(&valid), desk.after_restart(&valid)))
+            }),
+            aside(move || if compared.is_stale() {
+                Ok(compared.stale(&compared.known))
+            } else {
+                compared.preview()
+            }),
+            self.ask_for_objections(proposal),
+        );
+        let (impact, after_restart) = effects?;
+        if let Some(reason) = self.standstill().filter(|_| !proposal.commit.dry_run) {
             return Err(Unanswered::Refused { reason });
         }
-        let reply =
-            if proposal.base < known.revision() || dry_run && proposal.base != known.revision() {
-                proposal.stale(&known)
-            } else {
-                CommitConfigReply {
-                    impact: self.impact(&valid),
-                    after_restart: self.after_restart(&valid),
-                    ..proposal.preview(&known)?
-                }
-            };
-        Ok((proposal, reply))
+        let reply = reply?;
+        if proposal.is_stale() {
+            return Ok(reply);
+        }
+        Ok(CommitConfigReply {
+            impact,
+            after_restart,
+            unchecked: unchecked?,
+            ..reply
+        })
     }
 
     /// The newest configuration that is agreed on, whether it runs here or not.
@@ -159,7 +162,8 @@ impl Desk {
     /// Refuses what the other node objects to. One that does not answer objects to nothing, for a configuration may be needed
     /// most when it is away: gives why it has not.
     async fn ask_for_objections(&self, proposal: &Proposal) -> Result<Option<String>, Unanswered> {
-        let Some(peer) = self.site.peer().filter(|_| !proposal.commit.validate_local) else {
+        let is_asked = !proposal.commit.validate_local && !proposal.is_stale();
+        let Some(peer) = self.site.peer().filter(|_| is_asked) else {
             return Ok(None);
         };
         match self
@@ -180,14 +184,22 @@ impl Desk {
 
     /// The operator's own check has said all this already; another caller's has not.
     pub(crate) fn check(&self, text: &str) -> Result<Valid, Unanswered> {
+        self.check_tree(&config::parse(text).unwrap_or_default(), text)
+    }
+
+    /// The same for `text` that was read as `tree`, which is empty if that could not be done.
+    fn check_tree(&self, tree: &Candidate, text: &str) -> Result<Valid, Unanswered> {
         let refused = |reason| Unanswered::Refused { reason };
-        let valid = config::check(text).map_err(|problems| {
-            let list: Vec<_> = problems.iter().map(ToString::to_string).collect();
-            refused(format!(
-                "the configuration is not valid:\n{}",
-                list.join("\n")
-            ))
-        })?;
+        let valid = tree
+            .validate()
+            .or_else(|_| config::check(text))
+            .map_err(|problems| {
+                let list: Vec<_> = problems.iter().map(ToString::to_string).collect();
+                refused(format!(
+                    "the configuration is not valid:\n{}",
+                    list.join("\n")
+                ))
+            })?;
         self.has_devices_of(&valid)?;
         // A node that is not in it could not run it.
         for member in self.cluster.control.status().members {
@@ -207,13 +219,16 @@ impl Desk {
 
     /// Refuses what would put an interface out of service. One that is so already is no reason to refuse the rest.
     fn has_devices_of(&self, next: &Valid) -> Result<(), Unanswered> {
+        let mut obstacles = devices::obstacles(next, &self.site);
+        if obstacles.is_empty() {
+            return Ok(());
+        }
         let committed = running::check(&self.cluster.control.state());
         let committed = committed.and_then(Result::ok);
         let committed = committed.map(|committed| devices::obstacles(&committed.valid, &self.site));
         let mut known = devices::obstacles(&self.running.borrow().valid, &self.site);
         known.extend(committed.unwrap_or_default());
         let known: Vec<_> = known.iter().map(ToString::to_string).collect();
-        let mut obstacles = devices::obstacles(next, &self.site);
         obstacles.retain(|obstacle| !known.contains(&obstacle.to_string()));
         if obstacles.is_empty() {
             return Ok(());

@@ -2,10 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use proto::ops::{DrillReport, HaHistoryReply, LostSessions, Takeover};
+use ha::Timeline;
+use proto::ops::{DrillReport, HaHistoryReply, LostSessions, Stat, Takeover};
 use raft_state::{ControlState, RoleChange, TakeoverPhases};
+use tokio::sync::watch;
 
 use super::Desk;
+use super::stats::{exact, stats};
+use crate::handover::Role;
 
 impl Desk {
     pub(super) fn answer_history(&self) -> HaHistoryReply {
@@ -23,6 +27,32 @@ impl Desk {
                 .collect(),
             ..HaHistoryReply::default()
         }
+    }
+
+    /// How often this node has taken each role since its start, and what is on record of the last time.
+    pub(super) fn failover_stats(&self) -> Vec<Stat> {
+        let state = self.cluster.control.state();
+        let of = |(role, films): (&Role, &watch::Receiver<Timeline>)| {
+            let changes = state.role_changes().iter().rev();
+            let mut ours = changes.filter(|it| it.node == self.site.id && it.group == role.name);
+            let last = ours.find_map(|it| Some(film(it, it.takeover?, &state)));
+            let missing = last.as_ref().and_then(|it| it.lost);
+            let figures = [
+                ("count", Some(films.borrow().takeovers())),
+                ("detect-time", last.as_ref().map(|it| it.detected_us)),
+                ("duration", last.as_ref().map(|it| it.programmed_us)),
+                ("sessions-adopted", last.map(|it| it.sessions)),
+                (
+                    "sessions-lost",
+                    missing.map(|it| it.not_replicated + it.no_room + it.port_collision),
+                ),
+            ];
+            stats(
+                &[role.name.as_str()],
+                figures.map(|(name, value)| (name, value.map(exact))),
+            )
+        };
+        self.roles.iter().zip(&self.films).flat_map(of).collect()
     }
 
     fn drill_report(&self, report: &raft_state::DrillReport) -> DrillReport {

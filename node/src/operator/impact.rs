@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use config::Valid;
 use config::valid::Router;
+use types::Name;
 use types::retention::MAX_SERIES;
 
 use super::Desk;
@@ -21,22 +22,7 @@ impl Desk {
         else {
             return Vec::new();
         };
-        let mut sentences = Vec::new();
-        let mut services = changed(
-            [&now, next].map(|it| it.authority().services.iter()),
-            |it| it.name.to_string(),
-        );
-        services.extend(changed(
-            [old, new].map(|it| it.service_routes.iter()),
-            |it| it.service.to_string(),
-        ));
-        if !services.is_empty() {
-            let sessions = self.data_plane.counts().sessions;
-            sentences.push(format!(
-                "Sessions: of {sessions} now, those of {} are decided anew, and end if they are not allowed any more.",
-                listed(&services)
-            ));
-        }
+        let mut sentences = self.sessions_disturbed([&now, next], [old, new]);
         let devices = [old, new].map(|it| {
             it.nodes.iter().flat_map(|node| {
                 node.device_interfaces
@@ -67,6 +53,49 @@ impl Desk {
             != (&new.monitoring.retention, &new.monitoring.profiles)
         {
             sentences.push(self.disk(old, new));
+        }
+        sentences
+    }
+
+    /// As many as there were a second ago.
+    fn sessions_disturbed(&self, both: [&Valid; 2], routers: [&Router; 2]) -> Vec<String> {
+        let shares = self.oversight.shares.borrow().clone();
+        let all = shares.all.sessions;
+        let mut sentences = Vec::new();
+        let mut services = changed(both.map(|it| it.authority().services.iter()), |it| {
+            it.name.to_string()
+        });
+        services.extend(changed(routers.map(|it| it.service_routes.iter()), |it| {
+            it.service.to_string()
+        }));
+        if !services.is_empty() {
+            let of = |name: &String| {
+                shares
+                    .services
+                    .get(&Name::from(name.as_str()))
+                    .map(|it| it.sessions)
+            };
+            let theirs: u64 = services.iter().filter_map(of).sum();
+            sentences.push(format!(
+                "Sessions: {theirs} of {all} are of {}. They are decided anew, and end if they are not allowed any more.",
+                listed(&services)
+            ));
+        }
+        let tenants = changed(both.map(|it| it.authority().tenants.iter()), |it| {
+            it.name.to_string()
+        });
+        let of = |name: &String| {
+            shares
+                .tenants
+                .get(&Name::from(name.as_str()))
+                .map(|it| it.sessions)
+        };
+        let theirs: u64 = tenants.iter().filter_map(of).sum();
+        if theirs > 0 {
+            sentences.push(format!(
+                "Sessions: {theirs} of {all} are of the tenants {}, and are decided anew.",
+                listed(&tenants)
+            ));
         }
         sentences
     }

@@ -1,5 +1,6 @@
 //! `show interfaces`.
 
+use config::valid::Address;
 use forwarding::{InterfaceRole, InterfaceStatus, Way};
 use proto::ops::{Interface, InterfacesReply};
 use types::InterfaceAddress;
@@ -37,7 +38,12 @@ impl Desk {
             Way::Fast(mode) => (mode.as_str(), String::new()),
             Way::Slow(why) => ("no", why.clone()),
         };
+        let (device_interface, addresses) = self.configured(status).unwrap_or_default();
+        let gateways = addresses.iter().filter_map(|it| it.gateway);
         Interface {
+            device_interface,
+            gateways: gateways.map(|it| it.to_string()).collect(),
+            tx_errors: status.traffic.tx_drops,
             fast_path: fast_path.to_owned(),
             fast_path_missing,
             name: status.name.to_string(),
@@ -47,7 +53,7 @@ impl Desk {
             oper: up_or_down(status.link.oper_up),
             redundancy: redundancy.to_owned(),
             mac: mac.to_string(),
-            addresses: self.addresses(status).iter().map(text).collect(),
+            addresses: addresses.iter().map(|it| text(&it.interface)).collect(),
             port: status.port.to_owned(),
             port_reason: status.port_reason.clone(),
             rx_packets: status.traffic.rx_packets,
@@ -58,21 +64,17 @@ impl Desk {
         }
     }
 
-    fn addresses(&self, status: &InterfaceStatus) -> Vec<InterfaceAddress> {
-        let running = self.running.borrow();
-        let located = plan::locate(&running.valid, &self.site.router, &self.site.node);
-        let Ok((_, node)) = located else {
-            return Vec::new();
-        };
-        let interfaces = node
-            .device_interfaces
-            .iter()
-            .flat_map(|device| &device.network_interfaces);
-        interfaces
-            .filter(|interface| interface.giid == status.giid)
-            .flat_map(|interface| &interface.addresses)
-            .map(|address| address.interface)
-            .collect()
+    /// Its device-interface, and its addresses.
+    fn configured(&self, status: &InterfaceStatus) -> Option<(String, Vec<Address>)> {
+        let valid = self.valid();
+        let (_, node) = plan::locate(&valid, &self.site.router, &self.site.node).ok()?;
+        node.device_interfaces.iter().find_map(|device| {
+            let interface = device
+                .network_interfaces
+                .iter()
+                .find(|it| it.giid == status.giid)?;
+            Some((device.name.to_string(), interface.addresses.clone()))
+        })
     }
 }
 

@@ -8,7 +8,7 @@ use alarms::{Note, Topic};
 use ops::{Answer, EventFilter, HistoryQuery, ManagementPort, Relayed, RelayedReply, Unanswered};
 use proto::ops::{
     AcknowledgeAlarmsReply, AlarmsReply, CompareConfigReply, ConfigHistoryReply, ConfigReply,
-    ConfirmConfigReply, EventsReply, Report, ReportGraph, RetentionReply, StatsHistoryReply,
+    ConfirmConfigReply, EventsReply, Report, RetentionReply, StatsHistoryReply,
 };
 use raft::seam::Failure;
 use tokio::sync::Mutex;
@@ -129,20 +129,7 @@ impl ManagementPort for Desk {
     }
 
     fn reports(&self) -> Vec<Report> {
-        let graph = |it: &config::valid::Graph| ReportGraph {
-            name: it.name.to_string(),
-            metric: it.metric.id(),
-            node_name: it.node.as_ref().map(ToString::to_string),
-            series: it.series.clone(),
-        };
-        let valid = self.valid();
-        let reports = valid.authority().reports.iter();
-        reports
-            .map(|it| Report {
-                name: it.name.to_string(),
-                graphs: it.graphs.iter().map(graph).collect(),
-            })
-            .collect()
+        crate::plan::operators::reports(self.valid().authority())
     }
 
     fn retention(&self) -> Answer<'_, RetentionReply> {

@@ -175,7 +175,7 @@ impl Desk {
         ))
     }
 
-    fn answer_members(&self) -> MembersReply {
+    pub(crate) fn answer_members(&self) -> MembersReply {
         let (control, state) = (self.cluster.control.status(), self.cluster.state.status());
         let membership = self.cluster.membership.as_ref();
         let records = membership.map(Membership::records).unwrap_or_default();

@@ -30,6 +30,7 @@ mod routing;
 mod sessions;
 mod stats;
 mod switchover;
+mod tables;
 mod threads;
 mod vrrp;
 mod web;
@@ -52,6 +53,8 @@ use runtime::{Clock, Outlet};
 use tokio::sync::watch;
 use types::Giid;
 use types::stat::Family;
+
+pub(crate) use stats::exact;
 
 use crate::anew::Contradiction;
 use crate::drift::DriftStatus;
@@ -299,6 +302,7 @@ impl ops::Node for Desk {
             Ok(VersionReply {
                 version: env!("CARGO_PKG_VERSION").to_owned(),
                 uptime_ms: self.clock.now().as_nanos() / 1_000_000,
+                alarms: self.alarm_count(),
                 ..VersionReply::default()
             })
         })

@@ -1,5 +1,6 @@
 //! What an operator's commit comes to beside the history: its whole text, what it changes, and whom it crosses.
 
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use config::Candidate;
@@ -26,30 +27,20 @@ pub(super) struct Proposal {
     pub(super) base: Revision,
     /// With its secrets.
     pub(super) text: String,
+    /// What was agreed on when it came.
+    pub(super) known: Arc<ControlState>,
+    tree: OnceLock<Candidate>,
 }
 
 impl Proposal {
     pub(super) fn of(
         mut commit: Commit,
         author: &str,
-        known: &ControlState,
+        agreed: Arc<ControlState>,
     ) -> Result<Self, Unanswered> {
+        let known = &*agreed;
         check_comment(&commit.comment)?;
-        if commit
-            .confirm_within
-            .is_some_and(|time| !TRIALS.contains(&time))
-        {
-            return Err(refused(
-                "a configuration is on trial for a second at least, and a day at most",
-            ));
-        }
-        if commit.confirm_within.is_some()
-            && matches!(known.trial(), Some(Trial::Open { .. } | Trial::Lapsed))
-        {
-            return Err(refused(
-                "the running configuration is on trial itself, and nothing to go back to: confirm it or roll it back first",
-            ));
-        }
+        check_time_on_trial(&commit, known)?;
         check_trial(known, author, commit.resources.is_some())?;
         let needs_base = commit.text.contains(HIDDEN)
             || !commit.edits.is_empty()
@@ -91,14 +82,27 @@ impl Proposal {
             let from = known.history().get(base).or(known.config());
             restore(&typed, from.map_or("", |record| &record.text))
         };
-        Ok(Self { commit, base, text })
+        Ok(Self {
+            commit,
+            base,
+            text,
+            known: agreed,
+            tree: OnceLock::new(),
+        })
+    }
+
+    /// Whether it is known here already that somebody has come between.
+    pub(super) fn is_stale(&self) -> bool {
+        let known = self.known.revision();
+        self.base < known || self.commit.dry_run && self.base != known
     }
 
     /// What it changes of its base, if its author may change that.
-    pub(super) fn preview(&self, known: &ControlState) -> Result<CommitConfigReply, Unanswered> {
+    pub(super) fn preview(&self) -> Result<CommitConfigReply, Unanswered> {
+        let known = &self.known;
         let changes = kept(known, self.base)
             .and_then(tree)
-            .map(|base| diff(&base, &self.tree()));
+            .map(|base| diff(&base, self.tree()));
         let changes = match &self.commit.resources {
             None => changes.unwrap_or_default(),
             Some(resources) => {
@@ -126,7 +130,7 @@ impl Proposal {
         let (changes, conflicts) = match trees {
             [Ok(base), Ok(running)] => (
                 diff(&base, &running),
-                conflicts(&base, &self.tree(), &running),
+                conflicts(&base, self.tree(), &running),
             ),
             [Err(_), _] | [_, Err(_)] => Default::default(),
         };
@@ -155,10 +159,30 @@ impl Proposal {
         }
     }
 
-    /// The text has been found valid before this is asked.
-    fn tree(&self) -> Candidate {
-        config::parse(&self.text).unwrap_or_default()
+    /// Empty for a text that cannot be read.
+    pub(super) fn tree(&self) -> &Candidate {
+        self.tree
+            .get_or_init(|| config::parse(&self.text).unwrap_or_default())
     }
+}
+
+fn check_time_on_trial(commit: &Commit, known: &ControlState) -> Result<(), Unanswered> {
+    if commit
+        .confirm_within
+        .is_some_and(|time| !TRIALS.contains(&time))
+    {
+        return Err(refused(
+            "a configuration is on trial for a second at least, and a day at most",
+        ));
+    }
+    if commit.confirm_within.is_some()
+        && matches!(known.trial(), Some(Trial::Open { .. } | Trial::Lapsed))
+    {
+        return Err(refused(
+            "the running configuration is on trial itself, and nothing to go back to: confirm it or roll it back first",
+        ));
+    }
+    Ok(())
 }
 
 /// The text that `lines` make of `tree`. A line is named by its number: it may hold a secret.

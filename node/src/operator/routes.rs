@@ -119,6 +119,12 @@ impl Routes {
         }
     }
 
+    /// How many routes the RIB has of each origin.
+    pub(super) fn rib_sizes(&self) -> [(Origin, u64); Origin::ALL.len()] {
+        let typed = self.typed();
+        Origin::ALL.map(|origin| (origin, self.source(origin, &typed).routes))
+    }
+
     fn age(&self, route: fib::Route<'_>) -> &'static str {
         match (route.path.since_unix_s(), &self.view.stack) {
             (Some(_), None) => "copy",

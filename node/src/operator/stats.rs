@@ -1,26 +1,53 @@
 //! The figures of the registry, a family at a time. Where a `show` command has them, they are read from its answer, so that
 //! no two screens can disagree.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use alarms::Definition;
 use fib::Origin;
 use proto::ops::{HaConsequence, HaLinkDetail, Interface, PeerPath, Stat, VirtualRouter};
 use raft::GroupStatus;
 use telemetry::Signal;
-use types::DropReason;
+use types::alarm::Severity;
 use types::stat::Family;
+use types::{DropReason, Name};
 
 use super::Desk;
 use super::routes::Routes;
+use super::tables::Table;
+use crate::oversight::Turnover;
 use crate::words::millis;
 
 /// A metric in words, and its value if that is known.
-type Figure = (&'static str, Option<f64>);
+pub(super) type Figure = (&'static str, Option<f64>);
 
 impl Desk {
+    #[expect(clippy::too_many_lines, reason = "a table with a row for each family")]
     pub(crate) fn answer_stats(&self, family: Family) -> Vec<Stat> {
         match family {
             Family::Threads => self.thread_stats(),
             Family::InternalApplication => self.service_area_stats(),
             Family::Sessions => self.session_stats(),
+            Family::ByService => of_shares(&self.oversight.shares.borrow().services),
+            Family::ByTenant => of_shares(&self.oversight.shares.borrow().tenants),
+            Family::Failovers => self.failover_stats(),
+            Family::Rib => {
+                let of = |(origin, routes): (Origin, u64)| {
+                    stat("routes", &[origin.as_str()], exact(routes))
+                };
+                self.routes().rib_sizes().map(of).into()
+            }
+            Family::Tables => self.tables().iter().flat_map(of_table).collect(),
+            Family::Alarms => self.alarm_stats(),
+            Family::Audit => stats(
+                &[],
+                [(
+                    "events produced",
+                    count(self.oversight.board.borrow().audited),
+                )],
+            ),
+            Family::Config => self.config_stats(),
             Family::Metadata => self.metadata_stats(),
             Family::SessionRecovery => self.recovery_stats(),
             Family::PeerPaths => self.answer_peers().paths.iter().flat_map(of_path).collect(),
@@ -83,8 +110,36 @@ impl Desk {
             ("modify-queue-depth", count(counts.to_modify)),
             ("session-arrival-rate", Some(self.census.borrow().arrivals)),
             ("session-count", count(counts.sessions)),
+            (
+                "session-departure-rate",
+                Some(self.oversight.shares.borrow().all.departures),
+            ),
             ("session-modified", count(counts.modified)),
             ("source-nat-port-count", count(counts.nat_ports.into())),
+        ];
+        stats(&[], figures)
+    }
+
+    fn alarm_stats(&self) -> Vec<Stat> {
+        let picture = Arc::clone(&self.oversight.board.borrow().picture);
+        let of = |(word, severity): &(&str, Severity)| {
+            let keys = picture.alarms.keys();
+            let active = keys.filter(|key| Definition::of(&key.kind).severity == *severity);
+            stats(&[word], [("active", size(active.count()))])
+        };
+        Severity::WORDS.iter().flat_map(of).collect()
+    }
+
+    fn config_stats(&self) -> Vec<Stat> {
+        let figures = [
+            (
+                "committed-revision",
+                count(self.cluster.control.state().revision().0),
+            ),
+            (
+                "running-revision",
+                count(self.running.borrow().record.revision.0),
+            ),
         ];
         stats(&[], figures)
     }
@@ -118,6 +173,7 @@ impl Desk {
 
     fn replication_stats(&self) -> Vec<Stat> {
         let figures = [
+            ("committed", count(self.data_plane.counts().installed)),
             ("dropped", count(self.cluster.state.refused())),
             ("lag", count(millis(self.verdict.borrow().lag))),
             (
@@ -155,6 +211,27 @@ impl Desk {
         ];
         stats(&[], figures)
     }
+}
+
+fn of_shares(shares: &BTreeMap<Name, Turnover>) -> Vec<Stat> {
+    let of = |(name, it): (&Name, &Turnover)| {
+        let figures = [
+            ("session-arrival-rate", Some(it.arrivals)),
+            ("session-count", count(it.sessions)),
+            ("session-departure-rate", Some(it.departures)),
+        ];
+        stats(&[name.as_str()], figures)
+    };
+    shares.iter().flat_map(of).collect()
+}
+
+fn of_table(table: &Table) -> Vec<Stat> {
+    let figures = [
+        ("entries", count(table.used)),
+        ("limit", count(table.limit)),
+        ("usage", Some(table.percent())),
+    ];
+    stats(&[&table.name], figures)
 }
 
 fn of_sockets(now: recovery::Census) -> Vec<Stat> {
@@ -265,7 +342,7 @@ fn of_origin(routes: &Routes, origin: Origin) -> Vec<Stat> {
 }
 
 /// What is not known has no figure.
-fn stats(labels: &[&str], figures: impl IntoIterator<Item = Figure>) -> Vec<Stat> {
+pub(super) fn stats(labels: &[&str], figures: impl IntoIterator<Item = Figure>) -> Vec<Stat> {
     let known = |(metric, value): Figure| Some(stat(metric, labels, value?));
     figures.into_iter().filter_map(known).collect()
 }
@@ -299,6 +376,6 @@ fn flag(is_so: bool) -> Option<f64> {
     clippy::cast_precision_loss,
     reason = "2^53 packets are years at any rate"
 )]
-pub(super) const fn exact(count: u64) -> f64 {
+pub(crate) const fn exact(count: u64) -> f64 {
     count as f64
 }

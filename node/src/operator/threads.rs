@@ -22,7 +22,7 @@ impl Desk {
             let thread = census.threads.get(processor.thread);
             Processor {
                 thread: processor.thread.to_owned(),
-                utilization_percent: thread.map(|thread| thread.cpu.usage()),
+                utilization_percent: thread.map(Thread::utilization),
                 peak_percent: thread.map_or(0.0, |thread| thread.peak),
                 sessions: processor.sessions,
                 packets: processor.packets,

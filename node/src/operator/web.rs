@@ -1,6 +1,6 @@
 //! The port of the API over HTTPS, filled.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use futures::stream::BoxStream;
 use ops::web::{Served, Settings, WebPort};
 use ops::{Answer, ManagementPort as _, Unanswered};
 use raft::{GroupStatus, Health, MemberRole};
-use recovery::{Attempt, Channel, Cursor, Entry, Limits, Peer, Position, Role, Site};
+use recovery::{Attempt, Channel, Cursor, Entry, Peer, Position, Role};
 use types::NodeId;
 use types::access::Holder;
 
@@ -20,6 +20,7 @@ use super::Desk;
 use super::members::refused;
 use crate::counsel::Question;
 use crate::oversight::Stray;
+use crate::plan;
 
 /// For how long a login is good: a shift.
 const LOGIN: Duration = Duration::from_hours(8);
@@ -32,51 +33,12 @@ const LETTER: Duration = Duration::from_secs(5);
 
 impl WebPort for Desk {
     fn settings(&self) -> Option<Settings> {
-        let (valid, peer) = (
-            self.valid(),
-            self.site.peer().map(|peer| peer.name.to_string()),
-        );
-        let router = valid.router(&self.site.router)?;
-        let api = &router.api;
-        let address =
-            |node: &String| Some(SocketAddr::new(router.node(node)?.api_address?, api.port));
-        let listen = address(&self.site.node)?;
-        let addresses = [Some(listen), peer.as_ref().and_then(address)]
-            .into_iter()
-            .flatten();
-        // Browsers leave out the usual port.
-        let hosts: Vec<_> = addresses
-            .filter(|it| !it.ip().is_unspecified())
-            .map(|it| it.to_string().trim_end_matches(":443").to_owned())
-            .collect();
-        let limits = Limits {
-            ttl: api.recovery_ttl,
-            peer_ack_timeout: api.peer_ack_timeout,
-            connections: api.connections.into(),
-            connections_per_key: api.connections_per_key.into(),
-            trusted: api.trusted.clone(),
-        };
-        let endpoints = hosts
-            .iter()
-            .map(|host| format!("wss://{host}/api/v1/ws"))
-            .collect();
-        Some(Settings {
-            listen,
-            site: Site {
-                node: self.site.node.clone(),
-                router: self.site.router.clone(),
-                endpoints,
-                limits,
-            },
+        let peer = self.site.peer().map(|peer| peer.name.to_string());
+        plan::operators::api(
+            self.valid().router(&self.site.router)?,
+            &self.site.node,
             peer,
-            origins: hosts
-                .iter()
-                .map(|host| format!("https://{host}"))
-                .chain(api.origins.iter().cloned())
-                .collect(),
-            requests_per_second: api.requests_per_second.into(),
-            prometheus: api.prometheus,
-        })
+        )
     }
 
     fn bearer(&self, secret: &str) -> Option<Holder> {

@@ -6,14 +6,19 @@ use std::time::Duration;
 use alarms::{Condition, Key, Reading};
 use ha::placement::Outlook;
 use ha::verdict::Check;
-use proto::ops::{BgpNeighbor, PeerPath};
+use proto::ops::{BgpNeighbor, ClusterMember, PeerPath};
 use raft_state::Trial;
 
 use crate::operator::Desk;
+use crate::words::millis;
 
 /// Where the machine's alarms are raised and cleared, in percent (ssr-model 11.2).
 const MEMORY: (u8, u8) = (90, 80);
 const CPU: (u8, u8) = (85, 70);
+const TABLES: (u8, u8) = (90, 80);
+
+/// Certificates are renewed months before they run out.
+const LAST_DAYS: Duration = Duration::from_hours(14 * 24);
 
 /// For how long what was over in a moment stays an alarm, so that somebody sees it.
 const LATCHED: Duration = Duration::from_mins(10);
@@ -26,6 +31,8 @@ pub(super) fn all(desk: &Desk) -> Vec<Condition> {
     found.checks();
     found.roles();
     found.load();
+    found.tables();
+    found.members();
     found.interfaces();
     found.routing();
     found.peers();
@@ -54,6 +61,39 @@ pub(super) fn all(desk: &Desk) -> Vec<Condition> {
 
 pub(super) fn is_established(neighbor: &BgpNeighbor) -> bool {
     neighbor.state.eq_ignore_ascii_case("established")
+}
+
+/// Kind, subject and message of what is wrong with `members` at `unix_ms`.
+fn of_members(members: &[ClusterMember], unix_ms: u64) -> Vec<(&'static str, &str, String)> {
+    let mut found = Vec::new();
+    let nodes = members
+        .iter()
+        .filter(|it| it.kind == "node" && it.standing == "member");
+    let versions =
+        nodes.filter_map(|it| Some((&it.name, it.software.as_ref().filter(|it| !it.is_empty())?)));
+    if let [(one, its), (other, theirs)] = versions.collect::<Vec<_>>()[..]
+        && its != theirs
+    {
+        found.push((
+            "version",
+            "",
+            format!("node {one} runs version {its}, node {other} {theirs}"),
+        ));
+    }
+    for member in members {
+        if let Some(until) = member
+            .valid_until_unix_ms
+            .filter(|it| *it < unix_ms + millis(LAST_DAYS))
+        {
+            let message = format!(
+                "the certificate of {} is valid until {}",
+                member.name,
+                cli::date_line(until)
+            );
+            found.push(("certificate", &member.name, message));
+        }
+    }
+    found
 }
 
 struct Found<'a> {
@@ -159,6 +199,19 @@ impl Found<'_> {
                 let message = format!("{group} has moved too often, and stays on node {node}");
                 self.of_router("role-held", group, message);
             }
+            if matches!(
+                outlook,
+                Outlook::AwaitsReadiness
+                    | Outlook::Holds(_)
+                    | Outlook::AwaitsOrder
+                    | Outlook::AwaitsWindow
+            ) {
+                self.of_router(
+                    "revert-pending",
+                    group,
+                    format!("{group} is on node {node}: {outlook}"),
+                );
+            }
         }
     }
 
@@ -198,6 +251,27 @@ impl Found<'_> {
                 )
                 .reading = reading;
             }
+        }
+    }
+
+    fn tables(&mut self) {
+        for table in self.desk.tables() {
+            let reading = Reading::of(table.percent(), TABLES.0, TABLES.1);
+            if reading != Reading::Low {
+                let (name, used, limit) = (&table.name, table.used, table.limit);
+                let message = format!(
+                    "table {name} is {:.0} % full: {used} of {limit}",
+                    table.percent()
+                );
+                self.of_node("table-full", name, message).reading = reading;
+            }
+        }
+    }
+
+    fn members(&mut self) {
+        let members = self.desk.answer_members().members;
+        for (kind, subject, message) in of_members(&members, self.desk.clock.unix_millis()) {
+            self.of_router(kind, subject, message);
         }
     }
 
@@ -269,5 +343,36 @@ impl Found<'_> {
                 );
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_of_nodes_are_compared_and_certificates_of_all_members_are_watched() {
+        const DAY: u64 = 86_400_000;
+        let member = |name: &str, kind: &str, software: &str, days: u64| ClusterMember {
+            name: name.to_owned(),
+            kind: kind.to_owned(),
+            standing: "member".to_owned(),
+            software: Some(software.to_owned()),
+            valid_until_unix_ms: Some(days * DAY),
+            ..ClusterMember::default()
+        };
+        let found = |b: &str, days| {
+            let members = [
+                member("a", "node", "1", 99),
+                member("b", "node", b, 99),
+                member("w", "witness", "0", days),
+            ];
+            let found = of_members(&members, DAY).into_iter();
+            found
+                .map(|(kind, subject, _)| format!("{kind} {subject}"))
+                .collect::<Vec<_>>()
+        };
+        assert!(found("1", 16).is_empty());
+        assert_eq!(found("2", 14), ["version ", "certificate w"]);
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alarms::{Author, Entry, Fact, Journal, Note, Picture, Sentry, Topic};
+use alarms::{Author, Entry, Fact, Journal, Lane, Note, Picture, Sentry, Topic};
 use runtime::Mailbox;
 use tokio::sync::{oneshot, watch};
 use types::Instant;
@@ -37,6 +37,7 @@ struct Warden<'a> {
     peer_heard_at: Instant,
     /// Notes that found no room, as far as that is in the journal.
     lost: u64,
+    audited: u64,
 }
 
 /// Runs until the node's health is not looked at any more.
@@ -46,7 +47,8 @@ pub(super) async fn run(
     mut posts: Mailbox<Post>,
     board: &watch::Sender<Board>,
 ) {
-    let (journal, now) = (found.await.unwrap_or_default(), desk.clock.now());
+    let journal = caught_up(desk, found.await.unwrap_or_default()).await;
+    let now = desk.clock.now();
     let mut warden = Warden {
         desk,
         author: Author {
@@ -59,6 +61,7 @@ pub(super) async fn run(
         states: States::default(),
         peer_heard_at: now,
         lost: 0,
+        audited: 0,
     };
     warden.write(
         Note::new(
@@ -141,8 +144,11 @@ impl Warden<'_> {
     }
 
     fn write(&mut self, fact: Fact) {
+        self.audited += u64::from(matches!(&fact, Fact::Noted(note) if note.topic == Topic::Audit));
+        let peer = self.desk.site.peer();
+        let lane = Lane::of(&self.author.node, peer.as_ref().map(|it| it.name.as_str()));
         self.journal
-            .write(&self.author, self.desk.clock.unix_millis(), fact);
+            .write(&self.author, lane, self.desk.clock.unix_millis(), fact);
         self.is_changed = true;
     }
 
@@ -152,9 +158,26 @@ impl Warden<'_> {
                 Arc::new(self.journal.clone()),
                 Arc::new(Picture::of(&self.journal)),
             );
-            board.send_modify(|board| (board.journal, board.picture) = next);
+            board.send_modify(|board| {
+                (board.journal, board.picture) = next;
+                board.audited = self.audited;
+            });
         }
     }
+}
+
+/// `journal` with what the other node has, if that answers: a node that is new, or was away, goes on from there with its numbers.
+async fn caught_up(desk: &Desk, mut journal: Journal) -> Journal {
+    for _ in 0..=Journal::CAPACITY / ENTRIES {
+        let question = Question::Journal(journal.knowledge());
+        let entries: Vec<Entry> = desk.consult(question, FOLLOWING).await.unwrap_or_default();
+        let is_all = entries.len() < ENTRIES;
+        journal.merge(entries);
+        if is_all {
+            break;
+        }
+    }
+    journal
 }
 
 /// Fetches what the other node's journal has beyond this one's.

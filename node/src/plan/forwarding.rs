@@ -15,7 +15,7 @@ use super::redundancy::Grouping;
 use super::{peers, policy, routes};
 
 /// Sessions that a node holds at most; at some 300 bytes each this is half a gigabyte.
-const MAX_SESSIONS: usize = 1 << 20;
+pub(crate) const MAX_SESSIONS: usize = 1 << 20;
 /// `automatic` never starts more session processors than this (ssr-model section 5.1).
 const MAX_AUTOMATIC: usize = 16;
 /// Cores that `automatic` leaves to the heartbeat thread, consensus and the operators.

@@ -5,6 +5,7 @@
 //!                ├─ peers ───► svr::Plan ───────┤
 //!                ├─ routes ──► fib::Fib ────────┴─► forwarding::Plan
 //!                │     └──────────────────────────► routes::Intent ──► frr::Plan
+//!                ├─ operators ────────────────────► ops::web::Settings, telemetry::Collector
 //!                └─ redundancy ───────────────────► vrrp::GroupPlan
 //! Bootstrap ─────── cluster ──────────────────────► raft::ClusterPlan
 //! ```
@@ -15,6 +16,7 @@
 pub(crate) mod cluster;
 pub(crate) mod forwarding;
 pub(crate) mod neighbors;
+pub(crate) mod operators;
 mod peers;
 mod policy;
 pub(crate) mod redundancy;
@@ -69,3 +71,6 @@ pub(crate) fn vrid_of(node: &Node, device: &str) -> Option<Vrid> {
     let found = devices.find(|found| found.interface_name == device)?;
     Some(found.vrrp?.vrid)
 }
+
+#[cfg(test)]
+mod tests;

@@ -22,7 +22,7 @@ impl Load {
             .threads
             .iter()
             .filter(|(name, _)| name.starts_with(PROCESSOR));
-        let busy: Vec<_> = processors.map(|(_, thread)| thread.cpu.usage()).collect();
+        let busy: Vec<_> = processors.map(|(_, thread)| thread.utilization()).collect();
         let Ok(count @ 1..) = u32::try_from(busy.len()) else {
             return;
         };

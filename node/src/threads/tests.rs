@@ -77,3 +77,15 @@ fn figures_are_means_of_the_last_seconds() {
     assert!(near(census.arrivals, 300.0));
     assert!(meter.looks.len() <= 7, "{}", meter.looks.len());
 }
+
+#[test]
+fn a_processor_that_always_has_work_is_fully_used_with_half_a_core() {
+    let starved = |second| {
+        let mut look = look(second);
+        look.processors[0].work.busy = Duration::from_secs(second.into());
+        look
+    };
+    let thread = compare(&starved(1), &starved(3)).threads["SessionProc-00"];
+    assert!((thread.cpu.usage() - 50.0).abs() < 0.01, "{thread:?}");
+    assert!((thread.utilization() - 100.0).abs() < 0.01, "{thread:?}");
+}

@@ -114,6 +114,24 @@ pub static CATALOG: &[Definition] = &[
         next_step: "See 'tandem show stats process thread', and what else runs there.",
     },
     Definition {
+        kind: "table-full", category: Category::Platform, severity: Severity::Major, seconds: (1, 5),
+        cause: "More than 90 % of a node's session table, of its neighbour table, or of the ports of an address for source NAT are in use; it clears at 80 %.",
+        impact: "When all are, new sessions are refused, or new hosts not found.",
+        next_step: "'tandem show stats aggregate-session by-tenant' and 'by-service' say whose the sessions are; shorten their timeouts, or give a nat-pool more addresses.",
+    },
+    Definition {
+        kind: "version", category: Category::Asset, severity: Severity::Critical, seconds: (5, 0),
+        cause: "The two nodes run different versions of the software.",
+        impact: "They may treat traffic differently, and what only the newer one knows cannot be committed.",
+        next_step: "Finish the upgrade; 'tandem show system version'.",
+    },
+    Definition {
+        kind: "certificate", category: Category::System, severity: Severity::Major, seconds: (5, 0),
+        cause: "The certificate of a member runs out within two weeks, and has not been renewed.",
+        impact: "After that the others do not talk to it.",
+        next_step: "The log of that member says why; mend that, and run 'tandem cluster rotate' there.",
+    },
+    Definition {
         kind: "metrics-dropped", category: Category::System, severity: Severity::Minor, seconds: (0, 300),
         cause: "Samples were not kept: no room, too many series, or a clock that was set back.",
         impact: "The history has gaps.",
@@ -160,6 +178,12 @@ pub static CATALOG: &[Definition] = &[
         cause: "The role should move, and has done so for the same reason too often in the last hour.",
         impact: "It stays on a node that has the lower priority, or reaches less. A failure still moves it.",
         next_step: "'tandem show ha history' says what flaps, and 'tandem show redundancy-groups' for how long the role is held.",
+    },
+    Definition {
+        kind: "revert-pending", category: Category::Redundancy, severity: Severity::Minor, seconds: (30, 0),
+        cause: "The role is to go back to the node with the higher priority, and waits for something.",
+        impact: "None while this node is well.",
+        next_step: "'tandem show redundancy-groups' says for what; 'tandem request ha switchover' does not wait.",
     },
     Definition {
         kind: "peer", category: Category::System, severity: Severity::Critical, seconds: (2, 2),

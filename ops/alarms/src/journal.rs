@@ -1,7 +1,7 @@
 //! What has happened in the cluster, in one order on both nodes.
 //!
-//! Each entry is numbered one above the highest that its author knows (Lamport, 1978), and of two with the same number the
-//! author's name decides. So what a node knew of when it wrote comes before what it wrote, whatever the clocks say, and two
+//! Each entry is numbered above the highest that its author knows (Lamport, 1978); one node has the odd numbers and the other the
+//! even ones. Should two have the same all the same, the author decides. So what a node knew of when it wrote comes before what it wrote, whatever the clocks say, and two
 //! journals that have exchanged their entries are equal.
 
 use std::collections::BTreeMap;
@@ -17,6 +17,33 @@ pub struct Author {
     pub node: String,
     /// Any number that no other life of it has.
     pub life: u64,
+}
+
+/// Which numbers a node gives to its entries.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Lane {
+    /// 1, 3, 5 …
+    Odd,
+    /// 2, 4, 6 …
+    Even,
+}
+
+impl Lane {
+    /// That of `node` beside its `peer`: never the same for both.
+    pub fn of(node: &str, peer: Option<&str>) -> Self {
+        if peer.is_some_and(|peer| peer < node) {
+            Self::Even
+        } else {
+            Self::Odd
+        }
+    }
+
+    const fn after(self, last: u64) -> u64 {
+        match self {
+            Self::Odd => last.saturating_add(1) | 1,
+            Self::Even => (last | 1).saturating_add(1),
+        }
+    }
 }
 
 /// One thing that has happened.
@@ -167,11 +194,8 @@ impl Journal {
     }
 
     /// Adds what `author` has seen just now.
-    pub fn write(&mut self, author: &Author, unix_ms: u64, fact: Fact) {
-        let sequence = self
-            .entries
-            .last()
-            .map_or(1, |last| last.sequence.saturating_add(1));
+    pub fn write(&mut self, author: &Author, lane: Lane, unix_ms: u64, fact: Fact) {
+        let sequence = lane.after(self.entries.last().map_or(0, |last| last.sequence));
         self.entries.push(Arc::new(Entry {
             sequence,
             author: author.clone(),

@@ -16,7 +16,7 @@ mod shelving;
 mod window;
 
 pub use catalog::{CATALOG, Definition};
-pub use journal::{Author, Entry, Fact, Journal, Key, Knowledge, Note, Topic};
+pub use journal::{Author, Entry, Fact, Journal, Key, Knowledge, Lane, Note, Topic};
 pub use picture::{Alarm, Event, Picture};
 pub use sentry::{Condition, Sentry};
 pub use shelving::Shelves;

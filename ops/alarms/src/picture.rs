@@ -27,7 +27,7 @@ pub struct Alarm {
 /// One line of the cluster's log.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Event {
-    /// With the node's name, its place in the order.
+    /// Its place in the order.
     pub sequence: u64,
     /// Who saw it.
     pub node: String,

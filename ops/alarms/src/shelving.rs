@@ -10,18 +10,22 @@ use crate::journal::Key;
 #[derive(Debug)]
 pub struct Shelves<'a> {
     router: &'a Router,
-    shelves: Vec<(&'a Shelf, Option<Regex>)>,
+    /// Each with its patterns for the node, the router and the message.
+    shelves: Vec<(&'a Shelf, [Option<Regex>; 3])>,
 }
 
 impl<'a> Shelves<'a> {
     /// Those of the authority.
     pub fn new(shelves: &'a [Shelf], router: &'a Router) -> Self {
-        let pattern = |shelf: &Shelf| Regex::new(shelf.message.as_ref()?).ok();
+        let patterns = |shelf: &Shelf| {
+            [&shelf.node_pattern, &shelf.router_pattern, &shelf.message]
+                .map(|it| Regex::new(it.as_ref()?).ok())
+        };
         Self {
             router,
             shelves: shelves
                 .iter()
-                .map(|shelf| (shelf, pattern(shelf)))
+                .map(|shelf| (shelf, patterns(shelf)))
                 .collect(),
         }
     }
@@ -32,7 +36,7 @@ impl<'a> Shelves<'a> {
             return Some("maintenance-mode".to_owned());
         }
         let definition = Definition::of(&key.kind);
-        let takes = |(shelf, pattern): &&(&Shelf, Option<Regex>)| {
+        let takes = |(shelf, [node, router, text]): &&(&Shelf, [Option<Regex>; 3])| {
             let marks = [
                 shelf.category.map(|it| it == definition.category),
                 shelf.severity.map(|it| it == definition.severity),
@@ -41,7 +45,12 @@ impl<'a> Shelves<'a> {
                     .as_ref()
                     .map(|it| Some(it.as_str()) == key.node.as_deref()),
                 shelf.router.as_ref().map(|it| *it == self.router.name),
-                pattern.as_ref().map(|it| it.is_match(message)),
+                node.as_ref()
+                    .map(|it| key.node.as_ref().is_some_and(|name| it.is_match(name))),
+                router
+                    .as_ref()
+                    .map(|it| it.is_match(self.router.name.as_str())),
+                text.as_ref().map(|it| it.is_match(message)),
             ];
             let mut marks = marks.into_iter().flatten();
             match shelf.match_type {

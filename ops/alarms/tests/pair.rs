@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use alarms::{
-    Author, Condition, Fact, Journal, Key, Note, Picture, Reading, Sentry, Shelves, Topic,
+    Author, Condition, Fact, Journal, Key, Lane, Note, Picture, Reading, Sentry, Shelves, Topic,
 };
 use proptest::prelude::*;
 use types::Instant;
@@ -39,6 +39,7 @@ fn an_alarm_and_its_acknowledgement_outlive_a_restart() {
     let [a, b] = &mut pair.nodes;
     b.journal.write(
         &b.author,
+        Lane::Even,
         0,
         Fact::Acknowledged {
             key: key(),
@@ -55,12 +56,28 @@ fn an_alarm_and_its_acknowledgement_outlive_a_restart() {
 fn a_full_journal_forgets_its_oldest_entries_and_is_not_sent_them_again() {
     let (mut full, mut old) = (Journal::default(), Journal::default());
     let note = || Note::new(Topic::System, "x").into();
-    old.write(&author("b", 1), 0, note());
+    old.write(&author("b", 1), Lane::Even, 0, note());
     for _ in 0..Journal::CAPACITY + 5 {
-        full.write(&author("a", 1), 0, note());
+        full.write(&author("a", 1), Lane::Odd, 0, note());
     }
-    assert_eq!(full.entries().next().map(|it| it.sequence), Some(6));
+    assert_eq!(full.entries().next().map(|it| it.sequence), Some(11));
     assert_eq!(old.beyond(&full.knowledge(), 9), []);
+}
+
+#[test]
+fn what_two_nodes_write_while_they_are_apart_has_numbers_of_its_own() {
+    let note = || Note::new(Topic::System, "").into();
+    let [mut a, mut b] = [Journal::default(), Journal::default()];
+    for round in 0..3 {
+        for _ in 0..=round {
+            a.write(&author("a", 1), Lane::of("a", Some("b")), 0, note());
+        }
+        b.write(&author("b", 1), Lane::of("b", Some("a")), 0, note());
+        a.merge(b.entries().cloned());
+        b.merge(a.entries().cloned());
+    }
+    let numbers: Vec<_> = b.entries().map(|it| it.sequence).collect();
+    assert_eq!(numbers, [1, 2, 3, 4, 5, 6, 7, 9, 11]);
 }
 
 #[test]
@@ -85,6 +102,8 @@ fn a_shelf_takes_what_all_or_any_of_its_marks_fit() {
             "category redundancy",
             "severity major",
             "node-name b",
+            "node-name-regex ^[bc]$",
+            "router-name-regex .",
             "message-regex ^ha[0-9]"
         ]),
         taken
@@ -98,6 +117,8 @@ fn a_shelf_takes_what_all_or_any_of_its_marks_fit() {
         "severity info",
         "node-name a",
         "router-name x",
+        "node-name-regex ^a",
+        "router-name-regex ^x",
         "message-regex ^down",
     ] {
         assert_eq!(reason(&[odd]), None, "{odd}");
@@ -194,7 +215,8 @@ impl Pair {
                     node.sentry
                         .look(&conditions, &Picture::of(&node.journal), heard, self.now)
                 {
-                    node.journal.write(&node.author, 0, fact);
+                    let lane = Lane::of(&node.author.node, Some("a"));
+                    node.journal.write(&node.author, lane, 0, fact);
                 }
             }
             if !self.is_cut {

@@ -14,6 +14,7 @@ mod monitoring;
 mod order;
 mod routing;
 mod rows;
+mod system;
 
 pub use configure::{CommitArgs, CommitOptions, ConfigureCommand};
 pub use ha::{Event, ExplainArgs, HaArgs, HaView, WhatIf};
@@ -21,9 +22,7 @@ pub use members::{
     ClusterCommand, HaLinkArg, InitArgs, JoinArgs, Kind, Life, MachineArgs, MembersOptions,
     RemoveArgs, ReplaceArgs, RevokeArgs, TokenArgs,
 };
-pub use monitoring::{
-    AlarmsArgs, AlarmsRequest, Detail, EventsArgs, MetricsView, StatsArgs, StatsRequest, SystemArgs,
-};
+pub use monitoring::{AlarmsArgs, AlarmsRequest, EventsArgs, MetricsView, StatsArgs, StatsRequest};
 pub use order::{
     CandidateArgs, ClusterRequest, HaRequest, MaintenanceArgs, RequestCommand, RequestOptions,
     SurviveArgs, SwitchoverArgs,
@@ -33,6 +32,8 @@ pub use routing::{
     BgpView, FibArgs, FibView, OspfView, RibArgs, RibPart, RoutingRequest, RoutingView,
 };
 pub use rows::Rows;
+pub use system::{Detail, DeviceInterfaceArgs, SystemArgs};
+pub(crate) use system::{SystemView, UtilizationView};
 
 /// Where a node listens unless its node.toml says otherwise.
 pub(crate) const DEFAULT_SOCKET: &str = "/var/lib/tandem/tandem.sock";
@@ -79,12 +80,22 @@ Examples:
   tandem show interfaces
   tandem show interfaces --json | jq '.interfaces[] | select(.oper == \"down\").name'")]
     Interfaces(ShowOptions),
+    /// The same by port, as a session-smart router has it: a block for each, or a summary.
+    #[command(after_help = "\
+Examples:
+  tandem show device-interface summary --node all
+  tandem show device-interface --name lan")]
+    DeviceInterface(DeviceInterfaceArgs),
+    /// And by network-interface: addresses, gateways, status.
+    #[command(after_help = "Examples:\n  tandem show network-interface")]
+    NetworkInterface(ShowOptions),
     /// Sessions, one line for each direction.
     #[command(after_help = "\
 Examples:
   tandem show sessions                              the 50 oldest
   tandem show sessions --rows all --service web
   tandem show sessions --protocol udp --port 53
+  tandem show sessions --by-id 00000000-0000-0000-0000-000000000001
   tandem show sessions --address 192.0.2.10 --json")]
     Sessions(SessionsArgs),
     /// Raft groups: leader, lineage, term, log, members; survivals and candidates.
@@ -138,10 +149,13 @@ Examples:
   tandem validate site.conf")]
     Config(ConfigArgs),
     /// Resolved neighbours (ARP and neighbour discovery).
-    #[command(after_help = "\
+    #[command(
+        visible_alias = "arp",
+        after_help = "\
 Examples:
   tandem show neighbors
-  tandem show neighbors --json | jq '.neighbors[].mac'")]
+  tandem show neighbors --json | jq '.neighbors[].mac'"
+    )]
     Neighbors(ShowOptions),
     /// Paths to the peers of secure vector routing: whether each works, and how well.
     #[command(after_help = "\
@@ -167,9 +181,10 @@ Examples:
   tandem show stats traffic-eng internal-application internal-application 'Service Area'
   tandem show stats process thread --json | jq '.stats[] | select(.metric == \"cpu usage\")'")]
     Stats(StatsArgs),
-    /// How busy the session processors are, now and at their busiest.
+    /// The node at a glance; its connections, its processes, how busy its session processors are.
     #[command(after_help = "\
 Examples:
+  tandem show system --node all
   tandem show system utilization session-processors
   tandem show system utilization session-processors detail --watch 2")]
     System(SystemArgs),
@@ -222,6 +237,7 @@ impl ShowCommand {
             Self::Vrrp(args) => &args.options,
             Self::RedundancyGroups(options)
             | Self::Interfaces(options)
+            | Self::NetworkInterface(options)
             | Self::Cluster(options)
             | Self::Bgp(BgpView::Summary(options))
             | Self::Ospf(OspfView::Neighbors(options))
@@ -240,7 +256,8 @@ impl ShowCommand {
             Self::Alarms(args) => &args.options,
             Self::Events(args) => &args.options,
             Self::Stats(args) => &args.options,
-            Self::System(args) => &args.processors().options,
+            Self::System(args) => args.options(),
+            Self::DeviceInterface(args) => &args.options,
         }
     }
 }
@@ -271,6 +288,9 @@ pub struct SessionsArgs {
     /// Those that go by a peer instead, each with its waypoints and the state of its recovery.
     #[arg(value_name = "recovery", value_parser = ["recovery"], hide_possible_values = true)]
     pub part: Option<String>,
+    /// All about the session with this id.
+    #[arg(long, value_name = "ID", conflicts_with = "part")]
+    pub by_id: Option<String>,
     /// Only sessions of this service.
     #[arg(long, value_name = "NAME")]
     pub service: Option<String>,
@@ -294,8 +314,8 @@ pub struct SessionsArgs {
 /// `tandem show config`.
 #[derive(Args, Clone, Debug)]
 pub struct ConfigArgs {
-    /// The commits that are kept instead: who, when, why.
-    #[arg(value_name = "history", value_parser = ["history"], hide_possible_values = true, conflicts_with = "candidate")]
+    /// The commits that are kept instead (who, when, why), or which one runs.
+    #[arg(value_parser = ["history", "version"], conflicts_with = "candidate")]
     pub part: Option<String>,
     /// A candidate that `tandem show cluster` lists, instead of the running configuration.
     #[arg(long, value_name = "NAME")]

@@ -26,8 +26,8 @@ mod validate;
 mod view;
 
 pub use args::{
-    AlarmsArgs, AlarmsRequest, CommitOptions, Detail, EventsArgs, MetricsView, StatsArgs,
-    StatsRequest, SystemArgs,
+    AlarmsArgs, AlarmsRequest, CommitOptions, Detail, DeviceInterfaceArgs, EventsArgs, MetricsView,
+    StatsArgs, StatsRequest, SystemArgs,
 };
 pub use args::{
     BgpView, FibArgs, FibView, OspfView, RibArgs, RibPart, RoutingRequest, RoutingView,

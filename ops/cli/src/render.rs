@@ -1,9 +1,11 @@
 //! How things look: tables between rules, moments, spans and sizes.
 
+mod block;
 mod size;
 mod table;
 mod time;
 
+pub(crate) use block::block;
 pub(crate) use size::size;
 pub(crate) use table::{Table, render};
 pub use time::date_line;

@@ -1,29 +1,26 @@
 //! `tandem show`: ask once or again and again, print a page or an object.
 
+mod requests;
+
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use proto::ops::{
-    QueryStatsRequest, ShowAlarmsRequest, ShowClusterRequest, ShowConfigHistoryRequest,
-    ShowConfigRequest, ShowDropsRequest, ShowEventsRequest, ShowFibRequest, ShowHaDriftRequest,
-    ShowHaExplainRequest, ShowHaHistoryRequest, ShowHaLinksRequest, ShowHaRequest,
-    ShowInterfacesRequest, ShowNeighborsRequest, ShowPeersRequest, ShowPlatformRequest,
-    ShowProcessorsRequest, ShowRedundancyGroupsRequest, ShowRetentionRequest, ShowRibRequest,
-    ShowRoutingRequest, ShowSessionsRequest, ShowStatsRequest, ShowVersionRequest, ShowVrrpRequest,
+    ShowAlarmsRequest, ShowClusterRequest, ShowConfigHistoryRequest, ShowDropsRequest,
+    ShowHaDriftRequest, ShowHaExplainRequest, ShowHaHistoryRequest, ShowHaLinksRequest,
+    ShowHaRequest, ShowInterfacesRequest, ShowNeighborsRequest, ShowPeersRequest,
+    ShowPlatformRequest, ShowProcessorsRequest, ShowRedundancyGroupsRequest, ShowRetentionRequest,
+    ShowRoutingRequest, ShowStatsRequest, ShowVersionRequest, ShowVrrpRequest,
 };
 
-use crate::args::{
-    ConfigArgs, EventsArgs, FibArgs, FibView, HaView, RibArgs, RibPart, SessionsArgs, ShowCommand,
-    StatsArgs,
-};
+use crate::args::{HaView, RibPart, SessionsArgs, ShowCommand, SystemView, UtilizationView};
 use crate::client::Client;
 use crate::failure::{EXIT_PARTIAL, Failure};
-use crate::render::millis;
 use crate::stopwatch::Stopwatch;
 use crate::view::{
-    Look, Part, Utilization, View, alarm_events, alarms, bgp_summary, catalog, events, explained,
-    heading, one_alarm, ospf_neighbors, recovery, rib_summary,
+    self, Look, Part, View, alarm_events, alarms, bgp_summary, catalog, events, explained, heading,
+    one_alarm, ospf_neighbors, recovery, rib_summary,
 };
 
 /// Moves the cursor home and clears the screen, so that a watched page stays in its place.
@@ -157,7 +154,7 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
     }
     match command {
         ShowCommand::Stats(args) if args.since.is_some() => {
-            ask!(manage: query_stats, history_request(args), |it| it)
+            ask!(manage: query_stats, requests::history(args), |it| it)
         }
         ShowCommand::Alarms(args) => {
             let request = ShowAlarmsRequest {
@@ -173,9 +170,15 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
             } else {
                 events
             };
-            ask!(manage: show_events, events_request(args), |it| Part(it, part))
+            ask!(manage: show_events, requests::events(args), |it| Part(it, part))
         }
         ShowCommand::Metrics(_) => ask!(manage: show_retention, ShowRetentionRequest {}, |it| it),
+        ShowCommand::Config(args) if args.part.as_deref() == Some("version") => {
+            ask!(show_config, requests::config(args), |it| Part(
+                it,
+                view::config_version
+            ))
+        }
         ShowCommand::Config(args) if args.part.is_some() => {
             ask!(manage: show_config_history, ShowConfigHistoryRequest {}, |it| it)
         }
@@ -183,11 +186,66 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
             let words = args.words.clone();
             ask!(show_stats, ShowStatsRequest { words })
         }
-        ShowCommand::System(args) => {
-            let detail = args.processors().detail;
-            ask!(show_processors, ShowProcessorsRequest {}, |reply| {
-                Utilization { reply, detail }
-            })
+        ShowCommand::System(args) => match &args.view {
+            None => ask!(show_version, ShowVersionRequest {}, |it| Part(
+                it,
+                view::system
+            )),
+            Some(SystemView::Version(_)) => ask!(show_version, ShowVersionRequest {}),
+            Some(SystemView::Connectivity { part, .. }) => {
+                let part = if part.is_some() {
+                    view::internal_connectivity
+                } else {
+                    view::connectivity
+                };
+                ask!(show_ha, ShowHaRequest {}, |it| Part(it, part))
+            }
+            Some(SystemView::Processes(_)) => ask!(show_routing, ShowRoutingRequest {}, |it| Part(
+                it,
+                view::processes
+            )),
+            Some(SystemView::Utilization(UtilizationView::SessionProcessors {
+                detail, ..
+            })) => {
+                let part = if detail.is_some() {
+                    view::utilization_detail
+                } else {
+                    view::utilization
+                };
+                ask!(show_processors, ShowProcessorsRequest {}, |it| Part(
+                    it, part
+                ))
+            }
+        },
+        ShowCommand::DeviceInterface(args) => {
+            let (name, part) = (
+                args.name.as_ref(),
+                if args.part.is_some() {
+                    view::device_summary
+                } else {
+                    view::devices
+                },
+            );
+            ask!(show_interfaces, ShowInterfacesRequest {}, |it| Part(
+                view::of_device(it, name)?,
+                part
+            ))
+        }
+        ShowCommand::NetworkInterface(_) => {
+            ask!(show_interfaces, ShowInterfacesRequest {}, |it| Part(
+                it,
+                view::network_interfaces
+            ))
+        }
+        ShowCommand::Sessions(
+            args @ SessionsArgs {
+                by_id: Some(id), ..
+            },
+        ) => {
+            ask!(show_sessions, requests::sessions(args), |it| Part(
+                view::found(it, id)?,
+                view::one_session
+            ))
         }
         ShowCommand::Ha(args) => match &args.view {
             None => ask!(show_ha, ShowHaRequest {}),
@@ -207,17 +265,17 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
         ShowCommand::Interfaces(_) => ask!(show_interfaces, ShowInterfacesRequest {}),
         ShowCommand::Peers(_) => ask!(show_peers, ShowPeersRequest {}),
         ShowCommand::Sessions(args) if args.part.is_some() => {
-            ask!(show_sessions, sessions_request(args), |it| Part(
+            ask!(show_sessions, requests::sessions(args), |it| Part(
                 it, recovery
             ))
         }
-        ShowCommand::Sessions(args) => ask!(show_sessions, sessions_request(args)),
+        ShowCommand::Sessions(args) => ask!(show_sessions, requests::sessions(args)),
         ShowCommand::Cluster(_) => ask!(show_cluster, ShowClusterRequest {}),
-        ShowCommand::Fib(args) => ask!(show_fib, fib_request(args)),
+        ShowCommand::Fib(args) => ask!(show_fib, requests::fib(args)),
         ShowCommand::Rib(args) if args.part == Some(RibPart::Summary) => {
-            ask!(show_rib, rib_request(args), |it| Part(it, rib_summary))
+            ask!(show_rib, requests::rib(args), |it| Part(it, rib_summary))
         }
-        ShowCommand::Rib(args) => ask!(show_rib, rib_request(args)),
+        ShowCommand::Rib(args) => ask!(show_rib, requests::rib(args)),
         ShowCommand::Routing(_) => ask!(show_routing, ShowRoutingRequest {}),
         ShowCommand::Bgp(_) => ask!(show_routing, ShowRoutingRequest {}, |it| Part(
             it,
@@ -228,7 +286,7 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
             ospf_neighbors
         )),
         ShowCommand::Drops(_) => ask!(show_drops, ShowDropsRequest {}),
-        ShowCommand::Config(args) => ask!(show_config, config_request(args)),
+        ShowCommand::Config(args) => ask!(show_config, requests::config(args)),
         ShowCommand::Neighbors(_) => ask!(show_neighbors, ShowNeighborsRequest {}),
         ShowCommand::Processors(_) => ask!(show_processors, ShowProcessorsRequest {}),
         ShowCommand::Platform(_) => ask!(show_platform, ShowPlatformRequest {}),
@@ -294,62 +352,4 @@ pub(crate) fn print(page: &Page) -> Result<(), Failure> {
     out.flush()?;
     io::stderr().lock().write_all(page.err.as_bytes())?;
     Ok(())
-}
-
-fn fib_request(args: &FibArgs) -> ShowFibRequest {
-    let address = |FibView::Lookup { address, .. }: &FibView| address.to_string();
-    ShowFibRequest {
-        limit: args.options.rows.limit(),
-        address: args.view.as_ref().map(address),
-    }
-}
-
-fn rib_request(args: &RibArgs) -> ShowRibRequest {
-    let origin = args.part.and_then(|part| match part {
-        RibPart::Connected => Some("connected"),
-        RibPart::Static => Some("static"),
-        RibPart::Bgp => Some("bgp"),
-        RibPart::Ospf => Some("ospf"),
-        RibPart::Summary => None,
-    });
-    ShowRibRequest {
-        limit: args.options.rows.limit(),
-        origin: origin.map(str::to_owned),
-    }
-}
-
-fn config_request(args: &ConfigArgs) -> ShowConfigRequest {
-    ShowConfigRequest {
-        candidate: args.candidate.clone(),
-    }
-}
-
-fn sessions_request(args: &SessionsArgs) -> ShowSessionsRequest {
-    ShowSessionsRequest {
-        limit: args.options.rows.limit(),
-        service: args.service.clone(),
-        tenant: args.tenant.clone(),
-        protocol: args.protocol.map(|protocol| u32::from(protocol.0)),
-        address: args.address.map(|address| address.to_string()),
-        port: args.port.map(u32::from),
-        by_peer: args.part.is_some(),
-    }
-}
-
-fn history_request(args: &StatsArgs) -> QueryStatsRequest {
-    QueryStatsRequest {
-        words: args.words.clone(),
-        since_ms: args.since.map_or(0, millis),
-        function: args.function.clone(),
-        points: args.points,
-        of_node: args.options.node.clone().filter(|node| node != ALL),
-    }
-}
-
-fn events_request(args: &EventsArgs) -> ShowEventsRequest {
-    ShowEventsRequest {
-        topic: args.topic.clone(),
-        since_ms: args.since.map(millis),
-        limit: args.options.rows.limit(),
-    }
 }

@@ -23,6 +23,7 @@ mod retention;
 mod routing;
 mod sessions;
 mod stats;
+mod system;
 mod utilization;
 mod version;
 mod vrrp;
@@ -33,12 +34,16 @@ use serde::{Serialize, Serializer};
 use crate::args::Rows;
 use crate::render::date_line;
 pub(crate) use alarms::{alarm_events, alarms, events, one_alarm};
+pub(crate) use config::config_version;
 pub(crate) use fib::rib_summary;
 pub(crate) use ha_explain::explained;
+pub(crate) use interfaces::{device_summary, devices, network_interfaces, of_device};
 pub(crate) use peers::recovery;
 pub(crate) use routing::{bgp_summary, ospf_neighbors};
+pub(crate) use sessions::{found, one_session};
 pub(crate) use stats::{catalog, figure};
-pub(crate) use utilization::Utilization;
+pub(crate) use system::{connectivity, internal_connectivity, processes, system};
+pub(crate) use utilization::{utilization, utilization_detail};
 
 /// What the operator wants to see of a reply.
 #[derive(Clone, Copy)]

@@ -91,10 +91,10 @@ fn every_option_is_explained() {
     }
 }
 
-/// Titles stand between two rules, at least two blanks apart.
+/// Titles stand between two rules of several columns, at least two blanks apart.
 fn titles(page: &str) -> Vec<String> {
     let lines: Vec<_> = page.lines().collect();
-    let between = |window: &&[&str]| matches!(window, [above, _, below] if above.starts_with("==") && above == below);
+    let between = |window: &&[&str]| matches!(window, [above, _, below] if above.contains("= =") && above == below);
     let titles = |window: &[&str]| {
         let [_, titles, _] = window else {
             return Vec::new();

@@ -3,7 +3,7 @@
 use std::net::{AddrParseError, IpAddr};
 
 use proto::ops::{ShowFibRequest, ShowRibRequest, ShowSessionsRequest};
-use types::{Name, Protocol, SessionRecord};
+use types::{Name, Protocol, SessionId, SessionRecord};
 
 /// Most sessions or routes in one reply, about 30 MB of it. A table of a million is for `total`, not for reading.
 const LIMIT: usize = 100_000;
@@ -25,6 +25,8 @@ pub struct SessionFilter {
     pub port: Option<u16>,
     /// Only those that go by a peer.
     pub by_peer: bool,
+    /// Only this one.
+    pub id: Option<SessionId>,
 }
 
 /// Why a filter means nothing.
@@ -39,6 +41,9 @@ pub enum InvalidFilter {
         #[source]
         cause: AddrParseError,
     },
+    /// Not 32 hexadecimal digits.
+    #[error("'{0}' is no session id: 'tandem show sessions' has them in its first column")]
+    Id(String),
     /// Beyond 65535.
     #[error("port {0} is not between 0 and 65535")]
     Port(u32),
@@ -95,6 +100,14 @@ fn address(text: String) -> Result<IpAddr, InvalidFilter> {
         .map_err(|cause| InvalidFilter::Address { text, cause })
 }
 
+fn id(text: String) -> Result<SessionId, InvalidFilter> {
+    let digits = text.replace('-', "");
+    let id = u128::from_str_radix(&digits, 16)
+        .ok()
+        .filter(|_| digits.len() == 32);
+    id.map(SessionId).ok_or(InvalidFilter::Id(text))
+}
+
 impl TryFrom<ShowSessionsRequest> for SessionFilter {
     type Error = InvalidFilter;
 
@@ -108,6 +121,7 @@ impl TryFrom<ShowSessionsRequest> for SessionFilter {
         Ok(Self {
             limit: limit(request.limit),
             by_peer: request.by_peer,
+            id: request.id.map(id).transpose()?,
             service: request.service.map(Name::from),
             tenant: request.tenant.map(Name::from),
             protocol: request.protocol.map(protocol).transpose()?,
@@ -129,6 +143,7 @@ impl SessionFilter {
             record.reverse.dst,
         ];
         (record.peering.is_some() || !self.by_peer)
+            && self.id.is_none_or(|id| record.id == id)
             && self
                 .service
                 .as_ref()

@@ -109,6 +109,9 @@ impl Node for Sample {
             tx_packets: 990,
             tx_bytes: "63360".to_owned(),
             drops: 10,
+            device_interface: "lan".to_owned(),
+            gateways: vec!["192.0.2.254".to_owned()],
+            tx_errors: 0,
         }];
         Box::pin(async {
             Ok(InterfacesReply {
@@ -384,6 +387,7 @@ impl Node for Sample {
         let reply = VersionReply {
             version: "0.1.0".to_owned(),
             uptime_ms: 93_784_000,
+            alarms: 1,
             ..VersionReply::default()
         };
         Box::pin(async { Ok(reply) })

@@ -2,8 +2,8 @@
 
 use crate::bootstrap::{FastPathChoice, MemberKind, PortChoice, StoreChoice};
 use crate::valid::{
-    InterfaceKind, NetworkType, OspfVersion, Permission, Placement, Resiliency, RestartMode,
-    RevertPolicy, RouteSource, Scope, SourceNat, TransportProtocol, TransportStateEnforcement,
+    NetworkType, OspfVersion, Permission, Placement, Resiliency, RestartMode, RevertPolicy,
+    RouteSource, Scope, SourceNat, TransportProtocol, TransportStateEnforcement,
 };
 
 /// A type whose values operators type as words.
@@ -144,10 +144,6 @@ impl Keyword for TransportProtocol {
 impl Keyword for ProcessorMode {
     const WORDS: &'static [(&'static str, Self)] =
         &[("automatic", Self::Automatic), ("manual", Self::Manual)];
-}
-
-impl Keyword for InterfaceKind {
-    const WORDS: &'static [(&'static str, Self)] = &[("external", Self::External)];
 }
 
 impl Keyword for RevertPolicy {

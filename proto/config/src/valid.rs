@@ -22,7 +22,7 @@ pub use authority::{
     SessionTypes, Source, SourceNat, Tenant, TenantMember, Timeouts, Transport, TransportProtocol,
     TransportStateEnforcement,
 };
-pub use interface::{Address, DeviceInterface, InterfaceKind, NetworkInterface, Vrrp};
+pub use interface::{Address, DeviceInterface, NetworkInterface, Vrrp};
 pub use monitoring::{KeptProfile, MatchType, Monitoring, Shelf};
 pub use peer::{Adjacency, PathLimits, PathPolicy, Resiliency, Secret, Security, SessionRecovery};
 pub use router::{

@@ -1,5 +1,6 @@
 //! Nothing is accepted that does nothing: for each leaf of the schema there is a valid configuration that comes to something else
-//! for the actors when that leaf changes. What they make of it is tried where they are.
+//! for the actors when that leaf changes. That it reaches them is tried in `node/src/plan/tests` and `forwarding/frr/src/plan/tests.rs`, and
+//! what they make of it where they are.
 
 #![expect(clippy::unwrap_used, reason = "helpers of a test may fail it")]
 
@@ -15,11 +16,10 @@ const SITE: &str = include_str!("../examples/site.conf");
 const PEERS: &str = include_str!("../examples/peers.conf");
 const EXAMPLES: [&str; 3] = [SITE, include_str!("../examples/dual-router.conf"), PEERS];
 
-/// The ends of the paths of leaves that cannot be tried so: the first is the shell's to read, the second has one value, and the
+/// The ends of the paths of leaves that cannot be tried so: the first is the shell's to read, and the
 /// others change only together with other lines, as in the tests of their rules.
-const OTHERWISE: [&str; 8] = [
+const OTHERWISE: [&str; 7] = [
     "password-policy minimum-length",
-    "network-interface <name> type",
     "neighborhood <name> topology",
     "vrrp enabled",
     "session-processor-mode",

@@ -54,6 +54,10 @@ pub enum Category {
     Redundancy,
     /// A BGP session.
     BgpNeighbor,
+    /// The tables of the data plane.
+    Platform,
+    /// The software of a machine.
+    Asset,
 }
 
 impl Category {
@@ -66,6 +70,8 @@ impl Category {
         (Self::Peer.as_str(), Self::Peer),
         (Self::Redundancy.as_str(), Self::Redundancy),
         (Self::BgpNeighbor.as_str(), Self::BgpNeighbor),
+        (Self::Platform.as_str(), Self::Platform),
+        (Self::Asset.as_str(), Self::Asset),
     ];
 
     /// That word.
@@ -78,6 +84,8 @@ impl Category {
             Self::Peer => "peer",
             Self::Redundancy => "redundancy",
             Self::BgpNeighbor => "bgp-neighbor",
+            Self::Platform => "platform",
+            Self::Asset => "asset",
         }
     }
 }

@@ -17,6 +17,10 @@ pub enum Family {
     InternalApplication,
     /// `aggregate-session/node`.
     Sessions,
+    /// `aggregate-session/by-service`.
+    ByService,
+    /// `aggregate-session/by-tenant`.
+    ByTenant,
     /// `metadata`.
     Metadata,
     /// `session-recovery`.
@@ -27,6 +31,8 @@ pub enum Family {
     WhatIf,
     /// `ha/node`.
     Pair,
+    /// `ha/failover`.
+    Failovers,
     /// `ha/raft`.
     Raft,
     /// `ha/link`.
@@ -41,8 +47,18 @@ pub enum Family {
     Drops,
     /// `fib`.
     Fib,
+    /// `rib`.
+    Rib,
+    /// `platform/table`.
+    Tables,
     /// `system`.
     Host,
+    /// `alarm`.
+    Alarms,
+    /// `audit`.
+    Audit,
+    /// `config`.
+    Config,
     /// `metrics-store`.
     Store,
     /// `websocket`.
@@ -53,15 +69,18 @@ pub enum Family {
 
 impl Family {
     /// All there are.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 27] = [
         Self::Threads,
         Self::InternalApplication,
         Self::Sessions,
+        Self::ByService,
+        Self::ByTenant,
         Self::Metadata,
         Self::SessionRecovery,
         Self::PeerPaths,
         Self::WhatIf,
         Self::Pair,
+        Self::Failovers,
         Self::Raft,
         Self::Links,
         Self::SessionSync,
@@ -69,7 +88,12 @@ impl Family {
         Self::Interfaces,
         Self::Drops,
         Self::Fib,
+        Self::Rib,
+        Self::Tables,
         Self::Host,
+        Self::Alarms,
+        Self::Audit,
+        Self::Config,
         Self::Store,
         Self::WebSocket,
         Self::Telemetry,
@@ -81,11 +105,14 @@ impl Family {
             Self::Threads => &tables::THREADS,
             Self::InternalApplication => &tables::INTERNAL_APPLICATION,
             Self::Sessions => &tables::SESSIONS,
+            Self::ByService => &tables::BY_SERVICE,
+            Self::ByTenant => &tables::BY_TENANT,
             Self::Metadata => &tables::METADATA,
             Self::SessionRecovery => &tables::SESSION_RECOVERY,
             Self::PeerPaths => &tables::PEER_PATHS,
             Self::WhatIf => &tables::WHAT_IF,
             Self::Pair => &tables::PAIR,
+            Self::Failovers => &tables::FAILOVERS,
             Self::Raft => &tables::RAFT,
             Self::Links => &tables::LINKS,
             Self::SessionSync => &tables::SESSION_SYNC,
@@ -93,7 +120,12 @@ impl Family {
             Self::Interfaces => &tables::INTERFACES,
             Self::Drops => &tables::DROPS,
             Self::Fib => &tables::FIB,
+            Self::Rib => &tables::RIB,
+            Self::Tables => &tables::TABLES,
             Self::Host => &tables::HOST,
+            Self::Alarms => &tables::ALARMS,
+            Self::Audit => &tables::AUDIT,
+            Self::Config => &tables::CONFIG,
             Self::Store => &tables::STORE,
             Self::WebSocket => &tables::WEBSOCKET,
             Self::Telemetry => &tables::TELEMETRY,

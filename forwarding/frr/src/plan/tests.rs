@@ -101,6 +101,79 @@ fn a_static_route_has_its_lowest_distance_and_is_not_taken_back_for_another_one(
     assert_eq!(told(&[1], &[]), ["no ip route 198.18.7.0/24 blackhole"]);
 }
 
+#[test]
+fn each_leaf_makes_a_line_that_is_not_there_without_it() {
+    const BASE: &str =
+        "N outbound-policy some\nB graceful-restart mode enabled\nO hello-interval 10\n";
+    let told = |more: &str| {
+        let plan = plan(&format!("{BASE}{more}"), false);
+        plan.texts
+            .values()
+            .flat_map(|text| lines(text))
+            .collect::<Vec<_>>()
+    };
+    let without = told("");
+    for line in ["bgp router-id 203.0.113.1", "ospf router-id 203.0.113.1"] {
+        assert!(without.contains(&line.to_owned()), "{line}");
+    }
+    for (typed, line) in [
+        ("B timers hold-time 33", "timers bgp 11 33"),
+        (
+            "B graceful-restart restart-time 77",
+            "bgp graceful-restart restart-time 77",
+        ),
+        (
+            "B graceful-restart stale-routes-time 88",
+            "bgp graceful-restart stalepath-time 88",
+        ),
+        ("B maximum-paths 5", "maximum-paths 5"),
+        ("N shutdown true", "neighbor 203.0.113.10 shutdown"),
+        ("N multihop-ttl 6", "neighbor 203.0.113.10 ebgp-multihop 6"),
+        (
+            "N maximum-prefixes 99",
+            "neighbor 203.0.113.10 maximum-prefix 99",
+        ),
+        ("N bfd interval 70", "transmit-interval 70"),
+        ("N bfd multiplier 9", "detect-multiplier 9"),
+        (
+            "I policy some statement 20 set local-preference 222",
+            "set local-preference 222",
+        ),
+        ("I policy some statement 20 set med 44", "set metric 44"),
+        (
+            "I ospf ospfv2 advertise-default true",
+            "default-information originate always",
+        ),
+        ("I ospf ospfv2 redistribute static", "redistribute static"),
+        ("O cost 55", "ip ospf cost 55"),
+        ("O priority 66", "ip ospf priority 66"),
+        (
+            "O network-type point-to-point",
+            "ip ospf network point-to-point",
+        ),
+        ("O passive true", "ip ospf passive"),
+    ] {
+        let has = |lines: &[String]| lines.iter().any(|it| it == line);
+        assert!(
+            has(&told(typed)) && !has(&without),
+            "{typed}: {:#?}",
+            told(typed)
+        );
+    }
+}
+
+#[test]
+fn what_is_set_by_role_is_set_on_standby_alone() {
+    let by_role = ["set local-preference 7", "set metric 50"];
+    for stands_by in [false, true] {
+        let text = lines(&bgp("B standby local-preference 7", stands_by));
+        assert_eq!(
+            by_role.map(|line| text.contains(&line.to_owned())),
+            [stands_by; 2]
+        );
+    }
+}
+
 /// Route-maps and their lists are called by their direction alone.
 fn short(lines: &[String]) -> Vec<String> {
     let line = |line: &String| {
@@ -112,7 +185,13 @@ fn short(lines: &[String]) -> Vec<String> {
 }
 
 fn bgp(more: &str, stands_by: bool) -> Vec<Stanza> {
+    plan(more, stands_by).texts[&Daemon::Bgp].clone()
+}
+
+fn plan(more: &str, stands_by: bool) -> Plan {
     let text = format!("{SITE}{more}\n")
+        .replace("\nN ", "\nB neighbor 203.0.113.10 ")
+        .replace("\nO ", "\nI ospf ospfv2 area 0.0.0.0 interface a wan ")
         .replace("\nB ", "\nI routing-protocol bgp ")
         .replace("\nI ", "\nR routing default-instance ")
         .replace("\nR ", "\nA router edge ")
@@ -124,11 +203,10 @@ fn bgp(more: &str, stands_by: bool) -> Vec<Stanza> {
         addresses: vec!["203.0.113.2/24".parse().unwrap()],
         next_hops: vec!["203.0.113.1/24".parse().unwrap()],
     };
-    let plan = Plan::new(Setting {
+    Plan::new(Setting {
         protocols: valid.routers()[0].protocols.as_ref().unwrap(),
         twins: &[twin],
         statics: &[],
         stands_by,
-    });
-    plan.texts[&Daemon::Bgp].clone()
+    })
 }

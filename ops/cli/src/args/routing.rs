@@ -22,6 +22,7 @@ pub struct FibArgs {
 #[derive(Clone, Debug, Subcommand)]
 pub enum FibView {
     /// The route that packets to an address follow: from which protocol, since when, stale or not.
+    #[command(after_help = "Examples:\n  tandem show fib lookup 198.51.100.7")]
     Lookup {
         /// Their destination.
         address: IpAddr,
@@ -70,6 +71,7 @@ pub enum RibPart {
 #[derive(Clone, Debug, Subcommand)]
 pub enum BgpView {
     /// The neighbors: state, prefixes, graceful restart.
+    #[command(after_help = "Examples:\n  tandem show bgp summary")]
     Summary(ShowOptions),
 }
 
@@ -77,6 +79,7 @@ pub enum BgpView {
 #[derive(Clone, Debug, Subcommand)]
 pub enum OspfView {
     /// The neighbors of both versions.
+    #[command(after_help = "Examples:\n  tandem show ospf neighbors")]
     Neighbors(ShowOptions),
 }
 
@@ -84,6 +87,7 @@ pub enum OspfView {
 #[derive(Clone, Debug, Subcommand)]
 pub enum RoutingView {
     /// Where the routing stack runs, what each protocol waits for, what was swept.
+    #[command(after_help = "Examples:\n  tandem show routing convergence --watch 1")]
     Convergence(ShowOptions),
 }
 

@@ -193,7 +193,7 @@ impl Shell {
         };
         let changes = diff(&draft.original, &draft.candidate).len();
         said(format!(
-            "The candidate is based on revision {} now, with {changes} changes of yours: 'compare' shows them.\n",
+            "The candidate is based on revision {} now. Changes of yours: {changes}; 'compare' shows them.\n",
             draft.base
         ))
     }
@@ -275,7 +275,7 @@ impl Shell {
         draft.candidate = tree;
         let changes = diff(&draft.original, &draft.candidate).len();
         said(format!(
-            "The candidate is {} now, {changes} changes from revision {}.\n",
+            "The candidate is {} now. Changes since revision {}: {changes}.\n",
             file.display(),
             draft.base
         ))

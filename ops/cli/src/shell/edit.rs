@@ -40,9 +40,6 @@ impl Shell {
                 _ if line.wants_json() && used == 3 && first == 3 => {
                     said(format!("{}\n", config::json::write(&tree)))
                 }
-                _ if line.wants_json() => Err(cannot(
-                    "only a whole configuration is shown as JSON: show config candidate | json",
-                )),
                 End::Block | End::Key(_) => said(tree.render_at(&path).map_err(cannot)?),
                 End::Leaf(leaf) => said(values(leaf, &tree.values(&path, leaf))),
                 End::List(list, _) => {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use config::edit::Misread;
 use regex_lite::RegexBuilder;
+use serde_json::json;
 
 use super::{Outcome, cannot};
 use crate::configure::Committed;
@@ -116,6 +117,9 @@ impl Line {
             pipes.push(Pipe::Repeat(pause));
             words.truncate(words.len() - 2);
         }
+        if words.len() > 1 && words.pop_if(|word| word == "--json").is_some() {
+            pipes.insert(0, Pipe::Json);
+        }
         let repeats = pipes.iter().any(|pipe| matches!(pipe, Pipe::Repeat(_)));
         if repeats && words.first().is_none_or(|first| first != "show") {
             return Err((
@@ -175,6 +179,10 @@ impl Line {
 
     /// Sends the page through the pipes.
     pub(super) fn pipe(&self, mut done: Committed) -> Outcome {
+        // What the shell says itself has no parts.
+        if self.wants_json() && !done.page.out.starts_with('{') {
+            done.page.out = format!("{}\n", json!({ "text": done.page.out.trim_end() }));
+        }
         for pipe in &self.pipes {
             let text = &done.page.out;
             let lines = || text.split_inclusive('\n');

@@ -41,3 +41,7 @@ impl View for ConfigReply {
         format!("{}{end}", self.text)
     }
 }
+
+pub(crate) fn config_version(reply: &ConfigReply, _: Look) -> String {
+    reply.beside()
+}

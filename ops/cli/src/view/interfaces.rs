@@ -1,8 +1,10 @@
-//! `show interfaces`: one line for each network interface.
+//! `show interfaces`: one line for each network interface. The same in the shapes of ssr-model 9.2: a device-interface has one
+//! network-interface, so its figures are that one's.
 
 use proto::ops::{Interface, InterfacesReply};
 
-use crate::render::Table;
+use crate::failure::Failure;
+use crate::render::{Table, UNKNOWN, block};
 use crate::view::{Look, View};
 
 impl View for InterfacesReply {
@@ -47,6 +49,114 @@ impl View for InterfacesReply {
         let notes = self.interfaces.iter().flat_map(notes);
         [table].into_iter().chain(notes).collect()
     }
+}
+
+/// `reply` with the device-interface called `name` alone, if that is given.
+pub(crate) fn of_device(
+    mut reply: InterfacesReply,
+    name: Option<&String>,
+) -> Result<InterfacesReply, Failure> {
+    let Some(name) = name else {
+        return Ok(reply);
+    };
+    let known: Vec<_> = reply
+        .interfaces
+        .iter()
+        .map(|it| it.device_interface.as_str())
+        .collect();
+    if !known.contains(&name.as_str()) {
+        return Err(Failure::Cannot(format!(
+            "there is no device-interface {name}; there is: {}",
+            known.join(", ")
+        )));
+    }
+    reply.interfaces.retain(|it| it.device_interface == *name);
+    Ok(reply)
+}
+
+pub(crate) fn device_summary(reply: &InterfacesReply, look: Look) -> String {
+    let row = |it: &Interface| {
+        let name = format!("{}:{}", reply.node, it.device_interface);
+        [&name, &it.admin, &it.oper, &it.redundancy, &it.mac].map(String::clone)
+    };
+    let titles = [
+        "Name",
+        "Admin Status",
+        "Oper Status",
+        "Redundancy Status",
+        "MAC Address",
+    ];
+    Table::with_rows(titles, reply.interfaces.iter().map(row)).render(look.rows)
+}
+
+pub(crate) fn devices(reply: &InterfacesReply, _: Look) -> String {
+    let one = |it: &Interface| {
+        let lines = [
+            ("Type", "ethernet".to_owned()),
+            ("Forwarding", "true".to_owned()),
+            ("Interface Name", it.device.clone()),
+            ("MAC Address", it.mac.clone()),
+            ("Admin Status", it.admin.clone()),
+            ("Operational Status", it.oper.clone()),
+            ("Redundancy Status", it.redundancy.clone()),
+            ("in-octets", it.rx_bytes.clone()),
+            ("in-pkts", it.rx_packets.to_string()),
+            ("in-discards", it.drops.to_string()),
+            ("out-octets", it.tx_bytes.clone()),
+            ("out-pkts", it.tx_packets.to_string()),
+            ("out-errors", it.tx_errors.to_string()),
+        ];
+        block(&format!("{}:{}", reply.node, it.device_interface), &lines)
+    };
+    reply
+        .interfaces
+        .iter()
+        .map(one)
+        .collect::<Vec<_>>()
+        .join("\n")
+}
+
+/// The columns that have one value are those of leaves that may have no other.
+pub(crate) fn network_interfaces(reply: &InterfacesReply, look: Look) -> String {
+    let row = |it: &Interface| {
+        let gateways = Some(it.gateways.join("\n")).filter(|it| !it.is_empty());
+        [
+            &reply.router,
+            &reply.node,
+            &it.device_interface,
+            &it.name,
+            "true",
+            "0",
+            "ethernet",
+            "external",
+            "disabled",
+            &it.addresses.join("\n"),
+            gateways.as_deref().unwrap_or(UNKNOWN),
+            UNKNOWN,
+            &it.admin,
+            &it.oper,
+            &it.giid.to_string(),
+        ]
+        .map(str::to_owned)
+    };
+    let titles = [
+        "Router",
+        "Node",
+        "Device",
+        "Name",
+        "Forwarding",
+        "VLAN",
+        "Device Type",
+        "Type",
+        "DHCP",
+        "Address",
+        "Gateway",
+        "Hostname",
+        "Admin Status",
+        "Oper Status",
+        "GIID",
+    ];
+    Table::with_rows(titles, reply.interfaces.iter().map(row)).render(look.rows)
 }
 
 /// Why packets of an interface do not go the shortest way, or none at all.

@@ -3,7 +3,8 @@
 use proto::ops::{Flow, Session, SessionsReply};
 
 use crate::args::Rows;
-use crate::render::{Table, UNKNOWN, or_unknown, uptime};
+use crate::failure::Failure;
+use crate::render::{Table, UNKNOWN, block, or_unknown, uptime};
 use crate::view::{Look, View};
 
 impl View for SessionsReply {
@@ -36,6 +37,66 @@ impl View for SessionsReply {
         ];
         Table::with_rows(titles, lines).render(Rows::All) + &sum(self)
     }
+}
+
+/// `reply`, if it has the session that was asked for by its `id`.
+pub(crate) fn found(reply: SessionsReply, id: &str) -> Result<SessionsReply, Failure> {
+    if reply.sessions.is_empty() {
+        return Err(Failure::Cannot(format!(
+            "node {} has no session {id}: it may have ended",
+            reply.node
+        )));
+    }
+    Ok(reply)
+}
+
+pub(crate) fn one_session(reply: &SessionsReply, _: Look) -> String {
+    let one = |it: &Session| {
+        let redundancy = match it.version {
+            0 => "LOCAL".to_owned(),
+            version => format!(
+                "version {version} of member {}, epoch {}",
+                it.owner, it.epoch
+            ),
+        };
+        let peer = it.peer.as_ref();
+        let lines = [
+            ("Service Name", it.service.clone()),
+            ("Source Tenant", or_unknown(it.tenant.as_ref())),
+            ("Peer Name", or_unknown(peer.map(|peer| &peer.name))),
+            ("Protocol", it.protocol.clone()),
+            ("Session State", it.state.clone()),
+            ("Redundancy State", redundancy),
+            ("Uptime", uptime(it.uptime_ms)),
+            ("Timeout", format!("{} s", it.timeout_ms / 1_000)),
+            ("Forward Flow", or_unknown(it.forward.as_ref().map(flow))),
+            ("Reverse Flow", or_unknown(it.reverse.as_ref().map(flow))),
+        ];
+        block(&format!("Session {}", it.id), &lines)
+    };
+    reply.sessions.iter().map(one).collect()
+}
+
+fn flow(it: &Flow) -> String {
+    let nat = it.nat_ip.as_ref().zip(it.nat_port);
+    let nat = nat.map(|(ip, port)| format!(", NAT {ip} port {port}"));
+    let volume = it
+        .volume
+        .as_ref()
+        .map(|it| format!(", {} packets, {} bytes", it.packets, it.bytes));
+    let Flow {
+        interface,
+        src_ip,
+        src_port,
+        dst_ip,
+        dst_port,
+        ..
+    } = it;
+    format!(
+        "on {interface} from {src_ip} port {src_port} to {dst_ip} port {dst_port}{}{}",
+        nat.unwrap_or_default(),
+        volume.unwrap_or_default()
+    )
 }
 
 /// The line below a table of sessions.

@@ -4,50 +4,14 @@ use core::fmt::Write as _;
 use core::time::Duration;
 
 use proto::ops::{Processor, ProcessorsReply};
-use proto::{Stamp, Stamped};
-use serde::{Serialize, Serializer};
 
-use crate::args::Detail;
 use crate::render::{Table, UNKNOWN, or_unknown};
-use crate::view::{Look, View};
+use crate::view::Look;
 
-/// The same reply as for `show processors`, looked at as a load.
-pub(crate) struct Utilization {
-    pub(crate) reply: ProcessorsReply,
-    pub(crate) detail: Option<Detail>,
-}
-
-impl Serialize for Utilization {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.reply.serialize(serializer)
-    }
-}
-
-impl Stamped for Utilization {
-    fn set_stamp(&mut self, stamp: Stamp<'_>) {
-        self.reply.set_stamp(stamp);
-    }
-
-    fn stamp(&self) -> Stamp<'_> {
-        self.reply.stamp()
-    }
-}
-
-impl View for Utilization {
-    fn body(&self, look: Look) -> String {
-        let reply = &self.reply;
-        let node = format!("{}.{}", reply.node, reply.router);
-        match self.detail {
-            None => table(reply, &node, look),
-            Some(Detail::Detail) => block(reply, &node),
-        }
-    }
-}
-
-fn table(reply: &ProcessorsReply, node: &str, look: Look) -> String {
+pub(crate) fn utilization(reply: &ProcessorsReply, look: Look) -> String {
     let row = |processor: &Processor| {
         [
-            node.to_owned(),
+            format!("{}.{}", reply.node, reply.router),
             processor.thread.clone(),
             or_unknown(processor.utilization_percent.map(percent)),
             percent(processor.peak_percent),
@@ -59,8 +23,8 @@ fn table(reply: &ProcessorsReply, node: &str, look: Look) -> String {
     Table::with_rows(["Node", "Thread", "Utilization", "peakUsage"], rows).render(look.rows)
 }
 
-fn block(reply: &ProcessorsReply, node: &str) -> String {
-    let title = format!(" Node: {node}");
+pub(crate) fn utilization_detail(reply: &ProcessorsReply, _: Look) -> String {
+    let title = format!(" Node: {}.{}", reply.node, reply.router);
     let rule = "=".repeat(title.len() + 1);
     let state = reply
         .triggered_for_ms

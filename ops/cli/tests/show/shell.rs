@@ -1,5 +1,6 @@
 //! The shell and `tandem top` at the sample node: transcripts character for character, completion, and lines of nonsense.
 
+use clap::Subcommand as _;
 use cli::{Shell, TopArgs, top_once};
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -64,6 +65,119 @@ async fn a_candidate_is_walked_edited_and_compared() {
         restore config running
         show config candidate | json";
     assert_transcript("shell_edit", lines).await;
+}
+
+#[tokio::test]
+async fn the_commands_of_a_session_smart_router_have_its_shapes() {
+    let lines = "
+        show system
+        show system version
+        show system connectivity
+        show system connectivity internal
+        show system processes
+        show system utilization session-processors detail
+        show device-interface summary
+        show device-interface name lan
+        show device-interface name dmz
+        show network-interface
+        show arp
+        show sessions by-id 00000000-0000-0000-0000-000000000001
+        show sessions by-id 00000000-0000-0000-0000-000000000077
+        show sessions by-id 1
+        show config version";
+    assert_transcript("shell_ssr", lines).await;
+}
+
+#[tokio::test]
+async fn orders_and_the_shell_s_own_commands_say_what_they_did() {
+    let lines = "
+        request ha switchover dry-run
+        request ha maintenance for 2h why fan
+        request ha drill
+        request cluster survive force
+        request cluster thaw
+        request cluster drop-candidate a-r4
+        request routing restart
+        request stats clear
+        config authority tenant guest
+        where --json
+        show | json
+        export config candidate FOLDER/site.conf
+        restore config running | json
+        import config FOLDER/site.conf
+        update
+        create api-key backup | count
+        help | count
+        quit
+        quit force";
+    assert_transcript("shell_orders", lines).await;
+}
+
+/// The words of each command that `command` is or has in it, with the first line of its examples.
+fn commands(words: &str, command: &clap::Command) -> Vec<(String, Option<String>)> {
+    let help = command
+        .get_after_help()
+        .map(ToString::to_string)
+        .unwrap_or_default();
+    let example = help.lines().find_map(|line| {
+        line.trim()
+            .strip_prefix("tandem ")
+            .filter(|it| it.starts_with(words))
+    });
+    let own = (!command.is_subcommand_required_set())
+        .then(|| (words.to_owned(), example.map(str::to_owned)));
+    let inner = command
+        .get_subcommands()
+        .flat_map(|it| commands(&format!("{words} {}", it.get_name()), it));
+    own.into_iter().chain(inner).collect()
+}
+
+#[tokio::test]
+async fn every_command_has_a_page_that_was_read_and_an_example_that_gives_json() {
+    let site = Site::open(Sample::default()).await;
+    let mut shell = Shell::open(site.socket()).await.unwrap();
+    let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/pages");
+    let pages = std::fs::read_dir(&folder).unwrap();
+    let pages: String = pages
+        .map(|it| std::fs::read_to_string(it.unwrap().path()).unwrap())
+        .collect();
+    let has_page = |words: &str| {
+        let name = words.trim_start_matches("show ").replace([' ', '-'], "_");
+        let is_typed = [" ", "\n"]
+            .iter()
+            .any(|end| pages.contains(&format!("# {words}{end}")));
+        is_typed || folder.join(name + ".txt").exists()
+    };
+    // A password is read from standard input: the lab's test of users has that one.
+    for verb in shell.complete("").await.iter().filter(|it| *it != "set") {
+        assert!(has_page(verb), "{verb}");
+    }
+    let show =
+        cli::ShowCommand::augment_subcommands(clap::Command::new("").subcommand_required(true));
+    let request =
+        cli::RequestCommand::augment_subcommands(clap::Command::new("").subcommand_required(true));
+    for (words, example) in [commands("show", &show), commands("request", &request)].concat() {
+        assert!(has_page(&words), "{words} has no page");
+        let example = example.unwrap_or_else(|| panic!("{words} has no example"));
+        let line = ["  ", " |", " >", " --watch", " --json", " --comment"]
+            .iter()
+            .fold(example.as_str(), |line, end| {
+                line.split(end).next().unwrap()
+            });
+        let done = shell.execute(&format!("{line} --json")).await;
+        assert!(
+            done.exit != 2 && done.page.out.starts_with('{'),
+            "{line}: {done:?}"
+        );
+        for object in done.page.out.lines() {
+            let object: serde_json::Value = serde_json::from_str(object).unwrap();
+            assert!(
+                object.get("text").is_none() || words == "show config",
+                "{line}"
+            );
+        }
+    }
+    site.close().await;
 }
 
 #[tokio::test]
@@ -196,11 +310,12 @@ async fn top_fits_80_columns_by_24_rows_and_any_other_terminal() {
 async fn assert_transcript(name: &str, lines: &str) {
     let site = Site::open(Sample::default()).await;
     let mut shell = Shell::open(site.socket()).await.unwrap();
+    let folder = site.socket().parent().unwrap().display().to_string();
     let mut transcript = String::new();
     for line in lines.trim().lines().map(str::trim) {
         let prompt = shell.prompt();
         let (user, place) = prompt.split_once('@').unwrap();
-        let done = shell.execute(line).await;
+        let done = shell.execute(&line.replace("FOLDER", &folder)).await;
         let pages = [done.page.out, done.page.err].concat();
         let pages = pages
             .split_inclusive('\n')
@@ -217,7 +332,9 @@ async fn assert_transcript(name: &str, lines: &str) {
     }
     assert_file(
         name,
-        &transcript.replace(site.socket().to_str().unwrap(), "SOCKET"),
+        &transcript
+            .replace(site.socket().to_str().unwrap(), "SOCKET")
+            .replace(&folder, "FOLDER"),
     );
     site.close().await;
 }

@@ -88,6 +88,20 @@ pub static NODE_NAME: Leaf =
 /// Where it is.
 pub static ROUTER_NAME: Leaf = Leaf::new("router-name", Kind::Name, "Alarms of this router.");
 
+/// The same for several.
+pub static NODE_NAME_REGEX: Leaf = Leaf::new(
+    "node-name-regex",
+    Kind::Pattern,
+    "Alarms whose source is a node in whose name this is found.",
+);
+
+/// And for several routers.
+pub static ROUTER_NAME_REGEX: Leaf = Leaf::new(
+    "router-name-regex",
+    Kind::Pattern,
+    "Alarms of routers in whose name this is found.",
+);
+
 /// What it says.
 pub static MESSAGE_REGEX: Leaf = Leaf::new(
     "message-regex",
@@ -111,7 +125,9 @@ pub static SHELF: Branch = Branch {
         Item::Leaf(&CATEGORY),
         Item::Leaf(&SEVERITY),
         Item::Leaf(&NODE_NAME),
+        Item::Leaf(&NODE_NAME_REGEX),
         Item::Leaf(&ROUTER_NAME),
+        Item::Leaf(&ROUTER_NAME_REGEX),
         Item::Leaf(&MESSAGE_REGEX),
         Item::Leaf(&MATCH_TYPE),
     ],

@@ -5,8 +5,6 @@ use super::peer::{
     ADJACENCY, COST, EXTERNAL_NAT_ADDRESS, INTER_ROUTER_SECURITY, PATH_BFD, TOPOLOGY, VECTOR,
 };
 use super::{Branch, Disturbs, Item, Kind, Leaf};
-use crate::keyword::words;
-use crate::valid::InterfaceKind;
 
 /// What the port is.
 pub static DEVICE_TYPE: Leaf = Leaf::new("type", Kind::Only("ethernet"), "What the port is.")
@@ -237,7 +235,7 @@ pub static GLOBAL_ID: Leaf = Leaf::new(
 /// What the interface is for.
 pub static NETWORK_TYPE: Leaf = Leaf::new(
     "type",
-    Kind::Choice(words::<InterfaceKind>),
+    Kind::Only("external"),
     "What the interface is for; links between the nodes stand in node.toml.",
 )
 .default("external")

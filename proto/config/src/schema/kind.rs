@@ -102,7 +102,7 @@ impl Kind {
             Self::Choice(words) => check_choice(text, &words()),
             Self::Only(word) if text == word => Ok(()),
             Self::Only(word) => Err(Fault::new(
-                "this release has nothing that would act on it",
+                "not supported: this release has nothing that would act on it",
                 format!("leave it out, or type {word}"),
             )),
             Self::Name | Self::Reference(_) => check_name(text, "_-"),

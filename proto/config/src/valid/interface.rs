@@ -81,8 +81,6 @@ pub struct NetworkInterface {
     pub name: Name,
     /// Its global id: the same on both halves of a shared interface, unique otherwise.
     pub giid: Giid,
-    /// What it is for.
-    pub kind: InterfaceKind,
     /// Largest IP packet that leaves in one piece.
     pub mtu: u16,
     /// Whose traffic arrives here; `None` is the global tenant.
@@ -93,13 +91,6 @@ pub struct NetworkInterface {
     pub source_nat: bool,
     /// Its addresses; at least one.
     pub addresses: Vec<Address>,
-}
-
-/// What a network-interface is for.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum InterfaceKind {
-    /// It carries sessions to and from others.
-    External,
 }
 
 /// An address of a network-interface.

@@ -63,7 +63,11 @@ pub struct Shelf {
     pub node: Option<Name>,
     /// Their router.
     pub router: Option<Name>,
-    /// A regular expression that is found in their message.
+    /// A regular expression that is found in the name of their source, which is a node.
+    pub node_pattern: Option<String>,
+    /// One that is found in the name of their router.
+    pub router_pattern: Option<String>,
+    /// One that is found in their message.
     pub message: Option<String>,
     /// How these combine.
     pub match_type: MatchType,

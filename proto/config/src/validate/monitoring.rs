@@ -10,8 +10,9 @@ use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::Leaf;
 use crate::schema::alarm::{
-    CATEGORY, CLEAR_THRESHOLD, MESSAGE_REGEX, NODE_NAME, ROUTER_NAME, SEVERITY, SHELF, SHELVING,
-    THREAD_THRESHOLD, THRESHOLD_PROFILE, TRIGGER_THRESHOLD,
+    CATEGORY, CLEAR_THRESHOLD, MESSAGE_REGEX, NODE_NAME, NODE_NAME_REGEX, ROUTER_NAME,
+    ROUTER_NAME_REGEX, SEVERITY, SHELF, SHELVING, THREAD_THRESHOLD, THRESHOLD_PROFILE,
+    TRIGGER_THRESHOLD,
 };
 use crate::schema::metrics::{
     ENABLED, FILTER, METRIC, METRIC_ID, METRICS, METRICS_PROFILE, PARAMETER, PROFILE, PROFILE_NAME,
@@ -54,7 +55,9 @@ pub(super) fn check_authority(authority: &Block, findings: &mut Findings) {
             &CATEGORY,
             &SEVERITY,
             &NODE_NAME,
+            &NODE_NAME_REGEX,
             &ROUTER_NAME,
+            &ROUTER_NAME_REGEX,
             &MESSAGE_REGEX,
         ];
         if marks.iter().all(|leaf| shelf.words(leaf).next().is_none()) {

@@ -52,7 +52,7 @@ const WRONG_VALUES: &[(&str, &str, &str)] = &[
     (
         "A device-interface lan network-interface lan type fabric",
         " node a device-interface lan network-interface lan type",
-        "none of the choices",
+        "not supported",
     ),
     (
         "authority service internet address 10.0.0.1/8",

@@ -71,9 +71,33 @@ pub(super) static SESSIONS: Table = Table {
         gauge("modify-queue-depth", "sessions", "Wait to be decided anew after a change."),
         gauge("session-arrival-rate", "sessions/s", "Begin here."),
         gauge("session-count", "sessions", "In the tables, copies of the other node's included."),
+        gauge("session-departure-rate", "sessions/s", "Are ended here."),
         counter("session-modified", "sessions", "Were decided anew."),
         gauge("source-nat-port-count", "ports", "In use for source NAT."),
     ],
+};
+
+#[rustfmt::skip]
+const SHARE: &[Row] = &[
+    gauge("session-arrival-rate", "sessions/s", "Begin here."),
+    gauge("session-count", "sessions", "In the tables, copies of the other node's included."),
+    gauge("session-departure-rate", "sessions/s", "Are ended here."),
+];
+
+#[rustfmt::skip]
+pub(super) static BY_SERVICE: Table = Table {
+    path: "aggregate-session/by-service",
+    title: "Aggregate Session Stats by Service",
+    labels: &["service"],
+    rows: SHARE,
+};
+
+#[rustfmt::skip]
+pub(super) static BY_TENANT: Table = Table {
+    path: "aggregate-session/by-tenant",
+    title: "Aggregate Session Stats by Tenant",
+    labels: &["tenant"],
+    rows: SHARE,
 };
 
 #[rustfmt::skip]
@@ -153,6 +177,20 @@ pub(super) static PAIR: Table = Table {
 };
 
 #[rustfmt::skip]
+pub(super) static FAILOVERS: Table = Table {
+    path: "ha/failover",
+    title: "Failover Stats",
+    labels: &["redundancy-group"],
+    rows: &[
+        counter("count", "times", "This node has taken the role."),
+        gauge("detect-time", "us", "Of the last time: from the other node's last word until it was missed."),
+        gauge("duration", "us", "From that word until this node forwarded."),
+        gauge("sessions-adopted", "sessions", "Stood ready then."),
+        gauge("sessions-lost", "sessions", "Turned out to be missing in the next ten seconds."),
+    ],
+};
+
+#[rustfmt::skip]
 pub(super) static RAFT: Table = Table {
     path: "ha/raft",
     title: "Consensus Stats",
@@ -186,6 +224,7 @@ pub(super) static SESSION_SYNC: Table = Table {
     title: "Session Replication Stats",
     labels: &[],
     rows: &[
+        counter("committed", "changes", "Were agreed on, and given to the session processors."),
         counter("dropped", "changes", "Found no room to wait in."),
         gauge("lag", "ms", "How long the oldest one has waited to be applied here."),
         gauge("pending", "changes", "Wait to be agreed on."),
@@ -246,6 +285,28 @@ pub(super) static FIB: Table = Table {
 };
 
 #[rustfmt::skip]
+pub(super) static RIB: Table = Table {
+    path: "rib",
+    title: "RIB Stats",
+    labels: &["origin"],
+    rows: &[
+        gauge("routes", "routes", "That this node knows of itself, whether packets follow them or not."),
+    ],
+};
+
+#[rustfmt::skip]
+pub(super) static TABLES: Table = Table {
+    path: "platform/table",
+    title: "Table Stats",
+    labels: &["table"],
+    rows: &[
+        gauge("entries", "entries", "In use: sessions, neighbours, or ports of an address for source NAT in its busiest protocol."),
+        gauge("limit", "entries", "How many there is room for."),
+        gauge("usage", "%", "The one of the other."),
+    ],
+};
+
+#[rustfmt::skip]
 pub(super) static HOST: Table = Table {
     path: "system",
     title: "System Stats",
@@ -255,6 +316,37 @@ pub(super) static HOST: Table = Table {
         gauge("disk/usage", "%", "Of the file system with the data directory."),
         gauge("memory/resident", "bytes", "Of the node's process."),
         gauge("memory/usage", "%", "Of the machine's, without what the kernel can give back."),
+    ],
+};
+
+#[rustfmt::skip]
+pub(super) static ALARMS: Table = Table {
+    path: "alarm",
+    title: "Alarm Stats",
+    labels: &["severity"],
+    rows: &[
+        gauge("active", "alarms", "Of the router, the shelved ones included."),
+    ],
+};
+
+#[rustfmt::skip]
+pub(super) static AUDIT: Table = Table {
+    path: "audit",
+    title: "Audit Stats",
+    labels: &[],
+    rows: &[
+        counter("events/produced", "events", "Were added to the audit trail by this node."),
+    ],
+};
+
+#[rustfmt::skip]
+pub(super) static CONFIG: Table = Table {
+    path: "config",
+    title: "Configuration Stats",
+    labels: &[],
+    rows: &[
+        gauge("committed-revision", "revisions", "The newest one that this node knows of."),
+        gauge("running-revision", "revisions", "The one that is in force here."),
     ],
 };
 

@@ -11,8 +11,8 @@ use crate::schema::authority::NAME;
 use crate::schema::interface::{
     ACCEPT_MODE, ADDRESS, ADVERTISEMENT_INTERVAL, GATEWAY, GLOBAL_ID, INTERFACE_NAME,
     INTERFACE_TENANT, IP_ADDRESS, MAX_GARP_INTERVAL, MTU, NEIGHBORHOOD, NETWORK_INTERFACE,
-    NETWORK_TYPE, PEER_ADDRESS, PREEMPT, PREFIX_LENGTH, PRIORITY, SHARED_PHYS_ADDRESS, SOURCE_NAT,
-    UNICAST_PEER, USE_PHYSICAL_ADDRESS, USE_UPTIME_TIEBREAKER, UTILITY_IP_ADDRESS, VRID,
+    PEER_ADDRESS, PREEMPT, PREFIX_LENGTH, PRIORITY, SHARED_PHYS_ADDRESS, SOURCE_NAT, UNICAST_PEER,
+    USE_PHYSICAL_ADDRESS, USE_UPTIME_TIEBREAKER, UTILITY_IP_ADDRESS, VRID,
 };
 use crate::valid::{Address, DeviceInterface, NetworkInterface, Vrrp};
 use crate::validate::view;
@@ -50,7 +50,6 @@ fn network_interface(block: &Block) -> Result<NetworkInterface, Problem> {
     Ok(NetworkInterface {
         name: block.get(&NAME)?,
         giid: Giid(block.get(&GLOBAL_ID)?),
-        kind: block.get(&NETWORK_TYPE)?,
         mtu: block.get(&MTU)?,
         tenant: block.find(&INTERFACE_TENANT)?,
         neighborhoods: each(block.blocks(&NEIGHBORHOOD), |block| block.get(&NAME))?,

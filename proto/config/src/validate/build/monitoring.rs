@@ -9,9 +9,9 @@ use super::authority::each;
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::alarm::{
-    CATEGORY, CLEAR_THRESHOLD, CLEAR_WINDOW, MATCH_TYPE, MESSAGE_REGEX, NODE_NAME, ROUTER_NAME,
-    SEVERITY, SHELF, SHELVING, THREAD_THRESHOLD, THRESHOLD_PROFILE, TRIGGER_THRESHOLD,
-    TRIGGER_WINDOW,
+    CATEGORY, CLEAR_THRESHOLD, CLEAR_WINDOW, MATCH_TYPE, MESSAGE_REGEX, NODE_NAME, NODE_NAME_REGEX,
+    ROUTER_NAME, ROUTER_NAME_REGEX, SEVERITY, SHELF, SHELVING, THREAD_THRESHOLD, THRESHOLD_PROFILE,
+    TRIGGER_THRESHOLD, TRIGGER_WINDOW,
 };
 use crate::schema::authority::NAME;
 use crate::schema::metrics::{
@@ -74,6 +74,8 @@ pub(super) fn shelves(authority: &Block) -> Result<Vec<Shelf>, Problem> {
             severity: shelf.find(&SEVERITY)?,
             node: shelf.find(&NODE_NAME)?,
             router: shelf.find(&ROUTER_NAME)?,
+            node_pattern: shelf.find(&NODE_NAME_REGEX)?,
+            router_pattern: shelf.find(&ROUTER_NAME_REGEX)?,
             message: shelf.find(&MESSAGE_REGEX)?,
             match_type: shelf.get(&MATCH_TYPE)?,
         })

@@ -1,0 +1,229 @@
+//! Alarms that real traffic raises.
+
+use std::net::UdpSocket;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use integration::{Files, Pair, sockets, wait};
+use lab::cluster::Member;
+use lab::sandbox::Sandbox;
+use lab::topology::Side;
+use lab::topology::pair_witness::SERVER;
+use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
+use nix::unistd::Pid;
+use serde_json::Value;
+
+use crate::monitoring::DETAIL;
+use crate::{TANDEM, field, rows, shell};
+
+const THRESHOLDS: &str = "config authority router pair service-area-alarm-threshold-profile";
+
+#[expect(clippy::too_many_lines, reason = "one story on one pair")]
+pub(crate) fn real_load_raises_one_alarm_for_both_nodes_and_calm_clears_it(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    // It is not about failover, and both cores will be busy.
+    let files = Files {
+        advertisement_ms: 1_000,
+        ..Files::default()
+    };
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
+    // The thresholds are the defaults, 85 and 70 %.
+    let lines = [
+        "config authority router pair node a session-setup-scaling false",
+        "config authority router pair node b session-setup-scaling false",
+        THRESHOLDS,
+        "alarm-trigger-waiting-window 5",
+        "alarm-clear-waiting-window 5",
+        "commit",
+    ];
+    shell(&pair, active, &lines)?.did("is committed")?;
+    let alarms = |side| -> Result<Vec<Value>> {
+        let mut alarms = rows(&pair, side, "alarms", "alarms")?;
+        alarms.retain(|it| field(it, "/kind") == "session-processing");
+        Ok(alarms)
+    };
+
+    let node = pair.process_id(Member::Node(active))?;
+    // One session, so that the other node has no share in the load; and datagrams in many fragments, which cost who forwards more than who sends.
+    let server = sockets::udp(&pair.network.server, SERVER.into())?;
+    let (socket, is_over) = (
+        sockets::udp_to(&pair.network.client, server.local_addr()?)?,
+        AtomicBool::new(false),
+    );
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            // Or the kernel keeps the two on one core, where each wakes the other.
+            part_from(node)
+                .unwrap_or_else(|error| eprintln!("the load has no core of its own: {error}"));
+            while !is_over.load(Ordering::Relaxed) {
+                let _or_dropped = socket.send(&[0; 16_000]);
+            }
+        });
+        let raised = after_its_window(&pair, active, "pending-trigger", "triggered");
+        is_over.store(true, Ordering::Relaxed);
+        raised
+    })?;
+    let id = wait::until("the alarm on both nodes", || {
+        let [here, there] = [alarms(active)?, alarms(active.other())?]
+            .map(|all| all.iter().map(|it| field(it, "/id")).collect::<Vec<_>>());
+        ensure!(here.len() == 1 && here == there, "{here:?}, {there:?}");
+        Ok(here.into_iter().next())
+    })?;
+    shell(&pair, active, &[DETAIL])?.did("alarmTriggered")?;
+    shell(
+        &pair,
+        active.other(),
+        &[&format!("request alarms acknowledge {id}")],
+    )?
+    .did(&id)?;
+
+    after_its_window(&pair, active, "pending-clear", "normal")?;
+    wait::until_true("its history on the other node", || {
+        let events = rows(&pair, active.other(), "events alarm", "events")?;
+        let ours = events
+            .iter()
+            .filter(|it| field(it, "/category") == "platform-stat");
+        let changes: Vec<_> = ours.map(|it| field(it, "/change")).collect();
+        ensure!(changes == ["add", "acknowledge", "clear"], "{changes:?}");
+        Ok(alarms(active)?.is_empty())
+    })?;
+    pair.check_running()
+}
+
+/// Gives the session processors of the process `node` the first core; its other threads, and this one, the second.
+fn part_from(node: u32) -> Result<()> {
+    let allowed = sched_getaffinity(Pid::from_raw(0))?;
+    let allowed: Vec<_> = (0..CpuSet::count())
+        .filter(|core| allowed.is_set(*core) == Ok(true))
+        .collect();
+    let tie = |thread, place: usize| -> Result<()> {
+        let mut cores = CpuSet::new();
+        cores.set(*allowed.get(place).context("there is one core only")?)?;
+        Ok(sched_setaffinity(Pid::from_raw(thread), &cores)?)
+    };
+    for task in std::fs::read_dir(format!("/proc/{node}/task"))?.flatten() {
+        let is_processor =
+            std::fs::read_to_string(task.path().join("comm"))?.starts_with("SessionProc");
+        tie(
+            task.file_name().to_string_lossy().parse()?,
+            usize::from(!is_processor),
+        )?;
+    }
+    tie(0, 1)
+}
+
+/// Waits for the state `next`, which has to come when the time that was told in the state `pending` is over. The node looks once
+/// a second, and what it tells may be a second old.
+fn after_its_window(pair: &Pair, side: Side, pending: &str, next: &str) -> Result<()> {
+    let mut promised = None;
+    let late_by = wait::until(next, || {
+        // Whoever asks all the time takes the core that is to be busy.
+        std::thread::sleep(Duration::from_millis(250));
+        let seen = pair.show(side, "processors")?;
+        let (state, now) = (
+            field(&seen, "/alarm_state"),
+            field(&seen, "/unix_ms").parse::<i64>()?,
+        );
+        if state == pending {
+            let left: i64 = field(&seen, "/changes_in_ms").parse()?;
+            let earlier = promised.filter(|(_, before)| left <= *before);
+            promised = Some((earlier.map_or(now + left, |(at, _)| at), left));
+        }
+        ensure!(
+            state == next,
+            "{state} at {} %",
+            field(&seen, "/average_percent")
+        );
+        Ok(Some(promised.map(|(at, _)| now - at)))
+    })?;
+    ensure!(
+        late_by.is_some_and(|ms| (-1_500..3_000).contains(&ms)),
+        "{next} came {late_by:?} ms late"
+    );
+    Ok(())
+}
+
+#[expect(clippy::too_many_lines, reason = "one story on one pair")]
+pub(crate) fn ports_that_run_out_are_alarmed_and_it_is_told_whose_they_are(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    /// Of 64 512, more than 90 %.
+    const PORTS: std::ops::Range<u16> = 2_000..62_000;
+    const AT_ONCE: usize = 200;
+    let files = Files {
+        advertisement_ms: 1_000,
+        ..Files::default()
+    };
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
+    let lasting = [
+        "config authority session-type any",
+        "transport udp",
+        "exit",
+        "initial-timeout 600000",
+        "timeout 600000",
+        "commit",
+    ];
+    shell(&pair, active, &lasting)?.did("is committed")?;
+    let server = sockets::udp(&pair.network.server, SERVER.into())?;
+    let (target, ports) = (server.local_addr()?, PORTS.collect::<Vec<_>>());
+    wait::until_true("the alarm", || {
+        // What was dropped for haste is sent again; the rest has its session.
+        for some in ports.chunks(AT_ONCE) {
+            let send = |port: &u16| {
+                UdpSocket::bind(("0.0.0.0", *port))?
+                    .send_to(b"", target)
+                    .map(drop)
+            };
+            pair.network
+                .client
+                .run(|| some.iter().try_for_each(send))??;
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        Ok(pair.of_sessions(active, "session-count")? > 58_100.0)
+    })?;
+    let alarms = pair.alarmed(active.other(), "table-full")?;
+    ensure!(
+        alarms
+            .iter()
+            .all(|it| it.contains("source-nat/203.0.113.1") && it.contains("of 64512")),
+        "{alarms:?}"
+    );
+    for whose in [
+        "by-service session-count service internet",
+        "by-tenant session-count tenant lan",
+    ] {
+        wait::until_true(whose, || {
+            let stats = rows(
+                &pair,
+                active,
+                &format!("stats aggregate-session {whose}"),
+                "stats",
+            )?;
+            Ok(stats
+                .iter()
+                .any(|it| it.get("value").and_then(Value::as_f64) > Some(58_100.0)))
+        })?;
+    }
+    let preview = |service| {
+        shell(
+            &pair,
+            active,
+            &[
+                &format!("config authority service {service} scope public"),
+                "validate",
+            ],
+        )
+    };
+    preview("internet6")?.did("Sessions: 0 of ")?;
+    let busy = preview("internet")?;
+    ensure!(
+        ["Sessions: 5", "Sessions: 6"]
+            .iter()
+            .any(|it| busy.text.contains(it)),
+        "{}",
+        busy.text
+    );
+    pair.check_running()
+}

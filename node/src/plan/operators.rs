@@ -1,0 +1,70 @@
+//! What those who look in are offered: the API, reports, a collector.
+
+use std::net::SocketAddr;
+
+use config::valid::{Authority, Graph, OtlpProtocol, Router};
+use ops::web::Settings;
+use proto::ops::{Report, ReportGraph};
+use recovery::{Limits, Site};
+use telemetry::Collector;
+
+/// The API over HTTPS of `node`, beside its `peer`; `None` if that has no api-address.
+pub(crate) fn api(router: &Router, node: &str, peer: Option<String>) -> Option<Settings> {
+    let api = &router.api;
+    let address = |node: &str| Some(SocketAddr::new(router.node(node)?.api_address?, api.port));
+    let listen = address(node)?;
+    let addresses = [Some(listen), peer.as_deref().and_then(address)]
+        .into_iter()
+        .flatten();
+    // Browsers leave out the usual port.
+    let hosts: Vec<_> = addresses
+        .filter(|it| !it.ip().is_unspecified())
+        .map(|it| it.to_string().trim_end_matches(":443").to_owned())
+        .collect();
+    let limits = Limits {
+        ttl: api.recovery_ttl,
+        peer_ack_timeout: api.peer_ack_timeout,
+        connections: api.connections.into(),
+        connections_per_key: api.connections_per_key.into(),
+        trusted: api.trusted.clone(),
+    };
+    let endpoints = hosts.iter().map(|host| format!("wss://{host}/api/v1/ws"));
+    let origins = hosts.iter().map(|host| format!("https://{host}"));
+    Some(Settings {
+        listen,
+        site: Site {
+            node: node.to_owned(),
+            router: router.name.to_string(),
+            endpoints: endpoints.collect(),
+            limits,
+        },
+        peer,
+        origins: origins.chain(api.origins.iter().cloned()).collect(),
+        requests_per_second: api.requests_per_second.into(),
+        prometheus: api.prometheus,
+    })
+}
+
+/// Where telemetry goes, if anywhere.
+pub(crate) fn collector(router: &Router) -> Option<Collector> {
+    router.collector.as_ref().map(|it| Collector {
+        endpoint: it.endpoint.clone(),
+        is_grpc: it.protocol == OtlpProtocol::Grpc,
+        ca_file: it.ca_file.clone(),
+    })
+}
+
+/// The web page's saved reports.
+pub(crate) fn reports(authority: &Authority) -> Vec<Report> {
+    let graph = |it: &Graph| ReportGraph {
+        name: it.name.to_string(),
+        metric: it.metric.id(),
+        node_name: it.node.as_ref().map(ToString::to_string),
+        series: it.series.clone(),
+    };
+    let reports = authority.reports.iter().map(|it| Report {
+        name: it.name.to_string(),
+        graphs: it.graphs.iter().map(graph).collect(),
+    });
+    reports.collect()
+}

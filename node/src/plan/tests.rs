@@ -1,0 +1,206 @@
+//! Lines of a configuration, and what the actors get of them. Every value differs from its default and from its neighbours, so a
+//! leaf that is dropped or swapped on the way shows.
+
+mod peers;
+
+use std::time::Duration;
+
+use ha::placement::{Hours, Policy};
+use session::Ingress;
+use session::policy::{NextHop, Route, Timeouts};
+use types::{DropReason, Endpoint, Epoch, FlowKey, Giid, GroupId, Protocol};
+
+use super::*;
+
+const SITE: &str = include_str!("../../../proto/config/examples/site.conf");
+
+/// The example with `lines` below the authority; `R` stands for its router, `N` for each of its nodes.
+fn site(lines: &str) -> Valid {
+    let lines = lines
+        .lines()
+        .map(str::trim)
+        .flat_map(|line| match line.strip_prefix("N ") {
+            Some(rest) => vec![format!("R node a {rest}"), format!("R node b {rest}")],
+            None => vec![line.to_owned()],
+        });
+    let lines = lines.map(|line| line.replacen("R ", "router pair ", 1));
+    checked(SITE, &lines.collect::<Vec<_>>())
+}
+
+fn checked(example: &str, lines: &[String]) -> Valid {
+    let lines = lines
+        .iter()
+        .flat_map(|line| ["config authority ", line, "\n"]);
+    config::check(&(example.to_owned() + &lines.collect::<String>())).unwrap()
+}
+
+fn first_node(valid: &Valid) -> (&Router, &Node) {
+    (&valid.routers()[0], &valid.routers()[0].nodes[0])
+}
+
+fn policy_of(valid: &Valid) -> session::Policy {
+    let (router, node) = first_node(valid);
+    policy::compile(valid.authority(), router, node)
+}
+
+/// What becomes of a datagram that comes in by the WAN, which names no tenant.
+fn decide<'a>(
+    policy: &'a session::Policy,
+    from: &str,
+    to: &str,
+) -> Result<session::Verdict<'a>, DropReason> {
+    let [src, dst] = [from, to].map(|it| {
+        let end: std::net::SocketAddr = it.parse().unwrap();
+        Endpoint::new(end.ip(), end.port())
+    });
+    let ingress = Ingress {
+        interface: Giid(2),
+        tenant: None,
+    };
+    let protocol = Protocol::UDP;
+    policy.classify(&ingress, &FlowKey { src, dst, protocol })
+}
+
+#[test]
+fn a_service_has_its_scope_its_ports_its_gateway_and_its_timeouts() {
+    let lines = "service s address 198.51.100.0/24
+        service s transport udp port-range 100 end-port 200
+        session-type t transport udp port-range 100 end-port 150
+        session-type t timeout 7000
+        session-type t initial-timeout 3000
+        R service-route s service-name s
+        R service-route s next-hop a wan gateway-ip 203.0.113.77
+        R service-route s next-hop b wan gateway-ip 203.0.113.77";
+    let of = |port| format!("198.51.100.1:{port}");
+    let private = policy_of(&site(&format!("{lines}\nservice s access-policy lan")));
+    assert_eq!(
+        decide(&private, "203.0.113.9:1", &of(100)).err(),
+        Some(DropReason::AccessDenied)
+    );
+
+    let public = policy_of(&site(&format!("{lines}\nservice s scope public")));
+    let to = |port| decide(&public, "203.0.113.9:1", &of(port));
+    let hop = NextHop {
+        interface: Giid(2),
+        gateway_v4: "203.0.113.77".parse().ok(),
+        gateway_v6: None,
+    };
+    assert_eq!(*to(200).unwrap().route, Route::Hops(vec![hop]));
+    assert!(to(201).is_err());
+    let timeouts = Timeouts {
+        initial_ms: 3_000,
+        established_ms: 7_000,
+    };
+    assert_eq!(to(150).unwrap().timeouts, timeouts);
+    assert_ne!(to(151).unwrap().timeouts, timeouts);
+}
+
+#[test]
+fn a_sender_is_of_the_tenant_whose_member_it_is_in_that_neighborhood() {
+    let policy = policy_of(&site(
+        "N device-interface wan network-interface wan neighborhood office
+        tenant lan member office address 203.0.113.128/25",
+    ));
+    let tenant = |from| decide(&policy, from, "198.51.100.1:53").map(|it| it.tenant.cloned());
+    assert_eq!(tenant("203.0.113.200:1"), Ok(Some("lan".into())));
+    assert_eq!(tenant("203.0.113.100:1"), Err(DropReason::AccessDenied));
+}
+
+#[test]
+fn virtual_routers_get_their_mac_their_refresh_and_their_tiebreaker() {
+    let valid = site(
+        "N device-interface lan shared-phys-address 02:00:00:00:00:63
+        N device-interface wan vrrp use-physical-address true
+        N device-interface lan vrrp max-garp-interval 77
+        N device-interface wan vrrp max-garp-interval 77
+        N device-interface lan vrrp use-uptime-tiebreaker true
+        N device-interface wan vrrp use-uptime-tiebreaker true",
+    );
+    let bootstrap =
+        config::bootstrap::read(include_str!("../../../proto/config/examples/node.toml")).unwrap();
+    let (router, node) = first_node(&valid);
+    let group = (GroupId::First, &router.redundancy_groups[0]);
+    let (found, key) = (redundancy::Found::new(), wire::PairKey::default());
+    let plan = redundancy::compile(
+        &bootstrap,
+        (router, node),
+        group,
+        &found,
+        Epoch::NONE,
+        (None, &key),
+    )
+    .unwrap();
+    assert!(plan.uptime_tiebreaker);
+    let members = plan
+        .members
+        .iter()
+        .map(|it| (it.mac.map(|mac| mac.to_string()), it.max_refresh.as_secs()));
+    let (lan, wan) = ((Some("02:00:00:00:00:63".to_owned()), 77), (None, 77));
+    assert_eq!(
+        members.collect::<Vec<_>>(),
+        [lan.clone(), lan, wan.clone(), wan]
+    );
+}
+
+#[test]
+fn each_revert_policy_is_itself_with_its_times() {
+    let window = Policy::AtWindow(Hours { first: 5, count: 3 });
+    for (lines, policy, seconds) in [
+        ("never", Policy::Never, 60),
+        ("manual", Policy::Manual, 60),
+        ("immediate", Policy::Immediate, 60),
+        ("when-ready\nG hold-time 17", Policy::WhenReady, 17),
+        ("at-window\nG window-start 5\nG window-hours 3", window, 60),
+    ] {
+        let lines = format!("G policy {lines}").replace("G ", "R redundancy-group pair revert ");
+        let revert = redundancy::revert(&site(&lines).routers()[0].redundancy_groups[0]);
+        assert_eq!(revert, Some((policy, Duration::from_secs(seconds))));
+    }
+}
+
+#[test]
+fn a_static_route_to_an_interface_is_on_that_link() {
+    let valid =
+        site("R routing default-instance static-route 198.18.7.0/24 1 next-hop-interface a wan");
+    let (router, node) = first_node(&valid);
+    let targets = routes::Intent::of(router, node)
+        .fixed
+        .into_iter()
+        .map(|it| it.target);
+    assert_eq!(
+        targets.collect::<Vec<_>>(),
+        [routing::StaticTarget::OnLink(Giid(2))]
+    );
+}
+
+#[test]
+fn those_who_look_in_get_what_is_configured_for_them() {
+    let lines = "R node a api-address 198.18.0.1
+        R system api recovery-ttl 45
+        R system api peer-ack-timeout 333
+        R system api allowed-origin https://noc.example
+        R system opentelemetry endpoint https://collector.example:4318
+        R system opentelemetry ca-file /etc/noc.pem
+        report r graph g metric /stats/system/cpu/usage
+        report r graph g node-name b";
+    for has_prometheus in [false, true] {
+        let valid = site(&format!(
+            "{lines}\nR system api prometheus {has_prometheus}"
+        ));
+        let router = &valid.routers()[0];
+        let api = operators::api(router, "a", None).unwrap();
+        let limits = api.site.limits;
+        assert_eq!(
+            (limits.ttl.as_secs(), limits.peer_ack_timeout.as_millis()),
+            (45, 333)
+        );
+        assert_eq!(api.prometheus, has_prometheus);
+        assert_eq!(api.origins.last().unwrap(), "https://noc.example");
+        assert_eq!(
+            operators::collector(router).unwrap().ca_file,
+            "/etc/noc.pem"
+        );
+        let reports = operators::reports(valid.authority());
+        assert_eq!(reports[0].graphs[0].node_name.as_deref(), Some("b"));
+    }
+}

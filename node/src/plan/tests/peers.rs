@@ -1,0 +1,130 @@
+//! The same for the branch of the example of peers.
+
+use super::*;
+
+const WAN: &str = "router branch node a device-interface wan network-interface wan";
+
+/// With `lines` below the authority, and `path` below `block` of the branch's WAN.
+fn branch(lines: &str, block: &str, path: &str) -> Valid {
+    let example = include_str!("../../../../proto/config/examples/peers.conf")
+        .replace("replace-me", &"k".repeat(32));
+    let path = path
+        .lines()
+        .map(|line| format!("{WAN} {block} {}", line.trim()));
+    let lines = lines.lines().map(|line| line.trim().to_owned());
+    checked(&example, &lines.chain(path).collect::<Vec<_>>())
+}
+
+fn plan_of(valid: &Valid, router: &str) -> svr::Plan {
+    let (router, node) = locate(valid, router, "a").unwrap();
+    super::super::peers::compile(valid.authority(), router, node)
+}
+
+#[test]
+fn a_path_has_the_timers_the_vector_and_the_cost_of_its_neighborhood_or_adjacency() {
+    let leaves = "vector lte
+        cost 42
+        bfd desired-tx-interval 111
+        bfd required-min-rx-interval 222
+        bfd multiplier 7
+        bfd hold-down-time 33
+        bfd link-test-interval 44
+        bfd link-test-length 55";
+    let timers = svr::Timers {
+        desired_min_tx: Duration::from_millis(111),
+        required_min_rx: Duration::from_millis(222),
+        detect_mult: 7.try_into().unwrap(),
+        hold_down: Duration::from_secs(33),
+        test_interval: Duration::from_secs(44),
+        test_length: 55,
+    };
+    for (block, peer) in [
+        ("neighborhood internet", "hub"),
+        ("adjacency 198.51.100.9 third", "third"),
+    ] {
+        let plan = plan_of(&branch("", block, leaves), "branch");
+        let path = plan
+            .paths
+            .iter()
+            .find(|it| it.peer.as_str().ends_with(peer))
+            .unwrap();
+        assert_eq!(
+            (path.timers, &path.vector, path.cost),
+            (timers, &Some("lte".into()), 42),
+            "{block}"
+        );
+    }
+}
+
+#[test]
+fn a_hub_finds_a_spoke_at_its_address_outside_of_the_nat_and_two_spokes_are_no_peers() {
+    let valid = branch("", "", "");
+    let remotes = plan_of(&valid, "hub")
+        .paths
+        .into_iter()
+        .map(|it| it.remote.to_string());
+    assert_eq!(remotes.collect::<Vec<_>>(), ["198.51.100.1"]);
+    let text = config::render(
+        &config::parse(include_str!("../../../../proto/config/examples/peers.conf")).unwrap(),
+    );
+    let spokes = text
+        .replace("replace-me", &"k".repeat(32))
+        .replace("topology  hub", "topology  spoke");
+    assert!(!config::check(&spokes).is_ok_and(|valid| !plan_of(&valid, "hub").paths.is_empty()));
+}
+
+#[test]
+fn a_security_signs_with_its_send_key_and_its_secret() {
+    let security = |secret: &str, lines: &str| {
+        let lines = format!("security sites key 2 secret {}\n{lines}", secret.repeat(32));
+        plan_of(&branch(&lines, "", ""), "branch").paths[0]
+            .security
+            .clone()
+    };
+    let plain = security(
+        "x",
+        "security sites send-key 2\nsecurity sites encrypt false\nsecurity sites hmac-mode regular",
+    );
+    let usual = security("y", "security sites send-key 1");
+    let marks = [&plain, &usual].map(|it| (it.keys[0].0, it.encrypts, it.is_time_based));
+    assert_eq!(marks, [(2, false, false), (1, true, true)]);
+    let signature = |security: &svr::Security, id| {
+        let (_, key) = security.keys.iter().find(|(its, _)| *its == id).unwrap();
+        let mut signed = b"anything".to_vec();
+        key.sign(&mut signed, None);
+        signed
+    };
+    assert_eq!(signature(&plain, 1), signature(&usual, 1));
+    assert_ne!(signature(&plain, 2), signature(&usual, 2));
+}
+
+#[test]
+fn a_service_policy_has_its_vectors_and_limits_and_recovery_its_timeout() {
+    let lines = "session-recovery-detection mode inactivity-based
+        session-recovery-detection inactivity-timeout 17
+        P path-quality-filter true
+        P max-latency 11
+        P max-jitter 22
+        P max-loss 3.3
+        P best-effort false
+        P vector lte priority 5
+        P vector dsl never true";
+    let valid = branch(&lines.replace("P ", "service-policy resilient "), "", "");
+    let timeout = svr::Recovery::InactivityBased(Duration::from_secs(17));
+    assert_eq!(plan_of(&valid, "branch").recovery, timeout);
+    let preference = |valid: &Valid| {
+        super::super::peers::preference(valid.authority(), &valid.authority().services[0], &[])
+    };
+    let sla = svr::Sla {
+        max_latency: Duration::from_millis(11),
+        max_jitter: Duration::from_millis(22),
+        max_loss: 330,
+        is_best_effort: false,
+    };
+    assert_eq!(preference(&valid).sla, Some(sla));
+    assert_eq!(
+        preference(&valid).vectors,
+        [("lte".into(), Some(5)), ("dsl".into(), None)]
+    );
+    assert_eq!(preference(&branch("", "", "")).sla, None);
+}

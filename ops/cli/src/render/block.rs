@@ -1,0 +1,11 @@
+//! One thing with a line for each of its properties, under a title between two rules.
+
+/// `lines` are names and values; the values stand below each other.
+pub(crate) fn block(title: &str, lines: &[(&str, String)]) -> String {
+    let rule = "=".repeat(title.chars().count() + 2);
+    let width = lines.iter().map(|(name, _)| name.len()).max().unwrap_or(0) + 3;
+    let line =
+        |(name, value): &(&str, String)| format!("  {:<width$}{value}\n", format!("{name}:"));
+    let lines: String = lines.iter().map(line).collect();
+    format!("{rule}\n {title}\n{rule}\n{lines}")
+}

@@ -1,0 +1,71 @@
+//! The words of a command as the node is asked.
+
+use proto::ops::{
+    QueryStatsRequest, ShowConfigRequest, ShowEventsRequest, ShowFibRequest, ShowRibRequest,
+    ShowSessionsRequest,
+};
+
+use super::ALL;
+use crate::args::{
+    ConfigArgs, EventsArgs, FibArgs, FibView, RibArgs, RibPart, SessionsArgs, StatsArgs,
+};
+use crate::render::millis;
+
+pub(super) fn fib(args: &FibArgs) -> ShowFibRequest {
+    let address = |FibView::Lookup { address, .. }: &FibView| address.to_string();
+    ShowFibRequest {
+        limit: args.options.rows.limit(),
+        address: args.view.as_ref().map(address),
+    }
+}
+
+pub(super) fn rib(args: &RibArgs) -> ShowRibRequest {
+    let origin = args.part.and_then(|part| match part {
+        RibPart::Connected => Some("connected"),
+        RibPart::Static => Some("static"),
+        RibPart::Bgp => Some("bgp"),
+        RibPart::Ospf => Some("ospf"),
+        RibPart::Summary => None,
+    });
+    ShowRibRequest {
+        limit: args.options.rows.limit(),
+        origin: origin.map(str::to_owned),
+    }
+}
+
+pub(super) fn config(args: &ConfigArgs) -> ShowConfigRequest {
+    ShowConfigRequest {
+        candidate: args.candidate.clone(),
+    }
+}
+
+pub(super) fn sessions(args: &SessionsArgs) -> ShowSessionsRequest {
+    ShowSessionsRequest {
+        limit: args.options.rows.limit(),
+        service: args.service.clone(),
+        tenant: args.tenant.clone(),
+        protocol: args.protocol.map(|protocol| u32::from(protocol.0)),
+        address: args.address.map(|address| address.to_string()),
+        port: args.port.map(u32::from),
+        by_peer: args.part.is_some(),
+        id: args.by_id.clone(),
+    }
+}
+
+pub(super) fn history(args: &StatsArgs) -> QueryStatsRequest {
+    QueryStatsRequest {
+        words: args.words.clone(),
+        since_ms: args.since.map_or(0, millis),
+        function: args.function.clone(),
+        points: args.points,
+        of_node: args.options.node.clone().filter(|node| node != ALL),
+    }
+}
+
+pub(super) fn events(args: &EventsArgs) -> ShowEventsRequest {
+    ShowEventsRequest {
+        topic: args.topic.clone(),
+        since_ms: args.since.map(millis),
+        limit: args.options.rows.limit(),
+    }
+}

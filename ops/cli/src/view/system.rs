@@ -1,0 +1,70 @@
+//! `show system` and its parts, in the shapes of ssr-model 9.2. Every node's role is `combo`.
+
+use proto::ops::{HaReply, RoutingDaemon, RoutingReply, VersionReply};
+
+use crate::render::{Table, block, uptime};
+use crate::view::Look;
+
+const ROLE: &str = "combo";
+
+pub(crate) fn system(reply: &VersionReply, _: Look) -> String {
+    let lines = [
+        ("Status", "running".to_owned()),
+        ("Version", reply.version.clone()),
+        ("Uptime", uptime(reply.uptime_ms)),
+        ("Role", ROLE.to_owned()),
+        ("Alarm Count", reply.alarms.to_string()),
+    ];
+    block(&format!("{}.{}", reply.node, reply.router), &lines)
+}
+
+/// This node and the other one, as `node.router`.
+fn ends(reply: &HaReply) -> [String; 2] {
+    let peer = reply.peer.as_ref();
+    let name = |node: &str| format!("{node}.{}", reply.router);
+    [
+        name(&reply.node),
+        peer.map_or_else(String::new, |it| name(&it.name)),
+    ]
+}
+
+pub(crate) fn connectivity(reply: &HaReply, look: Look) -> String {
+    let state = match &reply.peer {
+        None => "unconfigured",
+        Some(_) if reply.links.iter().any(|it| it.state == "up") => "connected",
+        Some(_) => "disconnected",
+    };
+    let [local, remote] = ends(reply);
+    let row = [local, remote, state.to_owned()];
+    Table::with_rows(["Local Node", "Remote Node", "State"], [row]).render(look.rows)
+}
+
+pub(crate) fn internal_connectivity(reply: &HaReply, look: Look) -> String {
+    let rows = reply.links.iter().map(|link| {
+        let [local, remote] = ends(reply);
+        let service = format!("heartbeats on {}", link.name);
+        [
+            local,
+            remote,
+            service,
+            link.remote.clone(),
+            link.state.clone(),
+        ]
+    });
+    let titles = ["Local Node", "Remote Node", "Service", "Address", "Message"];
+    Table::with_rows(titles, rows).render(look.rows)
+}
+
+/// Only the routing stack has a place that is decided between the nodes.
+pub(crate) fn processes(reply: &RoutingReply, look: Look) -> String {
+    let row = |process: &str, status: &str, primary: &str| {
+        [&reply.node, process, status, primary, ROLE].map(str::to_owned)
+    };
+    let daemon = |it: &RoutingDaemon| {
+        let status = it.process_id.map_or("stopped", |_| "running");
+        row(&it.name, status, if reply.is_here { "Y" } else { "N" })
+    };
+    let rows = [row("highway", "running", "")].into_iter();
+    let titles = ["Node", "Process", "Status", "Primary", "Role"];
+    Table::with_rows(titles, rows.chain(reply.daemons.iter().map(daemon))).render(look.rows)
+}
