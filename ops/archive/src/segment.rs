@@ -1,8 +1,13 @@
 //! One file of frames that have the same series.
 //!
 //! ```text
-//! "TMS1"  series (u32)  their ids (u64 each)  │  start (u64)  step (u32)  check (u32)  cells  │  …
+//! "TMS1"  series (u32)  their ids (u64 each)  │  head  cells  │  head  cells  │  …       head: start (u64)  step (u32)  check (u32)
+//! "TMS2"  series (u32)  their ids (u64 each)  frames (u32)  │  all heads  │  tile  │  tile  │  …
 //! ```
+//! The first form takes one write for a frame, and one read for each point of a series. A file that is kept for long gets the
+//! [second](tiles) when it is complete.
+
+mod tiles;
 
 use std::fs::File;
 use std::io;
@@ -14,7 +19,10 @@ use std::sync::Arc;
 use metrics::{Frame, Point, SeriesId, cell_bytes};
 use types::retention::{MAX_SERIES, Tier};
 
+use tiles::Tiles;
+
 const MAGIC: [u8; 4] = *b"TMS1";
+const MAGIC_OF_TILES: [u8; 4] = *b"TMS2";
 /// What stands before the cells of a frame.
 const HEAD: usize = 16;
 
@@ -26,6 +34,8 @@ pub(crate) struct Segment {
     pub(crate) ids: Arc<[SeriesId]>,
     /// Of each frame, ascending.
     pub(crate) times: Vec<Range<u64>>,
+    /// Of a file in the second form.
+    tiles: Option<Tiles>,
 }
 
 impl Segment {
@@ -34,13 +44,7 @@ impl Segment {
 
     /// Begins the file for `first` and frames like it.
     pub(crate) fn create(folder: &Path, first: &Frame) -> io::Result<Self> {
-        let width = u32::try_from(first.ids.len()).map_err(io::Error::other)?;
-        let ids = first.ids.iter().flat_map(|id| id.0.to_le_bytes());
-        let header: Vec<_> = MAGIC
-            .into_iter()
-            .chain(width.to_le_bytes())
-            .chain(ids)
-            .collect();
+        let header = header(MAGIC, &first.ids)?;
         let path = folder.join(format!("{:012}.seg", first.start));
         std::fs::create_dir_all(folder)?;
         let mut segment = Self {
@@ -48,6 +52,7 @@ impl Segment {
             tier: first.tier,
             ids: Arc::clone(&first.ids),
             times: Vec::new(),
+            tiles: None,
         };
         let made = std::fs::write(&segment.path, header).and_then(|()| segment.append(first));
         if made.is_err() {
@@ -70,7 +75,7 @@ impl Segment {
         file.read_exact_at(&mut width, 4)?;
         let width = usize::try_from(u32::from_le_bytes(width))
             .ok()
-            .filter(|it| *it <= Self::WIDEST && magic == MAGIC);
+            .filter(|it| *it <= Self::WIDEST && [MAGIC, MAGIC_OF_TILES].contains(&magic));
         let mut ids = vec![0; 8 * width.ok_or(io::ErrorKind::InvalidData)?];
         file.read_exact_at(&mut ids, 8)?;
         let ids = ids
@@ -84,16 +89,23 @@ impl Segment {
             tier,
             ids,
             times: Vec::new(),
+            tiles: None,
         };
         let length = file.metadata()?.len();
-        while segment.offset(segment.times.len() + 1) <= length {
+        if magic == MAGIC_OF_TILES {
+            segment.tiles = Some(Tiles::of_file(&segment, &file, length)?);
+        }
+        while segment.has_frame(segment.times.len(), length) {
             let mut head = [0; HEAD];
-            file.read_exact_at(&mut head, segment.offset(segment.times.len()))?;
+            file.read_exact_at(&mut head, segment.head_at(segment.times.len()))?;
             let [start @ .., a, b, c, d, _, _, _, _] = head;
             let start = u64::from_le_bytes(start);
             let time = start..start.saturating_add(u32::from_le_bytes([a, b, c, d]).into());
             let is_whole = || segment.read(&file, segment.times.len(), &time).is_ok();
-            if time.is_empty() || time.start < earliest || newest && !is_whole() {
+            if time.is_empty()
+                || time.start < earliest
+                || newest && segment.is_open() && !is_whole()
+            {
                 break;
             }
             earliest = time.end;
@@ -111,8 +123,20 @@ impl Segment {
         Ok(())
     }
 
-    /// Makes sure that the disk has it.
-    pub(crate) fn seal(&self) -> io::Result<()> {
+    /// Whether frames can be added.
+    pub(crate) const fn is_open(&self) -> bool {
+        self.tiles.is_none()
+    }
+
+    /// Makes sure that the disk has it. No frame is to follow.
+    pub(crate) fn seal(&mut self) -> io::Result<()> {
+        if self.tier == Tier::Long && self.is_open() {
+            // Without room for a second file it stays as it is.
+            self.tiles = Tiles::rewrite(self).ok();
+        }
+        if !self.is_open() {
+            return Ok(());
+        }
         let file = File::options().write(true).open(&self.path)?;
         file.set_len(self.bytes())?;
         file.sync_data()
@@ -126,7 +150,8 @@ impl Segment {
     }
 
     pub(crate) fn bytes(&self) -> u64 {
-        self.offset(self.times.len())
+        self.tiles
+            .map_or_else(|| self.offset(self.times.len()), Tiles::end)
     }
 
     /// The frames that begin within `time`; one that is damaged or gone is a gap.
@@ -160,14 +185,22 @@ impl Segment {
         let Some((column, Ok(file))) = column.map(|column| (column, File::open(&self.path))) else {
             return Vec::new();
         };
-        let mut cell = vec![0; cell_bytes(self.tier)];
-        let within = wide(HEAD + column * cell.len());
+        let tiled = self
+            .tiles
+            .map(|tiles| tiles.column(&file, column).unwrap_or_default());
+        let size = cell_bytes(self.tier);
+        let mut read = vec![0; size];
         let point = |(index, time): (usize, &Range<u64>)| {
-            file.read_exact_at(&mut cell, self.offset(index) + within)
-                .ok()?;
+            let cell = if let Some(cells) = &tiled {
+                cells.get(index * size..(index + 1) * size)?
+            } else {
+                let at = self.offset(index) + wide(HEAD + column * size);
+                file.read_exact_at(&mut read, at).ok()?;
+                &read
+            };
             Some(Point {
                 time: time.clone(),
-                bucket: Frame::read(self.tier, &cell)?,
+                bucket: Frame::read(self.tier, cell)?,
             })
         };
         wanted.filter_map(point).collect()
@@ -182,17 +215,43 @@ impl Segment {
             cells: vec![0; self.ids.len() * cell_bytes(self.tier)],
         };
         let mut written = [0; HEAD];
-        file.read_exact_at(&mut written, self.offset(index))?;
-        file.read_exact_at(&mut frame.cells, self.offset(index) + wide(HEAD))?;
+        file.read_exact_at(&mut written, self.head_at(index))?;
+        match self.tiles {
+            Some(tiles) => tiles.read_frame(file, index, &mut frame.cells)?,
+            None => file.read_exact_at(&mut frame.cells, self.offset(index) + wide(HEAD))?,
+        }
         (head(&frame) == written)
             .then_some(frame)
             .ok_or_else(|| io::ErrorKind::InvalidData.into())
     }
 
+    fn has_frame(&self, index: usize, length: u64) -> bool {
+        self.tiles.map_or_else(
+            || self.offset(index + 1) <= length,
+            |tiles| index < tiles.frames,
+        )
+    }
+
+    fn head_at(&self, index: usize) -> u64 {
+        self.tiles
+            .map_or_else(|| self.offset(index), |tiles| tiles.head_at(index))
+    }
+
+    /// Of a frame in the first form.
     fn offset(&self, index: usize) -> u64 {
         let width = self.ids.len();
         wide(8 + 8 * width) + wide(index) * wide(HEAD + width * cell_bytes(self.tier))
     }
+}
+
+fn header(magic: [u8; 4], ids: &[SeriesId]) -> io::Result<Vec<u8>> {
+    let width = u32::try_from(ids.len()).map_err(io::Error::other)?;
+    let ids = ids.iter().flat_map(|id| id.0.to_le_bytes());
+    Ok(magic
+        .into_iter()
+        .chain(width.to_le_bytes())
+        .chain(ids)
+        .collect())
 }
 
 /// The check is against writes that were cut off, not against anybody's will.

@@ -28,9 +28,11 @@ impl Shelf {
             .flatten()
             .flatten()
             .map(|it| it.path());
-        let mut paths: Vec<_> = files
-            .filter(|path| path.extension().is_some_and(|it| it == "seg"))
-            .collect();
+        let ends_in = |path: &PathBuf, end: &str| path.extension().is_some_and(|it| it == end);
+        let (mut paths, others): (Vec<_>, Vec<_>) = files.partition(|path| ends_in(path, "seg"));
+        for half_made in others.iter().filter(|path| ends_in(path, "new")) {
+            drop(std::fs::remove_file(half_made));
+        }
         paths.sort();
         let mut shelf = Self {
             folder,
@@ -76,7 +78,8 @@ impl Shelf {
                 .times
                 .first()
                 .map_or(0, |first| frame.start - first.start);
-            if age < retention.duration.as_secs() / SEGMENTS && newest.ids == frame.ids {
+            let is_young = age < retention.duration.as_secs() / SEGMENTS;
+            if is_young && newest.is_open() && newest.ids == frame.ids {
                 match newest.append(frame) {
                     // Somebody has made room: what was there is gone, and the history goes on.
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {

@@ -201,3 +201,54 @@ fn the_history_goes_on_when_somebody_has_deleted_it() {
         (1, 1)
     );
 }
+
+/// More series than are rewritten at once, and a last tile that is not full.
+#[test]
+fn files_that_are_complete_have_each_series_and_each_frame_as_before() {
+    const SERIES: u16 = 1_061;
+    let [folder, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let (mut store, end) = (Store::open(folder.path()), BEGINNING + 300);
+    let value = |index: u16, now: u64| {
+        f64::from(index) * 100.0 + f64::from(u32::try_from(now % 97).unwrap())
+    };
+    for now in (BEGINNING + 12..=end).step_by(12) {
+        let reading = |index: u16| Reading {
+            series: series(&index.to_string()),
+            kind: Kind::Gauge,
+            value: value(index, now),
+        };
+        let readings: Vec<_> = (0..SERIES).map(reading).collect();
+        let sample = Sampler::default().sample(now, 1, &readings);
+        store
+            .record(
+                &sample,
+                readings.iter().map(|it| &it.series),
+                &tiers(),
+                |_| Tier::Long,
+            )
+            .unwrap();
+    }
+    let first = folder.path().join(format!("long/{BEGINNING:012}.seg"));
+    assert!(std::fs::read(&first).unwrap().starts_with(b"TMS2"));
+    let (reopened, mut copied) = (Store::open(folder.path()), Store::open(other.path()));
+    copy(&reopened, &mut copied, end);
+    for store in [&store, &reopened, &copied] {
+        for index in 0..SERIES {
+            let points = store
+                .history(&series(&index.to_string()), ALWAYS, Tier::Long)
+                .0;
+            assert_eq!(points.len(), 25);
+            assert!(
+                points
+                    .iter()
+                    .all(|it| (it.bucket.max - value(index, it.time.end)).abs() < 0.1),
+                "{index}"
+            );
+        }
+    }
+    // A file that has lost its end is a gap.
+    let file = std::fs::File::options().write(true).open(first).unwrap();
+    file.set_len(file.metadata().unwrap().len() - 1).unwrap();
+    let rest = Store::open(folder.path()).history(&series("7"), ALWAYS, Tier::Long);
+    assert_eq!(rest.0.len(), 25 - 11);
+}

@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use archive::Store;
 use metrics::{Reading, Sampler, Series};
+use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use nix::time::{ClockId, clock_gettime};
 use runtime::Clock;
 use types::retention::{Retention, Tier};
@@ -80,7 +81,11 @@ pub(super) fn measure(
             &ingests,
             250.0,
         ),
-        worst("one series of 180 days read, worst, ms", &queries, 50.0),
+        worst(
+            "one series of 180 days read, none of it in memory, worst, ms",
+            &queries,
+            50.0,
+        ),
     ])
 }
 
@@ -88,6 +93,7 @@ pub(super) fn measure(
 fn query(count: u32, folder: &Path, clock: Clock) -> Result<Vec<f64>> {
     let (store, mut queries) = (Store::open(folder), Vec::new());
     for index in (0..count).step_by(usize::try_from(count.div_ceil(20))?) {
+        forget(folder)?;
         let begun = clock.now();
         let history = store.history(&series(index), END - 180 * DAY..END, Tier::Long);
         queries.push((clock.now() - begun).as_secs_f64() * 1e3);
@@ -140,6 +146,21 @@ fn value(index: u32, now: u64) -> f64 {
 
 fn cpu_ms() -> Result<f64> {
     Ok(Duration::from(clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID)?).as_secs_f64() * 1e3)
+}
+
+/// Takes all below `path` out of the kernel's cache: who asks for half a year asks for what nobody has read for months.
+fn forget(path: &Path) -> Result<()> {
+    if path.is_dir() {
+        return std::fs::read_dir(path)?.try_for_each(|entry| forget(&entry?.path()));
+    }
+    let file = std::fs::File::open(path)?;
+    file.sync_data()?;
+    Ok(posix_fadvise(
+        &file,
+        0,
+        0,
+        PosixFadviseAdvice::POSIX_FADV_DONTNEED,
+    )?)
 }
 
 fn bytes_in(path: &Path) -> std::io::Result<u64> {
