@@ -235,10 +235,13 @@ pub(crate) fn start(
         shutdown.requested().await;
         // The last order may be the one that ends the node.
         let journal = Arc::clone(&board.borrow().journal);
-        let _or_lost = desk
-            .oversight
-            .vault(move |vault| vault.journal.keep(&journal))
-            .await;
+        // An empty one has not been read yet.
+        if journal.entries().next().is_some() {
+            let _or_lost = desk
+                .oversight
+                .vault(move |vault| vault.journal.keep(&journal))
+                .await;
+        }
     });
     Ok(())
 }

@@ -17,6 +17,8 @@ use serde_json::Value;
 use crate::monitoring::DETAIL;
 use crate::{TANDEM, field, rows, shell};
 
+/// Both waiting windows.
+const WINDOW_MS: i64 = 5_000;
 const THRESHOLDS: &str = "config authority router pair service-area-alarm-threshold-profile";
 
 #[expect(clippy::too_many_lines, reason = "one story on one pair")]
@@ -117,7 +119,7 @@ fn part_from(node: u32) -> Result<()> {
 /// Waits for the state `next`, which has to come when the time that was told in the state `pending` is over. The node looks once
 /// a second, and what it tells may be a second old.
 fn after_its_window(pair: &Pair, side: Side, pending: &str, next: &str) -> Result<()> {
-    let mut promised = None;
+    let (mut promised, mut longest) = (None, 0);
     let late_by = wait::until(next, || {
         // Whoever asks all the time takes the core that is to be busy.
         std::thread::sleep(Duration::from_millis(250));
@@ -128,6 +130,8 @@ fn after_its_window(pair: &Pair, side: Side, pending: &str, next: &str) -> Resul
         );
         if state == pending {
             let left: i64 = field(&seen, "/changes_in_ms").parse()?;
+            ensure!(left <= WINDOW_MS, "a window of {left} ms");
+            longest = longest.max(left);
             let earlier = promised.filter(|(_, before)| left <= *before);
             promised = Some((earlier.map_or(now + left, |(at, _)| at), left));
         }
@@ -138,6 +142,7 @@ fn after_its_window(pair: &Pair, side: Side, pending: &str, next: &str) -> Resul
         );
         Ok(Some(promised.map(|(at, _)| now - at)))
     })?;
+    ensure!(longest >= WINDOW_MS / 2, "a window of {longest} ms");
     ensure!(
         late_by.is_some_and(|ms| (-1_500..3_000).contains(&ms)),
         "{next} came {late_by:?} ms late"
@@ -185,9 +190,7 @@ pub(crate) fn ports_that_run_out_are_alarmed_and_it_is_told_whose_they_are(
     })?;
     let alarms = pair.alarmed(active.other(), "table-full")?;
     ensure!(
-        alarms
-            .iter()
-            .all(|it| it.contains("source-nat/203.0.113.1") && it.contains("of 64512")),
+        matches!(&alarms[..], [it] if it.contains("source-nat/203.0.113.1") && it.contains("of 64512")),
         "{alarms:?}"
     );
     for whose in [
@@ -217,6 +220,12 @@ pub(crate) fn ports_that_run_out_are_alarmed_and_it_is_told_whose_they_are(
         )
     };
     preview("internet6")?.did("Sessions: 0 of ")?;
+    let narrower = [
+        "config authority service few address 203.0.113.0/24",
+        "config authority service few access-policy lan permission deny",
+        "validate",
+    ];
+    shell(&pair, active, &narrower)?.did("may be of few afterwards")?;
     let busy = preview("internet")?;
     ensure!(
         ["Sessions: 5", "Sessions: 6"]

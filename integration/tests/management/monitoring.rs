@@ -112,7 +112,7 @@ fn one_session_is_found_by_its_id(pair: &Pair, side: Side) -> Result<()> {
     Ok(())
 }
 
-/// A figure under another name would be neither shown nor kept. Those that need a peer are tried where there is one.
+/// A figure under another name would be neither shown nor kept. Those that need a peer or a routing protocol are tried where there is one.
 fn all_figures_are_those_of_the_registry(pair: &Pair, side: Side) -> Result<()> {
     let of_peers = [Family::Metadata, Family::SessionRecovery, Family::PeerPaths];
     for family in Family::ALL.into_iter().filter(|it| !of_peers.contains(it)) {
@@ -125,7 +125,8 @@ fn all_figures_are_those_of_the_registry(pair: &Pair, side: Side) -> Result<()> 
             )?;
             let mut shown: Vec<_> = stats.iter().map(|it| field(it, "/metric")).collect();
             shown.dedup();
-            let known: Vec<_> = family.metrics().map(Metric::words).collect();
+            let known = family.metrics().map(Metric::words);
+            let known: Vec<_> = known.filter(|it| it != "convergence-time").collect();
             ensure!(shown == known, "{shown:?} instead of {known:?}");
             Ok(true)
         })?;
@@ -197,6 +198,13 @@ pub(crate) fn history_and_events_outlive_their_node_and_are_whole_when_it_is_bac
         copy.len(),
         before.len()
     );
+    wait::until_true("the figures of that takeover", || {
+        let stats = rows(&pair, second, "stats ha failover", "stats")?;
+        let values = stats.iter().filter_map(|it| it.get("value")?.as_f64());
+        Ok(
+            matches!(values.collect::<Vec<_>>()[..], [1.0, detected, all, ..] if 0.0 < detected && detected < all),
+        )
+    })?;
     shell(&pair, second, &["show version node all"])?.is(6, &["Answered by", "nothing of node"])?;
     let kinds = |pair: &Pair, view| -> Result<Vec<_>> {
         Ok(rows(pair, second, view, "alarms")?

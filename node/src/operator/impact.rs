@@ -97,6 +97,24 @@ impl Desk {
                 listed(&tenants)
             ));
         }
+        let mut takers = newcomers(both.map(|it| {
+            let services = it.authority().services.iter();
+            services.map(|it| (&it.name, (&it.addresses, &it.transports)))
+        }));
+        takers.extend(newcomers(both.map(|it| {
+            let tenants = it
+                .authority()
+                .tenants
+                .iter()
+                .filter(|it| !it.members.is_empty());
+            tenants.map(|it| (&it.name, &it.members))
+        })));
+        if !takers.is_empty() {
+            sentences.push(format!(
+                "Sessions: any of the {all} may be of {} afterwards, and end for that.",
+                listed(&takers)
+            ));
+        }
         sentences
     }
 
@@ -138,6 +156,15 @@ fn changed<T: PartialEq>(
         .filter(|name| old.get(*name) != new.get(*name))
         .cloned()
         .collect()
+}
+
+/// The names that claim something in the second of `both` and did not claim the same in the first.
+fn newcomers<'a, T: PartialEq>(both: [impl Iterator<Item = (&'a Name, T)>; 2]) -> BTreeSet<String> {
+    let [old, new] = both.map(Iterator::collect::<BTreeMap<_, _>>);
+    let others = new
+        .iter()
+        .filter(|(name, claim)| old.get(*name) != Some(claim));
+    others.map(|(name, _)| name.to_string()).collect()
 }
 
 fn listed(names: &BTreeSet<String>) -> String {

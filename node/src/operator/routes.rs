@@ -7,11 +7,12 @@ use fib::{Fib, Origin, Path, Target};
 use ipnet::IpNet;
 use ops::ports::Unanswered;
 use ops::{FibFilter, RibFilter};
-use proto::ops::{FibReply, RibReply, Route, RouteSource};
+use proto::ops::{FibReply, RibReply, Route, RouteSource, Stat};
 use routing::{StaticRoute, StaticTarget};
 use types::Giid;
 
 use super::Desk;
+use super::stats::{exact, stats};
 use crate::routing::View;
 
 /// The tables of one moment.
@@ -35,6 +36,19 @@ impl Desk {
                 .map(|it| (it.giid, it.name.to_string()))
                 .collect(),
         }
+    }
+
+    pub(super) fn rib_stats(&self) -> Vec<Stat> {
+        let sweeps = self.answer_routing().sweeps;
+        let of = |(origin, routes): (Origin, u64)| {
+            let last = sweeps.iter().rfind(|it| it.protocol == origin.as_str());
+            let figures = [
+                ("convergence-time", last.map(|it| exact(it.held_ms))),
+                ("routes", Some(exact(routes))),
+            ];
+            stats(&[origin.as_str()], figures)
+        };
+        self.routes().rib_sizes().into_iter().flat_map(of).collect()
     }
 
     pub(super) async fn read_routes<T: Send + 'static>(
@@ -120,7 +134,7 @@ impl Routes {
     }
 
     /// How many routes the RIB has of each origin.
-    pub(super) fn rib_sizes(&self) -> [(Origin, u64); Origin::ALL.len()] {
+    fn rib_sizes(&self) -> [(Origin, u64); Origin::ALL.len()] {
         let typed = self.typed();
         Origin::ALL.map(|origin| (origin, self.source(origin, &typed).routes))
     }

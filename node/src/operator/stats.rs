@@ -32,12 +32,7 @@ impl Desk {
             Family::ByService => of_shares(&self.oversight.shares.borrow().services),
             Family::ByTenant => of_shares(&self.oversight.shares.borrow().tenants),
             Family::Failovers => self.failover_stats(),
-            Family::Rib => {
-                let of = |(origin, routes): (Origin, u64)| {
-                    stat("routes", &[origin.as_str()], exact(routes))
-                };
-                self.routes().rib_sizes().map(of).into()
-            }
+            Family::Rib => self.rib_stats(),
             Family::Tables => self.tables().iter().flat_map(of_table).collect(),
             Family::Alarms => self.alarm_stats(),
             Family::Audit => stats(
@@ -115,6 +110,10 @@ impl Desk {
                 Some(self.oversight.shares.borrow().all.departures),
             ),
             ("session-modified", count(counts.modified)),
+            (
+                "session-processor-utilization",
+                Some(self.census.borrow().load.average),
+            ),
             ("source-nat-port-count", count(counts.nat_ports.into())),
         ];
         stats(&[], figures)

@@ -254,6 +254,7 @@ impl Found<'_> {
         }
     }
 
+    /// Both nodes have the same in them.
     fn tables(&mut self) {
         for table in self.desk.tables() {
             let reading = Reading::of(table.percent(), TABLES.0, TABLES.1);
@@ -263,7 +264,7 @@ impl Found<'_> {
                     "table {name} is {:.0} % full: {used} of {limit}",
                     table.percent()
                 );
-                self.of_node("table-full", name, message).reading = reading;
+                self.of_router("table-full", name, message).reading = reading;
             }
         }
     }

@@ -115,7 +115,7 @@ pub static CATALOG: &[Definition] = &[
     },
     Definition {
         kind: "table-full", category: Category::Platform, severity: Severity::Major, seconds: (1, 5),
-        cause: "More than 90 % of a node's session table, of its neighbour table, or of the ports of an address for source NAT are in use; it clears at 80 %.",
+        cause: "More than 90 % of the session table, of the neighbour table, or of the ports of an address for source NAT are in use; it clears at 80 %.",
         impact: "When all are, new sessions are refused, or new hosts not found.",
         next_step: "'tandem show stats aggregate-session by-tenant' and 'by-service' say whose the sessions are; shorten their timeouts, or give a nat-pool more addresses.",
     },

@@ -14,6 +14,7 @@ mod monitoring;
 mod order;
 mod routing;
 mod rows;
+mod since;
 mod system;
 
 pub use configure::{CommitArgs, CommitOptions, ConfigureCommand};
@@ -32,6 +33,7 @@ pub use routing::{
     BgpView, FibArgs, FibView, OspfView, RibArgs, RibPart, RoutingRequest, RoutingView,
 };
 pub use rows::Rows;
+pub use since::Since;
 pub use system::{Detail, DeviceInterfaceArgs, SystemArgs};
 pub(crate) use system::{SystemView, UtilizationView};
 

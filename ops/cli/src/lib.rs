@@ -27,7 +27,7 @@ mod view;
 
 pub use args::{
     AlarmsArgs, AlarmsRequest, CommitOptions, Detail, DeviceInterfaceArgs, EventsArgs, MetricsView,
-    StatsArgs, StatsRequest, SystemArgs,
+    Since, StatsArgs, StatsRequest, SystemArgs,
 };
 pub use args::{
     BgpView, FibArgs, FibView, OspfView, RibArgs, RibPart, RoutingRequest, RoutingView,

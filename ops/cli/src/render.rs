@@ -1,11 +1,13 @@
 //! How things look: tables between rules, moments, spans and sizes.
 
 mod block;
+mod fit;
 mod size;
 mod table;
 mod time;
 
 pub(crate) use block::block;
+pub(crate) use fit::fit;
 pub(crate) use size::size;
 pub(crate) use table::{Table, render};
 pub use time::date_line;

@@ -17,6 +17,7 @@ use proto::ops::{
 use crate::args::{HaView, RibPart, SessionsArgs, ShowCommand, SystemView, UtilizationView};
 use crate::client::Client;
 use crate::failure::{EXIT_PARTIAL, Failure};
+use crate::render::fit;
 use crate::stopwatch::Stopwatch;
 use crate::view::{
     self, Look, Part, View, alarm_events, alarms, bgp_summary, catalog, events, explained, heading,
@@ -154,7 +155,8 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
     }
     match command {
         ShowCommand::Stats(args) if args.since.is_some() => {
-            ask!(manage: query_stats, requests::history(args), |it| it)
+            let since_ms = requests::ago_ms(args.since, &args.options, node).await?;
+            ask!(manage: query_stats, requests::history(args, since_ms), |it| it)
         }
         ShowCommand::Alarms(args) => {
             let request = ShowAlarmsRequest {
@@ -170,7 +172,8 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
             } else {
                 events
             };
-            ask!(manage: show_events, requests::events(args), |it| Part(it, part))
+            let since_ms = requests::ago_ms(args.since, &args.options, node).await?;
+            ask!(manage: show_events, requests::events(args, since_ms), |it| Part(it, part))
         }
         ShowCommand::Metrics(_) => ask!(manage: show_retention, ShowRetentionRequest {}, |it| it),
         ShowCommand::Config(args) if args.part.as_deref() == Some("version") => {
@@ -348,7 +351,12 @@ fn page<V: View>(reply: &V, command: &ShowCommand, stopwatch: &Stopwatch) -> Res
 /// Writes a page to its streams.
 pub(crate) fn print(page: &Page) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
-    out.write_all(page.out.as_bytes())?;
+    let screen = out.is_terminal().then(crossterm::terminal::size);
+    let columns = screen.and_then(Result::ok).map(|(columns, _)| columns);
+    match columns.filter(|columns| *columns > 0) {
+        Some(columns) => out.write_all(fit(&page.out, columns.into()).as_bytes())?,
+        None => out.write_all(page.out.as_bytes())?,
+    }
     out.flush()?;
     io::stderr().lock().write_all(page.err.as_bytes())?;
     Ok(())

@@ -236,7 +236,7 @@ impl Candidate {
         hidden
     }
 
-    fn find(&self, path: &Path) -> Result<&Block, EditError> {
+    pub(crate) fn find(&self, path: &Path) -> Result<&Block, EditError> {
         let down = |block, step: &Step| Block::entry(block, step.branch, &step.key_words());
         let found = path.steps().iter().try_fold(&self.config, down);
         found.ok_or_else(|| EditError::Absent(path.to_string()))

@@ -6,6 +6,7 @@
 use serde_json::{Map, Value, json};
 
 use crate::candidate::{Block, Candidate};
+use crate::edit::{EditError, Path};
 use crate::grammar::quote;
 use crate::schema::{Branch, CONFIG, Item, Kind, Leaf, Presence};
 
@@ -22,6 +23,11 @@ pub struct Misshapen {
 /// The object for `candidate`. Its secrets are in it.
 pub fn write(candidate: &Candidate) -> Value {
     object(&candidate.config)
+}
+
+/// The same for the block at `path`.
+pub fn write_at(candidate: &Candidate, path: &Path) -> Result<Value, EditError> {
+    candidate.find(path).map(object)
 }
 
 /// The lines of the grammar that say what `tree` does. Its values are not checked yet.

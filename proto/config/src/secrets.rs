@@ -37,32 +37,29 @@ pub fn hide(text: &str) -> String {
         _ => None,
     });
     let lines = live.split_inclusive('\n');
-    lines.map(|line| hide_in_comment(line, &values)).collect()
+    lines.map(hide_in_comment).collect()
 }
 
-/// A comment is cut where it has one of the `values` in force, or what would be a secret if the line were none.
-fn hide_in_comment(line: &str, values: &[String]) -> String {
+/// A comment may be a line that had a secret, so it is cut behind the name of any secret leaf. What is cut never depends on a
+/// secret's value: else whoever may commit comments could try thousands of guesses at once.
+fn hide_in_comment(line: &str) -> String {
     let words = split(line).ok();
     let is_start = |(at, _): &(usize, &str)| split(line.split_at(*at).0).ok() == words;
     let Some((start, _)) = line.match_indices('#').find(is_start) else {
         return line.to_owned();
     };
     let comment = line.split_at(start).1;
-    let in_force = values.iter().filter(|value| *value != HIDDEN);
-    let in_force = in_force.filter_map(|value| comment.find(value.as_str()));
-    let marks = comment.len() - comment.trim_start_matches('#').len();
-    let words = split(&comment.replacen('#', " ", marks)).unwrap_or_default();
-    let former = match words.as_slice() {
-        [.., (leaf, _), (_, column)] if SECRET_WORDS.contains(&leaf.as_str()) => (1..)
-            .zip(comment.char_indices())
-            .find(|(it, _)| it == column)
-            .map(|(_, (at, _))| at),
-        _ => None,
-    };
-    match in_force.chain(former).min() {
-        Some(at) => format!("{}{HIDDEN}\n", line.split_at(start + at).0),
-        None => line.to_owned(),
+    let mut end = start;
+    for word in comment.split_inclusive([' ', '\t']) {
+        end += word.len();
+        let (before, rest) = line.split_at(end);
+        if SECRET_WORDS.contains(&word.trim_start_matches('#').trim_end())
+            && !rest.trim().is_empty()
+        {
+            return format!("{before}{HIDDEN}\n");
+        }
     }
+    line.to_owned()
 }
 
 /// `text` with the secrets of `from` where it has the mark. A mark without a secret at its place stays, and is not valid.
@@ -188,12 +185,14 @@ mod tests {
     }
 
     #[test]
-    fn a_comment_gives_away_neither_a_secret_in_force_nor_a_former_one() {
-        let comments = "## config authority security s key 2 secret \"öld one\" # until May\n\
-            config authority name \"a #b\" # they have one#1 too\n# the secret is in the safe\n";
-        let hidden = "## config authority security s key 2 secret (hidden)\n\
-            config authority name \"a #b\" # they have (hidden)\n# the secret is in the safe\n";
-        assert_eq!(hide(&[TEXT, comments].concat()), hide(TEXT) + hidden);
+    fn a_comment_gives_away_no_former_secret_and_confirms_no_guess() {
+        let kept = "config authority name \"a # secret b\" # is it one#1?\n# no secret\n";
+        let former = "# # was: key 2 secret \"öld one\" (May)\n#auth-password\tx\n";
+        let hidden = "# # was: key 2 secret (hidden)\n#auth-password\t(hidden)\n";
+        assert_eq!(
+            hide(&[TEXT, kept, former].concat()),
+            hide(TEXT) + kept + hidden
+        );
     }
 
     #[test]

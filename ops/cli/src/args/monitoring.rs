@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use super::{RequestOptions, ShowOptions};
+use super::{RequestOptions, ShowOptions, Since};
 
 /// `tandem show stats`.
 #[derive(Args, Clone, Debug)]
@@ -12,9 +12,9 @@ pub struct StatsArgs {
     /// The path, then labels with the values that are wanted.
     #[arg(value_name = "WORD")]
     pub words: Vec<String>,
-    /// The history of both nodes over so much time, such as 45m or 7d. Counters are told as their growth a second.
-    #[arg(long, value_name = "TIME", value_parser = span, requires = "words")]
-    pub since: Option<Duration>,
+    /// The history of both nodes over so much time, such as 45m or 7d; or since a time in UTC, or launch. Counters are told as their growth a second.
+    #[arg(long, value_name = "TIME", requires = "words")]
+    pub since: Option<Since>,
     /// One more figure for that time: avg, rate, min, max, last, or a percentile from p1 to p99.
     #[arg(long, value_name = "NAME", requires = "since")]
     pub function: Option<String>,
@@ -46,9 +46,9 @@ pub struct EventsArgs {
     /// Only those about this.
     #[arg(value_parser = ["alarm", "audit", "config", "ha", "routing", "system"])]
     pub topic: Option<String>,
-    /// Only those of so much time, such as 45m or 7d.
-    #[arg(long, value_name = "TIME", value_parser = span)]
-    pub since: Option<Duration>,
+    /// Only those of so much time, such as 45m or 7d; or since a time in UTC, or launch.
+    #[arg(long, value_name = "TIME")]
+    pub since: Option<Since>,
     /// What all views have in common.
     #[command(flatten)]
     pub options: ShowOptions,

@@ -2,6 +2,7 @@
 
 use config::edit::{Edit, End, Misread, Path, Reach, Whither};
 use config::schema::Leaf;
+use serde_json::json;
 
 use super::draft::Draft;
 use super::line::Line;
@@ -37,8 +38,15 @@ impl Shell {
                 self.draft().await?.candidate.hidden()
             };
             match end {
-                _ if line.wants_json() && used == 3 && first == 3 => {
-                    said(format!("{}\n", config::json::write(&tree)))
+                _ if line.wants_json() => {
+                    let block = config::json::write_at(&tree, &path).map_err(cannot)?;
+                    let part = |name: &str| json!({ name: block.get(name) });
+                    let object = match end {
+                        End::Block | End::Key(_) => block.clone(),
+                        End::Leaf(leaf) => part(leaf.name),
+                        End::List(list, _) => part(list.name),
+                    };
+                    said(format!("{object}\n"))
                 }
                 End::Block | End::Key(_) => said(tree.render_at(&path).map_err(cannot)?),
                 End::Leaf(leaf) => said(values(leaf, &tree.values(&path, leaf))),

@@ -117,7 +117,11 @@ impl Line {
             pipes.push(Pipe::Repeat(pause));
             words.truncate(words.len() - 2);
         }
-        if words.len() > 1 && words.pop_if(|word| word == "--json").is_some() {
+        // One in quotes is a value.
+        let is_bare = columns
+            .last()
+            .is_some_and(|column| text.chars().nth(column - 1) == Some('-'));
+        if is_bare && words.len() > 1 && words.pop_if(|word| word == "--json").is_some() {
             pipes.insert(0, Pipe::Json);
         }
         let repeats = pipes.iter().any(|pipe| matches!(pipe, Pipe::Repeat(_)));

@@ -18,6 +18,7 @@ use super::Shell;
 use super::complete::Advisor;
 use super::line::Line;
 use crate::failure::Failure;
+use crate::render::fit;
 use crate::show::{CLEAR, Page, print};
 
 const MENU: &str = "completions";
@@ -113,7 +114,7 @@ fn page(page: &Page) -> Result<(), Failure> {
         .unwrap_or((80, 24));
     let screen = usize::from(rows) - 1;
     let (mut room, mut out) = (screen, io::stdout());
-    for line in page.out.lines() {
+    for line in fit(&page.out, columns.into()).lines() {
         let height = line.chars().count().div_ceil(columns.into()).max(1);
         if height > room {
             write!(out, "-- More: Space, Enter, or q --")?;

@@ -2,14 +2,16 @@
 
 use proto::ops::{
     QueryStatsRequest, ShowConfigRequest, ShowEventsRequest, ShowFibRequest, ShowRibRequest,
-    ShowSessionsRequest,
+    ShowSessionsRequest, ShowVersionRequest,
 };
 
 use super::ALL;
 use crate::args::{
-    ConfigArgs, EventsArgs, FibArgs, FibView, RibArgs, RibPart, SessionsArgs, StatsArgs,
+    ConfigArgs, EventsArgs, FibArgs, FibView, RibArgs, RibPart, SessionsArgs, ShowOptions, Since,
+    StatsArgs,
 };
-use crate::render::millis;
+use crate::client::Client;
+use crate::failure::Failure;
 
 pub(super) fn fib(args: &FibArgs) -> ShowFibRequest {
     let address = |FibView::Lookup { address, .. }: &FibView| address.to_string();
@@ -52,20 +54,36 @@ pub(super) fn sessions(args: &SessionsArgs) -> ShowSessionsRequest {
     }
 }
 
-pub(super) fn history(args: &StatsArgs) -> QueryStatsRequest {
+pub(super) fn history(args: &StatsArgs, since_ms: Option<u64>) -> QueryStatsRequest {
     QueryStatsRequest {
         words: args.words.clone(),
-        since_ms: args.since.map_or(0, millis),
+        since_ms: since_ms.unwrap_or(0),
         function: args.function.clone(),
         points: args.points,
         of_node: args.options.node.clone().filter(|node| node != ALL),
     }
 }
 
-pub(super) fn events(args: &EventsArgs) -> ShowEventsRequest {
+pub(super) fn events(args: &EventsArgs, since_ms: Option<u64>) -> ShowEventsRequest {
     ShowEventsRequest {
         topic: args.topic.clone(),
-        since_ms: args.since.map(millis),
+        since_ms,
         limit: args.options.rows.limit(),
     }
+}
+
+/// How long ago `since` is for the node that is going to be asked.
+pub(super) async fn ago_ms(
+    since: Option<Since>,
+    options: &ShowOptions,
+    node: Option<&str>,
+) -> Result<Option<u64>, Failure> {
+    let Some(since) = since else {
+        return Ok(None);
+    };
+    let client = Client::connect(&options.socket, node).await?;
+    let clock = client
+        .ask(|mut node| async move { node.show_version(ShowVersionRequest {}).await })
+        .await?;
+    Ok(Some(since.ago_ms(clock.unix_ms, clock.uptime_ms)))
 }

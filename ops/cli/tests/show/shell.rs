@@ -102,6 +102,8 @@ async fn orders_and_the_shell_s_own_commands_say_what_they_did() {
         config authority tenant guest
         where --json
         show | json
+        show config candidate authority tenant | json
+        show config candidate authority name | json
         export config candidate FOLDER/site.conf
         restore config running | json
         import config FOLDER/site.conf
@@ -166,15 +168,14 @@ async fn every_command_has_a_page_that_was_read_and_an_example_that_gives_json()
             });
         let done = shell.execute(&format!("{line} --json")).await;
         assert!(
-            done.exit != 2 && done.page.out.starts_with('{'),
+            // The sample node refuses some orders.
+            (done.exit == 0 || done.exit != 2 && words.starts_with("request"))
+                && done.page.out.starts_with('{'),
             "{line}: {done:?}"
         );
         for object in done.page.out.lines() {
             let object: serde_json::Value = serde_json::from_str(object).unwrap();
-            assert!(
-                object.get("text").is_none() || words == "show config",
-                "{line}"
-            );
+            assert!(object.get("text").is_none(), "{line}");
         }
     }
     site.close().await;

@@ -73,6 +73,7 @@ pub(super) static SESSIONS: Table = Table {
         gauge("session-count", "sessions", "In the tables, copies of the other node's included."),
         gauge("session-departure-rate", "sessions/s", "Are ended here."),
         counter("session-modified", "sessions", "Were decided anew."),
+        gauge("session-processor-utilization", "%", "Their average, which the alarm goes by: on a core, or waiting for one."),
         gauge("source-nat-port-count", "ports", "In use for source NAT."),
     ],
 };
@@ -290,6 +291,7 @@ pub(super) static RIB: Table = Table {
     title: "RIB Stats",
     labels: &["origin"],
     rows: &[
+        gauge("convergence-time", "ms", "For how long its routes were held the last time that they had to be learnt anew."),
         gauge("routes", "routes", "That this node knows of itself, whether packets follow them or not."),
     ],
 };

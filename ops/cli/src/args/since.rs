@@ -1,0 +1,65 @@
+//! From when on something is wanted (ssr-model 9.1).
+
+use core::str::FromStr;
+use std::time::{Duration, UNIX_EPOCH};
+
+use crate::render::millis;
+
+/// The value of `--since`.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Since {
+    /// So long ago.
+    Ago(Duration),
+    /// Milliseconds of Unix time.
+    At(u64),
+    /// The start of the node.
+    Launch,
+}
+
+impl Since {
+    /// How many milliseconds that is ago for a node whose clock says `unix_ms`, after `uptime_ms`; a second at least.
+    pub(crate) fn ago_ms(self, unix_ms: u64, uptime_ms: u64) -> u64 {
+        match self {
+            Self::Ago(time) => millis(time),
+            Self::At(then) => unix_ms.saturating_sub(then).max(1_000),
+            Self::Launch => uptime_ms.max(1_000),
+        }
+    }
+}
+
+impl FromStr for Since {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let at = || {
+            humantime::parse_rfc3339_weak(text)
+                .ok()?
+                .duration_since(UNIX_EPOCH)
+                .ok()
+        };
+        let ago = types::retention::parse_span(text).map(Self::Ago);
+        ago.or_else(|| at().map(|time| Self::At(millis(time))))
+            .or_else(|| (text == "launch").then_some(Self::Launch))
+            .ok_or("give a number and s, m, h or d, such as 45m; a time in UTC, such as 2026-11-21T10:40:00; or launch")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_span_a_moment_and_the_launch_go_by_the_clock_of_the_node() {
+        // 2026-11-21 10:40:12
+        let ago = |text: &str| {
+            text.parse()
+                .map(|it: Since| it.ago_ms(1_795_257_612_000, 77_000))
+                .ok()
+        };
+        assert_eq!(ago("2m"), Some(120_000));
+        assert_eq!(ago("2026-11-21T10:40:00"), Some(12_000));
+        assert_eq!(ago("2026-11-21 10:40:00"), Some(12_000));
+        assert_eq!(ago("launch"), Some(77_000));
+        assert_eq!(ago("2026-11-31T10:40:00"), None);
+    }
+}
