@@ -65,14 +65,6 @@ fn text<'a>(entries: impl Iterator<Item = &'a Entry>) -> io::Result<Vec<u8>> {
 
 /// Puts `bytes` in the place of the file at `path`, all of them or none.
 pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    replace_by(path, |file| file.write_all(bytes))
-}
-
-/// The same with what `write` writes.
-pub(crate) fn replace_by(
-    path: &Path,
-    write: impl FnOnce(&mut File) -> io::Result<()>,
-) -> io::Result<()> {
     path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
     let beside = path.with_extension("new");
     let mut file = File::options()
@@ -81,7 +73,7 @@ pub(crate) fn replace_by(
         .truncate(true)
         .mode(0o600)
         .open(&beside)?;
-    let written = write(&mut file).and_then(|()| file.sync_data());
+    let written = file.write_all(bytes).and_then(|()| file.sync_data());
     let done = written.and_then(|()| std::fs::rename(&beside, path));
     if done.is_err() {
         let _or_overwritten_next_time = std::fs::remove_file(&beside);

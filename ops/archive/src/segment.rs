@@ -36,6 +36,16 @@ pub(crate) struct Segment {
     pub(crate) times: Vec<Range<u64>>,
     /// Of a file in the second form.
     tiles: Option<Tiles>,
+    turning: Turning,
+}
+
+/// How far the second form of a file is made.
+#[derive(Clone, Copy, Debug)]
+enum Turning {
+    /// The series from this one on are still to come.
+    From(usize),
+    /// There was no room, say: the file stays as it is until the next start.
+    GivenUp,
 }
 
 impl Segment {
@@ -53,6 +63,7 @@ impl Segment {
             ids: Arc::clone(&first.ids),
             times: Vec::new(),
             tiles: None,
+            turning: Turning::From(0),
         };
         let made = std::fs::write(&segment.path, header).and_then(|()| segment.append(first));
         if made.is_err() {
@@ -90,6 +101,7 @@ impl Segment {
             ids,
             times: Vec::new(),
             tiles: None,
+            turning: Turning::From(0),
         };
         let length = file.metadata()?.len();
         if magic == MAGIC_OF_TILES {
@@ -123,26 +135,42 @@ impl Segment {
         Ok(())
     }
 
-    /// Whether frames can be added.
+    /// Whether it has the first form, and nobody has begun to give it the second.
     pub(crate) const fn is_open(&self) -> bool {
-        self.tiles.is_none()
+        self.tiles.is_none() && matches!(self.turning, Turning::From(0))
     }
 
-    /// Makes sure that the disk has it. No frame is to follow.
-    pub(crate) fn seal(&mut self) -> io::Result<()> {
-        if self.tier == Tier::Long && self.is_open() {
-            // Without room for a second file it stays as it is.
-            self.tiles = Tiles::rewrite(self).ok();
+    /// Does a small part of giving a complete file the second form; whether there was any left to do.
+    pub(crate) fn turn_some(&mut self) -> bool {
+        let (None, Turning::From(first)) = (self.tiles, self.turning) else {
+            return false;
+        };
+        let tiles = Tiles::new(self, self.times.len());
+        match tiles.write_band(self, first) {
+            Ok(Some(next)) => self.turning = Turning::From(next),
+            Ok(None) => self.tiles = Some(tiles),
+            Err(_) => {
+                self.turning = Turning::GivenUp;
+                let _or_at_the_next_start = std::fs::remove_file(self.beside());
+            }
         }
-        if !self.is_open() {
-            return Ok(());
-        }
+        true
+    }
+
+    /// Where the second form is made.
+    fn beside(&self) -> PathBuf {
+        self.path.with_extension("new")
+    }
+
+    /// Makes sure that the disk has it.
+    pub(crate) fn seal(&self) -> io::Result<()> {
         let file = File::options().write(true).open(&self.path)?;
         file.set_len(self.bytes())?;
         file.sync_data()
     }
 
     pub(crate) fn delete(&self) -> io::Result<()> {
+        let _seldom_there = std::fs::remove_file(self.beside());
         match std::fs::remove_file(&self.path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             Ok(()) | Err(_) => Ok(()),

@@ -87,7 +87,7 @@ impl Shelf {
                     }
                     done => return done,
                 }
-            } else {
+            } else if newest.is_open() {
                 let _or_a_gap_after_a_power_cut = newest.seal();
             }
         }
@@ -103,6 +103,16 @@ impl Shelf {
         self.segments
             .retain(|segment| !is_old(segment) || segment.delete().is_err());
         self.segments.len() < before
+    }
+
+    /// Does a small part of making the complete segments quick to read.
+    pub(crate) fn tidy(&mut self) {
+        let _or_all_are = self
+            .segments
+            .iter_mut()
+            .rev()
+            .skip(1)
+            .any(Segment::turn_some);
     }
 
     fn push(&mut self, mut segment: Segment) {

@@ -109,8 +109,11 @@ impl Store {
         Ok(())
     }
 
-    /// Deletes what is older than its tier keeps, and tiers that are not among `tiers`.
+    /// Deletes what is older than its tier keeps, and tiers that are not among `tiers`. To be called with each sample: it also
+    /// goes on with making the long tier quick to read.
     pub fn expire(&mut self, now: u64, tiers: &[Retention]) {
+        let [.., long] = &mut self.shelves;
+        long.tidy();
         let mut is_less = false;
         for (tier, shelf) in Tier::ALL.into_iter().zip(&mut self.shelves) {
             let kept = tiers.iter().find(|kept| kept.tier == tier);

@@ -227,6 +227,7 @@ fn files_that_are_complete_have_each_series_and_each_frame_as_before() {
                 |_| Tier::Long,
             )
             .unwrap();
+        store.expire(now, &tiers());
     }
     let first = folder.path().join(format!("long/{BEGINNING:012}.seg"));
     assert!(std::fs::read(&first).unwrap().starts_with(b"TMS2"));

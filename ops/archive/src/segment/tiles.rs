@@ -15,11 +15,10 @@ use std::os::unix::fs::FileExt as _;
 use metrics::cell_bytes;
 
 use super::{HEAD, MAGIC_OF_TILES, Segment, header, wide};
-use crate::journal::replace_by;
 
 /// Series of a tile.
 const WIDTH: usize = 32;
-/// Series that are in memory at once while a file is rewritten.
+/// Series that are rewritten at once: 3 MB of a file of six days, so that no sample waits for long.
 const BAND: usize = 32 * WIDTH;
 
 /// Where things are in such a file.
@@ -43,46 +42,44 @@ impl Tiles {
             .ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
     }
 
-    /// Puts a file in this form in the place of `segment`'s, all of it or nothing.
-    pub(super) fn rewrite(segment: &Segment) -> io::Result<Self> {
-        let (tiles, old) = (
-            Self::new(segment, segment.times.len()),
-            File::open(&segment.path)?,
-        );
+    /// Writes some series of `segment` in this form, from the `first` on, and says which is next. With the last of them the new
+    /// file takes the place of the old one.
+    pub(super) fn write_band(self, segment: &Segment, first: usize) -> io::Result<Option<usize>> {
+        let old = File::open(&segment.path)?;
         // The same bytes of each frame, one after the other.
         let gather = |within: Range<usize>| -> io::Result<Vec<u8>> {
-            let mut all = vec![0; tiles.frames * within.len()];
-            for (index, part) in all.chunks_mut(within.len()).enumerate() {
+            let mut all = vec![0; self.frames * within.len()];
+            for (index, part) in all.chunks_mut(within.len().max(1)).enumerate() {
                 old.read_exact_at(part, segment.offset(index) + wide(within.start))?;
             }
             Ok(all)
         };
-        replace_by(&segment.path, |new| {
-            let frames = u32::try_from(tiles.frames).map_err(io::Error::other)?;
-            new.write_all(
-                &[
-                    header(MAGIC_OF_TILES, &segment.ids)?,
-                    frames.to_le_bytes().into(),
-                    gather(0..HEAD)?,
-                ]
-                .concat(),
-            )?;
-            for first in (0..tiles.series).step_by(BAND) {
-                let row = BAND.min(tiles.series - first) * tiles.cell;
-                let start = HEAD + first * tiles.cell;
-                let band = gather(start..start + row)?;
-                let mut turned = Vec::with_capacity(band.len());
-                for tile in 0..row.div_ceil(WIDTH * tiles.cell) {
-                    let parts = band
-                        .chunks(row)
-                        .filter_map(|frame| frame.chunks(WIDTH * tiles.cell).nth(tile));
-                    parts.for_each(|part| turned.extend_from_slice(part));
-                }
-                new.write_all(&turned)?;
-            }
-            Ok(())
-        })?;
-        Ok(tiles)
+        if first == 0 {
+            let frames = u32::try_from(self.frames).map_err(io::Error::other)?;
+            let top = [
+                header(MAGIC_OF_TILES, &segment.ids)?,
+                frames.to_le_bytes().into(),
+                gather(0..HEAD)?,
+            ];
+            std::fs::write(segment.beside(), top.concat())?;
+        }
+        let next = (first + BAND).min(self.series);
+        let (row, width) = ((next - first) * self.cell, WIDTH * self.cell);
+        let band = gather(HEAD + first * self.cell..HEAD + next * self.cell)?;
+        let mut turned = Vec::with_capacity(band.len());
+        for tile in 0..row.div_ceil(width) {
+            let parts = band
+                .chunks(row)
+                .filter_map(|frame| frame.chunks(width).nth(tile));
+            parts.for_each(|part| turned.extend_from_slice(part));
+        }
+        let mut new = File::options().append(true).open(segment.beside())?;
+        new.write_all(&turned)?;
+        new.sync_data()?;
+        if next < self.series {
+            return Ok(Some(next));
+        }
+        std::fs::rename(segment.beside(), &segment.path).map(|()| None)
     }
 
     /// The cells of one series, in the order of the frames.
@@ -113,7 +110,7 @@ impl Tiles {
         self.head_at(self.frames) + wide(self.frames) * wide(self.series * self.cell)
     }
 
-    fn new(segment: &Segment, frames: usize) -> Self {
+    pub(super) fn new(segment: &Segment, frames: usize) -> Self {
         Self {
             frames,
             series: segment.ids.len(),
