@@ -46,6 +46,6 @@ pub use status::{
     Scheduling,
 };
 pub use vrrp_machine::{
-    Cause, DualActive, Family, GroupState, Handicap, MemberId, Priority, REHEARSAL, Standing,
-    StateName, Tracked, Tracker,
+    Cause, DualActive, Family, GroupState, Handicap, MemberId, PROBE_HOLDS, Priority, REHEARSAL,
+    Standing, StateName, Tracked, Tracker,
 };

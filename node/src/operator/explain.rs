@@ -1,5 +1,7 @@
 //! `show ha explain`.
 
+use std::time::Duration;
+
 use ::ha::Reason;
 use ::ha::explain::{Consequence, Part, Site, Timers, explain};
 use ::vrrp::GroupStatus;
@@ -108,6 +110,12 @@ fn timers(status: &GroupStatus) -> Timers {
         heartbeat: status.heartbeat,
         advertisement: status.interval,
         bfd: status.missed_after(),
+        // Whether its advertisements arrive, an active node that is out of touch cannot know.
+        held: if status.is_held_by_probes || is_active && status.peer.is_none() {
+            ::vrrp::PROBE_HOLDS
+        } else {
+            Duration::ZERO
+        },
         skew: status.interval * (256 - u32::from(priority)) / 256,
     }
 }

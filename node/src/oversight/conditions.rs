@@ -173,7 +173,8 @@ impl Found<'_> {
             let (group, node) = (status.group.as_str(), &desk.site.node);
             let report = status.last_dual_active;
             if let Some(report) = report.filter(|it| desk.clock.now() - it.ended_at < LATCHED) {
-                let message = format!("{report}; node {node} has given {group} up");
+                let at = cli::date_line(desk.clock.unix_nanos(report.ended_at) / 1_000_000);
+                let message = format!("{report}; node {node} has given {group} up {at}");
                 // Each time has an alarm of its own, so that no id is one text here and another there.
                 let time = format!("{group} on {node} at {}", report.ended_at);
                 self.of_router("dual-active", &time, message);

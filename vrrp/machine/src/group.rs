@@ -32,6 +32,7 @@ use types::{Epoch, Instant, NodeId, PeerState};
 
 pub use self::action::{Action, Cause, DualActive, Messenger, Report, StateName, Transition};
 pub use self::event::{Event, GroupPlan, InvalidGroup, MemberId, MemberPlan, PeerClaim};
+pub use self::probing::PROBE_HOLDS;
 pub use self::rehearsal::REHEARSAL;
 pub use self::weight::{LINK, links_down};
 

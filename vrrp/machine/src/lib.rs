@@ -22,7 +22,7 @@ pub mod tracking;
 pub use advert::{Advert, Family, Priority, ReservedPriority};
 pub use group::{
     Action, Cause, DualActive, Event, Group, GroupPlan, GroupState, InvalidGroup, MemberId,
-    MemberPlan, Messenger, PeerClaim, REHEARSAL, Report, StateName, Transition,
+    MemberPlan, Messenger, PROBE_HOLDS, PeerClaim, REHEARSAL, Report, StateName, Transition,
 };
 pub use router::{RouterAction, RouterEvent, RouterPlan, RouterState, VirtualRouter};
 pub use timers::{AdvertInterval, InvalidInterval};

@@ -1,10 +1,12 @@
 //! What is told of each failure, one fact changed at a time.
 
+use super::heir::{FABRIC, LINK_EVENT};
 use super::*;
 use crate::verdict::tests::{healthy, report};
 
 const TIMERS: Timers = Timers {
     bfd: None,
+    held: Duration::ZERO,
     heartbeat: Duration::from_millis(5),
     advertisement: Duration::from_millis(10),
     skew: Duration::from_millis(6),
@@ -195,5 +197,32 @@ fn where_a_link_is_lent_both_nodes_are_needed() {
     assert!(
         effect.starts_with("node a uses its link on wan"),
         "{effect}"
+    );
+}
+
+#[test]
+fn a_standby_that_probes_hold_back_is_late_and_one_that_hosts_answer_does_come() {
+    let mut facts = healthy();
+    report(&mut facts).interfaces_deaf = vec![Name::from("lan0")];
+    report(&mut facts).interfaces_reached = vec![Name::from("lan0")];
+    let held = Duration::from_millis(3_500);
+    let told = explain(&Site {
+        answers_on: None,
+        facts: &facts,
+        sessions: Some(1_000),
+        interfaces: &[Name::from("lan"), Name::from("wan")],
+        timers: Timers { held, ..TIMERS },
+    });
+    for part in [Part::Active("a".to_owned()), Part::Interface("lan".into())] {
+        assert_eq!(of(&told, &part).0, Some(held));
+    }
+}
+
+#[test]
+fn a_node_whose_last_report_is_from_before_it_gave_the_role_away_would_take_over() {
+    let told = told(|facts| report(facts).role = NodeRole::Active);
+    assert_eq!(
+        of(&told, &Part::Active("a".to_owned())).2,
+        "node b takes over"
     );
 }

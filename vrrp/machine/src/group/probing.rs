@@ -17,7 +17,7 @@ const PACE: Duration = Duration::from_secs(1);
 /// The same in a contest that does not end. Switches close a port at which ARP comes much faster.
 const HURRIED: Duration = Duration::from_millis(200);
 /// For how long a probe keeps a Backup from taking over: two may be lost.
-const HOLDS: Duration = Duration::from_millis(3_500);
+pub const PROBE_HOLDS: Duration = Duration::from_millis(3_500);
 /// Takeovers that probes may add to the highest epoch within [`PACE`]. Anybody can send them, and must not use up the numbers.
 const BELIEVED: u64 = 1_000;
 
@@ -120,7 +120,7 @@ impl Group {
         // Who has more links would win, and so takes over.
         let holds = !self.probing.hears_more && u16::from(probe.links_down) <= self.links_down();
         match self.members.get_mut(usize::from(id.0)) {
-            Some(member) if holds => member.held_until = Some(now + HOLDS),
+            Some(member) if holds => member.held_until = Some(now + PROBE_HOLDS),
             Some(_) | None => self.end_holds(),
         }
         match self.role {

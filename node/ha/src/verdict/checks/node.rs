@@ -189,8 +189,8 @@ pub(super) fn deaf(node: &NodeFacts, failed: &mut Vec<Failed>) {
         let (beside, next_step) = if node.interfaces_reached.contains(interface) {
             (
                 "and hosts there answer",
-                "if the active node is cut off there, it gives the role away within seconds; else the network is in two parts, or a \
-                 switch holds back multicast (224.0.0.18, ff02::12): see the switches between the nodes"
+                "a filter or a switch holds back VRRP (IP protocol 112, to 224.0.0.18 and ff02::12), or the network is in two parts: \
+                 see the switches between the nodes. If it is the active node that is cut off, it gives the role away within seconds"
                     .to_owned(),
             )
         } else {
