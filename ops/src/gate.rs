@@ -79,7 +79,7 @@ async fn admit(place: &Place, request: Request<Body>) -> Result<Response<Body>, 
     };
     let badge = Badge::of(&MetadataMap::from_headers(request.headers().clone()));
     let caller = port.admit(uid, badge.credentials).await;
-    let caller = caller.map_err(|error| denied(port, &format!("uid {uid}"), &request, &error))?;
+    let caller = caller.map_err(|error| refusal::status(&error))?;
     follow(place, caller, badge.node, request).await
 }
 

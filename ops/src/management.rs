@@ -28,7 +28,7 @@ const POINTS: u32 = 2_000;
 
 /// What a node keeps for its operators, and how it tells them apart; the node fills it.
 pub trait ManagementPort: Send + Sync {
-    /// Who the account `uid` is that shows `credentials`.
+    /// Who the account `uid` is that shows `credentials`. A refusal goes into the audit trail.
     fn admit(&self, uid: u32, credentials: Credentials) -> Answer<'_, Caller>;
     /// Puts on record that `by` has ordered `what`, and why that failed if it did. Never waits.
     fn audit(&self, by: &str, what: &str, failure: Option<&str>);

@@ -15,7 +15,7 @@ use types::stat::Family;
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum UnknownStats {
     /// They begin with no path.
-    #[error("there are no statistics '{words}'; there are: {}", paths())]
+    #[error("there are no statistics '{words}'; there are: {}", paths(.words))]
     Path {
         /// What was asked for.
         words: String,
@@ -48,10 +48,43 @@ pub enum UnknownStats {
     },
 }
 
-fn paths() -> String {
+/// The family that `words` begin with, or are the beginning of alone, and the words behind it.
+fn family_of(words: &[String]) -> Option<(Family, &[String])> {
+    let behind = |family: Family| {
+        let mut rest = words.iter();
+        let is_meant = family
+            .table()
+            .path
+            .split('/')
+            .all(|known| rest.next().is_some_and(|word| word == known));
+        is_meant.then_some((family, rest.as_slice()))
+    };
+    Family::ALL.into_iter().find_map(behind).or_else(|| {
+        let mut begun = begun_by(&words.join(" "));
+        Some((begun.next().filter(|_| begun.next().is_none())?, &[][..]))
+    })
+}
+
+/// The families whose paths go on behind `words`.
+fn begun_by(words: &str) -> impl Iterator<Item = Family> + use<> {
+    let beginning = words.replace(' ', "/") + "/";
     Family::ALL
-        .map(|family| format!("'{}'", family.table().path.replace('/', " ")))
-        .join(", ")
+        .into_iter()
+        .filter(move |it| it.table().path.starts_with(&beginning))
+}
+
+/// Those that `words` begin, or else all.
+fn paths(words: &str) -> String {
+    let begun: Vec<_> = begun_by(words).collect();
+    let families = if begun.is_empty() {
+        &Family::ALL[..]
+    } else {
+        &begun
+    };
+    let paths = families
+        .iter()
+        .map(|it| format!("'{}'", it.table().path.replace('/', " ")));
+    paths.collect::<Vec<_>>().join(", ")
 }
 
 /// The words that may follow the beginning of a metric's name.
@@ -89,17 +122,7 @@ impl Selection {
             .split('/')
             .map(str::to_owned);
         let words: Vec<_> = first.chain(rest.iter().cloned()).collect();
-        let behind = |family: Family| {
-            let mut rest = words.iter();
-            let is_meant = family
-                .table()
-                .path
-                .split('/')
-                .all(|known| rest.next().is_some_and(|word| word == known));
-            is_meant.then_some((family, rest.as_slice()))
-        };
-        let found = Family::ALL.into_iter().find_map(behind);
-        let (family, mut rest) = found.ok_or_else(|| UnknownStats::Path {
+        let (family, mut rest) = family_of(&words).ok_or_else(|| UnknownStats::Path {
             words: words.join(" "),
         })?;
         let mut metric = String::new();
@@ -249,5 +272,7 @@ mod tests {
         assert!(why("process thread thread SessionProc-00").ends_with("process-name, thread-name"));
         assert!(why("process thread thread-name").contains("'thread-name' is missing"));
         assert!(Selection::parse(&[]).is_err());
+        assert_eq!(parse("process").unwrap().family, Family::Threads);
+        assert!(why("aggregate-session").ends_with("'aggregate-session by-tenant'"));
     }
 }

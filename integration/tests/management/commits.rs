@@ -216,13 +216,15 @@ pub(crate) fn users_and_keys_may_what_their_roles_say_and_no_secret_comes_out(
     const CANARY: &str = "canary-canary-canary-canary";
     let (mut pair, _) = Pair::start_all(sandbox, TANDEM, Files::default())?;
     let lines = format!(
-        "create api-key watch\nset password ann\n{CANARY}\nconfig authority\npassword-policy deny 2\nsecurity s key 1 secret {CANARY}\n\
+        "create api-key watch\nset password ann\n{CANARY}\n{CANARY}\nconfig authority\npassword-policy deny 2\nsecurity s key 1 secret {CANARY}\n\
          access-management\nrole tenants capability config-write\nrole tenants resource /authority/tenant\nexit\nuser ann role tenants\nexit\n\
          api-key watch user ann\napi-key watch scope provisioning\ncommit\n"
     );
     let too_short =
         format!("config authority password-policy minimum-length 28\nset password ann\n{CANARY}\n");
     end(begin(&pair, Side::A, &too_short)?, "")?.is(REFUSED, &["28 characters at least"])?;
+    let forgotten = "set password ann\nconfig authority tenant guest\ncommit\n";
+    end(begin(&pair, Side::A, forgotten)?, "")?.is(REFUSED, &["not the same"])?;
     let made = end(begin(&pair, Side::A, &lines)?, "")?;
     made.did("is committed")?;
     let key = made.text.lines().next().context("the key")?;
@@ -279,7 +281,11 @@ pub(crate) fn users_and_keys_may_what_their_roles_say_and_no_secret_comes_out(
         Ok(has("ann (uid", "committed, revision 4")
             && has("at node b", "outside")
             && has("key watch", "Switchover failed")
-            && has("uid", "locked out"))
+            && has(
+                "uid",
+                "Login as ann failed: the user's name or the password is wrong",
+            )
+            && has("ann", "is locked out for 1800 s"))
     })?;
     let everything = shell(
         &pair,

@@ -28,19 +28,27 @@ const RELAY: Duration = Duration::from_millis(29_500);
 impl ManagementPort for Desk {
     fn admit(&self, uid: u32, credentials: Credentials) -> Answer<'_, Caller> {
         Box::pin(async move {
-            let valid = self.valid();
-            let Credentials::Password(user, password) = credentials else {
-                let key = if let Credentials::Key(key) = &credentials {
-                    Some(key.as_str())
-                } else {
-                    None
-                };
-                let own_uid = nix::unistd::geteuid().as_raw();
-                return access::recognize(&valid.authority().access, [uid, own_uid], key)
-                    .map_err(|why| denied(&why));
+            let (valid, own_uid) = (self.valid(), nix::unistd::geteuid().as_raw());
+            let access = &valid.authority().access;
+            let by_key =
+                |key| access::recognize(access, [uid, own_uid], key).map_err(|why| denied(&why));
+            let (what, admitted) = match credentials {
+                Credentials::None => ("Login".to_owned(), by_key(None)),
+                Credentials::Key(ref key) => ("Login by key".to_owned(), by_key(Some(key))),
+                Credentials::Password(user, password) => {
+                    // What is no user's name may be a password in the wrong place.
+                    let is_known = access.users.iter().any(|it| it.name.as_str() == user);
+                    let what = format!(
+                        "Login as {}",
+                        if is_known { &user } else { "an unknown user" }
+                    );
+                    let [door, _] = &self.doorkeepers;
+                    (what, self.check_password(door, uid, (user, password)).await)
+                }
             };
-            let [door, _] = &self.doorkeepers;
-            self.check_password(door, uid, (user, password)).await
+            admitted.inspect_err(|why| {
+                self.audit_stray(&format!("uid {uid}"), &what, Some(&why.to_string()));
+            })
         })
     }
 
@@ -156,19 +164,16 @@ impl Desk {
         uid: u32,
         (user, password): (String, String),
     ) -> Result<Caller, Unanswered> {
-        let (valid, clock, mut door) = (
-            self.valid(),
-            self.clock,
-            Arc::clone(door).lock_owned().await,
-        );
+        let (desk, mut door) = (self.clone(), Arc::clone(door).lock_owned().await);
         aside(move || {
-            door.admit(
-                &valid.authority().access,
-                uid,
-                (&user, &password),
-                clock.now(),
-            )
-            .map_err(|why| denied(&why))
+            let valid = desk.valid();
+            let access = &valid.authority().access;
+            let admitted = door.admit(access, uid, (&user, &password), desk.clock.now());
+            if admitted == Err(Denied::Password) && door.is_locked_out(access, &user) {
+                let seconds = access.password_policy.unlock_time.as_secs();
+                desk.audit_stray(&user, &format!("is locked out for {seconds} s"), None);
+            }
+            admitted.map_err(|why| denied(&why))
         })
         .await
     }

@@ -70,7 +70,14 @@ impl Proposal {
             ));
         }
         let text = if let Some(back) = commit.rollback {
-            let record = kept(known, Revision(base.0.saturating_sub(back.into())))?;
+            let earlier = base.0.checked_sub(back.into()).filter(|it| *it > 0);
+            let too_far = || {
+                refused(&format!(
+                    "nothing ran {back} commits before revision {}",
+                    base.0
+                ))
+            };
+            let record = kept(known, Revision(earlier.ok_or_else(too_far)?))?;
             if commit.comment.is_empty() {
                 commit.comment = format!("rollback to revision {}", record.revision.0);
             }

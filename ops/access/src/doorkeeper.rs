@@ -93,6 +93,12 @@ impl Doorkeeper {
         Ok(caller(user, &format!("uid {uid}")))
     }
 
+    /// Whether the user of that `name` had been wrong too often when a password was last checked.
+    pub fn is_locked_out(&self, access: &Access, name: &str) -> bool {
+        let failures = self.failures.get(&Name::from(name));
+        failures.is_some_and(|(wrong, _)| *wrong >= access.password_policy.deny)
+    }
+
     fn check(
         &mut self,
         access: &Access,

@@ -121,5 +121,9 @@ pub struct CommitOptions {
 }
 
 fn minutes(text: &str) -> Result<Duration, String> {
-    super::monitoring::span(&format!("{text}m")).or_else(|_| super::monitoring::span(text))
+    let span = types::retention::parse_span;
+    let time = span(&format!("{text}m")).or_else(|| span(text));
+    time.ok_or_else(|| {
+        "give minutes, 1 at least; or a number and s, m or h, such as 30s".to_owned()
+    })
 }

@@ -1,7 +1,5 @@
 //! The words about figures, alarms and events.
 
-use std::time::Duration;
-
 use clap::{Args, Subcommand};
 
 use super::{RequestOptions, ShowOptions, Since};
@@ -95,9 +93,4 @@ pub enum StatsRequest {
         after_help = "Examples:\n  tandem request stats clear\n  tandem request stats clear --node b"
     )]
     Clear(RequestOptions),
-}
-
-pub(super) fn span(text: &str) -> Result<Duration, String> {
-    types::retention::parse_span(text)
-        .ok_or_else(|| "give a number and s, m, h or d, such as 45m".to_owned())
 }

@@ -156,12 +156,16 @@ impl Shell {
             }
         }
         let keys = keys_at(&found, words, found.used)?;
-        self.draft()
-            .await?
-            .candidate
-            .copy(&found.path, keys)
-            .map_err(cannot)?;
-        said("")
+        let candidate = &mut self.draft().await?.candidate;
+        candidate.copy(&found.path, keys).map_err(cannot)?;
+        let has_secrets = candidate
+            .render_at(&found.path)
+            .is_ok_and(|it| it.contains(config::secrets::HIDDEN));
+        said(if has_secrets {
+            "Its secrets are not in the copy: type new ones.\n"
+        } else {
+            ""
+        })
     }
 
     pub(super) async fn shift(&mut self, words: &[String]) -> Outcome {

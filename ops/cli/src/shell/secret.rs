@@ -30,8 +30,11 @@ impl Shell {
                 "a password has {shortest} characters at least"
             )));
         }
-        if io::stdin().is_terminal() && ask("Once more: ").map_err(cannot)? != password {
-            return Err(cannot("the two are not the same"));
+        // In a script too: else a line that was meant as a command would become a password.
+        if ask("Once more: ").map_err(cannot)? != password {
+            return Err(cannot(
+                "the two are not the same; in a script the next two lines are the password",
+            ));
         }
         let hash = access::hash_password(&password, &rand::random())
             .ok_or_else(|| cannot("it is too long"))?;

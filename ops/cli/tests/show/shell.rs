@@ -161,11 +161,19 @@ async fn every_command_has_a_page_that_was_read_and_an_example_that_gives_json()
     for (words, example) in [commands("show", &show), commands("request", &request)].concat() {
         assert!(has_page(&words), "{words} has no page");
         let example = example.unwrap_or_else(|| panic!("{words} has no example"));
-        let line = ["  ", " |", " >", " --watch", " --json", " --comment"]
-            .iter()
-            .fold(example.as_str(), |line, end| {
-                line.split(end).next().unwrap()
-            });
+        let line = [
+            "  ",
+            " |",
+            " >",
+            " --watch",
+            " --node",
+            " --json",
+            " --comment",
+        ]
+        .iter()
+        .fold(example.as_str(), |line, end| {
+            line.split(end).next().unwrap()
+        });
         let done = shell.execute(&format!("{line} --json")).await;
         assert!(
             // The sample node refuses some orders.
