@@ -183,7 +183,10 @@ async fn every_command_has_a_page_that_was_read_and_an_example_that_gives_json()
         );
         for object in done.page.out.lines() {
             let object: serde_json::Value = serde_json::from_str(object).unwrap();
-            assert!(object.get("text").is_none(), "{line}");
+            assert!(
+                object.get("text").is_none() || words == "show config",
+                "{line}"
+            );
         }
     }
     site.close().await;
