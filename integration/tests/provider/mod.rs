@@ -183,6 +183,8 @@ router ospf
 exit
 ";
 
+/// It waits to be called. One that is frozen while both ends connect may wake up to a connection that the other end has given up
+/// (RFC 4271 §6.8), and take its end for a second failure. BIRD does call.
 fn frr_bgp() -> String {
     let networks = ANNOUNCED
         .map(|prefix| format!("  network {prefix}\n"))
@@ -205,6 +207,8 @@ router bgp 64510
  no bgp default ipv4-unicast
  neighbor 203.0.113.1 remote-as 64500
  neighbor 2001:db8:2::1 remote-as 64500
+ neighbor 203.0.113.1 passive
+ neighbor 2001:db8:2::1 passive
  address-family ipv4 unicast
 {networks}  neighbor 203.0.113.1 activate
  exit-address-family
