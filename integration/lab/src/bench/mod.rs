@@ -20,6 +20,7 @@ pub mod raft;
 pub mod replication;
 mod report;
 pub mod sim;
+mod steal;
 pub mod switchover;
 pub mod takeover;
 

@@ -20,6 +20,7 @@ use super::failover::Contestant;
 use super::pair::{Copies, Pair};
 use super::peer::{self, Peer};
 use super::report::{Case, object};
+use super::steal::Ticks;
 use crate::demo::stage::Stage;
 use crate::failure::Audience;
 use crate::host::{Host, Unknown};
@@ -127,7 +128,7 @@ pub fn run(args: &SwitchoverArgs) -> ExitCode {
 
 fn compare(args: &SwitchoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let clock = Clock::start();
-    let progress = Progress::new(clock);
+    let (progress, before) = (Progress::new(clock), Ticks::now());
     let interval = args.advertisement_interval;
     let (mut ours, mut theirs) = Default::default();
     if args.only != Some(Contestant::Peer) {
@@ -145,6 +146,7 @@ fn compare(args: &SwitchoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         theirs = in_both_families(&mut pair, args, clock, &progress).context(peer::NAME)?;
     }
     progress.end();
+    Ticks::tell_since(before, "gaps, and packets that wait in the old node,");
     println!("\n{}", table([("Tandem", &ours), (peer::NAME, &theirs)]));
     let (ours, theirs) = (ours.concat(), theirs.concat());
     let case = verdict(&ours, &theirs);

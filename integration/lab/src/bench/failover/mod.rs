@@ -4,7 +4,6 @@
 mod claims;
 mod scenario;
 mod script;
-mod steal;
 pub(super) mod trial;
 
 use std::process::ExitCode;
@@ -25,10 +24,10 @@ use crate::sandbox::{self, Sandbox};
 use crate::topology::SiteOptions;
 
 pub use self::scenario::Scenario;
-use self::steal::Ticks;
 use self::trial::{
     Cost, Trial, all_survived, measure, measure_into, outages, table, v6_keeps_up, worst,
 };
+use super::steal::Ticks;
 
 /// How the two are compared.
 #[derive(Clone, Debug, Args)]
@@ -189,11 +188,7 @@ fn compare(args: &FailoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         }
     }
     progress.end();
-    if let Some(stolen @ 2..) = before.and_then(Ticks::percent_stolen_since) {
-        println!(
-            "\nThe host of this virtual machine took {stolen} % of its processors' time: gaps and false takeovers may be its doing."
-        );
-    }
+    Ticks::tell_since(before, "gaps and false takeovers");
     Ok(told(args, &outcomes))
 }
 

@@ -12,7 +12,16 @@ impl Ticks {
         Self::of(&std::fs::read_to_string("/proc/stat").ok()?)
     }
 
-    pub(super) fn percent_stolen_since(self) -> Option<u64> {
+    /// Says so if it was enough since `before` to be the cause of `effects`.
+    pub(super) fn tell_since(before: Option<Self>, effects: &str) {
+        if let Some(stolen @ 2..) = before.and_then(Self::percent_stolen_since) {
+            println!(
+                "\nThe host of this virtual machine took {stolen} % of its processors' time: {effects} may be its doing."
+            );
+        }
+    }
+
+    fn percent_stolen_since(self) -> Option<u64> {
         let now = Self::now()?;
         (now.stolen.checked_sub(self.stolen)? * 100).checked_div(now.all.checked_sub(self.all)?)
     }
