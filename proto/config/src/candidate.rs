@@ -30,8 +30,8 @@ impl Default for Candidate {
 
 impl Candidate {
     /// Whether nothing has been typed.
-    pub fn is_empty(&self) -> bool {
-        self.config.values.is_empty() && self.config.entries.is_empty()
+    pub const fn is_empty(&self) -> bool {
+        self.config.is_empty()
     }
 }
 
@@ -146,6 +146,11 @@ impl Block {
             at,
             path,
         }
+    }
+
+    /// Whether nothing but its keys has been typed.
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.values.is_empty() && self.entries.is_empty()
     }
 
     /// Puts a value in. A leaf that takes one value keeps the first.

@@ -242,7 +242,7 @@ impl Candidate {
         found.ok_or_else(|| EditError::Absent(path.to_string()))
     }
 
-    fn make(&mut self, steps: &[Step]) -> &mut Block {
+    pub(crate) fn make(&mut self, steps: &[Step]) -> &mut Block {
         let down = |block, step: &Step| Block::enter(block, step.branch, &step.key_words(), None);
         steps.iter().fold(&mut self.config, down)
     }

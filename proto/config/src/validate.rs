@@ -7,6 +7,7 @@ mod access;
 mod address;
 mod build;
 mod device;
+mod generated;
 mod group;
 mod monitoring;
 mod node;

@@ -113,8 +113,8 @@ pub(super) enum Verb {
         /// What to call it.
         name: String,
     },
-    /// Not supported: no configuration is generated, so there is none to override.
-    OverrideGenerated,
+    /// Take what 'show config generated' has into the candidate, to change it: override-generated authority router hub.
+    OverrideGenerated(Words),
     /// Say which block you are in: where.
     Where,
     /// Go to the block around this one: up.
@@ -233,9 +233,7 @@ impl Shell {
             Verb::Import { file, .. } => self.import(&file).await,
             Verb::Set { user, .. } => self.set_password(user).await,
             Verb::Create { name, .. } => self.create_key(name).await,
-            Verb::OverrideGenerated => Err(cannot(
-                "not supported: no configuration is generated, so there is none to override",
-            )),
+            Verb::OverrideGenerated(_) => self.override_generated(&line.words).await,
             Verb::Where => said(self.context.last().map_or_else(
                 || "not in the configuration\n".to_owned(),
                 |it| format!("{it}\n"),

@@ -111,9 +111,13 @@ impl Advisor {
         let path = match plain.as_slice() {
             [word, ..] if is_known(word) => Some((&here, 0)),
             ["config" | "configure", ..] => Some((&top, 1)),
-            ["delete" | "clone" | "move", "config", ..] => Some((&top, 2)),
-            ["delete" | "clone" | "move", ..] => Some((&here, 1)),
-            ["show", "config", "running" | "candidate", ..] => Some((&top, 3)),
+            [
+                "delete" | "clone" | "move" | "override-generated",
+                "config",
+                ..,
+            ] => Some((&top, 2)),
+            ["delete" | "clone" | "move" | "override-generated", ..] => Some((&here, 1)),
+            ["show", "config", "running" | "candidate" | "generated", ..] => Some((&top, 3)),
             ["show", word, ..] if is_known(word) => Some((&here, 1)),
             _ => None,
         };
@@ -136,7 +140,7 @@ impl Advisor {
         let mut offers = match plain.as_slice() {
             [] | ["show"] if self.context.is_some() => items(&here),
             ["show", "config"] => described(
-                ["running", "candidate"],
+                ["running", "candidate", "generated"],
                 "That configuration, or a part of it.",
             ),
             _ => Vec::new(),

@@ -8,6 +8,9 @@ use super::draft::Draft;
 use super::line::Line;
 use super::{Mistake, Outcome, Shell, cannot, said};
 
+/// Why `show config generated` and `override-generated` find nothing.
+const NOTHING_GENERATED: &str = "nothing is generated there: only adjacencies are, from neighborhoods, and not those that are typed";
+
 impl Shell {
     /// Follows a line that begins with a word of the block that was entered, or that shows a part of a configuration.
     pub(super) async fn follow_path(&mut self, line: &Line) -> Option<Outcome> {
@@ -17,55 +20,69 @@ impl Shell {
                 .is_some_and(|here| here.branch().words().any(|known| known == word))
         };
         let plain: Vec<_> = words.iter().map(String::as_str).collect();
-        let (from, first, is_running) = match plain.as_slice() {
+        let (from, first, which) = match plain.as_slice() {
             [word, ..] if is_known(word) => return Some(self.enter(self.here(), words, 0).await),
             ["config" | "configure", ..] => {
                 return Some(self.enter(Path::default(), words, 1).await);
             }
-            ["show", "config", which @ ("running" | "candidate"), ..] => {
-                (Path::default(), 3, *which == "running")
-            }
-            ["show"] => (here?, 1, false),
-            ["show", word, ..] if is_known(word) => (self.here(), 1, false),
+            [
+                "show",
+                "config",
+                which @ ("running" | "candidate" | "generated"),
+                ..,
+            ] => (Path::default(), 3, *which),
+            ["show"] => (here?, 1, "candidate"),
+            ["show", word, ..] if is_known(word) => (self.here(), 1, "candidate"),
             _ => return None,
         };
-        let shown = async {
-            let Reach { path, end, used } = reach(&from, words, first)?;
-            nothing_behind(&path, &end, words, used)?;
-            let tree = if is_running {
-                Draft::fetch(&self.socket).await?.candidate
-            } else {
-                self.draft().await?.candidate.hidden()
-            };
-            match end {
-                _ if line.wants_json() => {
-                    let block = config::json::write_at(&tree, &path).map_err(cannot)?;
-                    let part = |name: &str| json!({ name: block.get(name) });
-                    let object = match end {
-                        End::Block | End::Key(_) => block.clone(),
-                        End::Leaf(leaf) => part(leaf.name),
-                        End::List(list, _) => part(list.name),
-                    };
-                    said(format!("{object}\n"))
-                }
-                End::Block | End::Key(_) => said(tree.render_at(&path).map_err(cannot)?),
-                End::Leaf(leaf) => said(values(leaf, &tree.values(&path, leaf))),
-                End::List(list, _) => {
-                    let entries = tree
-                        .keys(&path, list)
-                        .into_iter()
-                        .map(|keys| [vec![list.name.to_owned()], keys].concat());
-                    said(
-                        entries
-                            .filter_map(|words| {
-                                tree.render_at(&path.follow(&words).ok()?.path).ok()
-                            })
-                            .collect::<String>(),
-                    )
-                }
-            }
+        Some(
+            self.show_part(which, reach(&from, words, first), line)
+                .await,
+        )
+    }
+
+    /// What `found` names in the configuration that is called `which`.
+    async fn show_part(
+        &mut self,
+        which: &str,
+        found: Result<Reach, Misread>,
+        line: &Line,
+    ) -> Outcome {
+        let Reach { path, end, used } = found?;
+        nothing_behind(&path, &end, &line.words, used)?;
+        let tree = match which {
+            "running" => Draft::fetch(&self.socket).await?.candidate,
+            "generated" => self.draft().await?.candidate.generated(&path),
+            _ => self.draft().await?.candidate.hidden(),
         };
-        Some(shown.await)
+        match end {
+            _ if which == "generated" && tree.is_empty() => {
+                said(format!("# {NOTHING_GENERATED}\n"))
+            }
+            _ if line.wants_json() => {
+                let block = config::json::write_at(&tree, &path).map_err(cannot)?;
+                let part = |name: &str| json!({ name: block.get(name) });
+                let object = match end {
+                    End::Block | End::Key(_) => block.clone(),
+                    End::Leaf(leaf) => part(leaf.name),
+                    End::List(list, _) => part(list.name),
+                };
+                said(format!("{object}\n"))
+            }
+            End::Block | End::Key(_) => said(tree.render_at(&path).map_err(cannot)?),
+            End::Leaf(leaf) => said(values(leaf, &tree.values(&path, leaf))),
+            End::List(list, _) => {
+                let entries = tree
+                    .keys(&path, list)
+                    .into_iter()
+                    .map(|keys| [vec![list.name.to_owned()], keys].concat());
+                said(
+                    entries
+                        .filter_map(|words| tree.render_at(&path.follow(&words).ok()?.path).ok())
+                        .collect::<String>(),
+                )
+            }
+        }
     }
 
     /// Enters the block, or sets the value, that `words` name from their `first` on.
@@ -132,9 +149,7 @@ impl Shell {
         }
         self.apply(&Edit::Delete(path.clone())).await?;
         // Nobody stays in a block that has gone.
-        let gone: Vec<_> = path.words().collect();
-        self.context
-            .retain(|entered| !entered.words().collect::<Vec<_>>().starts_with(&gone));
+        self.context.retain(|entered| !entered.is_within(&path));
         said("")
     }
 
@@ -180,6 +195,22 @@ impl Shell {
         };
         entry(&found)?;
         self.apply(&Edit::Move(found.path, whither)).await
+    }
+
+    pub(super) async fn override_generated(&mut self, words: &[String]) -> Outcome {
+        let Reach { path, end, used } = self.operand(words)?;
+        whole(&path, &end, words, used)?;
+        let typed = self.draft().await?.candidate.override_generated(&path);
+        if typed.is_empty() {
+            return Err(cannot(NOTHING_GENERATED));
+        }
+        let lines: String = typed
+            .iter()
+            .flat_map(|it| ["  ".to_owned(), it.to_string(), "\n".to_owned()])
+            .collect();
+        said(format!(
+            "These are in the candidate now, and follow their neighborhoods no more until you delete them:\n{lines}"
+        ))
     }
 
     pub(super) fn up(&mut self) -> Outcome {

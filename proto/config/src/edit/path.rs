@@ -21,7 +21,7 @@ pub struct Step {
 }
 
 impl Step {
-    pub(super) fn of(block: &Block) -> Self {
+    pub(crate) fn of(block: &Block) -> Self {
         Self {
             branch: block.branch,
             keys: block.keys.iter().map(|key| key.text.clone()).collect(),
@@ -166,9 +166,19 @@ impl Path {
 
     /// The path of `inner`, a block in the one here.
     pub(crate) fn below(&self, inner: &Block) -> Self {
-        let mut path = self.clone();
-        path.0.push(Step::of(inner));
-        path
+        self.clone().then(Step::of(inner))
+    }
+
+    /// One step further.
+    pub(crate) fn then(mut self, step: Step) -> Self {
+        self.0.push(step);
+        self
+    }
+
+    /// Whether it is `outer`, or leads through that.
+    pub fn is_within(&self, outer: &Self) -> bool {
+        let mut words = self.words();
+        outer.words().all(|word| words.next() == Some(word))
     }
 
     /// Another entry of the same list.

@@ -24,6 +24,12 @@ pub(super) struct Path<'a> {
     pub(super) block: &'a Block,
 }
 
+impl Path<'_> {
+    fn is_the_same_as(&self, other: &Self) -> bool {
+        (self.peer, self.remote) == (other.peer, other.remote)
+    }
+}
+
 /// Those of one interface; what is typed goes before what follows from a neighborhood.
 pub(super) fn paths<'a>(
     routers: &[Router<'a>],
@@ -38,20 +44,32 @@ pub(super) fn paths<'a>(
         })
     });
     let mut paths: Vec<_> = typed.collect();
+    for path in generated(routers, router, interface) {
+        if !paths.iter().any(|it| it.is_the_same_as(&path)) {
+            paths.push(path);
+        }
+    }
+    paths
+}
+
+/// Those that follow from its neighborhoods, the first one of which counts where several lead to the same.
+pub(super) fn generated<'a>(
+    routers: &[Router<'a>],
+    router: &Router<'a>,
+    interface: &Interface<'a>,
+) -> Vec<Path<'a>> {
+    let mut paths: Vec<Path<'a>> = Vec::new();
     for block in neighborhoods(interface) {
         for other in routers.iter().filter(|it| name(it) != name(router)) {
             let remotes = other.interfaces().flat_map(|it| waypoints(it, block));
             for remote in remotes.filter(|remote| local(interface, *remote).is_some()) {
-                let peer = name(other);
-                if !paths
-                    .iter()
-                    .any(|it| (it.peer, it.remote) == (peer, remote))
-                {
-                    paths.push(Path {
-                        peer,
-                        remote,
-                        block,
-                    });
+                let path = Path {
+                    peer: name(other),
+                    remote,
+                    block,
+                };
+                if !paths.iter().any(|it| it.is_the_same_as(&path)) {
+                    paths.push(path);
                 }
             }
         }

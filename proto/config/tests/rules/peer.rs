@@ -1,5 +1,6 @@
 //! Securities, adjacencies and neighborhoods.
 
+use config::edit::{Edit, Path, diff};
 use config::valid::{Delivery, SessionRecovery};
 
 use crate::support::Site;
@@ -143,4 +144,63 @@ fn a_neighborhood_gives_a_spoke_a_path_to_its_hub_and_none_to_another_spoke() {
         problems[0].reason.contains("has a path to this peer"),
         "{problems:?}"
     );
+}
+
+#[test]
+fn what_is_overridden_means_the_same_on_both_nodes_and_follows_its_neighborhood_no_more() {
+    const HUB: &str = "authority router hub node h device-interface wan";
+    let site = on_both(
+        on_both(secured(), "neighborhood net cost 7"),
+        "neighborhood net bfd multiplier 5",
+    );
+    let hub = [
+        "global-id 1",
+        "address 198.51.100.2 prefix-length 24",
+        "inter-router-security lab",
+        "neighborhood net topology hub",
+    ];
+    let site = hub.iter().fold(site, |site, line| {
+        site.with(&format!("{HUB} network-interface wan {line}"))
+    });
+    let mut tree = site.with(&format!("{HUB} interface-name wan0")).candidate();
+    let paths =
+        |tree: &config::Candidate| tree.validate().unwrap().routers()[0].adjacencies.clone();
+    let (before, node) = (
+        paths(&tree),
+        Edit::read("authority router pair node a").unwrap(),
+    );
+    let lines = diff(&config::Candidate::default(), &tree.generated(node.path()));
+    let place = format!("config authority router pair node a {WAN} adjacency 198.51.100.2 hub");
+    assert_eq!(
+        lines
+            .iter()
+            .map(|it| it.edit.to_string())
+            .collect::<Vec<_>>(),
+        [
+            format!("{place} cost 7"),
+            format!("{place} bfd multiplier 5")
+        ]
+    );
+
+    let (bare, mut typed) = (Edit::read(&place).unwrap(), tree.clone());
+    typed.apply(&bare).unwrap();
+    assert!(
+        typed.override_generated(node.path()).is_empty(),
+        "typed with its defaults"
+    );
+    assert_eq!(typed.override_generated(bare.path()).len(), 2);
+    assert_eq!(tree.override_generated(node.path()).len(), 2);
+    assert_eq!(tree, typed);
+    assert!(
+        tree.generated(node.path()).is_empty() && tree.override_generated(node.path()).is_empty()
+    );
+    assert!(
+        !tree.generated(&Path::default()).is_empty(),
+        "the hub's own"
+    );
+    for node in ["a", "b"] {
+        let dearer = format!("authority router pair node {node} {WAN} neighborhood net cost 8");
+        tree.apply(&Edit::read(&dearer).unwrap()).unwrap();
+    }
+    assert_eq!((before.len(), paths(&tree)), (2, before));
 }

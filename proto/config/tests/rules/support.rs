@@ -1,6 +1,6 @@
 //! A good site in lines that can be taken away and added, and the comparison of problems.
 
-use config::{Problem, Valid, parse};
+use config::{Candidate, Problem, Valid, parse};
 
 /// Two nodes with two shared interfaces. `R` is the router, `A` and `B` its nodes.
 const GOOD: &str = "
@@ -76,6 +76,10 @@ impl Site {
     }
 
     pub(crate) fn validate(&self) -> Result<Valid, Vec<Problem>> {
+        self.candidate().validate()
+    }
+
+    pub(crate) fn candidate(&self) -> Candidate {
         let mut text = String::new();
         for line in &self.0 {
             let (first, rest) = line.split_once(' ').unwrap();
@@ -87,7 +91,7 @@ impl Site {
             };
             text.extend(["config ", start, " ", rest, "\n"]);
         }
-        parse(&text).unwrap().validate()
+        parse(&text).unwrap()
     }
 
     /// Exactly these errors, each with its whole path (below `authority router pair` when it starts
