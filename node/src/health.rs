@@ -142,17 +142,20 @@ impl Watchman {
                 let report = pair::report(facts, &self.drift.borrow(), tally);
                 notice::post(&self.cluster.state, report);
             }
+            let valid = Arc::clone(&self.running.borrow().valid);
+            let limits = valid.router(&self.site.router).map(|it| &it.monitoring);
             if is_metered {
                 memory.damaged_stores = raft::damaged_stores(&self.data_directory);
                 let (processors, opened) = (
                     self.data_plane.processors(),
                     self.data_plane.counts().opened,
                 );
-                let valid = Arc::clone(&self.running.borrow().valid);
-                let limits = valid.router(&self.site.router).map(|it| &it.monitoring);
                 self.census
                     .send_replace(meter.sample(now, processors, opened, limits));
                 metered = now;
+            } else if let Some(limits) = limits {
+                self.census
+                    .send_if_modified(|census| meter.end_windows(census, limits, now));
             }
             self.avoid_deaf_links();
             self.report(&verdict);

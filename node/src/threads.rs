@@ -138,6 +138,21 @@ impl Meter {
         }
     }
 
+    /// Ends a window that runs out between two samples, by the last one; whether there was one.
+    pub(crate) fn end_windows(
+        &mut self,
+        census: &mut Census,
+        limits: &Monitoring,
+        now: Instant,
+    ) -> bool {
+        let is_due = self.load.is_due(now);
+        if is_due {
+            self.load.note(census, limits, now);
+            census.load = self.load;
+        }
+        is_due
+    }
+
     fn take(&mut self, look: Look) -> Census {
         let now = look.at;
         let last = self.looks.back().cloned();

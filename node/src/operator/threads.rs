@@ -35,7 +35,11 @@ impl Desk {
             processors: processors.collect(),
             average_percent: census.load.average,
             triggered_for_ms: census.load.of_average.raised_for().map(millis),
-            changes_in_ms: census.load.of_average.remaining().map(millis),
+            changes_in_ms: census
+                .load
+                .of_average
+                .ends_at()
+                .map(|at| millis(at.saturating_since(self.clock.now()))),
             alarm_state: census.load.of_average.state().as_str().to_owned(),
             ..ProcessorsReply::default()
         }

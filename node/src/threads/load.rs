@@ -16,6 +16,14 @@ pub(crate) struct Load {
 }
 
 impl Load {
+    /// Whether a window has run out since the last sample.
+    pub(super) fn is_due(&self, now: Instant) -> bool {
+        [self.of_average, self.of_busiest]
+            .iter()
+            .filter_map(Window::ends_at)
+            .any(|at| at <= now)
+    }
+
     /// Takes a sample.
     pub(super) fn note(&mut self, census: &Census, limits: &Monitoring, now: Instant) {
         let processors = census

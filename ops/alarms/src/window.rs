@@ -125,9 +125,10 @@ impl Window {
         self.raised_at.map(|at| self.read_at.saturating_since(at))
     }
 
-    /// What is left of the window that runs.
-    pub fn remaining(&self) -> Option<Duration> {
-        self.running.map(|(run, window)| window.saturating_sub(run))
+    /// When the window that runs is over, if readings stay as they are.
+    pub fn ends_at(&self) -> Option<Instant> {
+        self.running
+            .map(|(run, window)| self.read_at + window.saturating_sub(run))
     }
 }
 
@@ -153,7 +154,7 @@ mod tests {
         }
         (
             window.state(),
-            window.remaining().map(|left| left.as_secs()),
+            window.ends_at().map(|at| (at - window.read_at).as_secs()),
         )
     }
 
