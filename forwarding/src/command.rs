@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use session::table::{Held, Repair, Share};
 use tokio::sync::oneshot;
-use types::{Instant, SessionChange, SessionId, SessionRecord, ShardSet};
+use types::{Instant, SessionChange, SessionId, ShardSet};
 
 use crate::audit::{RepairCounts, TableReport};
-use crate::listing::Volumes;
+use crate::listing::{Listed, Volumes};
 use crate::pending::NeighborKey;
 use crate::plan::Topology;
 use crate::ports::PortChange;
@@ -39,7 +39,7 @@ pub(crate) enum Command {
         /// The first place to look at.
         from: u32,
         /// Where to: what was found, and where to go on. A requester that has given up is no error.
-        reply: oneshot::Sender<(Vec<SessionRecord>, Option<u32>)>,
+        reply: oneshot::Sender<(Vec<Listed>, Option<u32>)>,
     },
     /// "How much has gone by of these sessions?"
     Volumes {

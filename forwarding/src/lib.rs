@@ -66,13 +66,13 @@ pub mod steering;
 
 pub use audit::{Asked, RepairCounts, TableReport};
 pub use claims::Claim;
-pub use device::{Device, DeviceError, Driver, LinkState, check as check_device, driver};
+pub use device::{Device, DeviceError, Driver, LinkState, bytes_at, check as check_device, driver};
 pub use error::{StartError, Stopped};
 pub use event::Event;
 pub use fabric::{FabricLink, FabricPlan};
 pub use fast_path::{Shortcut, Way};
 pub use handle::Handle;
-pub use listing::Volumes;
+pub use listing::{Listed, Volumes};
 pub use neighbors::NeighborMap;
 pub use peers::{Count, KnownPath, Peers, RECOVERY_BOUNDS, Tally};
 pub use pending::NeighborKey;

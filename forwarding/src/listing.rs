@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use session::Share;
 use tokio::sync::oneshot;
-use types::{Direction, SessionId, SessionRecord, Volume};
+use types::{Direction, Instant, SessionId, SessionRecord, Volume};
 
 use crate::command::Command;
 use crate::error::Stopped;
@@ -16,6 +16,15 @@ use crate::shard::Shard;
 const PLACES: u32 = 512;
 /// Sessions whose volumes are asked for at once: two questions to the kernel for each.
 const VOLUMES: usize = 64;
+
+/// A line of the list of sessions.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Listed {
+    /// The session.
+    pub record: SessionRecord,
+    /// What this node has forwarded of it lately, in bits a second of both directions.
+    pub bandwidth: u64,
+}
 
 /// What a node has seen of a session, in both directions.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -30,10 +39,7 @@ pub struct Volumes {
 
 impl Handle {
     /// Gives all sessions to `each`. The processors go on with their packets in between, so it is no picture of one moment.
-    pub async fn sessions(
-        &self,
-        mut each: impl FnMut(SessionRecord) + Send,
-    ) -> Result<(), Stopped> {
+    pub async fn sessions(&self, mut each: impl FnMut(Listed) + Send) -> Result<(), Stopped> {
         let _stay = self.0.moving.read().await;
         let crew = self.0.crew.load_full();
         let mut rests: Vec<_> = crew.workers.iter().map(|worker| (worker, 0)).collect();
@@ -98,13 +104,28 @@ impl Handle {
 
 impl Shard {
     /// A piece of the list of sessions, and where the next one begins.
-    pub fn records(&self, from: u32) -> (Vec<SessionRecord>, Option<u32>) {
+    pub fn records(&self, from: u32) -> (Vec<Listed>, Option<u32>) {
         let table = &self.state.table;
         let until = from.saturating_add(PLACES).min(table.places());
         let slots = (from..until).filter_map(|place| table.at(place));
-        let sessions = slots.filter_map(|slot| table.get(slot));
-        let records = sessions.map(session::Session::record).collect();
-        (records, (until < table.places()).then_some(until))
+        let listed = |slot| {
+            Some(Listed {
+                record: table.get(slot)?.record(),
+                bandwidth: table.bandwidth(slot),
+            })
+        };
+        (
+            slots.filter_map(listed).collect(),
+            (until < table.places()).then_some(until),
+        )
+    }
+
+    /// Looks at what the next few sessions have carried; returns when to go on.
+    pub(crate) fn survey(&mut self, out: &impl Outbox) -> Instant {
+        self.state.table.survey(self.env.now, |session, direction| {
+            out.repeated(session.arrives_at(direction), &session.key(direction))
+                .volume
+        })
     }
 
     /// What has gone by of those sessions that are here, by this shard and by the fast path.

@@ -13,6 +13,7 @@ pub(crate) struct Timers {
     pub(crate) replicate: Instant,
     pub(crate) expire: Instant,
     pub(crate) missed: Instant,
+    pub(crate) survey: Instant,
 }
 
 impl Timers {

@@ -304,6 +304,9 @@ impl Worker {
             });
             self.timers.replicate = now + REPLICATION_INTERVAL;
         }
+        if now >= self.timers.survey {
+            self.timers.survey = self.shard.survey(&self.io);
+        }
         if now >= self.timers.missed {
             self.io.count_missed();
             self.timers.missed = now + MISSED_INTERVAL;
@@ -342,7 +345,7 @@ impl Worker {
         let until = |at: Instant| at.saturating_since(now);
         let mut time = LONGEST_SLEEP;
         if !self.shard.table().is_empty() {
-            time = time.min(until(self.timers.expire));
+            time = time.min(until(self.timers.expire.min(self.timers.survey)));
         }
         if let Some(deadline) = self.shard.next_deadline() {
             time = time.min(until(deadline));

@@ -50,6 +50,6 @@ fn rest(begun: Duration) {
 }
 
 /// Time since the machine's start; a machine without that clock has no deadlines.
-fn now() -> Duration {
+pub fn now() -> Duration {
     clock_gettime(ClockId::CLOCK_MONOTONIC).map_or(Duration::ZERO, Duration::from)
 }

@@ -30,6 +30,10 @@ const CASES: &[(&str, Case)] = &[
         load::real_load_raises_one_alarm_for_both_nodes_and_calm_clears_it,
     ),
     (
+        "what_a_session_carries_is_told_of_it_and_of_everybody_with_a_part_in_it",
+        load::what_a_session_carries_is_told_of_it_and_of_everybody_with_a_part_in_it,
+    ),
+    (
         "ports_that_run_out_are_alarmed_and_it_is_told_whose_they_are",
         load::ports_that_run_out_are_alarmed_and_it_is_told_whose_they_are,
     ),

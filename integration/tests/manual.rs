@@ -50,7 +50,11 @@ fn the_table_of_metrics_is_the_registry() {
         format!(
             "| `{}` | {labels} | {} | {} | {} |\n",
             it.id(),
-            it.row.kind.as_str(),
+            if it.row.is_detail {
+                "detail"
+            } else {
+                it.row.kind.as_str()
+            },
             it.row.unit,
             it.row.help
         )

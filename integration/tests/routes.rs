@@ -74,6 +74,16 @@ fn what_was_learnt_serves_the_other_node_until_the_hold_time_is_over(
     let hold = format!("{ROUTER} ha routing hold-fib-time 6\n");
     let (mut pair, first, _zebra) = taught(sandbox, Arbiter::Witness, &hold)?;
     let second = first.other();
+    for (figure, expected) in [
+        ("routing route-updates received add", 1.0..=1.0),
+        ("fib programming-latency", 1.0..=5e6),
+    ] {
+        let reply = pair.show(first, &format!("stats {figure}"))?;
+        let value = reply
+            .pointer("/stats/0/value")
+            .and_then(serde_json::Value::as_f64);
+        ensure!(value.is_some_and(|it| expected.contains(&it)), "{reply}");
+    }
     let said = pair.verdict(second, "degraded")?.to_string();
     ensure!(
         said.contains("FRR is not installed") && said.contains("apt-get install frr"),

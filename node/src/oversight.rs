@@ -81,6 +81,8 @@ pub(crate) struct Board {
 pub(crate) struct Kept {
     pub(crate) bytes: u64,
     pub(crate) series: u64,
+    /// The work on the last sample.
+    pub(crate) took: std::time::Duration,
     /// Values, since the start.
     pub(crate) dropped: u64,
     /// Some of the last sample were.

@@ -12,6 +12,7 @@
 pub(crate) mod film;
 mod here;
 mod replica;
+mod updates;
 mod view;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -34,6 +35,7 @@ use crate::roles::Roles;
 use crate::running::Running;
 use crate::site::Site;
 use here::Here;
+use updates::Updates;
 pub(crate) use view::{StackView, Swept, View};
 
 /// Between two looks at the role, at tracked gateways and at the agreed routes; and when none of them counts.
@@ -84,6 +86,7 @@ pub(crate) struct Router {
     /// Versions that session processors may still read.
     retired: Vec<Arc<Routing>>,
     look_at: Instant,
+    updates: Updates,
 }
 
 impl Router {
@@ -98,6 +101,7 @@ impl Router {
             sweeps: VecDeque::new(),
             retired: Vec::new(),
             look_at: Instant::START,
+            updates: Updates::default(),
         }
     }
 
@@ -180,6 +184,7 @@ impl Router {
         let Some(here) = self.here.as_mut().filter(|_| is_placed) else {
             return;
         };
+        self.updates.hear(&event, self.around.clock.now());
         for swept in here.handle(event, &self.intent, self.around.clock) {
             let ends_takeover = self.taken_over.remove(&swept.sweep.origin);
             let role = self
@@ -280,6 +285,7 @@ impl Router {
     }
 
     fn publish(&mut self) {
+        let began = self.around.clock.now();
         let (is_shared, has_role) = (self.is_shared(), self.has_role());
         let learnt = self
             .here
@@ -301,14 +307,16 @@ impl Router {
         });
         let mut view = View::of(self, learnt);
         let before = self.around.view.borrow().routing.clone();
-        if (before.fib.checksum(), &before.speaker)
-            == (view.routing.fib.checksum(), &view.routing.speaker)
-        {
+        let is_new = before.fib.checksum() != view.routing.fib.checksum();
+        if !is_new && before.speaker == view.routing.speaker {
             view.routing = before;
         } else {
             self.retired
                 .push(self.around.data_plane.route(view.routing.clone()));
         }
+        self.updates
+            .looked(began, is_new.then(|| self.around.clock.now()));
+        view.updates = self.updates;
         self.retired
             .retain(|version| Arc::strong_count(version) > 1);
         self.around.view.send_replace(view);

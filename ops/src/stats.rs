@@ -273,6 +273,6 @@ mod tests {
         assert!(why("process thread thread-name").contains("'thread-name' is missing"));
         assert!(Selection::parse(&[]).is_err());
         assert_eq!(parse("process").unwrap().family, Family::Threads);
-        assert!(why("aggregate-session").ends_with("'aggregate-session by-tenant'"));
+        assert!(why("aggregate-session").ends_with("'aggregate-session by-network-interface'"));
     }
 }

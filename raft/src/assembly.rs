@@ -125,7 +125,6 @@ pub(crate) fn assemble(parts: Parts, inner: &mut Subsystem) -> (Cluster, Server)
         state: Arc::clone(&state.seat),
         lineage: lineage.clone(),
         questions,
-        partials: Arc::default(),
         turns: Arc::default(),
         hub: Arc::clone(&hub),
         storage: parts.storage.clone(),

@@ -18,8 +18,9 @@ use types::{
 use crate::changes::{Changes, Hub};
 use crate::consult::Counsel;
 use crate::dismissed::Dismissed;
+use crate::effort::Effort;
 use crate::error::{ProposeError, PublishRefused};
-use crate::group::{ControlGroup, MemoryGroup};
+use crate::group::{ControlGroup, GroupName, MemoryGroup};
 use crate::lineage::{LineageView, Order, SurviveError};
 use crate::local::Local;
 use crate::members::Membership;
@@ -112,6 +113,11 @@ impl Control {
     pub fn is_outdone(&self) -> bool {
         let lineage = self.lineage.borrow().lineage;
         lineage.is_some_and(|lineage| self.local.is_too_early(lineage))
+    }
+
+    /// What the group has taken of this member.
+    pub fn effort(&self) -> Effort {
+        *self.local.efforts.of(GroupName::Control)
     }
 
     /// How the store of this member is.
@@ -287,6 +293,16 @@ impl StateGroup {
     /// What this member knows to be agreed on; a frozen clone, cheap.
     pub fn state(&self) -> ClusterState {
         self.hub.agreed().state()
+    }
+
+    /// What the group has taken of this member.
+    pub fn effort(&self) -> Effort {
+        *self.local.efforts.of(GroupName::State)
+    }
+
+    /// How many bytes have arrived of a whole state that is on its way here, and of how many.
+    pub fn arriving(&self) -> Option<(u64, u64)> {
+        self.local.partials.arriving(GroupName::State)
     }
 
     /// Which life of this node this is.

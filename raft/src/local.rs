@@ -15,9 +15,10 @@ use types::{Instant, NodeId};
 
 use crate::consult::Counsellor;
 use crate::dismissed::Dismissed;
+use crate::effort::Efforts;
 use crate::error::StartError;
 use crate::group::GroupName;
-use crate::network::Acknowledged;
+use crate::network::{Acknowledged, Partials};
 use crate::notice::Notices;
 use crate::odds::Odds;
 use crate::plan::{ClusterPlan, Limits, Member, MemberKind, Timing};
@@ -99,6 +100,9 @@ pub(crate) struct Local {
     pub(crate) state_is_well: AtomicBool,
     /// Who has acknowledged what this member says as a leader.
     pub(crate) acknowledged: Acknowledged,
+    /// What has arrived of snapshots.
+    pub(crate) partials: Partials,
+    pub(crate) efforts: Efforts,
 }
 
 impl Local {
@@ -155,6 +159,8 @@ impl Local {
             dead_ways: watch::Sender::default(),
             awaits: Mutex::default(),
             acknowledged: Acknowledged::default(),
+            partials: Partials::default(),
+            efforts: Efforts::default(),
             roster: Roster::new(members, plan.edition),
             timing: plan.timing,
             limits: plan.limits,

@@ -65,6 +65,20 @@ impl<G: Group> Proposer<G> {
     /// Tries until there is an outcome, at most for the plan's time.
     pub(crate) async fn propose(&self, command: &G::Command) -> Result<G::Outcome, ProposeError> {
         let begun = self.local.clock.now();
+        let outcome = self.insist(command, begun).await?;
+        let took = self.local.clock.now() - begun;
+        self.local
+            .efforts
+            .of(G::NAME)
+            .proposed(G::size(command), took);
+        Ok(outcome)
+    }
+
+    async fn insist(
+        &self,
+        command: &G::Command,
+        begun: Instant,
+    ) -> Result<G::Outcome, ProposeError> {
         let patience = self.local.timing.propose;
         let mut doubt = Doubt::default();
         loop {

@@ -35,6 +35,8 @@ pub struct GroupStatus {
     pub founder: Option<NodeId>,
     /// Index of the last log entry that is known to exist; the entry itself may not have come here yet.
     pub last_log: u64,
+    /// Index of the last one that is known to be agreed on.
+    pub committed: u64,
     /// Index of the last log entry that is part of the state.
     pub applied: u64,
     /// Everybody in the plan.
@@ -131,6 +133,7 @@ pub(crate) fn of<G: Group>(
         generation: 0,
         founder: None,
         last_log: 0,
+        committed: 0,
         applied: 0,
         members: Vec::new(),
         checksum,
@@ -147,11 +150,21 @@ pub(crate) fn of<G: Group>(
         status.term = metrics.current_term;
         status.last_log = seat.last_log(metrics.last_log_index);
         status.applied = metrics.last_applied.map_or(0, |id| id.index());
+        status.committed = metrics
+            .cluster_committed
+            .map_or(0, |id| id.index())
+            .max(status.applied);
         status.leader = metrics
             .current_leader
             .filter(|_| status.health == Health::Ok)
             .and_then(MemberId::from_u64)
             .map(|leader| leader.node);
+        if status.leader.is_some() {
+            local
+                .efforts
+                .of(G::NAME)
+                .is_led_in(running.generation, status.term);
+        }
         for (id, log_id) in metrics.replication.iter().flatten() {
             known
                 .matched
@@ -316,6 +329,7 @@ mod tests {
                 generation: 1,
                 founder: None,
                 last_log: 0,
+                committed: 0,
                 applied: 0,
                 members: members.collect(),
                 checksum: Checksum::default(),

@@ -278,6 +278,8 @@ pub struct LinkStatus {
     pub remote: SocketAddr,
     /// Whether the peer is heard.
     pub up: bool,
+    /// How often it has begun to be.
+    pub up_transitions: u64,
     /// Whether the peer says that it hears us.
     pub peer_hears_us: bool,
     /// The smoothed round trip.

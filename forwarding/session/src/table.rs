@@ -13,6 +13,7 @@
 
 mod audit;
 mod changes;
+mod ending;
 mod flows;
 mod graves;
 mod install;
@@ -20,14 +21,14 @@ mod moving;
 mod offer;
 mod peered;
 mod session;
+mod survey;
 mod tally;
 mod taught;
 mod tenure;
 mod warmth;
 
 use types::{
-    Digest, Direction, DropReason, Epoch, FlowKey, Instant, NodeId, PerGroup, SessionId,
-    SessionRecord, Volume,
+    Digest, Direction, DropReason, Epoch, FlowKey, Instant, NodeId, PerGroup, SessionId, Volume,
 };
 
 use crate::expiry::Wheel;
@@ -40,11 +41,13 @@ pub use install::Installed;
 pub use moving::Moving;
 pub use peered::Peered;
 pub use session::{Hops, NewSession, Session};
+pub use survey::Traffic;
 pub use tally::Share;
 pub use taught::{Repeated, Untaught};
 
 use changes::Changes;
 use graves::Graves;
+use survey::Survey;
 use tally::Tally;
 use tenure::Tenure;
 
@@ -103,6 +106,7 @@ pub struct Table {
     tenures: PerGroup<Tenure>,
     digest: Digest,
     tally: Tally,
+    survey: Survey,
     /// Flows that the fast path must not repeat any more, not yet told.
     untaught: Vec<Untaught>,
     collisions: u64,
@@ -122,6 +126,7 @@ impl Table {
             changes: Changes::new(limit),
             graves: Graves::new(hasher.clone()),
             tally: Tally::new(hasher.clone()),
+            survey: Survey::new(),
             hasher,
             limit,
             tenures: PerGroup::default(),
@@ -182,8 +187,9 @@ impl Table {
         if self.lookup(&new.forward).is_some() || self.lookup(&new.reverse).is_some() {
             return Err(DropReason::UnsolicitedInbound);
         }
-        self.tally.of(&new.service, new.tenant.as_ref()).opened += 1;
-        let slot = self.insert(Session::open(new, now), now);
+        let session = Session::open(new, now);
+        self.tally.of(&session).share.opened += 1;
+        let slot = self.insert(session, now);
         self.changes.mark(slot.0);
         Ok(slot)
     }
@@ -232,56 +238,10 @@ impl Table {
         if moves {
             // The fast path repeats the former way, and knows packets by where they arrived before.
             taught::unteach(session, &mut self.untaught);
-            session.set_hops(hops, now);
+            self.tally.follow(session, |it| it.set_hops(hops, now));
             self.changes.mark(slot.0);
         }
         moves
-    }
-
-    /// Ends a session at once and tells the cluster. Its record is for NAT's release.
-    pub fn remove(&mut self, slot: Slot) -> Option<SessionRecord> {
-        let record = self.take_out(slot.0)?;
-        self.tally.of(&record.service, record.tenant.as_ref()).ended += 1;
-        self.changes.removed(&record);
-        self.graves.bury(&record);
-        Some(record)
-    }
-
-    /// Ends sessions that have been idle too long and appends their records to `gone`, for NAT's
-    /// release. Looks at `limit` timers at most; returns whether more are due, so that the caller goes
-    /// on after its next batch of packets. Sessions of groups that this node stands by for stay.
-    ///
-    /// Of a session that the fast path knows, `seen` says when that one saw a packet last.
-    pub fn expire(
-        &mut self,
-        now: Instant,
-        limit: usize,
-        gone: &mut Vec<SessionRecord>,
-        mut seen: impl FnMut(&Session) -> Option<Instant>,
-    ) -> bool {
-        for _ in 0..limit {
-            let Some(place) = self.wheel.next_due(now) else {
-                return false;
-            };
-            let Some(session) = self.sessions.get(place) else {
-                continue;
-            };
-            let tenure = self.tenure(session.id());
-            let since = if tenure.is_running { tenure.since } else { now };
-            let last = session.last_seen().max(since);
-            let timeout = session.idle_timeout();
-            let deadline = if last + timeout <= now && session.taught.is_any() {
-                seen(session).unwrap_or_default().max(last) + timeout
-            } else {
-                last + timeout
-            };
-            if deadline > now || !tenure.is_running {
-                self.wheel.arm(place, deadline, now);
-            } else {
-                gone.extend(self.remove(Slot(place)));
-            }
-        }
-        true
     }
 
     /// All sessions, in the order of their slots.
@@ -327,28 +287,6 @@ impl Table {
         self.ids.insert(id, place);
         self.wheel.arm(place, deadline, now);
         Slot(place)
-    }
-
-    /// Takes a session out of everything, without telling the cluster.
-    fn take_out(&mut self, place: u32) -> Option<SessionRecord> {
-        let mut session = self.detach(place)?;
-        taught::unteach(&mut session, &mut self.untaught);
-        Some(session.record())
-    }
-
-    /// The same for one that lives on elsewhere.
-    fn detach(&mut self, place: u32) -> Option<Session> {
-        let session = self.sessions.remove(place)?;
-        self.digest.remove(session.id(), session.fingerprint());
-        self.tally.remove(&session);
-        for direction in [Direction::Forward, Direction::Reverse] {
-            let key = self.hash_key(&session.key(direction));
-            self.keys.remove(key, pack(place, direction));
-        }
-        self.ids.remove(self.hash_id(session.id()), place);
-        self.wheel.disarm(place);
-        self.changes.forget(place);
-        Some(session)
     }
 
     #[inline]

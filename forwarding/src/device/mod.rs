@@ -163,6 +163,23 @@ pub(crate) fn link_state(device: &str) -> LinkState {
     }
 }
 
+/// What the device that has `address` has received and sent, together; `None` if none has it.
+pub fn bytes_at(address: IpAddr) -> Option<u64> {
+    let has_it = |entry: &nix::ifaddrs::InterfaceAddress| {
+        entry.address.as_ref().and_then(ip_of) == Some(address)
+    };
+    let device = entries().ok()?.find(has_it)?.interface_name;
+    // A line is "name:", eight figures of what has come and eight of what has gone, bytes first.
+    let table = std::fs::read_to_string("/proc/thread-self/net/dev").ok()?;
+    let mut lines = table.lines().filter_map(|line| line.split_once(':'));
+    let (_, figures) = lines.find(|(name, _)| name.trim() == device)?;
+    figures
+        .split_whitespace()
+        .step_by(8)
+        .map(|it| it.parse::<u64>().ok())
+        .sum()
+}
+
 fn find(name: &str) -> Result<Device, DeviceError> {
     let device = || name.to_owned();
     let found = now::device(name).map_err(|_| DeviceError::Missing { device: device() })?;

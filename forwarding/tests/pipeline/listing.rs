@@ -25,7 +25,7 @@ fn a_long_list_comes_in_pieces_and_is_complete() {
     while let Some(from) = next {
         let (records, rest) = bench.shards[0].records(from);
         assert!(records.len() <= 512);
-        ids.extend(records.iter().map(|record| record.id));
+        ids.extend(records.iter().map(|it| it.record.id));
         (pieces, next) = (pieces + 1, rest);
     }
     assert_eq!((ids.len(), pieces), (600, 2));
@@ -40,7 +40,7 @@ fn packets_are_counted_once_wherever_they_were_forwarded() {
     }
     let (records, rest) = bench.shards[0].records(0);
     assert_eq!((records.len(), rest), (1, None));
-    let ids = [records[0].id, SessionId(0)];
+    let ids = [records[0].record.id, SessionId(0)];
     let forward = |bench: &Bench| {
         let volumes = bench.shards[0].volumes(&ids, &bench.out);
         assert_eq!(volumes.len(), 1, "nobody has the other one");

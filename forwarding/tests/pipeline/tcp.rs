@@ -90,8 +90,8 @@ fn the_session_follows_the_handshake() {
 
     let (records, _) = bench.shards[0].records(0);
     assert_eq!(records.len(), 1);
-    assert_eq!(records[0].tcp, Some(TcpState::Established));
-    assert!(records[0].established);
+    assert_eq!(records[0].record.tcp, Some(TcpState::Established));
+    assert!(records[0].record.established);
 }
 
 #[test]

@@ -47,6 +47,23 @@ pub(crate) fn real_load_raises_one_alarm_for_both_nodes_and_calm_clears_it(
         Ok(alarms)
     };
 
+    let acknowledge = || -> Result<()> {
+        let id = wait::until("the alarm on both nodes", || {
+            let [here, there] = [alarms(active)?, alarms(active.other())?]
+                .map(|all| all.iter().map(|it| field(it, "/id")).collect::<Vec<_>>());
+            ensure!(here.len() == 1 && here == there, "{here:?}, {there:?}");
+            Ok(here.into_iter().next())
+        })?;
+        shell(&pair, active, &[DETAIL])?.did("alarmTriggered")?;
+        shell(
+            &pair,
+            active.other(),
+            &[&format!("request alarms acknowledge {id}")],
+        )?
+        .did(&id)?;
+        Ok(())
+    };
+
     let node = pair.process_id(Member::Node(active))?;
     // One session, so that the other node has no share in the load; and datagrams in many fragments, which cost who forwards more than who sends.
     let server = sockets::udp(&pair.network.server, SERVER.into())?;
@@ -63,24 +80,11 @@ pub(crate) fn real_load_raises_one_alarm_for_both_nodes_and_calm_clears_it(
                 let _or_dropped = socket.send(&[0; 16_000]);
             }
         });
-        let raised = after_its_window(&pair, active, "pending-trigger", "triggered");
+        let raised = after_its_window(&pair, active, "pending-trigger", "triggered")
+            .and_then(|()| acknowledge());
         is_over.store(true, Ordering::Relaxed);
         raised
     })?;
-    let id = wait::until("the alarm on both nodes", || {
-        let [here, there] = [alarms(active)?, alarms(active.other())?]
-            .map(|all| all.iter().map(|it| field(it, "/id")).collect::<Vec<_>>());
-        ensure!(here.len() == 1 && here == there, "{here:?}, {there:?}");
-        Ok(here.into_iter().next())
-    })?;
-    shell(&pair, active, &[DETAIL])?.did("alarmTriggered")?;
-    shell(
-        &pair,
-        active.other(),
-        &[&format!("request alarms acknowledge {id}")],
-    )?
-    .did(&id)?;
-
     after_its_window(&pair, active, "pending-clear", "normal")?;
     wait::until_true("its history on the other node", || {
         let events = rows(&pair, active.other(), "events alarm", "events")?;
@@ -116,11 +120,11 @@ fn part_from(node: u32) -> Result<()> {
     tie(0, 1)
 }
 
-/// Waits for the state `next`, which has to come when the time that was told in the state `pending` is over. The node looks once
-/// a second, and what it tells may be a second old.
+/// Waits for the state `next`, which has to come in the second in which the window of the state `pending` ends, by the node's
+/// own clock: it is never seen before, and the other one never half a second after.
 fn after_its_window(pair: &Pair, side: Side, pending: &str, next: &str) -> Result<()> {
-    let (mut promised, mut longest) = (None, 0);
-    let late_by = wait::until(next, || {
+    let (mut looks, mut other_at) = (Vec::<(i64, i64)>::new(), None);
+    let came_by = wait::until(next, || {
         // Whoever asks all the time takes the core that is to be busy.
         std::thread::sleep(Duration::from_millis(250));
         let seen = pair.show(side, "processors")?;
@@ -130,24 +134,102 @@ fn after_its_window(pair: &Pair, side: Side, pending: &str, next: &str) -> Resul
         );
         if state == pending {
             let left: i64 = field(&seen, "/changes_in_ms").parse()?;
-            ensure!(left <= WINDOW_MS, "a window of {left} ms");
-            longest = longest.max(left);
-            let earlier = promised.filter(|(_, before)| left <= *before);
-            promised = Some((earlier.map_or(now + left, |(at, _)| at), left));
+            // A load that wavers begins the window anew.
+            looks.retain(|(at, before)| left == 0 || (at + before - now - left).abs() < 500);
+            looks.push((now, left));
+        } else if state != next {
+            (looks, other_at) = (Vec::new(), Some(now));
         }
         ensure!(
             state == next,
             "{state} at {} %",
             field(&seen, "/average_percent")
         );
-        Ok(Some(promised.map(|(at, _)| now - at)))
+        Ok(Some(now))
     })?;
-    ensure!(longest >= WINDOW_MS / 2, "a window of {longest} ms");
+    let ((_, longest), (last_at, _)) = looks
+        .first()
+        .zip(looks.last())
+        .context("no window was seen")?;
+    // An answer is dated a little after it was made.
+    let ends = looks
+        .iter()
+        .map(|(at, left)| at + left)
+        .min()
+        .unwrap_or_default();
+    let is_whole = *longest <= WINDOW_MS
+        && other_at.map_or(*longest > WINDOW_MS / 2, |at| ends - WINDOW_MS > at - 500);
     ensure!(
-        late_by.is_some_and(|ms| (-1_500..3_000).contains(&ms)),
-        "{next} came {late_by:?} ms late"
+        is_whole,
+        "the window is another one: {looks:?}, and none at {other_at:?}"
+    );
+    ensure!(
+        came_by > ends - 100 && *last_at < ends + 500,
+        "{next} was to come at {ends}, and came between {last_at} and {came_by}"
     );
     Ok(())
+}
+
+/// A stream of known size, which the fast path repeats where there is one.
+pub(crate) fn what_a_session_carries_is_told_of_it_and_of_everybody_with_a_part_in_it(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    /// A hundred packets of 1 250 bytes in a second.
+    const BITS: f64 = 1e6;
+    const PAUSE: Duration = Duration::from_millis(10);
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let server = sockets::udp(&pair.network.server, SERVER.into())?;
+    let [stream, single] =
+        [(); 2].map(|()| sockets::udp_to(&pair.network.client, server.local_addr()?));
+    let (stream, is_over) = (stream?, AtomicBool::new(false));
+    single?.send(b"")?;
+    let is_near = |figure: String| {
+        figure
+            .parse::<f64>()
+            .is_ok_and(|it| (it / BITS - 1.0).abs() < 0.05)
+    };
+    let all_is_told = || {
+        for whose in [
+            "node bandwidth-udp",
+            "by-service bandwidth-transmitted-udp service internet",
+            "by-service-route bandwidth service-route internet",
+            "by-tenant bandwidth-received tenant lan",
+            "by-device-interface bandwidth-received device-interface lan",
+            "by-network-interface bandwidth-transmitted network-interface wan",
+        ] {
+            let stats = rows(
+                &pair,
+                active,
+                &format!("stats aggregate-session {whose}"),
+                "stats",
+            )?;
+            ensure!(
+                matches!(&stats[..], [it] if is_near(field(it, "/value"))),
+                "{whose}: {stats:?}"
+            );
+        }
+        let top = rows(&pair, active, "sessions top bandwidth", "sessions")?;
+        ensure!(
+            matches!(&top[..], [it] if is_near(field(it, "/bits_per_second"))),
+            "{top:?}"
+        );
+        Ok(true)
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let mut due = wait::now();
+            while !is_over.load(Ordering::Relaxed) {
+                let _or_missed = stream.send(&[0; 1_250 - 28]);
+                due += PAUSE;
+                std::thread::sleep(due.saturating_sub(wait::now()));
+            }
+        });
+        let told = wait::until_true("a megabit a second", all_is_told);
+        is_over.store(true, Ordering::Relaxed);
+        told
+    })?;
+    ensure!(rows(&pair, active.other(), "sessions top bandwidth", "sessions")?.is_empty());
+    pair.check_running()
 }
 
 #[expect(clippy::too_many_lines, reason = "one story on one pair")]

@@ -126,7 +126,9 @@ fn all_figures_are_those_of_the_registry(pair: &Pair, side: Side) -> Result<()> 
             let mut shown: Vec<_> = stats.iter().map(|it| field(it, "/metric")).collect();
             shown.dedup();
             let known = family.metrics().map(Metric::words);
-            let known: Vec<_> = known.filter(|it| it != "convergence-time").collect();
+            let known: Vec<_> = known
+                .filter(|it| !["convergence-time", "programming-latency"].contains(&it.as_str()))
+                .collect();
             ensure!(shown == known, "{shown:?} instead of {known:?}");
             Ok(true)
         })?;
@@ -230,6 +232,36 @@ pub(crate) fn history_and_events_outlive_their_node_and_are_whole_when_it_is_bac
         Ok(history(&pair, second, first)?.0.starts_with(&own)
             && history(&pair, first, second)?.0.starts_with(&meanwhile))
     })?;
+    for counted in [
+        "ha link bytes",
+        "ha raft commit-index",
+        "ha raft proposals",
+        "ha raft proposal-latency",
+        "ha link up-transitions",
+    ] {
+        let stats = rows(&pair, second, &format!("stats {counted}"), "stats")?;
+        let least = if counted.ends_with("up-transitions") {
+            2.0
+        } else {
+            1.0
+        };
+        ensure!(
+            stats
+                .iter()
+                .any(|it| it.get("value").and_then(Value::as_f64) >= Some(least)),
+            "{counted}: {stats:?}"
+        );
+    }
+    // Either it has led all the time, and missed the other node; or it has not.
+    let troubles = ["append-failures", "leader-changes"]
+        .map(|it| rows(&pair, second, &format!("stats ha raft {it}"), "stats"));
+    ensure!(
+        troubles
+            .into_iter()
+            .flatten()
+            .flatten()
+            .any(|it| it.get("value").and_then(Value::as_f64) > Some(0.0))
+    );
     wait::until_true("one log on both nodes, and no alarm about the node", || {
         let [a, b] = Side::BOTH.map(|side| rows(&pair, side, "events --rows all", "events"));
         let (a, b) = (a?, b?);

@@ -6,6 +6,7 @@ use config::Valid;
 use config::valid::Router;
 use types::Name;
 use types::retention::MAX_SERIES;
+use types::stat::Family;
 
 use super::Desk;
 
@@ -61,6 +62,12 @@ impl Desk {
     fn sessions_disturbed(&self, both: [&Valid; 2], routers: [&Router; 2]) -> Vec<String> {
         let shares = self.oversight.shares.borrow().clone();
         let all = shares.all.sessions;
+        let sessions_of = |family, names: &BTreeSet<String>| -> u64 {
+            let named = shares
+                .of(family)
+                .filter(|(name, _)| names.contains(name.as_str()));
+            named.map(|(_, it)| it.sessions).sum()
+        };
         let mut sentences = Vec::new();
         let mut services = changed(both.map(|it| it.authority().services.iter()), |it| {
             it.name.to_string()
@@ -69,13 +76,7 @@ impl Desk {
             it.service.to_string()
         }));
         if !services.is_empty() {
-            let of = |name: &String| {
-                shares
-                    .services
-                    .get(&Name::from(name.as_str()))
-                    .map(|it| it.sessions)
-            };
-            let theirs: u64 = services.iter().filter_map(of).sum();
+            let theirs = sessions_of(Family::ByService, &services);
             sentences.push(format!(
                 "Sessions: {theirs} of {all} are of {}. They are decided anew, and end if they are not allowed any more.",
                 listed(&services)
@@ -84,13 +85,7 @@ impl Desk {
         let tenants = changed(both.map(|it| it.authority().tenants.iter()), |it| {
             it.name.to_string()
         });
-        let of = |name: &String| {
-            shares
-                .tenants
-                .get(&Name::from(name.as_str()))
-                .map(|it| it.sessions)
-        };
-        let theirs: u64 = tenants.iter().filter_map(of).sum();
+        let theirs = sessions_of(Family::ByTenant, &tenants);
         if theirs > 0 {
             sentences.push(format!(
                 "Sessions: {theirs} of {all} are of the tenants {}, and are decided anew.",
@@ -121,10 +116,10 @@ impl Desk {
     /// The other node is taken to have as many series as this one.
     fn disk(&self, old: &Router, new: &Router) -> String {
         let readings = self.readings();
-        let [before, after] = [old, new].map(|router| {
+        let [(before, _), (after, series)] = [old, new].map(|router| {
             let tiers: Vec<_> = readings
                 .iter()
-                .map(|(metric, it)| router.monitoring.tier_of(*metric, &it.series.labels))
+                .filter_map(|(metric, it)| router.monitoring.tier_of(*metric, &it.series.labels))
                 .collect();
             let each = router.monitoring.retention.iter().map(|kept| {
                 metrics::bytes_of(
@@ -132,11 +127,10 @@ impl Desk {
                     router.nodes.len() * tiers.iter().filter(|tier| **tier >= kept.tier).count(),
                 )
             });
-            each.sum::<u64>().div_ceil(1 << 20)
+            (each.sum::<u64>().div_ceil(1 << 20), tiers.len())
         });
         format!(
-            "Metrics: their history will take up to {after} MiB of each node's disk instead of {before} MiB, with this node's {} series (of {MAX_SERIES} allowed).",
-            readings.len()
+            "Metrics: their history will take up to {after} MiB of each node's disk instead of {before} MiB, with this node's {series} series (of {MAX_SERIES} allowed)."
         )
     }
 }

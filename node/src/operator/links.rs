@@ -1,9 +1,10 @@
-//! `show ha links`.
+//! `show ha links`, and their figures.
 
 use ::vrrp::LinkStatus;
-use proto::ops::{HaLinkDetail, HaLinksReply};
+use proto::ops::{HaLinkDetail, HaLinksReply, Stat};
 
 use super::Desk;
+use super::stats::{count, exact, flag, stats};
 
 impl Desk {
     pub(super) fn answer_links(&self) -> HaLinksReply {
@@ -17,6 +18,29 @@ impl Desk {
                 .collect(),
             ..HaLinksReply::default()
         }
+    }
+
+    pub(super) fn link_stats(&self) -> Vec<Stat> {
+        let (redundancy, has_peer) = (self.roles.status(), self.site.peer().is_some());
+        let of = |status: &LinkStatus| {
+            let shown = link(status, has_peer);
+            let figures = [
+                ("bytes", forwarding::bytes_at(status.local.ip()).map(exact)),
+                ("heard", count(shown.heard)),
+                ("loss", Some(shown.loss_percent)),
+                ("lost", count(shown.lost)),
+                ("rtt", shown.rtt_us.map(exact)),
+                ("sent", count(shown.sent)),
+                ("up", flag(shown.state == "up")),
+                ("up-transitions", count(status.up_transitions)),
+            ];
+            stats(&[&shown.name], figures)
+        };
+        redundancy
+            .iter()
+            .flat_map(|status| &status.links)
+            .flat_map(of)
+            .collect()
     }
 }
 

@@ -12,7 +12,7 @@ use routing::{StaticRoute, StaticTarget};
 use types::Giid;
 
 use super::Desk;
-use super::stats::{exact, stats};
+use super::stats::{count, exact, stats};
 use crate::routing::View;
 
 /// The tables of one moment.
@@ -36,6 +36,36 @@ impl Desk {
                 .map(|it| (it.giid, it.name.to_string()))
                 .collect(),
         }
+    }
+
+    pub(super) fn fib_stats(&self) -> Vec<Stat> {
+        let routes = self.routes();
+        let of = |origin: Origin| {
+            let source = routes.source(origin, &[]);
+            stats(
+                &[origin.as_str()],
+                [
+                    ("entries", count(source.in_fib)),
+                    ("stale-entries", count(source.stale)),
+                ],
+            )
+        };
+        let latency = routes.view.updates.latency.map(|it| it.as_secs_f64() * 1e6);
+        Origin::ALL
+            .into_iter()
+            .flat_map(of)
+            .chain(stats(&["all"], [("programming-latency", latency)]))
+            .collect()
+    }
+
+    pub(super) fn route_update_stats(&self) -> Vec<Stat> {
+        let updates = self.routing.borrow().updates;
+        let figures = [
+            ("received add", count(updates.added)),
+            ("received delete", count(updates.withdrawn)),
+            ("received total", count(updates.added + updates.withdrawn)),
+        ];
+        stats(&[], figures)
     }
 
     pub(super) fn rib_stats(&self) -> Vec<Stat> {

@@ -1,22 +1,18 @@
 //! The figures of the registry, a family at a time. Where a `show` command has them, they are read from its answer, so that
 //! no two screens can disagree.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use alarms::Definition;
-use fib::Origin;
-use proto::ops::{HaConsequence, HaLinkDetail, Interface, PeerPath, Stat, VirtualRouter};
-use raft::GroupStatus;
+use proto::ops::{HaConsequence, Interface, PeerPath, Stat, VirtualRouter};
+use raft::{Effort, GroupStatus};
 use telemetry::Signal;
+use types::DropReason;
 use types::alarm::Severity;
 use types::stat::Family;
-use types::{DropReason, Name};
 
 use super::Desk;
-use super::routes::Routes;
 use super::tables::Table;
-use crate::oversight::Turnover;
 use crate::words::millis;
 
 /// A metric in words, and its value if that is known.
@@ -29,8 +25,11 @@ impl Desk {
             Family::Threads => self.thread_stats(),
             Family::InternalApplication => self.service_area_stats(),
             Family::Sessions => self.session_stats(),
-            Family::ByService => of_shares(&self.oversight.shares.borrow().services),
-            Family::ByTenant => of_shares(&self.oversight.shares.borrow().tenants),
+            Family::ByService
+            | Family::ByTenant
+            | Family::ByServiceRoute
+            | Family::ByDeviceInterface
+            | Family::ByNetworkInterface => self.share_stats(family),
             Family::Failovers => self.failover_stats(),
             Family::Rib => self.rib_stats(),
             Family::Tables => self.tables().iter().flat_map(of_table).collect(),
@@ -49,13 +48,14 @@ impl Desk {
             Family::WhatIf => self.what_if().iter().flat_map(cost).collect(),
             Family::Pair => self.pair_stats(),
             Family::Raft => {
-                let groups = [self.cluster.control.status(), self.cluster.state.status()];
-                groups
-                    .iter()
-                    .flat_map(|group| self.of_group(group))
-                    .collect()
+                let (control, state) = (&self.cluster.control, &self.cluster.state);
+                [
+                    self.of_group(&control.status(), control.effort()),
+                    self.of_group(&state.status(), state.effort()),
+                ]
+                .concat()
             }
-            Family::Links => self.answer_links().links.iter().flat_map(of_link).collect(),
+            Family::Links => self.link_stats(),
             Family::SessionSync => self.replication_stats(),
             Family::Vrrp => self
                 .answer_vrrp()
@@ -70,13 +70,8 @@ impl Desk {
                 .flat_map(of_interface)
                 .collect(),
             Family::Drops => self.drop_stats(),
-            Family::Fib => {
-                let routes = self.routes();
-                Origin::ALL
-                    .into_iter()
-                    .flat_map(|origin| of_origin(&routes, origin))
-                    .collect()
-            }
+            Family::Fib => self.fib_stats(),
+            Family::RouteUpdates => self.route_update_stats(),
             Family::Host => self.host_stats(),
             Family::WebSocket => of_sockets(self.web.census()),
             Family::Telemetry => Signal::ALL
@@ -89,34 +84,13 @@ impl Desk {
                     &[],
                     [
                         ("bytes", count(kept.bytes)),
+                        ("compaction-time", Some(kept.took.as_secs_f64() * 1e6)),
                         ("dropped", count(kept.dropped)),
                         ("series", count(kept.series)),
                     ],
                 )
             }
         }
-    }
-
-    fn session_stats(&self) -> Vec<Stat> {
-        let counts = self.data_plane.counts();
-        let figures = [
-            ("fabric-packets-crossed", count(counts.crossed)),
-            ("fabric-sessions-taken", count(counts.moved_in)),
-            ("modify-queue-depth", count(counts.to_modify)),
-            ("session-arrival-rate", Some(self.census.borrow().arrivals)),
-            ("session-count", count(counts.sessions)),
-            (
-                "session-departure-rate",
-                Some(self.oversight.shares.borrow().all.departures),
-            ),
-            ("session-modified", count(counts.modified)),
-            (
-                "session-processor-utilization",
-                Some(self.census.borrow().load.average),
-            ),
-            ("source-nat-port-count", count(counts.nat_ports.into())),
-        ];
-        stats(&[], figures)
     }
 
     fn alarm_stats(&self) -> Vec<Stat> {
@@ -160,18 +134,33 @@ impl Desk {
         stats(&[], figures)
     }
 
-    fn of_group(&self, group: &GroupStatus) -> Vec<Stat> {
+    fn of_group(&self, group: &GroupStatus, effort: Effort) -> Vec<Stat> {
         let figures = [
+            ("append-failures", count(effort.append_failures)),
             ("applied-index", count(group.applied)),
+            ("commit-index", count(group.committed)),
             ("last-index", count(group.last_log)),
             ("leader", flag(group.leader == Some(self.site.id))),
+            ("leader-changes", count(effort.leader_changes)),
+            (
+                "proposal-latency",
+                Some(effort.proposal_latency.as_secs_f64() * 1e6),
+            ),
+            ("proposals", count(effort.proposals)),
+            ("snapshot-bytes", count(effort.snapshot_bytes)),
             ("term", count(group.term)),
         ];
         stats(&[&group.group.to_string()], figures)
     }
 
     fn replication_stats(&self) -> Vec<Stat> {
+        let arriving = self.cluster.state.arriving();
         let figures = [
+            (
+                "bulk-progress",
+                Some(arriving.map_or(100.0, |(some, all)| 100.0 * exact(some) / exact(all.max(1)))),
+            ),
+            ("bytes", count(self.cluster.state.effort().proposed_bytes)),
             ("committed", count(self.data_plane.counts().installed)),
             ("dropped", count(self.cluster.state.refused())),
             ("lag", count(millis(self.verdict.borrow().lag))),
@@ -212,18 +201,6 @@ impl Desk {
     }
 }
 
-fn of_shares(shares: &BTreeMap<Name, Turnover>) -> Vec<Stat> {
-    let of = |(name, it): (&Name, &Turnover)| {
-        let figures = [
-            ("session-arrival-rate", Some(it.arrivals)),
-            ("session-count", count(it.sessions)),
-            ("session-departure-rate", Some(it.departures)),
-        ];
-        stats(&[name.as_str()], figures)
-    };
-    shares.iter().flat_map(of).collect()
-}
-
 fn of_table(table: &Table) -> Vec<Stat> {
     let figures = [
         ("entries", count(table.used)),
@@ -247,6 +224,7 @@ fn of_sockets(now: recovery::Census) -> Vec<Stat> {
         ("sessions detached", size(now.detached)),
         ("sessions unreplicated", size(now.unreplicated)),
         ("slow-disconnects", count(now.counts.slow)),
+        ("subscriptions", size(now.subscriptions)),
     ];
     stats(&[], figures)
 }
@@ -291,18 +269,6 @@ fn cost(failure: &HaConsequence) -> Vec<Stat> {
     stats(&[&failure.kind, &name], figures)
 }
 
-fn of_link(link: &HaLinkDetail) -> Vec<Stat> {
-    let figures = [
-        ("heard", count(link.heard)),
-        ("loss", Some(link.loss_percent)),
-        ("lost", count(link.lost)),
-        ("rtt", link.rtt_us.map(exact)),
-        ("sent", count(link.sent)),
-        ("up", flag(link.state == "up")),
-    ];
-    stats(&[&link.name], figures)
-}
-
 fn of_router(router: &VirtualRouter) -> Vec<Stat> {
     let figures = [
         ("active", flag(router.state.eq_ignore_ascii_case("active"))),
@@ -329,17 +295,6 @@ fn of_interface(interface: &Interface) -> Vec<Stat> {
     stats(&[&interface.name], figures)
 }
 
-fn of_origin(routes: &Routes, origin: Origin) -> Vec<Stat> {
-    let source = routes.source(origin, &[]);
-    stats(
-        &[origin.as_str()],
-        [
-            ("entries", count(source.in_fib)),
-            ("stale-entries", count(source.stale)),
-        ],
-    )
-}
-
 /// What is not known has no figure.
 pub(super) fn stats(labels: &[&str], figures: impl IntoIterator<Item = Figure>) -> Vec<Stat> {
     let known = |(metric, value): Figure| Some(stat(metric, labels, value?));
@@ -358,7 +313,7 @@ pub(super) fn stat(metric: &str, labels: &[&str], value: f64) -> Stat {
     clippy::unnecessary_wraps,
     reason = "a figure that is always known, in a row of some that are not"
 )]
-const fn count(count: u64) -> Option<f64> {
+pub(super) const fn count(count: u64) -> Option<f64> {
     Some(exact(count))
 }
 
@@ -366,7 +321,7 @@ fn size(size: usize) -> Option<f64> {
     size.try_into().ok().map(exact)
 }
 
-fn flag(is_so: bool) -> Option<f64> {
+pub(super) fn flag(is_so: bool) -> Option<f64> {
     count(is_so.into())
 }
 

@@ -48,6 +48,16 @@ impl Desk {
         readings
     }
 
+    /// Without the details that no profile names.
+    fn readings_to_keep(&self) -> Vec<Reading> {
+        let valid = self.valid();
+        let limits = valid.router(&self.site.router).map(|it| &it.monitoring);
+        let kept = |(metric, it): (Metric, Reading)| {
+            limits?.tier_of(metric, &it.series.labels).map(|_| it)
+        };
+        self.readings().into_iter().filter_map(kept).collect()
+    }
+
     /// What room is left on the disk is the control group's.
     fn check_room(&self) -> io::Result<()> {
         let trouble = self.cluster.control.storage().trouble(self.clock.now());
@@ -78,16 +88,17 @@ pub(super) async fn record(desk: &Desk, kept: &watch::Sender<Kept>) {
         // After a start, and after a change of the interval, the first one stands for less.
         let step = u32::try_from(step.min(end - last_end)).unwrap_or(u32::MAX);
         last_end = end;
-        let readings = tiers.first().map(|_| desk.readings()).unwrap_or_default();
-        let readings: Vec<_> = readings.into_iter().map(|(_, reading)| reading).collect();
+        let readings = tiers
+            .first()
+            .map(|_| desk.readings_to_keep())
+            .unwrap_or_default();
         let refused_before = sampler.refused();
         let sample = sampler.sample(end, step, &readings);
         let series = u64::try_from(sample.ids.len()).unwrap_or(u64::MAX);
         let (site, room) = (desk.site.clone(), desk.check_room());
         let write = move |vault: &mut Vault| {
             let limits = valid.router(&site.router).map(|it| &it.monitoring);
-            let tier_of =
-                |it: &Series| Some(limits?.tier_of(Metric::find(&it.metric)?, &it.labels));
+            let tier_of = |it: &Series| limits?.tier_of(Metric::find(&it.metric)?, &it.labels);
             let names = readings.iter().map(|it| &it.series);
             let store = vault.store(&site.node);
             let written = room.and_then(|()| {
@@ -97,6 +108,7 @@ pub(super) async fn record(desk: &Desk, kept: &watch::Sender<Kept>) {
             });
             (written, vault.expire(end, &tiers))
         };
+        let began = desk.clock.now();
         let Ok((written, bytes)) = desk.oversight.vault(write).await else {
             return;
         };
@@ -108,6 +120,7 @@ pub(super) async fn record(desk: &Desk, kept: &watch::Sender<Kept>) {
             *kept = Kept {
                 bytes,
                 series,
+                took: desk.clock.now() - began,
                 dropped: kept.dropped + dropped,
                 is_dropping: dropped > 0,
             };

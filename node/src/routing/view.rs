@@ -13,6 +13,7 @@ use types::Instant;
 
 use super::Router;
 use super::here::Here;
+use super::updates::Updates;
 use crate::plan::routes::Intent;
 
 /// A daemon that has ended counts as well again when the next one has run for so long.
@@ -37,6 +38,7 @@ pub(crate) struct View {
     pub(crate) speaks_for_itself: bool,
     /// With the role it would have routes, as far as it can know.
     pub(crate) is_ready: bool,
+    pub(crate) updates: Updates,
 }
 
 /// The stack and its RIB.
@@ -109,6 +111,7 @@ impl View {
             lacks,
             speaks_for_itself: here.is_some() && !router.has_heir(),
             is_ready,
+            updates: router.updates,
         }
     }
 }

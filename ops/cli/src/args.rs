@@ -97,6 +97,7 @@ Examples:
   tandem show sessions                              the 50 oldest
   tandem show sessions --rows all --service web
   tandem show sessions --protocol udp --port 53
+  tandem show sessions top bandwidth
   tandem show sessions --by-id 00000000-0000-0000-0000-000000000001
   tandem show sessions --address 192.0.2.10 --json")]
     Sessions(SessionsArgs),
@@ -287,9 +288,12 @@ pub struct ShowOptions {
 /// `tandem show sessions`.
 #[derive(Args, Clone, Debug)]
 pub struct SessionsArgs {
-    /// Those that go by a peer instead, each with its waypoints and the state of its recovery.
-    #[arg(value_name = "recovery", value_parser = ["recovery"], hide_possible_values = true)]
+    /// Those that go by a peer instead, each with the state of its recovery; or the ten that carry most.
+    #[arg(value_name = "recovery|top", value_parser = ["recovery", "top"], hide_possible_values = true)]
     pub part: Option<String>,
+    /// What the top is by.
+    #[arg(value_name = "bandwidth", value_parser = ["bandwidth"], hide_possible_values = true)]
+    pub measure: Option<String>,
     /// All about the session with this id.
     #[arg(long, value_name = "ID", conflicts_with = "part")]
     pub by_id: Option<String>,

@@ -268,9 +268,13 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
         ShowCommand::Interfaces(_) => ask!(show_interfaces, ShowInterfacesRequest {}),
         ShowCommand::Peers(_) => ask!(show_peers, ShowPeersRequest {}),
         ShowCommand::Sessions(args) if args.part.is_some() => {
-            ask!(show_sessions, requests::sessions(args), |it| Part(
-                it, recovery
-            ))
+            let request = requests::sessions(args);
+            let part = if request.by_peer {
+                recovery
+            } else {
+                view::top_sessions
+            };
+            ask!(show_sessions, request, |it| Part(it, part))
         }
         ShowCommand::Sessions(args) => ask!(show_sessions, requests::sessions(args)),
         ShowCommand::Cluster(_) => ask!(show_cluster, ShowClusterRequest {}),

@@ -40,7 +40,7 @@ pub(crate) use ha_explain::explained;
 pub(crate) use interfaces::{device_summary, devices, network_interfaces, of_device};
 pub(crate) use peers::recovery;
 pub(crate) use routing::{bgp_summary, ospf_neighbors};
-pub(crate) use sessions::{found, one_session};
+pub(crate) use sessions::{found, one_session, top_sessions};
 pub(crate) use stats::{catalog, figure};
 pub(crate) use system::{connectivity, internal_connectivity, processes, system};
 pub(crate) use utilization::{utilization, utilization_detail};

@@ -64,6 +64,8 @@ pub struct Census {
     pub copies: usize,
     /// Recoverable sessions whose messages do not wait for the other node.
     pub unreplicated: usize,
+    /// Of its own sessions.
+    pub subscriptions: usize,
     /// Of the messages of all of them.
     pub bytes: usize,
     /// What has been.
@@ -169,6 +171,11 @@ impl Hub {
             attached,
             detached: self.sessions.len() - attached,
             copies: self.mirror.records().count(),
+            subscriptions: self
+                .sessions
+                .values()
+                .map(|it| it.record.subscriptions.len())
+                .sum(),
             unreplicated: if self.mirror.is_in_step {
                 0
             } else {

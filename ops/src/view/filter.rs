@@ -27,6 +27,8 @@ pub struct SessionFilter {
     pub by_peer: bool,
     /// Only this one.
     pub id: Option<SessionId>,
+    /// Those that carry most instead of the oldest.
+    pub top_bandwidth: bool,
 }
 
 /// Why a filter means nothing.
@@ -121,6 +123,7 @@ impl TryFrom<ShowSessionsRequest> for SessionFilter {
         Ok(Self {
             limit: limit(request.limit),
             by_peer: request.by_peer,
+            top_bandwidth: request.top_bandwidth,
             id: request.id.map(id).transpose()?,
             service: request.service.map(Name::from),
             tenant: request.tenant.map(Name::from),

@@ -10,11 +10,12 @@ use types::{
 
 use super::filter::SessionFilter;
 
-/// The oldest sessions that a filter admits, while a table is read in pieces.
+/// The oldest or the busiest sessions that a filter admits, while a table is read in pieces.
 #[derive(Debug)]
 pub struct Selection {
     filter: SessionFilter,
-    oldest: BTreeMap<(u64, SessionId), SessionRecord>,
+    /// By rank, each with its bandwidth.
+    first: BTreeMap<(u64, SessionId), (SessionRecord, u64)>,
     total: u64,
     matched: u64,
 }
@@ -24,38 +25,42 @@ impl Selection {
     pub const fn new(filter: SessionFilter) -> Self {
         Self {
             filter,
-            oldest: BTreeMap::new(),
+            first: BTreeMap::new(),
             total: 0,
             matched: 0,
         }
     }
 
-    /// Looks at one more session of the table.
-    pub fn offer(&mut self, record: SessionRecord) {
+    /// Looks at one more session of the table, which carries `bandwidth` bits a second.
+    pub fn offer(&mut self, record: SessionRecord, bandwidth: u64) {
         self.total += 1;
-        if !self.filter.admits(&record) {
+        if !self.filter.admits(&record) || (self.filter.top_bandwidth && bandwidth == 0) {
             return;
         }
         self.matched += 1;
-        let age = (record.opened_unix_ms, record.id);
-        let is_full = self.oldest.len() >= self.filter.limit;
+        let rank = if self.filter.top_bandwidth {
+            (u64::MAX - bandwidth, record.id)
+        } else {
+            (record.opened_unix_ms, record.id)
+        };
+        let is_full = self.first.len() >= self.filter.limit;
         if is_full
             && self
-                .oldest
+                .first
                 .last_key_value()
-                .is_none_or(|(last, _)| age > *last)
+                .is_none_or(|(last, _)| rank > *last)
         {
             return;
         }
-        self.oldest.insert(age, record);
-        if self.oldest.len() > self.filter.limit {
-            self.oldest.pop_last();
+        self.first.insert(rank, (record, bandwidth));
+        if self.first.len() > self.filter.limit {
+            self.first.pop_last();
         }
     }
 
-    /// Which ones they are, oldest first.
+    /// Which ones they are, in order.
     pub fn ids(&self) -> Vec<SessionId> {
-        self.oldest.keys().map(|(_, id)| *id).collect()
+        self.first.keys().map(|(_, id)| *id).collect()
     }
 
     /// Says so. `name` gives an interface's operator name, `volume` what has gone by of a direction, if that is known.
@@ -65,8 +70,11 @@ impl Selection {
         name: impl Fn(Giid) -> String,
         volume: impl Fn(SessionId, Direction) -> Option<Volume>,
     ) -> SessionsReply {
-        let records = self.oldest.values();
-        let sessions = records.map(|record| session(record, now_unix_ms, &name, &volume));
+        let records = self.first.values();
+        let sessions = records.map(|(record, bandwidth)| Session {
+            bits_per_second: *bandwidth,
+            ..session(record, now_unix_ms, &name, &volume)
+        });
         SessionsReply {
             total: self.total,
             matched: self.matched,
@@ -110,6 +118,7 @@ fn session(
         forward: Some(forward),
         reverse: Some(reverse),
         peer: record.peering.as_deref().map(|it| peer(record, it)),
+        ..Session::default()
     }
 }
 
@@ -215,7 +224,7 @@ pub(super) mod tests {
         now: u64,
     ) -> SessionsReply {
         let mut selection = Selection::new(filter);
-        records.into_iter().for_each(|it| selection.offer(it));
+        records.into_iter().for_each(|it| selection.offer(it, 0));
         let volume = |id: SessionId, direction| {
             (id == SessionId(1) && direction == Direction::Forward).then_some(Volume {
                 packets: 3,
@@ -275,5 +284,20 @@ pub(super) mod tests {
             .collect();
         assert_eq!(ports, [10, 20]);
         assert_eq!((reply.total, reply.matched), (4, 3));
+    }
+
+    #[test]
+    fn the_busiest_come_first_and_idle_ones_not_at_all() {
+        let mut selection = Selection::new(filter(ShowSessionsRequest {
+            limit: 2,
+            top_bandwidth: true,
+            ..ShowSessionsRequest::default()
+        }));
+        for (id, bandwidth) in [(1, 80), (2, 0), (3, 8), (4, 800)] {
+            selection.offer(record(id, 5000), bandwidth);
+        }
+        assert_eq!(selection.ids(), [SessionId(4), SessionId(1)]);
+        let reply = selection.reply(0, name, |_, _| None);
+        assert_eq!((reply.matched, reply.sessions[0].bits_per_second), (3, 800));
     }
 }

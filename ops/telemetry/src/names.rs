@@ -86,6 +86,7 @@ const CATALOGUE: &[(&str, &str, &str, &str)] = &[
     ("ha/failover/sessions-lost", "tandem.ha.last_failover.sessions", "", "outcome=lost"),
     ("ha/raft/term", "tandem.raft.term", "", ""),
     ("ha/raft/applied-index", "tandem.raft.applied_index", "{index}", ""),
+    ("ha/raft/commit-index", "tandem.raft.commit_index", "{index}", ""),
     ("ha/raft/last-index", "tandem.raft.last_index", "{index}", ""),
     ("ha/raft/leader", "tandem.raft.role", "", "role=leader"),
     ("vrrp/active", "tandem.vrrp.state", "", "state=active"),
@@ -184,6 +185,8 @@ fn base_unit(unit: &str) -> (String, f64) {
         "ms" => ("s", 1e3),
         "bytes" => ("By", 1.0),
         "0/1" => ("{state}", 1.0),
+        "bit/s" => ("bit/s", 1.0),
+        "packets/s" => ("{packet}/s", 1.0),
         "sessions/s" => ("{session}/s", 1.0),
         things => {
             return (

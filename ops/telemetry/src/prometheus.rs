@@ -39,6 +39,7 @@ impl Instrument {
             "s" => "_seconds",
             "By" => "_bytes",
             "1" => "_ratio",
+            "bit/s" => "_bits_per_second",
             rate if rate.ends_with("/s") => "_per_second",
             _ => "",
         };

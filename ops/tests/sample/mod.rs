@@ -125,7 +125,9 @@ impl Node for Sample {
         let records = (1..=self.sessions).map(|number| session(u128::from(number), number));
         let records = records.chain(filter.by_peer.then(peers::session));
         let mut selection = view::Selection::new(filter);
-        records.for_each(|it| selection.offer(it));
+        records
+            .zip(1..)
+            .for_each(|(it, n)| selection.offer(it, n * 640_000));
         let volume = |SessionId(number), direction| {
             let packets = match direction {
                 Direction::Forward => 12,

@@ -6,7 +6,9 @@
 //! ```
 //! Commands, profiles, the store and the manual all read these tables. A figure that is not in here is neither shown nor kept.
 
-mod tables;
+mod forwarding;
+mod redundancy;
+mod system;
 
 /// Figures that one look gives, and that the same labels tell apart.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -21,6 +23,12 @@ pub enum Family {
     ByService,
     /// `aggregate-session/by-tenant`.
     ByTenant,
+    /// `aggregate-session/by-service-route`.
+    ByServiceRoute,
+    /// `aggregate-session/by-device-interface`.
+    ByDeviceInterface,
+    /// `aggregate-session/by-network-interface`.
+    ByNetworkInterface,
     /// `metadata`.
     Metadata,
     /// `session-recovery`.
@@ -49,6 +57,8 @@ pub enum Family {
     Fib,
     /// `rib`.
     Rib,
+    /// `routing/route-updates`.
+    RouteUpdates,
     /// `platform/table`.
     Tables,
     /// `system`.
@@ -69,12 +79,15 @@ pub enum Family {
 
 impl Family {
     /// All there are.
-    pub const ALL: [Self; 27] = [
+    pub const ALL: [Self; 31] = [
         Self::Threads,
         Self::InternalApplication,
         Self::Sessions,
         Self::ByService,
         Self::ByTenant,
+        Self::ByServiceRoute,
+        Self::ByDeviceInterface,
+        Self::ByNetworkInterface,
         Self::Metadata,
         Self::SessionRecovery,
         Self::PeerPaths,
@@ -89,6 +102,7 @@ impl Family {
         Self::Drops,
         Self::Fib,
         Self::Rib,
+        Self::RouteUpdates,
         Self::Tables,
         Self::Host,
         Self::Alarms,
@@ -102,33 +116,37 @@ impl Family {
     /// What the registry says of it.
     pub const fn table(self) -> &'static Table {
         match self {
-            Self::Threads => &tables::THREADS,
-            Self::InternalApplication => &tables::INTERNAL_APPLICATION,
-            Self::Sessions => &tables::SESSIONS,
-            Self::ByService => &tables::BY_SERVICE,
-            Self::ByTenant => &tables::BY_TENANT,
-            Self::Metadata => &tables::METADATA,
-            Self::SessionRecovery => &tables::SESSION_RECOVERY,
-            Self::PeerPaths => &tables::PEER_PATHS,
-            Self::WhatIf => &tables::WHAT_IF,
-            Self::Pair => &tables::PAIR,
-            Self::Failovers => &tables::FAILOVERS,
-            Self::Raft => &tables::RAFT,
-            Self::Links => &tables::LINKS,
-            Self::SessionSync => &tables::SESSION_SYNC,
-            Self::Vrrp => &tables::VRRP,
-            Self::Interfaces => &tables::INTERFACES,
-            Self::Drops => &tables::DROPS,
-            Self::Fib => &tables::FIB,
-            Self::Rib => &tables::RIB,
-            Self::Tables => &tables::TABLES,
-            Self::Host => &tables::HOST,
-            Self::Alarms => &tables::ALARMS,
-            Self::Audit => &tables::AUDIT,
-            Self::Config => &tables::CONFIG,
-            Self::Store => &tables::STORE,
-            Self::WebSocket => &tables::WEBSOCKET,
-            Self::Telemetry => &tables::TELEMETRY,
+            Self::Threads => &forwarding::THREADS,
+            Self::InternalApplication => &forwarding::INTERNAL_APPLICATION,
+            Self::Sessions => &forwarding::SESSIONS,
+            Self::ByService => &forwarding::BY_SERVICE,
+            Self::ByTenant => &forwarding::BY_TENANT,
+            Self::ByServiceRoute => &forwarding::BY_SERVICE_ROUTE,
+            Self::ByDeviceInterface => &forwarding::BY_DEVICE_INTERFACE,
+            Self::ByNetworkInterface => &forwarding::BY_NETWORK_INTERFACE,
+            Self::Metadata => &forwarding::METADATA,
+            Self::SessionRecovery => &forwarding::SESSION_RECOVERY,
+            Self::PeerPaths => &forwarding::PEER_PATHS,
+            Self::WhatIf => &redundancy::WHAT_IF,
+            Self::Pair => &redundancy::PAIR,
+            Self::Failovers => &redundancy::FAILOVERS,
+            Self::Raft => &redundancy::RAFT,
+            Self::Links => &redundancy::LINKS,
+            Self::SessionSync => &redundancy::SESSION_SYNC,
+            Self::Vrrp => &redundancy::VRRP,
+            Self::Interfaces => &forwarding::INTERFACES,
+            Self::Drops => &forwarding::DROPS,
+            Self::Fib => &forwarding::FIB,
+            Self::Rib => &forwarding::RIB,
+            Self::RouteUpdates => &forwarding::ROUTE_UPDATES,
+            Self::Tables => &system::TABLES,
+            Self::Host => &system::HOST,
+            Self::Alarms => &system::ALARMS,
+            Self::Audit => &system::AUDIT,
+            Self::Config => &system::CONFIG,
+            Self::Store => &system::STORE,
+            Self::WebSocket => &system::WEBSOCKET,
+            Self::Telemetry => &system::TELEMETRY,
         }
     }
 
@@ -162,6 +180,32 @@ pub struct Row {
     pub unit: &'static str,
     /// One line for people.
     pub help: &'static str,
+    /// It has a history only where a profile names it: each service has a series of it, and there may be thousands.
+    pub is_detail: bool,
+}
+
+const fn gauge(name: &'static str, unit: &'static str, help: &'static str) -> Row {
+    Row {
+        name,
+        kind: Kind::Gauge,
+        unit,
+        help,
+        is_detail: false,
+    }
+}
+
+const fn counter(name: &'static str, unit: &'static str, help: &'static str) -> Row {
+    Row {
+        kind: Kind::Counter,
+        ..gauge(name, unit, help)
+    }
+}
+
+const fn detail(name: &'static str, unit: &'static str, help: &'static str) -> Row {
+    Row {
+        is_detail: true,
+        ..gauge(name, unit, help)
+    }
 }
 
 /// How a metric behaves over time.

@@ -252,7 +252,7 @@ impl Server {
         );
         let (meta, higher) = sieved.await?;
         let now = || self.local.clock.now();
-        let partials = &self.partials;
+        let partials = &self.local.partials;
         if first.asks {
             return reply(&partials.position(G::NAME, &parcel));
         }
@@ -265,6 +265,7 @@ impl Server {
             partials.take(G::NAME, &parcel, &chunk?, now())?;
         }
         let data = partials.finish(G::NAME, &parcel)?;
+        self.local.efforts.of(G::NAME).snapshot_bytes = data.len() as u64;
         let state = aside(move || G::State::decode(&data))
             .await
             .map_err(ended)?;

@@ -117,6 +117,11 @@ pub(super) fn unreachable<G: Group>(failure: &Failure) -> Unreachable<Types<G>> 
     Unreachable::from_string(failure)
 }
 
+fn not_appended<G: Group>(client: &Client, failure: &Failure) -> RPCError<Types<G>> {
+    client.local.efforts.of(G::NAME).append_failures += 1;
+    unreachable::<G>(failure).into()
+}
+
 /// What came back for requests with entries.
 pub(super) type Results<'s, G> =
     BoxStream<'s, Result<StreamAppendResult<Types<G>>, RPCError<Types<G>>>>;
@@ -136,7 +141,7 @@ impl<G: Group> GroupClient<G> {
         let (sent, request) = client.entries::<G>(rpc);
         let asked = Line::ask(line, client, request, patience).await;
         let answered = asked.and_then(|(line, reply)| Ok((line, client.answer(&sent, &reply)?)));
-        let (line, result) = answered.map_err(|failure| unreachable::<G>(&failure))?;
+        let (line, result) = answered.map_err(|failure| not_appended::<G>(client, &failure))?;
         *self.line.get_mut() = Some(line);
         Ok(futures::stream::iter([Ok(result)]).boxed())
     }
@@ -161,7 +166,7 @@ impl<G: Group> GroupClient<G> {
             Err(failure) => {
                 self.client.missed(&failure);
                 tokio::time::sleep(REST).await;
-                return Err(unreachable::<G>(&failure).into());
+                return Err(not_appended::<G>(&self.client, &failure));
             }
         };
         let results = replies.map(move |reply| {
@@ -172,7 +177,7 @@ impl<G: Group> GroupClient<G> {
             };
             reply
                 .and_then(read)
-                .map_err(|failure| unreachable::<G>(&failure).into())
+                .map_err(|failure| not_appended::<G>(&receiver, &failure))
         });
         Ok(results.boxed())
     }
@@ -275,6 +280,9 @@ impl<G: Group> RaftNetworkV2<Types<G>> for GroupClient<G> {
             let parcel = Parcel::pack::<G>(header, vote, snapshot, client.strip).await?;
             let mut answer: SnapshotResponse<Types<G>> =
                 deliver(&client, &parcel, option.soft_ttl()).await?;
+            if !client.strip {
+                client.local.efforts.of(G::NAME).snapshot_bytes = parcel.bytes();
+            }
             believe::<G>(&mut answer.vote, &vote).map(|()| answer)
         };
         tokio::select! {

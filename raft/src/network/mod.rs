@@ -36,6 +36,7 @@ pub(crate) use questions::{
 pub(crate) use quiet::Acknowledged;
 pub use server::Server;
 pub(crate) use server::propose_here;
+pub(crate) use snapshot::Partials;
 pub(crate) use transport::Peers;
 pub use transport::{Failure, Lane, Replies, Streaming, Transport};
 pub(crate) use turn::Turn;

@@ -276,7 +276,7 @@ pub(crate) async fn keep_in_touch(
     let mut known = BTreeMap::<NodeId, Known>::new();
     loop {
         let now = local.clock.now();
-        server.partials.sweep(now);
+        server.local.partials.sweep(now);
         let due = |node: &NodeId| known.get(node).is_none_or(|known| known.is_due(now));
         let due: BTreeSet<_> = local.others().filter(due).collect();
         let heard = hello_to(due.iter().copied(), local, &peers, TOUCH).await;

@@ -19,7 +19,6 @@ use super::handover::Turns;
 use super::questions::{ProposeReply, TOUCH};
 use super::seal;
 use super::sieve::Ears;
-use super::snapshot::Partials;
 use super::transport::{Failure, Replies};
 use crate::changes::Hub;
 use crate::dismissed::Dismissed;
@@ -42,8 +41,6 @@ pub struct Server {
     pub(crate) lineage: watch::Receiver<LineageView>,
     /// To the keeper of the lineage.
     pub(crate) questions: mpsc::Sender<Asked>,
-    /// What has arrived of snapshots.
-    pub(crate) partials: Arc<Partials>,
     /// Who is heard next.
     pub(crate) turns: Arc<Turns>,
     /// What the state group has agreed on.

@@ -35,6 +35,7 @@ pub(super) struct Link {
     refusal_noted: bool,
     /// What others have been told.
     told_up: bool,
+    up_transitions: u64,
     lately: Lately,
 }
 
@@ -88,6 +89,7 @@ impl Link {
             undecoded: 0,
             refusal_noted: false,
             told_up: false,
+            up_transitions: 0,
             lately: Lately::default(),
         })
     }
@@ -143,6 +145,7 @@ impl Link {
         let up = self.tracker.check(now);
         let news = up != self.told_up;
         self.told_up = up;
+        self.up_transitions += u64::from(news && up);
         let change = news.then(|| LinkChange {
             name: self.plan.name.clone(),
             up,
@@ -209,6 +212,7 @@ impl Link {
             local: self.plan.local,
             remote: self.plan.remote,
             up: self.tracker.is_up(),
+            up_transitions: self.up_transitions,
             peer_hears_us: self.tracker.peer_hears_us(),
             rtt: self.tracker.rtt(),
             clock_ahead_us: self.tracker.clock_ahead_us(),

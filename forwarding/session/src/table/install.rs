@@ -181,9 +181,8 @@ impl Table {
             // The fast path knows its packets by where they arrived until now.
             taught::unteach(session, &mut self.untaught);
         }
-        self.tally.remove(session);
-        session.update(record.clone(), now);
-        self.tally.add(session);
+        self.tally
+            .follow(session, |it| it.update(record.clone(), now));
         if !session.is_settled() {
             taught::unteach(session, &mut self.untaught);
         }

@@ -7,6 +7,7 @@
 use types::{Direction, Epoch, FlowKey, GroupId, Instant, PerGroup, SessionRecord};
 
 use super::session::Session;
+use super::survey::Mark;
 use super::{Slot, Table};
 
 /// A session between two tables.
@@ -15,6 +16,7 @@ pub struct Moving {
     session: Session,
     /// The cluster has something to hear of it.
     is_changed: bool,
+    mark: Mark,
 }
 
 impl Moving {
@@ -62,6 +64,7 @@ impl Table {
         Some(Moving {
             session,
             is_changed,
+            mark: self.survey.take(place),
         })
     }
 
@@ -81,6 +84,7 @@ impl Table {
         let Moving {
             mut session,
             is_changed,
+            mark,
         } = moving;
         // Flows never spread evenly, and what is known shall stay: the index has room for more than the limit.
         if self.sessions.len() >= self.limit + self.limit / 8 {
@@ -103,6 +107,7 @@ impl Table {
         let since = self.tenure(session.id()).since;
         let deadline = session.last_seen().max(since) + session.idle_timeout();
         let slot = self.insert(session, now);
+        self.survey.put(slot.0, mark);
         self.wheel.arm(slot.0, deadline, now);
         if is_changed {
             self.changes.mark(slot.0);

@@ -131,8 +131,10 @@ impl Table {
             .insert(self.hash_key(&new), pack(slot.0, direction));
         if let Some(session) = self.sessions.get_mut(slot.0) {
             taught::unteach(session, &mut self.untaught);
-            session.set_keys(forward, reverse, hops);
-            session.set_hops(hops, now);
+            self.tally.follow(session, |it| {
+                it.set_keys(forward, reverse, hops);
+                it.set_hops(hops, now);
+            });
         }
         self.changes.mark(slot.0);
         true

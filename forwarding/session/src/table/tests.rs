@@ -5,12 +5,15 @@ mod hearing;
 mod lifetime;
 mod lookup;
 mod moving;
+mod survey;
 mod taught;
 mod telling;
 
 use core::time::Duration;
 
-use types::{Endpoint, Giid, GroupId, Hop, Name, PerGroup, Protocol, SessionChange, TcpState};
+use types::{
+    Endpoint, Giid, GroupId, Hop, Name, PerGroup, Protocol, SessionChange, SessionRecord, TcpState,
+};
 
 use super::*;
 use crate::policy::Timeouts;

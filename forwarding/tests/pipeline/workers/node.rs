@@ -151,7 +151,7 @@ impl Node {
 
     pub(crate) async fn sessions(&self) -> Vec<SessionId> {
         let mut sessions = Vec::new();
-        let listed = self.handle.sessions(|record| sessions.push(record.id));
+        let listed = self.handle.sessions(|it| sessions.push(it.record.id));
         listed.await.unwrap();
         sessions
     }

@@ -13,6 +13,9 @@ use crate::args::{
 use crate::client::Client;
 use crate::failure::Failure;
 
+/// Rows of `show sessions top bandwidth` (ssr-model 9.2).
+const TOP: u32 = 10;
+
 pub(super) fn fib(args: &FibArgs) -> ShowFibRequest {
     let address = |FibView::Lookup { address, .. }: &FibView| address.to_string();
     ShowFibRequest {
@@ -42,14 +45,23 @@ pub(super) fn config(args: &ConfigArgs) -> ShowConfigRequest {
 }
 
 pub(super) fn sessions(args: &SessionsArgs) -> ShowSessionsRequest {
+    let (top_bandwidth, limit) = (
+        args.part.as_deref() == Some("top"),
+        args.options.rows.limit(),
+    );
     ShowSessionsRequest {
-        limit: args.options.rows.limit(),
+        limit: if top_bandwidth && !(1..TOP).contains(&limit) {
+            TOP
+        } else {
+            limit
+        },
+        top_bandwidth,
         service: args.service.clone(),
         tenant: args.tenant.clone(),
         protocol: args.protocol.map(|protocol| u32::from(protocol.0)),
         address: args.address.map(|address| address.to_string()),
         port: args.port.map(u32::from),
-        by_peer: args.part.is_some(),
+        by_peer: args.part.as_deref() == Some("recovery"),
         id: args.by_id.clone(),
     }
 }

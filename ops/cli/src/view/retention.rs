@@ -61,7 +61,12 @@ impl View for StatsHistoryReply {
             moment(self.from_unix_ms),
             self.tier
         );
-        titled(&self.title, &[table, since, gaps(&self.series)].concat())
+        let lacking = if self.series.is_empty() {
+            "Nothing of this is kept. Without 'since' you see what it is now; details have a history where a metrics-profile names them.\n".to_owned()
+        } else {
+            gaps(&self.series)
+        };
+        titled(&self.title, &[table, since, lacking].concat())
     }
 }
 

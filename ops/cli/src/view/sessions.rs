@@ -39,6 +39,63 @@ impl View for SessionsReply {
     }
 }
 
+pub(crate) fn top_sessions(reply: &SessionsReply, _: Look) -> String {
+    let end = |ip: &str, port| {
+        if ip.contains(':') {
+            format!("[{ip}]:{port}")
+        } else {
+            format!("{ip}:{port}")
+        }
+    };
+    let line = |it: &Session| {
+        let ends = it
+            .forward
+            .as_ref()
+            .map(|it| (end(&it.src_ip, it.src_port), end(&it.dst_ip, it.dst_port)));
+        // Between waypoints, packets have other addresses.
+        let (source, destination) = it
+            .peer
+            .as_ref()
+            .map(|it| (it.source.clone(), it.destination.clone()))
+            .or(ends)
+            .unwrap_or_default();
+        [
+            bit_rate(it.bits_per_second),
+            source,
+            destination,
+            it.protocol.clone(),
+            it.service.clone(),
+            it.tenant.clone().unwrap_or_default(),
+        ]
+    };
+    let titles = [
+        "Bandwidth",
+        "Source",
+        "Destination",
+        "Protocol",
+        "Service",
+        "Tenant",
+    ];
+    let table = Table::with_rows(titles, reply.sessions.iter().map(line)).render(Rows::All);
+    format!(
+        "{table}{} of {} sessions have had packets on node {} lately\n",
+        reply.matched, reply.total, reply.node
+    )
+}
+
+/// `640.0 kbit/s`.
+fn bit_rate(bits: u64) -> String {
+    let units = [
+        (1_000_000_000, "Gbit/s"),
+        (1_000_000, "Mbit/s"),
+        (1_000, "kbit/s"),
+    ];
+    match units.into_iter().find(|(unit, _)| bits >= *unit) {
+        Some((unit, word)) => format!("{}.{} {word}", bits / unit, bits % unit * 10 / unit),
+        None => format!("{bits} bit/s"),
+    }
+}
+
 /// `reply`, if it has the session that was asked for by its `id`.
 pub(crate) fn found(reply: SessionsReply, id: &str) -> Result<SessionsReply, Failure> {
     if reply.sessions.is_empty() {

@@ -68,6 +68,24 @@ async fn a_candidate_is_walked_edited_and_compared() {
 }
 
 #[tokio::test]
+async fn what_is_generated_is_shown_and_overridden() {
+    let lines = "
+        import config ../../proto/config/examples/peers.conf
+        config authority router hub node a device-interface wan network-interface wan
+        neighborhood internet cost 7
+        show config generated authority router hub node a device-interface wan
+        adjacency 198.51.100.1 branch
+        override-generated
+        show
+        override-generated
+        top
+        override-generated authority router
+        override-generated authority router branch
+        show config generated";
+    assert_transcript("shell_generated", lines).await;
+}
+
+#[tokio::test]
 async fn the_commands_of_a_session_smart_router_have_its_shapes() {
     let lines = "
         show system
@@ -84,6 +102,7 @@ async fn the_commands_of_a_session_smart_router_have_its_shapes() {
         show sessions by-id 00000000-0000-0000-0000-000000000001
         show sessions by-id 00000000-0000-0000-0000-000000000077
         show sessions by-id 1
+        show sessions top bandwidth
         show config version";
     assert_transcript("shell_ssr", lines).await;
 }

@@ -20,8 +20,9 @@ pub struct Monitoring {
 }
 
 impl Monitoring {
-    /// The coarsest tier that is to have the series of `metric` with these values of its labels.
-    pub fn tier_of(&self, metric: Metric, values: &[String]) -> Tier {
+    /// The coarsest tier that is to have the series of `metric` with these values of its labels; `None` for a detail
+    /// that no profile names.
+    pub fn tier_of(&self, metric: Metric, values: &[String]) -> Option<Tier> {
         let labels = || metric.family.table().labels.iter().zip(values);
         let passes = |(parameter, wanted): &(Name, Vec<String>)| {
             labels().any(|(label, value)| *label == parameter.as_str() && wanted.contains(value))
@@ -31,7 +32,9 @@ impl Monitoring {
                 && profile.filters.iter().all(passes)
         };
         let tiers = self.profiles.iter().filter(names).map(|it| it.retention);
-        tiers.max().unwrap_or(Tier::Short)
+        tiers
+            .max()
+            .or((!metric.row.is_detail).then_some(Tier::Short))
     }
 }
 

@@ -82,7 +82,10 @@ fn a_tier_that_is_disabled_takes_the_coarser_ones_along() {
 
 #[test]
 fn a_profile_keeps_the_series_that_pass_its_filters() {
+    const DETAIL: &str = "/stats/aggregate-session/by-service/bandwidth-tcp";
     let valid = Site::good()
+        .with(&format!("authority metrics-profile tcp metric {DETAIL}"))
+        .with("R system metrics profile tcp retention short")
         .with(&format!("authority metrics-profile p metric {USAGE}"))
         .with("authority metrics-profile p filter thread-name value SessionProc-00")
         .with("R system metrics profile p retention intermediate")
@@ -93,12 +96,14 @@ fn a_profile_keeps_the_series_that_pass_its_filters() {
             .monitoring
             .tier_of(Metric::find(id).unwrap(), &labels)
     };
-    assert_eq!(tier(USAGE, "SessionProc-00"), Tier::Intermediate);
-    assert_eq!(tier(USAGE, "heartbeat"), Tier::Short);
+    assert_eq!(tier(USAGE, "SessionProc-00"), Some(Tier::Intermediate));
+    assert_eq!(tier(USAGE, "heartbeat"), Some(Tier::Short));
     assert_eq!(
         tier("process/thread/cpu/iowait", "SessionProc-00"),
-        Tier::Short
+        Some(Tier::Short)
     );
+    assert_eq!(tier(DETAIL, ""), Some(Tier::Short));
+    assert_eq!(tier("aggregate-session/by-service/bandwidth-udp", ""), None);
 }
 
 /// O-05: the seed's own slip.

@@ -102,6 +102,10 @@ impl Parcel {
         stream::iter(std::iter::once(first).chain(chunks)).boxed()
     }
 
+    pub(in crate::network) const fn bytes(&self) -> u64 {
+        self.data.len() as u64
+    }
+
     /// One stream costs no more than asking first.
     fn is_small(&self) -> bool {
         self.data.len() <= CHUNK

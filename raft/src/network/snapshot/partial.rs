@@ -125,6 +125,12 @@ impl Partials {
         }
     }
 
+    /// How many bytes there are of whichever is on its way, and of how many.
+    pub(crate) fn arriving(&self, group: GroupName) -> Option<(u64, u64)> {
+        let slot = self.slot(group).lock();
+        slot.as_ref().map(|it| (it.position(), it.of.total))
+    }
+
     /// How much there is of `parcel`.
     pub(in crate::network) fn position(&self, group: GroupName, parcel: &Which) -> u64 {
         let slot = self.slot(group).lock();

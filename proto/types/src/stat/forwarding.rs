@@ -1,24 +1,6 @@
-//! The registry's pages, a line for each metric.
+//! The registry's pages of sessions, packets, peers and routes; a line for each metric.
 
-use super::{Kind, Row, Table};
-
-const fn gauge(name: &'static str, unit: &'static str, help: &'static str) -> Row {
-    Row {
-        name,
-        kind: Kind::Gauge,
-        unit,
-        help,
-    }
-}
-
-const fn counter(name: &'static str, unit: &'static str, help: &'static str) -> Row {
-    Row {
-        name,
-        kind: Kind::Counter,
-        unit,
-        help,
-    }
-}
+use super::{Row, Table, counter, detail, gauge};
 
 #[rustfmt::skip]
 pub(super) static THREADS: Table = Table {
@@ -66,9 +48,13 @@ pub(super) static SESSIONS: Table = Table {
     title: "Aggregate Session Stats",
     labels: &[],
     rows: &[
+        gauge("bandwidth", "bit/s", "Of the sessions that this node forwards, both ways, from the IP header on."),
+        gauge("bandwidth-tcp", "bit/s", "By TCP."),
+        gauge("bandwidth-udp", "bit/s", "By UDP."),
         counter("fabric-packets-crossed", "packets", "Went to the other node for a redundancy group that is active there."),
         counter("fabric-sessions-taken", "sessions", "Have moved here from the other node."),
         gauge("modify-queue-depth", "sessions", "Wait to be decided anew after a change."),
+        gauge("packets", "packets/s", "Of the sessions that this node forwards, both ways."),
         gauge("session-arrival-rate", "sessions/s", "Begin here."),
         gauge("session-count", "sessions", "In the tables, copies of the other node's included."),
         gauge("session-departure-rate", "sessions/s", "Are ended here."),
@@ -80,6 +66,16 @@ pub(super) static SESSIONS: Table = Table {
 
 #[rustfmt::skip]
 const SHARE: &[Row] = &[
+    gauge("bandwidth", "bit/s", "Of its sessions that this node forwards, both ways, from the IP header on."),
+    detail("bandwidth-received", "bit/s", "What comes from it."),
+    detail("bandwidth-received-tcp", "bit/s", "By TCP."),
+    detail("bandwidth-received-udp", "bit/s", "By UDP."),
+    detail("bandwidth-tcp", "bit/s", "Both ways by TCP."),
+    detail("bandwidth-transmitted", "bit/s", "What goes to it."),
+    detail("bandwidth-transmitted-tcp", "bit/s", "By TCP."),
+    detail("bandwidth-transmitted-udp", "bit/s", "By UDP."),
+    detail("bandwidth-udp", "bit/s", "Both ways by UDP."),
+    detail("packets", "packets/s", "Both ways."),
     gauge("session-arrival-rate", "sessions/s", "Begin here."),
     gauge("session-count", "sessions", "In the tables, copies of the other node's included."),
     gauge("session-departure-rate", "sessions/s", "Are ended here."),
@@ -98,6 +94,30 @@ pub(super) static BY_TENANT: Table = Table {
     path: "aggregate-session/by-tenant",
     title: "Aggregate Session Stats by Tenant",
     labels: &["tenant"],
+    rows: SHARE,
+};
+
+#[rustfmt::skip]
+pub(super) static BY_SERVICE_ROUTE: Table = Table {
+    path: "aggregate-session/by-service-route",
+    title: "Aggregate Session Stats by Service Route",
+    labels: &["service-route"],
+    rows: SHARE,
+};
+
+#[rustfmt::skip]
+pub(super) static BY_DEVICE_INTERFACE: Table = Table {
+    path: "aggregate-session/by-device-interface",
+    title: "Aggregate Session Stats by Device Interface",
+    labels: &["device-interface"],
+    rows: SHARE,
+};
+
+#[rustfmt::skip]
+pub(super) static BY_NETWORK_INTERFACE: Table = Table {
+    path: "aggregate-session/by-network-interface",
+    title: "Aggregate Session Stats by Network Interface",
+    labels: &["network-interface"],
     rows: SHARE,
 };
 
@@ -153,103 +173,6 @@ pub(super) static PEER_PATHS: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static WHAT_IF: Table = Table {
-    path: "ha/what-if",
-    title: "Cost of a Failure",
-    labels: &["part", "name"],
-    rows: &[
-        gauge("gap-ms", "ms", "For how long nothing would be forwarded."),
-        gauge("sessions-lost", "sessions", "How many would end."),
-        gauge("survived", "0/1", "Whether forwarding would go on at all."),
-    ],
-};
-
-#[rustfmt::skip]
-pub(super) static PAIR: Table = Table {
-    path: "ha/node",
-    title: "High Availability Stats",
-    labels: &[],
-    rows: &[
-        gauge("active", "0/1", "Whether this node forwards for a redundancy group."),
-        gauge("failed-checks", "checks", "How many of those of 'show ha' fail."),
-        gauge("protected", "0/1", "Whether either node may fail now without a loss."),
-        gauge("ready", "0/1", "Whether this node has all that its role needs."),
-    ],
-};
-
-#[rustfmt::skip]
-pub(super) static FAILOVERS: Table = Table {
-    path: "ha/failover",
-    title: "Failover Stats",
-    labels: &["redundancy-group"],
-    rows: &[
-        counter("count", "times", "This node has taken the role."),
-        gauge("detect-time", "us", "Of the last time: from the other node's last word until it was missed."),
-        gauge("duration", "us", "From that word until this node forwarded."),
-        gauge("sessions-adopted", "sessions", "Stood ready then."),
-        gauge("sessions-lost", "sessions", "Turned out to be missing in the next ten seconds."),
-    ],
-};
-
-#[rustfmt::skip]
-pub(super) static RAFT: Table = Table {
-    path: "ha/raft",
-    title: "Consensus Stats",
-    labels: &["group"],
-    rows: &[
-        gauge("applied-index", "entries", "The last one that is applied here."),
-        gauge("last-index", "entries", "The last one in this node's log."),
-        gauge("leader", "0/1", "Whether this node leads."),
-        gauge("term", "terms", "Grows with each election."),
-    ],
-};
-
-#[rustfmt::skip]
-pub(super) static LINKS: Table = Table {
-    path: "ha/link",
-    title: "HA Link Stats",
-    labels: &["link"],
-    rows: &[
-        counter("heard", "heartbeats", "Of the other node."),
-        gauge("loss", "%", "Of those, lately."),
-        counter("lost", "heartbeats", "Of the other node, that did not come."),
-        gauge("rtt", "us", "There and back."),
-        counter("sent", "heartbeats", "Of this node."),
-        gauge("up", "0/1", "Whether it works both ways."),
-    ],
-};
-
-#[rustfmt::skip]
-pub(super) static SESSION_SYNC: Table = Table {
-    path: "session-sync",
-    title: "Session Replication Stats",
-    labels: &[],
-    rows: &[
-        counter("committed", "changes", "Were agreed on, and given to the session processors."),
-        counter("dropped", "changes", "Found no room to wait in."),
-        gauge("lag", "ms", "How long the oldest one has waited to be applied here."),
-        gauge("pending", "changes", "Wait to be agreed on."),
-    ],
-};
-
-#[rustfmt::skip]
-pub(super) static VRRP: Table = Table {
-    path: "vrrp",
-    title: "VRRP Stats",
-    labels: &["interface", "family"],
-    rows: &[
-        gauge("active", "0/1", "Whether the virtual router is Active here."),
-        counter("advertisements-received", "packets", "Of other routers."),
-        counter("advertisements-sent", "packets", "Of this one."),
-        counter("garp-sent", "packets", "Gratuitous ARP and unsolicited neighbour advertisements."),
-        counter("invalid", "packets", "Advertisements that were refused."),
-        gauge("priority", "1-255", "After all that is tracked."),
-        counter("priority-zero", "packets", "Resignations of other routers."),
-        counter("transitions", "times", "Its state has changed."),
-    ],
-};
-
-#[rustfmt::skip]
 pub(super) static INTERFACES: Table = Table {
     path: "interface",
     title: "Interface Stats",
@@ -281,6 +204,7 @@ pub(super) static FIB: Table = Table {
     labels: &["origin"],
     rows: &[
         gauge("entries", "routes", "That packets follow."),
+        gauge("programming-latency", "us", "From news of routes until packets followed them, the last time; of origin 'all'."),
         gauge("stale-entries", "routes", "Held until their protocol has converged."),
     ],
 };
@@ -297,104 +221,13 @@ pub(super) static RIB: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static TABLES: Table = Table {
-    path: "platform/table",
-    title: "Table Stats",
-    labels: &["table"],
-    rows: &[
-        gauge("entries", "entries", "In use: sessions, neighbours, or ports of an address for source NAT in its busiest protocol."),
-        gauge("limit", "entries", "How many there is room for."),
-        gauge("usage", "%", "The one of the other."),
-    ],
-};
-
-#[rustfmt::skip]
-pub(super) static HOST: Table = Table {
-    path: "system",
-    title: "System Stats",
+pub(super) static ROUTE_UPDATES: Table = Table {
+    path: "routing/route-updates",
+    title: "Route Update Stats",
     labels: &[],
     rows: &[
-        gauge("cpu/usage", "%", "Of all cores of the machine."),
-        gauge("disk/usage", "%", "Of the file system with the data directory."),
-        gauge("memory/resident", "bytes", "Of the node's process."),
-        gauge("memory/usage", "%", "Of the machine's, without what the kernel can give back."),
-    ],
-};
-
-#[rustfmt::skip]
-pub(super) static ALARMS: Table = Table {
-    path: "alarm",
-    title: "Alarm Stats",
-    labels: &["severity"],
-    rows: &[
-        gauge("active", "alarms", "Of the router, the shelved ones included."),
-    ],
-};
-
-#[rustfmt::skip]
-pub(super) static AUDIT: Table = Table {
-    path: "audit",
-    title: "Audit Stats",
-    labels: &[],
-    rows: &[
-        counter("events/produced", "events", "Were added to the audit trail by this node."),
-    ],
-};
-
-#[rustfmt::skip]
-pub(super) static CONFIG: Table = Table {
-    path: "config",
-    title: "Configuration Stats",
-    labels: &[],
-    rows: &[
-        gauge("committed-revision", "revisions", "The newest one that this node knows of."),
-        gauge("running-revision", "revisions", "The one that is in force here."),
-    ],
-};
-
-#[rustfmt::skip]
-pub(super) static STORE: Table = Table {
-    path: "metrics-store",
-    title: "Metrics Store Stats",
-    labels: &[],
-    rows: &[
-        gauge("bytes", "bytes", "On this node's disk, the other node's history included."),
-        counter("dropped", "values", "Were not kept: beyond the budget, without room, or from before the last sample."),
-        gauge("series", "series", "Of this node in the last sample."),
-    ],
-};
-
-#[rustfmt::skip]
-pub(super) static WEBSOCKET: Table = Table {
-    path: "websocket",
-    title: "WebSocket Stats",
-    labels: &[],
-    rows: &[
-        gauge("cache-bytes", "bytes", "In the resend caches, the copies of the other node's included."),
-        counter("conflated", "messages", "Were replaced by newer ones while their client was behind."),
-        gauge("connections", "connections", "Open now."),
-        counter("messages", "messages", "Were numbered."),
-        counter("recoveries/here", "attempts", "Succeeded with a session of this node."),
-        counter("recoveries/moved", "attempts", "Succeeded with a session of the other node."),
-        counter("recoveries/refused", "attempts", "Failed."),
-        gauge("sessions/attached", "sessions", "Have a connection here."),
-        gauge("sessions/copies", "sessions", "Of the other node, which could go on here."),
-        gauge("sessions/detached", "sessions", "Wait for their client."),
-        gauge("sessions/unreplicated", "sessions", "Are recoverable, and on this node only."),
-        counter("slow-disconnects", "connections", "Were closed because their client did not read."),
-    ],
-};
-
-#[rustfmt::skip]
-pub(super) static TELEMETRY: Table = Table {
-    path: "telemetry",
-    title: "OpenTelemetry Export Stats",
-    labels: &["signal"],
-    rows: &[
-        counter("dropped", "items", "Spans, log records or data points that found no room to wait in."),
-        counter("exported", "items", "Were taken by the collector."),
-        counter("failures", "requests", "Did not get through, and are tried again."),
-        gauge("queue-bytes", "bytes", "Wait for the collector."),
-        counter("rejected", "items", "Were refused by the collector for good."),
+        counter("received/add", "routes", "New or changed, by the word of this node's routing stack."),
+        counter("received/delete", "routes", "Withdrawn by it."),
+        counter("received/total", "routes", "Both."),
     ],
 };

@@ -1,0 +1,66 @@
+//! How many routes the stack has told, and how soon packets followed.
+
+use std::time::Duration;
+
+use routing::Event;
+use types::Instant;
+use wire::fpm::Message;
+
+/// Since the node's start.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Updates {
+    pub(crate) added: u64,
+    pub(crate) withdrawn: u64,
+    /// From the oldest news in the data plane's last version until it had that.
+    pub(crate) latency: Option<Duration>,
+    /// The oldest news that the data plane lacks.
+    heard_at: Option<Instant>,
+}
+
+impl Updates {
+    pub(super) fn hear(&mut self, event: &Event, now: Instant) {
+        let Event::Told(messages, _) = event else {
+            return;
+        };
+        self.heard_at.get_or_insert(now);
+        for message in messages {
+            match message {
+                Message::Route { .. } => self.added += 1,
+                Message::Withdrawal(_) => self.withdrawn += 1,
+                Message::Object(..) => {}
+            }
+        }
+    }
+
+    /// A look that `began` then is over; with the moment at which it gave the data plane a version, if it did. What the stack
+    /// has not told, that look has found out itself.
+    pub(super) fn looked(&mut self, began: Instant, programmed: Option<Instant>) {
+        let since = self.heard_at.take().unwrap_or(began);
+        self.latency = programmed.map(|at| at - since).or(self.latency);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn latency_is_that_of_the_oldest_news_and_news_without_effect_do_not_count() {
+        let at = |ms| Instant::START + Duration::from_millis(ms);
+        let told = Event::Told(
+            vec![Message::Withdrawal("192.0.2.0/24".parse().unwrap())],
+            0,
+        );
+        let mut updates = Updates::default();
+        updates.hear(&told, at(1));
+        updates.looked(at(10), None);
+        updates.hear(&told, at(12));
+        updates.hear(&told, at(15));
+        updates.looked(at(20), Some(at(21)));
+        updates.looked(at(30), None);
+        assert_eq!(
+            (updates.withdrawn, updates.latency),
+            (3, Some(Duration::from_millis(9)))
+        );
+    }
+}
