@@ -80,13 +80,14 @@ impl<'a> Reading<'a> {
                     .any(|value| value.get_name() == word)
             });
         }
-        let path = format!("{}/{word}", self.operands.join("/"));
+        let (so_far, tables) = (self.operands.join("/"), Family::ALL.map(Family::table));
+        let is_family = |path: &str| tables.iter().any(|it| it.path == path);
         let last = self.operands.last().map_or("", String::as_str);
+        // A path may end in the name of a label, as that of `ha link` does.
         let is_value = self.operands.len() > 1
-            && Family::ALL
-                .iter()
-                .any(|it| it.table().labels.contains(&last));
-        is_value || Family::ALL.iter().any(|it| it.table().path == path)
+            && !is_family(&so_far)
+            && tables.iter().any(|it| it.labels.contains(&last));
+        is_value || is_family(&format!("{so_far}/{word}"))
     }
 
     /// Whether `word` may be the next operand, as far as there is a list of them.

@@ -211,6 +211,19 @@ async fn every_command_has_a_page_that_was_read_and_an_example_that_gives_json()
     site.close().await;
 }
 
+#[test]
+fn an_option_may_follow_the_path_of_any_statistics() {
+    let show = cli::ShowCommand::augment_subcommands(clap::Command::new(""));
+    for family in types::stat::Family::ALL {
+        let line = format!("stats {} rows 3", family.table().path.replace('/', " "));
+        let words: Vec<_> = line.split(' ').map(str::to_owned).collect();
+        assert!(
+            cli::with_dashes(&show, &words).contains(&"--rows".to_owned()),
+            "{line}"
+        );
+    }
+}
+
 #[tokio::test]
 async fn a_mistake_is_pointed_at_and_a_question_mark_is_answered() {
     let lines = "
