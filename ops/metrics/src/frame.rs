@@ -84,7 +84,9 @@ impl Frame {
             )))
         };
         if tier == Tier::Short {
-            return Some(Bucket::of(float(0)?, last));
+            // A gauge is its last value, which has more digits.
+            let is_last = rest.first_chunk() == Some(&narrow(last));
+            return Some(Bucket::of(if is_last { last } else { float(0)? }, last));
         }
         let count = u16::from_le_bytes(*rest.get(12..)?.first_chunk()?).into();
         (count > 0).then_some(Bucket {
@@ -101,13 +103,17 @@ impl Frame {
     clippy::cast_possible_truncation,
     reason = "seven digits are what is kept"
 )]
+fn narrow(figure: f64) -> [u8; 4] {
+    (figure as f32).to_le_bytes()
+}
+
 fn write(cells: &mut Vec<u8>, tier: Tier, bucket: &Bucket) {
     let [_, _, last @ ..] = bucket.last.to_le_bytes();
     cells.extend_from_slice(&last);
-    cells.extend_from_slice(&(bucket.sum as f32).to_le_bytes());
+    cells.extend_from_slice(&narrow(bucket.sum));
     if tier != Tier::Short {
-        cells.extend_from_slice(&(bucket.min as f32).to_le_bytes());
-        cells.extend_from_slice(&(bucket.max as f32).to_le_bytes());
+        cells.extend_from_slice(&narrow(bucket.min));
+        cells.extend_from_slice(&narrow(bucket.max));
         cells.extend_from_slice(
             &u16::try_from(bucket.count)
                 .unwrap_or(u16::MAX)
@@ -184,5 +190,12 @@ mod tests {
                 prop_assert!(Frame::read(tier, &cell).is_none_or(|it| it.count > 0 && cell.len() >= cell_bytes(tier)));
             }
         }
+    }
+
+    #[test]
+    fn a_large_gauge_keeps_its_last_digit_in_the_short_tier() {
+        let (term, mut cell) = (Bucket::of(1_798_351_574.0, 1_798_351_574.0), Vec::new());
+        write(&mut cell, Tier::Short, &term);
+        assert_eq!(Frame::read(Tier::Short, &cell), Some(term));
     }
 }
