@@ -103,6 +103,31 @@ pub(crate) fn of_two_operators_one_wins_and_the_other_loses_nothing(
         &["delete config authority tenant cay", "1 to 4: 0 changes"],
     )?;
 
+    let turns = [Side::A, Side::B].repeat(4);
+    for (turn, side) in turns.iter().enumerate() {
+        shell(
+            &pair,
+            *side,
+            &[&format!("config authority tenant turn{turn}"), "commit"],
+        )?
+        .did("is committed")?;
+    }
+    wait::until_true("an audit trail in the order of the commits", || {
+        let mut audit = rows(&pair, Side::A, "events audit --rows all", "events")?;
+        audit.retain(|it| field(it, "/message").contains("CommitConfig"));
+        let nodes: Vec<_> = audit.iter().map(|it| field(it, "/node")).collect();
+        ensure!(
+            nodes.ends_with(
+                &turns
+                    .iter()
+                    .map(|it| it.name().to_owned())
+                    .collect::<Vec<_>>()
+            ),
+            "{nodes:?}"
+        );
+        Ok(true)
+    })?;
+
     // Only b can know which devices it has.
     let odd = [
         "config authority router pair node b device-interface lan interface-name lan7",

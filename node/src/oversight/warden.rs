@@ -15,6 +15,8 @@ use crate::operator::Desk;
 
 /// Between two questions to the other node, and for its answer.
 const FOLLOWING: Duration = Duration::from_secs(1);
+/// For the answer that an entry of an operator waits for.
+const HEARING: Duration = Duration::from_millis(200);
 /// After so long without an answer, what that node saw is not known to be so any more.
 const SILENT: Duration = Duration::from_secs(10);
 
@@ -79,9 +81,11 @@ pub(super) async fn run(
         // Cancel safe: nothing is taken until one of them wins.
         tokio::select! {
             Some(post) = posts.next() => {
-                for post in [post].into_iter().chain(std::iter::from_fn(|| posts.try_next())).take(ENTRIES) {
-                    waiting.extend(warden.take(post));
+                let batch: Vec<_> = [post].into_iter().chain(std::iter::from_fn(|| posts.try_next())).take(ENTRIES).collect();
+                if batch.iter().any(|post| matches!(post, Post::Own(..))) {
+                    warden.hear_first().await;
                 }
+                waiting.extend(batch.into_iter().filter_map(|post| warden.take(post)));
             }
             news = census.changed() => match news {
                 Ok(()) => warden.look(board),
@@ -92,6 +96,14 @@ pub(super) async fn run(
 }
 
 impl Warden<'_> {
+    /// What an operator has done at the other node before is to have the lower number, however shortly before.
+    async fn hear_first(&mut self) {
+        let question = Question::Journal(self.journal.knowledge());
+        if let Ok(entries) = self.desk.consult(question, HEARING).await {
+            self.take(Post::Theirs(entries));
+        }
+    }
+
     fn take(&mut self, post: Post) -> Option<oneshot::Sender<()>> {
         match post {
             Post::Own(fact, done) => {

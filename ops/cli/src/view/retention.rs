@@ -62,7 +62,7 @@ impl View for StatsHistoryReply {
             self.tier
         );
         let lacking = if self.series.is_empty() {
-            "Nothing of this is kept. Without 'since' you see what it is now; details have a history where a metrics-profile names them.\n".to_owned()
+            "Nothing of this is kept. Without 'since' you see what it is now; a detail is kept if it is in a profile that 'system metrics profile' names.\n".to_owned()
         } else {
             gaps(&self.series)
         };

@@ -56,7 +56,7 @@ pub(super) static RAFT: Table = Table {
         gauge("proposal-latency", "us", "Until a proposal of this node is agreed on; a moving mean of about eight."),
         counter("proposals", "proposals", "Of this node, that were agreed on."),
         gauge("snapshot-bytes", "bytes", "Of the last one that has gone to the other node, or come from it."),
-        gauge("term", "terms", "Grows with each election."),
+        gauge("term", "terms", "Grows with each election; that of the control group may leap to the time of a start."),
     ],
 };
 
