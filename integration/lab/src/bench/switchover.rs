@@ -41,6 +41,9 @@ const PACE: Duration = Duration::from_micros(100);
 const EXCHANGE: Duration = Duration::from_millis(500);
 /// Datagrams that are answered later than this count as lost.
 const GRACE: Duration = Duration::from_millis(250);
+/// For nodes to find that their devices have changed: they ask once a second. Flows go over to the fast path then, and overtake
+/// what still waits for a session processor, which is no switchover's doing.
+const NOTICED: Duration = Duration::from_secs(2);
 
 /// How the two are compared.
 #[derive(Clone, Debug, Args)]
@@ -171,6 +174,7 @@ fn in_both_families(
     pair.wait_until_ready(Copies::default(), progress)?;
     // As network cards do it: known sessions stay in the kernel.
     pair.network().take_redirected()?;
+    std::thread::sleep(NOTICED);
     let options = TcpOptions {
         interval: EXCHANGE,
         ..TcpOptions::new((SERVER, ECHO).into(), args.connections)
