@@ -41,8 +41,6 @@ pub(crate) use view::{StackView, Swept, View};
 /// Between two looks at the role, at tracked gateways and at the agreed routes; and when none of them counts.
 const LOOK: Duration = Duration::from_millis(20);
 const IDLE: Duration = Duration::from_secs(1);
-/// Between two versions for the data plane: each costs a copy of the nodes that change after it.
-const VERSIONS: Duration = Duration::from_millis(10);
 /// Sweeps that are remembered.
 const SWEEPS: usize = 20;
 
@@ -135,7 +133,7 @@ impl Router {
                 () = clock.wait_until(Some(self.look_at)) => {}
                 event = next(self.here.as_mut()) => {
                     self.handle(event);
-                    self.look_at = self.look_at.min(looked_at + VERSIONS);
+                    self.look_at = looked_at + self.updates.pause();
                 }
             }
             if clock.now() >= self.look_at {
