@@ -24,7 +24,7 @@ const PLACES_A_TURN: u32 = 256;
 /// For each session that was modified: fifty thousand a second leave the cluster room for new ones.
 const PACE: Duration = Duration::from_micros(20);
 /// For each that has left a peer path: until its turn it has none, and its peer hears of it too.
-const REWIRING_PACE: Duration = Duration::from_micros(12);
+const REWIRING_PACE: Duration = Duration::from_micros(8);
 /// For each place of the table, between two passes that routes ask for. A full table changes all the time, and gets a quarter of
 /// a processor at most that way.
 const REST: Duration = Duration::from_micros(1);
@@ -115,7 +115,8 @@ impl Shard {
         // Sessions that go from one shard to another are asked about where they arrive.
         let waits = !self.env.parts.forwards() || self.env.shared.steering.is_moving();
         let modifying = self.state.modifying.filter(|_| !waits)?;
-        Some(modifying.due)
+        let closed = self.state.svr.moves.closed_until(self.state.shards);
+        closed.max(Some(modifying.due))
     }
 
     /// Lets some sessions follow the plan. Returns whether more are due.

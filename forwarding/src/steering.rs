@@ -35,6 +35,7 @@ pub enum Arrival {
 /// The rule by which all workers agree.
 pub struct Steering {
     hasher: RandomState,
+    secret: u8,
     /// How many shards there are and, in the upper half, how many there were while sessions move; zero when none does.
     cut: AtomicU64,
     directory: ArcSwap<Directory>,
@@ -43,7 +44,9 @@ pub struct Steering {
 impl Steering {
     /// A rule for `shards` processors.
     pub fn new(seed: u64, shards: usize, directory: Arc<Directory>) -> Self {
+        let [secret, ..] = types::digest::mix(seed).to_be_bytes();
         Self {
+            secret,
             hasher: RandomState::with_seeds(seed, 0x7461_6e64, 0x656d_2073, 0x6861_7264),
             cut: AtomicU64::new(shards.max(1) as u64),
             directory: ArcSwap::new(directory),
@@ -104,7 +107,7 @@ impl Steering {
             Arrival::Outside => Lane::between(key.src, self.inside_of(key).unwrap_or(key.dst)),
             Arrival::Waypoint(lane) => lane,
         };
-        reduce(self.hasher.hash_one(lane), shards)
+        ShardIndex(lane.among(usize::try_from(shards).unwrap_or(1), self.secret))
     }
 
     /// Who is behind the destination of `key`, an outside endpoint.

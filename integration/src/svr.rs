@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use lab::host::Host;
 use lab::sandbox::Sandbox;
 use lab::topology::svr_peers::{self, FILES, Hub, PeerOptions};
-use lab::topology::{Side, SiteOptions, dual_router};
+use lab::topology::{Side, SiteOptions};
 use serde_json::Value;
 
 use crate::reply::{list, word};
@@ -56,13 +56,7 @@ impl Peers {
             advertisement_ms: crate::ALONE_ON_THE_LAN_MS,
             ..SiteOptions::default()
         };
-        let files = |side: Side, home: &_| {
-            let mut files = dual_router::files(side, home, site, "reset");
-            if let Some(site) = files.last_mut() {
-                site.text += &svr_peers::branch(&format!("edge-{}", side.name()), &[side], options);
-            }
-            files
-        };
+        let files = |side, home: &_| svr_peers::one_of_two(side, home, site, options);
         let (branch, active) = Pair::of_two_routers(sandbox, program, files)?;
         Self::with_hub(branch, active, program, options)
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use integration::svr::Peers;
 use integration::{sockets, wait};
+use lab::cluster::Member;
 use lab::harness::{self, Case};
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::{CLIENT, CLIENT_V6};
@@ -32,6 +33,14 @@ const CASES: &[(&str, Case)] = &[
     (
         "downloads_leave_a_path_that_fails",
         downloads_leave_a_path_that_fails,
+    ),
+    (
+        "duplicated_datagrams_lose_nothing_with_their_path",
+        duplicated_datagrams_lose_nothing_with_their_path,
+    ),
+    (
+        "operators_hear_of_a_peer_that_loses_sessions_or_knows_no_check",
+        operators_hear_of_a_peer_that_loses_sessions_or_knows_no_check,
     ),
 ];
 
@@ -140,4 +149,65 @@ fn downloads_leave_a_path_that_fails(sandbox: &Sandbox) -> Result<()> {
     let moved = peers.at_hub("metadata", "moved")?;
     ensure!(moved >= f64::from(DOWNLOADS), "{moved}");
     Ok(())
+}
+
+fn duplicated_datagrams_lose_nothing_with_their_path(sandbox: &Sandbox) -> Result<()> {
+    let options = PeerOptions {
+        resiliency: "packet-duplication",
+        ..PeerOptions::default()
+    };
+    let peers = Peers::start(sandbox, TANDEM, options, |_| Ok(()))?;
+    let near = sockets::udp(&peers.branch.network.client, CLIENT.into())?;
+    let far = sockets::udp(&peers.hub.server, FILES.into())?;
+    // Each is shorter than the last, so one that comes twice is found out. None is sent again.
+    let mut lengths = (0..=1_000).rev();
+    let mut talk = |times| {
+        lengths
+            .by_ref()
+            .take(times)
+            .try_for_each(|it| sockets::there_and_back(&near, &far, it, CLIENT.into()).map(drop))
+    };
+    talk(100)?;
+    ensure!(peers.at_hub("metadata", "duplication eliminated")? > 0.0);
+    peers.hub.first.cut(&peers.branch.network.server)?;
+    talk(100)?;
+    peers.paths_are(["down", "down", "up"])?;
+    talk(100)
+}
+
+fn operators_hear_of_a_peer_that_loses_sessions_or_knows_no_check(sandbox: &Sandbox) -> Result<()> {
+    let mut peers = start(sandbox, "packet-based")?;
+    let _downloads = peers.downloads(3)?;
+    for times in 1..=3 {
+        peers.hub.wipe()?;
+        peers.hub.start()?;
+        wait::until_true("an event", || {
+            let events = peers
+                .branch
+                .show(peers.active, "events --rows all")?
+                .to_string();
+            Ok(events.matches("peer hub has lost sessions: ").count() >= times)
+        })?;
+    }
+    wait::until_true("the alarm", || {
+        let alarms = peers.branch.show(peers.active.other(), "alarms")?;
+        Ok(alarms
+            .to_string()
+            .contains("peer hub has lost sessions 3 times"))
+    })?;
+
+    let file = peers
+        .branch
+        .home(Member::Node(peers.active))
+        .join("site.conf");
+    let silent = ["a", "b"].map(|node| {
+        format!("config authority router pair node {node} device-interface wan network-interface wan adjacency 203.0.113.77 silent\n")
+    });
+    let text = std::fs::read_to_string(&file)?.replace("packet-based", "inactivity-based");
+    std::fs::write(&file, text + &silent.concat())?;
+    let commit = ["configure", "commit", &file.to_string_lossy()];
+    peers
+        .branch
+        .tell(peers.active, &commit)?
+        .is(0, &["session-health-check", "until they do: silent."])
 }

@@ -9,6 +9,7 @@
 //! Nothing here waits for a quorum, and nothing but the vault for a disk. Forwarding waits for none of it.
 
 mod conditions;
+mod losses;
 mod recorder;
 mod shares;
 mod states;

@@ -11,6 +11,7 @@ use types::{DropReason, FlowKey, Instant, Name, NodeId};
 
 use super::Peers;
 use super::early::Early;
+use super::window::Window;
 use crate::limiter::Limiter;
 use crate::outbox::Outbox;
 use crate::pipeline::Pipeline;
@@ -34,6 +35,7 @@ pub(crate) struct Attendance {
     pub(crate) machines: Vec<(PeerPath, Option<Control>)>,
     pub(crate) ports: Ports,
     pub(crate) early: Early,
+    pub(crate) moves: Window,
     /// Where a payload is put together.
     pub(crate) payload: Vec<u8>,
     /// Where attributes are decrypted.
@@ -54,6 +56,7 @@ impl Attendance {
             machines: Vec::new(),
             ports: Ports::new(node, seed),
             early: Early::default(),
+            moves: Window::default(),
             payload: Vec::new(),
             clear: Vec::new(),
             sent_us: 0,
@@ -135,7 +138,15 @@ impl Shard {
             let is_met = |sla: svr::Sla| {
                 [now, before].map(|it| it.quality.is_none_or(|it| sla.is_met_by(it)))
             };
-            (now.status, now.remote.ip) != (before.status, before.remote.ip)
+            let place = |it: &svr::PathState| {
+                (
+                    it.status,
+                    it.remote.ip,
+                    it.observed.map(|it| it.ip),
+                    it.capabilities,
+                )
+            };
+            place(now) != place(before)
                 || policy.slas().map(is_met).any(|[now, before]| now != before)
         })
     }

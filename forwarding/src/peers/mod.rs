@@ -9,11 +9,13 @@
 mod attendance;
 mod early;
 mod tally;
+mod window;
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use svr::{PathPlan, PathState, Recovery, Status};
+use types::peering::PathId;
 use types::{Giid, Instant};
 
 use crate::handle::Handle;
@@ -80,6 +82,12 @@ impl Peers {
 }
 
 impl KnownPath {
+    /// What the peer calls it too.
+    pub(crate) fn id(&self) -> PathId {
+        let own = self.state.observed.map_or(self.plan.local, |it| it.ip);
+        svr::waypoint::path_id([own, self.state.remote.ip])
+    }
+
     /// Whether the peer is at this address, or is said to be.
     pub(crate) fn leads_to(&self, remote: IpAddr) -> bool {
         self.state.remote.ip == remote || self.plan.remote == remote

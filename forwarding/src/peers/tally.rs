@@ -24,6 +24,12 @@ pub enum Count {
     FalsePositive,
     /// Sessions that have come to this path from another.
     Moved,
+    /// Copies of packets that were sent on it.
+    Duplicated,
+    /// Packets that had no room for a number, and so no copy.
+    TooBigToDuplicate,
+    /// The later one of two of the peer's.
+    Eliminated,
     /// Metadata in the peer's name with a wrong signature.
     Forged,
     /// Signed words that had come before or were outdated.

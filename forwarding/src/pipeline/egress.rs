@@ -64,6 +64,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         let leaving = session.outgoing(hit.direction);
         let hop = session.hop(hit.direction);
         let is_peered = session.peered().is_some();
+        if is_peered && self.sends_only_the_copy(packet, hit, hop)? {
+            return Ok(self.has_gone(packet, hit, segment, Way::Waits));
+        }
         let way = self.way(packet, hop, leaving.dst.ip)?;
         if matches!(way, Way::Waits) {
             return Ok(Outcome::Waiting);

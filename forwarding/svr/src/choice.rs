@@ -44,6 +44,8 @@ pub enum Resiliency {
     Failover,
     /// And goes to a better one whenever there is one.
     RevertibleFailover,
+    /// As `Failover`, and its datagrams take the next best path as well.
+    PacketDuplication,
 }
 
 /// What a path is good for, the best first.
@@ -82,8 +84,8 @@ impl Preference {
         }
         match (self.resiliency, self.rank(from.0, from.1)) {
             (Resiliency::None, _) | (_, Some((Class::Untried, ..))) => false,
-            (Resiliency::Failover | Resiliency::RevertibleFailover, None) => true,
-            (Resiliency::Failover, Some(from)) => to.0 < from.0,
+            (_, None) => true,
+            (Resiliency::Failover | Resiliency::PacketDuplication, Some(from)) => to.0 < from.0,
             (Resiliency::RevertibleFailover, Some(from)) => to < from,
         }
     }

@@ -1,7 +1,7 @@
 //! What two routers tell each other about one session: the handshake of svr.md §4.1 and the recovery of §5.3, at either end.
 //!
 //! ```text
-//!  Opening ── context, acknowledgement ─────────────┐
+//!  Opening, Moving ── context, acknowledgement ─────┐
 //!  Answering ── a packet without metadata ──────────┤
 //!     ┌──────────────────◄──── anything of the session, or "it exists" ──┐
 //!     ▼                                             │                    │
@@ -35,6 +35,8 @@ const PAUSE: Duration = Duration::from_millis(50);
 pub enum State {
     /// The initiator's packets carry the context: the session is new, or on new waypoints.
     Opening,
+    /// The same, and it is said without a packet too: the responder may be the only one that has any.
+    Moving(Tries),
     /// The responder's do.
     Answering,
     /// None does.
@@ -91,6 +93,8 @@ pub enum Event {
     PeerLost(Instant),
     /// The initiator has given the session other waypoints, or its connection begins again.
     Moved,
+    /// The same of a session that is not TCP, whose context can go between its waypoints at any time.
+    Announced,
     /// It says that it has left the present ones.
     Left,
     /// The responder's path is down.
@@ -116,6 +120,8 @@ pub enum Say {
     Exists,
     /// Beside the session: that its waypoints are of no use any more.
     Enable,
+    /// The [number](crate::Sequence) of a packet that goes two ways.
+    Number(u64),
 }
 
 /// What operators want counted.
@@ -224,6 +230,7 @@ impl Dialogue {
                 self.resync(now)
             }
             Event::Moved => self.enter(State::Opening, None),
+            Event::Announced => self.enter(State::Moving(Tries::first(now, FIRST_RETRY)), None),
             Event::Left => self.enter(State::Left, None),
             Event::PathDown if self.state != State::Left => self.enter(State::Stranded, None),
             Event::PathUp if self.state == State::Stranded => self.enter(State::Active, None),
@@ -237,7 +244,9 @@ impl Dialogue {
 
     fn sending(&mut self, now: Instant) -> Step {
         let (say, note) = match &mut self.state {
-            State::Opening | State::Answering | State::Resync(_) => (Some(Say::Context), None),
+            State::Opening | State::Moving(_) | State::Answering | State::Resync(_) => {
+                (Some(Say::Context), None)
+            }
             State::Stranded | State::Left => (self.make(Say::Enable, now), None),
             State::Suspect => {
                 self.state = State::Probing(Tries::first(now, CHECK_INTERVAL));
@@ -258,7 +267,11 @@ impl Dialogue {
         self.contexts = None;
         self.state = match self.state {
             State::Answering | State::Active | State::Suspect | State::Probing(_) => State::Active,
-            State::Opening | State::Resync(_) | State::Stranded | State::Left => self.state,
+            State::Opening
+            | State::Moving(_)
+            | State::Resync(_)
+            | State::Stranded
+            | State::Left => self.state,
         };
         Step { say, note: None }
     }
@@ -284,6 +297,7 @@ impl Dialogue {
         let note = match self.state {
             State::Resync(tries) => Some(Note::Recovered(now.saturating_since(tries.since))),
             State::Opening
+            | State::Moving(_)
             | State::Answering
             | State::Active
             | State::Suspect
@@ -296,7 +310,7 @@ impl Dialogue {
 
     fn resync(&mut self, now: Instant) -> Step {
         self.state = match self.state {
-            State::Opening | State::Resync(_) => self.state,
+            State::Opening | State::Moving(_) | State::Resync(_) => self.state,
             State::Answering
             | State::Active
             | State::Suspect
@@ -311,7 +325,7 @@ impl Dialogue {
     }
 
     fn tick(&mut self, now: Instant) -> Step {
-        let State::Resync(tries) = &mut self.state else {
+        let (State::Resync(tries) | State::Moving(tries)) = &mut self.state else {
             return Step::default();
         };
         if tries.next > now {
@@ -346,7 +360,12 @@ impl State {
             Self::Answering => "answering",
             Self::Active => "active",
             Self::Suspect => "suspect",
-            Self::Probing(tries) | Self::Resync(tries) if tries.are_over() => "lost",
+            Self::Probing(tries) | Self::Resync(tries) | Self::Moving(tries)
+                if tries.are_over() =>
+            {
+                "lost"
+            }
+            Self::Moving(_) => "moving",
             Self::Probing(_) => "probing",
             Self::Resync(_) => "resync",
             Self::Stranded | Self::Left => "stranded",

@@ -5,6 +5,7 @@
 //! ```
 //! A [`PeerPath`] says whether a way to a peer works and how well, [`Preference`] which of them a session takes,
 //! [`waypoint`] between which ports, its [`Dialogue`] which of its packets carry metadata, and [`Security`] whose that is.
+//! A [`Sequence`] numbers those that go two ways.
 //! The protocol is docs/protocol/svr-metadata.md, the reasons are ADR 34.
 
 mod choice;
@@ -13,6 +14,7 @@ mod link_test;
 pub mod path;
 mod plan;
 mod security;
+mod sequence;
 pub mod waypoint;
 
 pub use choice::{Preference, Resiliency, Sla};
@@ -21,3 +23,4 @@ pub use link_test::Quality;
 pub use path::{PathState, PeerPath, Status};
 pub use plan::{PathPlan, Plan, Recovery, Timers};
 pub use security::Security;
+pub use sequence::Sequence;

@@ -274,7 +274,7 @@ impl PathState {
             remote: Endpoint::new(plan.remote, PORT),
             observed: None,
             capabilities: Capabilities::default(),
-            met_at: Instant::START,
+            met_at: now,
             lost_at: None,
             quality: None,
         }

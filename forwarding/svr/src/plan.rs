@@ -1,5 +1,6 @@
 //! What the configuration says of peers, resolved for one node.
 
+use core::ops::RangeInclusive;
 use core::time::Duration;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -72,6 +73,10 @@ pub struct PathPlan {
     pub vector: Option<Name>,
     /// Decides among paths whose vectors cost the same; lower is better.
     pub cost: u32,
+    /// The peer's ports that sessions are opened to.
+    pub ports: RangeInclusive<u16>,
+    /// Sessions that this router opens on it at most.
+    pub max_waypoints: usize,
     /// How it is watched.
     pub timers: Timers,
     /// What is known to both ends.

@@ -4,20 +4,25 @@
 //! The responder's port follows from the session's own key. So a packet between waypoints names the same *lane* as the packets of
 //! client and server do, and on both routers all of them come to one session processor without a table that says so.
 
+use core::num::NonZeroU32;
+use core::ops::RangeInclusive;
 use std::net::IpAddr;
 
 use types::digest::mix;
+use types::peering::{FEWEST_WAYPORTS, PathId};
 use types::{Endpoint, FlowKey, NodeId};
 
 const FIRST_EVEN: u16 = 16_384;
 const FIRST_ODD: u16 = 16_385;
 const LAST_ODD: u16 = 65_533;
-const LANES: u16 = (LAST_ODD - FIRST_ODD) / 2 + 1;
+const ODD_PORTS: u16 = (LAST_ODD - FIRST_ODD) / 2 + 1;
+/// The lowest one that a `port-range` may have.
+const LOWEST: u16 = 1_025;
 /// Even ports of one of two nodes.
-const OWN_PORTS: u16 = LANES / 2;
+const OWN_PORTS: u16 = ODD_PORTS / 2;
 const TRIES: u16 = 64;
 
-/// One of the 24 575 classes that sessions fall into.
+/// One of the 256 classes that sessions fall into. Any 512 ports in a row have an odd one of each.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub struct Lane(u16);
 
@@ -25,44 +30,86 @@ impl Lane {
     /// Of the session between these two; their order does not count. Every router computes the same.
     #[inline]
     pub fn between(one: Endpoint, other: Endpoint) -> Self {
-        let sum = hash(one).wrapping_add(hash(other));
-        let scaled = (u128::from(sum) * u128::from(LANES)) >> 64;
-        Self(u16::try_from(scaled).unwrap_or_default())
+        Wayport::between(one, other).lane()
     }
 
     /// Of the session whose opener sends with `context`.
     #[inline]
     pub fn of(context: &FlowKey) -> Self {
-        Self::between(context.src, context.dst)
+        Wayport::of(context).lane()
     }
 
-    /// Of the sessions whose responder has `port`; `None` if that is no responder's.
+    /// Which of so many `shards` has it. Who does not know the `secret` cannot aim at a certain one.
     #[inline]
-    pub const fn of_wayport(port: u16) -> Option<Self> {
-        if port >= FIRST_ODD && port <= LAST_ODD && !port.is_multiple_of(2) {
-            Some(Self((port - FIRST_ODD) / 2))
-        } else {
-            None
-        }
+    pub fn among(self, shards: usize, secret: u8) -> usize {
+        usize::from(self.0 ^ u16::from(secret)) * shards / usize::from(FEWEST_WAYPORTS / 2)
+    }
+}
+
+/// The responder's port of a session.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct Wayport(u16);
+
+impl Wayport {
+    /// `None` if `port` is no responder's.
+    #[inline]
+    pub fn new(port: u16) -> Option<Self> {
+        (port >= LOWEST && !port.is_multiple_of(2)).then_some(Self(port))
+    }
+
+    /// Of the session whose opener sends with `context`, where no `port-range` is in the way.
+    #[inline]
+    pub fn of(context: &FlowKey) -> Self {
+        Self::between(context.src, context.dst)
     }
 
     /// Of a packet that arrives with `key`, if it may be one between waypoints. Only the initiator's port may have been translated.
     #[inline]
     pub fn of_arriving(key: &FlowKey) -> Option<Self> {
-        let as_initiator = || Self::of_wayport(key.src.port).filter(|_| key.dst.port >= FIRST_EVEN);
-        let has_ports = !key.protocol.is_icmp();
-        let lane = Self::of_wayport(key.dst.port).or_else(as_initiator);
-        lane.filter(|_| has_ports)
+        let as_initiator = || Self::new(key.src.port).filter(|_| key.dst.port >= FIRST_EVEN);
+        let port = Self::new(key.dst.port).or_else(as_initiator);
+        port.filter(|_| !key.protocol.is_icmp())
     }
 
-    /// The responder's port.
-    pub const fn wayport(self) -> u16 {
-        FIRST_ODD + 2 * self.0
+    /// This one if it is among `ports`, else one of its lane there; `None` if they are too few to have any.
+    pub fn within(self, ports: &RangeInclusive<u16>) -> Option<Self> {
+        if ports.contains(&self.0) {
+            return Some(self);
+        }
+        let ahead = self.0.wrapping_sub(*ports.start()) % FEWEST_WAYPORTS;
+        let first = ports.start().checked_add(ahead)?;
+        let count = ports.end().checked_sub(first)? / FEWEST_WAYPORTS + 1;
+        Self::new(first + self.0 / FEWEST_WAYPORTS % count * FEWEST_WAYPORTS)
+    }
+
+    /// The lane of its sessions.
+    #[inline]
+    pub const fn lane(self) -> Lane {
+        Lane(self.0 % FEWEST_WAYPORTS / 2)
+    }
+
+    /// Its number.
+    pub const fn get(self) -> u16 {
+        self.0
+    }
+
+    #[inline]
+    fn between(one: Endpoint, other: Endpoint) -> Self {
+        let sum = hash(one).wrapping_add(hash(other));
+        let scaled = (u128::from(sum) * u128::from(ODD_PORTS)) >> 64;
+        Self(FIRST_ODD + 2 * u16::try_from(scaled).unwrap_or_default())
     }
 }
 
+/// Of the path between two waypoints, each as the other router sees it; their order does not count.
+pub fn path_id(ends: [IpAddr; 2]) -> PathId {
+    let [one, other] = ends.map(|ip| hash(Endpoint::new(ip, 0)));
+    let [a, b, c, d, ..] = one.wrapping_add(other).to_be_bytes();
+    PathId(NonZeroU32::MIN | u32::from_be_bytes([a, b, c, d]))
+}
+
 /// Deals out the initiator's ports of one session processor, in turn: one comes again after twelve thousand others, and meets
-/// its former session's late packets only if the lane is the same too.
+/// its former session's late packets only if the other port is the same too.
 #[derive(Clone, Debug)]
 pub struct Ports {
     first: u16,
@@ -119,21 +166,42 @@ mod tests {
 
     #[test]
     fn all_four_keys_of_a_session_name_one_lane_whatever_becomes_of_the_initiators_port() {
-        let mut lanes = BTreeSet::new();
+        let mut ports = BTreeSet::new();
         for port in 0..=u16::MAX {
-            let lane = Lane::of(&context(port));
-            assert_eq!(Lane::of(&context(port).reversed()), lane);
+            let wayport = Wayport::of(&context(port));
+            assert_eq!(Wayport::of(&context(port).reversed()), wayport);
             let between = |own| FlowKey {
                 src: Endpoint::new([203, 0, 113, 1].into(), own),
-                dst: Endpoint::new([203, 0, 113, 2].into(), lane.wayport()),
+                dst: Endpoint::new([203, 0, 113, 2].into(), wayport.get()),
                 protocol: Protocol::UDP,
             };
-            assert_eq!(Lane::of_arriving(&between(port)), Some(lane));
-            assert_eq!(Lane::of_arriving(&between(16_384).reversed()), Some(lane));
-            lanes.insert(lane.wayport());
+            assert_eq!(Wayport::of_arriving(&between(port)), Some(wayport));
+            assert_eq!(
+                Wayport::of_arriving(&between(16_384).reversed()),
+                Some(wayport)
+            );
+            ports.insert(wayport.get());
         }
         // By chance 22 868.
-        assert!(lanes.len() > 22_000, "{}", lanes.len());
+        assert!(ports.len() > 22_000, "{}", ports.len());
+    }
+
+    #[test]
+    fn a_range_gives_each_session_a_port_of_its_lane_and_uses_all_odd_ones() {
+        for range in [
+            1_025..=1_536,
+            2_000..=2_999,
+            16_000..=17_999,
+            65_024..=65_535,
+        ] {
+            let within = |port| {
+                let wayport = Wayport::of(&context(port)).within(&range).unwrap();
+                assert_eq!(wayport.lane(), Lane::of(&context(port)));
+                wayport.get()
+            };
+            let used: BTreeSet<_> = (0..=u16::MAX).map(within).collect();
+            assert!(range.filter(|it| it % 2 == 1).eq(used));
+        }
     }
 
     #[test]

@@ -188,6 +188,8 @@ fn plan(vector: &str) -> PathPlan {
         remote: [203, 0, 113, 2].into(),
         gateway: None,
         vector: Some(vector.into()),
+        ports: 16_384..=65_535,
+        max_waypoints: 50_000,
         cost: 0,
         timers: Timers {
             desired_min_tx: ms(100),

@@ -104,7 +104,12 @@ impl Observer {
 
     /// A figure of `show stats aggregate-session node`; `None` if there is none of this name.
     pub fn of_sessions(&self, metric: &str) -> Result<Option<f64>, ObserveError> {
-        let reply = self.show("stats aggregate-session node")?;
+        self.figure("aggregate-session node", metric)
+    }
+
+    /// The first figure of this name in `show stats FAMILY`.
+    pub fn figure(&self, family: &str, metric: &str) -> Result<Option<f64>, ObserveError> {
+        let reply = self.show(&format!("stats {family}"))?;
         let stats = reply.get("stats").and_then(Value::as_array);
         let named = |stat: &&Value| stat.get("metric").and_then(Value::as_str) == Some(metric);
         let stat = stats.into_iter().flatten().find(named);

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use config::Valid;
-use config::valid::Router;
+use config::valid::{Router, SessionRecovery};
 use types::Name;
 use types::retention::MAX_SERIES;
 use types::stat::Family;
+use wire::svr::Capabilities;
 
 use super::Desk;
 
@@ -55,7 +56,35 @@ impl Desk {
         {
             sentences.push(self.disk(old, new));
         }
+        let checks = |it: &Valid| {
+            matches!(
+                it.authority().session_recovery,
+                SessionRecovery::InactivityBased(_)
+            )
+        };
+        if checks(next) && !checks(&now) {
+            sentences.extend(self.unchecked_peers(new));
+        }
         sentences
+    }
+
+    /// Those of `router` that would be sent no health check.
+    fn unchecked_peers(&self, router: &Router) -> Option<String> {
+        let peers = self.data_plane.peers();
+        let knows = |peer: &Name| {
+            let mut paths = peers.paths.iter().filter(|it| it.plan.peer == *peer);
+            paths.any(|it| it.state.capabilities.has(Capabilities::HEALTH_CHECK))
+        };
+        let others = router.adjacencies.iter().filter(|it| !knows(&it.peer));
+        let others: BTreeSet<_> = others.map(|it| it.peer.to_string()).collect();
+        let next_step = match peers.spoken_since {
+            Some(_) => "See 'tandem show peers', and upgrade those that are up",
+            None => "This node stands by and hears no peer: validate on the active one to be sure",
+        };
+        (!others.is_empty()).then(|| format!(
+            "Warning: these peers have not said that they know session-health-check, and are sent none until they do: {}. {next_step}.",
+            listed(&others)
+        ))
     }
 
     /// As many as there were a second ago.

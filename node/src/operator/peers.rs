@@ -8,13 +8,16 @@ use proto::ops::{PathQuality, PeerPath, PeersReply, Stat};
 
 use super::Desk;
 
-const METADATA: [(&str, Count); 6] = [
+const METADATA: [(&str, Count); 9] = [
     ("added", Count::Added),
     ("removed", Count::Removed),
     ("add-false-positive-correction", Count::FalsePositive),
     ("hmac invalid", Count::Forged),
     ("stale", Count::Stale),
     ("moved", Count::Moved),
+    ("duplication sent", Count::Duplicated),
+    ("duplication eliminated", Count::Eliminated),
+    ("duplication too-big", Count::TooBigToDuplicate),
 ];
 
 const RECOVERY: [(&str, Count); 9] = [
@@ -58,6 +61,9 @@ impl Desk {
         };
         PeersReply {
             paths: peers.paths.iter().map(path).collect(),
+            active_since_unix_ms: peers
+                .spoken_since
+                .map(|it| self.clock.unix_nanos(it) / 1_000_000),
             ..PeersReply::default()
         }
     }

@@ -9,6 +9,7 @@ use tokio::sync::{oneshot, watch};
 use types::Instant;
 
 use super::Board;
+use super::losses::Losses;
 use super::states::States;
 use crate::counsel::{ENTRIES, Question};
 use crate::operator::Desk;
@@ -36,6 +37,7 @@ struct Warden<'a> {
     is_changed: bool,
     sentry: Sentry,
     states: States,
+    losses: Losses,
     peer_heard_at: Instant,
     /// Notes that found no room, as far as that is in the journal.
     lost: u64,
@@ -61,6 +63,7 @@ pub(super) async fn run(
         journal,
         is_changed: false,
         states: States::default(),
+        losses: Losses::default(),
         peer_heard_at: now,
         lost: 0,
         audited: 0,
@@ -120,7 +123,8 @@ impl Warden<'_> {
 
     fn look(&mut self, board: &watch::Sender<Board>) {
         let now = self.desk.clock.now();
-        for note in self.states.news(self.desk) {
+        let losses = self.losses.news(&self.desk.data_plane.peers().paths, now);
+        for note in self.states.news(self.desk).into_iter().chain(losses) {
             self.write(note.into());
         }
         let lost = self.desk.oversight.posts.lost();
@@ -129,7 +133,8 @@ impl Warden<'_> {
             self.write(Note::new(Topic::Audit, &message).into());
             self.lost = lost;
         }
-        let conditions = super::conditions::all(self.desk);
+        let mut conditions = super::conditions::all(self.desk);
+        conditions.extend(self.losses.conditions());
         let peer = self
             .desk
             .site

@@ -53,6 +53,7 @@ pub(super) fn preference(
             None | Some(Resiliency::None) => svr::Resiliency::None,
             Some(Resiliency::Failover) => svr::Resiliency::Failover,
             Some(Resiliency::RevertibleFailover) => svr::Resiliency::RevertibleFailover,
+            Some(Resiliency::PacketDuplication) => svr::Resiliency::PacketDuplication,
         },
     }
 }
@@ -79,6 +80,8 @@ fn path(from: &Adjacency, security: Arc<svr::Security>) -> svr::PathPlan {
         gateway: from.gateway,
         vector: from.vector.clone(),
         cost: from.cost,
+        ports: from.ports.clone(),
+        max_waypoints: from.max_waypoints as usize,
         timers: svr::Timers {
             desired_min_tx: from.bfd.desired_tx_interval,
             required_min_rx: from.bfd.required_min_rx_interval,

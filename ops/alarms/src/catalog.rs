@@ -90,6 +90,12 @@ pub static CATALOG: &[Definition] = &[
         next_step: "See 'tandem show peers', and whether the peer runs.",
     },
     Definition {
+        kind: "peer-loses-sessions", category: Category::Peer, severity: Severity::Major, seconds: (1, 1),
+        cause: "A peer has lost sessions three times in ten minutes: it restarts, or a NAT on the way forgets them.",
+        impact: "Their packets are lost each time, until the sessions are recovered.",
+        next_step: "See 'tandem show stats session-recovery': with peer-restarts look at the peer, without at the timeouts on the way.",
+    },
+    Definition {
         kind: "bgp-neighbor-down", category: Category::BgpNeighbor, severity: Severity::Major, seconds: (10, 1),
         cause: "A BGP session is not established.",
         impact: "Routes of that neighbour are missing, or held as stale.",

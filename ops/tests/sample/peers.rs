@@ -46,6 +46,7 @@ pub(crate) fn session() -> SessionRecord {
         context: record.forward,
         moves: 1,
         far: None,
+        second: None,
     }));
     record
 }

@@ -109,6 +109,7 @@ impl Keyword for Resiliency {
         ("none", Self::None),
         ("failover", Self::Failover),
         ("revertible-failover", Self::RevertibleFailover),
+        ("packet-duplication", Self::PacketDuplication),
     ];
 }
 

@@ -85,7 +85,7 @@ drop_reasons! {
     MetadataMalformed "metadata-malformed" "Metadata that cannot be read, lacks an attribute, or is of another version.",
     MetadataForged "metadata-forged" "Metadata with a wrong signature: another key, or clocks more than two seconds apart.",
     MetadataStale "metadata-stale" "Signed metadata that has come before, is outdated, or was written for another session.",
-    WaypointConflict "waypoint-conflict" "A peer's session has the addresses and ports of another one, or no waypoint is free.",
+    WaypointConflict "waypoint-conflict" "A peer's session has the addresses and ports of another one, or no waypoint is free (max-way-points).",
 }
 
 impl fmt::Display for DropReason {

@@ -1,10 +1,15 @@
 //! What a session has more when it goes between two routers by secure vector routing.
 
+use core::num::NonZeroU32;
+
 use serde::{Deserialize, Serialize};
 
 use crate::flow_key::{Endpoint, FlowKey, Protocol};
 use crate::id::Name;
 use crate::session::Direction;
+
+/// Ports in a row that a responder needs: a session's port says which of its session processors it is for.
+pub const FEWEST_WAYPORTS: u16 = 512;
 
 /// The part of a session's record that is about its peer.
 ///
@@ -23,7 +28,13 @@ pub struct Peering {
     pub moves: u32,
     /// What the peer needs to find the session again, should it lose it; `None` until it has said.
     pub far: Option<Far>,
+    /// The path on which its packets go once more, as the initiator has chosen it; `None` without packet duplication.
+    pub second: Option<PathId>,
 }
+
+/// What both routers call one of the paths between them.
+#[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
+pub struct PathId(pub NonZeroU32);
 
 /// The two routers of a session.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]

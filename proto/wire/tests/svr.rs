@@ -172,6 +172,7 @@ proptest! {
         tenant in option::of("\\PC{1,60}"),
         (uuid, moves, sent_us) in any::<(Option<u128>, Option<u32>, Option<u64>)>(),
         view in option::of(pair()),
+        (sequence, second) in any::<(Option<u64>, Option<core::num::NonZeroU32>)>(),
         iv: Option<[u8; 16]>,
         data: Vec<u8>,
     ) {
@@ -184,10 +185,11 @@ proptest! {
             tenant: tenant.as_deref(),
             uuid,
             moves,
+            second: second.map(types::peering::PathId),
             my_view: view.map(|(own, peer)| View { own, peer }),
             ..Attributes::default()
         };
-        let header = Header { sent_us, ..keyed() };
+        let header = Header { sequence, sent_us, ..keyed() };
         let (key, mut bytes, mut buffer) = (key(), Vec::new(), Vec::new());
         write(&mut bytes, &header, &attributes, iv.map(|iv| (&key, iv)))?;
         bytes.extend(&data);
@@ -200,6 +202,7 @@ proptest! {
         let value = |kind| found.iter().find(|(it, _)| *it == kind).map(|(_, value)| value.to_vec());
         prop_assert_eq!(value(7), tenant.map(String::into_bytes));
         prop_assert_eq!(value(6), uuid.map(|it| it.to_be_bytes().to_vec()));
+        prop_assert_eq!(value(0x800b), second.map(|it| it.get().to_be_bytes().to_vec()));
         let far_port = if protocol.is_icmp() { src.port } else { dst.port };
         let mut ends = [(src.ip, src.port), (dst.ip, far_port)];
         ends.rotate_left(usize::from(!is_forward));

@@ -117,17 +117,18 @@ fn peering() -> impl Strategy<Value = Peering> {
     let parts = (
         end,
         "[a-z]{0,63}",
-        any::<(u128, u32)>(),
+        any::<(u128, u32, Option<core::num::NonZeroU32>)>(),
         key(),
         option::of(far),
     );
-    parts.prop_map(|(end, peer, (uuid, moves), context, far)| Peering {
+    parts.prop_map(|(end, peer, (uuid, moves, second), context, far)| Peering {
         end,
         peer: peer.into(),
         uuid,
         context,
         moves,
         far,
+        second: second.map(types::peering::PathId),
     })
 }
 

@@ -2,8 +2,8 @@
 //!
 //! To the table they are sessions like others, translated at both ends. The fast path repeats them while their dialogue is quiet.
 
-use svr::Dialogue;
 use svr::dialogue::{Event, State, Step};
+use svr::{Dialogue, Sequence};
 use types::peering::View;
 use types::{Direction, End, FlowKey, Instant, Peering};
 
@@ -16,6 +16,8 @@ pub struct Peered {
     pub peering: Peering,
     /// What it is not.
     pub dialogue: Dialogue,
+    /// From the first packet on that goes two ways.
+    sequence: Option<Box<Sequence>>,
 }
 
 impl Peered {
@@ -23,6 +25,7 @@ impl Peered {
         Self {
             dialogue: Dialogue::new(peering.end, peering.far.is_some(), now),
             peering,
+            sequence: None,
         }
     }
 }
@@ -61,7 +64,11 @@ impl Session {
     /// Whether its packets keep their length.
     pub(super) fn is_plain(&self) -> bool {
         let peered = self.peered();
-        peered.is_none_or(|it| it.dialogue.is_quiet() && !it.peering.context.protocol.is_icmp())
+        peered.is_none_or(|it| {
+            it.dialogue.is_quiet()
+                && it.peering.second.is_none()
+                && !it.peering.context.protocol.is_icmp()
+        })
     }
 }
 
@@ -88,6 +95,12 @@ impl Table {
     pub fn dialogue(&mut self, slot: Slot) -> Option<&mut Dialogue> {
         let peered = self.sessions.get_mut(slot.0)?.peered.as_mut()?;
         Some(&mut peered.dialogue)
+    }
+
+    /// The numbers of its packets that go two ways.
+    pub fn sequence(&mut self, slot: Slot) -> Option<&mut Sequence> {
+        let peered = self.sessions.get_mut(slot.0)?.peered.as_mut()?;
+        Some(peered.sequence.get_or_insert_default())
     }
 
     /// Changes what is replicated of a session's peering.

@@ -1,9 +1,10 @@
 //! Whose the sessions of a table are: counted as they come and go, so that nobody has to walk a million of them to know.
 
 use core::time::Duration;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
 
-use types::{Direction, Giid, Name, Protocol};
+use types::{Direction, End, Giid, Name, Protocol};
 
 use super::Table;
 use super::session::Session;
@@ -39,13 +40,20 @@ pub(super) struct Account {
     found: Traffic,
 }
 
-/// Accounts by the hash of what tells them apart, which spares each session two clones. Its seeds are secret, and it has 64 bits.
 #[derive(Debug)]
-pub(super) struct Tally(HashMap<u64, Account, ahash::RandomState>);
+pub(super) struct Tally {
+    /// By the hash of what tells them apart, which spares each session two clones. Its seeds are secret, and it has 64 bits.
+    accounts: HashMap<u64, Account, ahash::RandomState>,
+    /// Sessions that this router is the initiator of, by its own waypoint's address and the peer's.
+    initiated: BTreeMap<(IpAddr, IpAddr), usize>,
+}
 
 impl Tally {
     pub(super) const fn new(hasher: ahash::RandomState) -> Self {
-        Self(HashMap::with_hasher(hasher))
+        Self {
+            accounts: HashMap::with_hasher(hasher),
+            initiated: BTreeMap::new(),
+        }
     }
 
     /// The one that `session` is counted in.
@@ -55,10 +63,10 @@ impl Tally {
         let [ingress, egress] =
             [Direction::Forward, Direction::Reverse].map(|it| session.arrives_at(it));
         let hash = self
-            .0
+            .accounts
             .hasher()
             .hash_one((service, tenant, protocol, ingress, egress));
-        self.0.entry(hash).or_insert_with(|| Account {
+        self.accounts.entry(hash).or_insert_with(|| Account {
             share: Share {
                 service: service.clone(),
                 tenant: tenant.cloned(),
@@ -76,11 +84,17 @@ impl Tally {
 
     pub(super) fn add(&mut self, session: &Session) {
         self.of(session).share.sessions += 1;
+        if let Some(path) = initiated_on(session) {
+            *self.initiated.entry(path).or_default() += 1;
+        }
     }
 
     pub(super) fn remove(&mut self, session: &Session) {
         let share = &mut self.of(session).share;
         share.sessions = share.sessions.saturating_sub(1);
+        if let Some(count) = initiated_on(session).and_then(|it| self.initiated.get_mut(&it)) {
+            *count = count.saturating_sub(1);
+        }
     }
 
     /// `session` has carried so much more.
@@ -99,20 +113,39 @@ impl Tally {
 
     /// What has been found stands for the last `span`.
     pub(super) fn end_round(&mut self, span: Duration) {
-        for account in self.0.values_mut() {
+        for account in self.accounts.values_mut() {
             account.share.carried = (core::mem::take(&mut account.found), span);
         }
     }
 }
 
+fn initiated_on(session: &Session) -> Option<(IpAddr, IpAddr)> {
+    session
+        .peered()
+        .filter(|it| it.peering.end == End::Initiator)?;
+    let view = session.view(End::Initiator);
+    Some((view.own.ip, view.peer.ip))
+}
+
 impl Table {
+    /// How many of its sessions this router has opened from its `own` waypoint to that of a `peer`.
+    pub fn initiated(&self, (own, peer): (IpAddr, IpAddr)) -> usize {
+        self.tally.initiated.get(&(own, peer)).map_or(0, |it| *it)
+    }
+
     /// All shares that have sessions, or have had some lately; in no order.
     pub fn take_shares(&mut self) -> Vec<Share> {
-        let shares = self.tally.0.values().map(|it| it.share.clone()).collect();
-        self.tally.0.retain(|_, Account { share, found }| {
+        let shares = self
+            .tally
+            .accounts
+            .values()
+            .map(|it| it.share.clone())
+            .collect();
+        self.tally.accounts.retain(|_, Account { share, found }| {
             (share.opened, share.ended) = (0, 0);
             share.sessions > 0 || [*found, share.carried.0] != [Traffic::default(); 2]
         });
+        self.tally.initiated.retain(|_, count| *count > 0);
         shares
     }
 }

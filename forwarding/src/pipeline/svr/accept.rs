@@ -5,7 +5,7 @@
 use session::policy::{Ingress, Route, Verdict};
 use session::table::{Hops, Session, Slot};
 use svr::dialogue::Say;
-use svr::waypoint::Lane;
+use svr::waypoint::{Lane, Wayport};
 use types::peering::View;
 use types::{Direction, DropReason, End, Endpoint, FlowKey, Hop, Name, Peering, Protocol};
 
@@ -108,8 +108,8 @@ impl<O: Outbox> Pipeline<'_, O> {
                 && (word.is_beside() || arriving == word.key)
                 && view.own.ip == word.path.plan.local
                 && view.own.ip.is_ipv4() == context.src.ip.is_ipv4()
-                && view.wayport(end) == Lane::of(&context).wayport()
-                && Lane::of_arriving(&arriving) == word.header.wayport.and_then(Lane::of_wayport);
+                && Wayport::new(view.wayport(end)).map(Wayport::lane) == Some(Lane::of(&context))
+                && Wayport::of_arriving(&arriving).map(Wayport::get) == word.header.wayport;
             let peering = Peering {
                 end,
                 peer: word.path.plan.peer.clone(),
@@ -117,6 +117,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 context,
                 moves: word.attributes.moves.unwrap_or_default(),
                 far: Some(word.far(end)?),
+                second: word.second(),
             };
             fits.then_some((peering, view, arriving))
         };

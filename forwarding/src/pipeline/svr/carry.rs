@@ -50,9 +50,18 @@ impl<O: Outbox> Pipeline<'_, O> {
                 .amend(hit.slot, |peering| peering.far = None);
             self.converse(hit.slot, Event::Moved);
         }
-        if let Some(say) = self.converse(hit.slot, Event::Sending)
-            && self.attach(packet, hit, say, &by)?
-        {
+        let say = self.converse(hit.slot, Event::Sending);
+        let has_gone = match (say, self.second_of(hit.slot)) {
+            (say, Some(second)) => {
+                if let Some(say) = say {
+                    self.say_before(packet, hit.slot, say, &by);
+                }
+                self.send_twice(packet, hit.slot, (&by, second))?
+            }
+            (Some(say), None) => self.attach(packet, hit.slot, say, &by)?,
+            (None, None) => false,
+        };
+        if has_gone {
             return Ok(true);
         }
         let size = piece_size(packet, data);
@@ -125,40 +134,41 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn attach(
         &mut self,
         packet: &Packet<'_>,
-        hit: Hit,
+        slot: Slot,
         say: Say,
         by: &Channel,
     ) -> Result<bool, DropReason> {
-        let numbers = numbers(&packet.ip);
-        if say == Say::Enable {
-            let peering = self.peered(hit.slot).map(|(_, it)| it);
-            let other = peering.and_then(|it| self.peers().usable(it.peer.as_str()).next());
-            if let Some((other, numbers)) = other.zip(numbers)
-                && let Some(beside) = self.beside(other)
-            {
-                self.say((hit.slot, other), say, &Channel { numbers, ..beside });
+        if say != Say::Enable {
+            let of = (slot, self.path_of(slot).ok_or(DropReason::PeerDown)?);
+            let (_, data) = packet.ip.split(packet.frame);
+            if is_whole(packet) && self.send_with(packet, of, say, by, data)? {
+                return Ok(true);
             }
-            return Ok(false);
+            if numbers(&packet.ip).is_none() {
+                // A SYN with much data: the connection begins without it, and its sender sends that again (RFC 7413 §4.2.2).
+                return Ok(is_whole(packet) && self.send_with(packet, of, say, by, &[])?);
+            }
         }
-        let (_, data) = packet.ip.split(packet.frame);
-        let is_whole = packet.ip.fragment.is_none() && piece_size(packet, data) >= data.len();
-        let of = (
-            hit.slot,
-            self.path_of(hit.slot).ok_or(DropReason::PeerDown)?,
-        );
-        if is_whole && self.send_with(packet, of, say, by, data)? {
-            return Ok(true);
-        }
-        let Some(numbers) = numbers else {
-            // A SYN with much data: the connection begins without it, and its sender sends that again (RFC 7413 §4.2.2).
-            return Ok(is_whole && self.send_with(packet, of, say, by, &[])?);
-        };
-        self.say(of, say, &Channel { numbers, ..*by });
+        self.say_before(packet, slot, say, by);
         Ok(false)
     }
 
+    /// Says it in a packet of its own: `by` the waypoints, unless it is that those are of no use.
+    fn say_before(&mut self, packet: &Packet<'_>, slot: Slot, say: Say, by: &Channel) {
+        let way = if say == Say::Enable {
+            let peering = self.peered(slot).map(|(_, it)| it);
+            let other = peering.and_then(|it| self.peers().usable(it.peer.as_str()).next());
+            other.and_then(|other| Some((other, self.beside(other)?)))
+        } else {
+            self.path_of(slot).map(|path| (path, *by))
+        };
+        if let Some(((path, by), numbers)) = way.zip(numbers(&packet.ip)) {
+            self.say((slot, path), say, &Channel { numbers, ..by });
+        }
+    }
+
     /// Sends a packet with metadata in front of `data`, if there is room.
-    fn send_with(
+    pub(super) fn send_with(
         &mut self,
         packet: &Packet<'_>,
         (slot, path): (Slot, &KnownPath),
@@ -283,6 +293,12 @@ fn whole<'p>(packet: &'p Packet<'_>) -> Segment<'p> {
         skipped: 0,
         is_last: true,
     }
+}
+
+/// Whether it is one packet on the wire, and all of one.
+pub(super) fn is_whole(packet: &Packet<'_>) -> bool {
+    let (_, data) = packet.ip.split(packet.frame);
+    packet.ip.fragment.is_none() && piece_size(packet, data) >= data.len()
 }
 
 /// Bytes of `data` in each packet that it is on the wire; at least 1.

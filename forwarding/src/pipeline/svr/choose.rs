@@ -3,7 +3,7 @@
 use session::policy::{Ingress, Route};
 use session::table::{Hops, Slot};
 use svr::dialogue::{Event, Say};
-use svr::waypoint::Lane;
+use svr::waypoint::Wayport;
 use svr::{Preference, Status};
 use types::peering::View;
 use types::{Direction, DropReason, End, Endpoint, FlowKey, Hop, Peering, Protocol};
@@ -15,6 +15,7 @@ use crate::pipeline::classify::{Wiring, ingress};
 use crate::pipeline::modify::hidden_by;
 use crate::pipeline::{Fate, Pipeline};
 use crate::plan::Interface;
+use crate::shard::share;
 
 impl<'a, O: Outbox> Pipeline<'a, O> {
     /// How the session goes that begins with `key`.
@@ -25,9 +26,10 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         preference: &Preference,
     ) -> Result<Wiring, DropReason> {
         let reverse = self.reverse_hop(interface, key)?;
-        let path = self
-            .best_path(preference, key)
-            .ok_or(DropReason::PeerDown)?;
+        let Some(path) = self.best_path(preference, key, |it| self.has_room(it)) else {
+            let full = self.best_path(preference, key, |_| true);
+            return Err(full.map_or(DropReason::PeerDown, |_| DropReason::WaypointConflict));
+        };
         let (view, forward) = self.waypoints(path, key)?;
         let peering = Peering {
             end: End::Initiator,
@@ -36,6 +38,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             context: *key,
             moves: 0,
             far: None,
+            second: self.choose_second(preference, key, path),
         };
         Ok(Wiring {
             forward: *key,
@@ -79,7 +82,11 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             .reverse_hop(home, &context)
             .unwrap_or(now.reverse.closed());
         let present = self.path_of(slot);
-        let best = self.best_path(preference, &context);
+        // No limit keeps a session on a path that is gone.
+        let is_gone = present
+            .is_none_or(|it| it.state.status == Status::Down || !preference.allows(&it.plan));
+        let best = self.best_path(preference, &context, |it| self.has_room(it));
+        let best = best.or_else(|| self.best_path(preference, &context, |_| is_gone));
         let leaves = |to: &&KnownPath| {
             present.is_none_or(|from| {
                 preference.moves((&from.plan, &from.state), (&to.plan, &to.state))
@@ -90,13 +97,24 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             |it: &&KnownPath| it.state.status == Status::Up && it.state.remote.ip != remote;
         if let Some(to) = best.filter(leaves).or(present.filter(has_roamed)) {
             return Some(
-                self.move_to(slot, to, reverse)
+                self.move_to(slot, (to, preference), reverse)
                     .map_or(Fate::Stays, |()| Fate::Rewired),
             );
         }
         let present = present.filter(|it| preference.allows(&it.plan))?;
         let forward = self.hop_on(present, &session.outgoing(Direction::Forward));
         let forward = forward.unwrap_or(now.forward.closed());
+        let second = self.choose_second(preference, &context, present);
+        // A node that has just taken over has not heard yet what its paths are called.
+        let is_sure = || {
+            self.peers()
+                .usable(peering.peer.as_str())
+                .all(|it| it.state.status != Status::Unknown)
+        };
+        if second != peering.second && !is_gone && is_sure() {
+            self.state.table.amend(slot, |it| it.second = second);
+            self.announce(slot, present);
+        }
         Some(fate(now, Hops { forward, reverse }))
     }
 
@@ -141,12 +159,18 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         Some(fate(now, Hops { forward, reverse }))
     }
 
-    fn move_to(&mut self, slot: Slot, to: &KnownPath, reverse: Hop) -> Option<()> {
+    fn move_to(
+        &mut self,
+        slot: Slot,
+        (to, preference): (&KnownPath, &Preference),
+        reverse: Hop,
+    ) -> Option<()> {
         let context = self.peered(slot)?.1.context;
         let is_gone = self
             .path_of(slot)
             .is_none_or(|it| it.state.status == Status::Down);
         let (view, forward) = self.waypoints(to, &context).ok()?;
+        let second = self.choose_second(preference, &context, to);
         let table = &mut self.state.table;
         table
             .rewire(slot, view, Hops { forward, reverse }, self.env.now)
@@ -154,30 +178,51 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         table.amend(slot, |peering| {
             peering.moves = peering.moves.saturating_add(1);
             peering.peer = to.plan.peer.clone();
+            peering.second = second;
         });
         to.tally.count(Count::Moved);
+        if context.protocol != Protocol::TCP {
+            self.announce(slot, to);
+            return Some(());
+        }
         self.converse(slot, Event::Moved);
         // TCP has no packet without its numbers: it moves with its next segment, of whichever side. A responder whose path is
         // down asks for that by itself, any other is told to.
-        let word = match context.protocol {
-            Protocol::TCP if is_gone => None,
-            Protocol::TCP => self.beside(to).map(|by| (Say::Enable, by)),
-            _ => self
-                .within(slot, Numbers::default())
-                .map(|by| (Say::Context, by)),
-        };
-        if let Some((say, by)) = word {
-            self.say((slot, to), say, &by);
+        if !is_gone && let Some(by) = self.beside(to) {
+            self.say((slot, to), Say::Enable, &by);
         }
         Some(())
     }
 
-    fn best_path(&self, preference: &Preference, context: &FlowKey) -> Option<&'a KnownPath> {
+    /// Says the context between the waypoints; the watch repeats it until it is acknowledged.
+    fn announce(&mut self, slot: Slot, path: &KnownPath) {
+        self.converse(slot, Event::Announced);
+        if let Some(by) = self.within(slot, Numbers::default()) {
+            self.say((slot, path), Say::Context, &by);
+        }
+    }
+
+    /// Among those of the session's family that `suit`.
+    pub(super) fn best_path(
+        &self,
+        preference: &Preference,
+        context: &FlowKey,
+        suit: impl Fn(&KnownPath) -> bool,
+    ) -> Option<&'a KnownPath> {
         let is_v4 = context.dst.ip.is_ipv4();
         let paths = self.peers().paths.iter();
-        let paths = paths.filter(|path| path.plan.local.is_ipv4() == is_v4);
+        let paths = paths.filter(|path| path.plan.local.is_ipv4() == is_v4 && suit(path));
         let paths = paths.map(|path| (path, &*path.plan, &path.state));
-        preference.choose(paths, Lane::of(context).wayport() / 2)
+        preference.choose(paths, Wayport::of(context).get() / 2)
+    }
+
+    /// Whether this shard has less than its share of a path's `max-way-points`.
+    fn has_room(&self, path: &KnownPath) -> bool {
+        let taken = self
+            .state
+            .table
+            .initiated((path.plan.local, path.state.remote.ip));
+        taken < share(path.plan.max_waypoints, self.state.shards)
     }
 
     /// Free ones, and the way there. All sessions of a lane are in this shard's table.
@@ -186,9 +231,11 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         path: &KnownPath,
         context: &FlowKey,
     ) -> Result<(View, Hop), DropReason> {
+        let wayport = Wayport::of(context).within(&path.plan.ports);
+        let wayport = wayport.ok_or(DropReason::WaypointConflict)?;
         let view = |port| View {
             own: Endpoint::new(path.plan.local, port),
-            peer: Endpoint::new(path.state.remote.ip, Lane::of(context).wayport()),
+            peer: Endpoint::new(path.state.remote.ip, wayport.get()),
         };
         let (table, steering) = (&self.state.table, &self.env.shared.steering);
         let port = self.state.svr.ports.take(|port| {

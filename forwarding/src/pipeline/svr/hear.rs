@@ -2,9 +2,9 @@
 
 use session::table::{Hit, Slot};
 use svr::Recovery;
-use svr::dialogue::{Event, Say};
-use svr::waypoint::Lane;
-use types::{DropReason, FlowKey, Protocol};
+use svr::dialogue::{Event, Say, Stamp};
+use svr::waypoint::Wayport;
+use types::{DropReason, End, FlowKey, Protocol};
 use wire::svr::{Attributes, Block, Control, Header, MARKER, PORT, has_cookie};
 
 use super::say::Channel;
@@ -113,7 +113,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Option<Result<Outcome, DropReason>> {
         let (_, payload) = packet.ip.split(packet.frame);
         let wayport = Block::read(payload).ok().and_then(|it| it.header.wayport);
-        let Some(lane) = wayport.and_then(Lane::of_wayport) else {
+        let Some(lane) = wayport.and_then(Wayport::new).map(Wayport::lane) else {
             return self.about_a_path(interface, packet, key);
         };
         let steering = &self.env.shared.steering;
@@ -138,9 +138,17 @@ impl<O: Outbox> Pipeline<'_, O> {
         let heard = self.understand((interface, packet), key, on, &mut clear);
         self.state.svr.clear = clear;
         match heard? {
-            Heard::Data(hit, ttl, data) => {
+            Heard::Data {
+                hit,
+                ttl,
+                number,
+                data,
+            } => {
                 packet.ip.ttl = ttl;
-                self.pass_on(packet, hit, data)
+                match number {
+                    Some(number) => self.pass_on_once(packet, hit, number, data),
+                    None => self.pass_on(packet, hit, data),
+                }
             }
             Heard::Nothing(outcome) => Ok(outcome),
         }
@@ -185,12 +193,17 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         path.tally.count(Count::Removed);
         let end = self.peered(slot).map(|(_, peering)| peering.end);
-        let carries = header.control.is_none() && !word.is_beside();
+        let carries = header.control.is_none() && (!word.is_beside() || word.is_numbered());
         let begin = payload.len() - block.rest.len();
         Ok(match end.zip(header.ttl).filter(|_| carries) {
             Some((end, ttl)) => {
                 let direction = end.from_peer();
-                Heard::Data(Hit { slot, direction }, ttl, begin..begin + data.len())
+                Heard::Data {
+                    hit: Hit { slot, direction },
+                    ttl,
+                    number: header.sequence.map(|it| (it, word.stamp())),
+                    data: begin..begin + data.len(),
+                }
             }
             None => Heard::Nothing(Outcome::Consumed),
         })
@@ -204,8 +217,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         on: Option<Slot>,
     ) -> Result<Option<Slot>, DropReason> {
         let event = word.event().ok_or(DropReason::MetadataMalformed)?;
-        let named = word.header.wayport.and_then(Lane::of_wayport);
-        if !word.is_beside() && named != Lane::of_arriving(&word.key) {
+        let named = word.header.wayport.and_then(Wayport::new);
+        if !word.is_beside() && named != Wayport::of_arriving(&word.key) {
             return Err(DropReason::MetadataStale);
         }
         let slot = if word.is_context() {
@@ -220,12 +233,22 @@ impl<O: Outbox> Pipeline<'_, O> {
         } else if let Some(slot) = self.meant_by(word, on, event) {
             slot
         } else {
-            if event == Event::Check && self.peers().recovers() {
+            let is_packet_based = self.peers().plan.recovery == Recovery::PacketBased;
+            if event == Event::Check && self.peers().recovers()
+                || event == Event::Plain && is_packet_based && !word.is_beside()
+            {
                 self.ask_for_metadata(packet, &word.key, word.path);
                 return Err(DropReason::UnknownWaypoint);
             }
             return Err(DropReason::MetadataStale);
         };
+        if event == Event::Plain {
+            // A copy does not show that the waypoints work.
+            if !word.is_beside() {
+                self.converse(slot, event);
+            }
+            return Ok(Some(slot));
+        }
         if !self
             .state
             .table
@@ -254,6 +277,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         let is_its = match (event, word.attributes.uuid) {
             (Event::Enable, None) => true,
             (Event::Enable, Some(uuid)) => uuid == peering.uuid,
+            (Event::Plain, uuid) => {
+                uuid == Some(peering.uuid) && word.context() == Some((peering.end, peering.context))
+            }
             (Event::Left, uuid) => {
                 uuid == Some(peering.uuid) && word.attributes.moves > Some(peering.moves)
             }
@@ -276,9 +302,12 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
             word.path.tally.count(Count::ReceivedEnable);
         } else if event != Event::Left {
-            self.state
-                .table
-                .amend(slot, |it| it.far = word.far(it.end).or(it.far));
+            self.state.table.amend(slot, |it| {
+                it.far = word.far(it.end).or(it.far);
+                if it.end == End::Responder && word.is_context() {
+                    it.second = word.second();
+                }
+            });
         }
         let Some(say) = self.converse(slot, event) else {
             return Ok(());
@@ -302,7 +331,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         let header = Header {
             control: Some(Control::EnableMetadata),
-            wayport: Lane::of_arriving(key).map(Lane::wayport),
+            wayport: Wayport::of_arriving(key).map(Wayport::get),
             ..Header::default()
         };
         svr.payload.clear();
@@ -316,6 +345,12 @@ impl<O: Outbox> Pipeline<'_, O> {
 /// What is left to do when metadata has been read.
 enum Heard {
     /// This part of the payload goes on in its session, as if it had come with this TTL.
-    Data(Hit, u8, core::ops::Range<usize>),
+    Data {
+        hit: Hit,
+        ttl: u8,
+        /// Of a packet that comes two ways.
+        number: Option<(u64, Stamp)>,
+        data: core::ops::Range<usize>,
+    },
     Nothing(Outcome),
 }

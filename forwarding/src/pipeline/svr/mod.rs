@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!  to a peer:    classify ─► choose (path, waypoints) ─► egress ─► carry (metadata while the dialogue wants it) ─► say
+//!                                                                   └─► duplicate (once more, on a second path)
 //!  from a peer:  session_lookup ─► hear (whose is it, what does it say?) ─► accept (opens, finds or rebuilds) ─► carry
 //!                                    └─► paths (hellos and probes)
 //!  in between:   modify ─► choose (another path)        watch (silence, a peer that has begun anew) ─► say
@@ -11,6 +12,7 @@
 mod accept;
 mod carry;
 mod choose;
+mod duplicate;
 mod hear;
 mod paths;
 mod say;
@@ -21,7 +23,7 @@ use core::time::Duration;
 
 use session::table::{Session, Slot};
 use svr::dialogue::{Event, Say, State};
-use svr::waypoint::Lane;
+use svr::waypoint::{Lane, Wayport};
 use types::{FlowKey, Hop, Peering};
 use wire::svr::Header;
 
@@ -45,7 +47,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             .at(interface.plan.giid, key.dst.ip)
             .peekable();
         paths.peek()?;
-        let lane = Lane::of_arriving(key)?;
+        let lane = Wayport::of_arriving(key)?.lane();
         // Source NAT has the same address and the same ports.
         let is_free = || self.env.shared.steering.inside_of(key).is_none();
         (paths.any(|path| path.leads_to(key.src.ip)) || is_free()).then_some(lane)
@@ -100,6 +102,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
 
     /// One step of a session's dialogue, counted; what the peer is to be told.
     fn converse(&mut self, slot: Slot, event: Event) -> Option<Say> {
+        let before = self.state.table.dialogue(slot).map(|it| it.state());
         let step = self.state.table.converse(slot, event, self.env.now);
         if let Some(note) = step.note
             && let Some(path) = self.path_of(slot)
@@ -107,8 +110,16 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             path.tally.note(note);
         }
         let state = self.state.table.dialogue(slot).map(|it| it.state());
-        if matches!((event, state), (Event::Enable, Some(State::Resync(_)))) {
+        if matches!(
+            (event, state),
+            (Event::Enable, Some(State::Resync(_))) | (Event::Announced, _)
+        ) {
             self.state.svr.keep_watch(self.env.now);
+        }
+        match [before, state].map(|it| matches!(it, Some(State::Moving(_)))) {
+            [false, true] => self.state.svr.moves.sent(self.env.now),
+            [true, false] => self.state.svr.moves.answered(),
+            [false, false] | [true, true] => {}
         }
         step.say
     }

@@ -1,5 +1,6 @@
 //! The first shard's share: the machines of the paths, their hellos and their probes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use svr::path::{Action, Event, Hello};
@@ -221,12 +222,22 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn publish(&mut self) {
         let (env, plan) = (self.env, &self.env.topology.plan.peers);
         let former = env.shared.peers.load();
+        // Each path meets a peer's new process at a time of its own, and a session's words are in one order on all of them.
+        let mut met = BTreeMap::new();
+        for (machine, _) in &self.state.svr.machines {
+            let latest = met.entry(&machine.plan().peer).or_default();
+            *latest = machine.state().met_at.max(*latest);
+        }
         let path = |(place, plan): (usize, &Arc<svr::PathPlan>)| {
             let machine = self.state.svr.machines.get(place);
             let known = former.paths.iter().find(|it| it.plan.is_same(plan));
+            let state = machine.map_or(PathState::unknown(plan, env.now), |(it, _)| it.state());
             KnownPath {
                 plan: Arc::clone(plan),
-                state: machine.map_or(PathState::unknown(plan, env.now), |(it, _)| it.state()),
+                state: PathState {
+                    met_at: met.get(&plan.peer).map_or(state.met_at, |it| *it),
+                    ..state
+                },
                 tally: known.map(|it| Arc::clone(&it.tally)).unwrap_or_default(),
             }
         };

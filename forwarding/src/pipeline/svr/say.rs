@@ -137,11 +137,16 @@ impl<O: Outbox> Pipeline<'_, O> {
                 attributes.pathway = Some(path.plan.interface_name.as_str());
                 let idle = u32::try_from(session.idle_timeout().as_secs()).ok();
                 attributes.remaining_s = idle.filter(|_| session.vouches());
+                attributes.second = peering.second;
             }
             Say::Acknowledgement => header.control = Some(Control::DisableMetadata),
             Say::Check(check) => header.health_check = Some(check),
             Say::Exists => header.control = Some(Control::SessionExists),
             Say::Enable => header.control = Some(Control::EnableMetadata),
+            Say::Number(number) => {
+                header.sequence = Some(number);
+                (attributes.moves, attributes.my_view, attributes.your_view) = (None, None, None);
+            }
         }
         self.state.svr.payload.clear();
         self.state

@@ -2,8 +2,8 @@
 //! overdue.
 
 use session::table::Slot;
-use svr::dialogue::Event;
-use wire::svr::Capabilities;
+use svr::dialogue::{Event, State};
+use wire::svr::{Capabilities, Numbers};
 
 use crate::outbox::Outbox;
 use crate::peers::KnownPath;
@@ -14,7 +14,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     pub(crate) fn watch(&mut self, place: u32) -> bool {
         let peers = self.peers();
         let slot = self.state.table.at(place);
-        let slot = slot.filter(|_| peers.recovers() && peers.spoken_since.is_some());
+        let slot = slot.filter(|_| peers.spoken_since.is_some());
         let Some((slot, path)) = slot.and_then(|slot| Some((slot, self.path_of(slot)?))) else {
             return false;
         };
@@ -26,17 +26,19 @@ impl<O: Outbox> Pipeline<'_, O> {
         let lost = path
             .state
             .lost_at
-            .filter(|_| was_known)
+            .filter(|_| was_known && peers.recovers())
             .map(Event::PeerLost);
         let say = lost.and_then(|lost| self.converse(slot, lost));
         let say = say.or_else(|| self.converse(slot, Event::Tick));
-        if say.is_some() {
-            self.state.svr.keep_watch(self.env.now);
-        }
-        say.is_some_and(|say| {
+        let Some(say) = say else { return false };
+        self.state.svr.keep_watch(self.env.now);
+        let state = self.state.table.dialogue(slot).map(|it| it.state());
+        let by = if matches!(state, Some(State::Moving(_))) {
+            self.within(slot, Numbers::default())
+        } else {
             self.beside(path)
-                .is_some_and(|by| self.say((slot, path), say, &by))
-        })
+        };
+        by.is_some_and(|by| self.say((slot, path), say, &by))
     }
 
     /// The fast path is asked only about a session that looks silent from here: once in a timeout, however busy that is.

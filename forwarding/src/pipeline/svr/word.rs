@@ -1,8 +1,8 @@
 //! What a peer has said, once it is known that it has.
 
 use svr::dialogue::{Event, Stamp};
-use types::peering::{Far, View};
-use types::{End, Endpoint, FlowKey};
+use types::peering::{Far, PathId, View};
+use types::{End, Endpoint, FlowKey, Protocol};
 use wire::svr::{Attributes, Control, Header, PORT};
 
 use crate::peers::KnownPath;
@@ -20,6 +20,12 @@ impl Word<'_> {
     /// Whether it has come beside its session.
     pub(super) const fn is_beside(&self) -> bool {
         self.key.dst.port == PORT
+    }
+
+    /// Whether its packet is a datagram that comes two ways.
+    pub(super) fn is_numbered(&self) -> bool {
+        let is_datagram = |(_, it): (End, FlowKey)| it.protocol != Protocol::TCP;
+        self.header.sequence.is_some() && self.context().is_some_and(is_datagram)
     }
 
     /// Whether it says all that opens a session.
@@ -81,6 +87,14 @@ impl Word<'_> {
         })
     }
 
+    /// The path for copies that a context names. TCP has none, whatever a peer says.
+    pub(super) fn second(&self) -> Option<PathId> {
+        let (_, context) = self.context()?;
+        self.attributes
+            .second
+            .filter(|_| context.protocol != Protocol::TCP)
+    }
+
     /// What it means for the dialogue.
     pub(super) fn event(&self) -> Option<Event> {
         let says_stop = self
@@ -103,6 +117,7 @@ impl Word<'_> {
                 Some(Event::Insisted)
             }
             (_, None) if self.is_context() => Some(Event::Context),
+            (None, None) if self.is_numbered() => Some(Event::Plain),
             (_, None) => says_stop.map(|()| Event::Acknowledged),
         }
     }

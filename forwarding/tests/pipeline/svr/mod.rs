@@ -2,6 +2,7 @@
 
 mod attacks;
 mod carriage;
+mod duplication;
 mod paths;
 mod recovery;
 mod sites;

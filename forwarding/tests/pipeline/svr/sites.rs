@@ -42,6 +42,9 @@ pub(super) struct Sites {
     pub router: &'static str,
     /// The first one signs.
     pub keys: Vec<u32>,
+    /// Of each path.
+    pub ports: core::ops::RangeInclusive<u16>,
+    pub max_waypoints: usize,
 }
 
 impl Default for Sites {
@@ -56,6 +59,8 @@ impl Default for Sites {
             admitted: "staff",
             router: "branch",
             keys: vec![1],
+            ports: 16_384..=65_535,
+            max_waypoints: 50_000,
         }
     }
 }
@@ -132,6 +137,8 @@ impl Sites {
             gateway: None,
             vector: Some(format!("v{giid}").into()),
             cost: 0,
+            ports: self.ports.clone(),
+            max_waypoints: self.max_waypoints,
             timers: Timers {
                 desired_min_tx: Duration::from_millis(100),
                 required_min_rx: Duration::from_millis(100),

@@ -14,7 +14,8 @@ use std::process::Command;
 use anyhow::Result;
 
 use super::pair_witness::{SERVER, SERVER_V6, WAN_ADDRESS, WAN_ADDRESS_V6, everywhere, net};
-use super::{PairWitness, Side};
+use super::{PairWitness, Side, SiteOptions};
+use crate::cluster::MemberFile;
 use crate::host::{Change, Host};
 use crate::link::Wire;
 use crate::observe::Observer;
@@ -39,6 +40,8 @@ pub struct PeerOptions {
     pub branch: Ipv4Addr,
     /// Between two packets of BFD.
     pub bfd_ms: u32,
+    /// `session-resiliency`.
+    pub resiliency: &'static str,
 }
 
 impl Default for PeerOptions {
@@ -47,6 +50,7 @@ impl Default for PeerOptions {
             recovery: "packet-based",
             branch: WAN_ADDRESS,
             bfd_ms: 1_000,
+            resiliency: "failover",
         }
     }
 }
@@ -228,8 +232,22 @@ pub(crate) fn adjacency(
 ) -> String {
     format!(
         "{path} vector {vector}\n{path} bfd desired-tx-interval {bfd_ms}\n{path} bfd required-min-rx-interval {bfd_ms}\n\
-         {path} bfd hold-down-time 1\n"
+         {path} bfd hold-down-time 1\n{path} max-way-points 1000000\n"
     )
+}
+
+/// The files of one of two routers that are a branch together, and share nothing.
+pub fn one_of_two(
+    side: Side,
+    home: &Path,
+    timers: SiteOptions,
+    options: PeerOptions,
+) -> Vec<MemberFile> {
+    let mut files = super::dual_router::files(side, home, timers, "reset");
+    if let Some(file) = files.last_mut() {
+        file.text += &branch(&format!("edge-{}", side.name()), &[side], options);
+    }
+    files
 }
 
 /// What both routers have.
@@ -238,7 +256,10 @@ pub(crate) fn authority(options: PeerOptions) -> String {
         "security lab key 1 secret only-for-the-laboratory-0123456789",
         &format!("session-recovery-detection mode {}", options.recovery),
         "session-recovery-detection inactivity-timeout 1",
-        "service-policy resilient session-resiliency failover",
+        &format!(
+            "service-policy resilient session-resiliency {}",
+            options.resiliency
+        ),
         "service-policy resilient vector first priority 1",
         "service files address 198.19.0.0/24",
         "service files address 2001:db8:4::/64",

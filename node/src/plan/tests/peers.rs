@@ -128,3 +128,14 @@ fn a_service_policy_has_its_vectors_and_limits_and_recovery_its_timeout() {
     );
     assert_eq!(preference(&branch("", "", "")).sla, None);
 }
+
+#[test]
+fn a_neighborhood_limits_the_sessions_from_its_interface_and_the_ports_towards_it() {
+    let leaves = "max-way-points 70000\nport-range start-port 2000\nport-range end-port 3000";
+    let valid = branch("", "neighborhood internet", leaves);
+    let limits = ["branch", "hub"].map(|router| {
+        let path = &plan_of(&valid, router).paths[0];
+        (path.max_waypoints, path.ports.clone())
+    });
+    assert_eq!(limits, [(70_000, 16_384..=65_535), (50_000, 2_000..=3_000)]);
+}

@@ -2,7 +2,8 @@
 
 use super::authority::NAME;
 use super::peer::{
-    ADJACENCY, COST, EXTERNAL_NAT_ADDRESS, INTER_ROUTER_SECURITY, PATH_BFD, TOPOLOGY, VECTOR,
+    ADJACENCY, COST, EXTERNAL_NAT_ADDRESS, INTER_ROUTER_SECURITY, MAX_WAYPOINTS, PATH_BFD,
+    TOPOLOGY, VECTOR, WAYPORTS,
 };
 use super::{Branch, Disturbs, Item, Kind, Leaf};
 
@@ -282,6 +283,8 @@ pub static NEIGHBORHOOD: Branch = Branch {
         Item::Leaf(&EXTERNAL_NAT_ADDRESS),
         Item::Leaf(&VECTOR),
         Item::Leaf(&COST),
+        Item::Leaf(&MAX_WAYPOINTS),
+        Item::Branch(&WAYPORTS),
         Item::Branch(&PATH_BFD),
     ],
     since: "0.1",

@@ -99,7 +99,8 @@ pub static SESSION_RECOVERY: Branch = Branch {
 pub static SESSION_RESILIENCY: Leaf = Leaf::new(
     "session-resiliency",
     Kind::Choice(words::<Resiliency>),
-    "Whether a session stays on its peer path (none), leaves one that fails (failover), or also goes back to a better one.",
+    "Whether a session stays on its peer path (none), leaves one that fails (failover), or also goes back to a better one \
+     (revertible-failover). packet-duplication is failover, and UDP and pings of up to 1000 bytes take two paths at once.",
 )
 .default("none")
 .disturbs(Disturbs::Flow);
@@ -305,6 +306,39 @@ pub static COST: Leaf = Leaf::new(
 .default("0")
 .disturbs(Disturbs::Flow);
 
+/// Lower end of a range.
+pub static FIRST_WAYPORT: Leaf =
+    Leaf::new("start-port", Kind::number(1_025, 65_024), "The first one.")
+        .default("16384")
+        .disturbs(Disturbs::Flow);
+
+/// Upper end of a range.
+pub static LAST_WAYPORT: Leaf = Leaf::new(
+    "end-port",
+    Kind::number(1_536, 65_535),
+    "The last one; there have to be 512 at least.",
+)
+.default("65535")
+.disturbs(Disturbs::Flow);
+
+/// For a firewall in front of a responder (svr.md §6).
+pub static WAYPORTS: Branch = Branch {
+    name: "port-range",
+    keys: &[],
+    items: &[Item::Leaf(&FIRST_WAYPORT), Item::Leaf(&LAST_WAYPORT)],
+    since: "0.1",
+    help: "The ports that new sessions are sent to: in an adjacency the peer's, in a neighborhood this interface's own.",
+};
+
+/// Limit of a path (ssr-model 5.5).
+pub static MAX_WAYPOINTS: Leaf = Leaf::new(
+    "max-way-points",
+    Kind::number(50_000, 1_000_000),
+    "Sessions of this router on one path; further ones take the next best. Those of a path that fails come all the same.",
+)
+.default("50000")
+.disturbs(Disturbs::Flow);
+
 /// Key of an adjacency.
 pub static ADJACENCY_ADDRESS: Leaf = Leaf::new(
     "ip-address",
@@ -320,6 +354,8 @@ pub static ADJACENCY: Branch = Branch {
     items: &[
         Item::Leaf(&VECTOR),
         Item::Leaf(&COST),
+        Item::Leaf(&MAX_WAYPOINTS),
+        Item::Branch(&WAYPORTS),
         Item::Branch(&PATH_BFD),
     ],
     since: "0.1",

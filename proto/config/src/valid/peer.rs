@@ -1,6 +1,7 @@
 //! Peers: what they have in common, the paths to them, and how one is chosen.
 
 use core::fmt;
+use core::ops::RangeInclusive;
 use core::time::Duration;
 use std::net::IpAddr;
 
@@ -63,6 +64,10 @@ pub struct Adjacency {
     pub vector: Option<Name>,
     /// Among equal vectors.
     pub cost: u32,
+    /// The peer's ports that sessions are opened to; 512 at least.
+    pub ports: RangeInclusive<u16>,
+    /// Sessions that this router opens on it at most.
+    pub max_waypoints: u32,
     /// Its BFD.
     pub bfd: super::Bfd,
     /// How long it must be up again before it is trusted.
@@ -108,4 +113,6 @@ pub enum Resiliency {
     Failover,
     /// Also when there is a better one.
     RevertibleFailover,
+    /// When that fails; and its datagrams take a second one as well.
+    PacketDuplication,
 }

@@ -8,13 +8,15 @@ use crate::candidate::{Block, Candidate};
 use crate::edit::{Path, Step};
 use crate::schema::Item;
 use crate::schema::authority::AUTHORITY;
-use crate::schema::peer::{ADJACENCY, ADJACENCY_ADDRESS, PEER_NAME};
+use crate::schema::peer::{ADJACENCY, ADJACENCY_ADDRESS, PEER_NAME, WAYPORTS};
 
 /// One adjacency of a neighborhood.
 struct Generated {
     /// Where it would be typed; and where on the other node, if the interface is shared.
     places: Vec<Path>,
     neighborhood: Block,
+    /// The peer's entry of it.
+    far: Block,
     /// Something is typed there, and counts instead.
     typed: Option<Block>,
 }
@@ -30,7 +32,7 @@ impl Candidate {
             .filter(|it| it.typed.is_none())
         {
             if let Some(place) = it.places.first() {
-                fill(tree.make(place.steps()), &it.neighborhood);
+                fill(tree.make(place.steps()), &it.neighborhood, &it.far);
             }
         }
         tree
@@ -54,7 +56,7 @@ impl Candidate {
                     .any(|done: &Path| done.words().eq(place.words()));
                 let block = self.make(place.steps());
                 if block.is_empty() && !is_done {
-                    fill(block, &it.neighborhood);
+                    fill(block, &it.neighborhood, &it.far);
                     overridden.push(place);
                 }
             }
@@ -92,6 +94,7 @@ impl Candidate {
                         all.push(Generated {
                             places,
                             neighborhood: path.block.clone(),
+                            far: path.far.clone(),
                             typed: typed.cloned(),
                         });
                     }
@@ -125,8 +128,8 @@ fn place(authority: &Block, router: &Router<'_>, interface: &Interface<'_>) -> O
     )
 }
 
-/// Gives `block` all that its branch has in common with that of `model`.
-fn fill(block: &mut Block, model: &Block) {
+/// Gives `block` all that its branch has in common with that of `model`, but the ports of `far`.
+fn fill(block: &mut Block, model: &Block, far: &Block) {
     for item in block.branch.items {
         match *item {
             Item::Leaf(leaf) => {
@@ -135,8 +138,10 @@ fn fill(block: &mut Block, model: &Block) {
                 }
             }
             Item::Branch(branch) => {
+                let is_far = core::ptr::eq(branch, &raw const WAYPORTS);
+                let model = if is_far { far } else { model };
                 for inner in model.blocks(branch) {
-                    fill(block.enter(branch, &inner.keys, None), inner);
+                    fill(block.enter(branch, &inner.keys, None), inner, far);
                 }
             }
         }

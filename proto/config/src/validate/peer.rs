@@ -2,14 +2,17 @@
 
 use std::net::IpAddr;
 
+use types::peering::FEWEST_WAYPORTS;
+
 use super::view::{Address, Interface, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::keyword::Topology;
 use crate::schema::interface::NEIGHBORHOOD;
 use crate::schema::peer::{
-    ADJACENCY, ADJACENCY_ADDRESS, EXTERNAL_NAT_ADDRESS, INTER_ROUTER_SECURITY, KEY, KEY_ID,
-    PEER_NAME, PEERING_NAME, ROUTE_PEER, SECRET, SECURITY, SEND_KEY, TOPOLOGY,
+    ADJACENCY, ADJACENCY_ADDRESS, EXTERNAL_NAT_ADDRESS, FIRST_WAYPORT, INTER_ROUTER_SECURITY, KEY,
+    KEY_ID, LAST_WAYPORT, PEER_NAME, PEERING_NAME, ROUTE_PEER, SECRET, SECURITY, SEND_KEY,
+    TOPOLOGY, WAYPORTS,
 };
 use crate::schema::router::{REDUNDANCY_GROUP, SERVICE_ROUTE};
 
@@ -22,6 +25,8 @@ pub(super) struct Path<'a> {
     pub(super) remote: IpAddr,
     /// The adjacency or the neighborhood.
     pub(super) block: &'a Block,
+    /// What has the peer's ports: the adjacency, or its own entry of the neighborhood.
+    pub(super) far: &'a Block,
 }
 
 impl Path<'_> {
@@ -41,6 +46,7 @@ pub(super) fn paths<'a>(
             peer: &block.words(&PEER_NAME).next()?.text,
             remote: block.peek(&ADJACENCY_ADDRESS)?,
             block,
+            far: block,
         })
     });
     let mut paths: Vec<_> = typed.collect();
@@ -62,11 +68,12 @@ pub(super) fn generated<'a>(
     for block in neighborhoods(interface) {
         for other in routers.iter().filter(|it| name(it) != name(router)) {
             let remotes = other.interfaces().flat_map(|it| waypoints(it, block));
-            for remote in remotes.filter(|remote| local(interface, *remote).is_some()) {
+            for (remote, far) in remotes.filter(|(remote, _)| local(interface, *remote).is_some()) {
                 let path = Path {
                     peer: name(other),
                     remote,
                     block,
+                    far,
                 };
                 if !paths.iter().any(|it| it.is_the_same_as(&path)) {
                     paths.push(path);
@@ -109,8 +116,8 @@ fn neighborhoods<'a>(interface: &Interface<'a>) -> impl Iterator<Item = &'a Bloc
         .filter(move |_| has_security)
 }
 
-/// Where `interface` is to be found by one that has the neighborhood `ours`.
-fn waypoints(interface: &Interface<'_>, ours: &Block) -> Vec<IpAddr> {
+/// Where `interface` is to be found by one that has the neighborhood `ours`, with its own entry of that.
+fn waypoints<'a>(interface: &Interface<'a>, ours: &Block) -> Vec<(IpAddr, &'a Block)> {
     let Some(theirs) = neighborhoods(interface).find(|it| it.key() == ours.key()) else {
         return Vec::new();
     };
@@ -124,6 +131,7 @@ fn waypoints(interface: &Interface<'_>, ours: &Block) -> Vec<IpAddr> {
         external
             .filter(|it| it.is_ipv4() == family.is_ipv4())
             .or(own)
+            .map(|it| (it, theirs))
     };
     let families = [IpAddr::from([0_u8; 4]), IpAddr::from([0_u8; 16])];
     families.into_iter().filter_map(of_family).collect()
@@ -185,6 +193,11 @@ pub(super) fn check(
         for path in &paths {
             check_path(router, interface, path, findings);
         }
+        for list in [&ADJACENCY, &NEIGHBORHOOD] {
+            for block in interface.block.blocks(list) {
+                check_ports(block.within(&WAYPORTS), findings);
+            }
+        }
         peers.extend(paths.iter().map(|path| path.peer));
     }
     peers.sort_unstable();
@@ -203,6 +216,18 @@ pub(super) fn check(
                 "add an adjacency to it, or a neighborhood that both routers are in",
             ));
         }
+    }
+}
+
+fn check_ports(range: &Block, findings: &mut Findings) {
+    let [first, last] = [&FIRST_WAYPORT, &LAST_WAYPORT].map(|it| range.peek::<u16>(it));
+    if let Some((first, last)) = first.zip(last)
+        && (first..=last).len() < FEWEST_WAYPORTS.into()
+    {
+        findings.error(range.complain(
+            format!("from {first} to {last} there are fewer than {FEWEST_WAYPORTS} ports"),
+            "type a lower start-port or a higher end-port",
+        ));
     }
 }
 

@@ -158,6 +158,7 @@ fn what_is_overridden_means_the_same_on_both_nodes_and_follows_its_neighborhood_
         "address 198.51.100.2 prefix-length 24",
         "inter-router-security lab",
         "neighborhood net topology hub",
+        "neighborhood net port-range start-port 2000",
     ];
     let site = hub.iter().fold(site, |site, line| {
         site.with(&format!("{HUB} network-interface wan {line}"))
@@ -178,6 +179,7 @@ fn what_is_overridden_means_the_same_on_both_nodes_and_follows_its_neighborhood_
             .collect::<Vec<_>>(),
         [
             format!("{place} cost 7"),
+            format!("{place} port-range start-port 2000"),
             format!("{place} bfd multiplier 5")
         ]
     );
@@ -203,4 +205,18 @@ fn what_is_overridden_means_the_same_on_both_nodes_and_follows_its_neighborhood_
         tree.apply(&Edit::read(&dearer).unwrap()).unwrap();
     }
     assert_eq!((before.len(), paths(&tree)), (2, before));
+}
+
+#[test]
+fn a_port_range_has_512_ports_at_least() {
+    const RANGE: &str = "adjacency 203.0.113.9 hub port-range";
+    let site = |last: u16| on_both(with_hub(secured()), &format!("{RANGE} end-port {last}"));
+    assert_eq!(
+        site(16_895).is_good().routers()[0].adjacencies[0].ports,
+        16_384..=16_895
+    );
+    let [a, b] = ["a", "b"].map(|node| format!(" node {node} {WAN} {RANGE}"));
+    for last in [16_894, 2_000] {
+        site(last).fails(&[(&a, "fewer than 512"), (&b, "fewer than 512")]);
+    }
 }

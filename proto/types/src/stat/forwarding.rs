@@ -129,6 +129,9 @@ pub(super) static METADATA: Table = Table {
     rows: &[
         counter("add-false-positive-correction", "packets", "Began like metadata and were disguised."),
         counter("added", "packets", "Were given metadata."),
+        counter("duplication/eliminated", "packets", "Came after their copy, and went no further."),
+        counter("duplication/sent", "packets", "Went on a second path as well."),
+        counter("duplication/too-big", "packets", "Had no room for a number, and went one way."),
         counter("hmac/invalid", "packets", "Came in the peer's name with a wrong signature."),
         counter("moved", "sessions", "Went to another path."),
         counter("removed", "packets", "Came with the peer's metadata."),

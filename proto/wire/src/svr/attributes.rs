@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use types::peering::PathId;
 use types::{Endpoint, FlowKey, Protocol};
 
 pub use types::peering::View;
@@ -27,6 +28,7 @@ const MOVES: u16 = 0x8003;
 const MY_VIEW: u16 = 0x8007;
 const YOUR_VIEW: u16 = 0x8008;
 const TRANSLATED: u16 = 0x8009;
+const SECOND: u16 = 0x800b;
 
 /// Each field is one attribute; what is `None` is not sent.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -59,6 +61,8 @@ pub struct Attributes<'a> {
     pub your_view: Option<View>,
     /// What the responder has translated the opener's endpoint to.
     pub translated: Option<Endpoint>,
+    /// The path on which its packets go once more.
+    pub second: Option<PathId>,
 }
 
 impl<'a> Attributes<'a> {
@@ -82,6 +86,7 @@ impl<'a> Attributes<'a> {
             (MY_VIEW, _) => keep(&mut it.my_view, value),
             (YOUR_VIEW, _) => keep(&mut it.your_view, value),
             (TRANSLATED, _) => keep(&mut it.translated, value),
+            (SECOND, _) => keep(&mut it.second, value),
             _ => Some(()),
         })?;
         it.forward = forward.map(Context::key);
@@ -113,7 +118,8 @@ impl<'a> Attributes<'a> {
         put(out, MOVES, self.moves)?;
         put(out, MY_VIEW, self.my_view)?;
         put(out, YOUR_VIEW, self.your_view)?;
-        put(out, TRANSLATED, self.translated)
+        put(out, TRANSLATED, self.translated)?;
+        put(out, SECOND, self.second)
     }
 }
 
@@ -171,5 +177,15 @@ impl Value<'_> for View {
         self.own.write(out)?;
         self.peer.write(out)?;
         (self.own.ip.is_ipv4() == self.peer.ip.is_ipv4()).then_some(())
+    }
+}
+
+impl Value<'_> for PathId {
+    fn read(bytes: &[u8]) -> Option<Self> {
+        u32::read(bytes)?.try_into().ok().map(Self)
+    }
+
+    fn write(&self, out: &mut Vec<u8>) -> Option<()> {
+        self.0.get().write(out)
     }
 }

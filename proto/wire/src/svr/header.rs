@@ -14,6 +14,7 @@ const HEALTH_CHECK: u16 = 46;
 const CAPABILITIES: u16 = 0x8004;
 const WAYPORT: u16 = 0x8005;
 const NUMBERS: u16 = 0x8006;
+const SEQUENCE: u16 = 0x800a;
 const ROUTER: u16 = 0x8010;
 const SENT: u16 = 0x8011;
 const OBSERVED: u16 = 0x8012;
@@ -40,6 +41,8 @@ pub struct Header<'a> {
     pub wayport: Option<u16>,
     /// Where that session's TCP stands.
     pub numbers: Option<Numbers>,
+    /// The packet goes two ways, and this is the number of both.
+    pub sequence: Option<u64>,
     /// The sender, as its peers know it.
     pub router: Option<&'a str>,
     /// Whom it is for: others may have the same key.
@@ -91,8 +94,10 @@ impl Capabilities {
     pub const CBC_HMAC: Self = Self(1);
     /// The session health check.
     pub const HEALTH_CHECK: Self = Self(1 << 4);
+    /// Packets that come two ways.
+    pub const DUPLICATION: Self = Self(1 << 5);
     /// What this release does.
-    pub const OURS: Self = Self(Self::CBC_HMAC.0 | Self::HEALTH_CHECK.0);
+    pub const OURS: Self = Self(Self::CBC_HMAC.0 | Self::HEALTH_CHECK.0 | Self::DUPLICATION.0);
 
     /// Whether all of `other` are among them.
     pub const fn has(self, other: Self) -> bool {
@@ -151,6 +156,7 @@ impl<'a> Header<'a> {
             CAPABILITIES => keep(&mut it.capabilities, value),
             WAYPORT => keep(&mut it.wayport, value),
             NUMBERS => keep(&mut it.numbers, value),
+            SEQUENCE => keep(&mut it.sequence, value),
             ROUTER => keep(&mut it.router, value),
             RECEIVER => keep(&mut it.receiver, value),
             SENT => keep(&mut it.sent_us, value),
@@ -172,6 +178,7 @@ impl<'a> Header<'a> {
         put(out, CAPABILITIES, self.capabilities)?;
         put(out, WAYPORT, self.wayport)?;
         put(out, NUMBERS, self.numbers)?;
+        put(out, SEQUENCE, self.sequence)?;
         put(out, ROUTER, self.router)?;
         put(out, RECEIVER, self.receiver)?;
         put(out, SENT, self.sent_us)?;

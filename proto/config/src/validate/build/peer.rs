@@ -74,6 +74,7 @@ fn adjacency(interface: &view::Interface<'_>, path: &peer::Path<'_>) -> Result<A
     let lacks = |leaf| interface.block.missing(leaf);
     let local = peer::local(interface, path.remote).ok_or_else(|| lacks(&IP_ADDRESS))?;
     let bfd = path.block.within(&schema::PATH_BFD);
+    let ports = path.far.within(&schema::WAYPORTS);
     Ok(Adjacency {
         via: interface.reference().ok_or_else(|| lacks(&GLOBAL_ID))?,
         peer: path.peer.into(),
@@ -83,6 +84,8 @@ fn adjacency(interface: &view::Interface<'_>, path: &peer::Path<'_>) -> Result<A
         security: interface.block.get(&schema::INTER_ROUTER_SECURITY)?,
         vector: path.block.find(&schema::VECTOR)?,
         cost: path.block.get(&schema::COST)?,
+        ports: ports.get(&schema::FIRST_WAYPORT)?..=ports.get(&schema::LAST_WAYPORT)?,
+        max_waypoints: path.block.get(&schema::MAX_WAYPOINTS)?,
         bfd: Bfd {
             desired_tx_interval: Duration::from_millis(bfd.get(&schema::PATH_TX_INTERVAL)?),
             required_min_rx_interval: Duration::from_millis(bfd.get(&schema::PATH_RX_INTERVAL)?),

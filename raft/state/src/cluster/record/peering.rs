@@ -1,10 +1,12 @@
 //! The end of a record whose session goes by a peer.
 //!
 //! ```text
-//!  flags  uuid  moves  protocol  opener  service  [own  peer's  [translated]]  name
+//!  flags  uuid  second and moves  protocol  opener  service  [own  peer's  [translated]]  name
 //! ```
 
-use types::peering::{Far, View};
+use core::num::NonZeroU32;
+
+use types::peering::{Far, PathId, View};
 use types::{End, FlowKey, Peering, Protocol};
 
 use super::{Flags, endpoint, put_endpoint};
@@ -39,7 +41,9 @@ pub(super) fn write(peering: &Peering, out: &mut Vec<u8>) {
     let [flags, _] = set.fold(0_u16, |all, (flag, _)| all | flag).to_le_bytes();
     out.push(flags);
     out.extend(peering.uuid.to_be_bytes());
-    put_number(out, peering.moves.into());
+    // One number, which is no longer for a session without a second path.
+    let second = peering.second.map_or(0, |it| it.0.get());
+    put_number(out, u64::from(second) << 32 | u64::from(peering.moves));
     out.push(protocol.0);
     for endpoint in endpoints {
         put_endpoint(out, endpoint);
@@ -50,7 +54,9 @@ pub(super) fn write(peering: &Peering, out: &mut Vec<u8>) {
 pub(super) fn read(reader: &mut Reader<'_>, names: &mut Names) -> Option<Peering> {
     let flags = Flags(reader.byte()?.into());
     let uuid = u128::from_be_bytes(reader.array()?);
-    let moves = u32::try_from(reader.number()?).ok()?;
+    let both = reader.number()?;
+    let moves = u32::try_from(both & u64::from(u32::MAX)).ok()?;
+    let second = NonZeroU32::new(u32::try_from(both >> 32).ok()?).map(PathId);
     let protocol = Protocol(reader.byte()?);
     let mut at = |place: u16| endpoint(reader, flags.has(FIRST_V6 << place));
     let (src, dst) = (at(0)?, at(1)?);
@@ -74,5 +80,6 @@ pub(super) fn read(reader: &mut Reader<'_>, names: &mut Names) -> Option<Peering
         context: FlowKey { src, dst, protocol },
         moves,
         far,
+        second,
     })
 }
