@@ -50,8 +50,10 @@ const PACE: f64 = 100_000.0;
 const ROUNDS: u32 = 3;
 /// Of so many packets one may have taken the long way, which has a core of its own.
 const STRAYS: u64 = 100;
-/// Measurements until one is on one core.
-const TRIES: u32 = 4;
+/// How often packets are started anew that have left their core.
+const TRIES: u32 = 40;
+/// Between two looks at whether they have.
+const SLICE: Duration = Duration::from_millis(100);
 /// Batches of frames that are under way at a time: fewer than a virtual device has room for, and enough to fill each
 /// of the kernel's turns.
 const BATCHES: usize = 2;
@@ -317,8 +319,8 @@ impl Measurement<'_> {
 
     /// Packets a second that get through, with everything on one core: that of whoever sends the first ones.
     ///
-    /// A packet that takes the long way once goes on where its session processor runs. With many sessions there is
-    /// sometimes one that is not taught yet: then all start anew.
+    /// A packet that takes the long way once goes on where its session processor runs, and draws the others there. So does one
+    /// that a router sends by itself. That time does not count, and all start anew.
     fn measure(
         &self,
         offer: &mut Offer,
@@ -326,42 +328,41 @@ impl Measurement<'_> {
         sessions: u32,
     ) -> anyhow::Result<f64> {
         pin(LAB_CORE)?;
-        let mut strayed = 0;
+        let wanted = Duration::from_secs(self.seconds);
+        let (mut taken, mut lasted) = (0, Duration::ZERO);
         for _ in 0..TRIES {
-            let (taken, strays, lasted) = self.turn(offer, carousel, sessions)?;
-            ensure!(
-                taken + strays > 0,
-                "the router lost all packets that were under way"
-            );
-            if strays * STRAYS <= taken {
+            carousel.turn(&offer.ends, sessions, 1)?;
+            for _ in 0..BATCHES {
+                offer.send()?;
+            }
+            std::thread::sleep(WARM_UP);
+            while lasted < wanted
+                && let Some((packets, time)) = self.slice(carousel)?
+            {
+                (taken, lasted) = (taken + packets, lasted + time);
+            }
+            carousel.rest()?;
+            if lasted >= wanted {
+                ensure!(taken > 0, "the router lost all packets that were under way");
                 return Ok(f64::from(u32::try_from(taken)?) / lasted.as_secs_f64());
             }
-            strayed = strays;
+            eprintln!("packets took another core after {lasted:.1?}, and start anew");
+            // Those that are still under way would keep the next ones on their core.
+            all(carousel)?;
         }
-        bail!("{strayed} packets took another core, at the last of {TRIES} tries")
+        bail!("packets took another core in each of {TRIES} tries")
     }
 
-    /// How many packets came back on the laboratory's core and on others, and in which time.
-    fn turn(
-        &self,
-        offer: &mut Offer,
-        carousel: &mut Carousel,
-        sessions: u32,
-    ) -> anyhow::Result<(u64, u64, Duration)> {
-        carousel.turn(&offer.ends, sessions, 1)?;
-        for _ in 0..BATCHES {
-            offer.send()?;
-        }
-        std::thread::sleep(WARM_UP);
+    /// How many packets came back on the laboratory's core, and in which time; `None` if they came on others too.
+    fn slice(&self, carousel: &Carousel) -> anyhow::Result<Option<(u64, Duration)>> {
         let (begun, before) = (self.clock.now(), carousel.count()?);
-        std::thread::sleep(Duration::from_secs(self.seconds));
-        let (ended, after) = (self.clock.now(), carousel.count()?);
-        carousel.rest()?;
+        std::thread::sleep(SLICE);
+        let (after, ended) = (carousel.count()?, self.clock.now());
         let cores = after.into_iter().zip(before);
         let cores: Vec<_> = cores.map(|(after, before)| after - before).collect();
         let taken = cores.get(LAB_CORE).copied().unwrap_or_default();
         let strays = cores.iter().sum::<u64>() - taken;
-        Ok((taken, strays, ended - begun))
+        Ok((strays * STRAYS <= taken).then_some((taken, ended - begun)))
     }
 }
 

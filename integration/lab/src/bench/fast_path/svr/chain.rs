@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use nix::unistd::Pid;
-use serde_json::Value;
 
 use crate::bench::forwarding::{LAB_CORE, NODE_CORE, pin, place};
 use crate::bench::peer::{finish, program};
@@ -30,6 +29,9 @@ const WIRES: [(&str, &str, &str); 2] = [
     ("net0", "198.51.100", "first"),
     ("net1", "198.19.1", "second"),
 ];
+
+/// UDP to this port of the sink prefers the second wire; all else the first.
+pub(super) const BYSTANDER: u16 = 99;
 
 /// All four hosts.
 pub(super) struct Chain {
@@ -98,7 +100,21 @@ impl Chain {
         self.hub.start(peers)
     }
 
-    /// Makes both Linux, with a tunnel on the first wire: GRE, or VXLAN where the kernel has no GRE. Says which.
+    /// Makes both Linux, which routes by the first wire.
+    pub(super) fn linux(&self) -> Result<()> {
+        for (site, other) in [(&self.branch, &self.hub), (&self.hub, &self.branch)] {
+            let ((device, address), own, far) = (site.home, site.number, other.number);
+            let beyond = net(other.home.1, 24).trunc();
+            site.ip(&format!("address add {address}/24 dev {device}"))?;
+            site.ip(&format!("address add 198.51.100.{own}/24 dev net0"))?;
+            site.ip(&format!("route add {beyond} via 198.51.100.{far}"))?;
+            site.host.set("ipv4.ip_forward", "1")?;
+        }
+        // What is redirected to it would vanish otherwise.
+        Ok(self.branch.host.receive_in_batches("lan0")?)
+    }
+
+    /// From now on it routes by a tunnel there: GRE, or VXLAN where the kernel has no GRE. Says which.
     pub(super) fn tunnel(&self) -> Result<&'static str> {
         let has_gre = self
             .branch
@@ -110,25 +126,20 @@ impl Chain {
             "vxlan id 1 dstport 4789"
         };
         for (site, other) in [(&self.branch, &self.hub), (&self.hub, &self.branch)] {
-            let ((device, address), own, far) = (site.home, site.number, other.number);
+            let (own, far) = (site.number, other.number);
             for line in [
-                format!("address add {address}/24 dev {device}"),
-                format!("address add 198.51.100.{own}/24 dev net0"),
                 format!(
                     "link add tun0 up type {kind} local 198.51.100.{own} remote 198.51.100.{far}"
                 ),
                 format!("address add 198.19.2.{own}/24 dev tun0"),
                 format!(
-                    "route add {} via 198.19.2.{far}",
+                    "route replace {} via 198.19.2.{far}",
                     net(other.home.1, 24).trunc()
                 ),
             ] {
                 site.ip(&line)?;
             }
-            site.host.set("ipv4.ip_forward", "1")?;
         }
-        // What is redirected to it would vanish otherwise.
-        self.branch.host.receive_in_batches("lan0")?;
         Ok(if has_gre {
             "Linux, GRE"
         } else {
@@ -200,22 +211,14 @@ impl Site {
         Ok((next()?, next()?))
     }
 
-    /// The object behind a `show` view.
-    pub(super) fn show(&self, view: &str) -> Result<Value> {
-        let socket = self.directory.join("tandem.sock");
-        Ok(Observer::new(&self.program, &socket).show(view)?)
+    /// Whoever looks at it.
+    pub(super) fn observer(&self) -> Observer {
+        Observer::new(&self.program, &self.directory.join("tandem.sock"))
     }
 
     /// A figure of `show stats`.
     pub(super) fn figure(&self, family: &str, metric: &str) -> Result<f64> {
-        let reply = self.show(&format!("stats {family}"))?;
-        let stats = reply
-            .get("stats")
-            .and_then(Value::as_array)
-            .into_iter()
-            .flatten();
-        let mut found = stats.filter(|it| it.get("metric").is_some_and(|it| it == metric));
-        let value = found.next().and_then(|it| it.get("value")?.as_f64());
+        let value = self.observer().figure(family, metric)?;
         value.with_context(|| format!("{} has no figure {metric}", self.name))
     }
 
@@ -263,7 +266,7 @@ impl Site {
         let of = |device| {
             format!("{router} node {name} device-interface {device} network-interface {device}")
         };
-        let mut text = authority(peers.unwrap_or_default());
+        let mut text = authority(peers.unwrap_or_default()) + &bystander(&router, delivery);
         let _infallible = writeln!(
             text,
             "config authority name lab\nconfig authority tenant lan name lan\n\
@@ -296,4 +299,14 @@ impl Site {
         }
         text
     }
+}
+
+fn bystander(router: &str, delivery: &str) -> String {
+    let service = "config authority service bystander";
+    format!(
+        "config authority service-policy second vector second priority 1\n\
+         {service} address {SERVER}/32\n{service} transport udp port-range {BYSTANDER}\n\
+         {service} scope public\n{service} service-policy second\n\
+         {router} service-route bystander service-name bystander\n{router} service-route bystander {delivery}\n"
+    )
 }

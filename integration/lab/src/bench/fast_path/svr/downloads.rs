@@ -1,77 +1,134 @@
-//! The hub is killed in the middle of downloads, and starts without anything.
+//! A router loses its sessions in the middle of downloads: the hub starts without anything, or the other one of a branch's two
+//! routers takes over.
+//!
+//! A session is *recovered* when that router has it again. Its download *resumes* when the server's TCP next tries, which has
+//! doubled its pauses meanwhile.
 
 use std::io::{ErrorKind, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use serde_json::json;
+use nix::unistd::Pid;
+use serde_json::{Value, json};
 use types::Instant;
 
 use super::alone;
 use super::chain::Chain;
 use crate::bench::fast_path::{DEADLINE, Measurement};
+use crate::bench::forwarding::{LAB_CORE, NODE_CORE, place};
 use crate::bench::report::{Case, median};
+use crate::cluster::{Cluster, Member};
+use crate::host::Host;
+use crate::observe::Observer;
 use crate::topology::pair_witness::SERVER;
-use crate::topology::svr_peers::PeerOptions;
+use crate::topology::svr_peers::{self, FILES, Hub, PeerOptions};
+use crate::topology::{PairWitness, Side, SiteOptions};
+
+/// The client's end and the server's, of connections on which only the server speaks.
+type Downloads = Vec<(TcpStream, TcpStream)>;
 
 impl Measurement<'_> {
-    /// Only the server speaks. Times count from when the hub is first seen to have the role, by asking it again and again.
-    pub(super) fn downloads(&self, count: u16, recovery: &'static str) -> Result<Case> {
-        let options = Some(PeerOptions {
-            recovery,
-            ..PeerOptions::default()
-        });
+    pub(super) fn hub_restart(&self, count: u16, options: PeerOptions) -> Result<Case> {
         let mut chain = Chain::build(self.sandbox)?;
-        chain.start(options)?;
-        let mut all = self.connect(&chain, count)?;
+        chain.start(Some(options))?;
+        self.until("a path", || Ok(status(&chain.branch.observer())? == "up"))?;
+        let mut all = Self::connect(&chain.generator, (&chain.sink, SERVER), count)?;
         chain.hub.kill()?;
-        for (_, server) in &mut all {
-            server.write_all(&[1; 1_000])?;
-        }
-        chain.hub.start(options)?;
-        self.until("the hub", || {
-            let status = chain.hub.show("peers")?.pointer("/paths/0/status").cloned();
-            Ok(status.is_some_and(|it| it != "standby"))
-        })?;
-        let up = self.clock.now();
-        let rebuilt = || Ok(chain.hub.figure("session-recovery", "rebuilt")? >= f64::from(count));
-        self.until("the sessions", rebuilt)?;
-        let known = (self.clock.now() - up).as_secs_f64() * 1e3;
-        let times = self.resumed(all, up);
-        let (middle, worst) = (
-            median(&times).context("no download goes on")?,
-            times.last().copied().unwrap_or_default(),
+        send(&mut all)?;
+        chain.hub.start(Some(options))?;
+        self.recovery(("the hub restarts", options), &chain.hub.observer(), all)
+    }
+
+    pub(super) fn takeover(&self, count: u16, options: PeerOptions) -> Result<Case> {
+        let (program, home) = (
+            self.sandbox.program(),
+            self.sandbox.directory().join(options.recovery),
         );
-        let (bar, is_in_time) = match recovery {
-            "packet-based" => ("median < 50 ms", middle < 50.0),
-            _ => ("all < 1500 ms", worst < 1_500.0),
+        let timers = SiteOptions {
+            advertisement_ms: 100,
+            ..SiteOptions::default()
+        };
+        let files = |member, home: &_| match member {
+            Member::Node(side) => svr_peers::one_of_two(side, home, timers, options),
+            Member::Witness => Vec::new(),
+        };
+        place(Pid::from_raw(0), &[LAB_CORE, NODE_CORE])?;
+        let mut branch = Cluster::prepare(PairWitness::build()?, program, &home, files)?;
+        let mut hub = Hub::build(branch.network(), program, &home.join("hub"), options)?;
+        hub.start()?;
+        for (side, wanted) in [(Side::A, "up"), (Side::B, "standby")] {
+            branch.start(Member::Node(side))?;
+            self.until("a router", || {
+                Ok(branch.ha(side)?.ready && status(&branch.observer(side))? == wanted)
+            })?;
+        }
+        let mut all = Self::connect(&branch.network().client, (&hub.server, FILES), count)?;
+        branch.halt(Side::A)?;
+        send(&mut all)?;
+        self.recovery(
+            ("the other router takes over", options),
+            &branch.observer(Side::B),
+            all,
+        )
+    }
+
+    /// Times count from when `router` has got the role, as it tells itself, to the end of the question that finds them over.
+    fn recovery(
+        &self,
+        (what, options): (&str, PeerOptions),
+        router: &Observer,
+        all: Downloads,
+    ) -> Result<Case> {
+        let count = u32::try_from(all.len())?;
+        let rebuilt = |wanted: u32| {
+            let has_them =
+                || Ok(router.figure("session-recovery", "rebuilt")? >= Some(wanted.into()));
+            self.until("the sessions", has_them)
+                .map(|()| self.clock.now())
+        };
+        let recovered = [rebuilt(count.div_ceil(2))?, rebuilt(count)?];
+        let resumed = self.resumed(all);
+        let peers = router.show("peers")?;
+        let up = peers.get("active_since_unix_ms").and_then(Value::as_u64);
+        let up = up.context("the router does not have the role")? * 1_000_000;
+        let after = |at| {
+            Duration::from_nanos(self.clock.unix_nanos(at).saturating_sub(up)).as_secs_f64() * 1e3
+        };
+        let ([half, whole], times) = (
+            recovered.map(after),
+            resumed.into_iter().map(after).collect::<Vec<_>>(),
+        );
+        let (middle, worst) = median(&times)
+            .zip(times.last())
+            .context("no download goes on")?;
+        let (bar, is_in_time) = match options.recovery {
+            "packet-based" => ("all resume, median recovery < 50 ms", half < 50.0),
+            _ => ("all resume in 1500 ms", *worst < 1_500.0),
         };
         let bar = format!(
-            "the hub knows all again after {known:.0} ms; {} go on, when TCP next tries: median {middle:.0} ms, worst {worst:.0} ms (bar: {bar})",
+            "recovered after {half:.0} ms in the median, all after {whole:.0}; {} resume when TCP next tries, median {middle:.0} ms, \
+             worst {worst:.0} (bar: {bar})",
             times.len()
         );
-        let details = json!({ "known_ms": known, "resumed": times.len(), "worst_ms": worst });
-        let pass = is_in_time && times.len() == usize::from(count);
+        let details = json!({ "all_recovered_ms": whole, "resumed": times.len(), "resumed_median_ms": middle, "resumed_worst_ms": worst });
+        let name = format!("{count} downloads, {what}, {}", options.recovery);
         Ok(alone(
-            format!("{count} downloads, {recovery}"),
-            middle,
+            name,
+            half,
             bar,
-            pass,
+            is_in_time && times.len() == count as usize,
             details,
         ))
     }
 
-    /// The client's end and the server's of connections on which something has been downloaded.
-    fn connect(&self, chain: &Chain, count: u16) -> Result<Vec<(TcpStream, TcpStream)>> {
-        self.until("a path", || {
-            Ok(chain
-                .branch
-                .show("peers")?
-                .pointer("/paths/0/status")
-                .is_some_and(|it| it == "up"))
-        })?;
-        let listener = chain.sink.run(|| TcpListener::bind((SERVER, 0)))??;
+    /// Something has been downloaded on each.
+    fn connect(
+        client: &Host,
+        (server, address): (&Host, Ipv4Addr),
+        count: u16,
+    ) -> Result<Downloads> {
+        let listener = server.run(|| TcpListener::bind((address, 0)))??;
         let one = |_| {
             let mut client = TcpStream::connect_timeout(&listener.local_addr()?, DEADLINE)?;
             let (mut server, _) = listener.accept()?;
@@ -81,22 +138,21 @@ impl Measurement<'_> {
             client.set_nonblocking(true)?;
             Ok((client, server))
         };
-        let all = chain
-            .generator
-            .run(|| (0..count).map(one).collect::<Result<_>>())??;
+        let all = client.run(|| (0..count).map(one).collect::<Result<_>>())??;
         // All of it is acknowledged.
         std::thread::sleep(Duration::from_millis(300));
         Ok(all)
     }
 
-    /// Milliseconds from `since` until something arrives, of each on which it does, in order.
-    fn resumed(&self, mut waiting: Vec<(TcpStream, TcpStream)>, since: Instant) -> Vec<f64> {
+    /// When something arrives, of each on which it does, in order.
+    fn resumed(&self, mut waiting: Downloads) -> Vec<Instant> {
+        let since = self.clock.now();
         let (mut times, mut done) = (Vec::new(), Vec::new());
         while !waiting.is_empty() && self.clock.now() < since + DEADLINE {
             done.extend(
                 waiting.extract_if(.., |(client, _)| match client.read(&mut [0; 1_000]) {
                     Ok(1..) => {
-                        times.push((self.clock.now() - since).as_secs_f64() * 1e3);
+                        times.push(self.clock.now());
                         true
                     }
                     Ok(0) => true,
@@ -107,4 +163,18 @@ impl Measurement<'_> {
         }
         times
     }
+}
+
+fn send(all: &mut Downloads) -> std::io::Result<()> {
+    all.iter_mut()
+        .try_for_each(|(_, server)| server.write_all(&[1; 1_000]))
+}
+
+/// Of its first path.
+fn status(router: &Observer) -> Result<Value> {
+    Ok(router
+        .show("peers")?
+        .pointer("/paths/0/status")
+        .cloned()
+        .unwrap_or_default())
 }

@@ -1,6 +1,6 @@
 //! `tandem lab bench svr`: one-way UDP sessions through two routers and on one core, which the generator shares: between
 //! waypoints, plainly forwarded, and in a tunnel of the kernel. Then what forged requests cost, how soon all sessions have left a
-//! path that fails, and how soon downloads go on when the hub has lost its state.
+//! path that fails, and how soon downloads go on when a router has lost its state.
 
 mod chain;
 mod downloads;
@@ -53,7 +53,7 @@ pub struct SvrArgs {
     /// Sessions on the path that fails.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1_024..=500_000))]
     pub moved: u32,
-    /// TCP downloads through the hub that loses its state.
+    /// TCP downloads through a router that loses its state.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(1..=10_000))]
     pub downloads: u16,
     /// How the table is drawn.
@@ -98,8 +98,8 @@ fn perform(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
     };
     progress.step("Tandem, plain forwarding");
     let (plain, _) = bench.tandem(None)?;
-    progress.step("Linux, a tunnel");
-    let tunnel = bench.tunnel()?;
+    progress.step("Linux, plain and with a tunnel");
+    let [routed, tunnel] = bench.linux()?;
     progress.step("Tandem, between waypoints");
     let (ours, mut loaded) = bench.tandem(Some(PeerOptions::default()))?;
     let mut cases = vec![case(&ours, &plain, &tunnel)];
@@ -108,12 +108,14 @@ fn perform(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
     drop(loaded);
     progress.step(&format!("a path with {} sessions fails", args.moved));
     cases.push(bench.path_failure(args.moved)?);
-    for mode in ["packet-based", "inactivity-based"] {
-        progress.step(&format!(
-            "the hub loses {} downloads, {mode}",
-            args.downloads
-        ));
-        cases.push(bench.downloads(args.downloads, mode)?);
+    for recovery in ["packet-based", "inactivity-based"] {
+        progress.step(&format!("a router loses its downloads, {recovery}"));
+        let options = PeerOptions {
+            recovery,
+            ..PeerOptions::default()
+        };
+        cases.push(bench.hub_restart(args.downloads, options)?);
+        cases.push(bench.takeover(args.downloads, options)?);
     }
     progress.end();
     let mut table = Table::new();
@@ -123,7 +125,7 @@ fn perform(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
         "more in each frame",
         "a first packet",
     ]);
-    for figures in [ours, plain, tunnel] {
+    for figures in [ours, plain, routed, tunnel] {
         table.add_row([
             figures.name.to_owned(),
             format!("{:.0} kpps", figures.pps / 1e3),
@@ -203,10 +205,13 @@ impl Measurement<'_> {
         ))
     }
 
-    fn tunnel(&self) -> Result<Figures> {
+    /// Without a tunnel, which no tunnel can beat, and with one.
+    fn linux(&self) -> Result<[Figures; 2]> {
         let chain = Chain::build(self.sandbox)?;
-        let name = chain.tunnel()?;
-        self.count(name, &mut self.load(chain, SESSIONS)?)
+        chain.linux()?;
+        let mut loaded = self.load(chain, SESSIONS)?;
+        let routed = self.count("Linux, plain forwarding", &mut loaded)?;
+        Ok([routed, self.count(loaded.chain.tunnel()?, &mut loaded)?])
     }
 
     /// Waits until packets get through, with sessions that are not among the `sessions` to come.

@@ -1,6 +1,6 @@
 //! A flood of forged requests, and a path that fails.
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -10,14 +10,15 @@ use types::{Endpoint, FlowKey, Protocol};
 use wire::build::{Remade, Segment, remake};
 use wire::svr::{Attributes, Control, Header, Key, Numbers, write};
 
-use super::chain::Chain;
-use super::{Loaded, PACE, SESSIONS, alone};
-use crate::bench::fast_path::Measurement;
+use super::chain::{BYSTANDER, Chain};
+use super::{FRAME, Loaded, PACE, SESSIONS, alone};
 use crate::bench::fast_path::traffic::sender;
+use crate::bench::fast_path::{Measurement, all};
 use crate::bench::forwarding::session::own_mac;
 use crate::bench::forwarding::{NODE_CORE, pin};
 use crate::bench::report::Case;
 use crate::sys::BATCH;
+use crate::topology::pair_witness::SERVER;
 use crate::topology::svr_peers::PeerOptions;
 
 /// Forged requests a second.
@@ -79,11 +80,13 @@ impl Measurement<'_> {
         );
         let details =
             json!({ "calm_pps": calm, "processor": busy, "sent": sent, "counted": counted });
-        let pass = cost < 0.1 && believed < 1.0 && counted > 0.0 && sent / lasted > FLOOD * 0.9;
+        let pass =
+            cost < 0.1 && believed < 1.0 && counted > sent * 0.9 && sent / lasted > FLOOD * 0.9;
         Ok(alone("forged requests".to_owned(), pps, bar, pass, details))
     }
 
     /// From the cut until the hub has all sessions on the other path, without a packet of any of them; BFD takes 0.3 s of it.
+    /// A session that is on that path already has a packet each millisecond meanwhile.
     pub(super) fn path_failure(&self, sessions: u32) -> Result<Case> {
         let mut chain = Chain::build(self.sandbox)?;
         chain.start(Some(PeerOptions {
@@ -93,42 +96,86 @@ impl Measurement<'_> {
         let mut loaded = self.load(chain, sessions)?;
         loaded.offer.send_paced(sessions, PACE, self.clock)?;
         self.settle(&mut loaded.offer, sessions)?;
-        let Chain {
-            branch, hub, first, ..
-        } = &loaded.chain;
-        let before = hub.figure("metadata", "moved")?;
-        let cut = self.clock.now();
-        first.cut(&hub.host)?;
-        let (mut moved, mut last) = (0.0, cut);
-        // Until nothing more has moved for a second.
-        while moved < f64::from(sessions) && self.clock.now() < last + Duration::from_secs(1) {
-            std::thread::sleep(Duration::from_millis(50));
-            let now = hub.figure("metadata", "moved")? - before;
-            if now > moved {
-                (moved, last) = (now, self.clock.now());
-            }
-        }
-        let (took, here) = (
-            (last - cut).as_secs_f64(),
-            branch.figure("metadata", "moved")?,
-        );
+        let socket = loaded
+            .chain
+            .generator
+            .run(|| UdpSocket::bind("0.0.0.0:0"))??;
+        let (before, is_over) = (all(&loaded.carousel)?, AtomicBool::new(false));
+        let (moves, sent) = std::thread::scope(|scope| {
+            let bystander = scope.spawn(|| {
+                let mut sent = 0_u64;
+                while !is_over.load(Ordering::Relaxed) {
+                    socket.send_to(&[0; FRAME], (SERVER, BYSTANDER))?;
+                    sent += 1;
+                    std::thread::sleep(Duration::from_millis(1));
+                }
+                anyhow::Ok(sent)
+            });
+            let moves = self.cut(&loaded.chain, sessions);
+            is_over.store(true, Ordering::Relaxed);
+            anyhow::Ok((
+                moves?,
+                bystander
+                    .join()
+                    .map_err(|_| anyhow!("the bystander has ended"))??,
+            ))
+        })?;
+        let lost = sent.saturating_sub(all(&loaded.carousel)? - before);
+        let Moves {
+            moved,
+            took_s,
+            queued,
+        } = moves;
         let bar = format!(
-            "the hub has {moved} of them on the other path after {took:.2} s (bar: all in 2)"
+            "the hub has {moved} on the other path after {took_s:.2} s (bar: all in 2), and the queue has shown {queued}; \
+             {lost} of {sent} packets of a session that was there are lost (bar 0)"
         );
-        let pass = moved >= f64::from(sessions) && took < 2.0;
-        let details = json!({ "moved_by_the_branch": here, "moved_at_the_hub": moved });
+        let pass = moved >= f64::from(sessions) && took_s < 2.0 && queued > 0.0 && lost == 0;
+        let details =
+            json!({ "moved_at_the_hub": moved, "queued": queued, "sent": sent, "lost": lost });
         Ok(alone(
             format!("a path with {sessions} sessions fails"),
-            took,
+            took_s,
             bar,
             pass,
             details,
         ))
     }
+
+    /// Cuts the first wire, and looks on until so many `sessions` have moved, or none has for a second.
+    fn cut(&self, chain: &Chain, sessions: u32) -> Result<Moves> {
+        let before = chain.hub.figure("metadata", "moved")?;
+        let cut = self.clock.now();
+        chain.first.cut(&chain.hub.host)?;
+        let (mut moved, mut last, mut queued) = (0.0, cut, None);
+        while moved < f64::from(sessions) && self.clock.now() < last + Duration::from_secs(1) {
+            std::thread::sleep(Duration::from_millis(50));
+            let now = chain.hub.figure("metadata", "moved")? - before;
+            if now > moved {
+                (moved, last) = (now, self.clock.now());
+                if queued.is_none() {
+                    queued = chain.branch.observer().of_sessions("modify-queue-depth")?;
+                }
+            }
+        }
+        Ok(Moves {
+            moved,
+            took_s: (last - cut).as_secs_f64(),
+            queued: queued.unwrap_or_default(),
+        })
+    }
+}
+
+/// What was seen of sessions that leave a path.
+struct Moves {
+    moved: f64,
+    took_s: f64,
+    /// The branch's `modify-queue-depth` when the first ones had.
+    queued: f64,
 }
 
 fn forgery(chain: &Chain) -> Result<Vec<u8>> {
-    let reply = chain.branch.show("sessions recovery --rows 1")?;
+    let reply = chain.branch.observer().show("sessions recovery --rows 1")?;
     let waypoint = |name: &str| {
         let text = reply
             .pointer(&format!("/sessions/0/peer/{name}"))
