@@ -69,7 +69,7 @@ pub(crate) fn found_before(cluster: &str, name: &str, ago: Duration) -> Machine 
             Authority::MEMBER_LIFETIME,
         )
         .unwrap();
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let listener = crate::support::listen();
     let address = listener.local_addr().unwrap();
     let machine = Machine {
         id: NodeId(1),
@@ -97,7 +97,7 @@ pub(crate) fn found_before(cluster: &str, name: &str, ago: Duration) -> Machine 
 
 /// What `tandem cluster join` does.
 pub(crate) async fn join(token: &str, name: &str) -> Result<Machine, JoinError> {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let listener = crate::support::listen();
     let address = listener.local_addr().unwrap();
     let joined = join_with(&Token::parse(token).unwrap(), name, address).await?;
     assert_eq!(joined.pace, PACE);

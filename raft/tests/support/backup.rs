@@ -1,6 +1,5 @@
 //! Copies of members' folders, which somebody brings back when the cluster has gone on, or runs beside them.
 
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
 use raft::{Cluster, Health};
@@ -71,7 +70,7 @@ impl Lab {
     pub(crate) async fn start_double(&self, id: NodeId, copy: &Backup) -> Double {
         let data_dir = self.folder.path().join(format!("double of {id}"));
         copy.copy_to(&data_dir);
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let listener = super::listen();
         let (subsystem, cluster) = self.start_in(id, data_dir, listener).await.unwrap();
         Double { subsystem, cluster }
     }

@@ -155,7 +155,7 @@ impl Lab {
         let mut members = Vec::new();
         let mut listeners = BTreeMap::new();
         for (id, kind) in kinds {
-            let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+            let listener = listen();
             members.push(Member {
                 id: NodeId(*id),
                 name: Name::from(format!("node-{id}")),
@@ -251,7 +251,7 @@ impl Lab {
         for member in &mut self.members {
             for _ in 0..count {
                 // Bound and closed again: connections are refused there.
-                let dead = TcpListener::bind("127.0.0.1:0").unwrap();
+                let dead = listen();
                 member.addresses.insert(0, dead.local_addr().unwrap());
             }
         }
@@ -391,4 +391,12 @@ impl Lab {
         collect(&self.data_dir(id), &mut bytes);
         bytes
     }
+}
+
+/// At a loopback address of its own. The port of a member that is gone or stopped is free, and the kernel may deal it out again.
+pub(crate) fn listen() -> TcpListener {
+    use std::sync::atomic::{AtomicU16, Ordering};
+    static NEXT: AtomicU16 = AtomicU16::new(1);
+    let [high, low] = NEXT.fetch_add(1, Ordering::Relaxed).to_be_bytes();
+    TcpListener::bind((Ipv4Addr::new(127, 1, high, low), 0)).unwrap()
 }
