@@ -5,7 +5,7 @@ use core::fmt;
 
 use aes::Aes256;
 use aes::cipher::block_padding::Pkcs7;
-use aes::cipher::{BlockModeDecrypt as _, BlockModeEncrypt as _, KeyIvInit as _};
+use aes::cipher::{BlockModeDecrypt as _, BlockModeEncrypt as _, InnerIvInit as _, KeyInit as _};
 use ring::hmac;
 
 use super::Invalid;
@@ -36,7 +36,8 @@ impl Period {
 #[derive(Clone)]
 pub struct Key {
     signing: hmac::Key,
-    cipher: [u8; 32],
+    /// Expanded once: that takes as long as all the blocks of a packet.
+    cipher: Aes256,
 }
 
 impl Key {
@@ -44,7 +45,7 @@ impl Key {
     pub fn new(signing: &[u8; 32], cipher: [u8; 32]) -> Self {
         Self {
             signing: hmac::Key::new(hmac::HMAC_SHA256, signing),
-            cipher,
+            cipher: Aes256::new(&cipher.into()),
         }
     }
 
@@ -89,7 +90,7 @@ impl Key {
             .split_first_chunk::<IV_LEN>()
             .ok_or(Invalid::Cipher)?;
         buffer.extend(text);
-        cbc::Decryptor::<Aes256>::new(&self.cipher.into(), iv.into())
+        cbc::Decryptor::inner_iv_init(&self.cipher, iv.into())
             .decrypt_padded::<Pkcs7>(buffer)
             .map_err(|_| Invalid::Cipher)
     }
@@ -105,7 +106,7 @@ impl Key {
         out.splice(begin..begin, iv);
         out.resize(begin + IV_LEN + (length + 1).next_multiple_of(IV_LEN), 0);
         let text = out.get_mut(begin + IV_LEN..).ok_or(Invalid::Length)?;
-        cbc::Encryptor::<Aes256>::new(&self.cipher.into(), &iv.into())
+        cbc::Encryptor::inner_iv_init(&self.cipher, &iv.into())
             .encrypt_padded::<Pkcs7>(text, length)
             .map(drop)
             .map_err(|_| Invalid::Length)
