@@ -16,7 +16,8 @@ use std::sync::Arc;
 
 use svr::{PathPlan, PathState, Recovery, Status};
 use types::peering::PathId;
-use types::{Giid, Instant};
+use types::{Endpoint, Giid, Instant};
+use wire::svr::PORT;
 
 use crate::handle::Handle;
 
@@ -86,6 +87,11 @@ impl KnownPath {
     pub(crate) fn id(&self) -> PathId {
         let own = self.state.observed.map_or(self.plan.local, |it| it.ip);
         svr::waypoint::path_id([own, self.state.remote.ip])
+    }
+
+    /// Whether the peer sees our hellos come from where they leave.
+    pub(crate) fn is_direct(&self) -> bool {
+        self.state.observed == Some(Endpoint::new(self.plan.local, PORT))
     }
 
     /// Whether the peer is at this address, or is said to be.

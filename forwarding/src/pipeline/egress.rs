@@ -40,6 +40,15 @@ pub(super) enum Way {
     Waits,
 }
 
+impl Way {
+    const fn egress(self) -> Option<PortIndex> {
+        match self {
+            Self::Out { egress, .. } => Some(egress),
+            Self::Hairpin { .. } | Self::Waits => None,
+        }
+    }
+}
+
 /// Whether a packet fits through its egress interface.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Size {
@@ -65,14 +74,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         let hop = session.hop(hit.direction);
         let is_peered = session.peered().is_some();
         if is_peered && self.sends_only_the_copy(packet, hit, hop)? {
-            return Ok(self.has_gone(packet, hit, segment, Way::Waits));
+            return Ok(self.has_gone(packet, hit, segment, None));
         }
         let way = self.way(packet, hop, leaving.dst.ip)?;
         if matches!(way, Way::Waits) {
             return Ok(Outcome::Waiting);
         }
         if is_peered && self.sends_anew(packet, hit, way)? {
-            return Ok(self.has_gone(packet, hit, segment, way));
+            return Ok(self.has_gone(packet, hit, segment, way.egress()));
         }
         if packet.offload == Offload::ChecksumMissing {
             rewrite::complete_l4_checksum(packet.frame, &packet.ip)?;

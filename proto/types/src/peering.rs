@@ -98,6 +98,15 @@ impl View {
         }
     }
 
+    /// As the peer sees them, if nothing on the way translates.
+    #[must_use]
+    pub const fn mirrored(self) -> Self {
+        Self {
+            own: self.peer,
+            peer: self.own,
+        }
+    }
+
     /// The key with which the packets of a session of `protocol` arrive: what has no ports travels in UDP.
     pub fn arriving(self, protocol: Protocol) -> FlowKey {
         FlowKey {

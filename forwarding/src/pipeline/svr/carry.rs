@@ -13,6 +13,7 @@ use crate::outbox::Outbox;
 use crate::peers::{Count, KnownPath};
 use crate::pipeline::egress::Way;
 use crate::pipeline::{Outcome, Packet, Pipeline};
+use crate::plan::PortIndex;
 use crate::port::Offload;
 
 /// A packet is given metadata if it stays within what every path carries (RFC 8200 §5). Else the metadata goes before it in a
@@ -28,6 +29,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         hit: Hit,
         way: Way,
     ) -> Result<bool, DropReason> {
+        self.overhear(packet, hit);
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
         let is_echo = session.context().protocol.is_icmp();
         let by = channel(packet, way, session.outgoing(hit.direction))?;
@@ -75,19 +77,19 @@ impl<O: Outbox> Pipeline<'_, O> {
         Ok(is_echo || looks_signed)
     }
 
-    /// A packet of a session has been sent in another form.
+    /// A packet of a session has been sent in another form: by `egress`, or only its copy by another way.
     pub(in crate::pipeline) fn has_gone(
         &mut self,
         packet: &Packet<'_>,
         hit: Hit,
         segment: Option<session::Segment>,
-        way: Way,
+        egress: Option<PortIndex>,
     ) -> Outcome {
         let bytes = packet.ip.ip_len();
         let _progress = self.state.table.touch(hit, segment, bytes, self.env.now);
         self.env.counters.forwarded.add(1);
         self.note_first(packet.ingress);
-        if let Way::Out { egress, .. } = way {
+        if let Some(egress) = egress {
             self.note_first(egress);
         }
         Outcome::Sent
@@ -111,7 +113,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         let (_, payload) = packet.ip.split(packet.frame);
         let data = payload.get(data).ok_or(DropReason::Malformed)?;
         self.deliver(packet, hit.direction, &by, data)?;
-        Ok(self.has_gone(packet, hit, segment, way))
+        self.overhear(packet, hit);
+        Ok(self.has_gone(packet, hit, segment, Some(by.egress)))
     }
 
     fn deliver(

@@ -179,6 +179,12 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             peering.moves = peering.moves.saturating_add(1);
             peering.peer = to.plan.peer.clone();
             peering.second = second;
+            // What the peer is going to say: else its answer would be a second change for the other node to hear of. Not of TCP,
+            // which may not pass there for long: a peer that began anew meanwhile would take the way for open.
+            let is_foreseen = to.is_direct() && context.protocol != Protocol::TCP;
+            if let Some(far) = peering.far.as_mut().filter(|_| is_foreseen) {
+                far.view = view.mirrored();
+            }
         });
         to.tally.count(Count::Moved);
         if context.protocol != Protocol::TCP {

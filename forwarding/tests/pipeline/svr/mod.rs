@@ -5,5 +5,6 @@ mod carriage;
 mod duplication;
 mod paths;
 mod recovery;
+mod resumption;
 mod sites;
 mod world;

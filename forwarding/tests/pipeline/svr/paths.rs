@@ -5,6 +5,7 @@ use std::time::Duration;
 use forwarding::Count;
 use svr::{Recovery, Resiliency, Sla, Status};
 use types::DropReason;
+use wire::svr::PORT;
 
 use super::sites::Sites;
 use super::world::{
@@ -274,4 +275,25 @@ fn a_full_path_takes_the_sessions_of_one_that_fails() {
     for (port, seen) in all {
         assert!(is_on_the_spare(&mut world, port) && world.works(port, seen));
     }
+}
+
+#[test]
+fn a_move_is_one_change_for_the_other_node_where_nothing_translates() {
+    let mut world = World::new(Sites::default());
+    let seen = key(&only(world.ask(client().udp(40_000, 53, b"question")))).src;
+    only(world.answer(server(&seen.ip.to_string()).udp(53, seen.port, b"answer")));
+    world.loses = Box::new(|it| !it.is_spare || !it.to_hub && key(&it.frame).dst.port != PORT);
+    world.branch.changes();
+    while counted(&world.hub, Count::Moved) == 0 {
+        world.run(10);
+    }
+    assert_eq!(world.branch.changes().len(), 1);
+    world.loses = Box::new(|it| !it.is_spare);
+    world.crossed.clear();
+    world.run(1_000);
+    assert!(
+        world.crossed.iter().any(|it| !it.to_hub),
+        "the hub has not acknowledged it"
+    );
+    assert_eq!(world.branch.changes(), []);
 }

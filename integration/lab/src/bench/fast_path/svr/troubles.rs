@@ -101,6 +101,11 @@ impl Measurement<'_> {
             .generator
             .run(|| UdpSocket::bind("0.0.0.0:0"))??;
         let (before, is_over) = (all(&loaded.carousel)?, AtomicBool::new(false));
+        let processors = || {
+            let Chain { branch, hub, .. } = &loaded.chain;
+            anyhow::Ok([branch.processor_time()?, hub.processor_time()?])
+        };
+        let [at_branch, at_hub] = processors()?;
         let (moves, sent) = std::thread::scope(|scope| {
             let bystander = scope.spawn(|| {
                 let mut sent = 0_u64;
@@ -120,6 +125,9 @@ impl Measurement<'_> {
                     .map_err(|_| anyhow!("the bystander has ended"))??,
             ))
         })?;
+        let [branch, hub] = processors()?;
+        let [branch_s, hub_s] = [(branch, at_branch), (hub, at_hub)]
+            .map(|(now, then)| now.saturating_sub(then).as_secs_f64());
         let lost = sent.saturating_sub(all(&loaded.carousel)? - before);
         let Moves {
             moved,
@@ -127,12 +135,12 @@ impl Measurement<'_> {
             queued,
         } = moves;
         let bar = format!(
-            "the hub has {moved} on the other path after {took_s:.2} s (bar: all in 2), and the queue has shown {queued}; \
+            "the hub has {moved} on the other path after {took_s:.2} s (bar: all in 2), for {branch_s:.2} and {hub_s:.2} s of \
+             the two session processors, and the queue has shown {queued}; \
              {lost} of {sent} packets of a session that was there are lost (bar 0)"
         );
         let pass = moved >= f64::from(sessions) && took_s < 2.0 && queued > 0.0 && lost == 0;
-        let details =
-            json!({ "moved_at_the_hub": moved, "queued": queued, "sent": sent, "lost": lost });
+        let details = json!({ "moved_at_the_hub": moved, "queued": queued, "sent": sent, "lost": lost, "processors_s": [branch_s, hub_s] });
         Ok(alone(
             format!("a path with {sessions} sessions fails"),
             took_s,
