@@ -1,6 +1,7 @@
 """websocket-api.md 14, the cases with two nodes."""
 
 import asyncio
+import subprocess
 import time
 from asyncio import to_thread
 
@@ -102,6 +103,15 @@ async def c58_an_owner_that_wakes_up_is_fenced():
     assert await old.closed() == 4409
     await talk.upto((await made("a"))[0])
     await to_thread(whole)
+
+
+async def c_a_link_that_is_back_before_anybody_has_looked_is_told_all_the_same():
+    active = await to_thread(whole)
+    talk, standby = await Talk.session({"channel": "events", "query": {"types": ["system"]}}, node=active), lab.other(active)
+    subprocess.run(lab.inside(f"host {standby}", "sh", "-c", "ip link set lan0 down; sleep 0.1; ip link set lan0 up"), check=True)
+    told = await talk.until(lambda it: "device lan0 has lost its link for" in it["data"].get("message", ""))
+    assert told["data"]["node"] == standby
+    await talk.ws.close()
 
 
 async def c59_a_switchover_moves_nobody_and_a_stop_moves_all_after_goaway():

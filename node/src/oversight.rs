@@ -9,6 +9,7 @@
 //! Nothing here waits for a quorum, and nothing but the vault for a disk. Forwarding waits for none of it.
 
 mod conditions;
+mod flaps;
 mod losses;
 mod recorder;
 mod shares;
@@ -33,6 +34,7 @@ use types::Instant;
 
 use crate::operator::Desk;
 use crate::trial;
+pub(crate) use flaps::Flaps;
 pub(crate) use shares::{Shares, Turnover};
 use vault::Job;
 pub(crate) use vault::Vault;
@@ -43,7 +45,7 @@ const POSTS: usize = 1_024;
 /// Jobs that wait for the disk; who has one more waits, for as long as it has patience.
 const JOBS: usize = 16;
 
-/// Refusals, logins and recoveries go on record so many at once, and then one in this time: it takes them days to fill the journal.
+/// Refusals, logins, recoveries and flaps go on record so many at once, and then one in this time: it takes them days to fill the journal.
 const STRAYS: u32 = 1_000;
 const STRAY: Duration = Duration::from_secs(30);
 
@@ -52,6 +54,8 @@ const STRAY: Duration = Duration::from_secs(30);
 pub(crate) enum Stray {
     Known,
     Stranger,
+    /// A loose cable's.
+    Flap,
 }
 
 /// The way to all of it. Clones are the same.

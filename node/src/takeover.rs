@@ -11,6 +11,7 @@ use vrrp::{Event, Standing, StateName, Transition};
 
 use crate::film::Scene;
 use crate::handover::Role;
+use crate::oversight::Flaps;
 use crate::site::Site;
 use crate::words;
 
@@ -29,6 +30,7 @@ pub(crate) struct Takeover {
     pub(crate) events: Mailbox<Event>,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) film: Outlet<Scene>,
+    pub(crate) flaps: Flaps,
     /// The role that this node has, to be recorded.
     pub(crate) role: watch::Sender<Option<Epoch>>,
 }
@@ -69,6 +71,11 @@ impl Takeover {
                 Event::LinkState { device, up } => {
                     self.data_plane.look_at_links();
                     tracing::info!(device, up, "link");
+                    if up {
+                        self.flaps.up(&device, self.clock.now());
+                    } else {
+                        self.flaps.down(device, self.clock.now());
+                    }
                 }
                 // All groups see the same of them.
                 Event::HaLink { .. } | Event::DeadWays(_) if self.group.id != GroupId::First => {}

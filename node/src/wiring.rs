@@ -138,6 +138,7 @@ struct Parts {
     roles: Roles,
     grouping: Grouping,
     pair_key: PairKey,
+    oversight: Oversight,
 }
 
 fn start(
@@ -187,12 +188,13 @@ fn start(
         roles,
         grouping,
         pair_key: heartbeat_key.clone(),
+        oversight,
     };
     let (traces, followed) = mailbox(trace::BOUND);
     let films = outward::start(&parts, (packet_events, traces), role_events, subsystem);
     let without_quorum = survivor::policy(&bootstrap.without_quorum);
     let told = (films, followed);
-    inward::start(&parts, running, told, without_quorum, oversight, subsystem)
+    inward::start(&parts, running, told, without_quorum, subsystem)
 }
 
 fn process(bootstrap: &Bootstrap, cluster: &Cluster) -> Process {

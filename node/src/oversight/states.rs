@@ -1,5 +1,5 @@
 //! Events, as the differences between one look at the node and the next. What comes and goes within a second is not among
-//! them, but for a role: its epoch is another one then.
+//! them, but for a role: its epoch is another one then; and for a link, see [`super::Flaps`].
 
 use std::collections::BTreeMap;
 

@@ -22,7 +22,6 @@ use crate::handover::Role;
 use crate::health::{Verdict, Watchman};
 use crate::isolation::Scout;
 use crate::operator::Desk;
-use crate::oversight::Oversight;
 use crate::placing::{self, Placer};
 use crate::programming::{self, Programming};
 use crate::reconcile::Follow;
@@ -37,7 +36,6 @@ pub(super) fn start(
     running: Running,
     (films, traces): (Vec<watch::Receiver<Timeline>>, Mailbox<Trace>),
     without_quorum: (Policy, Vec<IpAddr>),
-    oversight: Oversight,
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<Desk> {
     let started_with = Arc::clone(&running.valid);
@@ -91,7 +89,7 @@ pub(super) fn start(
         routing_orders,
         conditions,
         turn: Arc::default(),
-        oversight,
+        oversight: parts.oversight.clone(),
         web: ops::web::Web::default(),
         telemetry: telemetry::Exporter::default(),
         doorkeepers: Default::default(),
