@@ -6,7 +6,7 @@
 use core::sync::atomic::{AtomicU64, Ordering};
 use core::time::Duration;
 
-use types::DropCounters;
+use types::{DropCounters, Durations};
 
 /// A number that one thread changes and others read.
 #[derive(Debug, Default)]
@@ -92,6 +92,8 @@ pub struct WorkerCounters {
     pub waited_ns: Counter,
     /// See above.
     pub timed: Counter,
+    /// Those frames by the class of their wait until they were fetched, and the nanoseconds of that.
+    waits: ([Counter; Durations::CLASSES], Counter),
     /// Nanoseconds in which the worker found something to do.
     pub busy_ns: Counter,
     /// Frames that the kernel threw away, because the worker had not fetched earlier ones.
@@ -108,6 +110,20 @@ impl WorkerCounters {
         let nanos = u64::try_from(each.as_nanos()).unwrap_or(u64::MAX);
         self.waited_ns.add(nanos.saturating_mul(frames));
         self.timed.add(frames);
+        let (classes, sum) = &self.waits;
+        if let Some(class) = classes.get(Durations::class(each)) {
+            class.add(frames);
+        }
+        sum.add(nanos.saturating_mul(frames));
+    }
+
+    /// What [`Self::waited`] was told.
+    pub(crate) fn waits(&self) -> Durations {
+        let (classes, sum) = &self.waits;
+        Durations {
+            counts: classes.each_ref().map(Counter::get),
+            sum: Duration::from_nanos(sum.get()),
+        }
     }
 
     /// A frame whose waiting was counted before has waited so much longer.

@@ -347,6 +347,7 @@ impl Handle {
                     + usize::try_from(worker.counters.first_packets.get()).unwrap_or(usize::MAX),
                 waiting: worker.counters.waiting.get(),
                 work: work(&worker.counters),
+                waits: worker.counters.waits(),
             })
             .collect()
     }

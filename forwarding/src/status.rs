@@ -112,6 +112,8 @@ pub struct ProcessorStatus {
     pub waiting: u64,
     /// What it has done since its start.
     pub work: Work,
+    /// How long frames have waited until it fetched them.
+    pub waits: types::Durations,
 }
 
 /// What a processor has done since its start; whoever looks twice has means.

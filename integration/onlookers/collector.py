@@ -89,6 +89,28 @@ def case_metrics_have_the_catalogue_s_names_and_units():
         assert sizes["connected"] == stat(node, "fib/entries", "connected")
 
 
+def metric(node, name):
+    return until(name, lambda: [it for by, it in got["metrics"] if (by, it.name) == (node, name)])[-1]
+
+
+def case_o22_states_are_one_hot_and_histograms_count_what_has_happened():
+    active = lab.whole()
+    hot = lambda node, name: [attributes(it)["state"] for it in metric(node, name).sum.data_points if it.as_double == 1]
+    for node in "ab":
+        until("the states", lambda: hot(node, "tandem.vrrp.state") == ["active" if node == active else "backup"] * 4)
+        until("the verdict", lambda: hot(node, "tandem.ha.verdict") == [lab.get(node, "/ha")["verdict"]])
+        assert len(metric(node, "tandem.ha.verdict").sum.data_points) == 6
+    for _ in range(7):
+        lab.get("a", "/routing/rib")
+    calls = lambda: [it for it in metric("a", "http.server.request.duration").histogram.data_points if attributes(it)["http.route"].endswith("/rib")]
+    until("seven calls", lambda: [it.count for it in calls()] == [7])
+    for name in ["thread.queue.wait", "raft.commit", "config.commit", "stats.sample"]:
+        it = metric("a", f"tandem.{name}.duration")
+        assert it.unit == "s" and it.histogram.data_points
+        assert all(sum(it.bucket_counts) == it.count and len(it.bucket_counts) == len(it.explicit_bounds) + 1 for it in it.histogram.data_points)
+    assert sum(it.sum for it in metric("a", "tandem.raft.commit.duration").histogram.data_points) > 0
+
+
 def case_a_commit_is_one_trace_and_a_call_goes_on_in_its_caller_s():
     lab.edit("authority tenant traced")
     revision = lab.get("a", "/config")["revision"]
@@ -117,7 +139,11 @@ def case_o16_o19_the_trace_of_a_death_waits_for_a_collector_that_is_a_black_hole
     print(f"  {stat(new, 'telemetry/dropped', 'metrics'):.0f} data points dropped; the node has grown by {lab.resident_mib(new) - before:.1f} MiB")
     assert lab.resident_mib(new) - before < 32 and (stat(new, "telemetry/dropped", "metrics") > 0) == (OUTAGE_S >= 300)
     is_open.set()
-    one_trace(old, new, epoch)
+    root = one_trace(old, new, epoch)
+    totals = lambda: [it for it in metric(new, "tandem.ha.failover.duration").histogram.data_points if "total" in attributes(it).values()]
+    [total] = until("it to be timed", lambda: [it for it in totals() if it.count])
+    # On a busy machine the role may have come here before.
+    assert total.count > 1 or abs(total.sum - (root.end_time_unix_nano - root.start_time_unix_nano) / 1e9) < 1e-6
 
 
 def case_o17_o18_by_grpc_a_switchover_is_one_trace_with_a_link_to_the_last():
@@ -128,6 +154,15 @@ def case_o17_o18_by_grpc_a_switchover_is_one_trace_with_a_link_to_the_last():
     assert root.links[0].trace_id in earlier
     got["metrics"].clear()
     until("metrics", lambda: {node for node, _ in got["metrics"]} == {"a", "b"})
+
+
+def case_the_trace_goes_on_until_the_routes_are_back():
+    bgp = "authority router pair routing default-instance routing-protocol bgp"
+    lab.edit("authority router pair routing default-instance router-id 203.0.113.1", f"{bgp} local-as 64500", f"{bgp} graceful-restart mode enabled")
+    root = one_trace(*failover(has_died=False))
+    [span] = until("BGP", lambda: [it for _, it in got["traces"] if (it.name, it.trace_id) == ("routing.takeover", root.trace_id)], 60)
+    assert (span.parent_span_id, attributes(span)["tandem.routing.protocol"]) == (root.span_id, "bgp")
+    lab.edit(f"delete {bgp}")
 
 
 def case_o21_o24_a_dead_collector_does_not_hold_up_the_end_and_has_seen_no_secret():

@@ -3,6 +3,7 @@
 //! Each node tells its own part and no more. All is read from what the node keeps anyway, so nothing here is on anybody's way.
 
 mod failover;
+mod measures;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use alarms::Topic;
 use ops::web::Served;
 use recovery::{Attempt, Cursor};
 use runtime::Subsystem;
+use telemetry::measure::{RECOVERY, REQUEST};
 use telemetry::{Attribute, Figure, Record, Resource, Span, TraceId, Worth};
 use types::alarm::Severity;
 use types::{Instant, Revision};
@@ -34,6 +36,7 @@ pub(crate) fn start(desk: &Desk, subsystem: &mut Subsystem) {
             desk: &desk,
             log: (Cursor::default(), Arc::default()),
             failovers: failover::Told::default(),
+            timed: failover::Timed::new(&desk),
         };
         // Cancel safe: what is taken from the queue goes back into it.
         tokio::select! {
@@ -85,6 +88,7 @@ struct Teller<'a> {
     /// How far the journal is told, and the picture in which that was looked up.
     log: (Cursor, Arc<alarms::Picture>),
     failovers: failover::Told,
+    timed: failover::Timed,
 }
 
 impl Teller<'_> {
@@ -97,7 +101,8 @@ impl Teller<'_> {
                 .collector()
                 .map(|it| desk.clock.unix_millis() / 1_000 / it.interval.as_secs().max(1));
             if step.is_some_and(|step| std::mem::replace(&mut sampled, step) != step) {
-                desk.telemetry.figures(&desk.figures(), desk.unix_nanos());
+                desk.telemetry
+                    .figures(&desk.figures(), &desk.measures(), desk.unix_nanos());
             }
         }
     }
@@ -105,6 +110,8 @@ impl Teller<'_> {
     /// What has happened here in this life, and is not told yet.
     fn tell(&mut self, is_last: bool) {
         let desk = self.desk;
+        // Prometheus is no collector.
+        self.timed.look(desk);
         if desk.collector().is_none() {
             return;
         }
@@ -132,6 +139,15 @@ impl Teller<'_> {
                 },
             );
         }
+    }
+}
+
+/// As OpenTelemetry's conventions call it.
+fn architecture() -> &'static str {
+    match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
     }
 }
 
@@ -184,6 +200,7 @@ impl Desk {
             ("service.version", env!("CARGO_PKG_VERSION")),
             ("service.criticality", "critical"),
             ("host.name", node),
+            ("host.arch", architecture()),
             ("os.type", std::env::consts::OS),
             ("tandem.cluster.id", cluster),
             ("tandem.router.name", router),
@@ -223,8 +240,14 @@ impl Desk {
         );
     }
 
-    /// One call in ten, and each that fails, is slow, or is sampled by its caller.
+    /// Each call with a good key is timed. One in ten is traced, and each that fails, is slow, or is sampled by its caller.
     pub(crate) fn trace_call(&self, call: Served<'_>) {
+        let attributes = [
+            ("http.request.method", call.method),
+            ("http.route", call.route),
+            ("http.response.status_code", &call.status.to_string()),
+        ];
+        self.timings.add(&REQUEST, &attributes, call.took);
         let mut span = self.served_span(&format!("{} {}", call.method, call.route), call.took);
         let is_sampled = call
             .traceparent
@@ -243,8 +266,15 @@ impl Desk {
         }
     }
 
-    /// Each that has moved a session here, and one in ten of the others.
+    /// Each is timed. Each that has moved a session here is traced, and one in ten of the others.
     pub(crate) fn trace_recovery(&self, attempt: &Attempt) {
+        let outcome = match attempt.outcome {
+            Ok(_) if attempt.has_moved => "ok_peer".to_owned(),
+            Ok(_) => "ok".to_owned(),
+            Err(code) => code.trim_start_matches("RECOVERY_").to_ascii_lowercase(),
+        };
+        self.timings
+            .add(&RECOVERY, &[("outcome", &outcome)], attempt.took);
         let mut span = self
             .served_span("ws.recover", attempt.took)
             .with("tandem.ws.moved", attempt.has_moved);

@@ -88,6 +88,8 @@ pub(crate) struct Kept {
     pub(crate) series: u64,
     /// The work on the last sample.
     pub(crate) took: std::time::Duration,
+    /// That on each.
+    pub(crate) times: types::Durations,
     /// Values, since the start.
     pub(crate) dropped: u64,
     /// Some of the last sample were.

@@ -20,7 +20,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::routing::{DependentRoute, Event};
+use ::routing::{DependentRoute, Event, SweepCause};
 use config::valid::Placement;
 use fib::{Fib, Origin};
 use forwarding::Routing;
@@ -192,6 +192,9 @@ impl Router {
                 .filter(|_| is_shared && ends_takeover);
             if let Some(record) = role.and_then(|role| film::of(&swept, role)) {
                 let _logged_anyway = self.around.film.offer(record);
+            }
+            if swept.sweep.cause != SweepCause::NotConfigured {
+                self.updates.holds.add(swept.sweep.held_for);
             }
             self.sweeps.push_back(swept);
         }

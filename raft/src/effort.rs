@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
+use types::Durations;
 
 use crate::group::GroupName;
 
@@ -18,6 +19,8 @@ pub struct Effort {
     pub proposed_bytes: u64,
     /// How long the last few took, all tries included.
     pub proposal_latency: Duration,
+    /// The same of each.
+    pub proposal_times: Durations,
     /// Entries and heartbeats of this member as the leader that found no way to a member, or got no proper answer.
     pub append_failures: u64,
     /// Of the last snapshot that went to another node or came from one; 0 before the first.
@@ -36,6 +39,7 @@ impl Effort {
             self.proposal_latency
         };
         self.proposal_latency = (before * (SMOOTHED - 1) + took) / SMOOTHED;
+        self.proposal_times.add(took);
         self.proposals += 1;
         self.proposed_bytes += bytes as u64;
     }

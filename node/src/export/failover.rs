@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use raft_state::{ControlState, RoleChange, TakeoverPhases};
+use raft_state::{ControlState, Convergence, RoleChange, TakeoverPhases};
+use telemetry::measure::{FAILOVER, OUTAGE};
 use telemetry::{Record, Span, TraceId, Worth};
 use types::alarm::Severity;
 use types::{Epoch, Instant, Name};
@@ -16,9 +17,82 @@ use crate::operator::Desk;
 /// For the count of lost sessions, which is recorded after the takeover.
 const AFTERMATH: Duration = Duration::from_secs(3);
 
-/// The takeovers that were seen on record: since when, and whether this node's part is told.
+const PHASE: &str = "tandem.failover.phase";
+
+/// Of each group, the last takeover that is in the histograms.
+#[derive(Debug)]
+pub(super) struct Timed(BTreeMap<Name, Epoch>);
+
+impl Timed {
+    pub(super) fn new(desk: &Desk) -> Self {
+        for phase in [
+            "detect",
+            "decide",
+            "dataplane",
+            "vip",
+            "forwarding",
+            "total",
+        ] {
+            desk.timings.expect(&FAILOVER, &[(PHASE, phase)]);
+        }
+        desk.timings.expect(&OUTAGE, &[]);
+        Self(BTreeMap::new())
+    }
+
+    /// Adds this node's, of this life. Who has heard nobody before has only started.
+    pub(super) fn look(&mut self, desk: &Desk) {
+        let (state, before) = (desk.cluster.control.state(), self.0.clone());
+        let started_ms = desk.clock.unix_nanos(Instant::START) / 1_000_000;
+        let is_new = |it: &&RoleChange| {
+            it.node == desk.site.id
+                && it.at_unix_ms >= started_ms
+                && it.takeover.is_some_and(|it| it.last_heard_us.is_some())
+                && before.get(&it.group).is_none_or(|last| it.epoch > *last)
+        };
+        let new = state.role_changes().iter().filter(is_new);
+        for (taken, phases) in new.filter_map(|it| Some((it, it.takeover?))) {
+            let last = self.0.entry(taken.group.clone()).or_insert(taken.epoch);
+            *last = taken.epoch.max(*last);
+            let parts = parts(taken, phases).into_iter();
+            let parts: Vec<_> = parts
+                .filter_map(|(_, phase, time)| Some((phase, time?)))
+                .collect();
+            let all = whole(parts.iter().map(|(_, time)| time));
+            let length =
+                |time: &Range<u64>| Duration::from_nanos(time.end.saturating_sub(time.start));
+            for (phase, time) in parts.iter().chain([&("total", all.clone())]) {
+                desk.timings.add(&FAILOVER, &[(PHASE, phase)], length(time));
+                if *phase == "forwarding" {
+                    desk.timings
+                        .add(&OUTAGE, &[], length(&(all.start..time.end)));
+                }
+            }
+        }
+    }
+}
+
+/// The takeovers that were seen on record.
 #[derive(Debug, Default)]
-pub(super) struct Told(BTreeMap<(Name, Epoch), (Instant, bool)>);
+pub(super) struct Told(BTreeMap<(Name, Epoch), Seen>);
+
+#[derive(Debug)]
+struct Seen {
+    since: Instant,
+    /// Whether this node's part is told.
+    is_told: bool,
+    /// How many routing protocols are; they come back much later.
+    protocols: usize,
+}
+
+impl Seen {
+    const fn at(since: Instant) -> Self {
+        Self {
+            since,
+            is_told: false,
+            protocols: 0,
+        }
+    }
+}
 
 impl Told {
     pub(super) fn tell(&mut self, desk: &Desk, is_last: bool) {
@@ -28,10 +102,8 @@ impl Told {
         self.0
             .retain(|(group, epoch), _| all().any(|it| (&it.group, it.epoch) == (group, *epoch)));
         for (taken, phases) in all().filter_map(|it| Some((it, it.takeover?))) {
-            let (seen_at, is_told) = self
-                .0
-                .entry((taken.group.clone(), taken.epoch))
-                .or_insert((now, false));
+            let seen = self.0.entry((taken.group.clone(), taken.epoch));
+            let seen = seen.or_insert_with(|| Seen::at(now));
             let of_group = || all().filter(|it| it.group == taken.group);
             let before = of_group()
                 .filter(|it| it.takeover.is_some() && it.epoch < taken.epoch)
@@ -44,12 +116,19 @@ impl Told {
             };
             let is_whole = is_last
                 || state.aftermaths().of(&taken.group, taken.epoch).is_some()
-                || now - *seen_at >= AFTERMATH;
-            if *is_told {
+                || now - seen.since >= AFTERMATH;
+            if taken.node == desk.site.id && taken.at_unix_ms >= started_ms {
+                let protocols = state.convergences().of(&taken.group, taken.epoch);
+                for protocol in protocols.skip(seen.protocols) {
+                    film.converged(protocol);
+                    seen.protocols += 1;
+                }
+            }
+            if seen.is_told {
                 continue;
             }
             if taken.node == desk.site.id {
-                *is_told = is_whole;
+                seen.is_told = is_whole;
                 if is_whole && taken.at_unix_ms >= started_ms {
                     film.took(phases);
                 }
@@ -60,7 +139,7 @@ impl Told {
                         && (had.epoch..=taken.epoch).contains(&it.epoch)
                 });
                 let has_died = left.is_none() && had.at_unix_ms < started_ms;
-                *is_told = left.is_some() || has_died;
+                seen.is_told = left.is_some() || has_died;
                 if has_died && of_group().all(|it| it.epoch <= taken.epoch) {
                     film.left(taken.at_unix_ms..started_ms, "its process had ended");
                 } else if let Some(left) = left.filter(|it| it.at_unix_ms >= started_ms) {
@@ -92,7 +171,7 @@ impl Film<'_> {
     fn marked(&self, span: Span, phase: &str) -> Span {
         let span = span
             .with("tandem.node.name", self.desk.site.node.as_str())
-            .with("tandem.failover.phase", phase);
+            .with(PHASE, phase);
         span.with("tandem.ha.epoch", self.taken.epoch.to_string().as_str())
             .with("tandem.ha.group", self.taken.group.as_str())
     }
@@ -104,12 +183,7 @@ impl Film<'_> {
             Some(self.marked(Span::child(trace, node, name, time?), phase))
         };
         let mut spans: Vec<_> = parts.into_iter().filter_map(part).collect();
-        let begun = spans
-            .iter()
-            .map(|it| it.time.start)
-            .min()
-            .unwrap_or_default();
-        let end = spans.iter().map(|it| it.time.end).max().unwrap_or_default();
+        let Range { start: begun, end } = whole(spans.iter().map(|it| &it.time));
         let mut root = self
             .marked(Span::root(trace, "ha.failover", begun..end), "total")
             .after(self.before.map(|it| self.trace(it)));
@@ -134,6 +208,27 @@ impl Film<'_> {
             end,
             format!("node {node} has taken {}: {}", taken.group, taken.cause),
         );
+    }
+
+    /// Packets have passed all the while, so the root does not wait for it.
+    fn converged(&self, protocol: &Convergence) {
+        let begun = self.taken.at_unix_ms;
+        let [start, end] =
+            [begun, begun.saturating_add(protocol.held_ms)].map(|ms| ms.saturating_mul(1_000_000));
+        let part = format!("{}/{}", self.desk.site.node, protocol.protocol);
+        let mut span = Span::child(
+            self.trace(self.taken),
+            &part,
+            "routing.takeover",
+            start..end,
+        )
+        .with("tandem.routing.protocol", protocol.protocol.as_str())
+        .with("tandem.routing.routes.kept", protocol.kept)
+        .with("tandem.routing.routes.swept", protocol.swept);
+        span.is_error = !protocol.awaited.is_empty();
+        self.desk
+            .telemetry
+            .spans(vec![self.marked(span, "control")], Worth::Failure);
     }
 
     fn left(&self, unix_ms: Range<u64>, cause: &str) {
@@ -171,6 +266,12 @@ impl Film<'_> {
         };
         self.desk.telemetry.record(record, Worth::Failure);
     }
+}
+
+/// From the first beginning to the last end.
+fn whole<'a>(times: impl Iterator<Item = &'a Range<u64>>) -> Range<u64> {
+    let both = |all: Range<u64>, it: Range<u64>| all.start.min(it.start)..all.end.max(it.end);
+    times.cloned().reduce(both).unwrap_or_default()
 }
 
 /// The spans of a takeover, each with its phase and, if it has come to that, its time.

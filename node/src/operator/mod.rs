@@ -98,6 +98,7 @@ pub(crate) struct Desk {
     pub(crate) oversight: Oversight,
     pub(crate) web: ops::web::Web,
     pub(crate) telemetry: telemetry::Exporter,
+    pub(crate) timings: telemetry::Timings,
     /// One password is checked at a time: each takes memory, and counts before the next one is looked at.
     /// The socket has one and the network another, so that nobody there can lock an operator out of the shell.
     pub(crate) doorkeepers: [Arc<tokio::sync::Mutex<access::Doorkeeper>>; 2],
@@ -241,12 +242,11 @@ impl ops::Node for Desk {
         Box::pin(async move {
             let begun = self.clock.now();
             let reply = self.commit_config(commit, by.clone()).await?;
-            if reply.outcome == "committed" {
-                self.trace_commit(
-                    types::Revision(reply.revision),
-                    &by,
-                    self.clock.now() - begun,
-                );
+            let (outcome, took) = (reply.outcome.as_str(), self.clock.now() - begun);
+            self.timings
+                .add(&telemetry::measure::COMMIT, &[("outcome", outcome)], took);
+            if outcome == "committed" {
+                self.trace_commit(types::Revision(reply.revision), &by, took);
             }
             Ok(reply)
         })

@@ -50,8 +50,8 @@ impl Desk {
             Family::Raft => {
                 let (control, state) = (&self.cluster.control, &self.cluster.state);
                 [
-                    self.of_group(&control.status(), control.effort()),
-                    self.of_group(&state.status(), state.effort()),
+                    self.of_group(&control.status(), &control.effort()),
+                    self.of_group(&state.status(), &state.effort()),
                 ]
                 .concat()
             }
@@ -134,7 +134,7 @@ impl Desk {
         stats(&[], figures)
     }
 
-    fn of_group(&self, group: &GroupStatus, effort: Effort) -> Vec<Stat> {
+    fn of_group(&self, group: &GroupStatus, effort: &Effort) -> Vec<Stat> {
         let figures = [
             ("append-failures", count(effort.append_failures)),
             ("applied-index", count(group.applied)),

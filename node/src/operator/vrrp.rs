@@ -13,7 +13,7 @@ use crate::words::micros;
 use crate::words::millis;
 
 impl Desk {
-    pub(super) fn answer_vrrp(&self) -> VrrpReply {
+    pub(crate) fn answer_vrrp(&self) -> VrrpReply {
         let status = self.roles.statuses();
         let routers = status.iter().flat_map(|status| {
             let members = status.members.iter();

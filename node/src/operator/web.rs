@@ -139,7 +139,7 @@ impl WebPort for Desk {
     }
 
     fn exposition(&self) -> String {
-        telemetry::exposition(&self.resource(), &self.figures())
+        telemetry::exposition(&self.resource(), &self.figures(), &self.measures())
     }
 
     fn served(&self, call: Served<'_>) {

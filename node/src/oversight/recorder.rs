@@ -117,13 +117,11 @@ pub(super) async fn record(desk: &Desk, kept: &watch::Sender<Kept>) {
             if let Some(error) = written.err().filter(|_| !kept.is_dropping) {
                 tracing::warn!(%error, "samples of metrics are not kept");
             }
-            *kept = Kept {
-                bytes,
-                series,
-                took: desk.clock.now() - began,
-                dropped: kept.dropped + dropped,
-                is_dropping: dropped > 0,
-            };
+            (kept.bytes, kept.series) = (bytes, series);
+            kept.took = desk.clock.now() - began;
+            kept.times.add(kept.took);
+            kept.dropped += dropped;
+            kept.is_dropping = dropped > 0;
         });
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use routing::Event;
-use types::Instant;
+use types::{Durations, Instant};
 use wire::fpm::Message;
 
 /// Between two versions for the data plane, at least and at most.
@@ -18,6 +18,10 @@ pub(crate) struct Updates {
     pub(crate) withdrawn: u64,
     /// From the oldest news in the data plane's last version until it had that.
     pub(crate) latency: Option<Duration>,
+    /// The same of each version.
+    pub(crate) latencies: Durations,
+    /// From the beginning of each hold to its sweep.
+    pub(crate) holds: Durations,
     /// The oldest news that the data plane lacks.
     heard_at: Option<Instant>,
     /// How many it lacks.
@@ -50,7 +54,10 @@ impl Updates {
     pub(super) fn looked(&mut self, began: Instant, programmed: Option<Instant>) {
         self.waiting = 0;
         let since = self.heard_at.take().unwrap_or(began);
-        self.latency = programmed.map(|at| at - since).or(self.latency);
+        if let Some(at) = programmed {
+            self.latency = Some(at - since);
+            self.latencies.add(at - since);
+        }
     }
 }
 

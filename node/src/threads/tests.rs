@@ -37,6 +37,7 @@ fn look(second: u32) -> Look {
         at: Instant::START + Duration::from_secs(count),
         ticks: BTreeMap::from([("SessionProc-00".to_owned(), ticks)]),
         processors: vec![ProcessorStatus {
+            waits: types::Durations::default(),
             thread: "SessionProc-00",
             sessions: 0,
             packets: 0,

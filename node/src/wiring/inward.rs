@@ -92,6 +92,7 @@ pub(super) fn start(
         oversight: parts.oversight.clone(),
         web: ops::web::Web::default(),
         telemetry: telemetry::Exporter::default(),
+        timings: telemetry::Timings::default(),
         doorkeepers: Default::default(),
         pair_key: parts.pair_key.clone(),
     })

@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 
 use crate::queue::{Piece, Queue};
 use crate::transport::Outcome;
-use crate::{Collector, Counts, Figure, Record, Resource, Signal, Span, Worth};
+use crate::{Collector, Counts, Figure, Measure, Record, Resource, Signal, Span, Worth};
 
 /// For more to come that can go in the same request.
 const GATHERING: Duration = Duration::from_millis(500);
@@ -55,10 +55,10 @@ impl Exporter {
         self.push(Signal::Logs, worth, |resource| (1, resource.record(record)));
     }
 
-    /// Queues `figures`, as of that nanosecond of Unix time.
-    pub fn figures(&self, figures: &[Figure], unix_ns: u64) {
+    /// Queues `figures` and `measures`, as of that nanosecond of Unix time.
+    pub fn figures(&self, figures: &[Figure], measures: &[Measure], unix_ns: u64) {
         self.push(Signal::Metrics, Worth::Common, |resource| {
-            let (bytes, points) = resource.figures(figures, unix_ns);
+            let (bytes, points) = resource.figures(figures, measures, unix_ns);
             (points, bytes)
         });
     }

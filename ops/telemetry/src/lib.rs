@@ -2,12 +2,13 @@
 //!
 //! ```text
 //! figures ─► names ─┬─► prometheus ─► text for /metrics
-//!                   └─► otlp ─┐
+//! measures ───┘     └─► otlp ─┐
 //! spans, records ─────► otlp ─┴─► queue (bounded) ─► exporter ─► transport (HTTP, gRPC) ─► collector
 //! ```
 //! Whoever has something to tell encodes it and puts it into the queue, and never waits. ADR 37 says why there is no SDK between.
 
 mod exporter;
+pub mod measure;
 mod names;
 mod otlp;
 mod prometheus;
@@ -16,6 +17,7 @@ mod trace;
 mod transport;
 
 pub use exporter::Exporter;
+pub use measure::{Measure, Timings};
 pub use names::{Figure, Instrument, Shape};
 pub use otlp::{Attribute, Record, Resource};
 pub use prometheus::exposition;

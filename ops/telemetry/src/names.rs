@@ -4,6 +4,9 @@
 
 use types::stat::{Kind, Metric};
 
+use crate::Measure;
+use crate::measure::Value;
+
 /// One series of the registry, now.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Figure {
@@ -16,7 +19,7 @@ pub struct Figure {
 }
 
 /// How an instrument behaves.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Shape {
     /// A monotonic sum.
     Counter,
@@ -24,6 +27,8 @@ pub enum Shape {
     UpDown,
     /// What makes no sense when added up.
     Gauge,
+    /// Durations by class.
+    Histogram,
 }
 
 /// What a metric is called elsewhere. Several may be one instrument, and differ by an attribute.
@@ -41,7 +46,8 @@ pub struct Instrument {
     pub attribute: Option<(&'static str, &'static str)>,
 }
 
-/// Path, name, the unit where it is not the usual one, and an attribute. Without a name it is not exported: it is the sum of others.
+/// Path, name, the unit where it is not the usual one, and an attribute. Without a name it is not exported: it is the sum of others,
+/// or a [measure](crate::measure) says more.
 #[rustfmt::skip]
 const CATALOGUE: &[(&str, &str, &str, &str)] = &[
     ("process/thread/cpu/usage", "", "", ""),
@@ -74,6 +80,8 @@ const CATALOGUE: &[(&str, &str, &str, &str)] = &[
     ("session-sync/pending", "tandem.session_sync.pending", "{entry}", ""),
     ("session-sync/committed", "tandem.session_sync.committed", "{entry}", ""),
     ("session-sync/dropped", "tandem.session_sync.dropped", "{entry}", ""),
+    ("session-sync/bulk-progress", "tandem.session_sync.bulk.progress", "", ""),
+    ("session-sync/bytes", "tandem.session_sync.io", "", "network.io.direction=transmit"),
     ("session-recovery/suspect", "tandem.session_recovery.flows", "{flow}", "state=suspect"),
     ("session-recovery/probing", "tandem.session_recovery.flows", "{flow}", "state=probing"),
     ("session-recovery/recovered", "tandem.session_recovery.flows", "{flow}", "state=recovered"),
@@ -88,8 +96,14 @@ const CATALOGUE: &[(&str, &str, &str, &str)] = &[
     ("ha/raft/applied-index", "tandem.raft.applied_index", "{index}", ""),
     ("ha/raft/commit-index", "tandem.raft.commit_index", "{index}", ""),
     ("ha/raft/last-index", "tandem.raft.last_index", "{index}", ""),
-    ("ha/raft/leader", "tandem.raft.role", "", "role=leader"),
-    ("vrrp/active", "tandem.vrrp.state", "", "state=active"),
+    ("ha/raft/leader", "", "", ""),
+    ("ha/raft/leader-changes", "tandem.raft.leader.changes", "{change}", ""),
+    ("ha/raft/proposals", "tandem.raft.proposals", "", ""),
+    ("ha/raft/append-failures", "tandem.raft.append.failures", "{failure}", ""),
+    ("ha/raft/snapshot-bytes", "tandem.raft.snapshot.size", "", ""),
+    ("ha/link/bytes", "tandem.ha.link.io", "", ""),
+    ("ha/link/up-transitions", "tandem.ha.link.transitions", "{transition}", ""),
+    ("vrrp/active", "", "", ""),
     ("vrrp/transitions", "tandem.vrrp.transitions", "{transition}", ""),
     ("vrrp/advertisements-sent", "tandem.vrrp.advertisements", "", "network.io.direction=transmit"),
     ("vrrp/advertisements-received", "tandem.vrrp.advertisements", "", "network.io.direction=receive"),
@@ -134,7 +148,7 @@ const CATALOGUE: &[(&str, &str, &str, &str)] = &[
 ];
 
 impl Instrument {
-    /// That of `metric`; `None` for one that is the sum of others.
+    /// That of `metric`; `None` for one that others say.
     pub fn of(metric: Metric) -> Option<Self> {
         let path = format!("{}/{}", metric.family.table().path, metric.row.name);
         let listed = CATALOGUE.iter().find(|(listed, ..)| *listed == path);
@@ -213,10 +227,39 @@ fn attribute(label: &'static str) -> &'static str {
 }
 
 /// One series of an instrument: its attributes, and its value in the instrument's unit.
-pub(crate) type Point<'a> = (Vec<(&'static str, &'a str)>, f64);
+pub(crate) type Point<'a> = (Vec<(&'static str, &'a str)>, Value);
 
-/// `figures` by instrument, each with a description.
-pub(crate) fn instruments(figures: &[Figure]) -> Vec<(Instrument, String, Vec<Point<'_>>)> {
+/// All by instrument, each with a description.
+pub(crate) fn instruments<'a>(
+    figures: &'a [Figure],
+    measures: &'a [Measure],
+) -> Vec<(Instrument, String, Vec<Point<'a>>)> {
+    let mut all = of_registry(figures);
+    for Measure {
+        kind,
+        attributes,
+        value,
+    } in measures
+    {
+        let attributes = attributes.iter().map(|(name, it)| (*name, it.as_str()));
+        let point = (attributes.collect(), value.clone());
+        if let Some((.., points)) = all.iter_mut().find(|(known, ..)| known.name == kind.name) {
+            points.push(point);
+            continue;
+        }
+        let instrument = Instrument {
+            name: kind.name.to_owned(),
+            unit: kind.unit.to_owned(),
+            shape: kind.shape,
+            divisor: 1.0,
+            attribute: None,
+        };
+        all.push((instrument, kind.help.to_owned(), vec![point]));
+    }
+    all
+}
+
+fn of_registry(figures: &[Figure]) -> Vec<(Instrument, String, Vec<Point<'_>>)> {
     let mut all: Vec<(Instrument, String, Vec<Point<'_>>)> = Vec::new();
     for (metric, instrument) in
         Metric::all().filter_map(|metric| Some((metric, Instrument::of(metric)?)))
@@ -231,7 +274,7 @@ pub(crate) fn instruments(figures: &[Figure]) -> Vec<(Instrument, String, Vec<Po
                 .map(|(label, value)| (attribute(label), value.as_str()));
             (
                 labels.chain(instrument.attribute).collect(),
-                it.value / instrument.divisor,
+                Value::Number(it.value / instrument.divisor),
             )
         });
         let points: Vec<_> = points.collect();
@@ -266,6 +309,10 @@ mod tests {
     fn o01_metrics_of_one_name_agree_in_unit_and_shape_and_differ_by_an_attribute() {
         let all: Vec<_> = Metric::all().filter_map(Instrument::of).collect();
         for (index, one) in all.iter().enumerate() {
+            assert!(
+                crate::measure::ALL.iter().all(|it| it.name != one.name),
+                "{one:?}"
+            );
             assert!(
                 one.name
                     .bytes()

@@ -1,15 +1,19 @@
 //! Our values as OTLP's requests, by its own protobufs. Requests of one signal may be concatenated: that is a request too.
 
+use core::ops::Range;
+
 use opentelemetry_proto::tonic::common::v1::{AnyValue, InstrumentationScope, KeyValue, any_value};
 use opentelemetry_proto::tonic::logs::v1 as logs;
 use opentelemetry_proto::tonic::metrics::v1 as metrics;
 use opentelemetry_proto::tonic::resource::v1 as resource;
 use opentelemetry_proto::tonic::trace::v1 as traces;
 use prost::Message as _;
+use types::Durations;
 use types::alarm::Severity;
 
+use crate::measure::Value;
 use crate::names::{Point, instruments};
-use crate::{Figure, Shape, Span, TraceId};
+use crate::{Figure, Measure, Shape, Span, TraceId};
 
 /// Who tells it.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -152,26 +156,16 @@ impl Resource {
     }
 
     /// The request, and how many data points it has.
-    pub(crate) fn figures(&self, figures: &[Figure], unix_ns: u64) -> (Vec<u8>, usize) {
-        let point = |(attributes, value): Point<'_>| metrics::NumberDataPoint {
-            attributes: pairs(attributes),
-            start_time_unix_nano: self.started_unix_ns,
-            time_unix_nano: unix_ns,
-            value: Some(metrics::number_data_point::Value::AsDouble(value)),
-            ..Default::default()
-        };
+    pub(crate) fn figures(
+        &self,
+        figures: &[Figure],
+        measures: &[Measure],
+        unix_ns: u64,
+    ) -> (Vec<u8>, usize) {
         let (mut all, mut count) = (Vec::new(), 0);
-        for (instrument, description, points) in instruments(figures) {
+        for (instrument, description, points) in instruments(figures, measures) {
             count += points.len();
-            let data_points = points.into_iter().map(point).collect();
-            let data = match instrument.shape {
-                Shape::Gauge => metrics::metric::Data::Gauge(metrics::Gauge { data_points }),
-                Shape::Counter | Shape::UpDown => metrics::metric::Data::Sum(metrics::Sum {
-                    data_points,
-                    aggregation_temporality: metrics::AggregationTemporality::Cumulative.into(),
-                    is_monotonic: instrument.shape == Shape::Counter,
-                }),
-            };
+            let data = data(instrument.shape, points, self.started_unix_ns..unix_ns);
             all.push(metrics::Metric {
                 name: instrument.name,
                 description,
@@ -197,6 +191,47 @@ impl Resource {
             .encode_to_vec(),
             count,
         )
+    }
+}
+
+/// The series of one instrument, which has counted during `time`.
+fn data(shape: Shape, points: Vec<Point<'_>>, time: Range<u64>) -> metrics::metric::Data {
+    let (mut numbers, mut histograms) = (Vec::new(), Vec::new());
+    for (attributes, value) in points {
+        match value {
+            Value::Number(number) => numbers.push(metrics::NumberDataPoint {
+                attributes: pairs(attributes),
+                start_time_unix_nano: time.start,
+                time_unix_nano: time.end,
+                value: Some(metrics::number_data_point::Value::AsDouble(number)),
+                ..Default::default()
+            }),
+            Value::Durations(durations) => histograms.push(metrics::HistogramDataPoint {
+                attributes: pairs(attributes),
+                start_time_unix_nano: time.start,
+                time_unix_nano: time.end,
+                count: durations.count(),
+                sum: Some(durations.sum.as_secs_f64()),
+                bucket_counts: durations.counts.into(),
+                explicit_bounds: Durations::bounds().map(|it| it.as_secs_f64()).collect(),
+                ..Default::default()
+            }),
+        }
+    }
+    let aggregation_temporality = metrics::AggregationTemporality::Cumulative.into();
+    match shape {
+        Shape::Gauge => metrics::metric::Data::Gauge(metrics::Gauge {
+            data_points: numbers,
+        }),
+        Shape::Counter | Shape::UpDown => metrics::metric::Data::Sum(metrics::Sum {
+            data_points: numbers,
+            aggregation_temporality,
+            is_monotonic: shape == Shape::Counter,
+        }),
+        Shape::Histogram => metrics::metric::Data::Histogram(metrics::Histogram {
+            data_points: histograms,
+            aggregation_temporality,
+        }),
     }
 }
 

@@ -1,12 +1,15 @@
 //! The text format of Prometheus, with names as OpenTelemetry's specification translates them (observability.md 5).
 
-use std::fmt::Write as _;
+use std::fmt::{Display, Write as _};
 
+use types::Durations;
+
+use crate::measure::Value;
 use crate::names::instruments;
-use crate::{Figure, Instrument, Resource, Shape};
+use crate::{Figure, Instrument, Measure, Resource, Shape};
 
-/// `figures`, and `resource` as `target_info`.
-pub fn exposition(resource: &Resource, figures: &[Figure]) -> String {
+/// `figures`, `measures`, and `resource` as `target_info`.
+pub fn exposition(resource: &Resource, figures: &[Figure], measures: &[Measure]) -> String {
     let mut text = "# HELP target_info Who answers.\n# TYPE target_info gauge\n".to_owned();
     sample(
         &mut text,
@@ -17,16 +20,19 @@ pub fn exposition(resource: &Resource, figures: &[Figure]) -> String {
             .map(|(name, value)| (*name, value.as_str())),
         1.0,
     );
-    for (instrument, help, points) in instruments(figures) {
+    for (instrument, help, points) in instruments(figures, measures) {
         let name = instrument.prometheus_name();
-        let kind = if instrument.shape == Shape::Counter {
-            "counter"
-        } else {
-            "gauge"
+        let kind = match instrument.shape {
+            Shape::Counter => "counter",
+            Shape::UpDown | Shape::Gauge => "gauge",
+            Shape::Histogram => "histogram",
         };
         let _infallible = write!(text, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
         for (attributes, value) in points {
-            sample(&mut text, &name, attributes.into_iter(), value);
+            match value {
+                Value::Number(number) => sample(&mut text, &name, attributes.into_iter(), number),
+                Value::Durations(durations) => histogram(&mut text, &name, &attributes, &durations),
+            }
         }
     }
     text
@@ -52,11 +58,33 @@ impl Instrument {
     }
 }
 
+/// Each bucket has those before it too.
+fn histogram(text: &mut String, name: &str, labels: &[(&str, &str)], durations: &Durations) {
+    let (labels, bucket, mut count) = (labels.iter().copied(), format!("{name}_bucket"), 0);
+    let bounds = Durations::bounds().map(|it| it.as_secs_f64().to_string());
+    for (bound, more) in bounds.chain(["+Inf".to_owned()]).zip(durations.counts) {
+        count += more;
+        sample(
+            text,
+            &bucket,
+            labels.clone().chain([("le", bound.as_str())]),
+            count,
+        );
+    }
+    sample(
+        text,
+        &format!("{name}_sum"),
+        labels.clone(),
+        durations.sum.as_secs_f64(),
+    );
+    sample(text, &format!("{name}_count"), labels, count);
+}
+
 fn sample<'a>(
     text: &mut String,
     name: &str,
     labels: impl Iterator<Item = (&'a str, &'a str)>,
-    value: f64,
+    value: impl Display,
 ) {
     let label = |(name, value): (&str, &str)| {
         format!(
@@ -99,7 +127,7 @@ mod tests {
             ),
             figure("aggregate-session/node/session-arrival-rate", &[], 7.5),
         ];
-        let text = exposition(&Resource::default(), &figures);
+        let text = exposition(&Resource::default(), &figures, &[]);
         assert_eq!(
             text.lines()
                 .filter(|line| !line.starts_with('#'))
@@ -112,5 +140,27 @@ mod tests {
                 "tandem_session_arrival_rate_per_second{} 7.5",
             ]
         );
+    }
+
+    #[test]
+    fn the_buckets_of_a_histogram_add_up() {
+        let mut durations = Durations::default();
+        for ms in [1, 2, 90_000] {
+            durations.add(core::time::Duration::from_millis(ms));
+        }
+        let measures = [crate::measure::COMMIT.of(&[("outcome", "ok")], durations)];
+        let text = exposition(&Resource::default(), &[], &measures);
+        let text = text.replace("tandem_config_commit_duration_seconds", "");
+        for line in [
+            "# TYPE  histogram",
+            r#"_bucket{outcome="ok",le="0.0005"} 0"#,
+            r#"_bucket{outcome="ok",le="0.001"} 1"#,
+            r#"_bucket{outcome="ok",le="60"} 2"#,
+            r#"_bucket{outcome="ok",le="+Inf"} 3"#,
+            r#"_sum{outcome="ok"} 90.003"#,
+            r#"_count{outcome="ok"} 3"#,
+        ] {
+            assert!(text.lines().any(|it| it == line), "{line}\n{text}");
+        }
     }
 }

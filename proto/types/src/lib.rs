@@ -8,6 +8,7 @@ pub mod alarm;
 pub mod bfd;
 pub mod digest;
 pub mod drop_reason;
+mod durations;
 pub mod edition;
 pub mod flow_key;
 pub mod group;
@@ -26,6 +27,7 @@ pub mod time;
 
 pub use digest::{DIGEST_SHARDS, Digest, ShardDigest, ShardSet};
 pub use drop_reason::{DropCounters, DropReason};
+pub use durations::Durations;
 pub use edition::{Edition, NoEdition};
 pub use flow_key::{Endpoint, FlowKey, Protocol};
 pub use group::{Gates, GroupId, MAX_GROUPS, PerGroup};
