@@ -8,6 +8,7 @@ import socket
 import time
 from asyncio import to_thread
 from contextlib import suppress
+from pathlib import Path
 
 import lab
 from talk import MARKS, Talk, listener, made, stranger
@@ -71,6 +72,36 @@ async def a_thousand_idle_clients_cost_little():
     await asyncio.gather(*(it.ws.close() for it in talks))
 
 
+def processor_seconds():
+    """For how long the session processors of node a have run."""
+    threads = [it for it in Path(f"/proc/{lab.order('pid a')}/task").iterdir() if name_of(it).startswith("SessionProc")]
+    assert threads
+    return sum(int((it / "schedstat").read_text().split()[0]) for it in threads) / 1e9
+
+
+def name_of(thread):
+    with suppress(OSError):
+        return (thread / "comm").read_text()
+    return ""
+
+
+@bystander
+async def c62_two_hundred_come_back_at_once_and_the_data_plane_does_not_notice():
+    async def busy(during):
+        begun, before = time.monotonic(), processor_seconds()
+        result = await during
+        return result, (processor_seconds() - before) / (time.monotonic() - begun)
+
+    talks = await few(200, Talk.session)
+    _, calm = await busy(asyncio.sleep(2))
+    for it in talks:
+        it.drop()
+    back, beside = await busy(asyncio.gather(*(it.moved("a") for it in talks)))
+    print(f"  session processors take {calm:.1%} of a core, and {beside:.1%} beside the recoveries")
+    assert all(it["recovered"] for _, it in back) and beside < calm + 0.03
+    await asyncio.gather(*(it.ws.close() for it, _ in back))
+
+
 @bystander
 async def c64_garbage_is_closed_at_every_layer():
     dice = random.Random(64)
@@ -115,6 +146,7 @@ async def reconnects_leave_nothing_behind():
 lab.run(
     c60_a_client_that_stops_reading_is_closed_and_recovers_with_all,
     a_thousand_idle_clients_cost_little,
+    c62_two_hundred_come_back_at_once_and_the_data_plane_does_not_notice,
     c64_garbage_is_closed_at_every_layer,
     one_address_has_fifty_connections,
     reconnects_leave_nothing_behind,

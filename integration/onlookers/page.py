@@ -25,6 +25,27 @@ while True:
         end.sendto(b"x", ("203.0.113.10", 7))
         time.sleep(0.05)
 """
+# A client of its own, whose first socket drops once it has a snapshot, and whose token is spoilt on the way. Gives what it is told.
+FALLBACK = """async (key) => {
+  const { TandemClient } = await import("/tandem-client.js");
+  const [told, send] = [[], WebSocket.prototype.send];
+  let socket;
+  WebSocket.prototype.send = function (text) {
+    const message = JSON.parse(text);
+    if (message.api_key === key) socket = this;
+    send.call(this, message.recovery_token && this === socket ? JSON.stringify({ ...message, recovery_token: crypto.randomUUID() }) : text);
+  };
+  await new Promise((done) => {
+    const client = new TandemClient({
+      url: `wss://${location.host}/api/v1/ws`, key, subscriptions: [{ channel: "system" }],
+      onState: ({ state }) => told.at(-1) === state || told.push(state),
+      onEvent: ({ snapshot }) => snapshot && (told.push("snapshot") > 2 ? done(client.close()) : socket.close(4000)),
+    });
+    setTimeout(done, 30000);
+  });
+  WebSocket.prototype.send = send;
+  return told;
+}"""
 expect.set_options(timeout=30_000)
 
 
@@ -145,6 +166,10 @@ def others(page):
     shoot(page, "processing")
 
 
+def fallback(page):
+    assert page.evaluate(FALLBACK, "key-of-viewer") == ["live", "snapshot", "recovering", "resynced", "snapshot"]
+
+
 def o25_death(page):
     lab.whole()
     active = re.search(r"from node (\w)", page.locator("#link").inner_text())[1]
@@ -193,7 +218,7 @@ def each_view_works_and_the_page_outlives_its_node():
         try:
             login(page, active)
             overview(page, lab.whole())
-            for view in [sessions, reports, retention, configuration, others]:
+            for view in [sessions, reports, retention, configuration, others, fallback]:
                 view(page)
             assert errors == []
             o25_death(page)

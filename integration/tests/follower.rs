@@ -18,15 +18,15 @@ use serde_json::json;
 const TANDEM: &str = env!("CARGO_BIN_EXE_tandem");
 
 const CASES: &[(&str, Case)] = &[(
-    "a_client_outlives_one_node_and_then_the_other",
-    a_client_outlives_one_node_and_then_the_other,
+    "a_client_outlives_either_node_and_begins_anew_after_both",
+    a_client_outlives_either_node_and_begins_anew_after_both,
 )];
 
 fn main() -> ExitCode {
     harness::main(CASES)
 }
 
-fn a_client_outlives_one_node_and_then_the_other(sandbox: &Sandbox) -> Result<()> {
+fn a_client_outlives_either_node_and_begins_anew_after_both(sandbox: &Sandbox) -> Result<()> {
     let (key, hash) = access::new_key(&[7; 32]);
     let lines = [
         "role r capability config-read",
@@ -83,6 +83,23 @@ fn a_client_outlives_one_node_and_then_the_other(sandbox: &Sandbox) -> Result<()
         pair.start(Member::Node(side))?;
         pair.ready()?;
     }
+    begins_anew(&mut pair, &mut follower)
+}
+
+/// Sessions are in memory only.
+fn begins_anew(pair: &mut Pair, follower: &mut Follower) -> Result<()> {
+    let nodes = Side::BOTH.map(Member::Node);
+    nodes.into_iter().try_for_each(|node| pair.kill(node))?;
+    nodes.into_iter().try_for_each(|node| pair.start(node))?;
+    pair.ready()?;
+    loop {
+        match follower.next(pair)? {
+            News::Begun { .. } => break,
+            News::Recovered { .. } => bail!("nobody can have had the session"),
+            News::Event(_) => {}
+        }
+    }
+    while !matches!(follower.next(pair)?, News::Event(event) if event.get("snapshot").is_some()) {}
     Ok(())
 }
 
