@@ -31,6 +31,7 @@ use clap::Subcommand;
 pub use churn::ChurnArgs;
 pub use elections::ElectionsArgs;
 pub use failover::FailoverArgs;
+pub use fast_path::api::ApiArgs;
 pub use fast_path::ports::PortsArgs;
 pub use fast_path::setup::SessionSetupArgs;
 pub use fast_path::svr::SvrArgs;
@@ -64,6 +65,8 @@ pub enum LabCommand {
 /// What can be measured.
 #[derive(Clone, Debug, Subcommand)]
 pub enum BenchCommand {
+    /// WebSocket clients that are idle, restless, mad or stuck: what they cost forwarding, memory and a good client.
+    Api(ApiArgs),
     /// Sessions that come and go for half an hour: whatever they needed has to come back.
     Churn(ChurnArgs),
     /// The leader killed again and again under load: how soon there is another one, and what is lost.
@@ -97,6 +100,7 @@ pub enum BenchCommand {
 /// Runs a laboratory command; to be called before the process starts any thread.
 pub fn run(command: &LabCommand) -> ExitCode {
     match command {
+        LabCommand::Bench(BenchCommand::Api(args)) => fast_path::api::run(args),
         LabCommand::Bench(BenchCommand::Churn(args)) => churn::run(args),
         LabCommand::Bench(BenchCommand::Elections(args)) => elections::run(args),
         LabCommand::Bench(BenchCommand::Failover(args)) => failover::run(args),

@@ -4,6 +4,7 @@
 //! What a packet costs is the time that the core needs for it, less what it needs to make one and to count it with nobody
 //! in between.
 
+pub(super) mod api;
 mod check;
 pub(super) mod datagram;
 mod delay;

@@ -13,7 +13,7 @@ use crate::bench::replication::most_connections;
 use crate::host::{Change, Host};
 use crate::link::JUMBO;
 use crate::observe::Observer;
-use crate::process::Process;
+use crate::process::{Process, memory_of};
 use crate::sandbox::Sandbox;
 use crate::topology::Single;
 use crate::topology::pair_witness::{
@@ -79,13 +79,8 @@ impl Running {
         network: &Single,
         sandbox: &Sandbox,
     ) -> anyhow::Result<Self> {
-        let node = |cores: &[usize], processors| {
-            let place = (cores, processors);
-            let process = start_node(&network.node, sandbox, place, ("raw", "untagged"))?;
-            let socket = sandbox.directory().join("a/tandem.sock");
-            let observer = Observer::new(sandbox.program(), &socket);
-            anyhow::Ok(Self(Some((process, observer))))
-        };
+        let node =
+            |cores: &[usize], processors| Self::tandem(network, sandbox, (cores, processors), "");
         let linux = |rules: &str| {
             configure_linux(&network.node, sandbox.directory(), rules)?;
             Ok(Self(None))
@@ -116,6 +111,34 @@ impl Running {
             )),
             Router::Conntrack => linux(TRACKED),
         }
+    }
+
+    /// A node on these cores, with so many session processors and `more` lines of configuration.
+    pub(super) fn tandem(
+        network: &Single,
+        sandbox: &Sandbox,
+        place: (&[usize], usize),
+        more: &str,
+    ) -> anyhow::Result<Self> {
+        let process = start_node(&network.node, sandbox, place, ("raw", "untagged"), more)?;
+        let socket = sandbox.directory().join("a/tandem.sock");
+        Ok(Self(Some((
+            process,
+            Observer::new(sandbox.program(), &socket),
+        ))))
+    }
+
+    /// Bytes of the node.
+    pub(super) fn memory(&self) -> anyhow::Result<u64> {
+        memory_of(self.0.as_ref().context("Linux is no process")?.0.id())
+    }
+
+    /// One of the node's `show stats`.
+    pub(super) fn figure(&self, family: &str, metric: &str) -> anyhow::Result<f64> {
+        let (_, observer) = self.0.as_ref().context("Linux has no figures")?;
+        observer
+            .figure(family, metric)?
+            .with_context(|| format!("the node has no figure {metric}"))
     }
 
     /// An error if the process has ended.

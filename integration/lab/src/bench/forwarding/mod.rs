@@ -227,7 +227,7 @@ fn perform(args: &ForwardingArgs, port: Port, sandbox: &Sandbox) -> anyhow::Resu
     progress.step("building the lab: generator, one node, sink");
     let network = Single::build()?;
     let way = (port.name(), "off");
-    let mut node = start_node(&network.node, sandbox, (&[NODE_CORE], 1), way)?;
+    let mut node = start_node(&network.node, sandbox, (&[NODE_CORE], 1), way, "")?;
     progress.step(&format!("opening {few} UDP sessions through the NAT"));
     let sessions = session::open(&network, few, clock, || {
         let ended = node.ended()?;
@@ -240,12 +240,14 @@ fn perform(args: &ForwardingArgs, port: Port, sandbox: &Sandbox) -> anyhow::Resu
     Ok(report(args, port, figures))
 }
 
-/// A node on `cores` with so many session processors; `port` and `fast_path` are `node.toml`'s words.
+/// A node on `cores` with so many session processors; `port` and `fast_path` are `node.toml`'s words, and `more` are lines of
+/// configuration.
 pub(super) fn start_node(
     host: &Host,
     sandbox: &Sandbox,
     (cores, processors): (&[usize], usize),
     (port, fast_path): (&str, &str),
+    more: &str,
 ) -> anyhow::Result<Process> {
     let home = sandbox.directory().join("a");
     if home.exists() {
@@ -254,7 +256,8 @@ pub(super) fn start_node(
     }
     std::fs::create_dir_all(&home)?;
     for file in single::files(&home, port, fast_path, processors) {
-        std::fs::write(home.join(file.name), file.text)?;
+        let more = if file.name == "site.conf" { more } else { "" };
+        std::fs::write(home.join(file.name), file.text + more)?;
     }
     let mut command = Command::new(sandbox.program());
     command

@@ -1,0 +1,225 @@
+//! `tandem lab bench api`: what bad WebSocket clients cost a node. The fast path forwards on one core all the time; on the other
+//! one, which is the node's, a crowd comes and goes in rounds, and the rates with it and without it are compared.
+
+mod crowd;
+mod talk;
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow};
+use clap::Args;
+use comfy_table::Table;
+use runtime::Clock;
+use serde_json::json;
+
+use super::routers::Running;
+use super::traffic::{Carousel, Offer};
+use super::{FEW, Measurement, Traffic, begin};
+use crate::bench::forwarding::session::own_mac;
+use crate::bench::forwarding::{Family, Frames, NODE_CORE, check_cores, pin};
+use crate::bench::report::{Case, Layout, case, median, object, verdict};
+use crate::failure::Audience;
+use crate::progress::Progress;
+use crate::sandbox::{self, Sandbox};
+use crate::topology::Single;
+use crowd::{Crowd, Seen};
+use talk::Door;
+
+/// Seconds without clients in each round.
+const CALM: usize = 4;
+/// By so much the node may grow after its second round, when the allocator has seen it all.
+const GROWTH_MIB: f64 = 16.0;
+
+/// What is measured.
+#[derive(Args, Clone, Debug)]
+#[command(after_help = "\
+Needs root and two cores, and takes some minutes.
+
+Exit status:
+  0 every bar is met   1 one is not, or the lab failed
+
+Examples:
+  tandem lab bench api
+  tandem lab bench api --reconnects 3000 --rounds 3 --json")]
+pub struct ApiArgs {
+    /// Recoveries on a new connection, in all rounds together.
+    #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(..=10_000_000))]
+    pub reconnects: u32,
+    /// Clients that say nothing meanwhile.
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(..=5_000))]
+    pub idle: u16,
+    /// How often the crowd comes.
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(3..=100))]
+    pub rounds: u32,
+    /// How the table is drawn.
+    #[arg(long, value_enum, default_value_t)]
+    pub table: Layout,
+    /// Close with one object for programs.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// One round.
+struct Round {
+    /// Packets a second, before the crowd and beside it.
+    calm_pps: f64,
+    pps: f64,
+    seen: Seen,
+    /// Of the node, when the crowd has gone.
+    memory_mib: f64,
+}
+
+/// Runs the measurement; to be called before the process starts any thread.
+pub(in crate::bench) fn run(args: &ApiArgs) -> ExitCode {
+    sandbox::perform(Audience::of(args.json), |sandbox| perform(args, sandbox))
+}
+
+fn perform(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
+    check_cores()?;
+    runtime::resident::most_descriptors();
+    let clock = Clock::start();
+    let progress = Progress::new(clock);
+    let bench = Measurement {
+        sandbox,
+        clock,
+        seconds: 1,
+    };
+    progress.step("starting the node");
+    let network = Single::build()?;
+    let mut carousel = Carousel::start(&network.sink, "wan0", &network.generator)?;
+    let mut running =
+        Running::tandem(&network, sandbox, (&[NODE_CORE], 1), &talk::configuration())?;
+    let traffic = Traffic {
+        family: Family::Ipv4,
+        frames: Frames::Of([64]),
+    };
+    let ends = traffic.ends(
+        own_mac(&network.generator, "lan0")?,
+        own_mac(&network.node, "lan0")?,
+    );
+    let mut offer = Offer::new(&network.generator, ends, FEW, &traffic.lengths())?;
+    begin(&mut offer, &carousel, &mut running, clock)?;
+    bench.establish(&mut offer, FEW)?;
+    let crowd = Crowd {
+        door: Door::of(&sandbox.directory().join("a"))?,
+        idle: args.idle.into(),
+        reconnects: args.reconnects.div_ceil(args.rounds),
+        clock,
+    };
+    let mut rounds = Vec::new();
+    for number in 1..=args.rounds {
+        progress.step(&format!("round {number} of {}", args.rounds));
+        let second = || bench.measure(&mut offer, &mut carousel, FEW);
+        rounds.push(round(&network, &running, &crowd, second)?);
+        running.check()?;
+    }
+    progress.end();
+    args.table.print(table(&rounds));
+    let cases = cases(&rounds, running.figure("websocket", "slow-disconnects")?)?;
+    let passed = verdict(&cases);
+    if args.json {
+        println!("{}", object("api", "by case", &cases, &json!(null)));
+    }
+    Ok(passed)
+}
+
+/// `second` counts the packets of one.
+fn round(
+    network: &Single,
+    running: &Running,
+    crowd: &Crowd,
+    mut second: impl FnMut() -> Result<f64>,
+) -> Result<Round> {
+    let calm: Vec<_> = (0..CALM).map(|_| second()).collect::<Result<_>>()?;
+    let (beside, seen) = std::thread::scope(|scope| {
+        let clients = scope.spawn(|| {
+            network
+                .node
+                .run(|| pin(NODE_CORE).and_then(|()| crowd.come_and_go()))?
+        });
+        let mut rates = Vec::new();
+        while !clients.is_finished() {
+            rates.push(second()?);
+        }
+        let seen = clients
+            .join()
+            .map_err(|_| anyhow!("the clients have ended"))??;
+        anyhow::Ok((rates, seen))
+    })?;
+    Ok(Round {
+        calm_pps: mean(&calm)?,
+        pps: mean(&beside)?,
+        seen,
+        memory_mib: f64::from(u32::try_from(running.memory()? >> 10)?) / 1_024.0,
+    })
+}
+
+/// Not the median: the crowd is worse in some seconds than in most.
+fn mean(rates: &[f64]) -> Result<f64> {
+    Ok(rates.iter().sum::<f64>() / f64::from(u32::try_from(rates.len())?))
+}
+
+fn table(rounds: &[Round]) -> Table {
+    let mut table = Table::new();
+    table.set_header([
+        "without clients",
+        "beside them",
+        "recoveries",
+        "slowest pong",
+        "memory afterwards",
+    ]);
+    for round in rounds {
+        table.add_row([
+            format!("{:.0} kpps", round.calm_pps / 1e3),
+            format!("{:.0} kpps", round.pps / 1e3),
+            format!("{} in {:.1?}", round.seen.recoveries, round.seen.took),
+            format!("{:.1?}", round.seen.slowest_pong),
+            format!("{:.1} MiB", round.memory_mib),
+        ]);
+    }
+    table
+}
+
+/// Each round is held against its own seconds without clients: a machine's speed drifts by more than the bar.
+fn cases(rounds: &[Round], closed: f64) -> Result<Vec<Case>> {
+    let costs: Vec<_> = rounds
+        .iter()
+        .map(|it| 100.0 * (1.0 - it.pps / it.calm_pps))
+        .collect();
+    let cost = median(&costs).context("no round")?;
+    let (second, last) = rounds.get(1).zip(rounds.last()).context("too few rounds")?;
+    let grown = last.memory_mib - second.memory_mib;
+    let slowest = rounds
+        .iter()
+        .map(|it| it.seen.slowest_pong)
+        .max()
+        .unwrap_or_default();
+    let has_closed = closed >= f64::from(u32::try_from(rounds.len())?);
+    Ok(vec![
+        case(
+            &format!("the crowd costs {cost:.1} % of forwarding in the median round"),
+            cost,
+            None,
+            ("within 3", cost < 3.0),
+        ),
+        case(
+            &format!("the node grows by {grown:.1} MiB after the second round"),
+            grown,
+            None,
+            ("below 16", grown < GROWTH_MIB),
+        ),
+        case(
+            &format!("a good client waits {slowest:.0?} at most"),
+            slowest.as_secs_f64() * 1e3,
+            None,
+            ("below 1 s", slowest < Duration::from_secs(1)),
+        ),
+        case(
+            &format!("{closed} clients that read nothing are closed"),
+            closed,
+            None,
+            ("one in each round", has_closed),
+        ),
+    ])
+}
