@@ -1,6 +1,5 @@
 //! Sessions between a branch and its hub, with real kernels at both ends: what arrives, and what outlives which failure.
 
-use std::io::{Read as _, Write as _};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -12,7 +11,6 @@ use lab::harness::{self, Case};
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::{CLIENT, CLIENT_V6};
 use lab::topology::svr_peers::{FILES, FILES_V6, PeerOptions};
-use runtime::Clock;
 
 const TANDEM: &str = env!("CARGO_BIN_EXE_tandem");
 const DOWNLOADS: u8 = 100;
@@ -26,10 +24,6 @@ const CASES: &[(&str, Case)] = &[
     (
         "downloads_outlive_the_hubs_state",
         downloads_outlive_the_hubs_state,
-    ),
-    (
-        "after_a_long_outage_no_sender_waits_for_its_timer",
-        after_a_long_outage_no_sender_waits_for_its_timer,
     ),
     ("without_recovery_they_do_not", without_recovery_they_do_not),
     (
@@ -109,35 +103,6 @@ fn downloads_outlive_the_hubs_state(sandbox: &Sandbox) -> Result<()> {
         let rebuilt = peers.at_hub(RECOVERY, "rebuilt")?;
         ensure!(rebuilt >= f64::from(DOWNLOADS), "{mode}: {rebuilt}");
     }
-    Ok(())
-}
-
-/// Linux tries again after 0.2 s, and doubles that: at 13 s, and then not before 26.
-fn after_a_long_outage_no_sender_waits_for_its_timer(sandbox: &Sandbox) -> Result<()> {
-    let (outage, next_try) = (Duration::from_secs(15), Duration::from_secs(25));
-    let mut peers = start(sandbox, "packet-based")?;
-    let mut downloads = peers.downloads(DOWNLOADS.into())?;
-    let (mut near, mut far) = peers.connect(FILES_V6.into())?;
-    sockets::bulk(&mut near, &mut far)?;
-    peers.hub.wipe()?;
-    let clock = Clock::start();
-    let begun = clock.now();
-    downloads.send()?;
-    near.write_all(b"up")?;
-    wait::throughout(outage, || {
-        ensure!(!downloads.has_any_arrived()?, "a download passes no hub");
-        Ok(())
-    })?;
-    peers.hub.start()?;
-    downloads.arrive()?;
-    far.read_exact(&mut [0; 2])?;
-    let took = clock.now() - begun;
-    ensure!(took < next_try, "they have gone on after {took:?}");
-    let hurried = [
-        peers.at_hub(RECOVERY, "hurried")?,
-        peers.at_branch(RECOVERY, "hurried")?,
-    ];
-    ensure!(hurried.iter().all(|it| *it > 0.0), "{hurried:?}");
     Ok(())
 }
 

@@ -20,17 +20,12 @@ use crate::shard::Shard;
 /// Metadata is asked for once in this time for one flow, and a thousand times for one peer (svr.md §5.2).
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 const ASKED: u32 = 1_000;
-/// So many senders are told to try again at once, and then one in this time (RFC 4443 §2.4 f); the others keep to their timers.
-const HURRIES: u32 = 4_096;
-const HURRY: Duration = Duration::from_micros(200);
 /// Places of the table that are looked at between two batches of packets.
 const PLACES_A_TURN: u32 = 256;
 /// For each packet that the watch makes: a peer opens a hundred thousand sessions a second on one processor.
 const PACE: Duration = Duration::from_micros(20);
 /// Between two rounds of the watch.
 const ROUND: Duration = Duration::from_millis(200);
-/// By then a neighbour has answered, and every shard knows.
-const SOON: Duration = Duration::from_millis(10);
 /// The watch goes on for so long after it has last told a peer something: longer than from one retry to the next.
 const AFTERMATH: Duration = Duration::from_secs(10);
 
@@ -41,8 +36,6 @@ pub(crate) struct Attendance {
     pub(crate) ports: Ports,
     pub(crate) early: Early,
     pub(crate) moves: Window,
-    /// Of the senders that are told to try again.
-    pub(crate) hurries: Limiter,
     /// Where a payload is put together.
     pub(crate) payload: Vec<u8>,
     /// Where attributes are decrypted.
@@ -64,7 +57,6 @@ impl Attendance {
             ports: Ports::new(node, seed),
             early: Early::default(),
             moves: Window::default(),
-            hurries: Limiter::new(HURRY, HURRIES),
             payload: Vec::new(),
             clear: Vec::new(),
             sent_us: 0,
@@ -106,14 +98,6 @@ impl Attendance {
     pub(crate) fn keep_watch(&mut self, now: Instant) {
         self.watches_until = now + AFTERMATH;
         self.watch.get_or_insert((0, now + ROUND));
-    }
-
-    /// Some session waits for a neighbour. A round that is under way is not disturbed.
-    pub(crate) fn look_soon(&mut self, now: Instant) {
-        self.keep_watch(now);
-        if let Some((0, due)) = &mut self.watch {
-            *due = (now + SOON).min(*due);
-        }
     }
 }
 

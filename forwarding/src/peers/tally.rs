@@ -48,10 +48,6 @@ pub enum Count {
     Recovered,
     /// Sessions that this router has got back from the peer.
     Rebuilt,
-    /// Connections of either kind whose sender was told to try again at once.
-    Hurried,
-    /// Those for which a reset came when the host was asked where it stands.
-    Refused,
     /// Sessions about which the peer has not answered.
     Lost,
 }

@@ -5,7 +5,7 @@
 //! ```
 //! A [`PeerPath`] says whether a way to a peer works and how well, [`Preference`] which of them a session takes,
 //! [`waypoint`] between which ports, its [`Dialogue`] which of its packets carry metadata, and [`Security`] whose that is.
-//! A [`Sequence`] numbers those that go two ways, and [`resumption`] spares a connection the wait when its session is back.
+//! A [`Sequence`] numbers those that go two ways.
 //! The protocol is docs/protocol/svr-metadata.md, the reasons are ADR 34.
 
 mod choice;
@@ -13,7 +13,6 @@ pub mod dialogue;
 mod link_test;
 pub mod path;
 mod plan;
-pub mod resumption;
 mod security;
 mod sequence;
 pub mod waypoint;

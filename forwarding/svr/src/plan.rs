@@ -18,8 +18,6 @@ pub struct Plan {
     pub router: Name,
     /// How a peer that has lost sessions is found out.
     pub recovery: Recovery,
-    /// Whether a connection whose session is back is [helped](crate::resumption) to go on.
-    pub resumes_tcp: bool,
     /// One for each adjacency.
     pub paths: Vec<Arc<PathPlan>>,
 }
@@ -30,7 +28,6 @@ impl Default for Plan {
             name: Name::from("unnamed"),
             router: Name::from("unnamed"),
             recovery: Recovery::PacketBased,
-            resumes_tcp: true,
             paths: Vec::new(),
         }
     }

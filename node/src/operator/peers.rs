@@ -20,7 +20,7 @@ const METADATA: [(&str, Count); 9] = [
     ("duplication too-big", Count::TooBigToDuplicate),
 ];
 
-const RECOVERY: [(&str, Count); 11] = [
+const RECOVERY: [(&str, Count); 9] = [
     ("peer-restarts", Count::PeerLost),
     ("suspect", Count::Suspect),
     ("probing", Count::Probing),
@@ -28,8 +28,6 @@ const RECOVERY: [(&str, Count); 11] = [
     ("received-enable-metadata", Count::ReceivedEnable),
     ("recovered", Count::Recovered),
     ("rebuilt", Count::Rebuilt),
-    ("hurried", Count::Hurried),
-    ("hurry-refused", Count::Refused),
     ("lost", Count::Lost),
     ("stale-answers", Count::Stale),
 ];

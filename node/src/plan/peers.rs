@@ -27,7 +27,6 @@ pub(super) fn compile(authority: &Authority, router: &Router, node: &Node) -> sv
             SessionRecovery::PacketBased => svr::Recovery::PacketBased,
             SessionRecovery::InactivityBased(timeout) => svr::Recovery::InactivityBased(timeout),
         },
-        resumes_tcp: authority.resumes_tcp,
         paths: adjacencies.filter_map(path).collect(),
     }
 }

@@ -3,10 +3,9 @@
 //! To the table they are sessions like others, translated at both ends. The fast path repeats them while their dialogue is quiet.
 
 use svr::dialogue::{Event, State, Step};
-use svr::resumption::Resumption;
 use svr::{Dialogue, Sequence};
 use types::peering::View;
-use types::{Direction, End, FlowKey, Instant, Peering, TcpState};
+use types::{Direction, End, FlowKey, Instant, Peering};
 
 use super::{Hops, Session, Slot, Table, pack, taught};
 
@@ -19,8 +18,6 @@ pub struct Peered {
     pub dialogue: Dialogue,
     /// From the first packet on that goes two ways.
     sequence: Option<Box<Sequence>>,
-    /// Of a connection, since its session has last come back.
-    resumption: Option<Box<Resumption>>,
 }
 
 impl Peered {
@@ -29,7 +26,6 @@ impl Peered {
             dialogue: Dialogue::new(peering.end, peering.far.is_some(), now),
             peering,
             sequence: None,
-            resumption: None,
         }
     }
 }
@@ -105,24 +101,6 @@ impl Table {
     pub fn sequence(&mut self, slot: Slot) -> Option<&mut Sequence> {
         let peered = self.sessions.get_mut(slot.0)?.peered.as_mut()?;
         Some(peered.sequence.get_or_insert_default())
-    }
-
-    /// Begins the resumption of an established connection, unless one is under way. The fast path has none of its flows then, since
-    /// its dialogue has only just become quiet: so the next segment of either side is seen.
-    pub fn resume(&mut self, slot: Slot, now: Instant) {
-        let session = self.sessions.get_mut(slot.0);
-        let session = session.filter(|it| it.progress() == (Some(TcpState::Established), true));
-        if let Some(Peered { resumption, .. }) = session.and_then(|it| it.peered.as_deref_mut())
-            && !resumption.as_ref().is_some_and(|it| it.is_under_way(now))
-        {
-            *resumption = Some(Box::new(Resumption::new(now)));
-        }
-    }
-
-    /// What [`Table::resume`] has begun.
-    pub fn resumption(&mut self, slot: Slot) -> Option<&mut Resumption> {
-        let peered = self.sessions.get_mut(slot.0)?.peered.as_mut()?;
-        peered.resumption.as_deref_mut()
     }
 
     /// Changes what is replicated of a session's peering.

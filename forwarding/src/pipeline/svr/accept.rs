@@ -70,7 +70,6 @@ impl<O: Outbox> Pipeline<'_, O> {
             if word.attributes.remaining_s.map(u64::from) > idle {
                 self.state.table.presume_established(slot, self.env.now);
             }
-            self.resume(slot);
         }
         Ok(slot)
     }

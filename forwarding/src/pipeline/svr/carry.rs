@@ -29,7 +29,6 @@ impl<O: Outbox> Pipeline<'_, O> {
         hit: Hit,
         way: Way,
     ) -> Result<bool, DropReason> {
-        self.overhear(packet, hit);
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
         let is_echo = session.context().protocol.is_icmp();
         let by = channel(packet, way, session.outgoing(hit.direction))?;
@@ -113,7 +112,6 @@ impl<O: Outbox> Pipeline<'_, O> {
         let (_, payload) = packet.ip.split(packet.frame);
         let data = payload.get(data).ok_or(DropReason::Malformed)?;
         self.deliver(packet, hit.direction, &by, data)?;
-        self.overhear(packet, hit);
         Ok(self.has_gone(packet, hit, segment, Some(by.egress)))
     }
 

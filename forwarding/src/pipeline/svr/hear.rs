@@ -59,7 +59,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Option<Result<Outcome, DropReason>> {
         self.check_side(hit, interface.plan.giid).ok()?;
         if self.state.table.get(hit.slot)?.goes_to_peer(hit.direction) {
-            return self.take_refusal(packet, hit.slot).map(Ok);
+            return None;
         }
         let (_, payload) = packet.ip.split(packet.frame);
         let is_marked = packet.ip.fragment.is_none() && has_cookie(payload);

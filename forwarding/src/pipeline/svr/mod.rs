@@ -6,7 +6,6 @@
 //!  from a peer:  session_lookup ─► hear (whose is it, what does it say?) ─► accept (opens, finds or rebuilds) ─► carry
 //!                                    └─► paths (hellos and probes)
 //!  in between:   modify ─► choose (another path)        watch (silence, a peer that has begun anew) ─► say
-//!  back again:   accept, an acknowledgement ─► resume (a connection does not wait for its timer)
 //! ```
 //! A packet without metadata of a known session takes none of these ways: it is translated like any other.
 
@@ -16,7 +15,6 @@ mod choose;
 mod duplicate;
 mod hear;
 mod paths;
-mod resume;
 mod say;
 mod watch;
 mod word;
@@ -24,7 +22,7 @@ mod word;
 use core::time::Duration;
 
 use session::table::{Session, Slot};
-use svr::dialogue::{Event, Note, Say, State};
+use svr::dialogue::{Event, Say, State};
 use svr::waypoint::{Lane, Wayport};
 use types::{FlowKey, Hop, Peering};
 use wire::svr::Header;
@@ -122,9 +120,6 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             [false, true] => self.state.svr.moves.sent(self.env.now),
             [true, false] => self.state.svr.moves.answered(),
             [false, false] | [true, true] => {}
-        }
-        if matches!(step.note, Some(Note::Recovered(_))) {
-            self.resume(slot);
         }
         step.say
     }

@@ -5,7 +5,7 @@
 
 use session::table::Slot;
 use svr::dialogue::Say;
-use types::{Direction, DropReason, End, Endpoint, FlowKey, Hop, MacAddr, Protocol};
+use types::{DropReason, End, Endpoint, FlowKey, Hop, MacAddr, Protocol};
 use wire::build::{Remade, Segment, remake};
 use wire::svr::{Attributes, Control, Header, Numbers, PORT};
 use wire::{IpPacket, Payload};
@@ -25,7 +25,7 @@ pub(super) const SIGNED_TTL: u8 = 255;
 /// Of what a router says beside its sessions: internetwork control.
 const TOS_CONTROL: u8 = 0xc0;
 
-/// How a packet of our own gets to a peer, or to a host.
+/// How a packet of our own gets to a peer.
 #[derive(Clone, Copy)]
 pub(super) struct Channel {
     pub(super) egress: PortIndex,
@@ -195,14 +195,10 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// The way between a session's waypoints.
     pub(super) fn within(&mut self, slot: Slot, numbers: Numbers) -> Option<Channel> {
-        let channel = self.onward(slot, self.peered(slot)?.1.end.to_peer())?;
+        let (session, peering) = self.peered(slot)?;
+        let direction = peering.end.to_peer();
+        let channel = self.channel(session.hop(direction), session.outgoing(direction))?;
         Some(Channel { numbers, ..channel })
-    }
-
-    /// The way that a session's packets of one direction leave.
-    pub(super) fn onward(&mut self, slot: Slot, direction: Direction) -> Option<Channel> {
-        let session = self.state.table.get(slot)?;
-        self.channel(session.hop(direction), session.outgoing(direction))
     }
 
     /// `None` while the neighbour is not known; it is asked for.

@@ -10,7 +10,7 @@ use crate::peers::KnownPath;
 use crate::pipeline::Pipeline;
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// Looks at the session at `place`, if there is one that has a peer; whether something was said for it.
+    /// Looks at the session at `place`, if there is one that has a peer; whether that was told something.
     pub(crate) fn watch(&mut self, place: u32) -> bool {
         let peers = self.peers();
         let slot = self.state.table.at(place);
@@ -18,11 +18,6 @@ impl<O: Outbox> Pipeline<'_, O> {
         let Some((slot, path)) = slot.and_then(|slot| Some((slot, self.path_of(slot)?))) else {
             return false;
         };
-        if self.has_to_ask_host(slot) {
-            // Either the host is asked something, or who finds neighbours.
-            self.ask_host(slot);
-            return true;
-        }
         if self.is_silent(slot, path) {
             self.converse(slot, Event::Silence);
         }

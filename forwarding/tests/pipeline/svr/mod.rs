@@ -5,6 +5,5 @@ mod carriage;
 mod duplication;
 mod paths;
 mod recovery;
-mod resumption;
 mod sites;
 mod world;

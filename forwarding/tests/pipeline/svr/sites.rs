@@ -30,7 +30,6 @@ pub(super) const HUB_SPARE: &str = "198.19.0.2";
 pub(super) struct Sites {
     pub workers: usize,
     pub recovery: Recovery,
-    pub resumes_tcp: bool,
     pub resiliency: Resiliency,
     pub sla: Option<Sla>,
     /// The first path's IPv4 is translated.
@@ -53,7 +52,6 @@ impl Default for Sites {
         Self {
             workers: 3,
             recovery: Recovery::PacketBased,
-            resumes_tcp: true,
             resiliency: Resiliency::Failover,
             sla: None,
             has_nat: true,
@@ -155,7 +153,6 @@ impl Sites {
             name: name.into(),
             router: router.into(),
             recovery: self.recovery,
-            resumes_tcp: self.resumes_tcp,
             paths: paths.map(path).map(Arc::new).into(),
         })
     }

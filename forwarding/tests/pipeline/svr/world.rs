@@ -8,7 +8,7 @@ use svr::Status;
 use types::{DropReason, Endpoint, FlowKey};
 use wire::packet::{Frame, parse};
 use wire::svr::{PORT, has_cookie};
-use wire::{IpPacket, Payload, rewrite};
+use wire::{IpPacket, rewrite};
 
 use super::sites::{BRANCH, BRANCH_SPARE, BRANCH_V6, HUB, HUB_SPARE, HUB_V6, NAT, Sites};
 use crate::support::frames::Build;
@@ -39,8 +39,6 @@ pub(super) struct World {
     pub beside: Vec<Crossing>,
     pub at_client: Vec<Vec<u8>>,
     pub at_server: Vec<Vec<u8>>,
-    /// What the routers have asked either of them.
-    pub questions: Vec<Vec<u8>>,
     /// Which frames get lost.
     pub loses: Box<dyn FnMut(&Crossing) -> bool>,
     /// How the NAT changes ports.
@@ -58,7 +56,6 @@ impl World {
             beside: Vec::new(),
             at_client: Vec::new(),
             at_server: Vec::new(),
-            questions: Vec::new(),
             loses: Box::new(|_| false),
             mask: 0x8001,
         };
@@ -174,17 +171,7 @@ impl World {
             ip.ip_len() <= 1_500 && (!is_whole || ip.is_intact(&frame)),
             "{ip:?}"
         );
-        let is_question = matches!(
-            ip.payload,
-            Payload::Tcp {
-                seq: 0,
-                ack: 0,
-                payload_len: 0,
-                ..
-            }
-        );
         match (to_hub, port) {
-            (true, LAN) | (false, DMZ) if is_question => return self.questions.push(frame),
             (true, LAN) => return self.at_client.push(frame),
             (false, DMZ) => return self.at_server.push(frame),
             _ => {}

@@ -102,7 +102,6 @@ fn a_security_signs_with_its_send_key_and_its_secret() {
 fn a_service_policy_has_its_vectors_and_limits_and_recovery_its_timeout() {
     let lines = "session-recovery-detection mode inactivity-based
         session-recovery-detection inactivity-timeout 17
-        session-recovery-detection resume-tcp false
         P path-quality-filter true
         P max-latency 11
         P max-jitter 22
@@ -113,7 +112,6 @@ fn a_service_policy_has_its_vectors_and_limits_and_recovery_its_timeout() {
     let valid = branch(&lines.replace("P ", "service-policy resilient "), "", "");
     let timeout = svr::Recovery::InactivityBased(Duration::from_secs(17));
     assert_eq!(plan_of(&valid, "branch").recovery, timeout);
-    assert!(!plan_of(&valid, "branch").resumes_tcp);
     let preference = |valid: &Valid| {
         super::super::peers::preference(valid.authority(), &valid.authority().services[0], &[])
     };

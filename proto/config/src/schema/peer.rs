@@ -86,24 +86,11 @@ pub static INACTIVITY_TIMEOUT: Leaf = Leaf::new(
 .default("5")
 .unit("s");
 
-/// What is said to hosts.
-pub static RESUME_TCP: Leaf = Leaf::new(
-    "resume-tcp",
-    Kind::Flag,
-    "Whether a connection whose session is back is helped to go on: each host is asked where it stands, and one that waits to send \
-     again is told by ICMP to do so now (RFC 6069).",
-)
-.default("true");
-
 /// Session recovery.
 pub static SESSION_RECOVERY: Branch = Branch {
     name: "session-recovery-detection",
     keys: &[],
-    items: &[
-        Item::Leaf(&RECOVERY_MODE),
-        Item::Leaf(&INACTIVITY_TIMEOUT),
-        Item::Leaf(&RESUME_TCP),
-    ],
+    items: &[Item::Leaf(&RECOVERY_MODE), Item::Leaf(&INACTIVITY_TIMEOUT)],
     since: "0.1",
     help: "How a router that has lost sessions gets them back from its peers; same on all of them.",
 };

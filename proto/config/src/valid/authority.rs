@@ -25,8 +25,6 @@ pub struct Authority {
     pub securities: Vec<Security>,
     /// How they get lost sessions back.
     pub session_recovery: SessionRecovery,
-    /// Whether their connections are helped to go on then.
-    pub resumes_tcp: bool,
     /// Alarms that nobody has to act on.
     pub shelves: Vec<Shelf>,
     /// What the web page shows under "Reports".

@@ -145,8 +145,6 @@ pub(super) static SESSION_RECOVERY: Table = Table {
     title: "Session Recovery Stats",
     labels: &["peer"],
     rows: &[
-        counter("hurried", "sessions", "Were back, and their sender here was told to try again at once."),
-        counter("hurry-refused", "sessions", "Were back, and the question to their host was answered by a reset, which was not passed on."),
         counter("lost", "sessions", "The peer did not answer about them."),
         counter("peer-restarts", "times", "The peer has begun anew."),
         counter("probing", "sessions", "Were asked about."),

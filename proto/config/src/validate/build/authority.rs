@@ -40,7 +40,6 @@ pub(super) fn authority(block: &Block) -> Result<Authority, Problem> {
         service_policies: policies,
         securities: each(block.blocks(&SECURITY), peer::security)?,
         session_recovery: peer::recovery(block)?,
-        resumes_tcp: peer::resumes_tcp(block)?,
         shelves: monitoring::shelves(block)?,
         reports: super::api::reports(block)?,
         access: access::access(block)?,

@@ -36,12 +36,6 @@ pub(super) fn recovery(authority: &Block) -> Result<SessionRecovery, Problem> {
     })
 }
 
-pub(super) fn resumes_tcp(authority: &Block) -> Result<bool, Problem> {
-    authority
-        .within(&schema::SESSION_RECOVERY)
-        .get(&schema::RESUME_TCP)
-}
-
 pub(super) fn path_policy(policy: &Block) -> Result<PathPolicy, Problem> {
     let limits = PathLimits {
         latency: Duration::from_millis(policy.get(&schema::MAX_LATENCY)?),

@@ -1,8 +1,8 @@
 //! A router loses its sessions in the middle of downloads: the hub starts without anything, or the other one of a branch's two
 //! routers takes over.
 //!
-//! A session is *recovered* when that router has it again. Its download *resumes* when the server's TCP sends again: the routers tell it
-//! to, but no host does within 200 ms of its last try.
+//! A session is *recovered* when that router has it again. Its download *resumes* when the server's TCP next tries, which has
+//! doubled its pauses meanwhile.
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -107,7 +107,7 @@ impl Measurement<'_> {
             _ => ("all resume in 1500 ms", *worst < 1_500.0),
         };
         let bar = format!(
-            "recovered after {half:.0} ms in the median, all after {whole:.0}; {} resume, median {middle:.0} ms, \
+            "recovered after {half:.0} ms in the median, all after {whole:.0}; {} resume when TCP next tries, median {middle:.0} ms, \
              worst {worst:.0} (bar: {bar})",
             times.len()
         );
