@@ -12,7 +12,7 @@ use hyper::{HeaderMap, Request, Response, StatusCode, Uri};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::net::TcpStream;
 
 use crate::{Signal, otlp};
@@ -20,6 +20,8 @@ use crate::{Signal, otlp};
 /// For all of it.
 const PATIENCE: Duration = Duration::from_secs(5);
 const LARGEST_RESPONSE: usize = 64 << 10;
+/// Five times all that Debian trusts.
+const LARGEST_CA_FILE: u64 = 1 << 20;
 
 type Failed = Box<dyn Error + Send + Sync>;
 
@@ -99,7 +101,7 @@ impl Collector {
     }
 
     async fn tls(&self) -> Result<tokio_rustls::TlsConnector, Failed> {
-        let pem = tokio::fs::read(&self.ca_file)
+        let pem = authorities(&self.ca_file)
             .await
             .map_err(|error| format!("{}: {error}", self.ca_file))?;
         let mut roots = rustls::RootCertStore::empty();
@@ -186,4 +188,15 @@ fn judge(is_grpc: bool, status: StatusCode, headers: &HeaderMap, body: &[u8]) ->
         ),
         (_, None) => Outcome::Refused(format!("it answers {status}")),
     }
+}
+
+/// The name comes from the configuration, which both nodes have: a pipe or a device there must not cost them a thread or their memory.
+async fn authorities(file: &str) -> Result<Vec<u8>, Failed> {
+    let found = tokio::fs::metadata(file).await?;
+    if !found.is_file() || found.len() > LARGEST_CA_FILE {
+        return Err(format!("it is no file of {LARGEST_CA_FILE} bytes at most").into());
+    }
+    let (file, mut pem) = (tokio::fs::File::open(file).await?, Vec::new());
+    file.take(LARGEST_CA_FILE).read_to_end(&mut pem).await?;
+    Ok(pem)
 }
