@@ -49,7 +49,7 @@ impl Instrument {
             rate if rate.ends_with("/s") => "_per_second",
             _ => "",
         };
-        let total = if self.shape == Shape::Counter {
+        let total = if self.shape == Shape::Counter && !self.name.ends_with("total") {
             "_total"
         } else {
             ""
@@ -89,7 +89,7 @@ fn sample<'a>(
     let label = |(name, value): (&str, &str)| {
         format!(
             "{}=\"{}\"",
-            name.replace('.', "_"),
+            name.replace(['.', '-'], "_"),
             value
                 .replace('\\', r"\\")
                 .replace('"', "\\\"")
@@ -108,6 +108,36 @@ mod tests {
     use types::stat::Metric;
 
     use super::*;
+
+    #[test]
+    fn every_label_of_the_registry_gets_a_name_that_prometheus_takes() {
+        let figure = |metric: Metric| Figure {
+            metric,
+            labels: vec![String::new(); metric.family.table().labels.len()],
+            value: 0.0,
+        };
+        let resource = Resource {
+            attributes: Vec::new(),
+            started_unix_ns: 0,
+        };
+        let text = exposition(
+            &resource,
+            &Metric::all().map(figure).collect::<Vec<_>>(),
+            &[],
+        );
+        for line in text.lines().filter(|line| !line.starts_with('#')) {
+            let (names, _) = line.split_once("=\"").unwrap_or((line, ""));
+            let rest = line
+                .split("\",")
+                .skip(1)
+                .filter_map(|it| Some(it.split_once('=')?.0));
+            let is_legal = |it: &str| {
+                it.chars()
+                    .all(|it| it.is_ascii_alphanumeric() || "_{} ".contains(it))
+            };
+            assert!(rest.chain([names]).all(is_legal), "{line}");
+        }
+    }
 
     #[test]
     fn o22_units_are_base_units_and_names_say_them() {
