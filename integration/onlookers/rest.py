@@ -56,6 +56,13 @@ def case_a_login_is_good_on_both_nodes():
     assert Rest("b", log_in("correct horse").json["token"])("GET", "/config").status == 200
 
 
+def case_an_order_about_the_role_finds_the_active_node():
+    active = lab.whole()
+    standby, asked = Rest(lab.other(active)), {"dry_run": True, "force": True}
+    assert [standby("POST", "/ha/switchover", asked).json.get(it) for it in ("node", "to")] == [active, lab.other(active)]
+    assert standby("POST", f"/ha/switchover?node={lab.other(active)}", asked).status == 409
+
+
 def case_no_update_is_lost():
     rest = Rest("a")
     shown = rest("GET", "/config")
@@ -102,7 +109,7 @@ def case_o02_o22_prometheus_reads_what_the_registry_has():
     families = list(text_string_to_metric_families(text))
     samples = {(it.name, *sorted(it.labels.items())): it.value for family in families for it in family.samples}
     assert len(samples) == sum(len(it.samples) for it in families) and len({it.name for it in families}) == len(families)
-    assert not [it.name for it in families if it.type == "gauge" and it.name.endswith("_total")]
+    assert not [it.name for it in families if it.type == "gauge" and it.name.endswith("_total")] and "_total_total" not in text
     assert samples["tandem_fib_size", ("origin", "connected")] == lab.stat("a", "fib/entries", "connected") > 0
 
 

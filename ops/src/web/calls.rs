@@ -39,6 +39,8 @@ pub(super) enum Manner {
     Tagged,
     /// It changes what has such a tag, and has to name it.
     Conditional,
+    /// It is about the role: unless a node is named, it goes to the one that has it.
+    ToActive,
 }
 
 const fn route(method: Method, path: &'static str, call: &'static str, manner: Manner) -> Route {
@@ -67,9 +69,9 @@ pub(super) static ROUTES: &[Route] = &[
     get("/ha/links", "ShowHaLinks"),
     get("/ha/groups", "ShowRedundancyGroups"),
     get("/ha/vrrp", "ShowVrrp"),
-    post("/ha/drill", "Drill"),
+    route(Method::POST, "/ha/drill", "Drill", Manner::ToActive),
     post("/ha/maintenance", "Maintain"),
-    post("/ha/switchover", "Switchover"),
+    route(Method::POST, "/ha/switchover", "Switchover", Manner::ToActive),
     get("/cluster", "ShowCluster"),
     get("/cluster/members", "ShowMembers"),
     post("/cluster/invite", "Invite"),

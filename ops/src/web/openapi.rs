@@ -50,7 +50,7 @@ fn operation(route: &Route, schemas: &mut Map<String, Value>) -> Option<Value> {
     let mut parameters = vec![parameter(
         "node",
         "query",
-        &json!({ "type": "string", "description": "The node that is to answer; without it, this one." }),
+        &json!({ "type": "string", "description": "The node that is to answer; without it this one, but for a switchover or a drill the active one." }),
     )];
     let mut operation = json!({
         "operationId": format!("{}{}", route.call, if route.method == Method::PATCH { "Edits" } else { "" }),
@@ -59,7 +59,7 @@ fn operation(route: &Route, schemas: &mut Map<String, Value>) -> Option<Value> {
     });
     let mut responses = responses(&reference(&call.output(), schemas));
     match route.manner {
-        Manner::Plain => {}
+        Manner::Plain | Manner::ToActive => {}
         Manner::Pages(_) | Manner::PagesBack(_) => {
             let limit = json!({ "type": "integer", "minimum": 1, "maximum": LONGEST_PAGE, "default": PAGE, "description": "Rows of a page; the header Link names the next." });
             let offset = json!({ "type": "integer", "minimum": 0, "maximum": FARTHEST, "description": "Rows to skip; of events, from the newest." });

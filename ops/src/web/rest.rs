@@ -53,7 +53,7 @@ async fn follow(
     let query = head.uri.query().unwrap_or_default();
     let Asked {
         mut fields,
-        node,
+        mut node,
         offset,
     } = Asked::read(route, query).map_err(|why| Problem::invalid(&why))?;
     if route.method != Method::GET {
@@ -73,7 +73,10 @@ async fn follow(
             fields.insert("limit".to_owned(), (offset + limit + 1).into());
         }
         Manner::Conditional => name_base(&head.headers, &mut fields)?,
-        Manner::Plain | Manner::Tagged => {}
+        Manner::ToActive if node.is_none() => {
+            node = active(front, &caller, fields.get("group")).await;
+        }
+        Manner::Plain | Manner::Tagged | Manner::ToActive => {}
     }
     let mut reply = calls::call(&front.context.place, (caller, node), route.call, &fields).await?;
     let tag = reply
@@ -81,7 +84,7 @@ async fn follow(
         .map(|revision| format!("\"{revision}\""))
         .unwrap_or_default();
     let more: Option<(HeaderName, String)> = match route.manner {
-        Manner::Plain => None,
+        Manner::Plain | Manner::ToActive => None,
         Manner::Pages(list) | Manner::PagesBack(list) => {
             let has_more = cut(
                 &mut reply,
@@ -105,6 +108,27 @@ async fn follow(
         Manner::Tagged | Manner::Conditional => Some((header::ETAG, tag)),
     };
     Ok((AppendHeaders(more), reply_with(&reply)).into_response())
+}
+
+/// The other node, if that has the role of `group` and this one has not. Whatever else is the case, this one says it.
+async fn active(front: &Front, caller: &Caller, group: Option<&Value>) -> Option<String> {
+    let ha = calls::call(
+        &front.context.place,
+        (caller.clone(), None),
+        "ShowHa",
+        &Map::new(),
+    )
+    .await
+    .ok()?;
+    let (peer, mut groups) = (
+        ha.pointer("/peer/name")?,
+        ha.get("groups")?.as_array()?.iter(),
+    );
+    let is_there = match groups.find(|it| it.get("name") == group) {
+        Some(group) => group.get("active_on")?.as_array()? == std::slice::from_ref(peer),
+        None => ha.get("role")? != "active" && ha.pointer("/peer/role")? == "active",
+    };
+    peer.as_str().filter(|_| is_there).map(str::to_owned)
 }
 
 fn stale(tag: &str, reply: Value) -> Problem {
