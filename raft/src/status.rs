@@ -105,6 +105,8 @@ pub struct MemberStatus {
     pub software: Option<String>,
     /// When it was last heard; `None` for this member itself, or when it never was.
     pub heard_ago: Option<Duration>,
+    /// Since it has last acknowledged something that this member has sent as the leader. `heard_ago` leaves that out.
+    pub acknowledged_ago: Option<Duration>,
     /// Up to which log index it is known to hold everything; only the leader knows of others.
     pub matched: Option<u64>,
     /// Why it cannot take part now, by its own word.
@@ -247,6 +249,8 @@ fn member_of<G: Group>(member: &Member, local: &Local, known: &Known<G>) -> Memb
         incarnation: id.and_then(MemberId::from_u64).map(|id| id.incarnation),
         software: local.software_of(member.id),
         heard_ago: local.heard_ago(member.id),
+        acknowledged_ago: id
+            .and_then(|id| local.acknowledged.ago((G::NAME, id), local.clock.now())),
         matched: known
             .matched
             .iter()
@@ -308,6 +312,7 @@ mod tests {
             incarnation: None,
             software: None,
             heard_ago: None,
+            acknowledged_ago: None,
             matched: None,
             trouble: None,
             too_far: None,

@@ -62,6 +62,11 @@ impl Acknowledged {
         ack.came = now;
     }
 
+    /// How long ago the last one of that member has come.
+    pub(crate) fn ago(&self, line: (GroupName, u64), now: Instant) -> Option<Duration> {
+        self.of(line).map(|ack| now.saturating_since(ack.came))
+    }
+
     fn of(&self, line: (GroupName, u64)) -> Option<Ack> {
         self.0.lock().get(&line).copied()
     }
