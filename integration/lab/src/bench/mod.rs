@@ -28,6 +28,8 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 
+use crate::demo::observe::{self, ObserveArgs};
+
 pub use churn::ChurnArgs;
 pub use elections::ElectionsArgs;
 pub use failover::FailoverArgs;
@@ -47,7 +49,7 @@ pub use switchover::SwitchoverArgs;
 pub use takeover::TakeoverArgs;
 
 /// Exit code when a peer's package is not installed.
-const MISSING: u8 = 2;
+pub(crate) const MISSING: u8 = 2;
 
 /// What the laboratory can do.
 #[derive(Clone, Debug, Subcommand)]
@@ -58,6 +60,8 @@ pub enum LabCommand {
     /// One member of a measured cluster; started by the measurement itself.
     #[command(hide = true)]
     Member(MemberArgs),
+    /// Let a node fail while Prometheus scrapes the pair, and show what it has seen.
+    Observe(ObserveArgs),
     /// Run whole clusters on a virtual network, clock and disk, and break everything that can break.
     Sim(SimArgs),
 }
@@ -116,6 +120,7 @@ pub fn run(command: &LabCommand) -> ExitCode {
         LabCommand::Bench(BenchCommand::Switchover(args)) => switchover::run(args),
         LabCommand::Bench(BenchCommand::TakeoverAtScale(args)) => takeover::run(args),
         LabCommand::Member(args) => replication::run_member(args),
+        LabCommand::Observe(args) => observe::run(args),
         LabCommand::Sim(args) => sim::run(args),
     }
 }

@@ -7,15 +7,18 @@ use std::process::{Command, Stdio};
 use anyhow::Context as _;
 use nix::mount::{MsFlags, mount};
 
-use super::Deployment;
 use super::stage::Stage;
 use crate::cluster::Member;
 use crate::host::Host;
 use crate::sandbox::{NETNS, Sandbox};
 use crate::topology::Side;
 
-/// Prints how to look around and waits for Ctrl-C.
-pub(super) fn stay(stage: &Stage, sandbox: &Sandbox, deployment: Deployment) -> anyhow::Result<()> {
+/// Prints how to look around and waits for Ctrl-C. If there is a `page`: its API key, and what else there is to say of it.
+pub(super) fn stay(
+    stage: &Stage,
+    sandbox: &Sandbox,
+    page: Option<(&str, &str)>,
+) -> anyhow::Result<()> {
     let folder = sandbox.directory().join(NETNS);
     fs::create_dir_all(&folder)?;
     let hosts = stage.cluster.network().hosts();
@@ -38,17 +41,14 @@ pub(super) fn stay(stage: &Stage, sandbox: &Sandbox, deployment: Deployment) -> 
             socket.display()
         );
     }
-    if deployment == Deployment::DualNode {
-        let key = serve_page(
-            sandbox.program(),
-            &stage.cluster.socket(Member::Node(Side::A)),
-        )?;
+    if let Some((key, more)) = page {
         let [a, b] = Side::BOTH.map(|side| format!("https://{}", side.ha0()));
         println!(
             "The web page and the API are at {a} and {b}, for a browser or curl in this shell:"
         );
         println!("  {}", sandbox.way_in(&folder.join("witness")));
         println!("  with the API key {key}");
+        more.lines().for_each(|line| println!("{line}"));
     }
     println!("Their logs and files: {}", sandbox.directory().display());
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -59,8 +59,12 @@ pub(super) fn stay(stage: &Stage, sandbox: &Sandbox, deployment: Deployment) -> 
         .context("cannot wait for Ctrl-C")
 }
 
-/// Types what docs/operate/api.md begins with, and gives the key.
-fn serve_page(program: &Path, socket: &Path) -> anyhow::Result<String> {
+/// Types what docs/operate/api.md begins with and these `settings` of the router, and gives the key.
+pub(super) fn serve_page(
+    stage: &Stage,
+    sandbox: &Sandbox,
+    settings: &[String],
+) -> anyhow::Result<String> {
     let access = [
         "role demo capability config-write",
         "role demo capability provisioning",
@@ -76,15 +80,20 @@ fn serve_page(program: &Path, socket: &Path) -> anyhow::Result<String> {
             side.ha0()
         )
     };
-    let mut shell = Command::new(program);
+    let mut shell = Command::new(sandbox.program());
     shell
         .arg("shell")
         .arg("--socket")
-        .arg(socket)
+        .arg(stage.cluster.socket(Member::Node(Side::A)))
         .stdin(Stdio::null());
     shell
         .args(access.map(|line| format!("config authority access-management {line}")))
-        .args(Side::BOTH.map(address));
+        .args(Side::BOTH.map(address))
+        .args(
+            settings
+                .iter()
+                .map(|line| format!("config authority router pair {line}")),
+        );
     let output = shell.args(["create api-key demo", "commit"]).output()?;
     let said = String::from_utf8_lossy(&output.stdout);
     let key = said

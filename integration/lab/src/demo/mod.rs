@@ -6,6 +6,7 @@
 //! Everything runs in namespaces of its own ([`crate::sandbox`]) and vanishes with them.
 
 mod keep;
+pub mod observe;
 mod report;
 mod round;
 pub(crate) mod stage;
@@ -106,7 +107,11 @@ fn perform(args: &DemoArgs, sandbox: &Sandbox) -> anyhow::Result<DemoReport> {
         write_json(&report, file)?;
     }
     if args.keep {
-        keep::stay(&stage, sandbox, args.topology)?;
+        let has_page = args.topology == Deployment::DualNode;
+        let key = has_page
+            .then(|| keep::serve_page(&stage, sandbox, &[]))
+            .transpose()?;
+        keep::stay(&stage, sandbox, key.as_deref().map(|key| (key, "")))?;
     }
     Ok(report)
 }

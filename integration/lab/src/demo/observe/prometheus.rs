@@ -1,0 +1,100 @@
+//! A Prometheus that scrapes the pair, set up as docs/operate/telemetry.md says.
+
+use std::io::{Read as _, Write as _};
+use std::net::{SocketAddrV4, TcpStream};
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use serde_json::{Value, json};
+
+use crate::cluster::Member;
+use crate::demo::stage::{READY_DEADLINE, Stage};
+use crate::host::Host;
+use crate::process::Process;
+use crate::topology::Side;
+use crate::topology::pair_witness::WITNESS;
+
+const PROGRAM: &str = "/usr/bin/prometheus";
+pub(super) const ADDRESS: SocketAddrV4 = SocketAddrV4::new(WITNESS, 9090);
+/// For one answer.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// It ends when this is dropped.
+pub(super) struct Prometheus {
+    _process: Process,
+}
+
+pub(super) fn check_installed() -> anyhow::Result<()> {
+    ensure!(
+        Path::new(PROGRAM).exists(),
+        "Prometheus is missing; install it with: sudo apt-get install prometheus"
+    );
+    Ok(())
+}
+
+impl Prometheus {
+    /// With its files in `home`, and the API key `key`.
+    pub(super) fn start(stage: &Stage, home: &Path, key: &str) -> anyhow::Result<Self> {
+        let certificate = |side: Side| {
+            let data = stage.cluster.home(Member::Node(side)).join("data");
+            data.join(format!("api-{}.crt", side.ha0()))
+        };
+        let deadline = stage.clock.now() + READY_DEADLINE;
+        while !Side::BOTH.iter().all(|side| certificate(*side).exists()) {
+            ensure!(
+                stage.clock.now() < deadline,
+                "the nodes do not serve their API"
+            );
+            std::thread::sleep(PATIENCE / 50);
+        }
+        let job = |side: Side| {
+            json!({
+                "job_name": side.name(), "scheme": "https", "authorization": { "credentials": key },
+                "tls_config": { "ca_file": certificate(side) }, "static_configs": [{ "targets": [side.ha0()] }],
+            })
+        };
+        // JSON is YAML.
+        let settings =
+            json!({ "global": { "scrape_interval": "1s" }, "scrape_configs": Side::BOTH.map(job) });
+        std::fs::create_dir_all(home)?;
+        std::fs::write(home.join("prometheus.yml"), format!("{settings:#}"))?;
+        let mut command = Command::new(PROGRAM);
+        command
+            .current_dir(home)
+            .args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"])
+            .arg(format!("--web.listen-address={ADDRESS}"));
+        let process = Process::start(host(stage), "prometheus", command, &home.join("log"))?;
+        Ok(Self { _process: process })
+    }
+
+    /// The value of `query` for each node.
+    pub(super) fn ask(stage: &Stage, query: &str) -> anyhow::Result<[f64; 2]> {
+        let mut stream = host(stage).run(|| TcpStream::connect(ADDRESS))??;
+        stream.set_read_timeout(Some(PATIENCE))?;
+        let query = format!("sum by (job) ({query})");
+        let escaped: Vec<_> = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
+        let request = format!(
+            "GET /api/v1/query?query={} HTTP/1.0\r\n\r\n",
+            escaped.concat()
+        );
+        stream.write_all(request.as_bytes())?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response)?;
+        let (_, body) = response.split_once("\r\n\r\n").context("it has no body")?;
+        let reply: Value = serde_json::from_str(body).with_context(|| body.to_owned())?;
+        let series = reply.pointer("/data/result").and_then(Value::as_array);
+        let of = |side: Side| {
+            let mut all = series.into_iter().flatten();
+            let own = all.find(|it| it.pointer("/metric/job") == Some(&side.name().into()));
+            let value = own.and_then(|it| it.pointer("/value/1")?.as_str()?.parse().ok());
+            value.with_context(|| format!("node {} is not in {body}", side.name()))
+        };
+        Ok([of(Side::A)?, of(Side::B)?])
+    }
+}
+
+fn host(stage: &Stage) -> &Host {
+    &stage.cluster.network().witness
+}
