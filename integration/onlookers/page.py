@@ -204,6 +204,7 @@ def narrow(page):
     for key, view in zip("afpsnermco", "alarms failovers processing sessions network events reports retention config overview".split()):
         go(page, key, view)
         expect(page.locator("main .card").first).to_be_visible()
+        expect(page.locator("main")).not_to_contain_text("Asking…")
         shoot(page, f"narrow-{view}")
 
 

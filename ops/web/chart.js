@@ -13,20 +13,22 @@ const label = (series) => [series.node, ...series.labels.filter((it) => it !== "
 /** `graph` is {name, metric, node_name, series, advice}; `range()` gives {since_ms, shows}, where that is "avg" or "max". */
 export function chart(view, graph, range, ...tools) {
   const [box, note] = [h("div.plot"), h("span.faint")];
-  let [plot, shape, all] = [null, "", []];
+  let [plot, shape, all, drawn] = [null, "", [], []];
   async function draw() {
     const { since_ms, shows } = range();
     const reply = await get("/stats/query", { words: graph.metric, since_ms, points: 360, of_node: graph.node_name });
     const isNamed = (it) => graph.metric.endsWith(`/${it.metric.replaceAll(" ", "/")}`);
     all = reply.series.filter((it) => isNamed(it) && (!graph.series || it.labels.some((value) => like(graph.series).test(value))));
     if (view.signal.aborted) return;
-    fill(note, all.length ? `${all[0].unit}, ${reply.tier} tier` : "nothing is kept of it yet");
-    const now = JSON.stringify(all.map(label));
+    drawn = highest(all);
+    const rest = drawn.length < all.length ? `, the highest ${drawn.length} of ${all.length}` : "";
+    fill(note, all.length ? `${all[0].unit}, ${reply.tier} tier${rest}` : "nothing is kept of it yet");
+    const now = JSON.stringify(drawn.map(label));
     if (now !== shape) {
       plot?.destroy();
-      [shape, plot] = [now, all.length ? new uPlot(options(all, box, graph.advice), [], box) : null];
+      [shape, plot] = [now, all.length ? new uPlot(options(drawn, box, graph.advice), [], box) : null];
     }
-    plot?.setData(columns(all, shows));
+    plot?.setData(columns(drawn, shows));
   }
   const refresh = () => draw().catch((error) => fill(note, h("span.bad", error.message)));
   const resize = new ResizeObserver(() => requestAnimationFrame(() => plot?.setSize({ width: box.clientWidth, height: HEIGHT })));
@@ -36,10 +38,16 @@ export function chart(view, graph, range, ...tools) {
   const title = graph.name.replaceAll("_", " ");
   const exports = [
     button("CSV", () => download(`${graph.name}.csv`, csv(all)), ".small"),
-    button("PNG", async () => plot && download(`${graph.name}.png`, await picture(plot, title, all)), ".small"),
+    button("PNG", async () => plot && download(`${graph.name}.png`, await picture(plot, title, drawn)), ".small"),
   ];
   const head = h("header.spread", h("h2", title, " ", note), h("span", [...exports, ...tools].flatMap((it) => [it, " "])));
   return Object.assign(h("section.card.chart.live", head, box), { refresh });
+}
+
+/** Of more series than there are colours, the highest: two lines of one colour would be taken for each other. */
+function highest(all) {
+  const most = new Set(all.toSorted((one, other) => other.whole.max - one.whole.max).slice(0, COLOURS.length));
+  return all.filter((it) => most.has(it));
 }
 
 function columns(all, shows) {

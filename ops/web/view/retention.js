@@ -14,7 +14,7 @@ function span(ms) {
 
 export async function retention(view) {
   // The revision first: if the rest is newer, a commit is refused rather than undoing anything.
-  const { revision } = await get("/config");
+  const revision = (await get("/ha")).config_revision;
   const [kept, { metrics }] = await Promise.all([get("/stats/retention"), get("/catalog")]);
   const edit = (edits) => commit(revision, { edits }, view.again);
   const here = `authority router ${routerName()} system metrics`;
