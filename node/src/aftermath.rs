@@ -77,15 +77,9 @@ impl Assessor {
 
     /// `before` is missing where only the epoch is new.
     fn begin(&self, epoch: Epoch, before: Option<Counts>) -> Begun {
-        let status = self.group.redundancy.status();
-        let told = status
-            .links
-            .iter()
-            .filter(|link| link.clock_ahead_us.is_some());
-        let best = told.min_by_key(|link| (!link.up, link.rtt));
         Begun {
             epoch,
-            clock_ahead_us: best.and_then(|link| link.clock_ahead_us),
+            clock_ahead_us: self.group.redundancy.status().clock_ahead_us(),
             counts: before.unwrap_or_else(|| self.data_plane.counts()),
             until: self.clock.now() + WATCHED,
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use alarms::Knowledge;
+use alarms::{Entry, Knowledge};
 use archive::Wanted;
 use futures::StreamExt as _;
 use ops::{Place, Relayed};
@@ -28,12 +28,14 @@ pub(crate) enum Question {
     Relay(Relayed),
     /// Does this configuration suit you? `Option<String>`, what speaks against it.
     Objections(String),
-    /// What has happened beyond this? `Vec<`[`alarms::Entry`]`>`.
-    Journal(Knowledge),
+    /// [`Question::Journal`] of a node that knows no [`alarms::Change`].
+    JournalInWords(Knowledge),
     /// Your metrics beyond these: [`archive::Shipment`].
     Metrics(Wanted),
     /// A letter about WebSocket sessions: the bytes of its answer.
     Sessions(bytes::Bytes),
+    /// What has happened beyond this? `Vec<`[`Entry`]`>`.
+    Journal(Knowledge),
 }
 
 /// A question or an answer on its way.
@@ -70,6 +72,24 @@ impl Desk {
         Ok(answer)
     }
 
+    /// What the other node's journal has beyond `known`. One that runs an earlier version has no answer to the first question.
+    pub(crate) async fn their_journal(
+        &self,
+        known: Knowledge,
+        patience: Duration,
+    ) -> Result<Vec<Entry>, Failure> {
+        match self
+            .consult(Question::Journal(known.clone()), patience)
+            .await
+        {
+            Err(Failure::Broken(_)) => {
+                self.consult(Question::JournalInWords(known), patience)
+                    .await
+            }
+            answer => answer,
+        }
+    }
+
     /// Answers the other node's questions for as long as they come.
     pub(crate) async fn counsel(&self, questions: Mailbox<Consultation>, place: &Place) {
         let questions =
@@ -84,6 +104,7 @@ impl Desk {
 
     async fn answer(&self, question: &[u8], place: &Place) -> Option<Vec<u8>> {
         let Letter(question) = Letter::decode(question).ok()?;
+        let beyond = |known| self.oversight.board.borrow().journal.beyond(known, ENTRIES);
         match question {
             Question::Relay(call) => letter(call.answer(place).await),
             Question::Sessions(about) => {
@@ -94,12 +115,12 @@ impl Desk {
                 let checked = tokio::task::spawn_blocking(move || desk.check(&text).err()).await;
                 letter(checked.ok()?.map(|objection| objection.to_string()))
             }
-            Question::Journal(known) => letter(
-                self.oversight
-                    .board
-                    .borrow()
-                    .journal
-                    .beyond(&known, ENTRIES),
+            Question::Journal(known) => letter(beyond(&known)),
+            Question::JournalInWords(known) => letter(
+                beyond(&known)
+                    .into_iter()
+                    .map(Entry::in_words)
+                    .collect::<Vec<_>>(),
             ),
             Question::Metrics(wanted) => {
                 let node = self.site.node.clone();

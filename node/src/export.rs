@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alarms::Topic;
+use alarms::{Change, Topic};
 use ops::web::Served;
 use recovery::{Attempt, Cursor};
 use runtime::Subsystem;
@@ -161,6 +161,13 @@ fn record(event: &alarms::Event) -> Record {
         (Topic::Ha, _) => ("tandem.ha.state", event.severity),
         (Topic::Routing, _) => ("tandem.routing.state", event.severity),
         (Topic::System, _) => ("tandem.system.state", event.severity),
+    };
+    let name = match &event.change {
+        Some(Change::Role { .. }) => "tandem.vrrp.transition",
+        Some(Change::Conflict { .. }) => "tandem.ha.split_brain",
+        Some(Change::Link { .. }) => "tandem.interface.state",
+        Some(Change::Leader { .. }) => "tandem.raft.leader.changed",
+        Some(Change::Verdict { .. } | Change::Peer { .. }) | None => name,
     };
     let mut attributes: Vec<(_, Attribute)> =
         vec![("tandem.event.sequence", event.sequence.into())];

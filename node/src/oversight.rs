@@ -9,7 +9,7 @@
 //! Nothing here waits for a quorum, and nothing but the vault for a disk. Forwarding waits for none of it.
 
 mod conditions;
-mod flaps;
+mod logbook;
 mod losses;
 mod recorder;
 mod shares;
@@ -22,7 +22,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alarms::{Condition, Fact, Journal, Note, Picture};
+use alarms::{Condition, Fact, Journal, Picture};
 use anyhow::Context as _;
 use ops::{Place, Unanswered};
 use parking_lot::Mutex;
@@ -34,7 +34,7 @@ use types::Instant;
 
 use crate::operator::Desk;
 use crate::trial;
-pub(crate) use flaps::Flaps;
+pub(crate) use logbook::Logbook;
 pub(crate) use shares::{Shares, Turnover};
 use vault::Job;
 pub(crate) use vault::Vault;
@@ -45,7 +45,7 @@ const POSTS: usize = 1_024;
 /// Jobs that wait for the disk; who has one more waits, for as long as it has patience.
 const JOBS: usize = 16;
 
-/// Refusals, logins, recoveries and flaps go on record so many at once, and then one in this time: it takes them days to fill the journal.
+/// Refusals, logins, recoveries, flaps and roles go on record so many at once, and then one in this time: it takes them days to fill the journal.
 const STRAYS: u32 = 1_000;
 const STRAY: Duration = Duration::from_secs(30);
 
@@ -56,6 +56,8 @@ pub(crate) enum Stray {
     Stranger,
     /// A loose cable's.
     Flap,
+    /// That of a role which goes to and fro.
+    Role,
 }
 
 /// The way to all of it. Clones are the same.
@@ -133,7 +135,7 @@ impl Oversight {
     }
 
     /// Puts `note` into the journal soon.
-    pub(crate) fn note(&self, note: Note) {
+    pub(crate) fn note(&self, note: impl Into<Fact>) {
         let _counted = self.posts.offer(Post::Own(note.into(), None));
     }
 

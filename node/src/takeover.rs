@@ -11,7 +11,7 @@ use vrrp::{Event, Standing, StateName, Transition};
 
 use crate::film::Scene;
 use crate::handover::Role;
-use crate::oversight::Flaps;
+use crate::oversight::Logbook;
 use crate::site::Site;
 use crate::words;
 
@@ -30,7 +30,7 @@ pub(crate) struct Takeover {
     pub(crate) events: Mailbox<Event>,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) film: Outlet<Scene>,
-    pub(crate) flaps: Flaps,
+    pub(crate) logbook: Logbook,
     /// The role that this node has, to be recorded.
     pub(crate) role: watch::Sender<Option<Epoch>>,
 }
@@ -51,11 +51,15 @@ impl Takeover {
                 }
                 Event::Conflict { ours, theirs } => {
                     tracing::warn!(%ours, %theirs, "the peer is active too, under a lower epoch");
+                    self.logbook.conflict(false);
                 }
                 Event::HandedOver { after } => {
                     tracing::info!(?after, "another node has taken the role");
                 }
-                Event::ConflictOver => tracing::info!("the conflict is over"),
+                Event::ConflictOver => {
+                    tracing::info!("the conflict is over");
+                    self.logbook.conflict(true);
+                }
                 Event::AdvertsUnheard { peer } => {
                     tracing::warn!(%peer, "the peer is active but its adverts reach no interface");
                 }
@@ -71,11 +75,7 @@ impl Takeover {
                 Event::LinkState { device, up } => {
                     self.data_plane.look_at_links();
                     tracing::info!(device, up, "link");
-                    if up {
-                        self.flaps.up(&device, self.clock.now());
-                    } else {
-                        self.flaps.down(device, self.clock.now());
-                    }
+                    self.logbook.link(device, up);
                 }
                 // All groups see the same of them.
                 Event::HaLink { .. } | Event::DeadWays(_) if self.group.id != GroupId::First => {}
@@ -111,6 +111,7 @@ impl Takeover {
             None => cause,
         };
         tracing::info!(%from, %to, %epoch, cause, group = %self.group.name, "redundancy group");
+        self.logbook.transition((from, to), epoch, &cause);
         if to != StateName::Active {
             self.role.send_replace(None);
             if from == StateName::Active {
@@ -140,10 +141,15 @@ impl Takeover {
 
     /// This node keeps the role, and the epoch that follows is to be found on record as well.
     async fn went_on(&self, epoch: Epoch) {
-        let now = self.clock.now();
+        let (now, cause) = (
+            self.clock.now(),
+            "a newer epoch was known, and this node goes on",
+        );
+        self.logbook
+            .transition((StateName::Active, StateName::Active), epoch, cause);
         let film = Failover {
             epoch,
-            cause: "a newer epoch was known, and this node goes on".to_owned(),
+            cause: cause.to_owned(),
             last_heard: None,
             detected: now,
             decided: now,

@@ -235,10 +235,10 @@ impl Keeper {
             }
         };
         let working = async {
-            let log = feeder::begin(&context).await;
+            let (feeder, log) = feeder::Feeder::begin(&context).await;
             tokio::join!(
                 listener::run(listener, certificate, &context),
-                feeder::run(&context, log, wanted)
+                feeder.run(log, wanted)
             );
         };
         let serving = async {

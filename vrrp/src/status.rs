@@ -136,6 +136,15 @@ pub struct PeerStatus {
 }
 
 impl GroupStatus {
+    /// How far the peer's clock is ahead, in microseconds, by the quickest HA link that has measured it.
+    pub fn clock_ahead_us(&self) -> Option<i64> {
+        let told = self
+            .links
+            .iter()
+            .filter(|link| link.clock_ahead_us.is_some());
+        told.min_by_key(|link| (!link.up, link.rtt))?.clock_ahead_us
+    }
+
     /// After how long the other router is missed on all interfaces, if BFD with it is up on each.
     pub fn missed_after(&self) -> Option<Duration> {
         let on = |member: &MemberStatus| {

@@ -115,6 +115,14 @@ pub enum Check {
 }
 
 impl Check {
+    /// In their order.
+    #[rustfmt::skip]
+    pub const ALL: [Self; 22] = [
+        Self::Maintenance, Self::Roles, Self::Quorum, Self::Groups, Self::Peer, Self::Standby, Self::HaLinks, Self::Witness,
+        Self::Interfaces, Self::Devices, Self::Neighbors, Self::Conditions, Self::Addresses, Self::Configuration, Self::Replication, Self::Refusals,
+        Self::Drift, Self::Storage, Self::Candidates, Self::Drill, Self::Clocks, Self::Routing,
+    ];
+
     /// The word that commands print.
     pub const fn as_str(self) -> &'static str {
         match self {

@@ -1,10 +1,12 @@
 //! What monitoring systems get beside the registry's figures, gathered from where the node has it anyway.
 
+use ha::verdict::Check;
 use proto::ops::{BgpNeighbor, OspfNeighbor, VirtualRouter};
 use telemetry::Measure;
 use telemetry::measure::{
-    BGP_PREFIXES, BGP_STATE, BGP_UPTIME, CONVERGENCE, OSPF_STATE, PROGRAMMING, QUEUE_WAIT,
-    RAFT_COMMIT, RAFT_ROLE, SAMPLE, SESSIONS_CREATED, UPTIME, VERDICT, VRRP_STATE,
+    BGP_PREFIXES, BGP_STATE, BGP_UPTIME, CLOCK_OFFSET, CONVERGENCE, OSPF_STATE, PROGRAMMING,
+    QUEUE_WAIT, RAFT_COMMIT, RAFT_ROLE, READINESS, SAMPLE, SESSIONS_CREATED, UPTIME, VERDICT,
+    VRRP_STATE,
 };
 use types::Instant;
 
@@ -57,8 +59,31 @@ impl Desk {
         );
         all.extend(routing.bgp_neighbors.iter().flat_map(of_bgp));
         all.extend(routing.ospf_neighbors.iter().flat_map(of_ospf));
+        all.extend(self.of_pair());
         all.extend(self.timings.measures());
         all
+    }
+
+    fn of_pair(&self) -> Vec<Measure> {
+        let failed = self.verdict.borrow().judgement.failed.clone();
+        let readiness = |check: Check| {
+            let passes = failed.iter().all(|it| it.check != check);
+            READINESS.of(&[("check", check.as_str())], f64::from(u8::from(passes)))
+        };
+        let offset = self
+            .site
+            .peer()
+            .zip(self.roles.status())
+            .and_then(|(peer, status)| {
+                let us = status.clock_ahead_us()?;
+                let seconds = exact(us.unsigned_abs()) / if us < 0 { -1e6 } else { 1e6 };
+                Some(CLOCK_OFFSET.of(&[("tandem.peer.node", peer.name.as_str())], seconds))
+            });
+        Check::ALL
+            .map(readiness)
+            .into_iter()
+            .chain(offset)
+            .collect()
     }
 }
 

@@ -8,6 +8,7 @@ mod cluster;
 mod configure;
 mod drift;
 mod drill;
+mod entries;
 mod explain;
 mod ha;
 mod history;

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::Realm;
-use alarms::{Picture, Topic};
+use alarms::Picture;
 use config::Valid;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use ops::web::{Served, Settings, WebPort};
 use ops::{Answer, ManagementPort as _, Unanswered};
-use raft::{GroupStatus, Health, MemberRole};
-use recovery::{Attempt, Channel, Cursor, Entry, Peer, Position, Role};
+use raft::{GroupStatus, Health, MemberRole, MemberStatus};
+use recovery::{Attempt, Cursor, Entry, Peer};
 use types::NodeId;
 use types::access::Holder;
 
@@ -88,13 +88,7 @@ impl WebPort for Desk {
         let Some(peer) = self.site.peer() else {
             return Peer::Silent;
         };
-        let is_silent = self
-            .verdict
-            .borrow()
-            .pair
-            .as_ref()
-            .and_then(|it| it.peer.as_ref())
-            .is_some_and(|it| !it.heard);
+        let is_silent = !self.roles.hears_peer();
         let does_without = |group: GroupStatus| leads_without(&group, self.site.id, peer.id);
         if is_silent
             && (does_without(self.cluster.state.status())
@@ -171,9 +165,10 @@ impl WebPort for Desk {
 
 /// A leader believes in its quorum for a while after it has gone: a third voter has to have answered since `peer` last did.
 fn leads_without(group: &GroupStatus, own: NodeId, peer: NodeId) -> bool {
+    let silence = |it: &MemberStatus| it.heard_ago.into_iter().chain(it.acknowledged_ago).min();
     let gone = group
         .member(peer)
-        .and_then(|it| it.heard_ago)
+        .and_then(silence)
         .unwrap_or(Duration::MAX);
     let mut others = group
         .members
@@ -181,7 +176,7 @@ fn leads_without(group: &GroupStatus, own: NodeId, peer: NodeId) -> bool {
         .filter(|it| it.id != own && it.role == MemberRole::Voter)
         .peekable();
     let is_backed = others.peek().is_none()
-        || others.any(|it| it.heard_ago.is_some_and(|ago| ago + SINCE < gone));
+        || others.any(|it| silence(it).is_some_and(|ago| ago + SINCE < gone));
     group.health == Health::Ok && group.leader == Some(own) && is_backed
 }
 
@@ -191,46 +186,5 @@ impl Desk {
             access: &valid.authority().access,
             secret: self.pair_key.derive("logins"),
         }
-    }
-
-    /// The events of `picture` that `cursor` has not passed yet.
-    fn entries(&self, picture: &Picture, cursor: &mut Cursor) -> Vec<Entry> {
-        let valid = self.valid();
-        let shelves = self.shelves(&valid);
-        let entry = |(event, position): (&alarms::Event, Position)| {
-            let mut data =
-                serde_json::to_value(self.event(event, shelves.as_ref())).unwrap_or_default();
-            if let (Some(data), Some((raised_by, number))) = (data.as_object_mut(), &event.raised) {
-                data.insert("id".to_owned(), self.alarm_id(raised_by, *number).into());
-            }
-            let own = match (event.topic, event.alarm.as_ref().map(|(change, _)| *change)) {
-                (Topic::Config, _) => Some((Channel::Config, "config.committed")),
-                (_, Some("add")) => Some((Channel::Alarms, "alarm.raised")),
-                (_, Some("clear")) => Some((Channel::Alarms, "alarm.cleared")),
-                (_, Some(_)) => Some((Channel::Alarms, "alarm.acked")),
-                (_, None) => None,
-            };
-            let everywhere = (Channel::Events, format!("event.{}", event.topic.as_str()));
-            let types = own
-                .map(|(channel, kind)| (channel, kind.to_owned()))
-                .into_iter()
-                .chain([everywhere])
-                .collect();
-            let role = if matches!(event.topic, Topic::Audit | Topic::Config) {
-                Role::Operator
-            } else {
-                Role::Viewer
-            };
-            Entry {
-                position,
-                types,
-                role,
-                data,
-            }
-        };
-        crate::oversight::news(picture, cursor)
-            .into_iter()
-            .map(entry)
-            .collect()
     }
 }

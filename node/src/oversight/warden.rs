@@ -11,7 +11,7 @@ use types::Instant;
 use super::Board;
 use super::losses::Losses;
 use super::states::States;
-use crate::counsel::{ENTRIES, Question};
+use crate::counsel::ENTRIES;
 use crate::operator::Desk;
 
 /// Between two questions to the other node, and for its answer.
@@ -101,8 +101,11 @@ pub(super) async fn run(
 impl Warden<'_> {
     /// What an operator has done at the other node before is to have the lower number, however shortly before.
     async fn hear_first(&mut self) {
-        let question = Question::Journal(self.journal.knowledge());
-        if let Ok(entries) = self.desk.consult(question, HEARING).await {
+        if let Ok(entries) = self
+            .desk
+            .their_journal(self.journal.knowledge(), HEARING)
+            .await
+        {
             self.take(Post::Theirs(entries));
         }
     }
@@ -124,8 +127,9 @@ impl Warden<'_> {
     fn look(&mut self, board: &watch::Sender<Board>) {
         let now = self.desk.clock.now();
         let losses = self.losses.news(&self.desk.data_plane.peers().paths, now);
-        for note in self.states.news(self.desk).into_iter().chain(losses) {
-            self.write(note.into());
+        let losses = losses.into_iter().map(Fact::from);
+        for fact in self.states.news(self.desk).into_iter().chain(losses) {
+            self.write(fact);
         }
         let lost = self.desk.oversight.posts.lost();
         if lost > self.lost {
@@ -186,8 +190,10 @@ impl Warden<'_> {
 /// `journal` with what the other node has, if that answers: a node that is new, or was away, goes on from there with its numbers.
 async fn caught_up(desk: &Desk, mut journal: Journal) -> Journal {
     for _ in 0..=Journal::CAPACITY / ENTRIES {
-        let question = Question::Journal(journal.knowledge());
-        let entries: Vec<Entry> = desk.consult(question, FOLLOWING).await.unwrap_or_default();
+        let entries = desk
+            .their_journal(journal.knowledge(), FOLLOWING)
+            .await
+            .unwrap_or_default();
         let is_all = entries.len() < ENTRIES;
         journal.merge(entries);
         if is_all {
@@ -201,9 +207,7 @@ async fn caught_up(desk: &Desk, mut journal: Journal) -> Journal {
 pub(super) async fn follow_peer(desk: &Desk) {
     loop {
         let known = desk.oversight.board.borrow().journal.knowledge();
-        let answer = desk
-            .consult::<Vec<Entry>>(Question::Journal(known), FOLLOWING)
-            .await;
+        let answer = desk.their_journal(known, FOLLOWING).await;
         let is_behind = answer
             .as_ref()
             .is_ok_and(|entries| entries.len() >= ENTRIES);

@@ -11,7 +11,7 @@ use crate::aftermath::Assessor;
 use crate::chronicle::Chronicler;
 use crate::film::{self, Scene};
 use crate::handover::Role;
-use crate::oversight::Flaps;
+use crate::oversight::Logbook;
 use crate::port_blocks::PortBlocks;
 use crate::replicate::Replicate;
 use crate::takeover::{self, Takeover};
@@ -82,7 +82,11 @@ fn start_group(
         events,
         data_plane: parts.data_plane.clone(),
         film: film.clone(),
-        flaps: Flaps::new(parts.oversight.clone()),
+        logbook: Logbook::new(
+            parts.oversight.clone(),
+            group.clone(),
+            parts.data_plane.clone(),
+        ),
         role: role_sender,
     };
     subsystem.spawn("takeover", takeover.run());

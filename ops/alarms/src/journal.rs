@@ -10,6 +10,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use types::alarm::Severity;
 
+use crate::Change;
+
 /// One life of one node. A node that has lost its disk counts from 1 again, and must not be taken for its past.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct Author {
@@ -59,6 +61,17 @@ pub struct Entry {
     pub fact: Fact,
 }
 
+impl Entry {
+    /// The same for a node that knows no [`Change`].
+    #[must_use]
+    pub fn in_words(mut self) -> Self {
+        if let Fact::Changed(note, _) = self.fact {
+            self.fact = Fact::Noted(note);
+        }
+        self
+    }
+}
+
 /// What makes two reports one alarm.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct Key {
@@ -98,6 +111,8 @@ pub enum Fact {
     },
     /// Anything else.
     Noted(Note),
+    /// The same, and what programs can read of it.
+    Changed(Note, Change),
 }
 
 /// An event that is no alarm.

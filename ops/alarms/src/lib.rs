@@ -9,6 +9,7 @@
 //! Each node says which alarms it holds. One is active while any node holds it, so what both see is one alarm.
 
 mod catalog;
+mod change;
 mod journal;
 mod picture;
 mod sentry;
@@ -16,6 +17,7 @@ mod shelving;
 mod window;
 
 pub use catalog::{CATALOG, Definition};
+pub use change::{Change, Group, VirtualRouter};
 pub use journal::{Author, Entry, Fact, Journal, Key, Knowledge, Lane, Note, Topic};
 pub use picture::{Alarm, Event, Picture};
 pub use sentry::{Condition, Sentry};

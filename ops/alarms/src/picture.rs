@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use types::alarm::Severity;
 
+use crate::Change;
 use crate::catalog::Definition;
 use crate::journal::{Entry, Fact, Journal, Key, Topic};
 
@@ -47,6 +48,8 @@ pub struct Event {
     pub by: Option<String>,
     /// What.
     pub message: String,
+    /// The same for programs, if it is a change of state.
+    pub change: Option<Change>,
 }
 
 impl Event {
@@ -62,6 +65,7 @@ impl Event {
             severity,
             by: None,
             message: message.to_owned(),
+            change: None,
         }
     }
 }
@@ -97,6 +101,10 @@ impl Picture {
         match &entry.fact {
             Fact::Noted(it) => Some(Event {
                 by: it.by.clone(),
+                ..event(it.topic, it.severity, &it.message)
+            }),
+            Fact::Changed(it, change) => Some(Event {
+                change: Some(change.clone()),
                 ..event(it.topic, it.severity, &it.message)
             }),
             Fact::Holds { key, message } => {

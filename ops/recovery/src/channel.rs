@@ -7,11 +7,14 @@ use serde_json::{Map, Value, json};
 use types::alarm::Severity;
 use types::stat::Metric;
 
-use crate::Role;
 use crate::refusal::Refusal;
+use crate::{Role, past};
 
 /// Most bytes of a query: each message repeats it.
 const LONGEST: usize = 2_048;
+
+/// So many of the busiest sessions are ranked.
+pub const TOP: u64 = 50;
 
 /// What can be subscribed to.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
@@ -52,6 +55,8 @@ enum Takes {
     Metrics,
     Labels,
     Interval,
+    Span,
+    Rank,
 }
 
 const TOPICS: &[&str] = &[
@@ -92,7 +97,10 @@ impl Channel {
 
     /// Whether entries of the cluster's log come on it.
     pub(crate) const fn has_log(self) -> bool {
-        matches!(self, Self::Alarms | Self::Events | Self::Config)
+        !matches!(
+            self,
+            Self::Metrics | Self::Sessions | Self::Routes | Self::System
+        )
     }
 
     pub(crate) const fn has_snapshot(self) -> bool {
@@ -106,10 +114,12 @@ impl Channel {
             Self::Alarms => &[("severity_min", Takes::Severity), ("category", Text), ("node", Text), ("shelved", Flag)],
             Self::Events => &[("types", Takes::Topics), ("severity_min", Takes::Severity), ("node", Text)],
             Self::Metrics => &[("ids", Takes::Metrics), ("filters", Takes::Labels), ("interval_s", Takes::Interval),
-                ("mode", OneOf(&["sample", "on_change"])), ("node", Text)],
-            Self::Sessions => &[("summary", Flag), ("stream", Flag), ("service", Text), ("tenant", Text), ("proto", Text)],
+                ("mode", OneOf(&["sample", "on_change"])), ("node", Text), ("backfill", Takes::Span)],
+            Self::Sessions => &[("summary", Flag), ("stream", Flag), ("service", Text), ("tenant", Text), ("proto", Text),
+                ("top", Takes::Rank)],
             Self::Vrrp => &[("vrid", Number), ("interface", Text), ("node", Text)],
-            Self::Routes => &[("table", OneOf(&["fib", "rib"])), ("family", OneOf(&["ipv4", "ipv6"])), ("protocol", Text), ("prefix", Text)],
+            Self::Routes => &[("table", OneOf(&["fib", "rib"])), ("family", OneOf(&["ipv4", "ipv6"])), ("protocol", Text), ("prefix", Text),
+                ("vrf", OneOf(&["default"]))],
             Self::Interfaces => &[("name", Text), ("node", Text)],
             Self::Cluster | Self::Config | Self::System => &[],
         }
@@ -153,6 +163,14 @@ impl Takes {
             Self::Interval => (
                 matches!(value.as_u64(), Some(5 | 10 | 60 | 300)),
                 "5, 10, 60 or 300".to_owned(),
+            ),
+            Self::Span => (
+                past::span(value).is_some(),
+                "a time such as 90s or 15m, and 1h at most".to_owned(),
+            ),
+            Self::Rank => (
+                value.as_u64().is_some_and(|it| (1..=TOP).contains(&it)),
+                format!("1 to {TOP}"),
             ),
         };
         (!is_good).then_some(wanted)
@@ -215,12 +233,20 @@ impl Topic {
         json!(self).to_string().len()
     }
 
+    /// Of metrics: between two ticks.
+    pub(crate) fn interval_s(&self) -> u64 {
+        let said = self.query.get("interval_s").and_then(Value::as_u64);
+        said.unwrap_or(5).max(1)
+    }
+
     /// Whether a message with `data` is wanted.
     pub(crate) fn admits(&self, data: &Value) -> bool {
         let unsaid = |name: &str, value: Value| {
             self.query.contains_key(name) || data.get(name).is_none_or(|it| *it == value)
         };
-        let is_usual = unsaid("table", json!("fib")) && unsaid("stream", json!(false));
+        let is_unranked = self.query.contains_key("top") || data.get("rank").is_none();
+        let is_usual =
+            unsaid("table", json!("fib")) && unsaid("stream", json!(false)) && is_unranked;
         is_usual
             && self
                 .query
@@ -241,7 +267,12 @@ fn passes(name: &str, wanted: &Value, data: &Value) -> bool {
         "node" if wanted == "all" => true,
         "shelved" => *wanted == !field("shelved").is_null(),
         "stream" => *wanted == true || data.get("stream").is_none(),
-        "summary" => *wanted == true || data.get("stream").is_some(),
+        "summary" => *wanted == true || data.get("total").is_none(),
+        "top" => field("rank").as_u64() <= wanted.as_u64(),
+        "vrid" | "interface" if field("virtual_routers").is_array() => {
+            let mut routers = field("virtual_routers").as_array().into_iter().flatten();
+            routers.any(|it| it.get(name) == Some(wanted))
+        }
         "types" => listed.any(|word| match field("topic").as_str().unwrap_or_default() {
             "audit" | "config" if word == "admin" => true,
             "routing" if word == "traffic" => true,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use types::Instant;
 
-use crate::{Answer, Channel, Close, Entry, Letter, Limits, Request, Row};
+use crate::{Answer, Channel, Close, Cursor, Entry, Letter, Limits, Past, Recall, Request, Row};
 
 /// Now: for deadlines, and for people. Only the first decides anything.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -89,8 +89,10 @@ pub enum Event {
     Closed(ConnectionId, Option<u16>),
     /// The cluster's log goes on so.
     Logged(Vec<Entry>),
-    /// A channel's state is this now.
-    Looked(Channel, Vec<Row>),
+    /// A channel's state is this now; all that the log had up to this cursor has gone into it.
+    Looked(Channel, Vec<Row>, Cursor),
+    /// What has come of the [`Action::Recall`]. Each has exactly one.
+    Recalled(Option<Past>),
     /// The principal with this id is this now, or nobody any more.
     Rights(String, Option<Principal>),
     /// The configuration has changed.
@@ -120,6 +122,8 @@ pub enum Action {
     Ask(u64, Letter),
     /// Answer it.
     Answer(u64, Answer),
+    /// Read the past of some series.
+    Recall(Recall),
     /// Put a recovery on record.
     Record(Attempt),
 }

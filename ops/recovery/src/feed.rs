@@ -53,6 +53,24 @@ impl Cursor {
         }
     }
 
+    /// Of somebody who has read what both have.
+    pub(crate) fn earlier(&self, other: &Self) -> Self {
+        let both = self
+            .0
+            .iter()
+            .filter_map(|(epoch, offset)| Some((epoch.clone(), *offset.min(other.0.get(epoch)?))));
+        Self(both.collect())
+    }
+
+    /// Its bookmark at the last entry that was read; `None` before the first.
+    pub(crate) fn place(&self) -> Option<Bookmark> {
+        let (epoch, offset) = self.0.iter().max_by_key(|(_, offset)| **offset)?;
+        Some(self.bookmark(&Position {
+            epoch: epoch.clone(),
+            offset: *offset,
+        }))
+    }
+
     /// Whether that place is still to come.
     pub fn is_before(&self, epoch: &str, offset: u64) -> bool {
         self.0.get(epoch).is_none_or(|read| *read < offset)
@@ -112,7 +130,13 @@ pub(crate) struct Change {
     pub(crate) is_removal: bool,
 }
 
-pub(crate) type Table = BTreeMap<String, Arc<Row>>;
+/// A channel's state.
+#[derive(Debug)]
+pub(crate) struct Table {
+    pub(crate) rows: BTreeMap<String, Arc<Row>>,
+    /// The log up to here has gone into it, and maybe more.
+    pub(crate) as_of: Cursor,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Feeds {
@@ -144,6 +168,12 @@ impl Feeds {
     /// The entry that was the `number`th to come.
     pub(crate) fn entry(&self, number: usize) -> Option<&Entry> {
         self.log.get(number.checked_sub(self.forgotten)?)
+    }
+
+    /// Where a new subscription to `channel` begins: behind what its snapshot has, if it gets one.
+    pub(crate) fn start(&self, channel: Channel, skips_snapshot: bool) -> Cursor {
+        let table = self.tables.get(&channel).filter(|_| !skips_snapshot);
+        table.map_or(&self.end, |table| &table.as_of).clone()
     }
 
     /// The cursor of somebody who has read up to `bookmark`, and whether that is sure to miss nothing. If it is foreign or
@@ -185,16 +215,16 @@ impl Feeds {
     }
 
     /// Takes a channel's new state, and gives what has changed; nothing, if there was no old one.
-    pub(crate) fn look(&mut self, channel: Channel, rows: Vec<Row>) -> Vec<Change> {
+    pub(crate) fn look(&mut self, channel: Channel, rows: Vec<Row>, as_of: Cursor) -> Vec<Change> {
         let keyed = |mut row: Row| {
             if let Some(data) = row.data.as_object_mut() {
                 data.insert("key".to_owned(), row.key.clone().into());
             }
             (row.key.clone(), Arc::new(row))
         };
-        let new: Table = rows.into_iter().map(keyed).collect();
+        let new: BTreeMap<_, _> = rows.into_iter().map(keyed).collect();
         let mut changes = Vec::new();
-        if let Some(old) = self.tables.get(&channel) {
+        if let Some(Table { rows: old, .. }) = self.tables.get(&channel) {
             let change = |kind, row: &Arc<Row>, is_removal| Change {
                 kind,
                 row: Arc::clone(row),
@@ -209,7 +239,7 @@ impl Feeds {
                 }
             }));
         }
-        self.tables.insert(channel, new);
+        self.tables.insert(channel, Table { rows: new, as_of });
         changes.retain(|change| !change.kind.is_empty());
         changes
     }

@@ -3,6 +3,7 @@
 //! An event changes sessions and marks them as touched. Then each of those numbers what is due, is shipped to the other node, and
 //! writes what it may: always in that order, and in one place.
 
+mod backfill;
 mod connection;
 mod handover;
 mod mirror;
@@ -24,8 +25,9 @@ use types::Instant;
 use crate::feed::Feeds;
 use crate::limits::Attempts;
 use crate::press::{Counts, Press, message};
-use crate::session::{Presence, Session, SessionId};
-use crate::{Action, Channel, Close, ConnectionId, Event, Moment, Role, Row, Site};
+use crate::session::{Presence, Record, Session, SessionId};
+use crate::{Action, Channel, Close, ConnectionId, Cursor, Event, Moment, Role, Row, Site};
+use backfill::Backfills;
 use connection::Connection;
 use mirror::Mirror;
 use recover::Claim;
@@ -43,12 +45,22 @@ pub struct Hub {
     claims: BTreeMap<ConnectionId, Claim>,
     attempts: BTreeMap<IpAddr, Attempts>,
     feeds: Feeds,
+    backfills: Backfills,
     mirror: Mirror,
     press: Press,
     swept_at: Instant,
     has_left: bool,
     touched: BTreeSet<SessionId>,
     actions: Vec<Action>,
+}
+
+/// What a hub wants to hear of: for its own sessions and, to be ready for them, for the other node's.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct Wanted {
+    /// Channels with a state, each with whether that is known.
+    pub channels: BTreeMap<Channel, bool>,
+    /// The busiest sessions are among it.
+    pub has_top: bool,
 }
 
 /// How it is now.
@@ -83,6 +95,7 @@ impl Hub {
             claims: BTreeMap::new(),
             attempts: BTreeMap::new(),
             feeds: Feeds::default(),
+            backfills: Backfills::default(),
             mirror: Mirror::new(u64::try_from(press.draw() >> 64).unwrap_or_default()),
             press,
             swept_at: now.at,
@@ -109,7 +122,8 @@ impl Hub {
                 self.feeds.log(entries);
                 self.touched.extend(self.sessions.keys().cloned());
             }
-            Event::Looked(channel, rows) => self.look(channel, rows),
+            Event::Looked(channel, rows, as_of) => self.look(channel, rows, as_of),
+            Event::Recalled(past) => self.recalled(past.as_ref()),
             Event::Rights(id, principal) => self.rights(&id, principal.as_ref()),
             Event::Configured(site) => self.site = site,
             Event::Peer(peer) => self.peer_is(peer),
@@ -131,32 +145,25 @@ impl Hub {
             .min()
     }
 
-    /// The channels whose state it wants to hear of: its own sessions' and, to be ready for them, the other node's.
-    pub fn wanted(&self) -> BTreeSet<Channel> {
-        let records = self
-            .sessions
-            .values()
-            .map(|it| &it.record)
-            .chain(self.mirror.records());
-        let channels = records
-            .flat_map(|record| &record.subscriptions)
-            .map(|it| it.topic.channel);
-        channels.filter(|channel| channel.has_snapshot()).collect()
-    }
-
-    /// Whether the state of `channel` is known.
-    pub fn knows(&self, channel: Channel) -> bool {
-        self.feeds.tables.contains_key(&channel)
+    /// Whose [state](Event::Looked) matters.
+    pub fn wanted(&self) -> Wanted {
+        let mut wanted = Wanted::default();
+        for it in self.records().flat_map(|record| &record.subscriptions) {
+            let channel = it.topic.channel;
+            if channel.has_snapshot() {
+                wanted
+                    .channels
+                    .insert(channel, self.feeds.tables.contains_key(&channel));
+                wanted.has_top |= it.topic.query.contains_key("top");
+            }
+        }
+        wanted
     }
 
     /// The principals whose [rights](Event::Rights) matter.
     pub fn principals(&self) -> BTreeSet<String> {
-        let records = self
-            .sessions
-            .values()
-            .map(|it| &it.record)
-            .chain(self.mirror.records());
-        let ids: BTreeSet<_> = records
+        let ids: BTreeSet<_> = self
+            .records()
             .filter_map(|record| Some(&record.principal.as_ref()?.id))
             .collect();
         ids.into_iter().cloned().collect()
@@ -191,6 +198,12 @@ impl Hub {
         }
     }
 
+    /// Of its own sessions, and of the other node's.
+    fn records(&self) -> impl Iterator<Item = &Record> {
+        let own = self.sessions.values().map(|it| &it.record);
+        own.chain(self.mirror.records())
+    }
+
     fn settle(&mut self) {
         while let Some(id) = self.touched.pop_first() {
             let Some(session) = self.sessions.get_mut(&id) else {
@@ -211,6 +224,7 @@ impl Hub {
             }
         }
         self.ship();
+        self.recall();
     }
 
     /// The session of a connection, which is touched by that.
@@ -264,8 +278,8 @@ impl Hub {
         }
     }
 
-    fn look(&mut self, channel: Channel, rows: Vec<Row>) {
-        let changes = self.feeds.look(channel, rows);
+    fn look(&mut self, channel: Channel, rows: Vec<Row>, as_of: Cursor) {
+        let changes = self.feeds.look(channel, rows, as_of);
         for (id, session) in self.sessions.iter_mut().filter(|_| !self.has_left) {
             let (subscriptions, mut out) = session.parts(&mut self.press);
             for subscription in subscriptions

@@ -1,5 +1,7 @@
 //! From a channel to a session's messages: filter, snapshot, conflation. Numbers are given after all that, so none makes a hole.
 
+mod snapshot;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -13,8 +15,6 @@ use crate::press::join;
 use crate::session::Outbox;
 use crate::{Channel, Role, Row};
 
-/// Most bytes of rows in one part of a snapshot; a message has 256 KiB at most.
-const PART: usize = 128 << 10;
 /// Most rows that wait for a client that is behind; with more, a snapshot is shorter.
 const WAITING: usize = 500;
 
@@ -28,6 +28,9 @@ pub(crate) struct Subscription {
     cursor: Cursor,
     /// A snapshot is to come before anything else.
     pub(crate) is_owed: bool,
+    /// That is to have the past of its series, which has not come yet.
+    #[serde(default)]
+    pub(crate) wants_past: bool,
     /// Entries that it has passed may not have reached the client, which is to be told.
     is_broken: bool,
     /// The number of the last part of the last one.
@@ -54,6 +57,7 @@ impl Subscription {
         Self {
             id,
             is_owed: topic.channel.has_snapshot() && !skips_snapshot,
+            wants_past: topic.backfill().is_some() && !skips_snapshot,
             weight: topic.weight(),
             is_broken: false,
             topic,
@@ -68,9 +72,18 @@ impl Subscription {
     }
 
     /// The same at another node, which has seen the channel's state at other moments.
-    pub(crate) fn moved(self) -> Self {
+    pub(crate) fn moved(mut self, feeds: &Feeds) -> Self {
+        // In an earlier version these had no log, and nobody kept a place in it.
+        let was_a_state = matches!(
+            self.topic.channel,
+            Channel::Vrrp | Channel::Cluster | Channel::Interfaces
+        );
+        if was_a_state && self.cursor == Cursor::default() {
+            self.cursor = feeds.start(self.topic.channel, false);
+        }
         Self {
             is_broken: self.is_broken,
+            wants_past: self.wants_past,
             ..Self::new(self.id, self.topic, self.cursor, false)
         }
     }
@@ -87,7 +100,7 @@ impl Subscription {
         }
         if self.topic.channel == Channel::Metrics {
             let (every, t) = (
-                self.interval_s() * 1_000,
+                self.topic.interval_s() * 1_000,
                 out.press.now.unix_ms / 5_000 * 5_000,
             );
             if t.is_multiple_of(every) {
@@ -140,50 +153,6 @@ impl Subscription {
         }
     }
 
-    /// Numbers the snapshot that is owed, if the channel's state is known.
-    pub(crate) fn settle(&mut self, feeds: &Feeds, out: &mut Outbox<'_>) {
-        let Some(table) = feeds
-            .tables
-            .get(&self.topic.channel)
-            .filter(|_| self.is_owed)
-        else {
-            return;
-        };
-        let rows = self.rows(table);
-        let (mut parts, mut part, mut bytes) = (Vec::new(), Vec::new(), 0);
-        for row in &rows {
-            let length = row.data.to_string().len();
-            if bytes + length > PART && !part.is_empty() {
-                parts.push(std::mem::take(&mut part));
-                bytes = 0;
-            }
-            bytes += length;
-            part.push(&row.data);
-        }
-        parts.push(part);
-        let (kind, id) = (
-            format!("{}.snapshot", self.topic.channel.as_str()),
-            format!("s-{}", out.next()),
-        );
-        for (number, items) in (1..).zip(&parts) {
-            let snapshot = json!({ "id": id, "part": number, "parts": parts.len() });
-            self.snapshot_end = self.emit(
-                &kind,
-                json!({ "snapshot": snapshot, "data": { "items": items } }),
-                Role::Anonymous,
-                out,
-            );
-        }
-        if self.topic.channel == Channel::Metrics {
-            self.series = rows
-                .iter()
-                .map(|row| (row.key.clone(), value(row)))
-                .collect();
-        }
-        (self.is_owed, self.tick) = (false, None);
-        self.waiting.clear();
-    }
-
     fn read(&mut self, feeds: &Feeds, out: &mut Outbox<'_>) {
         let mut next = self.next.unwrap_or(feeds.first());
         if std::mem::take(&mut self.is_broken) || next < feeds.first() {
@@ -222,7 +191,7 @@ impl Subscription {
         let known = self
             .series
             .iter()
-            .filter(|(key, _)| table.contains_key(key))
+            .filter(|(key, _)| table.rows.contains_key(key))
             .count();
         if self.rows(table).len() > known {
             self.is_owed = true;
@@ -235,15 +204,18 @@ impl Subscription {
             .is_none_or(|mode| mode == "sample");
         let mut points = Vec::new();
         for (index, (key, told)) in self.series.iter_mut().enumerate() {
-            let now = table.get(key).map(|row| value(row)).unwrap_or_default();
+            let now = table
+                .rows
+                .get(key)
+                .map(|row| value(row))
+                .unwrap_or_default();
             if tells_all || now != *told {
                 points.push(json!([index, now]));
                 *told = now;
             }
         }
         if tells_all || !points.is_empty() {
-            let data =
-                json!({ "data": { "t": t, "interval_s": self.interval_s(), "points": points } });
+            let data = json!({ "data": { "t": t, "interval_s": self.topic.interval_s(), "points": points } });
             self.emit(
                 "metrics.tick",
                 join(data, conflated(replaced)),
@@ -255,17 +227,10 @@ impl Subscription {
 
     fn rows<'a>(&self, table: &'a Table) -> Vec<&'a Arc<Row>> {
         table
+            .rows
             .values()
             .filter(|row| self.topic.admits(&row.data))
             .collect()
-    }
-
-    fn interval_s(&self) -> u64 {
-        self.topic
-            .query
-            .get("interval_s")
-            .and_then(Value::as_u64)
-            .unwrap_or(5)
     }
 
     fn tell(&self, change: &Change, replaced: u64, out: &mut Outbox<'_>) {

@@ -1,6 +1,6 @@
 //! The actor around [`recovery::Hub`]: it owns the ways to all WebSockets, and carries letters to the other node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,12 +8,13 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use recovery::{Action, Answer, Channel, ConnectionId, Event, Hub, Moment, Principal, Role};
+use recovery::{Action, ConnectionId, Event, Hub, Moment, Principal, Role, Wanted};
 use runtime::{Clock, Mailbox, Outlet};
 use tokio::sync::{oneshot, watch};
 use tokio::time::MissedTickBehavior;
 use types::access::{Capability, Holder};
 
+use super::looker::Looker;
 use super::socket::Frame;
 use super::{Context, Settings, Web};
 
@@ -43,9 +44,6 @@ pub(super) struct Line {
     pub(super) _open: oneshot::Sender<()>,
 }
 
-/// The channels whose state the hub wants, each with whether it has it.
-pub(super) type Wanted = BTreeSet<(Channel, bool)>;
-
 pub(super) struct Driver {
     context: Arc<Context>,
     web: Web,
@@ -54,7 +52,8 @@ pub(super) struct Driver {
     lines: BTreeMap<ConnectionId, Line>,
     /// Connections and letters that have come.
     count: u64,
-    letters: FuturesUnordered<BoxFuture<'static, (u64, Option<Answer>)>>,
+    /// Letters and questions for the past, each until what has come of it.
+    errands: FuturesUnordered<BoxFuture<'static, Event>>,
     answers: BTreeMap<u64, oneshot::Sender<Vec<u8>>>,
     wanted: watch::Sender<Wanted>,
     glances: u32,
@@ -101,7 +100,8 @@ impl Driver {
         context: &Arc<Context>,
         web: Web,
     ) -> Result<(Self, watch::Receiver<Wanted>), String> {
-        let (settings, (wanted, receiver)) = (context.settings(), watch::channel(Wanted::new()));
+        let (settings, (wanted, receiver)) =
+            (context.settings(), watch::channel(Wanted::default()));
         let driver = Self {
             context: Arc::clone(context),
             web,
@@ -113,7 +113,7 @@ impl Driver {
             settings,
             lines: BTreeMap::new(),
             count: 0,
-            letters: FuturesUnordered::new(),
+            errands: FuturesUnordered::new(),
             answers: BTreeMap::new(),
             wanted,
             glances: 0,
@@ -129,7 +129,7 @@ impl Driver {
             // Cancel safe: nothing is taken until one of them wins. A receipt that is here counts before its deadline does.
             tokio::select! {
                 biased;
-                Some((number, answer)) = self.letters.next() => self.handle(Event::Answered(number, answer)),
+                Some(event) = self.errands.next() => self.handle(event),
                 () = clock.wait_until(self.hub.next_deadline()) => self.handle(Event::Tick),
                 _ = glance.tick() => self.look_around(),
                 post = posts.next() => match post {
@@ -142,7 +142,7 @@ impl Driver {
         }
         self.handle(Event::Leave);
         drop(posts);
-        let heard = futures::future::join(self.letters.count(), self.context.sockets.closed());
+        let heard = futures::future::join(self.errands.count(), self.context.sockets.closed());
         let _or_late = tokio::time::timeout(FAREWELL, heard).await;
     }
 
@@ -165,12 +165,7 @@ impl Driver {
 
     fn look_around(&mut self) {
         self.handle(Event::Peer(self.context.port.peer()));
-        let wanted = self
-            .hub
-            .wanted()
-            .into_iter()
-            .map(|channel| (channel, self.hub.knows(channel)))
-            .collect();
+        let wanted = self.hub.wanted();
         self.wanted
             .send_if_modified(|before| std::mem::replace(before, wanted) != *before);
         self.glances = self.glances.wrapping_add(1);
@@ -226,8 +221,16 @@ impl Driver {
                     )
                     .ok()
                 };
-                self.letters
-                    .push(Box::pin(async move { (number, asked.await) }));
+                self.errands.push(Box::pin(
+                    async move { Event::Answered(number, asked.await) },
+                ));
+                return None;
+            }
+            Action::Recall(recall) => {
+                let context = Arc::clone(&self.context);
+                self.errands.push(Box::pin(async move {
+                    Event::Recalled(Looker(&context).past(&recall).await)
+                }));
                 return None;
             }
             Action::Answer(number, answer) => {

@@ -5,78 +5,117 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::future::join_all;
 use futures::stream::BoxStream;
-use recovery::{Channel, Entry, Event};
+use recovery::{Channel, Cursor, Entry, Event, Row, Wanted};
 use tokio::sync::watch;
 
 use super::Context;
-use super::driver::{Post, Wanted};
+use super::driver::Post;
 use super::looker::Looker;
 
 /// Between two looks; at metrics, each fifth.
 const LOOK_MS: u64 = 1_000;
+/// Between two rankings of the sessions; or so many times what the last one took. For each the processors walk their tables.
+const RANKING: (Duration, u32) = (Duration::from_secs(5), 50);
 
 type Log = BoxStream<'static, Vec<Entry>>;
 
-/// Gives the hub the log as it is, so that no client takes the past for news; the rest of it is for [`run`].
-pub(super) async fn begin(context: &Context) -> Log {
-    let mut log = context.port.log();
-    let past = log.next().await.unwrap_or_default();
-    let _or_gone = context.driver.send(Post::Event(Event::Logged(past))).await;
-    log
+pub(super) struct Feeder<'a> {
+    context: &'a Context,
+    /// How far the hub has been given the log.
+    logged: watch::Sender<Cursor>,
+    /// The busiest sessions at the last ranking.
+    top: watch::Sender<Vec<Row>>,
 }
 
-pub(super) async fn run(context: &Context, log: Log, wanted: watch::Receiver<Wanted>) {
-    tokio::join!(follow_log(context, log), follow_states(context, wanted));
-}
-
-async fn follow_log(context: &Context, mut log: Log) {
-    while let Some(entries) = log.next().await {
-        // Alarms are not to wait for the next look.
-        if entries
-            .iter()
-            .flat_map(|entry| &entry.types)
-            .any(|(channel, _)| *channel == Channel::Alarms)
-        {
-            look(context, Channel::Alarms).await;
-        }
-        let _or_gone = context
-            .driver
-            .send(Post::Event(Event::Logged(entries)))
-            .await;
-    }
-}
-
-async fn follow_states(context: &Context, mut wanted: watch::Receiver<Wanted>) {
-    let mut last = context.clock.unix_millis() / LOOK_MS;
-    loop {
-        let rest = Duration::from_millis(LOOK_MS - context.clock.unix_millis() % LOOK_MS);
-        let _or_time = tokio::time::timeout(rest, wanted.changed()).await;
-        let second = context.clock.unix_millis() / LOOK_MS;
-        let is_due = |(channel, is_known): &&(Channel, bool)| {
-            !is_known
-                || if *channel == Channel::Metrics {
-                    second / 5 != last / 5
-                } else {
-                    second != last
-                }
+impl<'a> Feeder<'a> {
+    /// Gives the hub the log as it is, so that no client takes the past for news; the rest of it is for [`Feeder::run`].
+    pub(super) async fn begin(context: &'a Context) -> (Self, Log) {
+        let feeder = Self {
+            context,
+            logged: watch::Sender::default(),
+            top: watch::Sender::default(),
         };
-        let due: Vec<_> = wanted
-            .borrow_and_update()
-            .iter()
-            .filter(is_due)
-            .map(|(channel, _)| *channel)
-            .collect();
-        last = second;
-        join_all(due.into_iter().map(|channel| look(context, channel))).await;
+        let mut log = context.port.log();
+        feeder.log(log.next().await.unwrap_or_default()).await;
+        (feeder, log)
     }
-}
 
-async fn look(context: &Context, channel: Channel) {
-    let rows = Looker(context).rows(channel).await;
-    if let Some(rows) = rows {
-        let _or_gone = context
-            .driver
-            .send(Post::Event(Event::Looked(channel, rows)))
+    pub(super) async fn run(&self, log: Log, wanted: watch::Receiver<Wanted>) {
+        tokio::join!(
+            self.follow_log(log),
+            self.follow_states(wanted.clone()),
+            self.rank(wanted)
+        );
+    }
+
+    async fn follow_log(&self, mut log: Log) {
+        while let Some(entries) = log.next().await {
+            let mut types = entries.iter().flat_map(|entry| &entry.types);
+            let has_alarms = types.any(|(channel, _)| *channel == Channel::Alarms);
+            self.log(entries).await;
+            // Alarms are not to wait for the next look.
+            if has_alarms {
+                self.look(Channel::Alarms).await;
+            }
+        }
+    }
+
+    async fn follow_states(&self, mut wanted: watch::Receiver<Wanted>) {
+        let clock = self.context.clock;
+        let mut last = clock.unix_millis() / LOOK_MS;
+        loop {
+            let rest = Duration::from_millis(LOOK_MS - clock.unix_millis() % LOOK_MS);
+            let _or_time = tokio::time::timeout(rest, wanted.changed()).await;
+            let second = clock.unix_millis() / LOOK_MS;
+            let is_due = |(channel, is_known): &(Channel, bool)| {
+                let every = if *channel == Channel::Metrics { 5 } else { 1 };
+                !is_known || second / every != last / every
+            };
+            let channels = wanted.borrow_and_update().channels.clone();
+            let due = channels.into_iter().filter(is_due);
+            join_all(due.map(|(channel, _)| self.look(channel))).await;
+            last = second;
+        }
+    }
+
+    async fn rank(&self, mut wanted: watch::Receiver<Wanted>) {
+        let clock = self.context.clock;
+        while wanted.wait_for(|it| it.has_top).await.is_ok() {
+            let begun = clock.now();
+            self.top.send_replace(Looker(self.context).top().await);
+            tokio::time::sleep(
+                RANKING
+                    .0
+                    .max((clock.now() - begun).saturating_mul(RANKING.1)),
+            )
             .await;
+            if !wanted.borrow().has_top {
+                self.top.send_replace(Vec::new());
+            }
+        }
+    }
+
+    async fn log(&self, entries: Vec<Entry>) {
+        let mut logged = self.logged.borrow().clone();
+        for entry in &entries {
+            logged.pass(&entry.position);
+        }
+        self.post(Event::Logged(entries)).await;
+        self.logged.send_replace(logged);
+    }
+
+    /// What is in the log has happened before: so a look that begins now sees all of it.
+    async fn look(&self, channel: Channel) {
+        let as_of = self.logged.borrow().clone();
+        if let Some(mut rows) = Looker(self.context).rows(channel).await {
+            if channel == Channel::Sessions {
+                rows.extend_from_slice(&self.top.borrow());
+            }
+            self.post(Event::Looked(channel, rows, as_of)).await;
+        }
+    }
+
+    async fn post(&self, event: Event) {
+        let _or_gone = self.context.driver.send(Post::Event(event)).await;
     }
 }

@@ -2,15 +2,14 @@
 //! asked for once, however many listen.
 
 mod forwarding;
+mod metrics;
 
 use std::time::Duration;
 
-use futures::StreamExt as _;
 use futures::future::join_all;
 use recovery::{Channel, Names, Peer, Row};
 use serde_json::{Map, Value, json};
 use types::access::Caller;
-use types::stat::Family;
 
 use super::{Context, calls};
 
@@ -108,6 +107,7 @@ impl Looker<'_> {
     }
 
     async fn cluster(&self) -> Option<Vec<Row>> {
+        const UPDATED: Names = each("cluster.updated");
         let mut rows = Vec::new();
         for (node, reply) in self.both("ShowHa", &Value::Null).await {
             let mut add = |kind: &str, names, data| {
@@ -118,7 +118,7 @@ impl Looker<'_> {
                 });
             };
             let Some(ha) = reply else {
-                add("node", each("cluster.node"), json!({ "answers": false }));
+                add("node", UPDATED, json!({ "answers": false }));
                 continue;
             };
             let state = pick(
@@ -132,13 +132,9 @@ impl Looker<'_> {
                     "groups",
                 ],
             );
-            add("node", each("cluster.node"), with(state, "answers", true));
-            add(
-                "verdict",
-                each("cluster.verdict"),
-                pick(&ha, &["verdict", "checks"]),
-            );
-            add("leader", each("cluster.leader"), pick(&ha, &["leaders"]));
+            add("node", UPDATED, with(state, "answers", true));
+            add("verdict", UPDATED, pick(&ha, &["verdict", "checks"]));
+            add("leader", UPDATED, pick(&ha, &["leaders"]));
             add(
                 "replication",
                 latest("cluster.replication"),
@@ -147,7 +143,7 @@ impl Looker<'_> {
         }
         let history = self.ask(None, "ShowHaHistory", &Value::Null).await?;
         let names = Names {
-            added: "failover.done",
+            added: "failover.phase",
             changed: "failover.phase",
             ..Names::default()
         };
@@ -182,39 +178,6 @@ impl Looker<'_> {
                 .collect::<Vec<_>>(),
         )
         .filter(|rows| !rows.is_empty())
-    }
-
-    async fn metrics(&self) -> Vec<Row> {
-        let of_family = async |family: Family| {
-            let (table, mut rows) = (family.table(), Vec::new());
-            for (node, reply) in self
-                .both("ShowStats", &json!({ "words": [table.path] }))
-                .await
-            {
-                for stat in reply.iter().flat_map(|reply| list(reply, "stats")) {
-                    let id = format!(
-                        "/stats/{}/{}",
-                        table.path,
-                        word(stat, "metric").replace(' ', "/")
-                    );
-                    let labels: Value = table
-                        .labels
-                        .iter()
-                        .zip(list(stat, "labels"))
-                        .map(|(name, value)| (*name, value.clone()))
-                        .collect();
-                    let key = format!("{id} {node} {labels}");
-                    rows.push(Row { key, names: Names::default(), data: json!({ "id": id, "node": node, "labels": labels, "value": stat.get("value") }) });
-                }
-            }
-            rows
-        };
-        // The other node takes only so many questions at once.
-        futures::stream::iter(Family::ALL)
-            .map(of_family)
-            .buffered(5)
-            .concat()
-            .await
     }
 
     async fn system(&self) -> Option<Vec<Row>> {

@@ -36,6 +36,8 @@ kinds! {
     QUEUE_WAIT: "tandem.thread.queue.wait.duration", Histogram, "s", "How long frames have waited for a session processor.";
     SESSIONS_CREATED: "tandem.session.created", Counter, "{session}", "Sessions that packets have opened here.";
     VERDICT: "tandem.ha.verdict", UpDown, "{state}", "1 for the verdict on the pair, 0 for the others.";
+    READINESS: "tandem.ha.readiness", UpDown, "{check}", "1 for each check behind the verdict that passes, 0 for each that fails.";
+    CLOCK_OFFSET: "tandem.clock.offset", Gauge, "s", "How far the other node's clock is ahead, as heartbeats measure it.";
     FAILOVER: "tandem.ha.failover.duration", Histogram, "s", "The phases of this node's takeovers.";
     OUTAGE: "tandem.ha.outage.duration", Histogram, "s", "From the other node's last word until the first packet has left this one.";
     RAFT_ROLE: "tandem.raft.role", UpDown, "{state}", "1 for this node's role in a Raft group, 0 for the other one.";

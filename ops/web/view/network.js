@@ -16,8 +16,8 @@ export function network(view) {
   };
   return [
     view.live(() => [
-      card("Interfaces", table(interfaces, rows("interfaces", "interface.state/"))),
-      card("VRRP", table(routers, rows("vrrp", "vrrp.transition/"))),
+      card("Interfaces", table(interfaces, rows("interfaces", "interface.updated/"))),
+      card("VRRP", table(routers, rows("vrrp", "vrrp.updated/"))),
     ]),
     view.asked(async () => {
       const [fib, routing, { paths }] = await Promise.all([get("/routing/fib"), get("/routing"), get("/peers")]);

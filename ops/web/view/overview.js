@@ -62,7 +62,7 @@ function node({ node: name, answers, role, ready, reasons, epoch, config_revisio
   const threads = figures(CPU).filter((it) => it.labels["thread-name"].startsWith("SessionProc"));
   const load = (it) => [it.labels["thread-name"], [h("meter", { max: 100, high: 80, optimum: 0, value: it.value ?? 0 }), ` ${number(it.value, 1)} %`]];
   const link = (it) => [`HA link ${it.name}`, [badge(it.state), it.up && ` ${millis(it.rtt_us)}, ${number(it.loss_percent, 1)} % lost`]];
-  const routers = rows("vrrp", `vrrp.transition/${name}/`).filter((it) => it.family === "ipv4");
+  const routers = rows("vrrp", `vrrp.updated/${name}/`).filter((it) => it.family === "ipv4");
   return card(
     title(role.split("-")[0], ready ? "ready" : "not ready"),
     reasons.map((reason) => h("p.warn", reason)),

@@ -9,7 +9,7 @@ const line = (x1, y1, x2, y2, isIdle) => h(isIdle ? "line.idle" : "line", { x1, 
 
 /** `members` are those of the control group. */
 export function topology(members) {
-  const [all, interfaces] = [nodes(), rows("interfaces", "interface.state/")];
+  const [all, interfaces] = [nodes(), rows("interfaces", "interface.updated/")];
   const networks = [...new Set(interfaces.map((it) => it.name))].sort();
   const left = (index) => (all.length < 2 ? (WIDTH - BOX) / 2 : index ? WIDTH - BOX - 30 : 30);
   const level = (index) => (index ? TOP + HEIGHT + STEP * index + 10 : 30);

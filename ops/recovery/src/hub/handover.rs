@@ -8,7 +8,6 @@ use crate::letter::{Matter, Verdict};
 use crate::refusal::Refusal;
 use crate::request::Resumption;
 use crate::session::{Presence, Session, SessionId, check_gap};
-use crate::subscription::Subscription;
 use crate::{Action, Answer, Close, ConnectionId, Letter, Peer};
 
 impl Hub {
@@ -197,7 +196,7 @@ impl Hub {
         let now = self.press.now.at;
         record.subscriptions = std::mem::take(&mut record.subscriptions)
             .into_iter()
-            .map(Subscription::moved)
+            .map(|it| it.moved(&self.feeds))
             .collect();
         let mut session = Session::new(
             record,
@@ -208,6 +207,7 @@ impl Hub {
             },
         );
         session.copied = is_copied.then_some(session.cache.last());
+        self.backfills.enlist(&session.record.id);
         self.sessions.insert(session.record.id.clone(), session);
         owner
     }

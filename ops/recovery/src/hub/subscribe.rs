@@ -22,8 +22,13 @@ const WEIGHT: usize = 16 << 10;
 const SNAPSHOTS: Duration = Duration::from_secs(5);
 
 impl Hub {
-    /// All of them or none.
-    pub(super) fn subscribe(&mut self, id: ConnectionId, wishes: Vec<Wish>, role: Role) -> Outcome {
+    /// Whether a session may have `wishes` beside what it has.
+    fn check_wishes(
+        &mut self,
+        id: ConnectionId,
+        wishes: &[Wish],
+        role: Role,
+    ) -> Result<(), Refusal> {
         if let Some(index) = wishes
             .iter()
             .position(|wish| wish.topic.channel.role() > role)
@@ -45,6 +50,12 @@ impl Hub {
         {
             return Err(Refusal::TooManySubscriptions);
         }
+        Ok(())
+    }
+
+    /// All of them or none.
+    pub(super) fn subscribe(&mut self, id: ConnectionId, wishes: Vec<Wish>, role: Role) -> Outcome {
+        self.check_wishes(id, &wishes, role)?;
         self.begin(id);
         let mut told = Vec::new();
         for Wish {
@@ -55,7 +66,9 @@ impl Hub {
         {
             let (cursor, is_found) = match &since {
                 Some(bookmark) => self.feeds.resume(bookmark),
-                None if topic.channel.has_log() => (self.feeds.end.clone(), false),
+                None if topic.channel.has_log() => {
+                    (self.feeds.start(topic.channel, skips_snapshot), false)
+                }
                 None => (Cursor::default(), false),
             };
             let (session, _) = self.session_of(id).ok_or(Refusal::NotAuthorized)?;
@@ -80,6 +93,9 @@ impl Hub {
                     found,
                 )
             });
+        }
+        if let Some(session) = self.connections.get(&id).and_then(|it| it.session.as_ref()) {
+            self.backfills.enlist(session);
         }
         Ok(Some(json!({ "subscribed": told })))
     }

@@ -56,7 +56,7 @@ impl Hub {
         let wanted = self.wanted();
         self.feeds
             .tables
-            .retain(|channel, _| wanted.contains(channel));
+            .retain(|channel, _| wanted.channels.contains_key(channel));
     }
 
     fn look_after(&mut self, id: ConnectionId) -> Result<(), Close> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use recovery::{Channel, Event};
+use recovery::{Channel, Cursor, Event};
 use serde_json::{Value, json};
 
 use crate::world::{A, B, GAP, UNKNOWN, World, row};
@@ -147,7 +147,10 @@ fn c47_c48_a_snapshot_of_ten_parts_that_is_not_whole_comes_again() {
         let mut world = World::new();
         let (id, token) = world.session("routes");
         let rows = (0..10).map(|key| row(&key.to_string(), "x".repeat(100_000), true));
-        world.handle(A, Event::Looked(Channel::Routes, rows.collect()));
+        world.handle(
+            A,
+            Event::Looked(Channel::Routes, rows.collect(), Cursor::default()),
+        );
         world.cut(id);
         let (id, response) = world.recover(A, &token, 3 + handled);
         let parts: Vec<_> = world
@@ -176,6 +179,7 @@ fn c60_who_is_behind_gets_the_last_state_and_every_transition_and_who_is_stuck_i
             Event::Looked(
                 Channel::Vrrp,
                 vec![row("timers", n, true), row("state", n / 100, false)],
+                Cursor::default(),
             ),
         );
     };

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use recovery::{
     Action, Answer, Channel, ConnectionId, Entry, Event, Hub, Letter, Limits, Moment, Names, Peer,
-    Position, Principal, Request, Role, Row, Site,
+    Position, Principal, Recall, Request, Role, Row, Site,
 };
 use serde_json::{Value, json};
 use types::Instant;
@@ -43,6 +43,7 @@ pub(crate) struct World {
     /// What the link does to a letter.
     pub(crate) tamper: fn(String) -> String,
     pub(crate) log: Vec<Entry>,
+    pub(crate) recalls: Vec<Recall>,
     lives: u8,
 }
 
@@ -93,6 +94,7 @@ impl World {
             is_slow: false,
             tamper: |it| it,
             log: Vec::new(),
+            recalls: Vec::new(),
             lives: 2,
         }
     }
@@ -144,6 +146,7 @@ impl World {
                 number,
                 serde_json::to_string(&answer).ok(),
             )),
+            Action::Recall(recall) => self.recalls.push(recall),
             Action::Record(_) => {}
         }
         None

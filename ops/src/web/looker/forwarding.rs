@@ -1,6 +1,6 @@
 //! The channels about packets: interfaces, virtual routers, routes, sessions.
 
-use recovery::{Names, Row};
+use recovery::{Names, Row, TOP};
 use serde_json::{Value, json};
 
 use super::{Looker, each, latest, list, pick, with, word};
@@ -12,7 +12,7 @@ const SESSIONS: u64 = 500;
 impl Looker<'_> {
     pub(super) async fn interfaces(&self) -> Vec<Row> {
         let state = (
-            each("interface.state"),
+            each("interface.updated"),
             &[
                 "name",
                 "device",
@@ -59,7 +59,7 @@ impl Looker<'_> {
             "adverts_received",
         ][..];
         let views = [
-            (each("vrrp.transition"), state),
+            (each("vrrp.updated"), state),
             (latest("vrrp.timers"), timers),
         ];
         self.tables(
@@ -138,6 +138,37 @@ impl Looker<'_> {
         )
     }
 
+    /// The busiest sessions of both nodes: each knows what it has forwarded itself.
+    pub(in crate::web) async fn top(&self) -> Vec<Row> {
+        let replies = self
+            .both(
+                "ShowSessions",
+                &json!({ "limit": TOP, "top_bandwidth": true }),
+            )
+            .await;
+        let mut all = Vec::new();
+        for (node, reply) in &replies {
+            all.extend(
+                reply
+                    .iter()
+                    .flat_map(|reply| list(reply, "sessions"))
+                    .map(|it| (node, it)),
+            );
+        }
+        let rate = |it: &Value| it.get("bits_per_second").and_then(Value::as_u64);
+        all.sort_by_key(|(_, it)| std::cmp::Reverse(rate(it)));
+        let row = |(rank, (node, it)): (u64, (&String, &Value))| Row {
+            key: format!("top/{rank:02}"),
+            names: latest("sessions.top"),
+            data: with(
+                with(with(brief(it), "rank", rank), "node", &**node),
+                "bits_per_second",
+                rate(it),
+            ),
+        };
+        (1..=TOP).zip(all).map(row).collect()
+    }
+
     /// Two rows for each item of both nodes' lists.
     async fn tables(
         &self,
@@ -192,6 +223,15 @@ fn session(it: &Value) -> Row {
         removed: "session.closed",
         is_conflated: true,
     };
+    Row {
+        key: word(it, "id"),
+        names,
+        data: with(brief(it), "stream", true),
+    }
+}
+
+/// What tells a session from others.
+fn brief(it: &Value) -> Value {
     let flow = pick(
         it.get("forward").unwrap_or(&Value::Null),
         &[
@@ -204,18 +244,6 @@ fn session(it: &Value) -> Row {
             "nat_port",
         ],
     );
-    let data = with(
-        with(
-            pick(it, &["id", "service", "tenant", "owner"]),
-            "proto",
-            word(it, "protocol"),
-        ),
-        "forward",
-        flow,
-    );
-    Row {
-        key: word(it, "id"),
-        names,
-        data: with(data, "stream", true),
-    }
+    let named = pick(it, &["id", "service", "tenant", "owner"]);
+    with(with(named, "proto", word(it, "protocol")), "forward", flow)
 }

@@ -1,0 +1,94 @@
+//! What a subscription to metrics wants to know of the time before it (§10, `backfill`).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::channel::Topic;
+use crate::feed::Table;
+
+/// Most points of one subscription, about 400 KiB: with more series, each gets fewer.
+const POINTS: u64 = 20_000;
+/// The short tier's.
+const LONGEST: Duration = Duration::from_hours(1);
+
+/// By the key of each series' row: milliseconds of Unix time and the value then, oldest first.
+pub type Past = BTreeMap<String, Vec<(u64, f64)>>;
+
+/// A question for the [`Past`].
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Recall {
+    /// Metrics that have series for the subscription, each once.
+    pub ids: Vec<String>,
+    /// Only series with these labels and values.
+    pub labels: Vec<(String, String)>,
+    /// Only this node's.
+    pub node: Option<String>,
+    /// How far back.
+    pub since: Duration,
+    /// Most points of each series.
+    pub points: u64,
+    /// Those are fewer than the subscription's interval makes.
+    pub is_thinned: bool,
+}
+
+/// `90s`, `15m` or `1h`.
+pub(crate) fn span(text: &Value) -> Option<Duration> {
+    let text = text.as_str()?;
+    let (number, seconds) = [('s', 1), ('m', 60), ('h', 3_600)]
+        .into_iter()
+        .find_map(|(unit, seconds)| Some((text.strip_suffix(unit)?, seconds)))?;
+    let span = Duration::from_secs(u64::from(number.parse::<u32>().ok()?) * seconds);
+    (!span.is_zero() && span <= LONGEST).then_some(span)
+}
+
+impl Topic {
+    pub(crate) fn backfill(&self) -> Option<Duration> {
+        span(self.query.get("backfill")?)
+    }
+
+    /// For its series in `table`.
+    pub(crate) fn recall(&self, table: &Table) -> Recall {
+        let text = |it: &Value| it.as_str().map(str::to_owned);
+        let series = table.rows.values().filter(|row| self.admits(&row.data));
+        let mut ids: Vec<_> = series.filter_map(|row| text(row.data.get("id")?)).collect();
+        let most = (POINTS / (ids.len() as u64).max(1)).max(1);
+        ids.dedup();
+        let filters = self.query.get("filters").and_then(Value::as_object);
+        let labels = filters.into_iter().flatten();
+        let since = self.backfill().unwrap_or_default();
+        let wanted = since.as_secs().div_ceil(self.interval_s());
+        Recall {
+            ids,
+            labels: labels
+                .filter_map(|(name, it)| Some((name.clone(), text(it)?)))
+                .collect(),
+            node: self
+                .query
+                .get("node")
+                .and_then(text)
+                .filter(|it| it != "all"),
+            since,
+            points: wanted.min(most),
+            is_thinned: wanted > most,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_span_has_a_unit_and_is_an_hour_at_most() {
+        let seconds = |text: &str| span(&text.into()).map(|it| it.as_secs());
+        assert_eq!(
+            ["90s", "15m", "1h"].map(seconds),
+            [90, 900, 3_600].map(Some)
+        );
+        for wrong in ["", "h", "0s", "61m", "-1m", "1", "1d", "99999999999h", "1ĥ"] {
+            assert_eq!(seconds(wrong), None, "{wrong}");
+        }
+    }
+}
