@@ -143,6 +143,38 @@ async def reconnects_leave_nothing_behind():
     await to_thread(lab.until, "the sessions to be gone", lambda: max(left()) < 40)
 
 
+async def c63_full_caches_of_detached_sessions_are_bounded_and_given_back():
+    sessions, waves, ttl = (500, 3, 60) if lab.IS_QUIET else (8, 1, 10)
+    await to_thread(lab.edit, f"authority router pair system api recovery-ttl {ttl}")
+    watcher = await listener()
+    since = (await watcher.upto((await made("a"))[0]))["position"]
+    await watcher.ws.close()
+    await made("a", 130)
+    # Eight of them make more than a cache holds. While a client is behind they wait in the log, and no longer once it is gone.
+    wishes = [{**MARKS, "query": {**MARKS["query"], "types": ["audit"] * n}, "since": since} for n in range(1, 9)]
+    figure, peaks = lambda name, node="a": lab.stat(node, f"websocket/{name}"), []
+    await to_thread(lab.until, "no sessions", lambda: figure("cache-bytes") < 1 << 20, 60)
+
+    async def leave():
+        talk = await Talk.session()
+        await talk.ask("subscribe", subscriptions=wishes)
+        talk.drop()
+
+    for _ in range(waves):
+        before = figure("messages")
+        await few(sessions, leave, at_once=4)
+        await to_thread(lab.until, "full caches", lambda: figure("messages") - before > sessions * 1000)
+        await asyncio.sleep(1)
+        held = figure("cache-bytes") / 2**20
+        peaks.append(lab.resident_mib("a"))
+        assert sessions * 0.1 < held <= 256
+        is_empty = lambda: figure("sessions/detached") == figure("sessions/copies", "b") == 0 and figure("cache-bytes") < 1 << 20
+        await to_thread(lab.until, "their end", is_empty, 2 * ttl + 30)
+        print(f"  {sessions} detached sessions have held {held:.0f} MiB; the node had {peaks[-1]:.0f}, and has {lab.resident_mib('a'):.0f}")
+    # The allocator keeps what it is given back: so each further wave has to fit into that.
+    assert peaks[-1] < peaks[0] + 64
+
+
 lab.run(
     c60_a_client_that_stops_reading_is_closed_and_recovers_with_all,
     a_thousand_idle_clients_cost_little,
@@ -150,4 +182,5 @@ lab.run(
     c64_garbage_is_closed_at_every_layer,
     one_address_has_fifty_connections,
     reconnects_leave_nothing_behind,
+    c63_full_caches_of_detached_sessions_are_bounded_and_given_back,
 )

@@ -61,6 +61,8 @@ async def c53_c55_the_owner_is_killed_and_the_other_node_goes_on():
     marks += await made("b", 5)
     await talk.upto(marks[-1])
     assert talk.marks() == marks
+    while not any(it["type"] == "cluster.node" and it["data"]["peer"] == "a" and not it["data"]["answers"] for it in talk.seen):
+        await talk.read()
     await to_thread(lambda: (order("plug-in a"), order("start a"), whole()))
 
 
@@ -107,10 +109,31 @@ async def c58_an_owner_that_wakes_up_is_fenced():
 
 async def c_a_link_that_is_back_before_anybody_has_looked_is_told_all_the_same():
     active = await to_thread(whole)
-    talk, standby = await Talk.session({"channel": "events", "query": {"types": ["system"]}}, node=active), lab.other(active)
+    talk, standby = await Talk.session({"channel": "interfaces", "query": {"name": "lan"}}, node=active), lab.other(active)
     subprocess.run(lab.inside(f"host {standby}", "sh", "-c", "ip link set lan0 down; sleep 0.1; ip link set lan0 up"), check=True)
-    told = await talk.until(lambda it: "device lan0 has lost its link for" in it["data"].get("message", ""))
-    assert told["data"]["node"] == standby
+    told = await talk.until(lambda it: it["type"] == "interface.state" and it["data"]["down_for_ms"])
+    assert told["data"]["node"] == standby and "device lan0 has lost its link for" in told["data"]["message"]
+    await talk.ws.close()
+
+
+async def c_who_was_away_gets_each_transition_behind_its_snapshot_from_the_other_node():
+    first = await to_thread(whole)
+    second, vrrp = lab.other(first), {"channel": "vrrp", "query": {"interface": "lan"}}
+    talk = await Talk.session(vrrp, node=first)
+    since = next(it["snapshot"]["as_of"] for it in talk.seen if "snapshot" in it)
+    await talk.ws.close()
+    begun = time.time() * 1000
+    for node in (first, second):
+        await to_thread(lab.until, "a switchover", lambda: Rest(node)("POST", "/ha/switchover", {"force": True}).status == 200)
+    talk = await Talk.session(node=second)
+    subscribed = await talk.ask("subscribe", subscriptions=[{**it, "since": since} for it in (vrrp, CLUSTER)])
+    assert all(it["recovered"] for it in subscribed["subscribed"])
+    told = lambda kind: [it["data"] for it in talk.seen if it["type"] == kind and it["data"]["at_unix_ms"] > begun]
+    while len(told("vrrp.transition")) < 4 or len(told("failover.done")) < 2:
+        await talk.read()
+    states = {node: [it["to"] for it in told("vrrp.transition") if it["node"] == node] for node in "ab"}
+    assert states == {first: ["backup", "active"], second: ["active", "backup"]}
+    assert {it["node"] for it in told("failover.done")} == {"a", "b"} and not any("snapshot" in it for it in talk.seen)
     await talk.ws.close()
 
 

@@ -1,10 +1,14 @@
 """A collector made of OTLP's own protobufs, for HTTP and for gRPC. TANDEM_OUTAGE_S says for how long it is a black hole."""
 
+import asyncio
 import os
+import ssl
+import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 
 import grpc
 import lab
@@ -12,6 +16,7 @@ from lab import HERE, order, stat, until
 from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsServiceRequest
 from opentelemetry.proto.collector.metrics.v1.metrics_service_pb2 import ExportMetricsServiceRequest
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
+from talk import Talk
 
 REQUESTS = {"traces": ExportTraceServiceRequest, "logs": ExportLogsServiceRequest, "metrics": ExportMetricsServiceRequest}
 SERVICES = {"traces": "trace.v1.TraceService", "logs": "logs.v1.LogsService", "metrics": "metrics.v1.MetricsService"}
@@ -100,6 +105,9 @@ def case_o22_states_are_one_hot_and_histograms_count_what_has_happened():
         until("the states", lambda: hot(node, "tandem.vrrp.state") == ["active" if node == active else "backup"] * 4)
         until("the verdict", lambda: hot(node, "tandem.ha.verdict") == [lab.get(node, "/ha")["verdict"]])
         assert len(metric(node, "tandem.ha.verdict").sum.data_points) == 6
+        failing = lambda: {attributes(it)["check"] for it in metric(node, "tandem.ha.readiness").sum.data_points if not it.as_double}
+        until("the checks", lambda: failing() == {it["name"] for it in lab.get(node, "/ha")["checks"]})
+        assert abs(metric(node, "tandem.clock.offset").gauge.data_points[0].as_double) < 0.25
     for _ in range(7):
         lab.get("a", "/routing/rib")
     calls = lambda: [it for it in metric("a", "http.server.request.duration").histogram.data_points if attributes(it)["http.route"].endswith("/rib")]
@@ -121,6 +129,38 @@ def case_a_commit_is_one_trace_and_a_call_goes_on_in_its_caller_s():
     assert (call.name, call.parent_span_id.hex()) == ("GET /api/v1/ha", "cd" * 8)
 
 
+def case_a_session_that_moves_is_traced():
+    async def move():
+        await (await Talk.session(node="a")).moved("b")
+
+    asyncio.run(move())
+    is_it = lambda node, it: (node, it.name) == ("b", "ws.recover") and attributes(it)["tandem.ws.moved"]
+    until("its span", lambda: any(is_it(*it) for it in got["traces"]))
+
+
+def case_over_tls_the_authority_is_a_file_and_no_device():
+    names = ["-subj", "/CN=collector", "-addext", f"subjectAltName=IP:{HERE}", "-addext", "basicConstraints=critical,CA:FALSE"]
+    made = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", "c.key", "-out", "c.crt"]
+    subprocess.run(made + names, stderr=subprocess.DEVNULL, check=True)
+    tls, server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ThreadingHTTPServer((HERE, 4319), Http)
+    tls.load_cert_chain("c.crt", "c.key")
+    server.socket = tls.wrap_socket(server.socket, server_side=True)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    peak_mib = lambda: int(Path(f"/proc/{order('pid a')}/status").read_text().split("VmHWM:")[1].split()[0]) / 1024
+    failures, before = lambda: sum(stat("a", "telemetry/failures", it) for it in REQUESTS), peak_mib()
+    with open("huge.crt", "wb") as huge:
+        huge.truncate(400 << 20)
+    for wrong in [os.path.abspath("huge.crt"), "/dev/zero"]:
+        lab.edit(f"{SETTING} endpoint https://{HERE}:4319", f"{SETTING} ca-file {wrong}")
+        so_far = failures()
+        until("a failure", lambda: failures() > so_far)
+        assert peak_mib() < before + 64
+    got["metrics"].clear()
+    lab.edit(f"{SETTING} ca-file {os.path.abspath('c.crt')}")
+    until("metrics", lambda: {node for node, _ in got["metrics"]} == {"a", "b"})
+    lab.edit(f"{SETTING} endpoint http://{HERE}:4318")
+
+
 def case_o20_what_may_do_better_is_tried_again_and_the_rest_is_counted():
     before = {it: sum(stat(node, f"telemetry/{it}", "traces") for node in "ab") for it in ["failures", "rejected"]}
     statuses.extend([429, 503, 400])
@@ -133,11 +173,17 @@ def case_o16_o19_the_trace_of_a_death_waits_for_a_collector_that_is_a_black_hole
     is_open.clear()
     end, (old, new, epoch) = time.monotonic() + OUTAGE_S, failover(has_died=True)
     before = lab.resident_mib(new)
+    end = max(end, time.monotonic() + 3)
+    ping = ["ping", "-q", "-i", "0.01", "-c", str(int(50 * (end - time.monotonic()))), "-W", "5", "203.0.113.10"]
+    pings = subprocess.Popen(lab.inside("client a", *ping), stdout=subprocess.PIPE, text=True)
     while time.monotonic() < end:
         assert stat(new, "telemetry/queue-bytes", "metrics") <= 8 << 20
         time.sleep(1)
     print(f"  {stat(new, 'telemetry/dropped', 'metrics'):.0f} data points dropped; the node has grown by {lab.resident_mib(new) - before:.1f} MiB")
     assert lab.resident_mib(new) - before < 32 and (stat(new, "telemetry/dropped", "metrics") > 0) == (OUTAGE_S >= 300)
+    forwarded = pings.communicate()[0].splitlines()[-2:]
+    print("  meanwhile through the router:", *forwarded)
+    assert " 0% packet loss" in forwarded[0] or not lab.IS_QUIET and pings.returncode == 0
     is_open.set()
     root = one_trace(old, new, epoch)
     totals = lambda: [it for it in metric(new, "tandem.ha.failover.duration").histogram.data_points if "total" in attributes(it).values()]

@@ -1,8 +1,10 @@
-"""websocket-api.md 14 on one node, by its ids. What takes a fake clock or a damaged cache is in ops/recovery/tests."""
+"""websocket-api.md 14 on one node, by its ids. Times to the millisecond are tried in ops/recovery/tests."""
 
 import asyncio
 import json
 import random
+import subprocess
+import sys
 import time
 import uuid
 from asyncio import sleep, to_thread
@@ -315,6 +317,36 @@ async def alone_c30_c46_nothing_overtakes_a_replay_wherever_the_connection_drops
     assert talk.marks() == await flowing
 
 
+async def alone_c43_a_replay_that_meets_a_damaged_message_is_closed_there():
+    talk = await listener()
+    before = talk.last
+    await talk.upto((await made("a", 13))[-1])
+    talk.drop()
+    seventh = talk.texts[before + 7].encode()[:70]
+    await to_thread(lab.spoil, "a", seventh, seventh.replace(b"seq_id", b"seq_ib"))
+    again = await Talk.open()
+    again.last = before
+    await again.say("recover_session", recovery_token=talk.token, last_seq_id=before, api_key=KEY)
+    assert await again.closed() == 1011 and again.texts == {before + n: talk.texts[before + n] for n in range(1, 7)}
+    assert await talk.refused(last_seq_id=again.last) == UNKNOWN
+
+
+async def c_a_first_snapshot_of_metrics_has_their_past():
+    query = {"ids": ["/stats/vrrp/active"], "filters": {"interface": "lan"}, "backfill": "1h"}
+    # Each node has the other's past some samples late.
+    await sleep(25)
+    for more, count in [({}, 4), ({"node": "b"}, 2)]:
+        talk = await Talk.session({"channel": "metrics", "query": query | more})
+        snapshot = talk.seen[-1]
+        assert snapshot["snapshot"]["backfill"] == "complete" and len(snapshot["data"]["items"]) == count
+        for series in snapshot["data"]["items"]:
+            times, values = zip(*series["points"])
+            assert len(times) > 1 and list(times) == sorted(set(times)) and values[-1] == series["value"], series
+            assert 0 <= snapshot["timestamp_ms"] - times[0] < 600_000
+    wrong = await talk.ask("subscribe", subscriptions=[{"channel": "metrics", "query": query | {"backfill": "2h"}}])
+    assert wrong["error"] == "Invalid query for metrics channel"
+
+
 async def alone_c49_nothing_of_a_subscription_follows_its_end():
     talk = await listener()
     flowing = asyncio.create_task(to_thread(emit, "a", 100))
@@ -354,6 +386,21 @@ async def alone_c50_who_may_less_gets_numbers_without_content():
     again, it = await talk.recovered()
     assert (it["dropped_subscriptions"], it["recovered_subscriptions"]) == ([config], [MARKS])
     assert {it["type"] for it in again.seen[:-1]} == {"redacted"} and "mark-" not in json.dumps(again.seen)
+
+
+async def alone_the_busiest_sessions_of_the_active_node_are_ranked_on_the_other_one():
+    sender = "import socket, time\ns = [socket.socket(type=socket.SOCK_DGRAM) for _ in range(3)]\nfor _ in range(3000):\n"
+    sender += " [it.sendto(bytes(10**n), ('203.0.113.10', 7000 + n)) for n, it in enumerate(s, 1)]; time.sleep(0.02)"
+    active = await to_thread(lab.whole)
+    with subprocess.Popen(lab.inside("client a", sys.executable, "-c", sender)) as traffic:
+        try:
+            talk, top = await Talk.session({"channel": "sessions", "query": {"top": 2, "summary": False}}, node=lab.other(active)), {}
+            while top != {1: (7003, active), 2: (7002, active)}:
+                data = (await talk.until(lambda it: it["type"] == "sessions.top"))["data"]
+                top[data["rank"]] = (data["forward"]["dst_port"], data["node"])
+                assert traffic.poll() is None, top
+        finally:
+            traffic.kill()
 
 
 async def calm():

@@ -4,6 +4,7 @@ import asyncio
 import http.client
 import json
 import os
+import re
 import socket
 import ssl
 import subprocess
@@ -11,6 +12,7 @@ import sys
 import threading
 import time
 import traceback
+from contextlib import suppress
 from pathlib import Path
 
 ADDRESS = {"a": "198.18.0.1", "b": "198.18.0.2"}
@@ -113,6 +115,20 @@ def whole():
 
 def resident_mib(node):
     return int(Path(f"/proc/{order(f'pid {node}')}/statm").read_text().split()[1]) * os.sysconf("SC_PAGESIZE") / 2**20
+
+
+def spoil(node, text, wrong):
+    """Writes `wrong` over each `text` on the heap of a running node, as bad memory would."""
+    process, found = Path(f"/proc/{order(f'pid {node}')}"), 0
+    with open(process / "mem", "r+b", buffering=0) as memory:
+        for line in (process / "maps").read_text().splitlines():
+            span, rights, *_, name = (line + " -").split()[:6]
+            begin, end = (int(it, 16) for it in span.split("-"))
+            if rights == "rw-p" and name in ("-", "[heap]"):
+                with suppress(OSError):
+                    for match in re.finditer(re.escape(text), os.pread(memory.fileno(), end - begin, begin)):
+                        found += os.pwrite(memory.fileno(), wrong, begin + match.start()) > 0
+    assert found, f"{node} does not have {text}"
 
 
 def run(*groups):

@@ -1,6 +1,9 @@
 """200 clients get 1 000 messages a second, and the node that has their sessions dies, again and again.
 
-TANDEM_ROUNDS says how often, TANDEM_SEED when and how. Events are made on both nodes all the time. In the end each client must
+TANDEM_ROUNDS says how often, TANDEM_SEED when and how. Events are made on both nodes all the time. TANDEM_PYTHON names another Python: with OpenSSL 3.0 the
+clients' own handshakes take more than the second that they have.
+
+In the end each client must
 have each that the cluster's log has or that any client has seen: once, and each node's in their order.
 """
 
@@ -47,19 +50,27 @@ class Client:
         self.talk.texts.clear()
 
 
+def seconds_waited(node):
+    """By all recoveries since the node's start; it has had none before this round."""
+    lines = lab.Rest(node)("GET", "/metrics").text.splitlines()
+    return sum(float(it.split()[-1]) for it in lines if it.startswith("tandem_ws_recovery_duration_seconds_sum"))
+
+
 async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
     if lab.IS_QUIET:
         await to_thread(lab.edit, "delete authority router pair system api peer-ack-timeout")
     dice, owner, gaps, spreads, alive = random.Random(SEED), "a", [], [], {"a", "b"}
     clients = [Client(it) for it in await asyncio.gather(*(Talk.session(MARKS) for _ in range(CLIENTS)))]
 
+    events, begun = [], time.monotonic()
+
     async def make(node):
         while True:
-            pause = asyncio.create_task(asyncio.sleep(len(alive) / EVENTS_PER_SECOND))
-            if node in alive:
+            # What a dead node or a busy machine has not made is made up for.
+            if node in alive and len(events) < (time.monotonic() - begun) * EVENTS_PER_SECOND:
                 with suppress(OSError, HTTPException):
-                    await to_thread(emit, node)
-            await pause
+                    events.extend(await to_thread(emit, node))
+            await asyncio.sleep(0.02)
 
     async def everybody(what, is_there):
         end = time.monotonic() + 30
@@ -76,15 +87,21 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
             has_power, talks, killed_at = dice.random() < 0.7, [it.talk for it in clients], time.monotonic()
             await to_thread(order, f"{'kill' if has_power else 'power-off'} {owner}")
             alive.remove(owner)
+            # A node without power closes nothing: its clients have to notice by themselves, and cannot come before.
+            noticed_at = killed_at if has_power else time.monotonic()
             if not has_power:
                 for talk in talks:
                     talk.drop()
             await everybody("are back", lambda it: it.back_at > killed_at)
             gaps.append(max(it.back_at for it in clients) - killed_at)
-            spreads.append(gaps[-1] + killed_at - min(it.back_at for it in clients))
+            # If anybody has had to wait for the quorum, the first answer marks its decision. If not, that was before the
+            # clients were ready, and nobody knows how long before: then all of their time counts.
+            has_waited = await to_thread(seconds_waited, other(owner)) > 0
+            spreads.append(killed_at + gaps[-1] - (min(it.back_at for it in clients) if has_waited else noticed_at))
             await to_thread(lambda: (has_power or order(f"plug-in {owner}"), order(f"start {owner}"), whole()))
             alive.add(owner)
             owner = other(owner)
+        rate = len(events) * CLIENTS / (time.monotonic() - begun)
         for it in makers:
             it.cancel()
         await asyncio.sleep(1)
@@ -99,10 +116,10 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
     for client in clients:
         # The sort is stable: each node's events stay as they have come.
         assert sorted(client.got, key=lambda it: it[0]) == everything, set(everything) - set(client.got)
-    print(f"  seed {SEED}, {ROUNDS} rounds, {len(everything) * CLIENTS} messages: 0 lost, 0 duplicated, 0 reordered")
+    print(f"  seed {SEED}, {ROUNDS} rounds, {len(everything) * CLIENTS} messages, {rate:.0f} a second: 0 lost, 0 duplicated, 0 reordered")
     print(f"  from the kill until the last client is back: median {statistics.median(gaps):.2f} s, worst {max(gaps):.2f} s")
-    print(f"  from the first client, whose answer waits for the quorum, to the last: worst {max(spreads):.2f} s")
-    assert max(spreads) < 1 or not lab.IS_QUIET
+    print(f"  from the quorum's decision or the clients' notice: median {statistics.median(spreads):.2f} s, worst {max(spreads):.2f} s")
+    assert max(spreads) < 1 and rate > 980 or not lab.IS_QUIET
 
 
 lab.run(c53_c54_no_message_is_lost_doubled_or_out_of_order)

@@ -49,6 +49,7 @@ class Talk:
         self, raw = cls(), socket.socket()
         if receive_buffer:
             raw.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_buffer)
+        raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         raw.bind((source, 0))
         raw.setblocking(False)
         try:

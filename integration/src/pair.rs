@@ -143,8 +143,12 @@ impl Pair {
 
     /// Starts a member; its links are as they are.
     pub fn start(&mut self, member: Member) -> Result<()> {
+        self.start_by(member, Command::new(&self.program))
+    }
+
+    /// The same by `command`, which gets the member's arguments.
+    pub fn start_by(&mut self, member: Member, mut command: Command) -> Result<()> {
         let home = self.home(member);
-        let mut command = Command::new(&self.program);
         let word = match member {
             Member::Node(_) => "node",
             Member::Witness => "witness",

@@ -2,12 +2,16 @@
 //!
 //! Each has a pair of its own, runs on the witness's host, and says on a socket what is to happen to the nodes.
 
+#[path = "onlookers/hasty.rs"]
+mod hasty;
+
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use hasty::Hasty;
 use integration::{Pair, api, packages, wait};
 use lab::cluster::Member;
 use lab::harness::{self, Case};
@@ -30,6 +34,9 @@ const CASES: &[(&str, Case)] = &[
         "websocket_loses_nothing_when_nodes_are_killed_under_load",
         |it| run(it, "rounds"),
     ),
+    ("websocket_sessions_go_by_no_wall_clock", |it| {
+        run(it, "clocks")
+    }),
     ("websocket_outlasts_bad_clients", |it| run(it, "abuse")),
     ("the_page_shows_each_view_and_outlives_its_node", |it| {
         run(it, "page")
@@ -39,14 +46,28 @@ const CASES: &[(&str, Case)] = &[
     }),
 ];
 
+/// Instead of those, if `TANDEM_PREVIOUS` names the program of an earlier version: `.ci/run nightly` builds one.
+const SKEW: &[(&str, Case)] = &[("websocket_sessions_pass_between_versions", |it| {
+    run(it, "skew")
+})];
+
 fn main() -> ExitCode {
-    harness::main(CASES)
+    harness::main(if previous().is_ok() { SKEW } else { CASES })
+}
+
+fn previous() -> Result<String> {
+    Ok(std::env::var("TANDEM_PREVIOUS")?)
+}
+
+fn program() -> String {
+    std::env::var("TANDEM_PROGRAM").unwrap_or(TANDEM.to_owned())
 }
 
 fn run(sandbox: &Sandbox, script: &str) -> Result<()> {
     packages::installed(&[("chromium", "chromium")])?;
     let target = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let python = target.join("python/bin/python");
+    let python = std::env::var_os("TANDEM_PYTHON")
+        .map_or_else(|| target.join("python/bin/python"), PathBuf::from);
     ensure!(
         python.exists(),
         "the Python clients are missing: install them with '.ci/run python'"
@@ -58,8 +79,7 @@ fn run(sandbox: &Sandbox, script: &str) -> Result<()> {
         .filter(|line| !line.starts_with('#'))
         .map(str::to_owned)
         .collect();
-    let program = std::env::var("TANDEM_PROGRAM").unwrap_or(TANDEM.to_owned());
-    let mut pair = api::start(sandbox, &program, &lines)?;
+    let (mut pair, mut hasty) = (api::start(sandbox, &program(), &lines)?, None);
     let listener = UnixListener::bind(pair.directory().join("orders"))?;
     listener.set_nonblocking(true)?;
     let mut command = Command::new(python);
@@ -68,13 +88,13 @@ fn run(sandbox: &Sandbox, script: &str) -> Result<()> {
         .arg(scripts.join(script).with_extension("py"))
         .current_dir(pair.directory());
     command
-        .env("TANDEM_PROGRAM", program)
+        .env("TANDEM_PROGRAM", program())
         .env("TANDEM_SCREENSHOTS", target.join("screenshots"));
     let mut child = pair.network.witness.spawn(command)?;
     let (orders, _) = wait::until("the script to begin", || Ok(Some(listener.accept()?)))?;
     for order in BufReader::new(&orders).lines() {
-        let answer =
-            follow(&mut pair, &order?).unwrap_or_else(|error| format!("failed: {error:#}"));
+        let answer = follow(&mut pair, &mut hasty, &order?)
+            .unwrap_or_else(|error| format!("failed: {error:#}"));
         writeln!(&orders, "{}", answer.replace('\n', " | "))?;
     }
     let words = Side::BOTH.map(|side| pair.last_words(Member::Node(side), 15));
@@ -87,7 +107,7 @@ fn run(sandbox: &Sandbox, script: &str) -> Result<()> {
     pair.check_running()
 }
 
-fn follow(pair: &mut Pair, order: &str) -> Result<String> {
+fn follow(pair: &mut Pair, hasty: &mut Option<Hasty>, order: &str) -> Result<String> {
     let (verb, name) = order
         .split_once(' ')
         .context("an order is a verb and a member")?;
@@ -99,6 +119,12 @@ fn follow(pair: &mut Pair, order: &str) -> Result<String> {
         ("ready", _) => return Ok(pair.ready()?.name().to_owned()),
         ("pid", _) => return Ok(pair.process_id(member)?.to_string()),
         ("start", _) => pair.start(member)?,
+        ("start-adrift", _) => pair.start_by(member, adrift(&pair.home(member))?)?,
+        ("start-previous", _) => pair.start_by(member, Command::new(previous()?))?,
+        ("hasten", Member::Witness) => {
+            *hasty = Some(Hasty::start(pair.host(member), pair.directory())?);
+        }
+        ("leap", Member::Witness) => hasty.as_ref().context("nobody is hasty")?.leap(),
         ("kill", _) => pair.kill(member)?,
         ("stop", _) => ensure!(
             pair.terminate(member)?.success(),
@@ -114,4 +140,25 @@ fn follow(pair: &mut Pair, order: &str) -> Result<String> {
         _ => bail!("no such order"),
     }
     Ok("done".to_owned())
+}
+
+/// The program with a wall clock that is off by what the file `faketime` in `home` says, from one second to the next.
+fn adrift(home: &Path) -> Result<Command> {
+    let library = format!(
+        "/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1",
+        std::env::consts::ARCH
+    );
+    ensure!(
+        Path::new(&library).exists(),
+        "a package is missing: install it with: sudo apt-get install libfaketime"
+    );
+    let mut command = Command::new(program());
+    command
+        .env("LD_PRELOAD", library)
+        .env("FAKETIME_TIMESTAMP_FILE", home.join("faketime"))
+        .envs(
+            ["CACHE_DURATION", "DONT_FAKE_MONOTONIC", "DISABLE_SHM"]
+                .map(|it| (format!("FAKETIME_{it}"), "1")),
+        );
+    Ok(command)
 }

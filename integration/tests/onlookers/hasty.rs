@@ -1,0 +1,121 @@
+//! The API over HTTPS as a node runs it, but on a clock that leaps: a day of a session takes seconds.
+//!
+//! A whole node cannot have that, for its threads wait by the kernel's clock. So no router stands behind this one, and its log
+//! stays empty.
+
+use std::net::IpAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
+use integration::api::PORT;
+use lab::host::Host;
+use lab::topology::pair_witness::WITNESS;
+use ops::web::{Served, Settings, Web, WebPort};
+use ops::{Answer, Place, Unanswered};
+use recovery::{Attempt, Entry, Peer, Site};
+use runtime::{Clock, Subsystem};
+use tokio::sync::Semaphore;
+use types::access::{Caller, Holder};
+
+/// Less than a client may be silent for.
+const LEAP: Duration = Duration::from_secs(30);
+
+/// It serves at the witness's address until it is dropped.
+pub(crate) struct Hasty {
+    leaps: Leaps,
+    _subsystem: Subsystem,
+}
+
+/// Those that are ordered, and not made yet.
+#[derive(Clone)]
+struct Leaps(Arc<Semaphore>);
+
+impl Hasty {
+    /// Its certificate is made in `directory`.
+    pub(crate) fn start(host: &Host, directory: &Path) -> Result<Self> {
+        let leaps = Leaps(Arc::new(Semaphore::new(0)));
+        let subsystem = host.run(|| -> Result<_> {
+            // Only for the subsystem's watch on the thread.
+            let runtime = tokio::runtime::Builder::new_current_thread().build()?;
+            let (_inside, mut subsystem) = (runtime.enter(), Subsystem::default());
+            let (place, home) = (
+                Place::empty(String::new),
+                (Clock::start(), directory.to_owned()),
+            );
+            Web::default().start(leaps.clone(), place, home, &mut subsystem)?;
+            Ok(subsystem)
+        })??;
+        Ok(Self {
+            leaps,
+            _subsystem: subsystem,
+        })
+    }
+
+    pub(crate) fn leap(&self) {
+        self.leaps.0.add_permits(1);
+    }
+}
+
+impl WebPort for Leaps {
+    fn settings(&self) -> Option<Settings> {
+        Some(Settings {
+            listen: (WITNESS, PORT).into(),
+            site: Site {
+                node: "hasty".to_owned(),
+                ..Site::default()
+            },
+            peer: None,
+            origins: Vec::new(),
+            requests_per_second: 1,
+            prometheus: false,
+        })
+    }
+
+    fn bearer(&self, secret: &str) -> Option<Holder> {
+        self.holder(secret)
+    }
+
+    fn holder(&self, id: &str) -> Option<Holder> {
+        Some(Holder {
+            id: id.to_owned(),
+            caller: Caller::administrator("anybody".to_owned()),
+            until_unix_s: None,
+        })
+    }
+
+    fn login(&self, _: String, _: String, _: IpAddr) -> Answer<'_, String> {
+        Box::pin(async { Err(Unanswered::NotRunning { part: "router" }) })
+    }
+
+    fn peer(&self) -> Peer {
+        Peer::Silent
+    }
+
+    fn post(&self, _: Vec<u8>) -> Answer<'_, Vec<u8>> {
+        Box::pin(async { Err(Unanswered::NotRunning { part: "router" }) })
+    }
+
+    /// It is waited for on the API's own thread, whose clock this is.
+    fn log(&self) -> BoxStream<'static, Vec<Entry>> {
+        let leaps = futures::stream::unfold(self.clone(), async |leaps| {
+            leaps.0.acquire().await.ok()?.forget();
+            tokio::time::pause();
+            tokio::time::advance(LEAP).await;
+            tokio::time::resume();
+            Some((Vec::new(), leaps))
+        });
+        futures::stream::iter([Vec::new()]).chain(leaps).boxed()
+    }
+
+    fn exposition(&self) -> String {
+        String::new()
+    }
+
+    fn served(&self, _: Served<'_>) {}
+
+    fn recovered(&self, _: &Attempt) {}
+}
