@@ -171,8 +171,9 @@ fn the_active_node_is_on_record_whoever_wins(sandbox: &Sandbox) -> Result<()> {
             .did("Generation 2")?;
     }
     pair.active(active)?;
-    for name in ["one", "two"] {
-        let text = pair.with_tenant(name)?;
+    // The longer log wins, and the active node writes to its own meanwhile: its role, its takeover, its ports.
+    for number in 0..8 {
+        let text = pair.with_tenant(&format!("t{number}"))?;
         pair.commit(winner, &text)?.did("is committed")?;
     }
 
