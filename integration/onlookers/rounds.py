@@ -1,10 +1,10 @@
 """200 clients get 1 000 messages a second, and the node that has their sessions dies, again and again.
 
-TANDEM_ROUNDS says how often, TANDEM_SEED when and how. Events are made on both nodes all the time. TANDEM_PYTHON names another Python: with OpenSSL 3.0 the
-clients' own handshakes take more than the second that they have.
+TANDEM_ROUNDS says how often, TANDEM_SEED when and how. TANDEM_PYTHON names another Python: with OpenSSL 3.0 the clients' own
+handshakes take more than the second that they have.
 
-In the end each client must
-have each that the cluster's log has or that any client has seen: once, and each node's in their order.
+Events are made on both nodes all the time. In the end each client must have each that the cluster's log has or that any client has
+seen: once, and each node's in their order.
 """
 
 import asyncio
@@ -59,7 +59,7 @@ def seconds_waited(node):
 async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
     if lab.IS_QUIET:
         await to_thread(lab.edit, "delete authority router pair system api peer-ack-timeout")
-    dice, owner, gaps, spreads, alive = random.Random(SEED), "a", [], [], {"a", "b"}
+    dice, owner, alive, gaps, spreads, copies = random.Random(SEED), "a", {"a", "b"}, [], [], []
     clients = [Client(it) for it in await asyncio.gather(*(Talk.session(MARKS) for _ in range(CLIENTS)))]
 
     events, begun = [], time.monotonic()
@@ -81,8 +81,8 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
     async with asyncio.TaskGroup() as tasks:
         listeners = [tasks.create_task(it.listen(owner)) for it in clients]
         makers = [tasks.create_task(make(node)) for node in "ab"]
-        for _ in range(ROUNDS):
-            await everybody("are on both nodes", lambda it: it.is_safe)
+        await everybody("are on both nodes", lambda it: it.is_safe)
+        for number in range(1, ROUNDS + 1):
             await asyncio.sleep(dice.uniform(0.3, 1.3))
             has_power, talks, killed_at = dice.random() < 0.7, [it.talk for it in clients], time.monotonic()
             await to_thread(order, f"{'kill' if has_power else 'power-off'} {owner}")
@@ -100,7 +100,10 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
             spreads.append(killed_at + gaps[-1] - (min(it.back_at for it in clients) if has_waited else noticed_at))
             await to_thread(lambda: (has_power or order(f"plug-in {owner}"), order(f"start {owner}"), whole()))
             alive.add(owner)
-            owner = other(owner)
+            owner, whole_at = other(owner), time.monotonic()
+            await everybody("are on both nodes", lambda it: it.is_safe)
+            copies.append(time.monotonic() - whole_at)
+            print(f"  round {number}: all back after {gaps[-1]:.2f} s ({spreads[-1]:.2f} s); on both nodes {copies[-1]:.2f} s after the pair was whole")
         rate = len(events) * CLIENTS / (time.monotonic() - begun)
         for it in makers:
             it.cancel()
@@ -119,6 +122,7 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
     print(f"  seed {SEED}, {ROUNDS} rounds, {len(everything) * CLIENTS} messages, {rate:.0f} a second: 0 lost, 0 duplicated, 0 reordered")
     print(f"  from the kill until the last client is back: median {statistics.median(gaps):.2f} s, worst {max(gaps):.2f} s")
     print(f"  from the quorum's decision or the clients' notice: median {statistics.median(spreads):.2f} s, worst {max(spreads):.2f} s")
+    print(f"  from a whole pair until all sessions are on both nodes: median {statistics.median(copies):.2f} s, worst {max(copies):.2f} s")
     assert max(spreads) < 1 and rate > 980 or not lab.IS_QUIET
 
 
