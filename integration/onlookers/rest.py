@@ -75,6 +75,7 @@ def case_no_update_is_lost():
     lost = Rest("b")("PATCH", "/config", {"edits": ["authority tenant two"]}, if_match=tag)
     assert (lost.status, lost.headers["content-type"]) == (412, "application/problem+json")
     assert [it["line"] for it in lost.json["reply"]["changes"]] == ["config authority tenant one"], lost.text
+    assert rest("PATCH", "/config", {"edits": ["authority tenant two"]}, if_match='"9999"').status == 412
     assert rest("POST", "/ha/switchover", {"dryrun": True}).status == 400
 
 
