@@ -12,10 +12,11 @@
 
 mod agreement;
 pub(crate) mod backup;
+mod commands;
 mod cut;
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -23,10 +24,12 @@ use raft::{
     Cluster, ClusterPlan, Limits, Listen, Member, MemberKind, StartError, StoreKind, Timing,
     TlsFiles,
 };
-use raft_state::{ControlCommand, ControlOutcome};
+use raft_state::ControlOutcome;
 use runtime::{Clock, Subsystem};
-use types::flow_key::{Endpoint, FlowKey, Protocol};
-use types::{Epoch, Giid, Hop, Name, NodeId, Revision, SessionChange, SessionId, SessionRecord};
+use types::{Name, NodeId, Revision, SessionChange};
+
+#[allow(unused_imports, reason = "as with dead code above")]
+pub(crate) use commands::{put, set_config};
 
 pub(crate) const A: NodeId = NodeId(1);
 pub(crate) const B: NodeId = NodeId(2);
@@ -56,52 +59,6 @@ pub(crate) async fn next_second() {
     let second = || Clock::start().unix_millis() / 1_000;
     let now = second();
     eventually("the next second", || second() > now).await;
-}
-
-/// A configuration commit on `base`.
-pub(crate) fn set_config(base: u64, text: &str) -> ControlCommand {
-    ControlCommand::SetConfig {
-        base: Revision(base),
-        text: text.to_owned(),
-        author: "test".to_owned(),
-        at_unix_ms: 1,
-    }
-}
-
-/// A session in its `version`.
-pub(crate) fn put(id: u128, version: u32) -> SessionChange {
-    let inside = Endpoint::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 9)), 4000);
-    let outside = Endpoint::new(IpAddr::V4(Ipv4Addr::new(198, 51, 100, 9)), 53);
-    let forward = FlowKey {
-        src: inside,
-        dst: outside,
-        protocol: Protocol::UDP,
-    };
-    SessionChange::Put(SessionRecord {
-        id: SessionId(id),
-        owner: NodeId(1),
-        epoch: Epoch(0x101),
-        version,
-        forward,
-        reverse: forward.reversed(),
-        ingress: Giid(1),
-        forward_hop: Hop {
-            interface: Giid(2),
-            neighbor: outside.ip,
-        },
-        reverse_hop: Hop {
-            interface: Giid(1),
-            neighbor: inside.ip,
-        },
-        service: Name::from("dns"),
-        tenant: None,
-        tcp: None,
-        established: true,
-        initial_timeout_ms: 10_000,
-        timeout_ms: 30_000,
-        opened_unix_ms: 0,
-        peering: None,
-    })
 }
 
 /// Members with their folders; some of them run.

@@ -1,6 +1,11 @@
 //! The table: one fact changed at a time, and what it makes of the pair.
 
+use core::time::Duration;
+
+use types::{Epoch, Name, Revision};
+
 use super::*;
+use crate::readiness::NodeRole;
 
 mod suits;
 
