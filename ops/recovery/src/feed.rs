@@ -12,6 +12,9 @@ use crate::{Channel, Role};
 const LOG: usize = 10_000;
 /// Most other strands in a bookmark: the present and the last life of two nodes.
 const BESIDE: usize = 4;
+/// Most bytes of a strand's name, and about those of its offset with the punctuation.
+const NAME: usize = 128;
+const OFFSET: usize = 12;
 
 /// A place in the log. Each life of each node writes a strand of its own, so that no write waits for a quorum.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
@@ -71,6 +74,11 @@ impl Cursor {
         }))
     }
 
+    /// About its bytes in a shipment.
+    pub(crate) fn weight(&self) -> usize {
+        self.0.keys().map(|epoch| epoch.len() + OFFSET).sum()
+    }
+
     /// Whether that place is still to come.
     pub fn is_before(&self, epoch: &str, offset: u64) -> bool {
         self.0.get(epoch).is_none_or(|read| *read < offset)
@@ -83,6 +91,18 @@ pub(crate) struct Bookmark {
     #[serde(flatten)]
     position: Position,
     beside: Option<Cursor>,
+}
+
+impl Bookmark {
+    /// Reads a client's. Its strands are kept and shipped with a subscription, so it is no larger than those that are given out.
+    pub(crate) fn read(given: &Value) -> Option<Self> {
+        let is_small = |Cursor(strands): &Cursor| {
+            strands.len() <= BESIDE && strands.keys().all(|epoch| epoch.len() <= NAME)
+        };
+        Self::deserialize(given)
+            .ok()
+            .filter(|it| it.beside.as_ref().is_none_or(is_small))
+    }
 }
 
 /// One thing that has happened.
@@ -144,6 +164,8 @@ pub(crate) struct Feeds {
     log: VecDeque<Entry>,
     /// How many have left its front.
     forgotten: usize,
+    /// Of each strand in the log, its entries' offsets and numbers: both grow.
+    strands: BTreeMap<String, VecDeque<(u64, usize)>>,
     /// Of somebody who has read all.
     pub(crate) end: Cursor,
     pub(crate) tables: BTreeMap<Channel, Table>,
@@ -151,13 +173,33 @@ pub(crate) struct Feeds {
 
 impl Feeds {
     pub(crate) fn log(&mut self, entries: Vec<Entry>) {
-        for entry in &entries {
-            self.end.pass(&entry.position);
+        for entry in entries {
+            if self.end.pass(&entry.position) {
+                let strand = self.strands.entry(entry.position.epoch.clone());
+                let number = self.forgotten + self.log.len();
+                strand
+                    .or_default()
+                    .push_back((entry.position.offset, number));
+            }
+            self.log.push_back(entry);
         }
-        self.log.extend(entries);
         let too_many = self.log.len().saturating_sub(LOG);
         self.log.drain(..too_many);
         self.forgotten += too_many;
+        self.strands.retain(|_, strand| {
+            strand.drain(..strand.partition_point(|(_, number)| *number < self.forgotten));
+            !strand.is_empty()
+        });
+    }
+
+    /// The number of the first entry that is news to `cursor`, or of the next one to come. After a failover all sessions ask at
+    /// once, so it does not walk the log.
+    pub(crate) fn first_unread(&self, cursor: &Cursor) -> usize {
+        let unread = self.strands.iter().filter_map(|(epoch, strand)| {
+            strand.get(strand.partition_point(|(offset, _)| !cursor.is_before(epoch, *offset)))
+        });
+        let first = unread.map(|(_, number)| *number).min();
+        first.unwrap_or(self.forgotten + self.log.len())
     }
 
     /// The number of the oldest entry that is kept.
@@ -242,5 +284,46 @@ impl Feeds {
         self.tables.insert(channel, Table { rows: new, as_of });
         changes.retain(|change| !change.kind.is_empty());
         changes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn position(strand: u8, offset: usize) -> Position {
+        Position {
+            epoch: strand.to_string(),
+            offset: offset as u64,
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(32))]
+
+        #[test]
+        fn the_first_unread_entry_is_where_a_walk_would_find_it(
+            forgotten in 0..40_usize,
+            strands in prop::collection::vec(0..4_u8, 40),
+            read in prop::collection::vec((0..5_u8, prop_oneof![0..80_usize, LOG..LOG + 80]), 0..12),
+        ) {
+            let (mut feeds, mut cursor) = (Feeds::default(), Cursor::default());
+            let entries = strands.into_iter().cycle().zip(0..LOG + forgotten).map(|(strand, offset)| Entry {
+                position: position(strand, offset),
+                types: Vec::new(),
+                role: Role::Anonymous,
+                data: Value::Null,
+            });
+            feeds.log(entries.collect());
+            for (strand, offset) in read {
+                cursor.pass(&position(strand, offset));
+            }
+            let has_read = |it: &&Entry| !cursor.is_before(&it.position.epoch, it.position.offset);
+            let walked = forgotten + feeds.log.iter().take_while(has_read).count();
+            prop_assert_eq!(feeds.first_unread(&cursor), walked);
+            prop_assert_eq!(feeds.first_unread(&feeds.end), LOG + forgotten);
+        }
     }
 }

@@ -208,17 +208,16 @@ fn wishes(fields: &Map<String, Value>) -> Result<Vec<Wish>, Refusal> {
     let wish = |(index, entry): (usize, &Value)| {
         let topic = Topic::read(index, entry)?;
         let wrong = |why: &str| Refusal::BadSubscription(index, why.to_owned());
-        let since = entry
-            .get("since")
-            .map(serde::Deserialize::deserialize)
-            .transpose();
-        if entry.get("since").is_some() && !topic.channel.has_log() {
+        let since = entry.get("since").map(|given| {
+            Bookmark::read(given).ok_or_else(|| wrong("since must be the position of an event"))
+        });
+        if since.is_some() && !topic.channel.has_log() {
             return Err(wrong("this channel has no log to go on in"));
         }
         Ok(Wish {
             topic,
             skips_snapshot: entry.pointer("/options/skip_snapshot") == Some(&Value::Bool(true)),
-            since: since.map_err(|_| wrong("since must be the position of an event"))?,
+            since: since.transpose()?,
         })
     };
     list.iter().enumerate().map(wish).collect()

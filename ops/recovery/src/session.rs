@@ -95,7 +95,11 @@ impl Record {
     /// About its bytes in a shipment.
     pub(crate) fn weight(&self) -> usize {
         (1 + self.answered.len()) * REMEMBERED.1
-            + self.subscriptions.iter().map(|it| it.weight).sum::<usize>()
+            + self
+                .subscriptions
+                .iter()
+                .map(Subscription::shipped_weight)
+                .sum::<usize>()
     }
 
     pub(crate) fn role(&self) -> Role {

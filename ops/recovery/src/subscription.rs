@@ -88,6 +88,11 @@ impl Subscription {
         }
     }
 
+    /// About its bytes in a shipment.
+    pub(crate) fn shipped_weight(&self) -> usize {
+        self.weight + self.cursor.weight()
+    }
+
     /// The client has not got all that was numbered for it.
     pub(crate) const fn break_off(&mut self) {
         (self.is_owed, self.is_broken) = (self.topic.channel.has_snapshot(), true);
@@ -154,7 +159,9 @@ impl Subscription {
     }
 
     fn read(&mut self, feeds: &Feeds, out: &mut Outbox<'_>) {
-        let mut next = self.next.unwrap_or(feeds.first());
+        let mut next = self
+            .next
+            .unwrap_or_else(|| feeds.first_unread(&self.cursor));
         if std::mem::take(&mut self.is_broken) || next < feeds.first() {
             self.emit("log.gap", json!({ "data": {} }), Role::Anonymous, out);
             next = next.max(feeds.first());

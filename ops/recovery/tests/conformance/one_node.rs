@@ -285,6 +285,23 @@ fn a_position_finds_what_the_other_node_wrote_earlier_and_told_later() {
 }
 
 #[test]
+fn a_position_is_no_larger_than_those_that_are_given_out() {
+    let mut world = World::new();
+    let (id, _) = world.session("events");
+    world.happen(1);
+    let mut since = world.last(id)["position"].clone();
+    for (beside, is_taken) in [
+        (json!({ "1": 1, "2": 1, "3": 1, "4": 1 }), true),
+        (json!({ "1": 1, "2": 1, "3": 1, "4": 1, "5": 1 }), false),
+        (json!({ "n".repeat(129): 1 }), false),
+    ] {
+        since["beside"] = beside;
+        let response = world.say(id, &json!({ "type": "subscribe", "subscriptions": [{ "channel": "events", "since": since }] }));
+        assert_eq!(response["success"], is_taken, "{response}");
+    }
+}
+
+#[test]
 fn c52_a_repetition_gets_its_own_response_or_hears_that_it_is_forgotten() {
     let mut world = World::new();
     let (id, _) = world.session("events");
