@@ -82,7 +82,7 @@ impl Desk {
             .consult(Question::Journal(known.clone()), patience)
             .await
         {
-            Err(Failure::Broken(_)) => {
+            Err(failure) if failure.is_ignored() => {
                 self.consult(Question::JournalInWords(known), patience)
                     .await
             }

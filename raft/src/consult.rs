@@ -16,6 +16,16 @@ use crate::network::grpc::Grpc;
 
 /// Questions that wait to be taken; one more is refused, and who asked hears so.
 const BOUND: usize = 32;
+/// What every version has said of a question that it has read and left.
+const IGNORED: &str = "it gave no answer";
+
+impl Failure {
+    /// Whether the other node has got the question and says that it has no answer, as it does to one of a later version. Of what
+    /// has failed on the way this is never so.
+    pub fn is_ignored(&self) -> bool {
+        matches!(self, Self::Broken(why) if why.ends_with(IGNORED))
+    }
+}
 
 /// A question of the other node.
 #[derive(Debug)]
@@ -65,6 +75,6 @@ impl Counsellor {
         offered.map_err(|_| refused("it has too many questions, or is stopping"))?;
         answered
             .await
-            .map_err(|_| Failure::Broken("it gave no answer".to_owned()))
+            .map_err(|_| Failure::Broken(IGNORED.to_owned()))
     }
 }

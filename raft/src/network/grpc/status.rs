@@ -39,3 +39,16 @@ pub(super) fn heard(status: &Status) -> Failure {
         | Code::DataLoss => Failure::Broken(format!("{}: {reason}", status.code())),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_question_that_is_ignored_is_told_from_a_connection_that_breaks() {
+        // In the words of the versions that are out there.
+        let ignored = told(Failure::Broken("it gave no answer".to_owned()));
+        assert!(heard(&ignored).is_ignored());
+        assert!(!heard(&Status::unknown("transport error")).is_ignored());
+    }
+}
