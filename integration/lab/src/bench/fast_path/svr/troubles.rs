@@ -157,7 +157,9 @@ impl Measurement<'_> {
         chain.first.cut(&chain.hub.host)?;
         let (mut moved, mut last, mut queued) = (0.0, cut, None);
         while moved < f64::from(sessions) && self.clock.now() < last + Duration::from_secs(1) {
-            std::thread::sleep(Duration::from_millis(50));
+            // Each look starts a shell on the cores that do the moves: few of them, and ever closer towards the end.
+            let rest_s = (last - cut).as_secs_f64() * (f64::from(sessions) / moved.max(1.0) - 1.0);
+            std::thread::sleep(Duration::from_secs_f64((rest_s / 2.0).clamp(0.05, 0.4)));
             let now = chain.hub.figure("metadata", "moved")? - before;
             if now > moved {
                 (moved, last) = (now, self.clock.now());
