@@ -8,6 +8,7 @@ seen: once, and each node's in their order.
 """
 
 import asyncio
+import gc
 import os
 import random
 import statistics
@@ -50,10 +51,11 @@ class Client:
         self.talk.texts.clear()
 
 
-def seconds_waited(node):
-    """By all recoveries since the node's start; it has had none before this round."""
-    lines = lab.Rest(node)("GET", "/metrics").text.splitlines()
-    return sum(float(it.split()[-1]) for it in lines if it.startswith("tandem_ws_recovery_duration_seconds_sum"))
+def took_over_at(node):
+    """When it has last decided to take the role, by the clock of `time.monotonic`."""
+    changes = lab.get(node, "/ha/history")["changes"]
+    at_unix_ms = max((it["at_unix_ms"] for it in changes if (it["name"], it["change"]) == (node, "took")), default=0)
+    return at_unix_ms / 1000 - time.time() + time.monotonic()
 
 
 async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
@@ -62,6 +64,8 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
     dice, owner, alive, gaps, spreads, copies = random.Random(SEED), "a", {"a", "b"}, [], [], []
     clients = [Client(it) for it in await asyncio.gather(*(Talk.session(MARKS) for _ in range(CLIENTS)))]
 
+    # All clients share one thread, and a collection goes through all that they have got so far: not while they are timed.
+    gc.disable()
     events, begun = [], time.monotonic()
 
     async def make(node):
@@ -83,6 +87,7 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
         makers = [tasks.create_task(make(node)) for node in "ab"]
         await everybody("are on both nodes", lambda it: it.is_safe)
         for number in range(1, ROUNDS + 1):
+            gc.collect()
             await asyncio.sleep(dice.uniform(0.3, 1.3))
             has_power, talks, killed_at = dice.random() < 0.7, [it.talk for it in clients], time.monotonic()
             await to_thread(order, f"{'kill' if has_power else 'power-off'} {owner}")
@@ -94,10 +99,8 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
                     talk.drop()
             await everybody("are back", lambda it: it.back_at > killed_at)
             gaps.append(max(it.back_at for it in clients) - killed_at)
-            # If anybody has had to wait for the quorum, the first answer marks its decision. If not, that was before the
-            # clients were ready, and nobody knows how long before: then all of their time counts.
-            has_waited = await to_thread(seconds_waited, other(owner)) > 0
-            spreads.append(killed_at + gaps[-1] - (min(it.back_at for it in clients) if has_waited else noticed_at))
+            # The wait for the quorum's decision counts. Where the standby has died there is no failover, and all counts.
+            spreads.append(killed_at + gaps[-1] - max(noticed_at, await to_thread(took_over_at, other(owner))))
             await to_thread(lambda: (has_power or order(f"plug-in {owner}"), order(f"start {owner}"), whole()))
             alive.add(owner)
             owner, whole_at = other(owner), time.monotonic()
@@ -121,7 +124,7 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
         assert sorted(client.got, key=lambda it: it[0]) == everything, set(everything) - set(client.got)
     print(f"  seed {SEED}, {ROUNDS} rounds, {len(everything) * CLIENTS} messages, {rate:.0f} a second: 0 lost, 0 duplicated, 0 reordered")
     print(f"  from the kill until the last client is back: median {statistics.median(gaps):.2f} s, worst {max(gaps):.2f} s")
-    print(f"  from the quorum's decision or the clients' notice: median {statistics.median(spreads):.2f} s, worst {max(spreads):.2f} s")
+    print(f"  from the failover, or the clients' notice of a node without power: median {statistics.median(spreads):.2f} s, worst {max(spreads):.2f} s")
     print(f"  from a whole pair until all sessions are on both nodes: median {statistics.median(copies):.2f} s, worst {max(copies):.2f} s")
     assert max(spreads) < 1 and rate > 980 or not lab.IS_QUIET
 
