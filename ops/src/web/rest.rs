@@ -7,7 +7,7 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, Method, StatusCode, header};
 use axum::response::{AppendHeaders, IntoResponse as _, Response};
 use serde_json::{Map, Value};
-use tonic::{Code, Status};
+use tonic::Code;
 use types::access::Caller;
 
 use super::Served;
@@ -79,15 +79,7 @@ async fn follow(
         }
         Manner::Plain | Manner::Tagged | Manner::ToActive => {}
     }
-    let who = (caller, node);
-    let mut reply = match calls::call(&front.context.place, who.clone(), route.call, &fields).await
-    {
-        Ok(reply) => reply,
-        Err(refusal) if route.manner == Manner::Conditional => {
-            return Err(refused_commit(front, who, fields.get("base"), refusal).await);
-        }
-        Err(refusal) => return Err(refusal.into()),
-    };
+    let mut reply = call(front, route, (caller, node), &fields).await?;
     let tag = reply
         .get("revision")
         .map(|revision| format!("\"{revision}\""))
@@ -140,27 +132,30 @@ async fn active(front: &Front, caller: &Caller, group: Option<&Value>) -> Option
     peer.as_str().filter(|_| is_there).map(str::to_owned)
 }
 
-/// A base that the node has never had, or keeps no longer, matches as little as a stale one (RFC 9110 §13.1.1).
-async fn refused_commit(
+/// A commit's base that the node has never had, or keeps no longer, matches as little as a stale one (RFC 9110 §13.1.1).
+async fn call(
     front: &Front,
+    route: &Route,
     who: (Caller, Option<String>),
-    base: Option<&Value>,
-    refusal: Status,
-) -> Problem {
-    if refusal.code() == Code::FailedPrecondition
-        && let Ok(now) = calls::call(
-            &front.context.place,
-            who,
-            "ShowConfigCommitted",
-            &Map::new(),
-        )
-        .await
-        && let Some(revision) = now.get("revision").filter(|it| Some(*it) != base)
+    fields: &Map<String, Value>,
+) -> Result<Value, Problem> {
+    let place = &front.context.place;
+    let reply = calls::call(place, who.clone(), route.call, fields).await;
+    if let Err(refusal) = &reply
+        && (route.manner, refusal.code()) == (Manner::Conditional, Code::FailedPrecondition)
+        && let Ok(now) = calls::call(place, who, "ShowConfigCommitted", &Map::new()).await
+        && let Some(revision) = now
+            .get("revision")
+            .filter(|it| Some(*it) != fields.get("base"))
     {
         let detail = format!("the configuration is \"{revision}\"; {}", refusal.message());
-        return Problem::new(StatusCode::PRECONDITION_FAILED, "stale", detail);
+        return Err(Problem::new(
+            StatusCode::PRECONDITION_FAILED,
+            "stale",
+            detail,
+        ));
     }
-    refusal.into()
+    Ok(reply?)
 }
 
 fn stale(tag: &str, reply: Value) -> Problem {
