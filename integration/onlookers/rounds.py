@@ -99,13 +99,13 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
                     talk.drop()
             await everybody("are back", lambda it: it.back_at > killed_at)
             gaps.append(max(it.back_at for it in clients) - killed_at)
-            # The wait for the quorum's decision counts. Where the standby has died there is no failover, and all counts.
-            spreads.append(killed_at + gaps[-1] - max(noticed_at, await to_thread(took_over_at, other(owner))))
             await to_thread(lambda: (has_power or order(f"plug-in {owner}"), order(f"start {owner}"), whole()))
             alive.add(owner)
             owner, whole_at = other(owner), time.monotonic()
             await everybody("are on both nodes", lambda it: it.is_safe)
             copies.append(time.monotonic() - whole_at)
+            # By now the takeover is on record. The wait for the quorum's decision counts. If the standby has died, all counts.
+            spreads.append(killed_at + gaps[-1] - max(noticed_at, await to_thread(took_over_at, owner)))
             print(f"  round {number}: all back after {gaps[-1]:.2f} s ({spreads[-1]:.2f} s); on both nodes {copies[-1]:.2f} s after the pair was whole")
         rate = len(events) * CLIENTS / (time.monotonic() - begun)
         for it in makers:
