@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use crossbeam_queue::ArrayQueue;
 use runtime::Outlet;
-use session::table::{Moving, Repeated};
+use session::table::{Moving, Repeated, Untaught};
 use types::{DropReason, Epoch, FlowKey, Giid, GroupId, Instant};
 use wire::fabric::Errand;
 
@@ -330,12 +330,10 @@ impl Outbox for WorkerIo {
         }
     }
 
-    fn recall(&mut self, ingress: Giid, key: &FlowKey) -> Repeated {
-        let now = self.now;
-        let teacher = self.teacher.as_mut();
-        teacher.map_or_else(Repeated::default, |teacher| {
-            teacher.recall(ingress, key, now)
-        })
+    fn recall(&mut self, flows: &[Untaught], credit: impl FnMut(&Untaught, Repeated)) {
+        if let Some(teacher) = &mut self.teacher {
+            teacher.recall(flows, self.now, credit);
+        }
     }
 
     fn repeated(&self, ingress: Giid, key: &FlowKey) -> Repeated {

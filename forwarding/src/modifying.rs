@@ -145,6 +145,7 @@ impl Shard {
             Some(Fate::Rewired) => REWIRING_PACE,
         };
         let pause: Duration = (next..until).map(pause).sum();
+        self.state.unteach(out);
         self.state.modifying = if until < places {
             Some(Modifying {
                 next: until,

@@ -1,6 +1,6 @@
 //! What a shard asks its worker to do: the only way out of the pipeline, and what tests replace.
 
-use session::table::{Moving, Repeated};
+use session::table::{Moving, Repeated, Untaught};
 use types::{Epoch, FlowKey, Giid, GroupId, Instant};
 
 use crate::claims::Claim;
@@ -110,8 +110,8 @@ pub trait Outbox {
     /// Packets of this flow come to their shard again; nobody wants to know how many did not.
     fn unteach(&mut self, ingress: Giid, key: &FlowKey);
 
-    /// Packets of this flow come to their shard again. Says what the fast path has repeated of it.
-    fn recall(&mut self, ingress: Giid, key: &FlowKey) -> Repeated;
+    /// Packets of these flows come to their shard again; `credit` hears what the fast path has repeated of each.
+    fn recall(&mut self, flows: &[Untaught], credit: impl FnMut(&Untaught, Repeated));
 
     /// What the fast path has repeated of this flow so far.
     fn repeated(&self, ingress: Giid, key: &FlowKey) -> Repeated;

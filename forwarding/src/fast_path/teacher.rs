@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use session::table::Repeated;
+use session::table::{Repeated, Untaught};
 use types::{FlowKey, Giid, Instant, Volume};
 use xdp::{Flow, Flows, Groups, Usage};
 
@@ -71,14 +71,19 @@ impl Teacher {
         }
     }
 
-    /// The same, with what the fast path has repeated of it. Takes effect at once.
-    pub(crate) fn recall(&mut self, ingress: Giid, key: &FlowKey, now: Instant) -> Repeated {
-        let Some(member) = self.member(ingress) else {
-            return Repeated::default();
-        };
-        // What cannot be read counts as nothing: the flow comes back all the same.
-        let usage = self.flows.take(member.place, key);
-        repeated(usage.ok().flatten(), now)
+    /// The same for all of these and at once; `credit` hears what the fast path has repeated of each.
+    pub(crate) fn recall(
+        &mut self,
+        flows: &[Untaught],
+        now: Instant,
+        mut credit: impl FnMut(&Untaught, Repeated),
+    ) {
+        let place = |flow: &Untaught| Some((self.member(flow.ingress)?.place, flow.key));
+        let placed = flows.iter().filter_map(|flow| Some((flow, place(flow)?)));
+        let (flows, keys): (Vec<_>, Vec<_>) = placed.unzip();
+        for (flow, usage) in flows.into_iter().zip(self.flows.take(&keys)) {
+            credit(flow, repeated(usage, now));
+        }
     }
 
     /// What the fast path has repeated of a flow so far.
@@ -87,7 +92,7 @@ impl Teacher {
             return Repeated::default();
         };
         let usage = self.flows.usage(member.place, key);
-        repeated(usage.ok().flatten(), now)
+        repeated(usage.ok().flatten().unwrap_or_default(), now)
     }
 
     /// Writes what was gathered.
@@ -109,15 +114,12 @@ impl Teacher {
     }
 }
 
-fn repeated(usage: Option<Usage>, now: Instant) -> Repeated {
-    let Some(Usage {
+fn repeated(usage: Usage, now: Instant) -> Repeated {
+    let Usage {
         packets,
         bytes,
         idle,
-    }) = usage
-    else {
-        return Repeated::default();
-    };
+    } = usage;
     let before = |idle: Duration| {
         let idle = u64::try_from(idle.as_nanos()).unwrap_or(u64::MAX);
         Instant::from_nanos(now.as_nanos().saturating_sub(idle))

@@ -29,7 +29,8 @@ pub(crate) enum Fate {
 }
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// Lets the session in `slot` follow the plan, and says what that meant for it.
+    /// Lets the session in `slot` follow the plan, and says what that meant for it. The caller takes its flows back from the
+    /// fast path, with those of others.
     pub(crate) fn modify(&mut self, slot: Slot) -> Fate {
         let Some(session) = self.state.table.get(slot) else {
             return Fate::Ends;
@@ -50,8 +51,6 @@ impl<O: Outbox> Pipeline<'_, O> {
             Fate::Ends => self.end(slot),
         }
         self.env.counters.modified.add(1);
-        // Before anything is taught: the flow may be repeated another way at once.
-        self.state.unteach(self.out);
         fate
     }
 

@@ -82,15 +82,21 @@ impl State {
 
     /// Sessions that have ended, or whose packets say something again.
     pub(crate) fn unteach(&mut self, out: &mut impl Outbox) {
+        let mut wanted = Vec::new();
         while let Some(flow) = self.table.next_untaught() {
             match self.table.goes_on(&flow) {
-                Some(hit) => {
-                    let repeated = out.recall(flow.ingress, &flow.key);
-                    self.table.credit(hit, repeated);
-                }
+                Some(_) => wanted.push(flow),
                 None => out.unteach(flow.ingress, &flow.key),
             }
         }
+        if wanted.is_empty() {
+            return;
+        }
+        out.recall(&wanted, |flow, repeated| {
+            if let Some(hit) = self.table.goes_on(flow) {
+                self.table.credit(hit, repeated);
+            }
+        });
     }
 }
 

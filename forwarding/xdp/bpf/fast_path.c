@@ -442,5 +442,36 @@ int fast_path(struct xdp_md *ctx)
 	return XDP_PASS;
 }
 
+static __always_inline void take(void *flows, struct recall *order)
+{
+	struct decision *flow = bpf_map_lookup_elem(flows, &order->key);
+
+	if (!flow)
+		return;
+	order->seen = flow->seen;
+	order->packets = flow->packets;
+	order->bytes = flow->bytes;
+	bpf_map_delete_elem(flows, &order->key);
+}
+
+/*
+ * Stands at no device. The node runs it on a frame of orders, since bpf(2) has no call that reads and removes many entries
+ * by their keys.
+ */
+SEC("xdp")
+int recall(struct xdp_md *ctx)
+{
+	void *end = (void *)(long)ctx->data_end;
+	struct recall *order = (void *)(long)ctx->data;
+
+	for (int done = 0; done < RECALLS && (void *)(order + 1) <= end; done++, order++) {
+		if (order->is_six)
+			take(&flows6, order);
+		else
+			take(&flows4, order);
+	}
+	return XDP_PASS;
+}
+
 /* The kernel gives the precise clock to programs of this licence only. */
 char LICENSE[] SEC("license") = "Dual MIT/GPL";

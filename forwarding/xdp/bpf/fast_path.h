@@ -64,6 +64,20 @@ struct flow6 {
 	__be32 src[4], dst[4];
 };
 
+/* So many flows are taken back by one run of `recall`: their orders fit into a frame. */
+#define RECALLS 48
+
+/* The node names a flow that it takes back, and finds here what was counted of it. */
+struct recall {
+	union {
+		struct key4 four;
+		struct key6 six;
+	} key;
+	__u32 is_six;
+	__u32 seen;
+	__u64 packets, bytes;
+};
+
 /* A neighbour. Written by the node while packets read it: `version` is odd meanwhile. */
 struct next_hop {
 	__u32 version;

@@ -58,6 +58,7 @@ pub(crate) enum Entry {
 }
 
 /// A key in the form of one map or the other.
+#[derive(Clone, Copy)]
 pub(crate) enum Key {
     V4(Key4),
     V6(Key6),

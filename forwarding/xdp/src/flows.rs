@@ -9,11 +9,14 @@ use types::FlowKey;
 use crate::control::monotonic;
 use crate::device::DevicePlace;
 use crate::flow::{Entry, Flow, Key, Usage};
-use crate::layout::{Decision, Flow4, Flow6, Key4, Key6, Plain};
-use crate::syscall::{delete, list, lookup, take, update};
+use crate::layout::{Decision, Flow4, Flow6, Key4, Key6, Plain, RECALLS, Recall};
+use crate::syscall::{delete, list, lookup, run_on, take, update};
 
 /// Entries gathered before a system call is worth it by itself.
 const GATHERED: usize = 64;
+
+/// So many flows are worth a run of a program, which Linux before 5.16 makes dear; fewer are taken back one by one.
+const MANY: usize = 16;
 
 /// Entries of a map that are looked at together.
 const LISTED: usize = 4096;
@@ -34,13 +37,16 @@ pub struct FlowsError {
 pub struct Flows {
     four: Family<Key4, Flow4>,
     six: Family<Key6, Flow6>,
+    /// The program that takes many back.
+    recall: OwnedFd,
 }
 
 impl Flows {
-    pub(crate) const fn new(four: OwnedFd, six: OwnedFd) -> Self {
+    pub(crate) const fn new(four: OwnedFd, six: OwnedFd, recall: OwnedFd) -> Self {
         Self {
             four: Family::new(four),
             six: Family::new(six),
+            recall,
         }
     }
 
@@ -62,14 +68,47 @@ impl Flows {
         }
     }
 
-    /// As [`Flows::remove`], at once; returns what the program has forwarded of the flow, `None` if it did not know it.
-    pub fn take(&mut self, ingress: DevicePlace, key: &FlowKey) -> io::Result<Option<Usage>> {
-        let decision = match Key::new(ingress, key) {
+    /// As [`Flows::remove`] for each of them, at once. Returns what the program has forwarded of each: nothing of one that it did
+    /// not know, or that cannot be read.
+    pub fn take(&mut self, flows: &[(DevicePlace, FlowKey)]) -> Vec<Usage> {
+        let mut usages = Vec::with_capacity(flows.len());
+        for some in flows.chunks(RECALLS) {
+            let keys = some.iter().map(|(ingress, key)| Key::new(*ingress, key));
+            let together = (some.len() >= MANY).then(|| self.take_many(keys.clone()));
+            match together {
+                Some(Ok(taken)) => usages.extend(taken),
+                Some(Err(_)) | None => {
+                    usages.extend(keys.map(|key| self.take_one(key).unwrap_or_default()));
+                }
+            }
+        }
+        usages
+    }
+
+    fn take_one(&mut self, key: Option<Key>) -> io::Result<Usage> {
+        let decision = match key {
             Some(Key::V4(key)) => self.four.take(&key)?.map(|flow| flow.head),
             Some(Key::V6(key)) => self.six.take(&key)?.map(|flow| flow.head),
             None => None,
         };
-        decision.map(usage).transpose()
+        let it = decision.unwrap_or_default();
+        Ok(usage((it.packets, it.bytes, it.seen), monotonic()?))
+    }
+
+    fn take_many(&mut self, keys: impl Iterator<Item = Option<Key>>) -> io::Result<Vec<Usage>> {
+        let order = |key| match key {
+            Some(Key::V4(key)) => Recall::from(key),
+            Some(Key::V6(key)) => Recall::from(key),
+            None => Recall::default(),
+        };
+        let mut orders: Vec<_> = keys.map(order).collect();
+        // What was said before comes first.
+        self.four.write();
+        self.six.write();
+        run_on(self.recall.as_fd(), &mut orders)?;
+        let now = monotonic()?;
+        let usage = |it: &Recall| usage((it.packets, it.bytes, it.seen), now);
+        Ok(orders.iter().map(usage).collect())
     }
 
     /// What the program has forwarded of a flow; `None` if it does not know it.
@@ -79,7 +118,8 @@ impl Flows {
             Some(Key::V6(key)) => self.six.get(&key)?.map(|flow| flow.head),
             None => None,
         };
-        decision.map(usage).transpose()
+        let now = monotonic()?;
+        Ok(decision.map(|it| usage((it.packets, it.bytes, it.seen), now)))
     }
 
     /// Removes what was taught under another `generation` than this one, which the program repeats no more. A flow that had
@@ -108,25 +148,20 @@ impl Flows {
     }
 }
 
-fn usage(decision: Decision) -> io::Result<Usage> {
-    let idle = if decision.packets == 0 {
-        None
-    } else {
-        let now = monotonic()? >> 20;
-        // Both are cut to the same width, so that their difference is right across the end of it.
-        let now = u32::try_from(now & u64::from(u32::MAX)).unwrap_or_default();
-        let age = match now.wrapping_sub(decision.seen) {
-            // The program's clock is a tick ahead of ours at most.
-            ahead if ahead > u32::MAX / 2 => 0,
-            age => age,
-        };
-        Some(Duration::from_nanos(u64::from(age) << 20))
+/// Of a flow's counters, `now` monotonic nanoseconds.
+fn usage((packets, bytes, seen): (u64, u64, u32), now: u64) -> Usage {
+    // Both are cut to the same width, so that their difference is right across the end of it.
+    let now = u32::try_from(now >> 20 & u64::from(u32::MAX)).unwrap_or_default();
+    let age = match now.wrapping_sub(seen) {
+        // The program's clock is a tick ahead of ours at most.
+        ahead if ahead > u32::MAX / 2 => 0,
+        age => age,
     };
-    Ok(Usage {
-        packets: decision.packets,
-        bytes: decision.bytes,
-        idle,
-    })
+    Usage {
+        packets,
+        bytes,
+        idle: (packets > 0).then(|| Duration::from_nanos(u64::from(age) << 20)),
+    }
 }
 
 /// The flows of one family, with changes that wait.

@@ -8,6 +8,9 @@ pub(crate) const QUEUES: u16 = 64;
 /// Neighbours that sessions leave to, at once.
 pub(crate) const NEXT_HOPS: u16 = 16384;
 
+/// Flows that one run of the program `recall` takes back.
+pub(crate) const RECALLS: usize = 48;
+
 /// Words of a redundancy group's gate.
 pub(crate) const GATE: usize = 5;
 /// Words that hold for all flows: the generation, and the gates.
@@ -76,6 +79,38 @@ pub(crate) struct Flow6 {
     pub(crate) dst: [u8; 16],
 }
 
+/// The order to take a flow back, and afterwards what was counted of it.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[repr(C)]
+pub(crate) struct Recall {
+    /// A [`Key4`] lies in its first bytes.
+    key: Key6,
+    is_six: u32,
+    pub(crate) seen: u32,
+    pub(crate) packets: u64,
+    pub(crate) bytes: u64,
+}
+
+impl From<Key4> for Recall {
+    fn from(key: Key4) -> Self {
+        let ([a, b], [c, d]) = (key.src_port, key.dst_port);
+        let words = [key.src, key.dst, [a, b, c, d], key.place.to_ne_bytes()];
+        let mut order = Self::default();
+        order.key.src.copy_from_slice(words.as_flattened());
+        order
+    }
+}
+
+impl From<Key6> for Recall {
+    fn from(key: Key6) -> Self {
+        Self {
+            key,
+            is_six: 1,
+            ..Self::default()
+        }
+    }
+}
+
 /// A cell of the traffic between two devices.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[repr(C)]
@@ -99,6 +134,7 @@ impl Plain for Key4 {}
 impl Plain for Key6 {}
 impl Plain for Flow4 {}
 impl Plain for Flow6 {}
+impl Plain for Recall {}
 
 // SAFETY: two integers of eight bytes, no padding, any bits are a value.
 unsafe impl aya::Pod for Cell {}
@@ -117,6 +153,7 @@ mod tests {
         assert_eq!(size_of::<Decision>(), 40);
         assert_eq!(size_of::<Flow4>(), 48);
         assert_eq!(size_of::<Flow6>(), 72);
+        assert_eq!(size_of::<Recall>(), 64);
         assert_eq!(size_of::<Row>(), 24);
     }
 }

@@ -21,6 +21,9 @@ use crate::receiver::Receiver;
 use crate::syscall::rehearse;
 
 static OBJECT: &[u8] = include_bytes_aligned!("../bpf/fast_path.o");
+/// The programs in it.
+const FAST_PATH: &str = "fast_path";
+const RECALL: &str = "recall";
 
 /// What the program has forwarded.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -90,7 +93,8 @@ pub struct Program {
     ebpf: Ebpf,
     devices: DevMap<MapData>,
     traffic: PerCpuArray<MapData, Cell>,
-    flows: [OwnedFd; 2],
+    /// Both maps of flows, and the program that takes many out of them.
+    flows: [OwnedFd; 3],
     attached: BTreeMap<u32, (DevicePlace, XdpLinkId)>,
     processors: XskMap<MapData>,
     /// Where the sockets of a device begin there,
@@ -113,7 +117,8 @@ impl Program {
         loader.map_max_entries("flows4", flows);
         loader.map_max_entries("flows6", flows);
         let mut ebpf = loader.load(OBJECT)?;
-        program(&mut ebpf)?.load()?;
+        program(&mut ebpf, FAST_PATH)?.load()?;
+        program(&mut ebpf, RECALL)?.load()?;
         let control: Array<_, [u64; CONTROL]> = map(&mut ebpf, "control")?;
         let next_hops: Array<_, [u64; 4]> = map(&mut ebpf, "next_hops")?;
         let control = Control::share(control.map().fd().as_fd()).map_err(LoadError::Share)?;
@@ -121,7 +126,11 @@ impl Program {
         let four: HashMap<_, [u8; 16], [u8; 48]> = map(&mut ebpf, "flows4")?;
         let six: HashMap<_, [u8; 40], [u8; 72]> = map(&mut ebpf, "flows6")?;
         let own = |map: BorrowedFd<'_>| map.try_clone_to_owned().map_err(LoadError::Share);
-        let flows = [own(four.map().fd().as_fd())?, own(six.map().fd().as_fd())?];
+        let flows = [
+            own(four.map().fd().as_fd())?,
+            own(six.map().fd().as_fd())?,
+            own(program(&mut ebpf, RECALL)?.fd()?.as_fd())?,
+        ];
         let program = Self {
             devices: map(&mut ebpf, "devices")?,
             traffic: map(&mut ebpf, "traffic")?,
@@ -137,8 +146,12 @@ impl Program {
 
     /// A writer of flows, for one session processor.
     pub fn flows(&self) -> io::Result<Flows> {
-        let [four, six] = &self.flows;
-        Ok(Flows::new(four.try_clone()?, six.try_clone()?))
+        let [four, six, recall] = &self.flows;
+        Ok(Flows::new(
+            four.try_clone()?,
+            six.try_clone()?,
+            recall.try_clone()?,
+        ))
     }
 
     /// Puts the program onto a device; once is enough.
@@ -153,7 +166,7 @@ impl Program {
         let places = 0..u8::try_from(PLACES).unwrap_or(u8::MAX);
         let number = places.into_iter().find(|number| !taken(number));
         let number = number.ok_or(LoadError::NoPlace)?;
-        let program = program(&mut self.ebpf)?;
+        let program = program(&mut self.ebpf, FAST_PATH)?;
         let link = program.attach_to_if_index(
             ifindex,
             match mode {
@@ -223,7 +236,7 @@ impl Program {
             Err(error) => return Err(error.into()),
         }
         if let Some((_, link)) = self.attached.remove(&ifindex) {
-            program(&mut self.ebpf)?.detach(link)?;
+            program(&mut self.ebpf, FAST_PATH)?.detach(link)?;
         }
         Ok(())
     }
@@ -247,9 +260,9 @@ impl Program {
     /// `None` if it would go to a session processor. The flow counts it like any other. Only without receivers: the kernel
     /// has one word for all that is redirected.
     pub fn rehearse(&self, ifindex: u32, frame: &[u8]) -> Result<Option<Vec<u8>>, LoadError> {
-        let program = self.ebpf.program("fast_path");
+        let program = self.ebpf.program(FAST_PATH);
         let program: &Xdp = program
-            .ok_or(LoadError::Incomplete("program"))?
+            .ok_or(LoadError::Incomplete(FAST_PATH))?
             .try_into()?;
         let program = program.fd()?;
         rehearse(program.as_fd(), ifindex, frame).map_err(LoadError::Rehearse)
@@ -265,9 +278,8 @@ impl Program {
     }
 }
 
-fn program(ebpf: &mut Ebpf) -> Result<&mut Xdp, LoadError> {
-    let program = ebpf.program_mut("fast_path");
-    let program = program.ok_or(LoadError::Incomplete("program"))?;
+fn program<'e>(ebpf: &'e mut Ebpf, name: &'static str) -> Result<&'e mut Xdp, LoadError> {
+    let program = ebpf.program_mut(name).ok_or(LoadError::Incomplete(name))?;
     Ok(program.try_into()?)
 }
 

@@ -227,6 +227,22 @@ pub(crate) fn rehearse(
     }
 }
 
+/// Runs a program on a frame that is made of `orders`, and leaves in them what it has written.
+pub(crate) fn run_on<T: Plain>(program: BorrowedFd<'_>, orders: &mut [T]) -> io::Result<()> {
+    let length = u32::try_from(size_of_val(orders)).map_err(io::Error::other)?;
+    let start = orders.as_mut_ptr() as u64;
+    let mut attr = Try {
+        program: number(program)?,
+        data_size_in: length,
+        data_size_out: length,
+        data_in: start,
+        data_out: start,
+        ..Try::default()
+    };
+    // SAFETY: the slice is as long as said and outlives the call, and whatever bytes are written into it are values.
+    unsafe { call(BPF_PROG_TEST_RUN, &mut attr) }
+}
+
 /// # Safety
 /// `attr` is what `command` takes, and every address in it points to as many bytes as the map says.
 unsafe fn call<T>(command: libc::c_long, attr: &mut T) -> io::Result<()> {

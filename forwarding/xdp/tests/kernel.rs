@@ -14,6 +14,7 @@ mod groups;
 mod naive;
 mod owner;
 mod partial;
+mod recall;
 mod rig;
 
 use std::time::Duration;
@@ -355,29 +356,6 @@ fn what_another_configuration_taught_is_swept_away() {
     let usage = bench.flows.usage(place, &key).unwrap().unwrap();
     assert_eq!(usage.packets, 1, "its session still wants to know");
     assert_eq!(bench.flows.sweep(next, &[]).unwrap(), 1, "nobody could ask");
-}
-
-#[test]
-fn a_flow_is_taken_back_with_what_was_counted_of_it() {
-    let mut bench = Bench::new();
-    let spec = sample();
-    let (frame, key) = (spec.frame(), spec.key());
-    let place = bench.device;
-    let flow = bench.flow(&frame, key, key);
-    bench.teach(&flow);
-    for _ in 0..3 {
-        assert!(bench.run(&frame).is_some());
-    }
-    let counted = bench.flows.take(place, &key).unwrap().unwrap();
-    assert_eq!(counted.packets, 3);
-    assert!(counted.bytes >= 3 * 28 && counted.idle.is_some());
-    assert_eq!(bench.run(&frame), None, "its packets come here again");
-    assert_eq!(bench.flows.take(place, &key).unwrap(), None);
-
-    bench.flows.put(&flow);
-    let gathered = bench.flows.take(place, &key).unwrap().unwrap();
-    assert_eq!(gathered.packets, 0, "what was said before comes first");
-    assert_eq!(bench.run(&frame), None);
 }
 
 /// A datagram over IPv4 that passes.

@@ -60,6 +60,7 @@ pub struct Untaught {
     /// With which key.
     pub key: FlowKey,
     session: SessionId,
+    direction: Direction,
 }
 
 /// What the fast path has repeated of a flow since it was taught.
@@ -112,11 +113,12 @@ impl Table {
         self.untaught.pop()
     }
 
-    /// The session that a flow was of, if it is still there.
+    /// The session that a flow was of, if it is still there, be it between other waypoints.
     pub fn goes_on(&self, flow: &Untaught) -> Option<Hit> {
-        let hit = self.lookup(&flow.key)?;
-        let session = self.get(hit.slot)?;
-        (session.id() == flow.session).then_some(hit)
+        Some(Hit {
+            slot: self.find(flow.session)?,
+            direction: flow.direction,
+        })
     }
 
     /// Counts what the fast path has repeated, once that is taken back.
@@ -145,6 +147,7 @@ fn flow(session: &Session, direction: Direction) -> Untaught {
         ingress: session.arrives_at(direction),
         key: session.key(direction),
         session: session.id(),
+        direction,
     }
 }
 

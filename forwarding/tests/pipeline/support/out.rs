@@ -7,7 +7,7 @@ use forwarding::plan::PortIndex;
 use forwarding::port::Offload;
 use forwarding::steering::ShardIndex;
 use forwarding::{Claim, Shortcut};
-use session::table::{Moving, Repeated};
+use session::table::{Moving, Repeated, Untaught};
 use types::{Epoch, FlowKey, Giid, GroupId, Instant};
 
 /// What a shard gives another one.
@@ -105,9 +105,12 @@ impl Outbox for FakeOut {
         self.untaught.push(*key);
     }
 
-    fn recall(&mut self, _ingress: Giid, key: &FlowKey) -> Repeated {
-        self.untaught.push(*key);
-        core::mem::take(&mut self.repeated)
+    fn recall(&mut self, flows: &[Untaught], mut credit: impl FnMut(&Untaught, Repeated)) {
+        let repeated = core::mem::take(&mut self.repeated);
+        for flow in flows {
+            self.untaught.push(flow.key);
+            credit(flow, repeated);
+        }
     }
 
     fn repeated(&self, _ingress: Giid, _key: &FlowKey) -> Repeated {

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use forwarding::Count;
+use session::table::Repeated;
 use svr::{Recovery, Resiliency, Sla, Status};
-use types::DropReason;
+use types::{Direction, DropReason, Volume};
 use wire::svr::PORT;
 
 use super::sites::Sites;
@@ -54,6 +55,26 @@ fn sessions_leave_a_dead_path_whichever_side_speaks_and_stay_where_they_have_gon
     assert!(is_on_the_spare(&mut world, 40_000));
     world.connect(40_002);
     assert!(!is_on_the_spare(&mut world, 40_002));
+}
+
+#[test]
+fn what_the_fast_path_has_counted_between_former_waypoints_stays_the_sessions() {
+    let mut world = with(Resiliency::Failover);
+    let seen = world.connect(40_000);
+    assert!(world.works(40_000, seen) && world.works(40_000, seen));
+    world.branch.out.repeated = Repeated {
+        volume: Volume::packet(1_000_000),
+        last: Some(world.branch.now),
+    };
+    world.loses = Box::new(|it| !it.is_spare);
+    world.run(400);
+    let mut sessions = world.branch.shards.iter().flat_map(|it| it.table().iter());
+    let (_, session) = sessions.next().unwrap();
+    let megabytes = |direction| session.volume(direction).bytes / 1_000_000;
+    assert_eq!(
+        [Direction::Forward, Direction::Reverse].map(megabytes),
+        [1, 1]
+    );
 }
 
 #[test]

@@ -1,0 +1,59 @@
+//! Flows are taken back with what was counted of them: few by a call each, many by a program.
+
+use std::collections::HashSet;
+
+use proptest::prelude::*;
+use proptest::strategy::ValueTree as _;
+use types::FlowKey;
+use xdp::Usage;
+
+use crate::naive::spec;
+use crate::rig::{Bench, expected, mostly_plain, runner};
+
+/// Frames of so many flows that pass, of both families.
+fn samples(count: usize) -> Vec<(Vec<u8>, FlowKey)> {
+    let (mut runner, mut seen) = (runner(1), HashSet::new());
+    let specs = std::iter::repeat_with(|| spec().new_tree(&mut runner).unwrap().current());
+    specs
+        .map(|spec| mostly_plain(spec, 1))
+        .map(|spec| (spec.frame(), spec.key()))
+        .filter(|(frame, key)| expected(frame, key).is_some() && seen.insert(*key))
+        .take(count)
+        .collect()
+}
+
+#[test]
+fn flows_are_taken_back_with_what_was_counted_of_each_and_no_other_is() {
+    // One by one, by one run of the program, and by one and a rest.
+    for count in [1, 15, 16, 48, 60] {
+        let mut bench = Bench::new();
+        let samples = samples(count + 1);
+        for (number, (frame, key)) in samples.iter().enumerate() {
+            bench.teach(&bench.flow(frame, *key, *key));
+            for _ in 0..number {
+                assert!(bench.run(frame).is_some());
+            }
+        }
+        let ((stays, _), leave) = samples.split_first().unwrap();
+        let named: Vec<_> = leave.iter().map(|(_, key)| (bench.device, *key)).collect();
+
+        let taken = bench.flows.take(&named);
+        let packets: Vec<_> = taken.iter().map(|it| it.packets).collect();
+        assert_eq!(packets, (1..).take(count).collect::<Vec<u64>>());
+        for usage in taken {
+            assert!(usage.bytes >= usage.packets * 28 && usage.bytes % usage.packets == 0);
+            assert!(usage.idle.unwrap().as_secs() < 60);
+        }
+        assert!(bench.run(stays).is_some());
+        assert!(leave.iter().all(|(frame, _)| bench.run(frame).is_none()));
+        assert_eq!(bench.flows.take(&named), vec![Usage::default(); count]);
+
+        // What was said before comes first.
+        for (frame, key) in leave {
+            bench.flows.put(&bench.flow(frame, *key, *key));
+        }
+        assert_eq!(bench.flows.take(&named), vec![Usage::default(); count]);
+        bench.flows.flush().unwrap();
+        assert!(leave.iter().all(|(frame, _)| bench.run(frame).is_none()));
+    }
+}
