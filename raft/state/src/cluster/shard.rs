@@ -37,8 +37,13 @@ pub(super) struct Shard {
 impl Shard {
     /// What is known of a session.
     pub(super) fn get(&self, id: SessionId) -> Option<PackedChange<'_>> {
+        self.leaf_of(id)?.get(id)
+    }
+
+    /// Where a session is, if it is known.
+    pub(super) fn leaf_of(&self, id: SessionId) -> Option<&Leaf> {
         let (_, leaf) = self.leaves.range(..=id).next_back()?;
-        leaf.get(id)
+        Some(leaf)
     }
 
     /// Everything that is known, in the order of the ids.

@@ -12,7 +12,7 @@ use types::{
 use super::command::{Batch, Incarnation, StateCommand, StateOutcome};
 use super::names::Names;
 use super::routes::AgreedRoutes;
-use super::table::Table;
+use super::table::{AHEAD, Table};
 use crate::checksum::Checksum;
 use crate::snapshot::{SnapshotError, Versioned};
 
@@ -56,7 +56,11 @@ impl ClusterState {
         }
         self.proposers.insert(batch.proposer, place);
         let mut stale = Vec::new();
+        let mut ahead = batch.sessions.iter();
         for (index, change) in batch.sessions.iter().enumerate() {
+            if index % AHEAD == 0 {
+                self.sessions.prefetch(&mut ahead);
+            }
             if !self.sessions.merge(change) {
                 stale.extend(u32::try_from(index));
             }

@@ -19,6 +19,9 @@ use super::packed::{Packed, PackedChange};
 use super::shard::Shard;
 use crate::checksum::Checksum;
 
+/// Changes that are prefetched together.
+pub(super) const AHEAD: usize = 16;
+
 /// Sessions and tombstones.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Table {
@@ -81,6 +84,20 @@ impl Table {
             (false, false) | (true, true) => {}
         }
         true
+    }
+
+    /// The first [`AHEAD`] of these changes are about to be merged. Changes nothing but how long that takes: each step towards a
+    /// known session waits for memory, and the same step of several waits once.
+    pub(super) fn prefetch<'c>(&self, changes: impl Iterator<Item = PackedChange<'c>>) {
+        let mut leaves = [None; AHEAD];
+        for (place, PackedChange { id, .. }) in leaves.iter_mut().zip(changes) {
+            let shard = self.shards.get(id.shard());
+            *place = shard.and_then(|it| Some((it.leaf_of(id)?, id)));
+        }
+        let known = leaves.map(|it| it.and_then(|(leaf, id)| leaf.get(id)));
+        for PackedChange { body, .. } in known.into_iter().flatten() {
+            core::hint::black_box((body.first().copied(), body.last().copied()));
+        }
     }
 
     pub(super) fn get(&self, id: SessionId) -> Option<SessionRecord> {
