@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use clap::Args;
+use clap::{Args, ValueEnum};
 use comfy_table::Table;
 use runtime::Clock;
 use serde_json::{Value, json};
@@ -45,8 +45,12 @@ Needs root, two cores and ip (iproute2).
 
 Examples:
   tandem lab bench svr
+  tandem lab bench svr --part path-failure
   tandem lab bench svr --moved 10000 --downloads 100 --json")]
 pub struct SvrArgs {
+    /// Measure only this; may be given several times.
+    #[arg(long, value_enum)]
+    pub part: Vec<Part>,
     /// How long packets are counted, each time.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=60))]
     pub seconds: u8,
@@ -62,6 +66,19 @@ pub struct SvrArgs {
     /// Close with one object for programs.
     #[arg(long)]
     pub json: bool,
+}
+
+/// What can be measured by itself.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
+pub enum Part {
+    /// Packets a second and first packets, beside plain forwarding and the kernel's tunnel.
+    Forwarding,
+    /// What forged requests for metadata cost.
+    Forgery,
+    /// How soon all sessions have left a path that fails.
+    PathFailure,
+    /// How soon downloads go on when a router has lost its state.
+    Recovery,
 }
 
 /// What one way of carrying packets costs.
@@ -96,28 +113,50 @@ fn perform(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
         clock,
         seconds: args.seconds.into(),
     };
-    progress.step("Tandem, plain forwarding");
-    let (plain, _) = bench.tandem(None)?;
-    progress.step("Linux, plain and with a tunnel");
-    let [routed, tunnel] = bench.linux()?;
-    progress.step("Tandem, between waypoints");
-    let (ours, mut loaded) = bench.tandem(Some(PeerOptions::default()))?;
-    let mut cases = vec![case(&ours, &plain, &tunnel)];
-    progress.step("the same under forged requests for metadata");
-    cases.push(bench.forged(&mut loaded, ours.pps)?);
-    drop(loaded);
-    progress.step(&format!("a path with {} sessions fails", args.moved));
-    cases.push(bench.path_failure(args.moved)?);
-    for recovery in ["packet-based", "inactivity-based"] {
-        progress.step(&format!("a router loses its downloads, {recovery}"));
-        let options = PeerOptions {
-            recovery,
-            ..PeerOptions::default()
-        };
-        cases.push(bench.hub_restart(args.downloads, options)?);
-        cases.push(bench.takeover(args.downloads, options)?);
+    let wants = |part| args.part.is_empty() || args.part.contains(&part);
+    let (mut cases, mut ways) = (Vec::new(), Vec::new());
+    if wants(Part::Forwarding) {
+        progress.step("Tandem, plain forwarding");
+        let (plain, _) = bench.tandem(None)?;
+        progress.step("Linux, plain and with a tunnel");
+        let [routed, tunnel] = bench.linux()?;
+        progress.step("Tandem, between waypoints");
+        let (ours, _) = bench.tandem(Some(PeerOptions::default()))?;
+        cases.push(case(&ours, &plain, &tunnel));
+        ways.extend([ours, plain, routed, tunnel]);
+    }
+    if wants(Part::Forgery) {
+        progress.step("forged requests for metadata");
+        let (_, mut loaded) = bench.tandem(Some(PeerOptions::default()))?;
+        cases.push(bench.forged(&mut loaded)?);
+    }
+    if wants(Part::PathFailure) {
+        progress.step(&format!("a path with {} sessions fails", args.moved));
+        cases.push(bench.path_failure(args.moved)?);
+    }
+    if wants(Part::Recovery) {
+        for recovery in ["packet-based", "inactivity-based"] {
+            progress.step(&format!("a router loses its downloads, {recovery}"));
+            let options = PeerOptions {
+                recovery,
+                ..PeerOptions::default()
+            };
+            cases.push(bench.hub_restart(args.downloads, options)?);
+            cases.push(bench.takeover(args.downloads, options)?);
+        }
     }
     progress.end();
+    if !ways.is_empty() {
+        args.table.print(table(&ways));
+    }
+    let passed = verdict(&cases);
+    if args.json {
+        println!("{}", object("svr", "by case", &cases, &Value::Null));
+    }
+    Ok(passed)
+}
+
+fn table(ways: &[Figures]) -> Table {
     let mut table = Table::new();
     table.set_header([
         "two routers, 64 bytes",
@@ -125,7 +164,7 @@ fn perform(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
         "more in each frame",
         "a first packet",
     ]);
-    for figures in [ours, plain, routed, tunnel] {
+    for figures in ways {
         table.add_row([
             figures.name.to_owned(),
             format!("{:.0} kpps", figures.pps / 1e3),
@@ -136,12 +175,7 @@ fn perform(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
                 .unwrap_or_default(),
         ]);
     }
-    args.table.print(table);
-    let passed = verdict(&cases);
-    if args.json {
-        println!("{}", object("svr", "by case", &cases, &Value::Null));
-    }
-    Ok(passed)
+    table
 }
 
 fn case(ours: &Figures, plain: &Figures, tunnel: &Figures) -> Case {

@@ -16,17 +16,54 @@ use crate::bench::fast_path::traffic::sender;
 use crate::bench::fast_path::{Measurement, all};
 use crate::bench::forwarding::session::own_mac;
 use crate::bench::forwarding::{NODE_CORE, pin};
-use crate::bench::report::Case;
+use crate::bench::report::{Case, median};
 use crate::sys::BATCH;
 use crate::topology::pair_witness::SERVER;
 use crate::topology::svr_peers::PeerOptions;
 
 /// Forged requests a second.
 const FLOOD: f64 = 100_000.0;
+/// Times that forwarding is measured without them, and with them.
+const ROUNDS: u8 = 7;
+/// When no session has moved for so long, none will.
+const STALL: Duration = Duration::from_secs(1);
 
 impl Measurement<'_> {
     /// The dearest ones: between the waypoints of a session that exists, and wrong in nothing but the key.
-    pub(super) fn forged(&self, loaded: &mut Loaded, calm: f64) -> Result<Case> {
+    ///
+    /// A machine's speed drifts by more than the bar, so each flood is held against the calm just before it.
+    pub(super) fn forged(&self, loaded: &mut Loaded) -> Result<Case> {
+        let mut rounds = Vec::new();
+        for _ in 0..ROUNDS {
+            let calm = self.measure(&mut loaded.offer, &mut loaded.carousel, SESSIONS)?;
+            rounds.push((calm, self.flood(loaded)?));
+        }
+        let sum = |of: fn(&Flood) -> f64| rounds.iter().map(|(_, it)| of(it)).sum::<f64>();
+        let (sent, lasted) = (sum(|it| it.sent), sum(|it| it.lasted_s));
+        let busy = sum(|it| it.processor_s) / lasted;
+        let costs: Vec<_> = rounds
+            .iter()
+            .map(|(calm, it)| 100.0 * (1.0 - it.pps / calm))
+            .collect();
+        let cost = median(&costs).context("no round")?;
+        let branch = &loaded.chain.branch;
+        let counted = branch.figure("metadata", "hmac invalid")?;
+        let believed = branch.figure("session-recovery", "received-enable-metadata")?;
+        let bar = format!(
+            "{:.0} a second cost {cost:.1} % of forwarding in the median of {costs:.0?} (bar 10) and {:.0} % of a session processor \
+             on another core; {counted} of {sent} counted, {believed} believed",
+            sent / lasted,
+            busy * 100.0
+        );
+        let details =
+            json!({ "costs_percent": costs, "processor": busy, "sent": sent, "counted": counted });
+        let pass =
+            cost < 10.0 && believed < 1.0 && counted > sent * 0.9 && sent / lasted > FLOOD * 0.9;
+        let pps = sum(|it| it.pps) / f64::from(ROUNDS);
+        Ok(alone("forged requests".to_owned(), pps, bar, pass, details))
+    }
+
+    fn flood(&self, loaded: &mut Loaded) -> Result<Flood> {
         let Loaded {
             carousel,
             offer,
@@ -59,30 +96,13 @@ impl Measurement<'_> {
                 flood.join().map_err(|_| anyhow!("the flood has ended"))??,
             ))
         })?;
-        let lasted = (clock.now() - begun).as_secs_f64();
-        let busy = chain
-            .branch
-            .processor_time()?
-            .saturating_sub(before)
-            .as_secs_f64()
-            / lasted;
-        let counted = chain.branch.figure("metadata", "hmac invalid")?;
-        let believed = chain
-            .branch
-            .figure("session-recovery", "received-enable-metadata")?;
-        let cost = 1.0 - pps / calm;
-        let bar = format!(
-            "{:.0} a second cost {:.1} % of forwarding (bar 10) and {:.0} % of a session processor on another core; \
-             {counted} of {sent} counted, {believed} believed",
-            sent / lasted,
-            cost * 100.0,
-            busy * 100.0
-        );
-        let details =
-            json!({ "calm_pps": calm, "processor": busy, "sent": sent, "counted": counted });
-        let pass =
-            cost < 0.1 && believed < 1.0 && counted > sent * 0.9 && sent / lasted > FLOOD * 0.9;
-        Ok(alone("forged requests".to_owned(), pps, bar, pass, details))
+        let busy = chain.branch.processor_time()?.saturating_sub(before);
+        Ok(Flood {
+            pps,
+            sent,
+            lasted_s: (clock.now() - begun).as_secs_f64(),
+            processor_s: busy.as_secs_f64(),
+        })
     }
 
     /// From the cut until the hub has all sessions on the other path, without a packet of any of them; BFD takes 0.3 s of it.
@@ -151,21 +171,32 @@ impl Measurement<'_> {
     }
 
     /// Cuts the first wire, and looks on until so many `sessions` have moved, or none has for a second.
+    ///
+    /// A question to a router starts a shell on the cores that do the moves. So the hub is asked only when the second wire has
+    /// brought an answer for each session, or has fallen silent.
     fn cut(&self, chain: &Chain, sessions: u32) -> Result<Moves> {
-        let before = chain.hub.figure("metadata", "moved")?;
+        let frames = || anyhow::Ok(chain.branch.received("net1")?.1);
+        let figure = || chain.hub.figure("metadata", "moved");
+        let (all, silent, before) = (f64::from(sessions), frames()?, figure()?);
         let cut = self.clock.now();
         chain.first.cut(&chain.hub.host)?;
-        let (mut moved, mut last, mut queued) = (0.0, cut, None);
-        while moved < f64::from(sessions) && self.clock.now() < last + Duration::from_secs(1) {
-            // Each look starts a shell on the cores that do the moves: few of them, and ever closer towards the end.
-            let rest_s = (last - cut).as_secs_f64() * (f64::from(sessions) / moved.max(1.0) - 1.0);
-            std::thread::sleep(Duration::from_secs_f64((rest_s / 2.0).clamp(0.05, 0.4)));
-            let now = chain.hub.figure("metadata", "moved")? - before;
-            if now > moved {
-                (moved, last) = (now, self.clock.now());
+        let (mut answers, mut last, mut queued) = (0.0, cut, None);
+        while answers < all && self.clock.now() < last + STALL {
+            std::thread::sleep(Duration::from_millis(10));
+            let now = frames()? - silent;
+            // Hellos are fewer.
+            if now > answers + 100.0 || now >= all {
+                (answers, last) = (now, self.clock.now());
                 if queued.is_none() {
                     queued = chain.branch.observer().of_sessions("modify-queue-depth")?;
                 }
+            }
+        }
+        let (mut moved, mut last) = (0.0, self.clock.now());
+        while moved < all && self.clock.now() < last + STALL {
+            let now = figure()? - before;
+            if now > moved {
+                (moved, last) = (now, self.clock.now());
             }
         }
         Ok(Moves {
@@ -174,6 +205,16 @@ impl Measurement<'_> {
             queued: queued.unwrap_or_default(),
         })
     }
+}
+
+/// One round under forged requests.
+struct Flood {
+    /// Forwarded meanwhile.
+    pps: f64,
+    sent: f64,
+    lasted_s: f64,
+    /// Of the router's session processor.
+    processor_s: f64,
 }
 
 /// What was seen of sessions that leave a path.
