@@ -6,6 +6,7 @@
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -17,6 +18,7 @@ use super::alone;
 use super::chain::Chain;
 use crate::bench::fast_path::{DEADLINE, Measurement};
 use crate::bench::forwarding::{LAB_CORE, NODE_CORE, place};
+use crate::bench::peer::{finish, program};
 use crate::bench::report::{Case, median};
 use crate::cluster::{Cluster, Member};
 use crate::host::Host;
@@ -33,11 +35,13 @@ impl Measurement<'_> {
         let mut chain = Chain::build(self.sandbox)?;
         chain.start(Some(options))?;
         self.until("a path", || Ok(status(&chain.branch.observer())? == "up"))?;
+        self.give_line_rate(&chain.sink, "wan0")?;
         let mut all = Self::connect(&chain.generator, (&chain.sink, SERVER), count)?;
         chain.hub.kill()?;
-        send(&mut all)?;
+        let sent = self.send(&mut all)?;
         chain.hub.start(Some(options))?;
-        self.recovery(("the hub restarts", options), &chain.hub.observer(), all)
+        let hub = chain.hub.observer();
+        self.recovery(("the hub restarts", options), &hub, (all, sent))
     }
 
     pub(super) fn takeover(&self, count: u16, options: PeerOptions) -> Result<Case> {
@@ -63,14 +67,33 @@ impl Measurement<'_> {
                 Ok(branch.ha(side)?.ready && status(&branch.observer(side))? == wanted)
             })?;
         }
+        self.give_line_rate(&hub.server, "lan0")?;
         let mut all = Self::connect(&branch.network().client, (&hub.server, FILES), count)?;
         branch.halt(Side::A)?;
-        send(&mut all)?;
+        let sent = self.send(&mut all)?;
         self.recovery(
             ("the other router takes over", options),
             &branch.observer(Side::B),
-            all,
+            (all, sent),
         )
+    }
+
+    /// Makes a server's device send like a card of 100 Mbit/s with a queue. All its timers fire in one go, and a virtual wire
+    /// has no queue: it drops what does not fit a ring of 256 frames, which nobody empties until the last timer is done.
+    fn give_line_rate(&self, server: &Host, device: &str) -> Result<()> {
+        let line = format!("qdisc add dev {device} root tbf rate 100mbit burst 64kb limit 16mb");
+        let words: Vec<_> = line.split(' ').collect();
+        let tc = Command::new(program("tc")?);
+        finish(server, "tc", tc, &words, self.sandbox.directory())
+    }
+
+    /// Each server sends something; when the first one did.
+    fn send(&self, all: &mut Downloads) -> Result<Instant> {
+        let begun = self.clock.now();
+        for (_, server) in all {
+            server.write_all(&[1; 1_000])?;
+        }
+        Ok(begun)
     }
 
     /// Times count from when `router` has got the role, as it tells itself, to the end of the question that finds them over.
@@ -78,7 +101,7 @@ impl Measurement<'_> {
         &self,
         (what, options): (&str, PeerOptions),
         router: &Observer,
-        all: Downloads,
+        (all, sent): (Downloads, Instant),
     ) -> Result<Case> {
         let count = u32::try_from(all.len())?;
         let rebuilt = |wanted: u32| {
@@ -95,6 +118,8 @@ impl Measurement<'_> {
         let after = |at| {
             Duration::from_nanos(self.clock.unix_nanos(at).saturating_sub(up)).as_secs_f64() * 1e3
         };
+        let outage =
+            Duration::from_nanos(up.saturating_sub(self.clock.unix_nanos(sent))).as_millis();
         let ([half, whole], times) = (
             recovered.map(after),
             resumed.into_iter().map(after).collect::<Vec<_>>(),
@@ -107,11 +132,14 @@ impl Measurement<'_> {
             _ => ("all resume in 1500 ms", *worst < 1_500.0),
         };
         let bar = format!(
-            "recovered after {half:.0} ms in the median, all after {whole:.0}; {} resume when TCP next tries, median {middle:.0} ms, \
-             worst {worst:.0} (bar: {bar})",
+            "up after {outage} ms; from then recovered after {half:.0} ms in the median, all after {whole:.0}; \
+             {} resume when TCP next tries, median {middle:.0} ms, worst {worst:.0} (bar: {bar})",
             times.len()
         );
-        let details = json!({ "all_recovered_ms": whole, "resumed": times.len(), "resumed_median_ms": middle, "resumed_worst_ms": worst });
+        let details = json!({
+            "outage_ms": outage, "all_recovered_ms": whole,
+            "resumed": times.len(), "resumed_median_ms": middle, "resumed_worst_ms": worst,
+        });
         let name = format!("{count} downloads, {what}, {}", options.recovery);
         Ok(alone(
             name,
@@ -163,11 +191,6 @@ impl Measurement<'_> {
         }
         times
     }
-}
-
-fn send(all: &mut Downloads) -> std::io::Result<()> {
-    all.iter_mut()
-        .try_for_each(|(_, server)| server.write_all(&[1; 1_000]))
 }
 
 /// Of its first path.

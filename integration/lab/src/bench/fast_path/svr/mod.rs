@@ -41,7 +41,7 @@ const ONE_WAY: Duration = Duration::from_millis(600);
 /// What is measured.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "\
-Needs root, two cores and ip (iproute2).
+Needs root, two cores, ip and tc (iproute2).
 
 Examples:
   tandem lab bench svr
@@ -105,7 +105,7 @@ pub(in crate::bench) fn run(args: &SvrArgs) -> ExitCode {
 
 fn perform(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
     check_cores()?;
-    check_programs(&[("ip", "iproute2")])?;
+    check_programs(&[("ip", "iproute2"), ("tc", "iproute2")])?;
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let bench = Measurement {
@@ -225,7 +225,7 @@ impl Measurement<'_> {
         loaded.offer.send_paced(SESSIONS, PACE, self.clock)?;
         all(&loaded.carousel)?;
         let first = time(&loaded.chain)?.saturating_sub(before) / SESSIONS;
-        self.settle(&mut loaded.offer, SESSIONS)?;
+        self.settle(&mut loaded, SESSIONS)?;
         loaded.chain.branch.step_aside()?;
         loaded.chain.hub.step_aside()?;
         let name = peers.map_or("Tandem, plain forwarding", |_| "Tandem, between waypoints");
@@ -274,11 +274,17 @@ impl Measurement<'_> {
         })
     }
 
-    /// Sessions that have had their first packets get enough more to be established.
-    fn settle(&self, offer: &mut Offer, sessions: u32) -> Result<()> {
+    /// Sessions that have had their first packets get more, until a round of them has gone without metadata.
+    fn settle(&self, loaded: &mut Loaded, sessions: u32) -> Result<()> {
+        let (offer, branch) = (&mut loaded.offer, loaded.chain.branch.observer());
         std::thread::sleep(ONE_WAY);
         offer.send_paced(sessions * 2, PACE, self.clock)?;
-        offer.send_paced(sessions * 2, PACE * 2.0, self.clock)
+        self.until("sessions without metadata", || {
+            let before = branch.figure("metadata", "added")?;
+            offer.send_paced(sessions * 2, PACE * 2.0, self.clock)?;
+            all(&loaded.carousel)?;
+            Ok(branch.figure("metadata", "added")? == before)
+        })
     }
 
     fn count(&self, name: &'static str, loaded: &mut Loaded) -> Result<Figures> {

@@ -115,7 +115,7 @@ impl Measurement<'_> {
         }))?;
         let mut loaded = self.load(chain, sessions)?;
         loaded.offer.send_paced(sessions, PACE, self.clock)?;
-        self.settle(&mut loaded.offer, sessions)?;
+        self.settle(&mut loaded, sessions)?;
         let socket = loaded
             .chain
             .generator
