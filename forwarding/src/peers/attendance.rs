@@ -114,7 +114,13 @@ impl Shard {
         let before = std::mem::replace(&mut self.env.peers, Arc::clone(&peers));
         drop(peers);
         let (peers, now) = (&self.env.peers, self.env.now);
-        let last_loss = |it: &Peers| it.paths.iter().filter_map(|it| it.state.lost_at).max();
+        let last_loss = |it: &Peers| {
+            let losses = it
+                .paths
+                .iter()
+                .map(|it| it.state.lost_at.max(it.state.remapped_at));
+            losses.max().flatten()
+        };
         if last_loss(peers) > last_loss(&before) {
             self.state.svr.keep_watch(now);
             self.state.svr.watch = Some((0, now));

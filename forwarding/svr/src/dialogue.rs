@@ -43,7 +43,7 @@ pub enum State {
     Active,
     /// Nothing has come from the peer for long.
     Suspect,
-    /// It has been asked whether it knows the session.
+    /// It is asked whether it knows the session.
     Probing(Tries),
     /// It does not, and is told.
     Resync(Tries),
@@ -91,6 +91,8 @@ pub enum Event {
     Exists,
     /// It has begun anew at this time.
     PeerLost(Instant),
+    /// A NAT on the way to it was found at this time to have forgotten its mappings.
+    Remapped(Instant),
     /// The initiator has given the session other waypoints, or its connection begins again.
     Moved,
     /// The same of a session that is not TCP, whose context can go between its waypoints at any time.
@@ -229,6 +231,10 @@ impl Dialogue {
                 self.state = State::Active;
                 self.resync(now)
             }
+            Event::Remapped(at) if at > self.heard_at && self.is_unasked() => {
+                let due = Tries::first(now, Duration::ZERO);
+                self.enter(State::Probing(due), Some(Note::Probing))
+            }
             Event::Moved => self.enter(State::Opening, None),
             Event::Announced => self.enter(State::Moving(Tries::first(now, FIRST_RETRY)), None),
             Event::Left => self.enter(State::Left, None),
@@ -236,10 +242,16 @@ impl Dialogue {
             Event::PathUp if self.state == State::Stranded => self.enter(State::Active, None),
             Event::Silence if self.is_quiet() => self.enter(State::Suspect, Some(Note::Suspect)),
             Event::Tick => self.tick(now),
-            Event::PeerLost(_) | Event::PathDown | Event::PathUp | Event::Silence => {
-                Step::default()
-            }
+            Event::PeerLost(_)
+            | Event::Remapped(_)
+            | Event::PathDown
+            | Event::PathUp
+            | Event::Silence => Step::default(),
         }
+    }
+
+    const fn is_unasked(&self) -> bool {
+        matches!(self.state, State::Active | State::Suspect)
     }
 
     fn sending(&mut self, now: Instant) -> Step {

@@ -8,6 +8,7 @@
 
 use core::num::NonZeroU32;
 use core::time::Duration;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use types::bfd::{Control, State};
@@ -22,6 +23,8 @@ use crate::plan::PathPlan;
 const SLOW: Duration = Duration::from_secs(1);
 /// Runs of the peer's nodes whose last words are remembered.
 const SPEAKERS: usize = 8;
+/// A probe may be overtaken by fewer than so many.
+const PROBES: usize = 32;
 
 /// Whether a path may be used.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -65,6 +68,8 @@ pub struct PathState {
     pub met_at: Instant,
     /// When it was last found to have lost its sessions.
     pub lost_at: Option<Instant>,
+    /// When its hellos last began to come from another port: a NAT on the way has forgotten its mappings.
+    pub remapped_at: Option<Instant>,
     /// `None` before the first link test.
     pub quality: Option<Quality>,
 }
@@ -118,6 +123,8 @@ pub struct PeerPath {
     test: Option<LinkTest>,
     /// With the time in the last word of each; the present one first.
     speakers: Vec<(Speaker, u64)>,
+    /// The times in the present one's latest probes.
+    probes: BTreeSet<u64>,
 }
 
 impl PeerPath {
@@ -132,6 +139,7 @@ impl PeerPath {
             until: now + grace(&plan),
             test: None,
             speakers: Vec::new(),
+            probes: BTreeSet::new(),
             plan,
         }
     }
@@ -176,6 +184,13 @@ impl PeerPath {
         known.any(|(it, last)| *it == hello.speaker && hello.sent_us <= *last)
     }
 
+    /// Whether the peer's probe with this time in it is to be answered; it is not from now on.
+    pub fn answers(&mut self, sent_us: u64) -> bool {
+        let is_new = self.probes.insert(sent_us);
+        let oldest = (self.probes.len() > PROBES).then(|| self.probes.pop_first());
+        is_new && oldest.flatten() != Some(sent_us)
+    }
+
     /// When the next [`Event::Tick`] is due.
     pub fn next_deadline(&self) -> Option<Instant> {
         let waits = matches!(self.state.status, Status::Unknown | Status::Held);
@@ -216,6 +231,7 @@ impl PeerPath {
         let present = self.speakers.first().map(|(speaker, _)| *speaker);
         if let Some(former) = present.filter(|former| *former != hello.speaker) {
             self.state.met_at = now;
+            self.probes.clear();
             if former.cluster != hello.speaker.cluster || former.node == hello.speaker.node {
                 self.state.lost_at = Some(now);
             }
@@ -223,6 +239,10 @@ impl PeerPath {
             if self.state.status == Status::Up {
                 self.enter(Status::Unknown, now + grace(&self.plan), now);
             }
+        }
+        let remote = self.state.remote;
+        if present.is_some() && hello.from.ip == remote.ip && hello.from.port != remote.port {
+            self.state.remapped_at = Some(now);
         }
         // Our hellos have gone elsewhere until now: the next one is not to wait for its second.
         if hello.from != self.state.remote && self.bfd.state() == State::Down {
@@ -276,6 +296,7 @@ impl PathState {
             capabilities: Capabilities::default(),
             met_at: now,
             lost_at: None,
+            remapped_at: None,
             quality: None,
         }
     }

@@ -30,6 +30,15 @@ fn a_link_test_finds_latency_jitter_and_loss() {
 }
 
 #[test]
+fn a_probe_is_answered_once_also_if_it_was_overtaken() {
+    let mut path = PeerPath::new(Arc::new(plan("any")), 1, Instant::START);
+    let answered = [20, 10, 20, 10].map(|sent_us| path.answers(sent_us));
+    assert_eq!(answered, [true, true, false, false]);
+    assert!((100..1_000).all(|sent_us| path.answers(sent_us)));
+    assert!((0..1_000).all(|sent_us| !path.answers(sent_us)));
+}
+
+#[test]
 fn the_opinion_score_falls_with_delay_and_with_loss() {
     let mos = |latency, loss| {
         Quality {

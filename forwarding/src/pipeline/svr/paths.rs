@@ -111,6 +111,12 @@ impl<O: Outbox> Pipeline<'_, O> {
                 self.step(place, Event::Hello(hello));
             }
             (None, Some(probe), _) => {
+                let sent_us = header.sent_us.ok_or(MALFORMED)?;
+                let machine = self.state.svr.machines.get_mut(place);
+                if !machine.is_some_and(|(it, _)| it.answers(sent_us)) {
+                    path.tally.count(Count::Stale);
+                    return Err(DropReason::MetadataStale);
+                }
                 let header = Header {
                     probe_reply: Some(probe),
                     ..Header::default()
@@ -267,6 +273,10 @@ fn report(path: &KnownPath, before: &PathState) {
     if now.lost_at != before.lost_at {
         path.tally.count(Count::PeerLost);
         tracing::warn!(%peer, %interface, "the peer has begun anew, and may have lost its sessions");
+    }
+    if now.remapped_at != before.remapped_at {
+        let address = now.remote;
+        tracing::info!(%peer, %interface, %address, "a NAT has given the peer another port");
     }
     if now.status != before.status {
         let (address, status) = (now.remote, now.status.as_str());

@@ -21,6 +21,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         if self.is_silent(slot, path) {
             self.converse(slot, Event::Silence);
         }
+        let understands = path.state.capabilities.has(Capabilities::HEALTH_CHECK);
+        if let Some(at) = path
+            .state
+            .remapped_at
+            .filter(|_| understands && peers.recovers())
+        {
+            self.converse(slot, Event::Remapped(at));
+        }
         // What the peer has never known is told by its packets.
         let was_known = self.peered(slot).is_some_and(|(_, it)| it.far.is_some());
         let lost = path

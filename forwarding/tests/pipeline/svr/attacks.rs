@@ -202,3 +202,17 @@ fn a_client_does_not_get_the_hellos_by_taking_their_port() {
         (Status::Up, 0)
     );
 }
+
+#[test]
+fn a_probe_that_is_repeated_gets_no_reply() {
+    let mut world = World::new(Sites::default());
+    let is_probe = |it: &&Crossing| {
+        let block = wire::svr::Block::read(data(&it.frame));
+        it.to_hub && block.is_ok_and(|it| it.header.probe.is_some())
+    };
+    let probe = world.beside.iter().rfind(is_probe).unwrap().clone();
+    let before = counted(&world.hub, Count::Stale);
+    assert_eq!(world.inject(probe), Err(DropReason::MetadataStale));
+    assert!(world.hub.sent().is_empty());
+    assert_eq!(counted(&world.hub, Count::Stale), before + 1);
+}

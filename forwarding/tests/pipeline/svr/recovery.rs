@@ -258,6 +258,39 @@ fn a_nat_that_forgets_its_mapping_costs_one_packet() {
 }
 
 #[test]
+fn a_download_goes_on_when_a_nat_gives_the_branch_other_ports() {
+    for recovery in [Recovery::PacketBased, INACTIVITY] {
+        let (mut world, all) = connected(recovery, 1);
+        let (port, seen) = all[0];
+        world.mask = 0x8003;
+        world.run(300);
+        assert!(world.answer(download(seen, ACK, b"lost")).is_empty());
+        assert!(world.works(port, seen), "{recovery:?}");
+        world.run(300);
+        world.signed();
+        assert!(world.works(port, seen));
+        assert_eq!(world.signed(), [false; 2]);
+    }
+}
+
+#[test]
+fn unanswered_checks_make_the_initiator_open_a_firewall_that_has_forgotten() {
+    let (mut world, all) = connected(INACTIVITY, 1);
+    let (port, seen) = all[0];
+    let mut is_open = false;
+    world.loses = Box::new(move |it| {
+        let is_session = key(&it.frame).protocol == types::Protocol::TCP;
+        is_open |= is_session && it.to_hub;
+        is_session && !is_open
+    });
+    for _ in 0..2 {
+        world.run(1_300);
+        assert!(world.answer(download(seen, ACK, b"lost")).is_empty());
+    }
+    assert!(world.works(port, seen));
+}
+
+#[test]
 fn what_is_rebuilt_may_be_as_idle_as_it_was() {
     let (mut world, all) = connected(Recovery::PacketBased, 1);
     world.restart_hub();
