@@ -11,6 +11,7 @@ use integration::packages::{installed, program};
 use integration::svr::Peers;
 use integration::{sockets, wait};
 use lab::harness::{self, Case};
+use lab::host::Host;
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::CLIENT;
 use lab::topology::svr_peers::{FILES, NAT_RULES, PROVIDER, PeerOptions};
@@ -29,10 +30,22 @@ const CASES: &[(&str, Case)] = &[
         "downloads_outlive_a_takeover_and_the_hubs_state",
         downloads_outlive_a_takeover_and_the_hubs_state,
     ),
+    (
+        "hellos_show_that_a_nat_has_forgotten_downloads",
+        hellos_show_that_a_nat_has_forgotten_downloads,
+    ),
+    (
+        "health_checks_show_it_of_a_nat_that_keeps_ports",
+        health_checks_show_it_of_a_nat_that_keeps_ports,
+    ),
 ];
 
 fn main() -> ExitCode {
-    if let Err(missing) = installed(&[("nft", "nftables"), ("tshark", "tshark")]) {
+    if let Err(missing) = installed(&[
+        ("nft", "nftables"),
+        ("conntrack", "conntrack"),
+        ("tshark", "tshark"),
+    ]) {
         eprintln!("error: {missing:#}");
         return ExitCode::FAILURE;
     }
@@ -40,19 +53,28 @@ fn main() -> ExitCode {
 }
 
 fn start(sandbox: &Sandbox) -> Result<Peers> {
+    start_behind(sandbox, NAT_RULES, "packet-based")
+}
+
+fn start_behind(sandbox: &Sandbox, rules: &str, recovery: &'static str) -> Result<Peers> {
     let options = PeerOptions {
         branch: PROVIDER,
+        recovery,
         ..PeerOptions::default()
     };
     Peers::start(sandbox, TANDEM, options, |provider| {
-        let mut nft = Command::new(program("nft")?);
-        nft.arg(NAT_RULES);
-        ensure!(
-            provider.spawn(nft)?.wait()?.success(),
-            "nft refuses the rules"
-        );
-        Ok(())
+        run(provider, "nft", rules)
     })
+}
+
+fn run(host: &Host, name: &str, argument: &str) -> Result<()> {
+    let mut command = Command::new(program(name)?);
+    command.arg(argument);
+    ensure!(
+        host.spawn(command)?.wait()?.success(),
+        "{name} refuses {argument}"
+    );
+    Ok(())
 }
 
 fn only_first_packets_have_metadata(sandbox: &Sandbox) -> Result<()> {
@@ -119,4 +141,27 @@ fn downloads_outlive_a_takeover_and_the_hubs_state(sandbox: &Sandbox) -> Result<
     downloads.arrive()?;
     let (mut near, mut far) = peers.connect(FILES.into())?;
     sockets::bulk(&mut near, &mut far)
+}
+
+fn hellos_show_that_a_nat_has_forgotten_downloads(sandbox: &Sandbox) -> Result<()> {
+    outlive_the_nats_state(&start(sandbox)?)
+}
+
+fn health_checks_show_it_of_a_nat_that_keeps_ports(sandbox: &Sandbox) -> Result<()> {
+    let rules = NAT_RULES.replace(" fully-random", "");
+    outlive_the_nats_state(&start_behind(sandbox, &rules, "inactivity-based")?)
+}
+
+fn outlive_the_nats_state(peers: &Peers) -> Result<()> {
+    /// Else the provider's own TCP resets what its NAT does not know.
+    const SILENT: &str = "table ip own {\n chain to {\n  type filter hook input priority 0\n  iifname net0 drop\n }\n}\n";
+    let provider = &peers.branch.network.server;
+    run(provider, "nft", SILENT)?;
+    let mut downloads = peers.downloads(20)?;
+    run(provider, "conntrack", "--flush")?;
+    downloads.send()?;
+    downloads.arrive()?;
+    let recovered = peers.at_branch("session-recovery", "recovered")?;
+    ensure!(recovered > 0.0, "the NAT has forgotten nothing");
+    Ok(())
 }
