@@ -8,6 +8,11 @@ use core::time::Duration;
 
 use types::{DropCounters, Durations};
 
+use crate::lives::Lives;
+
+/// So many nanoseconds of a sum become seconds at once.
+const CARRY: u64 = 10_u64.pow(19);
+
 /// A number that one thread changes and others read.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
@@ -27,6 +32,41 @@ impl Counter {
     /// The value now.
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
+    }
+}
+
+/// Durations that one thread adds and others read.
+#[derive(Debug, Default)]
+pub struct Histogram {
+    classes: [Counter; Durations::CLASSES],
+    /// Their sum: of nanoseconds the lives of a million sessions would overflow one word within hours.
+    seconds: Counter,
+    nanos: Counter,
+}
+
+impl Histogram {
+    /// So many have taken so long, each of them; only the histogram's writer calls this.
+    pub(crate) fn add(&self, count: usize, each: Duration) {
+        let times = count as u64;
+        if let Some(class) = self.classes.get(Durations::class(each)) {
+            class.add(times);
+        }
+        self.seconds.add(each.as_secs().saturating_mul(times));
+        self.nanos.add(u64::from(each.subsec_nanos()) * times);
+        // Rarely, so that hardly any reader looks between the two.
+        if self.nanos.get() >= CARRY {
+            self.nanos.set(self.nanos.get() - CARRY);
+            self.seconds.add(CARRY / 1_000_000_000);
+        }
+    }
+
+    /// All so far.
+    pub fn get(&self) -> Durations {
+        Durations {
+            counts: self.classes.each_ref().map(Counter::get),
+            sum: Duration::from_secs(self.seconds.get())
+                .saturating_add(Duration::from_nanos(self.nanos.get())),
+        }
     }
 }
 
@@ -72,6 +112,8 @@ pub struct WorkerCounters {
     pub opened: Counter,
     /// Sessions that went on another way, or ended, because the plan had changed.
     pub modified: Counter,
+    /// How sessions have begun, changed and ended.
+    pub lives: Lives,
     /// Sessions that the present plan was not asked about yet, at most.
     pub to_modify: Counter,
     /// Session changes taken over from the cluster.
@@ -92,8 +134,10 @@ pub struct WorkerCounters {
     pub waited_ns: Counter,
     /// See above.
     pub timed: Counter,
-    /// Those frames by the class of their wait until they were fetched, and the nanoseconds of that.
-    waits: ([Counter; Durations::CLASSES], Counter),
+    /// How long those frames waited until they were fetched.
+    pub waits: Histogram,
+    /// How long it worked on each frame: those of one turn have equal shares of that.
+    pub tasks: Histogram,
     /// Nanoseconds in which the worker found something to do.
     pub busy_ns: Counter,
     /// Frames that the kernel threw away, because the worker had not fetched earlier ones.
@@ -106,23 +150,22 @@ pub struct WorkerCounters {
 
 impl WorkerCounters {
     /// So many frames have waited so long, each of them.
-    pub(crate) fn waited(&self, frames: u64, each: Duration) {
+    pub(crate) fn waited(&self, frames: usize, each: Duration) {
         let nanos = u64::try_from(each.as_nanos()).unwrap_or(u64::MAX);
-        self.waited_ns.add(nanos.saturating_mul(frames));
-        self.timed.add(frames);
-        let (classes, sum) = &self.waits;
-        if let Some(class) = classes.get(Durations::class(each)) {
-            class.add(frames);
-        }
-        sum.add(nanos.saturating_mul(frames));
+        self.waited_ns.add(nanos.saturating_mul(frames as u64));
+        self.timed.add(frames as u64);
+        self.waits.add(frames, each);
     }
 
-    /// What [`Self::waited`] was told.
-    pub(crate) fn waits(&self) -> Durations {
-        let (classes, sum) = &self.waits;
-        Durations {
-            counts: classes.each_ref().map(Counter::get),
-            sum: Duration::from_nanos(sum.get()),
+    /// A turn with so many frames has taken so long.
+    pub(crate) fn worked(&self, frames: usize, spent: Duration) {
+        self.busy_ns
+            .add(u64::try_from(spent.as_nanos()).unwrap_or(u64::MAX));
+        if let Some(each) = u32::try_from(frames)
+            .ok()
+            .and_then(|it| spent.checked_div(it))
+        {
+            self.tasks.add(frames, each);
         }
     }
 
@@ -141,6 +184,16 @@ mod tests {
     fn counters_of_two_workers_share_no_cache_line() {
         assert_eq!(align_of::<InterfaceCounters>(), 128);
         assert_eq!(align_of::<WorkerCounters>(), 128);
+    }
+
+    #[test]
+    fn the_sum_of_a_histogram_outgrows_a_word_of_nanoseconds() {
+        let (histogram, each) = (Histogram::default(), Duration::from_millis(86_400_999));
+        for _ in 0..30 {
+            histogram.add(1_000_000_000, each);
+        }
+        assert_eq!(histogram.get().sum, each * 1_000_000_000 * 30);
+        assert_eq!(histogram.get().count(), 30_000_000_000);
     }
 
     #[test]

@@ -347,7 +347,8 @@ impl Handle {
                     + usize::try_from(worker.counters.first_packets.get()).unwrap_or(usize::MAX),
                 waiting: worker.counters.waiting.get(),
                 work: work(&worker.counters),
-                waits: worker.counters.waits(),
+                waits: worker.counters.waits.get(),
+                tasks: worker.counters.tasks.get(),
             })
             .collect()
     }

@@ -56,6 +56,7 @@ mod waker;
 mod worker;
 
 pub mod counters;
+pub mod lives;
 pub mod outbox;
 pub mod plan;
 pub mod port;
@@ -66,7 +67,9 @@ pub mod steering;
 
 pub use audit::{Asked, RepairCounts, TableReport};
 pub use claims::Claim;
-pub use device::{Device, DeviceError, Driver, LinkState, bytes_at, check as check_device, driver};
+pub use device::{
+    Device, DeviceError, Driver, LinkState, bytes_at, check as check_device, driver, speed,
+};
 pub use error::{StartError, Stopped};
 pub use event::Event;
 pub use fabric::{FabricLink, FabricPlan};

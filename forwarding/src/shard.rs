@@ -23,6 +23,7 @@ use crate::counters::WorkerCounters;
 use crate::first_packets::{FirstPackets, PATIENCE};
 use crate::fragments::HeldFragments;
 use crate::limiter::Limiter;
+use crate::lives::Setup;
 use crate::modifying::Modifying;
 use crate::moving::Former;
 use crate::orphans::Orphans;
@@ -66,6 +67,8 @@ pub(crate) struct State {
     pub(crate) held_fragments: HeldFragments,
     pub(crate) pending: Pending,
     pub(crate) first_packets: FirstPackets,
+    /// Those that have been judged in this turn.
+    pub(crate) setups: Vec<Setup>,
     /// More frames wait than this shard keeps up with: first packets are set aside.
     pub(crate) is_crowded: bool,
     pub(crate) ids: SessionIds,
@@ -119,6 +122,7 @@ impl Shard {
             held_fragments: HeldFragments::default(),
             pending: Pending::default(),
             first_packets: FirstPackets::default(),
+            setups: Vec::new(),
             is_crowded: false,
             ids: SessionIds::new(plan.node, shared.count_shard(), plan.seed),
             orphans: Orphans::new(hasher(3)),
@@ -245,7 +249,11 @@ impl Shard {
             return Err(DropReason::QueueTimeout);
         }
         self.state.is_crowded = false;
+        let before = self.state.setups.len();
         let result = self.run_counted(parcel.lend(), out);
+        if let Some(setup) = self.state.setups.get_mut(before) {
+            setup.since = parcel.queued_at;
+        }
         self.drain_next(out);
         result
     }

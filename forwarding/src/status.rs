@@ -114,6 +114,8 @@ pub struct ProcessorStatus {
     pub work: Work,
     /// How long frames have waited until it fetched them.
     pub waits: types::Durations,
+    /// How long it has worked on each; those of one turn have equal shares of that.
+    pub tasks: types::Durations,
 }
 
 /// What a processor has done since its start; whoever looks twice has means.

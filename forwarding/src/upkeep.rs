@@ -6,6 +6,7 @@ use session::FragmentKey;
 use session::table::{Installed, Stamp, Table};
 use types::{Direction, DropReason, Epoch, Instant, Part, PerGroup, SessionChange};
 
+use crate::lives::Ending;
 use crate::outbox::Outbox;
 use crate::pending::NeighborKey;
 use crate::shard::{Shard, State};
@@ -73,6 +74,7 @@ impl Shard {
         drop(nat);
         let collisions = self.state.table.collisions() - collisions;
         self.env.counters.collisions.add(collisions);
+        self.env.counters.lives.end(Ending::Failover, collisions);
         self.env
             .counters
             .moved_in
@@ -134,6 +136,10 @@ impl Shard {
                 seen.into_iter().flatten().chain([forgotten_at]).max()
             });
         self.state.unteach(out);
+        for record in &self.state.gone {
+            let why = Ending::of_expired(record);
+            self.env.counters.lives.close(record, why, self.env.unix_ms);
+        }
         self.env.shared.release(&mut self.state.gone, now);
         for (neighbor, held) in self.state.pending.expire(now) {
             self.end_held(neighbor, held, out);

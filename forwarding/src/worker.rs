@@ -102,10 +102,10 @@ impl Worker {
         busy |= self.run_timers(now);
         self.io.flush();
         self.report();
-        if busy {
-            let spent = self.clock.now().saturating_since(now);
-            let spent = u64::try_from(spent.as_nanos()).unwrap_or(u64::MAX);
-            self.io.counters.busy_ns.add(spent);
+        if busy || self.shard.has_setups() {
+            let end = self.clock.now();
+            self.io.counters.worked(frames, end.saturating_since(now));
+            self.shard.time_setups(end);
         }
         busy
     }
@@ -244,7 +244,7 @@ impl Worker {
         self.shard.crowd(count >= BATCH);
         // Of the others it is not known: they came behind the first one, and soon.
         if let Some(waited) = self.batch.waited() {
-            self.io.counters.waited(count as u64, waited);
+            self.io.counters.waited(count, waited);
         }
         self.shard.prefetch(self.batch.frames());
         let mut bytes = 0;

@@ -137,29 +137,39 @@ async def c_who_was_away_gets_each_transition_behind_its_snapshot_from_the_other
     await talk.ws.close()
 
 
-async def c59_a_switchover_moves_nobody_and_a_stop_moves_all_after_goaway():
+async def all_follow(reason, cause):
+    """Fifty clients of the active node, which `cause` sends to the other one."""
     active = await to_thread(whole)
     await safe(active)
     talks = await asyncio.gather(*(Talk.session(MARKS, node=active) for _ in range(50)))
     await asyncio.gather(*(durable(it, "cluster") for it in talks))
     marks = await made(active, 3)
-    assert (await to_thread(Rest(active), "POST", "/ha/switchover", {"force": True})).status == 200
-    marks += await made(active, 3)
 
     async def follow(talk):
-        assert await talk.closed() == 1012 and talk.seen[-1]["type"] == "goaway"
+        assert await talk.closed() == 1012 and (talk.seen[-1]["type"], talk.seen[-1]["reason"]) == ("goaway", reason)
+        assert lab.ADDRESS[lab.other(active)] in talk.seen[-1]["recovery_endpoints"][0]
         begun = time.monotonic()
         talk, _ = await talk.moved(lab.other(active))
         return talk, time.monotonic() - begun
 
-    _, *moved = await asyncio.gather(to_thread(order, f"stop {active}"), *map(follow, talks))
+    *_, moved = await asyncio.gather(to_thread(cause, active), asyncio.gather(*map(follow, talks)))
     marks += await made(lab.other(active))
     for talk, _ in moved:
         await talk.upto(marks[-1])
         assert talk.marks() == marks
+        await talk.ws.close()
     slowest = max(took for _, took in moved)
-    print(f"  50 clients are back after {slowest:.3f} s")
+    print(f"  {reason}: 50 clients are back after {slowest:.3f} s")
     assert slowest < 1 or not lab.IS_QUIET
+
+
+async def c59_a_switchover_moves_all_after_goaway():
+    switch = lambda node: Rest(node)("POST", "/ha/switchover", {"force": True}).status == 200
+    await all_follow("switchover", lambda node: lab.until("a switchover", lambda: switch(node)))
+
+
+async def c59_a_stop_moves_all_after_goaway():
+    await all_follow("shutdown", lambda node: order(f"stop {node}"))
 
 
 lab.run(*(it for it in lab.cases(globals(), "c")))

@@ -4,8 +4,10 @@ import asyncio
 import os
 import ssl
 import subprocess
+import sys
 import threading
 import time
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -21,11 +23,14 @@ from talk import Talk
 REQUESTS = {"traces": ExportTraceServiceRequest, "logs": ExportLogsServiceRequest, "metrics": ExportMetricsServiceRequest}
 SERVICES = {"traces": "trace.v1.TraceService", "logs": "logs.v1.LogsService", "metrics": "metrics.v1.MetricsService"}
 SETTING = "authority router pair system opentelemetry"
+CATALOGUE = Path(__file__).resolve().parents[2] / "ops/telemetry/catalogue.txt"
+SHAPES = {("gauge", False): "Gauge", ("sum", True): "Counter", ("sum", False): "UpDown", ("histogram", False): "Histogram"}
 # In five minutes the queue is full; in the gate's seconds it is not.
 OUTAGE_S = int(os.environ.get("TANDEM_OUTAGE_S", 8))
 # Each item with its node; the statuses that the next requests for traces get; and whether anything is answered.
 got, statuses, is_open = {it: [] for it in REQUESTS}, [], threading.Event()
 is_open.set()
+resources = {}
 
 
 def attributes(item):
@@ -35,6 +40,7 @@ def attributes(item):
 def take(signal, body):
     request, name = REQUESTS[signal].FromString(body), {"traces": "spans"}.get(signal, signal)
     for resource in getattr(request, f"resource_{name}"):
+        resources[attributes(resource.resource)["tandem.node.name"]] = attributes(resource.resource)
         for scope in getattr(resource, f"scope_{name}"):
             got[signal] += [(attributes(resource.resource)["tandem.node.name"], it) for it in getattr(scope, {"logs": "log_records"}.get(name, name))]
     return b""
@@ -80,7 +86,7 @@ def one_trace(old, new, epoch):
     return root
 
 
-def case_metrics_have_the_catalogue_s_names_and_units():
+def case_metrics_are_those_of_the_registry_and_each_node_has_its_id():
     lab.edit(f"{SETTING} endpoint http://{HERE}:4318", f"{SETTING} metrics-interval 1")
     for node in "ab":
         metrics = until("metrics", lambda: {it.name: it for by, it in got["metrics"] if by == node})
@@ -90,12 +96,36 @@ def case_metrics_have_the_catalogue_s_names_and_units():
         assert shape(metrics["tandem.session.arrival_rate"]) == ("{session}/s", "gauge", False)
         assert shape(metrics["tandem.session.active"]) == ("{session}", "sum", False)
         assert shape(metrics["tandem.internal_application.sends"]) == ("{packet}", "sum", True)
-        sizes = {attributes(it)["origin"]: it.as_double for it in metrics["tandem.fib.size"].sum.data_points}
+        sizes = {attributes(it)["protocol"]: it.as_double for it in metrics["tandem.fib.size"].sum.data_points}
         assert sizes["connected"] == stat(node, "fib/entries", "connected")
+        it = resources[node]
+        name = f"{it.get('host.id', '')}/{it['tandem.cluster.id']}/pair/{node}"
+        assert it["service.instance.id"] == str(uuid.uuid5(uuid.UUID("4d63009a-8d0f-11ee-aad7-4c796ed8e320"), name))
 
 
 def metric(node, name):
     return until(name, lambda: [it for by, it in got["metrics"] if (by, it.name) == (node, name)])[-1]
+
+
+def points(metric):
+    return getattr(metric, metric.WhichOneof("data")).data_points
+
+
+def total(node, name, *words):
+    """Of the series that have all these values among their attributes; of a histogram, how many it has."""
+    meant = [it for it in points(metric(node, name)) if set(words) <= set(attributes(it).values())]
+    return sum(it.count if hasattr(it, "bucket_counts") else it.as_double for it in meant)
+
+
+def case_counters_follow_what_happens_to_sessions():
+    active, series = lab.whole(), [("session.created", "tcp"), ("session.setup.duration", "tcp", "success"), ("session.active", "tcp")]
+    counts = lambda: [total(active, f"tandem.{name}", *words) for name, *words in series]
+    before, refused = counts(), "import socket; assert all(socket.socket().connect_ex(('203.0.113.10', 9)) == 111 for _ in range(5))"
+    subprocess.run(lab.inside("client a", sys.executable, "-c", refused), check=True)
+    until("five sessions to be counted", lambda: counts() == [it + 5 for it in before])
+    for name in ["thread.task.duration", "thread.cpu.time", "raft.fsync.duration", "ha.link.rtt", "ha.link.io", "garp.bursts", "event.log.size"]:
+        assert total(active, f"tandem.{name}") > 0, name
+    assert total(active, "tandem.vrrp.transitions", "backup", "active") >= 4
 
 
 def case_o22_states_are_one_hot_and_histograms_count_what_has_happened():
@@ -136,6 +166,7 @@ def case_a_session_that_moves_is_traced():
     asyncio.run(move())
     is_it = lambda node, it: (node, it.name) == ("b", "ws.recover") and attributes(it)["tandem.ws.moved"]
     until("its span", lambda: any(is_it(*it) for it in got["traces"]))
+    until("its count", lambda: total("b", "tandem.ws.recoveries", "ok_peer") == total("b", "tandem.ws.recovery.replayed") == 1)
 
 
 def case_over_tls_the_authority_is_a_file_and_no_device():
@@ -187,9 +218,11 @@ def case_o16_o19_the_trace_of_a_death_waits_for_a_collector_that_is_a_black_hole
     is_open.set()
     root = one_trace(old, new, epoch)
     totals = lambda: [it for it in metric(new, "tandem.ha.failover.duration").histogram.data_points if "total" in attributes(it).values()]
-    [total] = until("it to be timed", lambda: [it for it in totals() if it.count])
+    [timed] = until("it to be timed", lambda: [it for it in totals() if it.count])
+    cause = attributes(root)["tandem.failover.cause"]
+    assert cause in ("process_dead", "node_dead") and total(new, "tandem.ha.failovers", cause, "false") >= 1
     # On a busy machine the role may have come here before.
-    assert total.count > 1 or abs(total.sum - (root.end_time_unix_nano - root.start_time_unix_nano) / 1e9) < 1e-6
+    assert timed.count > 1 or abs(timed.sum - (root.end_time_unix_nano - root.start_time_unix_nano) / 1e9) < 1e-6
 
 
 def case_o17_o18_by_grpc_a_switchover_is_one_trace_with_a_link_to_the_last():
@@ -197,7 +230,7 @@ def case_o17_o18_by_grpc_a_switchover_is_one_trace_with_a_link_to_the_last():
     lab.edit(f"{SETTING} endpoint http://{HERE}:4317", f"{SETTING} protocol grpc")
     is_open.clear()
     root = one_trace(*failover(has_died=False))
-    assert root.links[0].trace_id in earlier
+    assert root.links[0].trace_id in earlier and attributes(root)["tandem.failover.cause"] == "admin"
     got["metrics"].clear()
     until("metrics", lambda: {node for node, _ in got["metrics"]} == {"a", "b"})
 
@@ -208,6 +241,31 @@ def case_the_trace_goes_on_until_the_routes_are_back():
     root = one_trace(*failover(has_died=False))
     [span] = until("BGP", lambda: [it for _, it in got["traces"] if (it.name, it.trace_id) == ("routing.takeover", root.trace_id)], 60)
     assert (span.parent_span_id, attributes(span)["tandem.routing.protocol"]) == (root.span_id, "bgp")
+    lab.edit(f"delete {bgp}")
+
+
+def case_metrics_have_the_catalogue_s_names_shapes_units_and_attributes():
+    bgp, active = "authority router pair routing default-instance routing-protocol bgp", lab.whole()
+    edits = [f"{bgp} local-as 64500", f"{bgp} neighbor 203.0.113.10 neighbor-as 64501", f"authority security sites key 1 secret {'5e' * 32}"]
+    for node in "ab":
+        wan = f"authority router pair node {node} device-interface wan network-interface wan"
+        edits += [f"{wan} inter-router-security sites", f"{wan} adjacency 203.0.113.10 silent"]
+    lab.edit(*edits, "authority router pair routing default-instance router-id 203.0.113.1")
+    lines = [it.split() for it in CATALOGUE.read_text().splitlines() if it and "#" not in it]
+
+    def are_all_there():
+        metrics = {it.name: it for by, it in got["metrics"] if by == active}
+        assert not (missing := [name for name, *_ in lines if name not in metrics]), missing
+        for name, shape, unit, *wanted in lines:
+            it = metrics[name]
+            assert (SHAPES[it.WhichOneof("data"), it.sum.is_monotonic], it.unit) == (shape, unit), name
+            assert any(set(wanted) <= set(attributes(point)) for point in points(it)), name
+            assert len({str(sorted(attributes(point).items())) for point in points(it)}) == len(points(it)), name
+        return True
+
+    until("the catalogue", are_all_there)
+    until("hellos", lambda: total(active, "tandem.bfd.packets", "transmit") > 0)
+    print(f"  {len(lines)} instruments of the catalogue have come with their shapes, units and attributes")
     lab.edit(f"delete {bgp}")
 
 

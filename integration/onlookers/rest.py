@@ -111,7 +111,7 @@ def case_o02_o22_prometheus_reads_what_the_registry_has():
     samples = {(it.name, *sorted(it.labels.items())): it.value for family in families for it in family.samples}
     assert len(samples) == sum(len(it.samples) for it in families) and len({it.name for it in families}) == len(families)
     assert not [it.name for it in families if it.type == "gauge" and it.name.endswith("_total")] and "_total_total" not in text
-    assert samples["tandem_fib_size", ("origin", "connected")] == lab.stat("a", "fib/entries", "connected") > 0
+    assert samples["tandem_fib_size", ("protocol", "connected")] == lab.stat("a", "fib/entries", "connected") > 0
 
 
 def case_the_operator_s_certificate_is_taken_while_it_runs():

@@ -3,6 +3,7 @@
 //! Each node tells its own part and no more. All is read from what the node keeps anyway, so nothing here is on anybody's way.
 
 mod failover;
+mod failover_counts;
 mod measures;
 
 use std::ops::Range;
@@ -13,12 +14,12 @@ use alarms::{Change, Topic};
 use ops::web::Served;
 use recovery::{Attempt, Cursor};
 use runtime::Subsystem;
-use telemetry::measure::{RECOVERY, REQUEST};
+use telemetry::kinds::{RECOVERIES, RECOVERY, REPLAYED, REQUEST};
 use telemetry::{Attribute, Figure, Record, Resource, Span, TraceId, Worth};
 use types::alarm::Severity;
 use types::{Instant, Revision};
 
-use crate::operator::Desk;
+use crate::operator::{Desk, exact};
 use crate::plan;
 
 /// Between two looks at what has happened.
@@ -34,19 +35,23 @@ pub(crate) fn start(desk: &Desk, subsystem: &mut Subsystem) {
     subsystem.spawn("export", async move {
         let mut teller = Teller {
             desk: &desk,
-            log: (Cursor::default(), Arc::default()),
+            log: Reader::default(),
+            alarms: measures::AlarmCounter::new(&desk),
             failovers: failover::Told::default(),
-            timed: failover::Timed::new(&desk),
+            counted: failover_counts::Counted::new(&desk),
         };
+        measures::expect_rare(&desk);
+        let now = || desk.clock.now();
         // Cancel safe: what is taken from the queue goes back into it.
         tokio::select! {
-            () = desk.telemetry.run() => {}
+            () = desk.telemetry.run(now) => {}
             () = follow_configuration(&desk) => {}
+            () = measures::follow_machine(&desk) => {}
             () = teller.run() => {}
             () = shutdown.requested() => {}
         }
         teller.tell(true);
-        let _or_lost = tokio::time::timeout(LAST_WORDS, desk.telemetry.flush()).await;
+        let _or_lost = tokio::time::timeout(LAST_WORDS, desk.telemetry.flush(now)).await;
         shutdown.requested().await;
     });
 }
@@ -83,12 +88,34 @@ async fn follow_configuration(desk: &Desk) {
     }
 }
 
+/// How far the journal is read, and the picture in which that was looked up.
+#[derive(Default)]
+struct Reader(Cursor, Arc<alarms::Picture>);
+
+impl Reader {
+    /// Shows `take` what this node has put on record in this life, and is not read yet.
+    fn each(&mut self, desk: &Desk, take: impl FnMut(&alarms::Event)) {
+        let picture = Arc::clone(&desk.oversight.board.borrow().picture);
+        if Arc::ptr_eq(
+            &std::mem::replace(&mut self.1, Arc::clone(&picture)),
+            &picture,
+        ) {
+            return;
+        }
+        let started = desk.clock.unix_nanos(Instant::START);
+        let news = crate::oversight::news(&picture, &mut self.0).into_iter();
+        news.map(|(event, _)| event)
+            .filter(|event| event.node == desk.site.node && event.life >= started)
+            .for_each(take);
+    }
+}
+
 struct Teller<'a> {
     desk: &'a Desk,
-    /// How far the journal is told, and the picture in which that was looked up.
-    log: (Cursor, Arc<alarms::Picture>),
+    log: Reader,
+    alarms: measures::AlarmCounter,
     failovers: failover::Told,
-    timed: failover::Timed,
+    counted: failover_counts::Counted,
 }
 
 impl Teller<'_> {
@@ -111,35 +138,30 @@ impl Teller<'_> {
     fn tell(&mut self, is_last: bool) {
         let desk = self.desk;
         // Prometheus is no collector.
-        self.timed.look(desk);
+        self.counted.look(desk);
+        self.alarms.look(desk);
         if desk.collector().is_none() {
             return;
         }
         self.failovers.tell(desk, is_last);
-        let picture = Arc::clone(&desk.oversight.board.borrow().picture);
-        if Arc::ptr_eq(
-            &std::mem::replace(&mut self.log.1, Arc::clone(&picture)),
-            &picture,
-        ) {
-            return;
-        }
-        let is_own = |event: &alarms::Event| {
-            event.node == desk.site.node && event.life >= desk.clock.unix_nanos(Instant::START)
-        };
-        for (event, _) in crate::oversight::news(&picture, &mut self.log.0)
-            .into_iter()
-            .filter(|(event, _)| is_own(event))
-        {
-            desk.telemetry.record(
-                record(event),
-                if matches!(event.topic, Topic::Alarm | Topic::Ha) {
-                    Worth::Failure
-                } else {
-                    Worth::Rare
-                },
-            );
-        }
+        self.log.each(desk, |event| {
+            let is_wanted = matches!(event.topic, Topic::Alarm | Topic::Ha);
+            let worth = if is_wanted {
+                Worth::Failure
+            } else {
+                Worth::Rare
+            };
+            desk.telemetry.record(record(event), worth);
+        });
     }
+}
+
+/// Of a file of one line; empty without it.
+fn line_of(path: &str) -> String {
+    std::fs::read_to_string(path)
+        .unwrap_or_default()
+        .trim()
+        .to_owned()
 }
 
 /// As OpenTelemetry's conventions call it.
@@ -169,8 +191,10 @@ fn record(event: &alarms::Event) -> Record {
         Some(Change::Leader { .. }) => "tandem.raft.leader.changed",
         Some(Change::Verdict { .. } | Change::Peer { .. }) | None => name,
     };
-    let mut attributes: Vec<(_, Attribute)> =
-        vec![("tandem.event.sequence", event.sequence.into())];
+    let mut attributes: Vec<(_, Attribute)> = vec![
+        ("tandem.event.sequence", event.sequence.into()),
+        ("process.pid", u64::from(std::process::id()).into()),
+    ];
     attributes.extend(event.by.as_deref().map(|by| ("user.name", by.into())));
     if let Some((_, key)) = &event.alarm {
         attributes.extend([
@@ -200,22 +224,30 @@ impl Desk {
     /// Who this node is to a monitoring system (observability.md 2).
     pub(crate) fn resource(&self) -> Resource {
         let (cluster, router, node) = (self.cluster.id(), &self.site.router, &self.site.node);
+        let host = line_of("/etc/machine-id");
+        // Machines that were cloned have one id.
+        let instance = telemetry::instance_id(&format!("{host}/{cluster}/{router}/{node}"));
         let attributes = [
             ("service.namespace", self.valid().authority().name.as_str()),
             ("service.name", "tandem"),
-            ("service.instance.id", &format!("{cluster}/{router}/{node}")),
+            ("service.instance.id", &instance),
             ("service.version", env!("CARGO_PKG_VERSION")),
             ("service.criticality", "critical"),
+            ("host.id", &host),
             ("host.name", node),
             ("host.arch", architecture()),
             ("os.type", std::env::consts::OS),
+            ("os.version", &line_of("/proc/sys/kernel/osrelease")),
             ("tandem.cluster.id", cluster),
             ("tandem.router.name", router),
             ("tandem.node.name", node),
         ]
         .map(|(name, value)| (name, value.to_owned()));
         Resource {
-            attributes: attributes.into(),
+            attributes: attributes
+                .into_iter()
+                .filter(|(_, it)| !it.is_empty())
+                .collect(),
             started_unix_ns: self.clock.unix_nanos(Instant::START),
         }
     }
@@ -254,7 +286,7 @@ impl Desk {
             ("http.route", call.route),
             ("http.response.status_code", &call.status.to_string()),
         ];
-        self.timings.add(&REQUEST, &attributes, call.took);
+        self.tally.time(&REQUEST, &attributes, call.took);
         let mut span = self.served_span(&format!("{} {}", call.method, call.route), call.took);
         let is_sampled = call
             .traceparent
@@ -275,13 +307,13 @@ impl Desk {
 
     /// Each is timed. Each that has moved a session here is traced, and one in ten of the others.
     pub(crate) fn trace_recovery(&self, attempt: &Attempt) {
-        let outcome = match attempt.outcome {
-            Ok(_) if attempt.has_moved => "ok_peer".to_owned(),
-            Ok(_) => "ok".to_owned(),
-            Err(code) => code.trim_start_matches("RECOVERY_").to_ascii_lowercase(),
-        };
-        self.timings
-            .add(&RECOVERY, &[("outcome", &outcome)], attempt.took);
+        let outcome = measures::recovery_outcome(attempt);
+        self.tally.add(&RECOVERIES, &[("outcome", &outcome)], 1.0);
+        self.tally
+            .time(&RECOVERY, &[("outcome", &outcome)], attempt.took);
+        if let Ok(replayed) = attempt.outcome {
+            self.tally.add(&REPLAYED, &[], exact(replayed));
+        }
         let mut span = self
             .served_span("ws.recover", attempt.took)
             .with("tandem.ws.moved", attempt.has_moved);

@@ -92,6 +92,8 @@ pub(crate) struct Kept {
     pub(crate) took: std::time::Duration,
     /// That on each.
     pub(crate) times: types::Durations,
+    /// Samples that were taken a second after their time, or later.
+    pub(crate) late: u64,
     /// Values, since the start.
     pub(crate) dropped: u64,
     /// Some of the last sample were.
@@ -108,6 +110,11 @@ pub(crate) struct Ends {
 }
 
 impl Oversight {
+    /// Notes that have found no room to wait in.
+    pub(crate) fn lost(&self) -> u64 {
+        self.posts.lost()
+    }
+
     pub(crate) fn new() -> (Self, Ends) {
         let ((board_sender, board), (kept_sender, kept)) = (
             watch::channel(Board::default()),

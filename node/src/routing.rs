@@ -20,7 +20,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::routing::{DependentRoute, Event, SweepCause};
+use ::routing::{DependentRoute, Event};
 use config::valid::Placement;
 use fib::{Fib, Origin};
 use forwarding::Routing;
@@ -183,6 +183,7 @@ impl Router {
             return;
         };
         self.updates.hear(&event, self.around.clock.now());
+        self.updates.hold(here.rib.stale());
         for swept in here.handle(event, &self.intent, self.around.clock) {
             let ends_takeover = self.taken_over.remove(&swept.sweep.origin);
             let role = self
@@ -193,9 +194,7 @@ impl Router {
             if let Some(record) = role.and_then(|role| film::of(&swept, role)) {
                 let _logged_anyway = self.around.film.offer(record);
             }
-            if swept.sweep.cause != SweepCause::NotConfigured {
-                self.updates.holds.add(swept.sweep.held_for);
-            }
+            self.updates.swept(&swept.sweep);
             self.sweeps.push_back(swept);
         }
         let surplus = self.sweeps.len().saturating_sub(SWEEPS);

@@ -118,6 +118,7 @@ impl Takeover {
                 let departure = Departure {
                     epoch,
                     cause,
+                    reason: words::reason(&transition),
                     decided: transition.decided_at,
                 };
                 self.tell(Scene::Left(departure)).await;
@@ -128,6 +129,7 @@ impl Takeover {
         let film = Failover {
             epoch,
             cause,
+            reason: words::reason(&transition),
             last_heard: transition.last_heard_at,
             detected: transition.detected_at,
             decided: transition.decided_at,
@@ -150,6 +152,7 @@ impl Takeover {
         let film = Failover {
             epoch,
             cause: cause.to_owned(),
+            reason: None,
             last_heard: None,
             detected: now,
             decided: now,

@@ -14,13 +14,14 @@ use forwarding::{ProcessorStatus, Work};
 use types::Instant;
 
 use host::Host;
+pub(crate) use host::numbers;
 use load::Load;
 use peak::Peak;
 
 /// Over how long figures are means.
 const WINDOW: Duration = Duration::from_secs(5);
 /// In which `/proc` counts processor time: `USER_HZ`, the same on every machine that this runs on.
-const TICKS_A_SECOND: f64 = 100.0;
+pub(crate) const TICKS_A_SECOND: f64 = 100.0;
 /// What names a session processor's thread.
 pub(crate) const PROCESSOR: &str = "SessionProc";
 
@@ -40,6 +41,8 @@ pub(crate) struct Census {
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Thread {
     pub(crate) cpu: Cpu,
+    /// Seconds since the start.
+    pub(crate) used: Cpu,
     /// The busiest second of the last day, in percent of a core.
     pub(crate) peak: f64,
     /// Only session processors have queues and tasks.
@@ -55,7 +58,7 @@ impl Thread {
     }
 }
 
-/// Shares of one core in percent; or, before two of them are compared, ticks of the kernel.
+/// Shares of one core in percent, seconds, or ticks of the kernel.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Cpu {
     pub(crate) user: f64,
@@ -107,6 +110,8 @@ struct Look {
 pub(crate) struct Meter {
     looks: VecDeque<Look>,
     peaks: BTreeMap<String, Peak>,
+    /// Ticks of each name, which do not become fewer when one of its threads ends.
+    used: BTreeMap<String, Cpu>,
     load: Load,
     host: Host,
 }
@@ -156,6 +161,14 @@ impl Meter {
     fn take(&mut self, look: Look) -> Census {
         let now = look.at;
         let last = self.looks.back().cloned();
+        for (name, now) in &look.ticks {
+            let before = last.as_ref().and_then(|it| it.ticks.get(name).copied());
+            let more = now.each(before.unwrap_or_default(), |now, before| {
+                (now - before).max(0.0)
+            });
+            let used = self.used.entry(name.clone()).or_default();
+            *used = used.each(more, |used, more| used + more);
+        }
         while self.looks.len() > 1
             && self
                 .looks
@@ -176,6 +189,8 @@ impl Meter {
             .unwrap_or_default();
         for (name, thread) in &mut census.threads {
             let lately = second.threads.get(name).map_or(0.0, Thread::utilization);
+            let used = self.used.get(name).copied().unwrap_or_default();
+            thread.used = used.each(used, |ticks, _| ticks / TICKS_A_SECOND);
             thread.peak = self
                 .peaks
                 .entry(name.clone())

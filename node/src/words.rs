@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use types::Giid;
-use vrrp::{Cause, GroupStatus};
+use ha::timeline::Reason;
+use types::{Giid, Parting};
+use vrrp::{Cause, GroupStatus, Transition};
 
 use crate::site::Site;
 
@@ -49,6 +50,31 @@ pub(crate) fn cause(
         | Cause::LinkRestored
         | Cause::Release(_) => cause.to_string(),
     }
+}
+
+/// The same in one word; `None` where nobody had the role.
+pub(crate) fn reason(transition: &Transition) -> Option<Reason> {
+    Some(match transition.cause {
+        _ if transition.dual_active.is_some() => Reason::SplitBrainResolved,
+        Cause::Startup | Cause::NobodyElse | Cause::LinkRestored => return None,
+        Cause::ActiveDownTimer if transition.last_heard_at.is_none() => return None,
+        Cause::Shutdown => Reason::Upgrade,
+        Cause::PeerSilent | Cause::ActiveDownTimer if transition.is_peer_process_gone => {
+            Reason::ProcessDead
+        }
+        Cause::PeerSilent | Cause::ActiveDownTimer => Reason::NodeDead,
+        Cause::PriorityZero | Cause::BetterRouter(_) | Cause::BetterPeer(_) => Reason::Priority,
+        Cause::HigherEpoch(_) => Reason::SplitBrainResolved,
+        Cause::LinkDown(_) | Cause::PeerReleased(None) => Reason::InterfaceDown,
+        Cause::Release(parting) | Cause::PeerReleased(Some(parting)) => match parting {
+            Parting::Order | Parting::Maintenance | Parting::Drill | Parting::Recall => {
+                Reason::Admin
+            }
+            Parting::Stop => Reason::Upgrade,
+            Parting::OutOfReach | Parting::Apart => Reason::PathDown,
+            Parting::Revert => Reason::Preempt,
+        },
+    })
 }
 
 /// Whole milliseconds, as replies and records have them.

@@ -33,6 +33,7 @@ use futures::stream::BoxStream;
 use recovery::{Attempt, Census, Entry, Peer, Site};
 use runtime::{Clock, Outlet, Shutdown, Subsystem};
 use tokio::sync::{oneshot, watch};
+use types::Instant;
 use types::access::Holder;
 
 use crate::{Answer, Place};
@@ -54,6 +55,8 @@ pub trait WebPort: Send + Sync + 'static {
     fn login(&self, user: String, password: String, from: IpAddr) -> Answer<'_, String>;
     /// How it is with the other node.
     fn peer(&self) -> Peer;
+    /// When this node has given its last role away because an operator wanted it, if it has none since.
+    fn given_way(&self) -> Option<Instant>;
     /// Has the other node's [`Web::deliver`] answer a letter.
     fn post(&self, letter: Vec<u8>) -> Answer<'_, Vec<u8>>;
     /// The cluster's log: all that there is, and then what comes.
@@ -102,10 +105,14 @@ pub struct Served<'a> {
 #[derive(Clone, Debug, Default)]
 pub struct Web(watch::Sender<Status>);
 
+/// Each REST call subscribes while it is answered.
+type Calls = watch::Sender<()>;
+
 #[derive(Debug, Default)]
 struct Status {
     driver: Option<Outlet<Post>>,
     census: Census,
+    calls: Calls,
     trouble: Option<String>,
 }
 
@@ -118,6 +125,7 @@ struct Context {
     driver: Outlet<Post>,
     /// Each WebSocket subscribes, so that the end of the last one can be waited for.
     sockets: watch::Sender<()>,
+    calls: Calls,
 }
 
 impl Context {
@@ -130,6 +138,11 @@ impl Web {
     /// Its WebSocket sessions, counted a moment ago.
     pub fn census(&self) -> Census {
         self.0.borrow().census
+    }
+
+    /// How many REST calls are being answered.
+    pub fn calls(&self) -> usize {
+        self.0.borrow().calls.receiver_count()
     }
 
     /// Why it does not listen, if it should.
@@ -219,10 +232,12 @@ impl Keeper {
             settings,
             driver,
             sockets: watch::Sender::new(()),
+            calls: Calls::default(),
         });
         let (driver, wanted) = driver::Driver::new(&context, self.web.clone())?;
         self.web.0.send_replace(Status {
             driver: Some(context.driver.clone()),
+            calls: context.calls.clone(),
             ..Status::default()
         });
         let following = async {

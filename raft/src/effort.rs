@@ -15,7 +15,9 @@ const SMOOTHED: u32 = 8;
 pub struct Effort {
     /// Proposals of this member that have had their outcome.
     pub proposals: u64,
-    /// About how many bytes they had.
+    /// Those that it has given up.
+    pub failed_proposals: u64,
+    /// About how many bytes the former had.
     pub proposed_bytes: u64,
     /// How long the last few took, all tries included.
     pub proposal_latency: Duration,

@@ -65,13 +65,14 @@ impl<G: Group> Proposer<G> {
     /// Tries until there is an outcome, at most for the plan's time.
     pub(crate) async fn propose(&self, command: &G::Command) -> Result<G::Outcome, ProposeError> {
         let begun = self.local.clock.now();
-        let outcome = self.insist(command, begun).await?;
+        let outcome = self.insist(command, begun).await;
         let took = self.local.clock.now() - begun;
-        self.local
-            .efforts
-            .of(G::NAME)
-            .proposed(G::size(command), took);
-        Ok(outcome)
+        let mut effort = self.local.efforts.of(G::NAME);
+        match outcome {
+            Ok(_) => effort.proposed(G::size(command), took),
+            Err(_) => effort.failed_proposals += 1,
+        }
+        outcome
     }
 
     async fn insist(

@@ -25,6 +25,21 @@ pub const RESTART_GAP: Duration = Duration::from_secs(1);
 /// Frames that may go out at once, and each second.
 pub const RATE: u32 = 100;
 
+/// What a schedule has done.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct Announcements {
+    /// Bursts with which a schedule has begun.
+    pub first_bursts: u64,
+    /// Those that were asked for while one was under way: somebody else had claimed the addresses.
+    pub repeated_bursts: u64,
+    /// Frames that were sent as refreshes, long after a burst.
+    pub refreshes: u64,
+    /// Frames of rounds that came due while the one before still waited for the token bucket.
+    pub over_rate: u64,
+    /// First frames of bursts that were asked for while another one waited for [`RESTART_GAP`].
+    pub too_soon: u64,
+}
+
 /// The schedule of one member.
 #[derive(Clone, Debug)]
 pub struct Announcer {
@@ -33,6 +48,7 @@ pub struct Announcer {
     most: Duration,
     run: Option<Run>,
     tokens: Tokens,
+    pub(crate) counts: Announcements,
 }
 
 /// A schedule that is under way.
@@ -51,23 +67,40 @@ struct Run {
 
 impl Announcer {
     /// A schedule for this many addresses, not started, which are never left for longer than `most`.
-    pub const fn new(addresses: usize, most: Duration) -> Self {
+    pub fn new(addresses: usize, most: Duration) -> Self {
         Self {
             addresses,
             most,
             run: None,
             tokens: Tokens::full(),
+            counts: Announcements::default(),
         }
     }
 
     /// Begins with the first round now; soon after another start it begins a little later.
     pub fn start(&mut self, now: Instant) {
         match &mut self.run {
-            Some(run) if now - run.started_at < RESTART_GAP => run.again = true,
-            Some(_) | None => {
+            Some(run) if now - run.started_at < RESTART_GAP => {
+                if std::mem::replace(&mut run.again, true) {
+                    self.counts.too_soon += self.addresses as u64;
+                }
+            }
+            Some(run) => {
+                *run = Run::at(now);
+                self.counts.repeated_bursts += 1;
+            }
+            None => {
                 self.run = Some(Run::at(now));
+                self.counts.first_bursts += 1;
             }
         }
+    }
+
+    /// Whether the bursts are over.
+    pub fn is_refreshing(&self) -> bool {
+        self.run
+            .as_ref()
+            .is_some_and(|run| run.round as usize > ROUNDS.len())
     }
 
     /// Not Active any more: not one frame more.
@@ -90,12 +123,15 @@ impl Announcer {
         let run = self.run.as_mut()?;
         if run.again && now - run.started_at >= RESTART_GAP {
             *run = Run::at(now);
+            self.counts.repeated_bursts += 1;
         }
         // A round that comes due while the one before still waits adds nothing to it.
         if run.next_round_at() <= now {
             run.go_on(now, self.most);
             if run.queue.is_empty() {
                 run.queue.extend(0..self.addresses);
+            } else {
+                self.counts.over_rate += self.addresses as u64;
             }
         }
         if run.queue.is_empty() || !self.tokens.take(now) {
@@ -219,6 +255,7 @@ mod tests {
         .flat_map(|millis| [(millis, 0), (millis, 1)])
         .collect();
         assert_eq!(sent, expected);
+        assert!(announcer.is_refreshing());
     }
 
     #[test]
@@ -242,6 +279,13 @@ mod tests {
             }
         }
         assert_eq!(sent, [0, 100, 500, 1_000, 1_100, 1_500]);
+        let Announcements {
+            first_bursts,
+            repeated_bursts,
+            too_soon,
+            ..
+        } = announcer.counts;
+        assert_eq!((first_bursts, repeated_bursts, too_soon), (1, 1, 196));
     }
 
     #[test]
@@ -251,6 +295,7 @@ mod tests {
         let sent = run(&mut announcer, 10_000, 14_000);
         let at_once = sent.iter().filter(|(millis, _)| *millis == 10_000).count();
         assert_eq!(at_once, 100);
+        assert_eq!(announcer.counts.over_rate, 2 * 250);
         for second in 10..13 {
             let within =
                 |millis: u64| (second * 1_000 + 1..=second * 1_000 + 1_000).contains(&millis);

@@ -83,6 +83,8 @@ pub struct Transition {
     pub epoch: Epoch,
     /// Why.
     pub cause: Cause,
+    /// The peer's machine answers, and says that its process is gone.
+    pub is_peer_process_gone: bool,
     /// It ends a time in which both nodes were Active.
     pub dual_active: Option<DualActive>,
     /// When the Active router was last heard, by advert or heartbeat.

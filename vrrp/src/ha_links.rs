@@ -254,6 +254,11 @@ impl HaLinks {
         self.links.iter().flat_map(Link::readable)
     }
 
+    /// Whether the peer's kernel says that its process is gone.
+    pub(crate) fn is_refused(&self) -> bool {
+        self.links.iter().any(|link| link.tracker.is_refused())
+    }
+
     pub(crate) fn status(&self) -> Vec<LinkStatus> {
         self.links.iter().map(Link::status).collect()
     }

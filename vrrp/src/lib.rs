@@ -43,7 +43,7 @@ pub use plan::{
 pub use socket::Device;
 pub use status::{
     GroupStatus, Handover, LinkStatus, MemberStatus, NeighborStatus, OlderRouter, PeerStatus,
-    Scheduling,
+    Scheduling, Step,
 };
 pub use vrrp_machine::{
     Cause, DualActive, Family, GroupState, Handicap, MemberId, PROBE_HOLDS, Priority, REHEARSAL,

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use types::Instant;
+use types::{Durations, Instant};
 use wire::heartbeat::{Datagram, Echo};
 
 /// This many of the intervals that heartbeats promise must pass without one before the peer counts as silent on the link.
@@ -66,7 +66,10 @@ pub struct LinkTracker {
     vouched: bool,
     /// When the peer's kernel was asked in this silence, first and last.
     asked: Option<(Instant, Instant)>,
+    /// Its kernel has said since the last heartbeat that the peer's process is gone.
+    is_refused: bool,
     rtt: Option<Duration>,
+    round_trips: Durations,
     received: u64,
     lost: u64,
     /// Those of them that were missing among others that came.
@@ -84,7 +87,9 @@ impl LinkTracker {
             grace_until: Instant::START,
             vouched: false,
             asked: None,
+            is_refused: false,
             rtt: None,
+            round_trips: Durations::NONE,
             received: 0,
             lost: 0,
             scattered: 0,
@@ -119,6 +124,7 @@ impl LinkTracker {
         }
         self.received += 1;
         self.up = true;
+        self.is_refused = false;
         self.vouched = false;
         self.asked = None;
         if hears_us {
@@ -142,6 +148,17 @@ impl LinkTracker {
     /// The kernel says that nobody listens at the other end: the peer's process is gone.
     pub const fn refused(&mut self) {
         self.up = false;
+        self.is_refused = true;
+    }
+
+    /// Whether that is the last that was heard.
+    pub const fn is_refused(&self) -> bool {
+        self.is_refused
+    }
+
+    /// Each that was measured.
+    pub const fn round_trips(&self) -> Durations {
+        self.round_trips
     }
 
     /// Our thread was late: one more heartbeat's time before anybody is called silent.
@@ -275,6 +292,7 @@ impl LinkTracker {
         let Some(round_trip) = away.checked_sub(Duration::from_nanos(echo.held)) else {
             return;
         };
+        self.round_trips.add(round_trip);
         // RFC 6298's weight: one in eight.
         self.rtt = Some(match self.rtt {
             None => round_trip,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use types::{Instant, MacAddr, Probe};
 use vrrp_machine::{
-    Advert, AdvertInterval, MemberId, Priority, RouterState, StateName, VirtualRouter,
+    Advert, AdvertInterval, Cause, MemberId, Priority, RouterState, StateName, VirtualRouter,
 };
 use wire::vrrp::ChecksumForm;
 use wire::{build, probe};
@@ -17,7 +17,7 @@ use crate::frame::{Framer, Invalid};
 use crate::placed::Placed;
 use crate::plan::{Addresses, MemberPlan};
 use crate::socket::FramePort;
-use crate::status::{MemberStatus, OlderRouter};
+use crate::status::{MemberStatus, OlderRouter, Step};
 use crate::unicast::UnicastPeers;
 
 /// A warning about received frames at most this often.
@@ -52,6 +52,8 @@ struct Figures {
     pseudo_header_checksums: u64,
     announcements_sent: u64,
     became_active: u64,
+    steps: Vec<(Step, u64)>,
+    resignations_sent: u64,
     heard_from: Option<IpAddr>,
     heard_at: Option<Instant>,
     older_router: Option<OlderRouter>,
@@ -115,7 +117,9 @@ impl Member {
         self.port = port;
         self.framer = framer(&self.plan, self.checksum);
         if is_news {
+            let counts = self.announcer.counts;
             self.announcer = announcer(&self.plan, &self.framer);
+            self.announcer.counts = counts;
         }
         is_news
     }
@@ -235,6 +239,7 @@ impl Member {
             }
         }
         self.figures.adverts_sent += u64::from(is_sent);
+        self.figures.resignations_sent += u64::from(is_sent && priority == Priority::RELEASE);
     }
 
     /// Keeps track of where its unicast peers are.
@@ -251,6 +256,7 @@ impl Member {
         while let Some(place) = self.announcer.due(now) {
             if self.framer.announcement(place, &mut self.frame) && self.send() {
                 self.figures.announcements_sent += 1;
+                self.announcer.counts.refreshes += u64::from(self.announcer.is_refreshing());
                 any = true;
             }
         }
@@ -265,12 +271,26 @@ impl Member {
     }
 
     /// Keeps the figures that follow from the state.
-    pub(crate) fn note_state(&mut self, router: &VirtualRouter, now: Instant) {
-        let state = self.state(router);
-        if self.figures.state != Some(state) {
-            self.figures.state = Some(state);
-            self.figures.last_change = Some(now);
-            self.figures.became_active += u64::from(state == StateName::Active);
+    pub(crate) fn note_state(
+        &mut self,
+        router: &VirtualRouter,
+        cause: Option<Cause>,
+        now: Instant,
+    ) {
+        let (to, figures) = (self.state(router), &mut self.figures);
+        let from = figures.state.replace(to);
+        if from != Some(to) {
+            figures.last_change = Some(now);
+            figures.became_active += u64::from(to == StateName::Active);
+        }
+        let step = Step {
+            from: from.unwrap_or(StateName::Initialize),
+            to,
+            cause: cause.map_or("link", Cause::word),
+        };
+        match figures.steps.iter_mut().find(|(known, _)| *known == step) {
+            Some((_, count)) => *count += 1,
+            None => figures.steps.extend((step.from != to).then_some((step, 1))),
         }
     }
 
@@ -305,6 +325,9 @@ impl Member {
             interval,
             active_router,
             became_active: figures.became_active,
+            steps: figures.steps.clone(),
+            resignations_sent: figures.resignations_sent,
+            announcements: self.announcer.counts,
             adverts_sent: figures.adverts_sent,
             send_errors: figures.send_errors,
             adverts_received: figures.adverts_received,

@@ -5,10 +5,11 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use types::{Epoch, Giid, Instant, Name, NodeId, Parting, PeerState, Vrid};
+use types::{Durations, Epoch, Giid, Instant, Name, NodeId, Parting, PeerState, Vrid};
 use vrrp_machine::group::links_down;
 use vrrp_machine::{AdvertInterval, DualActive, Family, GroupState, Standing, StateName};
 
+use crate::announce::Announcements;
 use crate::event::Transition;
 use crate::frame::Invalid;
 
@@ -243,6 +244,10 @@ pub struct MemberStatus {
     pub older_router: Option<OlderRouter>,
     /// How often it became Active.
     pub became_active: u64,
+    /// How often its state has changed in each way.
+    pub steps: Vec<(Step, u64)>,
+    /// Priority 0 sent.
+    pub resignations_sent: u64,
     /// Adverts sent.
     pub adverts_sent: u64,
     /// Adverts that could not be sent.
@@ -259,8 +264,21 @@ pub struct MemberStatus {
     pub pseudo_header_checksums: u64,
     /// Gratuitous ARPs and unsolicited NAs sent.
     pub announcements_sent: u64,
+    /// What their schedule has done.
+    pub announcements: Announcements,
     /// When its state last changed.
     pub last_change: Option<Instant>,
+}
+
+/// A virtual router's change of state.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct Step {
+    /// The state until then.
+    pub from: StateName,
+    /// The state from then on.
+    pub to: StateName,
+    /// The [word](vrrp_machine::Cause::word) for its group's change; `link` where it has changed alone.
+    pub cause: &'static str,
 }
 
 /// A router that speaks VRRPv2 (RFC 3768), which ours does not answer and is not obeyed by.
@@ -293,6 +311,8 @@ pub struct LinkStatus {
     pub peer_hears_us: bool,
     /// The smoothed round trip.
     pub rtt: Option<Duration>,
+    /// Each that was measured.
+    pub round_trips: Durations,
     /// By how many microseconds the peer's wall clock was ahead of ours when it was last heard here.
     pub clock_ahead_us: Option<i64>,
     /// Heartbeats sent.

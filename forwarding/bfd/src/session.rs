@@ -126,6 +126,7 @@ pub struct Session {
     /// Nothing heard until then is a failure; `None` while nothing is expected.
     detect_at: Option<Instant>,
     random: u64,
+    missed: u64,
 }
 
 impl Session {
@@ -141,6 +142,7 @@ impl Session {
             send_at: now,
             detect_at: None,
             random: plan.seed,
+            missed: 0,
         }
     }
 
@@ -158,6 +160,11 @@ impl Session {
             tx_interval: self.tx_interval(),
             detection_time: self.detect_at.map(|_| self.detection_time()),
         }
+    }
+
+    /// How many packets of the other system have not come while the session was Up, since this was last asked.
+    pub fn take_missed(&mut self) -> u64 {
+        core::mem::take(&mut self.missed)
     }
 
     /// When the next [`Event::Tick`] is due; `None` while only the other system can change anything.
@@ -192,6 +199,7 @@ impl Session {
         if !is_for_us || self.state == State::AdminDown {
             return Vec::new();
         }
+        self.missed += self.missed_until(now);
         self.remote = Remote {
             discriminator: Some(control.my_discriminator),
             state: control.state,
@@ -239,10 +247,27 @@ impl Session {
         }
     }
 
+    /// Packets have no numbers, so the silence tells: with their jitter they are 7/8 of an interval apart on average.
+    fn missed_until(&self, now: Instant) -> u64 {
+        let is_up = [self.state, self.remote.state] == [State::Up; 2];
+        let Some(detect_at) = self.detect_at.filter(|_| is_up) else {
+            return 0;
+        };
+        let whole = self.detection_time();
+        let silence = whole.saturating_sub(detect_at.saturating_since(now));
+        let eighths = (silence.as_nanos() * 8 * u128::from(self.remote.detect_mult))
+            .checked_div(whole.as_nanos());
+        let expected = (eighths.unwrap_or(0) * 2 + 7) / 14;
+        u64::try_from(expected.saturating_sub(1)).unwrap_or(0)
+    }
+
     fn tick(&mut self, now: Instant) -> Vec<Action> {
         let mut actions = Vec::new();
         if self.detect_at.is_some_and(|at| at <= now) {
             // RFC 5880 §6.8.1 and §6.8.4: whoever is silent that long may come back as somebody else.
+            if self.state == State::Up {
+                self.missed += u64::from(self.remote.detect_mult);
+            }
             self.detect_at = None;
             self.remote = Remote::UNKNOWN;
             match self.state {

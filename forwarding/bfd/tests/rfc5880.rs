@@ -283,3 +283,25 @@ fn section_6_8_16_an_order_is_told_and_stays() {
     session.handle(Event::Received(theirs(State::Down)), ms(20));
     assert_eq!(session.state(), State::AdminDown);
 }
+
+/// §6.8.7 lets packets come from 75 to 100 % of an interval apart.
+#[test]
+fn the_length_of_a_silence_tells_how_many_packets_are_missing() {
+    let (mut session, mut now) = (session_in(State::Up), 0);
+    session.handle(Event::Received(theirs(State::Up)), ms(now));
+    for (silence, missed) in [
+        (0, 0),
+        (38, 0),
+        (55, 0),
+        (75, 1),
+        (100, 1),
+        (113, 2),
+        (149, 2),
+    ] {
+        now += silence;
+        session.handle(Event::Received(theirs(State::Up)), ms(now));
+        assert_eq!(session.take_missed(), missed, "{silence}");
+    }
+    session.handle(Event::Tick, ms(now + 150));
+    assert_eq!([session.take_missed(), session.take_missed()], [3, 0]);
+}

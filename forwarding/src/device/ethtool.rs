@@ -6,6 +6,7 @@ use std::os::fd::AsRawFd;
 
 use socket2::{Domain, Socket, Type};
 
+const ETHTOOL_GSET: u32 = 1;
 const ETHTOOL_GDRVINFO: u32 = 3;
 const ETHTOOL_GCHANNELS: u32 = 0x3c;
 
@@ -32,6 +33,20 @@ struct Channels {
 }
 
 impl Command for Channels {}
+
+/// `struct ethtool_cmd`.
+#[repr(C)]
+#[derive(Default)]
+struct Settings {
+    command: u32,
+    modes: [u32; 2],
+    speed_low: u16,
+    between: [u16; 7],
+    speed_high: u16,
+    rest: [u16; 7],
+}
+
+impl Command for Settings {}
 
 /// `struct ethtool_drvinfo`.
 #[repr(C)]
@@ -74,6 +89,17 @@ pub fn driver(device: &str) -> Driver {
         bus: text(&info.bus),
         receive_queues: receive_queues(device),
     }
+}
+
+/// The speed of its link in Mbit/s, if it has one and the driver knows. The kernel may take its time for the answer.
+pub fn speed(device: &str) -> Option<u32> {
+    let mut settings = Settings {
+        command: ETHTOOL_GSET,
+        ..Settings::default()
+    };
+    call(device, &mut settings).ok()?;
+    let speed = u32::from(settings.speed_high) << 16 | u32::from(settings.speed_low);
+    Some(speed).filter(|it| ![0, u32::from(u16::MAX), u32::MAX].contains(it))
 }
 
 /// What the kernel has written, up to its first zero.
@@ -138,6 +164,8 @@ mod tests {
     #[test]
     fn whoever_drives_a_device_is_named() {
         assert_eq!(size_of::<DriverInfo>(), 196, "as the kernel has it");
+        assert_eq!(size_of::<Settings>(), 44);
+        assert_eq!(speed("lo"), None);
         assert_eq!(driver("absent0"), Driver::default());
         // Every network namespace has one, and it has no driver to speak of.
         assert!(driver("lo").receive_queues <= 1);

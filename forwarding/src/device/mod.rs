@@ -20,7 +20,7 @@ use types::MacAddr;
 use crate::plan::InterfacePlan;
 
 pub(crate) use ethtool::receive_queues;
-pub use ethtool::{Driver, driver};
+pub use ethtool::{Driver, driver, speed};
 pub(crate) use offload::{hides_tags, strips_tags};
 
 /// A device that is ours.
@@ -163,8 +163,8 @@ pub(crate) fn link_state(device: &str) -> LinkState {
     }
 }
 
-/// What the device that has `address` has received and sent, together; `None` if none has it.
-pub fn bytes_at(address: IpAddr) -> Option<u64> {
+/// What the device that has `address` has received, and what it has sent; `None` if none has it.
+pub fn bytes_at(address: IpAddr) -> Option<[u64; 2]> {
     let has_it = |entry: &nix::ifaddrs::InterfaceAddress| {
         entry.address.as_ref().and_then(ip_of) == Some(address)
     };
@@ -173,11 +173,8 @@ pub fn bytes_at(address: IpAddr) -> Option<u64> {
     let table = std::fs::read_to_string("/proc/thread-self/net/dev").ok()?;
     let mut lines = table.lines().filter_map(|line| line.split_once(':'));
     let (_, figures) = lines.find(|(name, _)| name.trim() == device)?;
-    figures
-        .split_whitespace()
-        .step_by(8)
-        .map(|it| it.parse::<u64>().ok())
-        .sum()
+    let mut bytes = figures.split_whitespace().step_by(8);
+    Some([bytes.next()?.parse().ok()?, bytes.next()?.parse().ok()?])
 }
 
 fn find(name: &str) -> Result<Device, DeviceError> {

@@ -5,6 +5,8 @@ use core::time::Duration;
 
 use svr::dialogue::Note;
 
+use crate::counters::Histogram;
+
 /// Upper ends of the classes of the time to recover; a last one has none.
 pub const RECOVERY_BOUNDS: [Duration; 4] = [
     Duration::from_millis(1),
@@ -38,6 +40,14 @@ pub enum Count {
     SentEnable,
     /// Those that were believed.
     ReceivedEnable,
+    /// BFD packets that were sent.
+    SentHello,
+    /// Those of the peer that were believed.
+    HeardHello,
+    /// Those that did not come.
+    MissedHello,
+    /// Times that the path has failed.
+    Flap,
     /// Times that the peer has begun anew.
     PeerLost,
     /// Sessions of which nothing has come for the inactivity timeout.
@@ -57,6 +67,8 @@ pub enum Count {
 pub struct Tally {
     counts: [AtomicU64; Count::Lost as usize + 1],
     times: [AtomicU64; RECOVERY_BOUNDS.len() + 1],
+    /// Half the round trips of probes; the first shard alone adds.
+    pub latencies: Histogram,
 }
 
 impl Tally {
@@ -72,7 +84,11 @@ impl Tally {
     }
 
     pub(crate) fn count(&self, what: Count) {
-        add(self.counts.get(what as usize));
+        self.count_many(what, 1);
+    }
+
+    pub(crate) fn count_many(&self, what: Count, many: u64) {
+        add(self.counts.get(what as usize), many);
     }
 
     pub(crate) fn note(&self, note: Note) {
@@ -82,15 +98,15 @@ impl Tally {
             Note::Lost => Count::Lost,
             Note::Recovered(took) => {
                 let class = RECOVERY_BOUNDS.partition_point(|bound| *bound < took);
-                add(self.times.get(class));
+                add(self.times.get(class), 1);
                 Count::Recovered
             }
         });
     }
 }
 
-fn add(counter: Option<&AtomicU64>) {
+fn add(counter: Option<&AtomicU64>, many: u64) {
     if let Some(counter) = counter {
-        counter.fetch_add(1, Ordering::Relaxed);
+        counter.fetch_add(many, Ordering::Relaxed);
     }
 }

@@ -9,13 +9,16 @@ use std::net::IpAddr;
 use session::Segment;
 use session::policy::{Ingress, Route, TransportEnforcement, Verdict};
 use session::table::{Hit, Hops, NewSession, Slot};
-use types::{Coverage, Direction, DropReason, End, Endpoint, FlowKey, GroupId, Hop, Name, Peering};
+use types::{
+    Coverage, Direction, DropReason, End, Endpoint, FlowKey, GroupId, Hop, Name, Peering, Protocol,
+};
 use wire::Payload;
 use wire::build;
 use wire::icmp::Cause;
 
 use super::ingress::check_martian;
 use super::{Packet, Pipeline};
+use crate::lives::{Setup, Transport};
 use crate::outbox::{Outbox, OwnedParcel, Stage};
 use crate::plan::Interface;
 
@@ -90,6 +93,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             Some(peering) => (peering.end == End::Responder).then_some(peering.context),
         };
         let source = wiring.reverse.dst;
+        let context = wiring.peering.as_deref().map(|it| it.context);
+        let protocol = context.unwrap_or(wiring.forward).protocol;
         let new = NewSession {
             id: self.state.ids.make(self.group_of(wiring.hops.forward)),
             forward: wiring.forward,
@@ -106,11 +111,23 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         let opened = self.state.table.open(new, self.env.now);
         match (opened, mapping) {
-            (Ok(_), _) => self.env.counters.opened.add(1),
+            (Ok(_), _) => {
+                self.env.counters.opened.add(1);
+                self.note_setup(protocol, true);
+            }
             (Err(_), Some(inside)) => self.unmap_source(&inside, source),
             (Err(_), None) => {}
         }
         opened
+    }
+
+    /// A first packet has been judged; the worker times that when its turn is over.
+    pub(super) fn note_setup(&mut self, protocol: Protocol, is_opened: bool) {
+        self.state.setups.push(Setup {
+            transport: Transport::of(protocol),
+            is_opened,
+            since: self.env.now,
+        });
     }
 
     /// Sets a first packet aside until its tenant's turn.

@@ -12,6 +12,7 @@ use session::table::{Hops, Session, Slot};
 use types::{Direction, Hop};
 
 use super::{Packet, Pipeline};
+use crate::lives::{Ending, Modification};
 use crate::outbox::Outbox;
 use crate::pending::NeighborKey;
 
@@ -42,15 +43,19 @@ impl<O: Outbox> Pipeline<'_, O> {
             Some(_) => self.follow_paths(slot),
             None => self.fate(session),
         };
-        match fate {
+        let how = match fate {
             Fate::Stays => return fate,
-            Fate::Rewired => {}
+            Fate::Rewired => Modification::PathMove,
             Fate::Moves(hops) => {
                 self.state.table.reroute(slot, hops, self.env.now);
+                Modification::Route
             }
-            Fate::Ends => self.end(slot),
-        }
-        self.env.counters.modified.add(1);
+            Fate::Ends => {
+                self.end(slot, Ending::Policy);
+                Modification::Policy
+            }
+        };
+        self.env.counters.modify(how);
         fate
     }
 
@@ -119,15 +124,21 @@ impl<O: Outbox> Pipeline<'_, O> {
         let wanted = ingress.and_then(|ingress| self.decide(ingress, &key).ok()?);
         let leaves = wanted.is_some_and(|(hops, _)| !is_dead(hops.forward));
         if let Some(hit) = known.filter(|_| leaves) {
-            self.end(hit.slot);
-            self.env.counters.modified.add(1);
+            self.end(hit.slot, Ending::Policy);
+            self.env.counters.modify(Modification::Policy);
             self.state.unteach(self.out);
         }
         leaves
     }
 
-    pub(super) fn end(&mut self, slot: Slot) {
-        self.state.gone.extend(self.state.table.remove(slot));
+    pub(super) fn end(&mut self, slot: Slot, why: Ending) {
+        if let Some(record) = self.state.table.remove(slot) {
+            self.env
+                .counters
+                .lives
+                .close(&record, why, self.env.unix_ms);
+            self.state.gone.push(record);
+        }
         self.env.shared.release(&mut self.state.gone, self.env.now);
     }
 }

@@ -43,9 +43,13 @@ impl<O: Outbox> Pipeline<'_, O> {
                 Some(_) | None if self.begins_elsewhere(interface, key) => {
                     return self.cross(interface, packet);
                 }
-                Some(_) | None => match self.open(interface, packet, key, segment)? {
-                    Some(hit) => hit,
-                    None => return Ok(Outcome::Waiting),
+                Some(_) | None => match self.open(interface, packet, key, segment) {
+                    Ok(Some(hit)) => hit,
+                    Ok(None) => return Ok(Outcome::Waiting),
+                    Err(reason) => {
+                        self.note_setup(key.protocol, false);
+                        return Err(reason);
+                    }
                 },
             },
         };

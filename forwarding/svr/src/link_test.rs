@@ -95,15 +95,16 @@ impl LinkTest {
         })
     }
 
-    pub(crate) fn answered(&mut self, probe: Probe, now: Instant) {
+    /// Gives its round trip, if it was waited for.
+    pub(crate) fn answered(&mut self, probe: Probe, now: Instant) -> Option<Duration> {
         let place = probe.sequence.wrapping_sub(self.first) as usize;
         let took = (now.as_nanos() / 1_000).checked_sub(probe.sent_us);
-        if let Some(round_trip @ None) = self.round_trips.get_mut(place) {
-            *round_trip = took.map(Duration::from_micros);
-        }
+        let round_trip = self.round_trips.get_mut(place).filter(|it| it.is_none())?;
+        let took = *round_trip.insert(Duration::from_micros(took?));
         if self.is_sent() && self.round_trips.iter().all(Option::is_some) {
             self.conclude(now);
         }
+        Some(took)
     }
 
     fn is_sent(&self) -> bool {

@@ -102,13 +102,17 @@ pub enum Event {
     Tick,
 }
 
-/// What is to be sent to the peer.
+/// What is to be sent to the peer, or counted.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Action {
     /// BFD.
     Hello(Control),
     /// A link test's.
     Probe(Probe),
+    /// Half the round trip of a probe.
+    Measured(Duration),
+    /// So many hellos of the peer have not come.
+    Missed(u64),
 }
 
 /// One path.
@@ -201,15 +205,14 @@ impl PeerPath {
 
     /// One step.
     pub fn handle(&mut self, event: Event, now: Instant) -> Vec<Action> {
+        let mut round_trip = None;
         let of_bfd = match event {
             Event::Hello(hello) => {
                 self.meet(&hello, now);
                 self.bfd.handle(bfd::Event::Received(hello.control), now)
             }
             Event::Reply(probe) => {
-                if let Some(test) = &mut self.test {
-                    test.answered(probe, now);
-                }
+                round_trip = self.test.as_mut().and_then(|it| it.answered(probe, now));
                 Vec::new()
             }
             Event::Tick => self.bfd.handle(bfd::Event::Tick, now),
@@ -223,7 +226,14 @@ impl PeerPath {
         if let Some(test) = &self.test {
             self.state.quality = test.quality().or(self.state.quality);
         }
-        hellos.chain(probe.map(Action::Probe)).collect()
+        let others = [
+            probe.map(Action::Probe),
+            round_trip.map(|it| Action::Measured(it / 2)),
+            Some(self.bfd.take_missed())
+                .filter(|it| *it > 0)
+                .map(Action::Missed),
+        ];
+        hellos.chain(others.into_iter().flatten()).collect()
     }
 
     /// Another node of the peer's cluster has its sessions; the same node after a start, or another cluster, has not.

@@ -153,7 +153,7 @@ fn measured(round_trip: impl Fn(u64) -> Option<u64>) -> Quality {
                         replies.extend(round_trip(probes).map(|time| (now + ms(time), probe)));
                         probes += 1;
                     }
-                    Action::Probe(_) => {}
+                    Action::Probe(_) | Action::Measured(_) | Action::Missed(_) => {}
                 }
             }
         }

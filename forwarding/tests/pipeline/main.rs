@@ -12,6 +12,7 @@ mod apart;
 mod first_packets;
 mod fragments;
 mod listing;
+mod lives;
 mod local;
 mod modify;
 mod moving;

@@ -95,6 +95,10 @@ impl WebPort for Leaps {
         Peer::Silent
     }
 
+    fn given_way(&self) -> Option<types::Instant> {
+        None
+    }
+
     fn post(&self, _: Vec<u8>) -> Answer<'_, Vec<u8>> {
         Box::pin(async { Err(Unanswered::NotRunning { part: "router" }) })
     }

@@ -14,6 +14,58 @@ use types::{Epoch, Instant};
 /// How many films are kept.
 const KEPT: usize = 32;
 
+/// Why a role has gone from one node to the other, in the words of observability.md 8.3.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
+pub enum Reason {
+    /// A switchover, maintenance or a drill.
+    Admin,
+    /// The process was stopped in order.
+    Upgrade,
+    /// The node fell silent.
+    NodeDead,
+    /// Its machine says that the process is gone.
+    ProcessDead,
+    /// It lost a link.
+    InterfaceDown,
+    /// It reaches less than the other one.
+    PathDown,
+    /// By the rules of VRRP.
+    Priority,
+    /// Both had it.
+    SplitBrainResolved,
+    /// It went back to where it belongs.
+    Preempt,
+}
+
+impl Reason {
+    /// All there are.
+    #[rustfmt::skip]
+    pub const ALL: [Self; 9] = [
+        Self::Admin, Self::Upgrade, Self::NodeDead, Self::ProcessDead, Self::InterfaceDown,
+        Self::PathDown, Self::Priority, Self::SplitBrainResolved, Self::Preempt,
+    ];
+
+    /// What monitoring systems read.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Admin => "admin",
+            Self::Upgrade => "upgrade",
+            Self::NodeDead => "node_dead",
+            Self::ProcessDead => "process_dead",
+            Self::InterfaceDown => "interface_down",
+            Self::PathDown => "path_down",
+            Self::Priority => "priority",
+            Self::SplitBrainResolved => "split_brain_resolved",
+            Self::Preempt => "preempt",
+        }
+    }
+
+    /// Whether nothing had failed.
+    pub const fn is_planned(self) -> bool {
+        matches!(self, Self::Admin | Self::Upgrade | Self::Preempt)
+    }
+}
+
 /// One takeover by this node. Moments that have not come yet are `None`.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Failover {
@@ -21,6 +73,8 @@ pub struct Failover {
     pub epoch: Epoch,
     /// Why, in the words of the redundancy group.
     pub cause: String,
+    /// The same in one word; `None` where the role has not changed its node.
+    pub reason: Option<Reason>,
     /// When the former active node was last heard; `None` when nobody was.
     pub last_heard: Option<Instant>,
     /// When its loss was noticed.
@@ -44,6 +98,8 @@ pub struct Departure {
     pub epoch: Epoch,
     /// Why, in the words of the redundancy group.
     pub cause: String,
+    /// The same in one word; `None` where the role has not changed its node.
+    pub reason: Option<Reason>,
     /// When this node decided so.
     pub decided: Instant,
 }
@@ -116,6 +172,7 @@ mod tests {
         Failover {
             epoch: Epoch(epoch),
             cause: "peer silent".to_owned(),
+            reason: Some(Reason::NodeDead),
             last_heard: None,
             detected: Instant::from_nanos(10),
             decided: Instant::from_nanos(11),

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use ha::timeline::Reason;
 use raft_state::{ControlState, Convergence, RoleChange, TakeoverPhases};
-use telemetry::measure::{FAILOVER, OUTAGE};
 use telemetry::{Record, Span, TraceId, Worth};
 use types::alarm::Severity;
 use types::{Epoch, Instant, Name};
@@ -17,59 +17,8 @@ use crate::operator::Desk;
 /// For the count of lost sessions, which is recorded after the takeover.
 const AFTERMATH: Duration = Duration::from_secs(3);
 
-const PHASE: &str = "tandem.failover.phase";
-
-/// Of each group, the last takeover that is in the histograms.
-#[derive(Debug)]
-pub(super) struct Timed(BTreeMap<Name, Epoch>);
-
-impl Timed {
-    pub(super) fn new(desk: &Desk) -> Self {
-        for phase in [
-            "detect",
-            "decide",
-            "dataplane",
-            "vip",
-            "forwarding",
-            "total",
-        ] {
-            desk.timings.expect(&FAILOVER, &[(PHASE, phase)]);
-        }
-        desk.timings.expect(&OUTAGE, &[]);
-        Self(BTreeMap::new())
-    }
-
-    /// Adds this node's, of this life. Who has heard nobody before has only started.
-    pub(super) fn look(&mut self, desk: &Desk) {
-        let (state, before) = (desk.cluster.control.state(), self.0.clone());
-        let started_ms = desk.clock.unix_nanos(Instant::START) / 1_000_000;
-        let is_new = |it: &&RoleChange| {
-            it.node == desk.site.id
-                && it.at_unix_ms >= started_ms
-                && it.takeover.is_some_and(|it| it.last_heard_us.is_some())
-                && before.get(&it.group).is_none_or(|last| it.epoch > *last)
-        };
-        let new = state.role_changes().iter().filter(is_new);
-        for (taken, phases) in new.filter_map(|it| Some((it, it.takeover?))) {
-            let last = self.0.entry(taken.group.clone()).or_insert(taken.epoch);
-            *last = taken.epoch.max(*last);
-            let parts = parts(taken, phases).into_iter();
-            let parts: Vec<_> = parts
-                .filter_map(|(_, phase, time)| Some((phase, time?)))
-                .collect();
-            let all = whole(parts.iter().map(|(_, time)| time));
-            let length =
-                |time: &Range<u64>| Duration::from_nanos(time.end.saturating_sub(time.start));
-            for (phase, time) in parts.iter().chain([&("total", all.clone())]) {
-                desk.timings.add(&FAILOVER, &[(PHASE, phase)], length(time));
-                if *phase == "forwarding" {
-                    desk.timings
-                        .add(&OUTAGE, &[], length(&(all.start..time.end)));
-                }
-            }
-        }
-    }
-}
+pub(super) const PHASE: &str = "tandem.failover.phase";
+pub(super) const CAUSE: &str = "tandem.failover.cause";
 
 /// The takeovers that were seen on record.
 #[derive(Debug, Default)]
@@ -141,9 +90,13 @@ impl Told {
                 let has_died = left.is_none() && had.at_unix_ms < started_ms;
                 seen.is_told = left.is_some() || has_died;
                 if has_died && of_group().all(|it| it.epoch <= taken.epoch) {
-                    film.left(taken.at_unix_ms..started_ms, "its process had ended");
+                    let why = (Some(Reason::ProcessDead), "its process had ended");
+                    film.left(taken.at_unix_ms..started_ms, why);
                 } else if let Some(left) = left.filter(|it| it.at_unix_ms >= started_ms) {
-                    film.left(left.at_unix_ms..left.at_unix_ms, &left.cause);
+                    film.left(
+                        left.at_unix_ms..left.at_unix_ms,
+                        (reason(desk, left), &left.cause),
+                    );
                 }
             }
         }
@@ -187,8 +140,7 @@ impl Film<'_> {
         let mut root = self
             .marked(Span::root(trace, "ha.failover", begun..end), "total")
             .after(self.before.map(|it| self.trace(it)));
-        root = root
-            .with("tandem.failover.cause", taken.cause.as_str())
+        root = explained(root, (reason(self.desk, taken), &taken.cause))
             .with("tandem.failover.sessions.kept", phases.sessions);
         if let Some(lost) = self
             .state
@@ -231,7 +183,7 @@ impl Film<'_> {
             .spans(vec![self.marked(span, "control")], Worth::Failure);
     }
 
-    fn left(&self, unix_ms: Range<u64>, cause: &str) {
+    fn left(&self, unix_ms: Range<u64>, why @ (_, cause): (Option<Reason>, &str)) {
         let (node, [start, end]) = (
             &self.desk.site.node,
             [unix_ms.start, unix_ms.end].map(|it| it.saturating_mul(1_000_000)),
@@ -240,10 +192,9 @@ impl Film<'_> {
             Span::child(self.trace(self.taken), node, "ha.demote", start..end),
             "demote",
         );
-        self.desk.telemetry.spans(
-            vec![span.with("tandem.failover.cause", cause)],
-            Worth::Failure,
-        );
+        self.desk
+            .telemetry
+            .spans(vec![explained(span, why)], Worth::Failure);
         self.log(
             "tandem.ha.demoted",
             start,
@@ -268,14 +219,42 @@ impl Film<'_> {
     }
 }
 
+/// Of a change that this node has made in this life: the record has only the sentence.
+pub(super) fn reason(desk: &Desk, change: &RoleChange) -> Option<Reason> {
+    let mut groups = desk.roles.iter().zip(&desk.films);
+    let films = groups
+        .find(|(role, _)| role.name == change.group)?
+        .1
+        .borrow();
+    match change.takeover {
+        Some(_) => films.films().find(|it| it.epoch == change.epoch)?.reason,
+        None => {
+            films
+                .departures()
+                .find(|it| it.epoch == change.epoch)?
+                .reason
+        }
+    }
+}
+
+fn explained(span: Span, (reason, sentence): (Option<Reason>, &str)) -> Span {
+    let span = span.with("tandem.failover.description", sentence);
+    match reason {
+        Some(it) => span
+            .with(CAUSE, it.as_str())
+            .with("tandem.failover.planned", it.is_planned()),
+        None => span,
+    }
+}
+
 /// From the first beginning to the last end.
-fn whole<'a>(times: impl Iterator<Item = &'a Range<u64>>) -> Range<u64> {
+pub(super) fn whole<'a>(times: impl Iterator<Item = &'a Range<u64>>) -> Range<u64> {
     let both = |all: Range<u64>, it: Range<u64>| all.start.min(it.start)..all.end.max(it.end);
     times.cloned().reduce(both).unwrap_or_default()
 }
 
 /// The spans of a takeover, each with its phase and, if it has come to that, its time.
-fn parts(
+pub(super) fn parts(
     taken: &RoleChange,
     phases: TakeoverPhases,
 ) -> [(&'static str, &'static str, Option<Range<u64>>); 5] {

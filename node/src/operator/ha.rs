@@ -37,7 +37,7 @@ impl Desk {
         }
     }
 
-    pub(super) fn answer_ha(&self) -> HaReply {
+    pub(crate) fn answer_ha(&self) -> HaReply {
         let verdict = self.verdict.borrow().clone();
         let redundancy = self.roles.status();
         let recorded = self.cluster.control.state().highest_epoch();

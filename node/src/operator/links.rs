@@ -25,7 +25,10 @@ impl Desk {
         let of = |status: &LinkStatus| {
             let shown = link(status, has_peer);
             let figures = [
-                ("bytes", forwarding::bytes_at(status.local.ip()).map(exact)),
+                (
+                    "bytes",
+                    forwarding::bytes_at(status.local.ip()).map(|[came, went]| exact(came + went)),
+                ),
                 ("heard", count(shown.heard)),
                 ("loss", Some(shown.loss_percent)),
                 ("lost", count(shown.lost)),

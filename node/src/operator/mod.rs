@@ -56,6 +56,7 @@ use types::Giid;
 use types::stat::Family;
 
 pub(crate) use stats::exact;
+pub(crate) use threads::PROCESS;
 
 use crate::anew::Contradiction;
 use crate::drift::DriftStatus;
@@ -99,7 +100,9 @@ pub(crate) struct Desk {
     pub(crate) oversight: Oversight,
     pub(crate) web: ops::web::Web,
     pub(crate) telemetry: telemetry::Exporter,
-    pub(crate) timings: telemetry::Timings,
+    pub(crate) tally: telemetry::Tally,
+    /// What the kernel has last said of the machine, for monitoring systems.
+    pub(crate) machine: watch::Sender<Vec<telemetry::Measure>>,
     /// One password is checked at a time: each takes memory, and counts before the next one is looked at.
     /// The socket has one and the network another, so that nobody there can lock an operator out of the shell.
     pub(crate) doorkeepers: [Arc<tokio::sync::Mutex<access::Doorkeeper>>; 2],
@@ -244,8 +247,7 @@ impl ops::Node for Desk {
             let begun = self.clock.now();
             let reply = self.commit_config(commit, by.clone()).await?;
             let (outcome, took) = (reply.outcome.as_str(), self.clock.now() - begun);
-            self.timings
-                .add(&telemetry::measure::COMMIT, &[("outcome", outcome)], took);
+            self.count_commit(outcome, took);
             if outcome == "committed" {
                 self.trace_commit(types::Revision(reply.revision), &by, took);
             }

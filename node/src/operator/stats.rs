@@ -73,7 +73,7 @@ impl Desk {
             Family::Fib => self.fib_stats(),
             Family::RouteUpdates => self.route_update_stats(),
             Family::Host => self.host_stats(),
-            Family::WebSocket => of_sockets(self.web.census()),
+            Family::WebSocket => of_sockets(&self.web.census()),
             Family::Telemetry => Signal::ALL
                 .into_iter()
                 .flat_map(|it| of_signal(it, self.telemetry.counts(it)))
@@ -210,10 +210,13 @@ fn of_table(table: &Table) -> Vec<Stat> {
     stats(&[&table.name], figures)
 }
 
-fn of_sockets(now: recovery::Census) -> Vec<Stat> {
+fn of_sockets(now: &recovery::Census) -> Vec<Stat> {
     let figures = [
         ("cache-bytes", size(now.bytes)),
-        ("conflated", count(now.counts.conflated)),
+        (
+            "conflated",
+            count(now.counts.channels().map(|(_, it)| it.conflated).sum()),
+        ),
         ("connections", size(now.connections)),
         ("messages", count(now.counts.messages)),
         ("recoveries here", count(now.counts.recovered_here)),

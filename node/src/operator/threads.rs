@@ -8,7 +8,7 @@ use crate::threads::{PROCESSOR, Tasks, Thread};
 use crate::words::millis;
 
 /// The process as operators of session-smart routers know it.
-const PROCESS: &str = "highway";
+pub(crate) const PROCESS: &str = "highway";
 /// What stands for the queues of all session processors together.
 const PIPELINE: &str = "SessionPipeline";
 /// Who works on first packets.

@@ -13,8 +13,9 @@ use ops::web::{Served, Settings, WebPort};
 use ops::{Answer, ManagementPort as _, Unanswered};
 use raft::{GroupStatus, Health, MemberRole, MemberStatus};
 use recovery::{Attempt, Cursor, Entry, Peer};
-use types::NodeId;
 use types::access::Holder;
+use types::{Instant, NodeId, Parting};
+use vrrp::Cause;
 
 use super::Desk;
 use super::members::refused;
@@ -100,6 +101,19 @@ impl WebPort for Desk {
         } else {
             Peer::Silent
         }
+    }
+
+    /// A drill gives the role back in a moment.
+    fn given_way(&self) -> Option<Instant> {
+        let statuses = self.roles.statuses();
+        let ordered = statuses.iter().filter(|it| {
+            matches!(
+                it.last_departure,
+                Some(Cause::Release(Parting::Order | Parting::Maintenance))
+            )
+        });
+        let last = ordered.filter_map(|it| Some(it.last_handover?.at)).max();
+        last.filter(|_| !self.roles.is_active())
     }
 
     fn post(&self, letter: Vec<u8>) -> Answer<'_, Vec<u8>> {

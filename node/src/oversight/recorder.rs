@@ -85,6 +85,8 @@ pub(super) async fn record(desk: &Desk, kept: &watch::Sender<Kept>) {
             }
             continue;
         }
+        let due = last_end / step * step + step;
+        let is_late = desk.clock.unix_millis() / 1_000 > due;
         // After a start, and after a change of the interval, the first one stands for less.
         let step = u32::try_from(step.min(end - last_end)).unwrap_or(u32::MAX);
         last_end = end;
@@ -120,6 +122,7 @@ pub(super) async fn record(desk: &Desk, kept: &watch::Sender<Kept>) {
             (kept.bytes, kept.series) = (bytes, series);
             kept.took = desk.clock.now() - began;
             kept.times.add(kept.took);
+            kept.late += u64::from(is_late);
             kept.dropped += dropped;
             kept.is_dropping = dropped > 0;
         });

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::valid::{Authority, Node, Router};
+use forwarding::lives::Transport;
 use session::Share;
 use tokio::sync::watch;
 use types::stat::Family;
@@ -173,6 +174,8 @@ impl Names {
 pub(crate) struct Shares {
     /// As their openers see them.
     pub(crate) all: Turnover,
+    /// The sessions of each of [`Transport::ALL`].
+    pub(crate) transports: [u64; Transport::ALL.len()],
     parties: BTreeMap<Party, Turnover>,
 }
 
@@ -188,6 +191,11 @@ impl Shares {
         let staying = self.parties.keys().filter(|it| names.all.contains(it));
         let mut next = Self {
             all: Turnover::default(),
+            transports: Transport::ALL.map(|transport| {
+                let newest = looks.back().into_iter().flat_map(|(_, shares)| shares);
+                let meant = newest.filter(|it| Transport::of(it.protocol) == transport);
+                meant.map(|it| it.sessions).sum()
+            }),
             parties: staying
                 .map(|it| (it.clone(), Turnover::default()))
                 .collect(),

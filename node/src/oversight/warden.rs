@@ -131,7 +131,7 @@ impl Warden<'_> {
         for fact in self.states.news(self.desk).into_iter().chain(losses) {
             self.write(fact);
         }
-        let lost = self.desk.oversight.posts.lost();
+        let lost = self.desk.oversight.lost();
         if lost > self.lost {
             let message = format!("{} calls came too fast to be recorded", lost - self.lost);
             self.write(Note::new(Topic::Audit, &message).into());

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use routing::Event;
+use fib::{Fib, Origin};
+use routing::{Event, Sweep, SweepCause};
 use types::{Durations, Instant};
 use wire::fpm::Message;
 
@@ -22,6 +23,10 @@ pub(crate) struct Updates {
     pub(crate) latencies: Durations,
     /// From the beginning of each hold to its sweep.
     pub(crate) holds: Durations,
+    /// Those of them in which packets followed stale routes.
+    pub(crate) restarts: Durations,
+    /// The protocols whose present hold is one of those.
+    restarting: [bool; Origin::ALL.len()],
     /// The oldest news that the data plane lacks.
     heard_at: Option<Instant>,
     /// How many it lacks.
@@ -42,6 +47,31 @@ impl Updates {
                 Message::Object(..) => {}
             }
         }
+    }
+
+    /// These routes are stale now. A restart goes on until its sweep, though all have been confirmed before that.
+    pub(super) fn hold(&mut self, stale: &Fib) {
+        for (is_restarting, origin) in self.restarting.iter_mut().zip(Origin::ALL) {
+            *is_restarting |= stale.len_of(origin) > 0;
+        }
+    }
+
+    pub(super) fn swept(&mut self, sweep: &Sweep) {
+        let was_restarting = self
+            .restarting
+            .get_mut(sweep.origin as usize)
+            .is_some_and(std::mem::take);
+        if sweep.cause != SweepCause::NotConfigured {
+            self.holds.add(sweep.held_for);
+            if was_restarting {
+                self.restarts.add(sweep.held_for);
+            }
+        }
+    }
+
+    /// Whether packets follow, or have followed, stale routes in the present hold of `origin`.
+    pub(crate) fn is_restarting(&self, origin: Origin) -> bool {
+        self.restarting.get(origin as usize) == Some(&true)
     }
 
     /// From the last version to the next. Each costs a copy of the nodes that change after it, which in a storm is most of the work.
@@ -74,6 +104,25 @@ mod tests {
             assert_eq!(updates.pause(), Duration::from_millis(ms));
             updates.looked(Instant::START, None);
         }
+    }
+
+    #[test]
+    fn a_start_without_stale_routes_is_no_graceful_restart() {
+        let sweep = Sweep {
+            origin: Origin::Bgp,
+            cause: SweepCause::Converged,
+            held_for: Duration::from_secs(3),
+            swept: 0,
+            kept: 1,
+        };
+        let mut updates = Updates::default();
+        updates.hold(&Fib::default());
+        updates.swept(&sweep);
+        updates.restarting[Origin::Bgp as usize] = true;
+        updates.hold(&Fib::default());
+        updates.swept(&sweep);
+        assert_eq!([updates.holds.count(), updates.restarts.count()], [2, 1]);
+        assert!(!updates.is_restarting(Origin::Bgp));
     }
 
     #[test]

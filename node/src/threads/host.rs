@@ -47,7 +47,8 @@ impl Host {
     }
 }
 
-fn numbers(text: &str, name: &str) -> Vec<f64> {
+/// Those behind `name`, in the first line that begins so.
+pub(crate) fn numbers(text: &str, name: &str) -> Vec<f64> {
     let line = text
         .lines()
         .find_map(|line| line.strip_prefix(name))

@@ -37,7 +37,8 @@ fn look(second: u32) -> Look {
         at: Instant::START + Duration::from_secs(count),
         ticks: BTreeMap::from([("SessionProc-00".to_owned(), ticks)]),
         processors: vec![ProcessorStatus {
-            waits: types::Durations::default(),
+            waits: types::Durations::NONE,
+            tasks: types::Durations::NONE,
             thread: "SessionProc-00",
             sessions: 0,
             packets: 0,
@@ -69,7 +70,7 @@ fn figures_are_means_of_the_last_seconds() {
         near(thread.cpu.usage(), 50.0) && near(thread.cpu.user, 40.0),
         "{thread:?}"
     );
-    assert!(near(thread.peak, 50.0));
+    assert!(near(thread.peak, 50.0) && near(thread.used.usage(), 9.5));
     assert!(
         near(tasks.delay_us, 200.0) && near(tasks.execution_us, 400.0),
         "{tasks:?}"

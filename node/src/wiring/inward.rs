@@ -92,7 +92,8 @@ pub(super) fn start(
         oversight: parts.oversight.clone(),
         web: ops::web::Web::default(),
         telemetry: telemetry::Exporter::default(),
-        timings: telemetry::Timings::default(),
+        tally: telemetry::Tally::default(),
+        machine: watch::Sender::default(),
         doorkeepers: Default::default(),
         pair_key: parts.pair_key.clone(),
     })

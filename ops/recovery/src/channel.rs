@@ -64,6 +64,13 @@ const TOPICS: &[&str] = &[
 ];
 
 impl Channel {
+    /// All there are, in their order.
+    #[rustfmt::skip]
+    pub const ALL: [Self; 10] = [
+        Self::Alarms, Self::Events, Self::Metrics, Self::Sessions, Self::Vrrp,
+        Self::Cluster, Self::Routes, Self::Interfaces, Self::Config, Self::System,
+    ];
+
     /// Its name.
     pub const fn as_str(self) -> &'static str {
         match self {

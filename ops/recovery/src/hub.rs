@@ -72,6 +72,8 @@ pub struct Census {
     pub attached: usize,
     /// Sessions without.
     pub detached: usize,
+    /// Connections that wait for a session of the other node.
+    pub claims: usize,
     /// Sessions of the other node.
     pub copies: usize,
     /// Recoverable sessions whose messages do not wait for the other node.
@@ -110,7 +112,10 @@ impl Hub {
         self.press.now = now;
         match event {
             Event::Opened(id, address) => self.open(id, address),
-            Event::Said(id, request, principal) => self.hear(id, request, principal),
+            Event::Said(id, request, principal) => {
+                self.press.counts.requests += 1;
+                self.hear(id, request, principal);
+            }
             Event::Pong(id, flushed) => self.lives(id, Some(flushed)),
             Event::Flushed(id, seq) => {
                 if let Some((session, _)) = self.session_of(id) {
@@ -129,6 +134,7 @@ impl Hub {
             Event::Peer(peer) => self.peer_is(peer),
             Event::Asked(number, letter) => self.answer(number, letter),
             Event::Answered(number, answer) => self.answered(number, answer),
+            Event::GivenWay(at) => self.give_way(at),
             Event::Leave => self.leave(),
             Event::Tick => self.tick(),
         }
@@ -177,6 +183,7 @@ impl Hub {
             connections: self.connections.len(),
             attached,
             detached: self.sessions.len() - attached,
+            claims: self.claims.len(),
             copies: self.mirror.records().count(),
             subscriptions: self
                 .sessions

@@ -28,7 +28,7 @@ pub use hub::{Census, Hub, Wanted};
 pub use letter::{Answer, Letter};
 pub use limits::{Bucket, Limits, network_of};
 pub use past::{Past, Recall};
-pub use press::Counts;
+pub use press::{Counts, OfChannel};
 pub use refusal::Close;
 pub use request::{Credential, Request};
 

@@ -6,16 +6,18 @@ use ring::hmac;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::Moment;
 use crate::request::Head;
+use crate::{Channel, Moment};
 
 /// What has happened since the start.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Counts {
     /// Were numbered.
     pub messages: u64,
-    /// Were replaced by newer ones.
-    pub conflated: u64,
+    /// Requests of clients.
+    pub requests: u64,
+    /// In the order of [`Channel::ALL`].
+    channels: [OfChannel; Channel::ALL.len()],
     /// Connections that were closed with 4408.
     pub slow: u64,
     /// Recoveries of this node's sessions.
@@ -24,6 +26,31 @@ pub struct Counts {
     pub recovered_moved: u64,
     /// Recoveries that failed.
     pub refused: u64,
+    /// Those of them that came too often to be looked at.
+    pub limited: u64,
+}
+
+/// What has been on one channel.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct OfChannel {
+    /// Were numbered.
+    pub messages: u64,
+    /// Were replaced by newer ones.
+    pub conflated: u64,
+}
+
+impl Counts {
+    /// Of each.
+    pub fn channels(&self) -> impl Iterator<Item = (Channel, OfChannel)> {
+        Channel::ALL.into_iter().zip(self.channels)
+    }
+
+    pub(crate) fn add(&mut self, channel: Channel, messages: u64, is_conflated: bool) {
+        if let Some(counts) = self.channels.get_mut(channel as usize) {
+            counts.messages += messages;
+            counts.conflated += u64::from(is_conflated);
+        }
+    }
 }
 
 /// What is kept of a token. The time of comparing two tells nothing of the tokens.

@@ -109,7 +109,9 @@ impl Subscription {
                 out.press.now.unix_ms / 5_000 * 5_000,
             );
             if t.is_multiple_of(every) {
-                out.press.counts.conflated += u64::from(self.tick.is_some());
+                out.press
+                    .counts
+                    .add(Channel::Metrics, 0, self.tick.is_some());
                 self.tick = Some((t, self.tick.map_or(0, |(_, replaced)| replaced + 1)));
             }
             return;
@@ -122,7 +124,9 @@ impl Subscription {
                 .waiting
                 .remove(&change.row.key)
                 .map(|(_, replaced)| replaced + 1);
-            out.press.counts.conflated += u64::from(before.is_some());
+            out.press
+                .counts
+                .add(self.topic.channel, 0, before.is_some());
             if change.row.names.is_conflated && out.is_behind() {
                 self.waiting.insert(
                     change.row.key.clone(),
@@ -261,6 +265,7 @@ impl Subscription {
             json!({ "kind": "event", "type": kind, "subscription": self.topic }),
             fields,
         );
+        out.press.counts.add(self.topic.channel, 1, false);
         out.number(&body, role.max(self.topic.channel.role()))
     }
 }

@@ -12,6 +12,7 @@ use recovery::{Action, ConnectionId, Event, Hub, Moment, Principal, Role, Wanted
 use runtime::{Clock, Mailbox, Outlet};
 use tokio::sync::{oneshot, watch};
 use tokio::time::MissedTickBehavior;
+use types::Instant;
 use types::access::{Capability, Holder};
 
 use super::looker::Looker;
@@ -57,6 +58,8 @@ pub(super) struct Driver {
     answers: BTreeMap<u64, oneshot::Sender<Vec<u8>>>,
     wanted: watch::Sender<Wanted>,
     glances: u32,
+    /// What the hub has last heard of that.
+    given_way: Option<Instant>,
 }
 
 pub(super) fn mailbox() -> (Outlet<Post>, Mailbox<Post>) {
@@ -117,6 +120,7 @@ impl Driver {
             answers: BTreeMap::new(),
             wanted,
             glances: 0,
+            given_way: None,
         };
         Ok((driver, receiver))
     }
@@ -165,6 +169,10 @@ impl Driver {
 
     fn look_around(&mut self) {
         self.handle(Event::Peer(self.context.port.peer()));
+        let given_way = self.context.port.given_way();
+        if let Some(at) = given_way.filter(|at| self.given_way.replace(*at) != Some(*at)) {
+            self.handle(Event::GivenWay(at));
+        }
         let wanted = self.hub.wanted();
         self.wanted
             .send_if_modified(|before| std::mem::replace(before, wanted) != *before);

@@ -29,6 +29,7 @@ pub(super) async fn answer(front: Arc<Front>, route: &'static Route, request: Re
         front.context.clock.now(),
         text(request.headers(), "traceparent").map(str::to_owned),
     );
+    let _counted = front.context.calls.subscribe();
     let response = match front.caller(&request) {
         Ok(caller) => follow(&front, route, caller, request).await.into_response(),
         // Strangers leave no trace: they would fill the collector.

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use types::{Durations, Instant};
 
-use crate::queue::{Piece, Queue};
+use crate::kinds;
+use crate::queue::{ITEMS, Piece, Queue};
 use crate::transport::Outcome;
 use crate::{Collector, Counts, Figure, Measure, Record, Resource, Signal, Span, Worth};
 
@@ -30,6 +32,7 @@ struct State {
     aim: Option<Arc<(Collector, Resource)>>,
     queue: Queue,
     trouble: Option<String>,
+    requests: Durations,
 }
 
 impl Exporter {
@@ -68,18 +71,42 @@ impl Exporter {
         *self.0.state.lock().queue.counts(signal)
     }
 
+    /// The same as OpenTelemetry's conventions have it.
+    pub fn measures(&self) -> Vec<Measure> {
+        let [spans, logs, points] = Signal::ALL.map(|signal| self.counts(signal));
+        let mut all = vec![
+            kinds::EXPORT.of(&[], self.0.state.lock().requests),
+            kinds::SPANS_QUEUED.of(&[], spans.queued),
+            kinds::SPANS_CAPACITY.of(&[], ITEMS),
+            kinds::LOGS_QUEUED.of(&[], logs.queued),
+            kinds::LOGS_CAPACITY.of(&[], ITEMS),
+        ];
+        for (counts, exported, in_flight) in [
+            (spans, &kinds::SPANS_EXPORTED, &kinds::SPANS_INFLIGHT),
+            (logs, &kinds::LOGS_EXPORTED, &kinds::LOGS_INFLIGHT),
+            (points, &kinds::POINTS_EXPORTED, &kinds::POINTS_INFLIGHT),
+        ] {
+            all.extend([
+                exported.of(&[], counts.exported),
+                exported.of(&[("error.type", "rejected")], counts.rejected),
+                in_flight.of(&[], counts.in_flight),
+            ]);
+        }
+        all
+    }
+
     /// What was wrong with the last request, if anything.
     pub fn trouble(&self) -> Option<String> {
         self.0.state.lock().trouble.clone()
     }
 
-    /// Sends for ever. Cancel safe.
-    pub async fn run(&self) {
+    /// Sends for ever, and times its requests by `now`. Cancel safe.
+    pub async fn run(&self, now: impl Fn() -> Instant) {
         let mut rest = BACK_OFF.0;
         loop {
             self.0.news.notified().await;
             tokio::time::sleep(GATHERING).await;
-            while let Err(wanted) = self.flush().await {
+            while let Err(wanted) = self.flush(&now).await {
                 tokio::time::sleep(wanted.unwrap_or(rest).clamp(BACK_OFF.0, 4 * BACK_OFF.1)).await;
                 rest = (rest * 2).min(BACK_OFF.1);
             }
@@ -88,7 +115,7 @@ impl Exporter {
     }
 
     /// Sends until nothing waits, or a request fails: then with when the collector wants the next. Cancel safe.
-    pub async fn flush(&self) -> Result<(), Option<Duration>> {
+    pub async fn flush(&self, now: impl Fn() -> Instant) -> Result<(), Option<Duration>> {
         loop {
             let (aim, pieces) = {
                 let mut state = self.0.state.lock();
@@ -98,6 +125,7 @@ impl Exporter {
             let (Some(aim), Some(signal)) = (aim, taken.1.first().map(|it| it.signal)) else {
                 return Ok(());
             };
+            let begun = now();
             let outcome = aim
                 .0
                 .send(
@@ -112,6 +140,7 @@ impl Exporter {
                 .await;
             let items: u64 = taken.1.iter().map(|it| it.items).sum();
             let mut state = self.0.state.lock();
+            state.requests.add(now() - begun);
             let (rejected, trouble) = match outcome {
                 Outcome::Taken(rejected) => (rejected.min(items), None),
                 Outcome::Refused(why) => (items, Some(why)),
@@ -124,6 +153,7 @@ impl Exporter {
             taken.1.clear();
             state.trouble = trouble.filter(|_| state.aim.is_some());
             let counts = state.queue.counts(signal);
+            counts.in_flight -= items;
             (counts.exported, counts.rejected) = (
                 counts.exported + items - rejected,
                 counts.rejected + rejected,

@@ -8,7 +8,8 @@
 //! Whoever has something to tell encodes it and puts it into the queue, and never waits. ADR 37 says why there is no SDK between.
 
 mod exporter;
-pub mod measure;
+pub mod kinds;
+mod measure;
 mod names;
 mod otlp;
 mod prometheus;
@@ -17,9 +18,9 @@ mod trace;
 mod transport;
 
 pub use exporter::Exporter;
-pub use measure::{Measure, Timings};
+pub use measure::{Classes, Measure, Tally, Value};
 pub use names::{Figure, Instrument, Shape};
-pub use otlp::{Attribute, Record, Resource};
+pub use otlp::{Attribute, Record, Resource, instance_id};
 pub use prometheus::exposition;
 pub use queue::{Counts, Signal, Worth};
 pub use trace::{Span, TraceId};

@@ -1,5 +1,5 @@
-//! What the catalogue (observability.md 4) has beside the registry's figures: histograms, and states with a series for each
-//! that there is. No screen of ours shows them, and no history is kept of them here.
+//! What the catalogue (observability.md 4) has beside the registry's figures: histograms, states with a series for each that
+//! there is, and counters by their causes. No screen of ours shows them, and no history is kept of them here.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -8,53 +8,13 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use types::Durations;
 
-use crate::Shape::{self, Counter, Gauge, Histogram, UpDown};
+use crate::Shape;
+use crate::kinds::Kind;
 
-/// Series that [`Timings`] keeps. Their attributes are ours, not a client's, and come to less.
+/// Series that a [`Tally`] keeps. Their attributes are ours, not a client's, and come to less.
 const SERIES: usize = 1_000;
-
-/// An instrument without a path.
-#[derive(Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub struct Kind {
-    pub(crate) name: &'static str,
-    pub(crate) shape: Shape,
-    /// UCUM.
-    pub(crate) unit: &'static str,
-    pub(crate) help: &'static str,
-}
-
-/// Declares each with its help as its documentation.
-macro_rules! kinds {
-    ($($kind:ident: $name:literal, $shape:expr, $unit:literal, $help:literal;)*) => {
-        $(#[doc = $help] pub static $kind: Kind = Kind { name: $name, shape: $shape, unit: $unit, help: $help };)*
-        #[cfg(test)]
-        pub(crate) static ALL: &[&Kind] = &[$(&$kind),*];
-    };
-}
-
-kinds! {
-    QUEUE_WAIT: "tandem.thread.queue.wait.duration", Histogram, "s", "How long frames have waited for a session processor.";
-    SESSIONS_CREATED: "tandem.session.created", Counter, "{session}", "Sessions that packets have opened here.";
-    VERDICT: "tandem.ha.verdict", UpDown, "{state}", "1 for the verdict on the pair, 0 for the others.";
-    READINESS: "tandem.ha.readiness", UpDown, "{check}", "1 for each check behind the verdict that passes, 0 for each that fails.";
-    CLOCK_OFFSET: "tandem.clock.offset", Gauge, "s", "How far the other node's clock is ahead, as heartbeats measure it.";
-    FAILOVER: "tandem.ha.failover.duration", Histogram, "s", "The phases of this node's takeovers.";
-    OUTAGE: "tandem.ha.outage.duration", Histogram, "s", "From the other node's last word until the first packet has left this one.";
-    RAFT_ROLE: "tandem.raft.role", UpDown, "{state}", "1 for this node's role in a Raft group, 0 for the other one.";
-    RAFT_COMMIT: "tandem.raft.commit.duration", Histogram, "s", "Until a proposal of this node is agreed on.";
-    VRRP_STATE: "tandem.vrrp.state", UpDown, "{state}", "1 for the state of a virtual router here, 0 for the others.";
-    CONVERGENCE: "tandem.rib.convergence.duration", Histogram, "s", "For how long a protocol's stale routes were held.";
-    PROGRAMMING: "tandem.fib.programming.duration", Histogram, "s", "From news of routes until the data plane has them.";
-    BGP_STATE: "tandem.bgp.peer.state", UpDown, "{state}", "1 for the state of the session with a BGP neighbour, 0 for the others.";
-    BGP_UPTIME: "tandem.bgp.peer.uptime", Gauge, "s", "Since that session is established.";
-    BGP_PREFIXES: "tandem.bgp.peer.prefixes", UpDown, "{prefix}", "Accepted of a BGP neighbour, and sent to it.";
-    OSPF_STATE: "tandem.ospf.neighbor.state", UpDown, "{state}", "1 for the state of an OSPF neighbour, 0 for the others.";
-    UPTIME: "process.uptime", Gauge, "s", "Since the node has started.";
-    RECOVERY: "tandem.ws.recovery.duration", Histogram, "s", "From the request to recover a session until its answer.";
-    REQUEST: "http.server.request.duration", Histogram, "s", "From a REST call until its response is made.";
-    SAMPLE: "tandem.stats.sample.duration", Histogram, "s", "The work on one sample of the registry.";
-    COMMIT: "tandem.config.commit.duration", Histogram, "s", "From an order to commit until its answer.";
-}
+/// Upper ends of the classes of a histogram that counts things.
+const SIZES: [f64; 9] = [0.0, 1.0, 3.0, 10.0, 30.0, 100.0, 300.0, 1e3, 1e4];
 
 type Attributes = Vec<(&'static str, String)>;
 
@@ -72,7 +32,63 @@ pub enum Value {
     /// In its instrument's unit.
     Number(f64),
     /// Of a histogram, since the node's start.
-    Durations(Box<Durations>),
+    Classes(Classes),
+}
+
+/// A histogram.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Classes {
+    /// Upper ends, each of which belongs to its class; the last class has none.
+    pub(crate) bounds: Vec<f64>,
+    pub(crate) counts: Vec<u64>,
+    pub(crate) sum: f64,
+}
+
+impl Value {
+    /// Before anything has happened.
+    fn first_of(kind: &Kind) -> Self {
+        match (kind.shape, kind.unit) {
+            (Shape::Histogram, "s") => Durations::NONE.into(),
+            (Shape::Histogram, _) => Self::Classes(Classes {
+                bounds: SIZES.into(),
+                counts: vec![0; SIZES.len() + 1],
+                sum: 0.0,
+            }),
+            (Shape::Counter | Shape::UpDown | Shape::Gauge, _) => Self::Number(0.0),
+        }
+    }
+
+    fn add(&mut self, amount: f64) {
+        match self {
+            Self::Number(sum) => *sum += amount,
+            Self::Classes(Classes {
+                bounds,
+                counts,
+                sum,
+            }) => {
+                if let Some(count) = counts.get_mut(bounds.partition_point(|it| *it < amount)) {
+                    *count += 1;
+                }
+                *sum += amount;
+            }
+        }
+    }
+}
+
+impl From<u64> for Value {
+    #[expect(
+        clippy::cast_precision_loss,
+        reason = "beyond 2^53 the last digits say nothing"
+    )]
+    fn from(count: u64) -> Self {
+        Self::Number(count as f64)
+    }
+}
+
+impl From<usize> for Value {
+    fn from(size: usize) -> Self {
+        (size as u64).into()
+    }
 }
 
 impl From<f64> for Value {
@@ -83,7 +99,11 @@ impl From<f64> for Value {
 
 impl From<Durations> for Value {
     fn from(durations: Durations) -> Self {
-        Self::Durations(Box::new(durations))
+        Self::Classes(Classes {
+            bounds: Durations::bounds().map(|it| it.as_secs_f64()).collect(),
+            counts: durations.counts.into(),
+            sum: durations.sum.as_secs_f64(),
+        })
     }
 }
 
@@ -101,6 +121,27 @@ impl Kind {
         }
     }
 
+    /// A series for each of `values`, which the attribute `name` tells apart.
+    pub fn by<'a, V: Into<Value>>(
+        &'static self,
+        attributes: &[(&'static str, &str)],
+        name: &'static str,
+        values: impl IntoIterator<Item = (&'a str, V)>,
+    ) -> Vec<Measure> {
+        let series = |(word, value)| self.of(&[attributes, &[(name, word)]].concat(), value);
+        values.into_iter().map(series).collect()
+    }
+
+    /// One for what has come, and one for what has gone.
+    pub fn both_ways<V: Into<Value>>(
+        &'static self,
+        attributes: &[(&'static str, &str)],
+        [received, sent]: [V; 2],
+    ) -> Vec<Measure> {
+        let ways = [("receive", received), ("transmit", sent)];
+        self.by(attributes, "network.io.direction", ways)
+    }
+
     /// A series for each of `states` under the attribute `name`: 1 for the `present` one, 0 for the others. One that is not
     /// among them is added, so that the sum is always 1.
     pub fn one_hot(
@@ -111,39 +152,49 @@ impl Kind {
     ) -> Vec<Measure> {
         let present = present.to_ascii_lowercase().replace('-', "_");
         let unlisted = Some(present.as_str()).filter(|it| !states.contains(it));
-        let series = |state: &str| {
-            let value = f64::from(u8::from(state == present));
-            self.of(&[attributes, &[(name, state)]].concat(), value)
-        };
-        states.iter().copied().chain(unlisted).map(series).collect()
+        let states = states.iter().copied().chain(unlisted);
+        self.by(
+            attributes,
+            name,
+            states.map(|it| (it, u64::from(it == present))),
+        )
     }
 }
 
-/// Histograms of what nobody else keeps count of. Clones are the same.
+/// Counters and histograms of what nobody else keeps count of. Clones are the same.
 #[derive(Clone, Debug, Default)]
-pub struct Timings(Arc<Mutex<BTreeMap<(&'static Kind, Attributes), Durations>>>);
+pub struct Tally(Arc<Mutex<BTreeMap<(&'static Kind, Attributes), Value>>>);
 
-impl Timings {
+impl Tally {
     /// Makes a series of something rare before it happens: else Prometheus sees no increase the first time.
     pub fn expect(&self, kind: &'static Kind, attributes: &[(&'static str, &str)]) {
-        self.0.lock().entry((kind, owned(attributes))).or_default();
+        let mut all = self.0.lock();
+        all.entry((kind, owned(attributes)))
+            .or_insert_with(|| Value::first_of(kind));
+    }
+
+    /// So many more for a counter; for a histogram, one more of that size.
+    pub fn add(&self, kind: &'static Kind, attributes: &[(&'static str, &str)], amount: f64) {
+        let (series, mut all) = ((kind, owned(attributes)), self.0.lock());
+        if all.len() < SERIES || all.contains_key(&series) {
+            all.entry(series)
+                .or_insert_with(|| Value::first_of(kind))
+                .add(amount);
+        }
     }
 
     /// Something has taken so long.
-    pub fn add(&self, kind: &'static Kind, attributes: &[(&'static str, &str)], took: Duration) {
-        let (series, mut all) = ((kind, owned(attributes)), self.0.lock());
-        if all.len() < SERIES || all.contains_key(&series) {
-            all.entry(series).or_default().add(took);
-        }
+    pub fn time(&self, kind: &'static Kind, attributes: &[(&'static str, &str)], took: Duration) {
+        self.add(kind, attributes, took.as_secs_f64());
     }
 
     /// All that there are.
     pub fn measures(&self) -> Vec<Measure> {
         let all = self.0.lock();
-        let measures = all.iter().map(|((kind, attributes), durations)| Measure {
+        let measures = all.iter().map(|((kind, attributes), value)| Measure {
             kind,
             attributes: attributes.clone(),
-            value: (*durations).into(),
+            value: value.clone(),
         });
         measures.collect()
     }
@@ -159,6 +210,7 @@ fn owned(attributes: &[(&'static str, &str)]) -> Attributes {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kinds::{COMMITS, REPLAYED, REQUEST, VERDICT};
 
     #[test]
     fn o22_the_states_of_one_thing_sum_to_one_whatever_it_is_in() {
@@ -177,12 +229,26 @@ mod tests {
 
     #[test]
     fn series_beyond_the_bound_are_not_kept_and_the_others_go_on() {
-        let timings = Timings::default();
+        let tally = Tally::default();
         for route in (0..=SERIES).chain([0]) {
-            timings.add(&REQUEST, &[("route", &route.to_string())], Duration::ZERO);
+            tally.time(&REQUEST, &[("route", &route.to_string())], Duration::ZERO);
         }
-        let all = timings.measures();
+        let all = tally.measures();
         assert_eq!(all.len(), SERIES);
-        assert!(matches!(&all[0].value, Value::Durations(it) if it.count() == 2));
+        assert!(matches!(&all[0].value, Value::Classes(it) if it.counts[0] == 2));
+    }
+
+    #[test]
+    fn a_counter_sums_what_a_histogram_sorts() {
+        let tally = Tally::default();
+        for amount in [0.0, 3.0, 4.0, 20_000.0] {
+            tally.add(&COMMITS, &[], amount);
+            tally.add(&REPLAYED, &[], amount);
+        }
+        let all = tally.measures();
+        assert_eq!(all[0].value, Value::Number(20_007.0));
+        assert!(
+            matches!(&all[1].value, Value::Classes(it) if it.counts == [1, 0, 1, 1, 0, 0, 0, 0, 0, 1])
+        );
     }
 }

@@ -46,11 +46,21 @@ pub struct Instrument {
     pub attribute: Option<(&'static str, &'static str)>,
 }
 
-/// Path, name, the unit where it is not the usual one, and an attribute. Without a name it is not exported: it is the sum of others,
-/// or a [measure](crate::measure) says more.
+/// Paths that are not exported: they are the sums of others, or a [kind](crate::kinds) says the same with more attributes.
+#[rustfmt::skip]
+const SAID_OTHERWISE: &[&str] = &[
+    "process/thread/cpu/usage", "aggregate-session/node/session-count", "aggregate-session/node/session-modified",
+    "session-sync/lag", "ha/failover/count", "ha/raft/leader", "ha/raft/proposals", "ha/link/bytes", "ha/link/rtt",
+    "vrrp/active", "vrrp/transitions", "vrrp/advertisements-sent", "vrrp/advertisements-received", "vrrp/invalid",
+    "vrrp/priority", "vrrp/priority-zero", "vrrp/garp-sent", "bfd/by-peer-path/latency", "alarm/active",
+    "websocket/sessions/attached", "websocket/sessions/detached", "websocket/messages", "websocket/conflated",
+    "websocket/recoveries/here", "websocket/recoveries/moved", "websocket/recoveries/refused",
+    "telemetry/exported", "telemetry/rejected",
+];
+
+/// Path, name, the unit where it is not the usual one, and an attribute.
 #[rustfmt::skip]
 const CATALOGUE: &[(&str, &str, &str, &str)] = &[
-    ("process/thread/cpu/usage", "", "", ""),
     ("process/thread/cpu/user-usage", "tandem.thread.cpu.utilization", "", "cpu.mode=user"),
     ("process/thread/cpu/system-usage", "tandem.thread.cpu.utilization", "", "cpu.mode=system"),
     ("process/thread/cpu/iowait", "tandem.thread.cpu.utilization", "", "cpu.mode=iowait"),
@@ -61,9 +71,7 @@ const CATALOGUE: &[(&str, &str, &str, &str)] = &[
     ("process/thread/task/errors", "tandem.thread.task.errors", "{error}", ""),
     ("process/thread/task/execution-time", "tandem.thread.task.execution_time", "", ""),
     ("aggregate-session/node/session-arrival-rate", "tandem.session.arrival_rate", "", ""),
-    ("aggregate-session/node/session-count", "tandem.session.active", "", ""),
     ("aggregate-session/node/session-departure-rate", "tandem.session.departure_rate", "", ""),
-    ("aggregate-session/node/session-modified", "tandem.session.modified", "", ""),
     ("traffic-eng/internal-application/sent-success", "tandem.internal_application.sends", "", "outcome=success"),
     ("traffic-eng/internal-application/sent-timeout", "tandem.internal_application.sends", "", "outcome=timeout"),
     ("traffic-eng/internal-application/sent-retry", "tandem.internal_application.send.retries", "{retry}", ""),
@@ -76,18 +84,17 @@ const CATALOGUE: &[(&str, &str, &str, &str)] = &[
     ("traffic-eng/internal-application/per-traffic-class/buffer-capacity-exceeded-packets", "tandem.traffic_class.dropped", "", "error.type=buffer_capacity"),
     ("traffic-eng/internal-application/per-traffic-class/dequeue-aqm-drop-packets", "tandem.traffic_class.dropped", "", "error.type=aqm"),
     ("traffic-eng/internal-application/per-traffic-class/dequeue-max-latency-drop-packets", "tandem.traffic_class.dropped", "", "error.type=max_latency"),
-    ("session-sync/lag", "tandem.session_sync.delay", "", ""),
     ("session-sync/pending", "tandem.session_sync.pending", "{entry}", ""),
     ("session-sync/committed", "tandem.session_sync.committed", "{entry}", ""),
-    ("session-sync/dropped", "tandem.session_sync.dropped", "{entry}", ""),
+    ("session-sync/dropped", "tandem.session_sync.dropped", "{entry}", "error.type=queue_full"),
     ("session-sync/bulk-progress", "tandem.session_sync.bulk.progress", "", ""),
     ("session-sync/bytes", "tandem.session_sync.io", "", "network.io.direction=transmit"),
     ("session-recovery/suspect", "tandem.session_recovery.flows", "{flow}", "state=suspect"),
     ("session-recovery/probing", "tandem.session_recovery.flows", "{flow}", "state=probing"),
     ("session-recovery/recovered", "tandem.session_recovery.flows", "{flow}", "state=recovered"),
     ("session-recovery/lost", "tandem.session_recovery.flows", "{flow}", "state=lost"),
+    ("session-recovery/stale-answers", "tandem.session_recovery.flows", "{flow}", "state=stale_ack"),
     ("ha/what-if/gap-ms", "tandem.ha.what_if.gap", "", ""),
-    ("ha/failover/count", "tandem.ha.failovers", "{failover}", ""),
     ("ha/failover/duration", "tandem.ha.last_failover.duration", "", "tandem.failover.phase=total"),
     ("ha/failover/detect-time", "tandem.ha.last_failover.duration", "", "tandem.failover.phase=detect"),
     ("ha/failover/sessions-adopted", "tandem.ha.last_failover.sessions", "", "outcome=adopted"),
@@ -96,27 +103,16 @@ const CATALOGUE: &[(&str, &str, &str, &str)] = &[
     ("ha/raft/applied-index", "tandem.raft.applied_index", "{index}", ""),
     ("ha/raft/commit-index", "tandem.raft.commit_index", "{index}", ""),
     ("ha/raft/last-index", "tandem.raft.last_index", "{index}", ""),
-    ("ha/raft/leader", "", "", ""),
     ("ha/raft/leader-changes", "tandem.raft.leader.changes", "{change}", ""),
-    ("ha/raft/proposals", "tandem.raft.proposals", "", ""),
     ("ha/raft/append-failures", "tandem.raft.append.failures", "{failure}", ""),
     ("ha/raft/snapshot-bytes", "tandem.raft.snapshot.size", "", ""),
-    ("ha/link/bytes", "tandem.ha.link.io", "", ""),
     ("ha/link/up-transitions", "tandem.ha.link.transitions", "{transition}", ""),
-    ("vrrp/active", "", "", ""),
-    ("vrrp/transitions", "tandem.vrrp.transitions", "{transition}", ""),
-    ("vrrp/advertisements-sent", "tandem.vrrp.advertisements", "", "network.io.direction=transmit"),
-    ("vrrp/advertisements-received", "tandem.vrrp.advertisements", "", "network.io.direction=receive"),
-    ("vrrp/invalid", "tandem.vrrp.errors", "{error}", ""),
-    ("vrrp/priority", "tandem.vrrp.priority", "{priority}", ""),
-    ("vrrp/garp-sent", "tandem.garp.packets", "", ""),
     ("rib/routes", "tandem.rib.size", "", ""),
     ("platform/table/entries", "tandem.table.usage", "{entry}", ""),
     ("platform/table/limit", "tandem.table.limit", "{entry}", ""),
     ("platform/table/usage", "tandem.table.utilization", "", ""),
     ("fib/entries", "tandem.fib.size", "", ""),
     ("fib/stale-entries", "tandem.fib.stale", "", ""),
-    ("bfd/by-peer-path/latency", "tandem.peer_path.latency", "", ""),
     ("bfd/by-peer-path/jitter", "tandem.peer_path.jitter", "", ""),
     ("bfd/by-peer-path/loss", "tandem.peer_path.loss", "", ""),
     ("bfd/by-peer-path/up", "tandem.peer_path.up", "", ""),
@@ -133,16 +129,9 @@ const CATALOGUE: &[(&str, &str, &str, &str)] = &[
     ("metrics-store/bytes", "tandem.stats.store.usage", "", ""),
     ("metrics-store/dropped", "tandem.stats.samples.lost", "{sample}", ""),
     ("websocket/connections", "tandem.ws.connections", "", ""),
-    ("websocket/sessions/attached", "tandem.ws.sessions", "", "state=attached"),
-    ("websocket/sessions/detached", "tandem.ws.sessions", "", "state=detached"),
     ("websocket/sessions/copies", "tandem.ws.copies", "", ""),
     ("websocket/sessions/unreplicated", "tandem.ws.replication.degraded", "", ""),
-    ("websocket/messages", "tandem.ws.messages", "", ""),
-    ("websocket/conflated", "tandem.ws.conflated", "", ""),
     ("websocket/slow-disconnects", "tandem.ws.slow_disconnects", "", ""),
-    ("websocket/recoveries/here", "tandem.ws.recoveries", "", "outcome=ok"),
-    ("websocket/recoveries/moved", "tandem.ws.recoveries", "", "outcome=ok_peer"),
-    ("websocket/recoveries/refused", "tandem.ws.recoveries", "", "outcome=refused"),
     ("websocket/cache-bytes", "tandem.ws.cache.usage", "", ""),
     ("telemetry/queue-bytes", "tandem.telemetry.queue.usage", "", ""),
 ];
@@ -151,9 +140,11 @@ impl Instrument {
     /// That of `metric`; `None` for one that others say.
     pub fn of(metric: Metric) -> Option<Self> {
         let path = format!("{}/{}", metric.family.table().path, metric.row.name);
+        if SAID_OTHERWISE.contains(&path.as_str()) {
+            return None;
+        }
         let listed = CATALOGUE.iter().find(|(listed, ..)| *listed == path);
         let (name, unit, attribute) = match listed {
-            Some((_, "", ..)) => return None,
             Some((_, name, unit, attribute)) => ((*name).to_owned(), *unit, *attribute),
             None => (
                 format!("tandem.{}", path.replace('/', ".").replace('-', "_")),
@@ -162,18 +153,18 @@ impl Instrument {
             ),
         };
         let (usual, divisor) = base_unit(metric.row.unit);
-        let is_amount = [
-            "alarms",
-            "bytes",
-            "changes",
-            "connections",
-            "ports",
-            "routes",
-            "series",
-            "sessions",
-            "0/1",
-        ]
-        .contains(&metric.row.unit);
+        let is_amount = path != "ha/raft/snapshot-bytes"
+            && [
+                "bytes",
+                "changes",
+                "connections",
+                "ports",
+                "routes",
+                "series",
+                "sessions",
+                "0/1",
+            ]
+            .contains(&metric.row.unit);
         Some(Self {
             name,
             unit: if unit.is_empty() {
@@ -218,9 +209,8 @@ fn attribute(label: &'static str) -> &'static str {
         "process-name" => "tandem.process.name",
         "internal-application" => "tandem.internal_application.name",
         "interface" => "network.interface.name",
-        "family" => "network.type",
         "reason" => "error.type",
-        "severity" => "tandem.alarm.severity",
+        "origin" => "protocol",
         "redundancy-group" => "tandem.redundancy_group.name",
         other => other,
     }
@@ -272,8 +262,11 @@ fn of_registry(figures: &[Figure]) -> Vec<(Instrument, String, Vec<Point<'_>>)> 
                 .iter()
                 .zip(&it.labels)
                 .map(|(label, value)| (attribute(label), value.as_str()));
+            // There is one class of traffic.
+            let class = ("tandem.traffic_class", "best-effort");
+            let class = Some(class).filter(|(name, _)| instrument.name.starts_with(name));
             (
-                labels.chain(instrument.attribute).collect(),
+                labels.chain(instrument.attribute).chain(class).collect(),
                 Value::Number(it.value / instrument.divisor),
             )
         });
@@ -300,8 +293,31 @@ mod tests {
 
     #[test]
     fn every_line_of_the_catalogue_is_about_a_metric() {
-        for (path, ..) in CATALOGUE {
+        for path in CATALOGUE
+            .iter()
+            .map(|(path, ..)| path)
+            .chain(SAID_OTHERWISE)
+        {
             assert!(Metric::find(path).is_some(), "{path}");
+        }
+    }
+
+    /// That a node has figures for them is seen by the collector of `integration/onlookers`.
+    #[test]
+    fn each_instrument_of_the_catalogue_is_there_with_its_shape_and_unit() {
+        let of_paths = Metric::all().filter_map(Instrument::of);
+        let of_paths = of_paths.map(|it| format!("{} {:?} {}", it.name, it.shape, it.unit));
+        let kinds = crate::kinds::ALL.iter();
+        let kinds = kinds.map(|it| format!("{} {:?} {}", it.name, it.shape, it.unit));
+        let all: Vec<_> = of_paths.chain(kinds).collect();
+        let lines = include_str!("../catalogue.txt").lines();
+        for line in lines.filter(|it| !it.is_empty() && !it.starts_with('#')) {
+            let wanted = line
+                .split_whitespace()
+                .take(3)
+                .collect::<Vec<_>>()
+                .join(" ");
+            assert!(all.contains(&wanted), "{wanted}");
         }
     }
 
@@ -310,7 +326,7 @@ mod tests {
         let all: Vec<_> = Metric::all().filter_map(Instrument::of).collect();
         for (index, one) in all.iter().enumerate() {
             assert!(
-                crate::measure::ALL.iter().all(|it| it.name != one.name),
+                crate::kinds::ALL.iter().all(|it| it.name != one.name),
                 "{one:?}"
             );
             assert!(

@@ -8,7 +8,7 @@ use opentelemetry_proto::tonic::metrics::v1 as metrics;
 use opentelemetry_proto::tonic::resource::v1 as resource;
 use opentelemetry_proto::tonic::trace::v1 as traces;
 use prost::Message as _;
-use types::Durations;
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use types::alarm::Severity;
 
 use crate::measure::Value;
@@ -22,6 +22,20 @@ pub struct Resource {
     pub attributes: Vec<(&'static str, String)>,
     /// When counters were 0, in nanoseconds of Unix time.
     pub started_unix_ns: u64,
+}
+
+/// A `service.instance.id`: the UUID of version 5 (RFC 9562 §5.5) of `name`, in the namespace that OpenTelemetry has for these.
+pub fn instance_id(name: &str) -> String {
+    const NAMESPACE: u128 = 0x4d63_009a_8d0f_11ee_aad7_4c79_6ed8_e320;
+    let named = [&NAMESPACE.to_be_bytes(), name.as_bytes()].concat();
+    let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, &named);
+    let hash = hash.as_ref().first_chunk().copied().unwrap_or_default();
+    let bits = u128::from_be_bytes(hash) & !(0xf << 76 | 3 << 62) | 5 << 76 | 2 << 62;
+    let mut text = format!("{bits:032x}");
+    for place in [8, 13, 18, 23] {
+        text.insert(place, '-');
+    }
+    text
 }
 
 /// The value of an attribute.
@@ -206,14 +220,14 @@ fn data(shape: Shape, points: Vec<Point<'_>>, time: Range<u64>) -> metrics::metr
                 value: Some(metrics::number_data_point::Value::AsDouble(number)),
                 ..Default::default()
             }),
-            Value::Durations(durations) => histograms.push(metrics::HistogramDataPoint {
+            Value::Classes(classes) => histograms.push(metrics::HistogramDataPoint {
                 attributes: pairs(attributes),
                 start_time_unix_nano: time.start,
                 time_unix_nano: time.end,
-                count: durations.count(),
-                sum: Some(durations.sum.as_secs_f64()),
-                bucket_counts: durations.counts.into(),
-                explicit_bounds: Durations::bounds().map(|it| it.as_secs_f64()).collect(),
+                count: classes.counts.iter().sum(),
+                sum: Some(classes.sum),
+                bucket_counts: classes.counts,
+                explicit_bounds: classes.bounds,
                 ..Default::default()
             }),
         }

@@ -2,9 +2,7 @@
 
 use std::fmt::{Display, Write as _};
 
-use types::Durations;
-
-use crate::measure::Value;
+use crate::measure::{Classes, Value};
 use crate::names::instruments;
 use crate::{Figure, Instrument, Measure, Resource, Shape};
 
@@ -31,7 +29,7 @@ pub fn exposition(resource: &Resource, figures: &[Figure], measures: &[Measure])
         for (attributes, value) in points {
             match value {
                 Value::Number(number) => sample(&mut text, &name, attributes.into_iter(), number),
-                Value::Durations(durations) => histogram(&mut text, &name, &attributes, &durations),
+                Value::Classes(classes) => histogram(&mut text, &name, &attributes, &classes),
             }
         }
     }
@@ -44,7 +42,11 @@ impl Instrument {
         let unit = match self.unit.as_str() {
             "s" => "_seconds",
             "By" => "_bytes",
-            "1" => "_ratio",
+            "1" if self.shape == Shape::Gauge => "_ratio",
+            "Cel" => "_celsius",
+            "W" => "_watts",
+            "rpm" => "_rpm",
+            "By/s" => "_bytes_per_second",
             "bit/s" => "_bits_per_second",
             rate if rate.ends_with("/s") => "_per_second",
             _ => "",
@@ -59,10 +61,10 @@ impl Instrument {
 }
 
 /// Each bucket has those before it too.
-fn histogram(text: &mut String, name: &str, labels: &[(&str, &str)], durations: &Durations) {
+fn histogram(text: &mut String, name: &str, labels: &[(&str, &str)], classes: &Classes) {
     let (labels, bucket, mut count) = (labels.iter().copied(), format!("{name}_bucket"), 0);
-    let bounds = Durations::bounds().map(|it| it.as_secs_f64().to_string());
-    for (bound, more) in bounds.chain(["+Inf".to_owned()]).zip(durations.counts) {
+    let bounds = classes.bounds.iter().map(f64::to_string);
+    for (bound, more) in bounds.chain(["+Inf".to_owned()]).zip(&classes.counts) {
         count += more;
         sample(
             text,
@@ -71,12 +73,7 @@ fn histogram(text: &mut String, name: &str, labels: &[(&str, &str)], durations: 
             count,
         );
     }
-    sample(
-        text,
-        &format!("{name}_sum"),
-        labels.clone(),
-        durations.sum.as_secs_f64(),
-    );
+    sample(text, &format!("{name}_sum"), labels.clone(), classes.sum);
     sample(text, &format!("{name}_count"), labels, count);
 }
 
@@ -105,6 +102,7 @@ fn sample<'a>(
 
 #[cfg(test)]
 mod tests {
+    use types::Durations;
     use types::stat::Metric;
 
     use super::*;
@@ -178,7 +176,7 @@ mod tests {
         for ms in [1, 2, 90_000] {
             durations.add(core::time::Duration::from_millis(ms));
         }
-        let measures = [crate::measure::COMMIT.of(&[("outcome", "ok")], durations)];
+        let measures = [crate::kinds::COMMIT.of(&[("outcome", "ok")], durations)];
         let text = exposition(&Resource::default(), &[], &measures);
         let text = text.replace("tandem_config_commit_duration_seconds", "");
         for line in [

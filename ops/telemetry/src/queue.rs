@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 
 const BYTES: usize = 8 << 20;
+/// Spans, and log records.
+pub(crate) const ITEMS: u64 = 16_384;
 /// A request takes no more once it has this much; collectors refuse 4 MiB.
 const REQUEST: usize = 256 << 10;
 
@@ -55,6 +57,22 @@ pub struct Counts {
     pub failures: u64,
     /// What waits now.
     pub queue_bytes: usize,
+    /// How many items that is.
+    pub queued: u64,
+    /// Those in a request that is not answered yet.
+    pub in_flight: u64,
+}
+
+impl Counts {
+    const fn enter(&mut self, piece: &Piece) {
+        self.queue_bytes += piece.bytes.len();
+        self.queued += piece.items;
+    }
+
+    const fn leave(&mut self, piece: &Piece) {
+        self.queue_bytes -= piece.bytes.len();
+        self.queued -= piece.items;
+    }
 }
 
 /// A whole request.
@@ -85,7 +103,7 @@ impl Queue {
 
     pub(crate) fn push(&mut self, mut piece: Piece) {
         piece.bytes.shrink_to_fit();
-        self.counts(piece.signal).queue_bytes += piece.bytes.len();
+        self.counts(piece.signal).enter(&piece);
         self.pieces.push_back(piece);
         self.shed(BYTES);
     }
@@ -105,38 +123,50 @@ impl Queue {
         for piece in std::mem::take(&mut self.pieces) {
             if piece.signal == signal && bytes < REQUEST {
                 bytes += piece.bytes.len();
+                self.counts(signal).leave(&piece);
+                self.counts(signal).in_flight += piece.items;
                 taken.push(piece);
             } else {
                 self.pieces.push_back(piece);
             }
         }
-        self.counts(signal).queue_bytes -= bytes;
         taken
     }
 
     /// What was taken is to be tried again.
     pub(crate) fn put_back(&mut self, pieces: Vec<Piece>) {
         for piece in pieces.into_iter().rev() {
-            self.counts(piece.signal).queue_bytes += piece.bytes.len();
+            self.counts(piece.signal).in_flight -= piece.items;
+            self.counts(piece.signal).enter(&piece);
             self.pieces.push_front(piece);
         }
         self.shed(BYTES);
     }
 
-    /// Drops until no more than `most` bytes are left.
+    /// Drops until no more than `most` bytes are left, and no more than [`ITEMS`].
     pub(crate) fn shed(&mut self, most: usize) {
-        while self.counts.iter().map(|it| it.queue_bytes).sum::<usize>() > most
-            && let Some((oldest, _)) = self
-                .pieces
-                .iter()
-                .enumerate()
-                .min_by_key(|(_, it)| it.worth)
-            && let Some(piece) = self.pieces.remove(oldest)
-        {
-            let counts = self.counts(piece.signal);
-            counts.queue_bytes -= piece.bytes.len();
-            counts.dropped += piece.items;
+        for signal in [Signal::Traces, Signal::Logs] {
+            while self.counts(signal).queued > ITEMS && self.drop_one(|it| it == signal) {}
         }
+        let bytes = |queue: &Self| queue.counts.iter().map(|it| it.queue_bytes).sum::<usize>();
+        while bytes(self) > most && self.drop_one(|_| true) {}
+    }
+
+    /// The oldest of the least worth among the signals that are meant; whether there was one.
+    fn drop_one(&mut self, is_meant: impl Fn(Signal) -> bool) -> bool {
+        let meant = self
+            .pieces
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| is_meant(it.signal));
+        let oldest = meant.min_by_key(|(_, it)| it.worth).map(|(place, _)| place);
+        let Some(piece) = oldest.and_then(|place| self.pieces.remove(place)) else {
+            return false;
+        };
+        let counts = self.counts(piece.signal);
+        counts.leave(&piece);
+        counts.dropped += piece.items;
+        true
     }
 }
 
@@ -154,6 +184,22 @@ mod tests {
     }
 
     #[test]
+    fn small_spans_have_a_limit_of_their_own() {
+        let mut queue = Queue::default();
+        for _ in 0..2_000 {
+            queue.push(piece(Signal::Traces, Worth::Common, 0, 1));
+        }
+        queue.take();
+        let Counts {
+            dropped,
+            in_flight,
+            queued,
+            ..
+        } = *queue.counts(Signal::Traces);
+        assert_eq!((dropped, in_flight, queued), (3_620, 16_380, 0));
+    }
+
+    #[test]
     fn o19_a_flood_costs_the_oldest_metrics_and_never_the_failover() {
         let mut queue = Queue::default();
         queue.push(piece(Signal::Traces, Worth::Failure, 0, 1_000));
@@ -167,6 +213,7 @@ mod tests {
             Counts {
                 dropped: 930,
                 queue_bytes: 7 << 20,
+                queued: 70,
                 ..Counts::default()
             }
         );

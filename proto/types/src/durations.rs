@@ -3,12 +3,13 @@
 use core::time::Duration;
 
 /// Upper ends of the classes, each of which belongs to its class; a last one has none. They are those that observability.md 5 gives
-/// for queues and for failovers together, so that any two histograms can be laid over each other.
+/// for queues and for failovers together, and two more for the lives of sessions, so that any two histograms can be laid over each other.
 #[rustfmt::skip]
-const BOUNDS_US: [u64; 21] = [
+const BOUNDS_US: [u64; 23] = [
     1, 5, 10, 50, 100, 500,
     1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000,
     1_000_000, 2_500_000, 5_000_000, 10_000_000, 30_000_000, 60_000_000,
+    600_000_000, 3_600_000_000,
 ];
 
 /// Since it was made.
@@ -21,6 +22,12 @@ pub struct Durations {
 }
 
 impl Durations {
+    /// Before the first.
+    pub const NONE: Self = Self {
+        counts: [0; Self::CLASSES],
+        sum: Duration::ZERO,
+    };
+
     /// One more than there are [bounds](Self::bounds).
     pub const CLASSES: usize = BOUNDS_US.len() + 1;
 
@@ -44,6 +51,14 @@ impl Durations {
         self.sum = self.sum.saturating_add(took);
     }
 
+    /// All of `other` too.
+    pub fn merge(&mut self, other: &Self) {
+        for (count, more) in self.counts.iter_mut().zip(other.counts) {
+            *count += more;
+        }
+        self.sum = self.sum.saturating_add(other.sum);
+    }
+
     /// How many there are.
     pub fn count(&self) -> u64 {
         self.counts.iter().sum()
@@ -64,6 +79,6 @@ mod tests {
         for took in [Duration::ZERO, Duration::MAX, Duration::MAX] {
             all.add(took);
         }
-        assert_eq!((all.counts[0], all.counts[21], all.count()), (1, 2, 3));
+        assert_eq!((all.counts[0], all.counts[23], all.count()), (1, 2, 3));
     }
 }

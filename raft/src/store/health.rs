@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use types::Instant;
+use types::{Durations, Instant};
 
 use super::keyspace::Headroom;
 
@@ -15,6 +15,8 @@ pub struct StorageHealth {
     pub full: Option<NoRoom>,
     /// Since when a write is under way.
     pub writing: Option<Instant>,
+    /// How long each flush has taken.
+    pub syncs: Durations,
 }
 
 /// A disk that needs longer for a write does not answer.

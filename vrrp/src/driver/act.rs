@@ -6,7 +6,7 @@ use std::time::Duration;
 use nix::poll::ppoll;
 use nix::sys::time::TimeSpec;
 use types::Instant;
-use vrrp_machine::{Action, Event as MachineEvent, MemberId, Priority, Report, StateName};
+use vrrp_machine::{Action, Cause, Event as MachineEvent, MemberId, Priority, Report, StateName};
 
 use super::Driver;
 use crate::event::{Event, Transition};
@@ -19,6 +19,7 @@ const RESIGN_COPIES: u32 = 2;
 /// What the actions of one step did, for the film.
 #[derive(Debug, Default)]
 struct Done {
+    cause: Option<Cause>,
     gate_at: Option<Instant>,
     announced_at: Option<Instant>,
 }
@@ -34,7 +35,7 @@ impl Driver {
         }
         if acted {
             for (member, (_, router)) in self.members.iter_mut().zip(self.group.routers()) {
-                member.note_state(router, now);
+                member.note_state(router, done.cause, now);
             }
         }
     }
@@ -75,7 +76,12 @@ impl Driver {
                 }
             }
             Action::Heartbeat => self.send_heartbeats(now),
-            Action::Report(report) => self.report(&report, done, now),
+            Action::Report(report) => {
+                if let Report::Transition(change) = report {
+                    done.cause = Some(change.cause);
+                }
+                self.report(&report, done, now);
+            }
         }
     }
 
@@ -108,6 +114,7 @@ impl Driver {
                     to: change.to,
                     epoch: change.epoch,
                     cause: change.cause,
+                    is_peer_process_gone: self.links.is_refused(),
                     dual_active: self
                         .last_dual_active
                         .filter(|it| it.ended_at == now && change.from == StateName::Active),

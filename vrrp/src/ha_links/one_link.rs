@@ -215,6 +215,7 @@ impl Link {
             up_transitions: self.up_transitions,
             peer_hears_us: self.tracker.peer_hears_us(),
             rtt: self.tracker.rtt(),
+            round_trips: self.tracker.round_trips(),
             clock_ahead_us: self.tracker.clock_ahead_us(),
             sent: self.sent,
             send_errors: self.send_errors,

@@ -12,6 +12,7 @@ use types::{Direction, DropReason, End, Endpoint, FlowKey, Hop, Name, Peering, P
 use super::GLOBAL;
 use super::say::numbers;
 use super::word::Word;
+use crate::lives::Ending;
 use crate::outbox::Outbox;
 use crate::peers::Count;
 use crate::pipeline::classify::{Wiring, answers, ingress};
@@ -327,7 +328,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 }
                 return Err(DropReason::WaypointConflict);
             }
-            self.end(hit.slot);
+            self.end(hit.slot, Ending::Replaced);
         }
         self.make_room(told, word, None)
     }
@@ -376,7 +377,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !(is_older && hit.direction == Direction::Forward) {
             return Err(DropReason::WaypointConflict);
         }
-        self.end(hit.slot);
+        self.end(hit.slot, Ending::Replaced);
         Ok(())
     }
 }

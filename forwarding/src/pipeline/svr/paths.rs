@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use svr::path::{Action, Event, Hello};
-use svr::{PathState, PeerPath};
+use svr::{PathState, PeerPath, Status};
 use types::bfd::Control;
 use types::digest::mix;
 use types::{DropReason, Endpoint, FlowKey, GroupId};
 use wire::svr::{Attributes, Block, Capabilities, Header, Speaker, has_cookie};
 
 use crate::outbox::{Outbox, Stage};
-use crate::peers::{Count, KnownPath, Peers};
+use crate::peers::{Count, KnownPath, Peers, Tally};
 use crate::pipeline::{Outcome, Packet, Pipeline};
 use crate::plan::Interface;
 use crate::steering::ShardIndex;
@@ -108,6 +108,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                     path.tally.count(Count::Stale);
                     return Err(DropReason::MetadataStale);
                 }
+                path.tally.count(Count::HeardHello);
                 self.step(place, Event::Hello(hello));
             }
             (None, Some(probe), _) => {
@@ -184,7 +185,17 @@ impl<O: Outbox> Pipeline<'_, O> {
                     };
                     self.send_on(place, &[], header);
                 }
+                Action::Measured(latency) => self.tally(place, |it| it.latencies.add(1, latency)),
+                Action::Missed(many) => {
+                    self.tally(place, |it| it.count_many(Count::MissedHello, many));
+                }
             }
+        }
+    }
+
+    fn tally(&self, place: usize, count: impl FnOnce(&Tally)) {
+        if let Some(path) = self.env.shared.peers.load().paths.get(place) {
+            count(&path.tally);
         }
     }
 
@@ -206,6 +217,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             ..Header::default()
         };
         let is_sent = self.send_on(place, &wire::bfd::write(&control), header);
+        self.tally(place, |it| it.count_many(Count::SentHello, is_sent.into()));
         if let Some((_, waiting)) = self.state.svr.machines.get_mut(place) {
             *waiting = (!is_sent).then_some(control);
         }
@@ -277,6 +289,9 @@ fn report(path: &KnownPath, before: &PathState) {
     if now.remapped_at != before.remapped_at {
         let address = now.remote;
         tracing::info!(%peer, %interface, %address, "a NAT has given the peer another port");
+    }
+    if now.status == Status::Down && matches!(before.status, Status::Up | Status::Held) {
+        path.tally.count(Count::Flap);
     }
     if now.status != before.status {
         let (address, status) = (now.remote, now.status.as_str());

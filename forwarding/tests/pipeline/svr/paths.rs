@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use forwarding::Count;
+use forwarding::lives::Modification;
 use session::table::Repeated;
 use svr::{Recovery, Resiliency, Sla, Status};
 use types::{Direction, DropReason, Volume};
@@ -39,6 +40,21 @@ fn sessions_leave_a_dead_path_whichever_side_speaks_and_stay_where_they_have_gon
         [Status::Down, Status::Down, Status::Up]
     );
     assert_eq!(counted(&world.branch, Count::Moved), 3);
+    let lives = &world.branch.counters[0].lives;
+    assert_eq!(lives.modified(Modification::PathMove), 3);
+    let [sent, heard, missed, flaps] = [
+        Count::SentHello,
+        Count::HeardHello,
+        Count::MissedHello,
+        Count::Flap,
+    ]
+    .map(|it| counted(&world.branch, it));
+    assert!(
+        sent > heard && heard > 0 && (missed, flaps) == (6, 2),
+        "{sent} {heard} {missed} {flaps}"
+    );
+    let paths = &world.branch.shared.peers.load().paths.clone();
+    assert!(paths.iter().all(|it| it.tally.latencies.get().count() > 0));
 
     only(world.answer(server(CLIENT).udp(554, 5_000, b"video")));
     assert!(is_on_the_spare(&mut world, 40_000));

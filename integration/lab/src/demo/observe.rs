@@ -33,9 +33,9 @@ const QUESTIONS: [(&str, &str, f64); 7] = [
     ("Was away", "min_over_time(up[1h]) == bool 0", 1.0),
     ("Finds the pair protected", r#"tandem_ha_verdict{state="protected"}"#, 2.0),
     ("Is active", "tandem_ha_node_active", 1.0),
-    ("Sessions", "tandem_session_active", 2.0 * CONNECTIONS as f64),
+    ("Sessions", "sum without (network_transport) (tandem_session_active)", 2.0 * CONNECTIONS as f64),
     ("Takeovers", r#"tandem_ha_failover_duration_seconds_count{tandem_failover_phase="total"}"#, 1.0),
-    ("Outage, ms", "1000 * tandem_ha_outage_duration_seconds_sum", f64::MIN_POSITIVE),
+    ("Outage, ms", "1000 * sum without (tandem_failover_cause) (tandem_ha_outage_duration_seconds_sum)", f64::MIN_POSITIVE),
 ];
 
 /// What to show.

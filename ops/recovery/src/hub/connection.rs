@@ -23,6 +23,8 @@ pub(super) struct Connection {
     pub(super) pinged_at: Instant,
     /// When its credential ends, and whether it has been told.
     pub(super) expiry: Option<(Instant, bool)>,
+    /// When it is sent to the other node.
+    pub(super) moves_at: Option<Instant>,
     pub(super) commands: Bucket,
     pub(super) errors: Window<20, 60>,
     pub(super) limited: Window<100, 10>,
@@ -63,6 +65,7 @@ impl Hub {
             heard_at: now,
             pinged_at: now,
             expiry: None,
+            moves_at: None,
             commands: Bucket::default(),
             errors: Window::default(),
             limited: Window::default(),

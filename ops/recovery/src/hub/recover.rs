@@ -263,7 +263,10 @@ impl Hub {
             Ok(_) if has_moved => counts.recovered_moved += 1,
             Ok(_) => counts.recovered_here += 1,
             // Who is limited already must not fill the audit trail.
-            Err(Refusal::RateLimited(_)) => return counts.refused += 1,
+            Err(Refusal::RateLimited(_)) => {
+                counts.limited += 1;
+                return counts.refused += 1;
+            }
             Err(Refusal::TokenInUse) => counts.refused += 1,
             Err(_) => {
                 counts.refused += 1;

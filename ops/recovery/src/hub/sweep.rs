@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde_json::json;
+use types::Instant;
 
 use super::{Hub, SWEEP};
 use crate::letter::Matter;
@@ -18,6 +19,8 @@ const DEAD: Duration = Duration::from_secs(35);
 const WARNING: Duration = Duration::from_mins(1);
 /// Most bytes in the caches of a node's own sessions.
 const BYTES: usize = 256 << 20;
+/// Over so long clients are sent to the other node after a switchover.
+const DRAIN: Duration = Duration::from_secs(2);
 
 impl Hub {
     pub(super) fn tick(&mut self) {
@@ -81,6 +84,11 @@ impl Hub {
         if now - connection.heard_at >= DEAD {
             return Err(Close::SILENT);
         }
+        // Who could not go on there loses less by staying.
+        if connection.moves_at.take_if(|at| *at <= now).is_some() && self.mirror.is_in_step {
+            self.go_away(id, "switchover", 0);
+            return Err(Close::RESTART);
+        }
         if now - connection.pinged_at >= PING {
             connection.pinged_at = now;
             self.actions
@@ -119,6 +127,20 @@ impl Hub {
                 self.detach(&id, Close::SLOW);
                 self.end(&id);
                 bytes -= before;
+            }
+        }
+    }
+
+    /// Clients that can recover follow the role, one after the other (§8.9). Who has come since `at` has chosen this node.
+    pub(super) fn give_way(&mut self, at: Instant) {
+        for connection in self.connections.values_mut().filter(|it| it.opened_at < at) {
+            let session = connection
+                .session
+                .as_ref()
+                .and_then(|id| self.sessions.get(id));
+            if session.is_some_and(Session::is_recoverable) {
+                let wait = u64::try_from(self.press.draw() % DRAIN.as_millis()).unwrap_or_default();
+                connection.moves_at = Some(self.press.now.at + Duration::from_millis(wait));
             }
         }
     }

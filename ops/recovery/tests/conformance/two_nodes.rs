@@ -160,3 +160,41 @@ fn c65_what_a_later_release_has_written_is_kept_and_no_secret_crosses_the_link()
     world.meet();
     assert_eq!(world.hubs[A].census().copies, 1);
 }
+
+#[test]
+fn c59_who_can_recover_follows_the_role_within_two_seconds() {
+    let mut world = World::pair();
+    let early: Vec<_> = (0..20).map(|_| world.session("events")).collect();
+    let plain = world.open(A, 1);
+    world.say(plain, &json!({ "type": "auth", "api_key": "key" }));
+    world.pass(Duration::from_millis(10));
+    let (at, (late, _)) = (world.now.at, world.session("events"));
+    world.handle(A, Event::GivenWay(at));
+    let is_sent = |world: &World, id| world.last(id)["reason"] == "switchover";
+    world.pass(Duration::from_secs(1));
+    let sent = early.iter().filter(|(id, _)| is_sent(&world, *id)).count();
+    assert!((1..20).contains(&sent), "{sent}");
+    world.pass(Duration::from_millis(1_250));
+    assert!(!is_sent(&world, plain) && !is_sent(&world, late));
+    world.happen(2);
+    for (id, token) in early {
+        assert!(is_sent(&world, id));
+        let (there, _) = world.recover(B, &token, 3);
+        let events = world
+            .got(there)
+            .into_iter()
+            .filter(|it| it["subscription"].is_object());
+        assert_eq!(events.count(), 2);
+    }
+}
+
+#[test]
+fn nobody_is_sent_to_a_node_that_is_silent() {
+    let mut world = World::pair();
+    let (id, _) = world.session("events");
+    world.pass(Duration::from_millis(10));
+    world.handle(A, Event::GivenWay(world.now.at));
+    world.handle(A, Event::Peer(Peer::Silent));
+    world.pass(Duration::from_secs(3));
+    assert!(world.got(id).iter().all(|it| it["type"] != "goaway"));
+}

@@ -173,8 +173,7 @@ impl<S: KvStore> Writer<S> {
         }
         self.unsynced = false;
         self.writes_since(Some(self.clock.now()));
-        self.store.before_sync().await;
-        let synced = self.store.sync();
+        let synced = self.sync().await;
         self.writes_since(None);
         if let Err(error) = synced {
             // Nobody knows what the disk holds after this.
@@ -196,11 +195,21 @@ impl<S: KvStore> Writer<S> {
             .any(|change| matches!(change, Change::Delete(_)));
         self.unsynced = true;
         if jobs.iter().any(|job| job.done.is_some()) {
-            self.store.before_sync().await;
-            self.store.sync()?;
+            self.sync().await?;
             self.unsynced = false;
         }
         Ok(())
+    }
+
+    async fn sync(&mut self) -> Result<(), StoreError> {
+        let begun = self.clock.now();
+        self.store.before_sync().await;
+        let synced = self.store.sync();
+        self.health.send_if_modified(|health| {
+            health.syncs.add(self.clock.now() - begun);
+            false
+        });
+        synced
     }
 
     /// Writes as soon as there is room. Fails for any other reason, or when the member shuts down.

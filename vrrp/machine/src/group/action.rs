@@ -196,6 +196,26 @@ pub enum Cause {
     Release(Parting),
 }
 
+impl Cause {
+    /// Without its details, as monitoring systems read it.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Startup => "startup",
+            Self::Shutdown => "shutdown",
+            Self::ActiveDownTimer => "active_down_timer",
+            Self::NobodyElse => "nobody_else",
+            Self::PeerSilent => "peer_silent",
+            Self::PriorityZero => "priority_zero",
+            Self::PeerReleased(_) => "peer_released",
+            Self::HigherEpoch(_) => "higher_epoch",
+            Self::BetterRouter(_) | Self::BetterPeer(_) => "priority",
+            Self::LinkDown(_) => "link_down",
+            Self::LinkRestored => "link_restored",
+            Self::Release(_) => "release",
+        }
+    }
+}
+
 impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -1,0 +1,181 @@
+//! How sessions begin, change and end, as a worker counts it (observability.md 4.2). It costs no look at the clock: setups are
+//! timed when their turn is over, and lives by what the record says.
+
+use core::time::Duration;
+
+use types::{Durations, Instant, Protocol, SessionRecord, TcpState};
+
+use crate::counters::{Counter, Histogram, WorkerCounters};
+use crate::handle::Handle;
+use crate::shard::Shard;
+
+/// Declares words by which something is counted.
+macro_rules! words {
+    ($(#[$about:meta])* $name:ident { $($variant:ident $word:literal $help:literal,)* }) => {
+        $(#[$about])*
+        #[derive(Clone, Copy, Debug, Eq, PartialEq)]
+        pub enum $name { $(#[doc = $help] $variant,)* }
+
+        impl $name {
+            /// All there are.
+            pub const ALL: [Self; [$($word),*].len()] = [$(Self::$variant),*];
+
+            /// What monitoring systems read.
+            pub const fn as_str(self) -> &'static str {
+                match self { $(Self::$variant => $word,)* }
+            }
+        }
+    };
+}
+
+words! {
+    /// What sessions are told apart by.
+    Transport {
+        Tcp "tcp" "TCP.",
+        Udp "udp" "UDP.",
+        Icmp "icmp" "Echoes, of either family.",
+    }
+}
+
+words! {
+    /// Why a session has ended.
+    Ending {
+        Finished "finished" "Both ends have closed their connection.",
+        Reset "reset" "One has reset it.",
+        Timeout "timeout" "It was idle for too long.",
+        Policy "policy" "It would not be opened like this any more.",
+        Replaced "replaced" "The peer has begun another one in its place.",
+        Failover "failover" "The other node had given its port to another one.",
+    }
+}
+
+words! {
+    /// What has become of a session under another plan.
+    Modification {
+        Route "route" "It has another next hop, or none for now.",
+        PathMove "path_move" "It has another peer path.",
+        Policy "policy" "It has ended.",
+    }
+}
+
+impl Transport {
+    /// No other protocols have sessions.
+    pub const fn of(protocol: Protocol) -> Self {
+        match protocol {
+            Protocol::TCP => Self::Tcp,
+            Protocol::UDP => Self::Udp,
+            _ => Self::Icmp,
+        }
+    }
+}
+
+impl Ending {
+    /// Of one whose time in the table is over.
+    pub(crate) const fn of_expired(record: &SessionRecord) -> Self {
+        match record.tcp {
+            Some(TcpState::Closing | TcpState::TimeWait) => Self::Finished,
+            Some(TcpState::Reset) => Self::Reset,
+            Some(
+                TcpState::SynSent
+                | TcpState::SynReceived
+                | TcpState::Established
+                | TcpState::FinWait(_),
+            )
+            | None => Self::Timeout,
+        }
+    }
+}
+
+/// A first packet of this turn that has been judged.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Setup {
+    pub(crate) transport: Transport,
+    pub(crate) is_opened: bool,
+    /// When it was fetched, or began to wait for its tenant's turn.
+    pub(crate) since: Instant,
+}
+
+/// One worker's.
+#[derive(Debug, Default)]
+pub struct Lives {
+    /// Refused, and opened.
+    setups: [[Histogram; 2]; Transport::ALL.len()],
+    modified: [Counter; Modification::ALL.len()],
+    ended: [Counter; Ending::ALL.len()],
+    spans: Histogram,
+}
+
+impl Lives {
+    /// From first packets until they had left, or were refused.
+    pub fn setups(&self, transport: Transport, is_opened: bool) -> Durations {
+        let found = self.of_setups(transport, is_opened);
+        found.map(Histogram::get).unwrap_or_default()
+    }
+
+    /// How many have been modified so.
+    pub fn modified(&self, how: Modification) -> u64 {
+        self.modified.get(how as usize).map_or(0, Counter::get)
+    }
+
+    /// How many have ended so.
+    pub fn ended(&self, why: Ending) -> u64 {
+        self.ended.get(why as usize).map_or(0, Counter::get)
+    }
+
+    /// For how long those were in the table.
+    pub fn spans(&self) -> Durations {
+        self.spans.get()
+    }
+
+    fn of_setups(&self, transport: Transport, is_opened: bool) -> Option<&Histogram> {
+        let both = self.setups.get(transport as usize)?;
+        both.get(usize::from(is_opened))
+    }
+
+    pub(crate) fn end(&self, why: Ending, count: u64) {
+        if let Some(counter) = self.ended.get(why as usize) {
+            counter.add(count);
+        }
+    }
+
+    /// This node has ended the session of `record` at `unix_ms`.
+    pub(crate) fn close(&self, record: &SessionRecord, why: Ending, unix_ms: u64) {
+        self.end(why, 1);
+        let lived = unix_ms.saturating_sub(record.opened_unix_ms);
+        self.spans.add(1, Duration::from_millis(lived));
+    }
+}
+
+impl WorkerCounters {
+    pub(crate) fn modify(&self, how: Modification) {
+        self.modified.add(1);
+        if let Some(counter) = self.lives.modified.get(how as usize) {
+            counter.add(1);
+        }
+    }
+}
+
+impl Shard {
+    /// Whether [`Shard::time_setups`] has something to do.
+    pub(crate) const fn has_setups(&self) -> bool {
+        !self.state.setups.is_empty()
+    }
+
+    /// The frames of this turn have left at `now`.
+    pub fn time_setups(&mut self, now: Instant) {
+        let lives = &self.env.counters.lives;
+        for setup in self.state.setups.drain(..) {
+            if let Some(histogram) = lives.of_setups(setup.transport, setup.is_opened) {
+                histogram.add(1, now.saturating_since(setup.since));
+            }
+        }
+    }
+}
+
+impl Handle {
+    /// What `read` finds with each worker, those that have left included.
+    pub fn lives<T>(&self, read: impl Fn(&Lives) -> T) -> Vec<T> {
+        let crew = self.0.crew.load();
+        crew.counters().map(|it| read(&it.lives)).collect()
+    }
+}
