@@ -12,10 +12,14 @@
 //! ```
 //! Who asks for metadata has proven that it lives, and nothing more: only a signed word about the session ends a resync.
 
+mod state;
+
 use core::time::Duration;
 
 use types::{End, Instant};
 use wire::svr::HealthCheck;
+
+pub use state::{State, Tries};
 
 /// Between two health checks of a session.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -23,35 +27,10 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const FIRST_RETRY: Duration = Duration::from_millis(200);
 /// At most. A router that has started may need a minute for its routes.
 const DOUBLINGS: u8 = 5;
-/// After so many questions without an answer a session is called lost. It is kept, and the asking goes on.
-const TRIES: u8 = 3;
 /// A context is acknowledged by itself when so many have come, or when they have come for so long: no packet goes the other way.
 const ONE_WAY: (u8, Duration) = (8, Duration::from_millis(500));
 /// Between two packets that a router makes for one session: those that are on their way need no answer each.
 const PAUSE: Duration = Duration::from_millis(50);
-
-/// Where a session stands.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum State {
-    /// The initiator's packets carry the context: the session is new, or on new waypoints.
-    Opening,
-    /// The same, and it is said without a packet too: the responder may be the only one that has any.
-    Moving(Tries),
-    /// The responder's do.
-    Answering,
-    /// None does.
-    Active,
-    /// Nothing has come from the peer for long.
-    Suspect,
-    /// It is asked whether it knows the session.
-    Probing(Tries),
-    /// It does not, and is told.
-    Resync(Tries),
-    /// The responder's path is down, and only the initiator can choose another.
-    Stranded,
-    /// The initiator has chosen another, and needs the numbers of a segment to go there.
-    Left,
-}
 
 /// When a peer has said something.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -60,14 +39,6 @@ pub struct Stamp {
     pub met_at: Instant,
     /// The time in the word, by that one's.
     pub sent_us: u64,
-}
-
-/// Questions without an answer.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Tries {
-    since: Instant,
-    next: Instant,
-    count: u8,
 }
 
 /// What can happen to a session.
@@ -250,6 +221,12 @@ impl Dialogue {
         }
     }
 
+    /// What goes beside the session when `say` goes with one of its packets. A NAT or firewall that has forgotten the session
+    /// lets no check of the responder through, and only the initiator can open it again.
+    pub fn beside(&self, say: Say) -> Option<Say> {
+        (say == Say::Check(HealthCheck::Retry) && self.end == End::Responder).then_some(Say::Enable)
+    }
+
     const fn is_unasked(&self) -> bool {
         matches!(self.state, State::Active | State::Suspect)
     }
@@ -361,46 +338,5 @@ impl Dialogue {
     const fn enter(&mut self, state: State, note: Option<Note>) -> Step {
         self.state = state;
         Step { say: None, note }
-    }
-}
-
-impl State {
-    /// The name operators read.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Opening => "opening",
-            Self::Answering => "answering",
-            Self::Active => "active",
-            Self::Suspect => "suspect",
-            Self::Probing(tries) | Self::Resync(tries) | Self::Moving(tries)
-                if tries.are_over() =>
-            {
-                "lost"
-            }
-            Self::Moving(_) => "moving",
-            Self::Probing(_) => "probing",
-            Self::Resync(_) => "resync",
-            Self::Stranded | Self::Left => "stranded",
-        }
-    }
-}
-
-impl Tries {
-    fn first(now: Instant, wait: Duration) -> Self {
-        Self {
-            since: now,
-            next: now + wait,
-            count: 1,
-        }
-    }
-
-    fn again(&mut self, next: Instant) -> Option<Note> {
-        self.next = next;
-        self.count = self.count.saturating_add(1);
-        (self.count == TRIES + 1).then_some(Note::Lost)
-    }
-
-    const fn are_over(self) -> bool {
-        self.count > TRIES
     }
 }

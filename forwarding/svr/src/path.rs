@@ -296,6 +296,11 @@ impl PeerPath {
 }
 
 impl PathState {
+    /// Whether the peer has said that it understands health checks.
+    pub fn takes_checks(&self) -> bool {
+        self.capabilities.has(Capabilities::HEALTH_CHECK)
+    }
+
     /// Of a path that nobody has looked at yet.
     pub fn unknown(plan: &PathPlan, now: Instant) -> Self {
         Self {

@@ -5,7 +5,7 @@ use svr::dialogue::{Event, Say};
 use types::{Direction, DropReason, FlowKey, Protocol};
 use wire::build::{Segment, remake};
 use wire::icmp::{self, Cause};
-use wire::svr::{Header, HealthCheck, MARKER, Numbers, has_cookie};
+use wire::svr::{Header, MARKER, Numbers, has_cookie};
 use wire::{Payload, ipv6, udp};
 
 use super::say::{Channel, SIGNED_TTL, numbers};
@@ -52,9 +52,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.converse(hit.slot, Event::Moved);
         }
         let say = self.converse(hit.slot, Event::Sending);
-        if say == Some(Say::Check(HealthCheck::Retry)) && hit.direction == Direction::Reverse {
-            // A NAT or firewall that has forgotten the session lets no check through, and only the initiator can open it again.
-            self.say_before(packet, hit.slot, Say::Enable, &by);
+        if let Some(beside) = say.and_then(|it| self.state.table.dialogue(hit.slot)?.beside(it)) {
+            self.say_before(packet, hit.slot, beside, &by);
         }
         let has_gone = match (say, self.second_of(hit.slot)) {
             (say, Some(second)) => {

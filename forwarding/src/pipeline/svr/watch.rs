@@ -3,7 +3,7 @@
 
 use session::table::Slot;
 use svr::dialogue::{Event, State};
-use wire::svr::{Capabilities, Numbers};
+use wire::svr::Numbers;
 
 use crate::outbox::Outbox;
 use crate::peers::KnownPath;
@@ -21,11 +21,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         if self.is_silent(slot, path) {
             self.converse(slot, Event::Silence);
         }
-        let understands = path.state.capabilities.has(Capabilities::HEALTH_CHECK);
         if let Some(at) = path
             .state
             .remapped_at
-            .filter(|_| understands && peers.recovers())
+            .filter(|_| path.state.takes_checks() && peers.recovers())
         {
             self.converse(slot, Event::Remapped(at));
         }
@@ -52,8 +51,11 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// The fast path is asked only about a session that looks silent from here: once in a timeout, however busy that is.
     fn is_silent(&mut self, slot: Slot, path: &KnownPath) -> bool {
         let (peers, now) = (self.peers(), self.env.now);
-        let understands = path.state.capabilities.has(Capabilities::HEALTH_CHECK);
-        let timeout = peers.plan.recovery.timeout().filter(|_| understands);
+        let timeout = peers
+            .plan
+            .recovery
+            .timeout()
+            .filter(|_| path.state.takes_checks());
         let Some((timeout, session)) = timeout.zip(self.state.table.get(slot)) else {
             return false;
         };
