@@ -250,10 +250,13 @@ pub fn one_of_two(
     files
 }
 
+/// Of the key that both routers have.
+pub(crate) const SECRET: &str = "only-for-the-laboratory-0123456789";
+
 /// What both routers have.
 pub(crate) fn authority(options: PeerOptions) -> String {
     let lines = [
-        "security lab key 1 secret only-for-the-laboratory-0123456789",
+        &format!("security lab key 1 secret {SECRET}") as &str,
         &format!("session-recovery-detection mode {}", options.recovery),
         "session-recovery-detection inactivity-timeout 1",
         &format!(

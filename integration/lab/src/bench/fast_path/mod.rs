@@ -319,33 +319,50 @@ impl Measurement<'_> {
     }
 
     /// Packets a second that get through, with everything on one core: that of whoever sends the first ones.
-    ///
-    /// A packet that takes the long way once goes on where its session processor runs, and draws the others there. So does one
-    /// that a router sends by itself. That time does not count, and all start anew.
     fn measure(
         &self,
         offer: &mut Offer,
         carousel: &mut Carousel,
         sessions: u32,
     ) -> anyhow::Result<f64> {
+        let rates = self.slices((offer, carousel), sessions, |_| ())?;
+        Ok(rates.iter().sum::<f64>() / f64::from(u32::try_from(rates.len())?))
+    }
+
+    /// The same of each [`SLICE`], before which `prepare` hears its number.
+    ///
+    /// A packet that takes the long way once goes on where its session processor runs, and draws the others there. So does one
+    /// that a router sends by itself. That time does not count, and all start anew.
+    fn slices(
+        &self,
+        (offer, carousel): (&mut Offer, &mut Carousel),
+        sessions: u32,
+        mut prepare: impl FnMut(usize),
+    ) -> anyhow::Result<Vec<f64>> {
         pin(LAB_CORE)?;
         let wanted = Duration::from_secs(self.seconds);
-        let (mut taken, mut lasted) = (0, Duration::ZERO);
+        let (mut rates, mut lasted) = (Vec::new(), Duration::ZERO);
         for _ in 0..TRIES {
             carousel.turn(&offer.ends, sessions, 1)?;
             for _ in 0..BATCHES {
                 offer.send()?;
             }
             std::thread::sleep(WARM_UP);
-            while lasted < wanted
-                && let Some((packets, time)) = self.slice(carousel)?
-            {
-                (taken, lasted) = (taken + packets, lasted + time);
+            while lasted < wanted {
+                prepare(rates.len());
+                let Some((packets, time)) = self.slice(carousel)? else {
+                    break;
+                };
+                rates.push(f64::from(u32::try_from(packets)?) / time.as_secs_f64());
+                lasted += time;
             }
             carousel.rest()?;
             if lasted >= wanted {
-                ensure!(taken > 0, "the router lost all packets that were under way");
-                return Ok(f64::from(u32::try_from(taken)?) / lasted.as_secs_f64());
+                ensure!(
+                    rates.iter().any(|it| *it > 0.0),
+                    "the router lost all packets that were under way"
+                );
+                return Ok(rates);
             }
             eprintln!("packets took another core after {lasted:.1?}, and start anew");
             // Those that are still under way would keep the next ones on their core.

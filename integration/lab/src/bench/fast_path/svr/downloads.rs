@@ -4,8 +4,6 @@
 //! A session is *recovered* when that router has it again. Its download *resumes* when the server's TCP next tries, which has
 //! doubled its pauses meanwhile.
 
-use std::io::{ErrorKind, Read as _, Write as _};
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::process::Command;
 use std::time::Duration;
 
@@ -16,7 +14,8 @@ use types::Instant;
 
 use super::alone;
 use super::chain::Chain;
-use crate::bench::fast_path::{DEADLINE, Measurement};
+use super::streams::Streams;
+use crate::bench::fast_path::Measurement;
 use crate::bench::forwarding::{LAB_CORE, NODE_CORE, place};
 use crate::bench::peer::{finish, program};
 use crate::bench::report::{Case, median};
@@ -27,8 +26,8 @@ use crate::topology::pair_witness::SERVER;
 use crate::topology::svr_peers::{self, FILES, Hub, PeerOptions};
 use crate::topology::{PairWitness, Side, SiteOptions};
 
-/// The client's end and the server's, of connections on which only the server speaks.
-type Downloads = Vec<(TcpStream, TcpStream)>;
+/// For so long the servers go on when the router has all sessions again.
+const AFTERWARDS: Duration = Duration::from_secs(1);
 
 impl Measurement<'_> {
     pub(super) fn hub_restart(&self, count: u16, options: PeerOptions) -> Result<Case> {
@@ -36,12 +35,12 @@ impl Measurement<'_> {
         chain.start(Some(options))?;
         self.until("a path", || Ok(status(&chain.branch.observer())? == "up"))?;
         self.give_line_rate(&chain.sink, "wan0")?;
-        let mut all = Self::connect(&chain.generator, (&chain.sink, SERVER), count)?;
+        let all = Streams::start(&chain.generator, (&chain.sink, SERVER), count, self.clock)?;
+        let lost = self.clock.now();
         chain.hub.kill()?;
-        let sent = self.send(&mut all)?;
         chain.hub.start(Some(options))?;
         let hub = chain.hub.observer();
-        self.recovery(("the hub restarts", options), &hub, (all, sent))
+        self.recovery(("the hub restarts", options), &hub, (all, count, lost))
     }
 
     pub(super) fn takeover(&self, count: u16, options: PeerOptions) -> Result<Case> {
@@ -68,13 +67,18 @@ impl Measurement<'_> {
             })?;
         }
         self.give_line_rate(&hub.server, "lan0")?;
-        let mut all = Self::connect(&branch.network().client, (&hub.server, FILES), count)?;
+        let all = Streams::start(
+            &branch.network().client,
+            (&hub.server, FILES),
+            count,
+            self.clock,
+        )?;
+        let lost = self.clock.now();
         branch.halt(Side::A)?;
-        let sent = self.send(&mut all)?;
         self.recovery(
             ("the other router takes over", options),
             &branch.observer(Side::B),
-            (all, sent),
+            (all, count, lost),
         )
     }
 
@@ -87,23 +91,14 @@ impl Measurement<'_> {
         finish(server, "tc", tc, &words, self.sandbox.directory())
     }
 
-    /// Each server sends something; when the first one did.
-    fn send(&self, all: &mut Downloads) -> Result<Instant> {
-        let begun = self.clock.now();
-        for (_, server) in all {
-            server.write_all(&[1; 1_000])?;
-        }
-        Ok(begun)
-    }
-
     /// Times count from when `router` has got the role, as it tells itself, to the end of the question that finds them over.
     fn recovery(
         &self,
         (what, options): (&str, PeerOptions),
         router: &Observer,
-        (all, sent): (Downloads, Instant),
+        (all, count, lost): (Streams, u16, Instant),
     ) -> Result<Case> {
-        let count = u32::try_from(all.len())?;
+        let count = u32::from(count);
         let rebuilt = |wanted: u32| {
             let has_them =
                 || Ok(router.figure("session-recovery", "rebuilt")? >= Some(wanted.into()));
@@ -111,7 +106,8 @@ impl Measurement<'_> {
                 .map(|()| self.clock.now())
         };
         let recovered = [rebuilt(count.div_ceil(2))?, rebuilt(count)?];
-        let resumed = self.resumed(all);
+        std::thread::sleep(AFTERWARDS);
+        let all = all.finish()?;
         let peers = router.show("peers")?;
         let up = peers.get("active_since_unix_ms").and_then(Value::as_u64);
         let up = up.context("the router does not have the role")? * 1_000_000;
@@ -119,11 +115,14 @@ impl Measurement<'_> {
             Duration::from_nanos(self.clock.unix_nanos(at).saturating_sub(up)).as_secs_f64() * 1e3
         };
         let outage =
-            Duration::from_nanos(up.saturating_sub(self.clock.unix_nanos(sent))).as_millis();
-        let ([half, whole], times) = (
-            recovered.map(after),
-            resumed.into_iter().map(after).collect::<Vec<_>>(),
-        );
+            Duration::from_nanos(up.saturating_sub(self.clock.unix_nanos(lost))).as_millis();
+        let [half, whole] = recovered.map(after);
+        let resumed = all
+            .iter()
+            .filter(|it| it.is_whole())
+            .filter_map(|it| it.arrivals.iter().map(|at| after(*at)).find(|ms| *ms > 0.0));
+        let mut times: Vec<_> = resumed.collect();
+        times.sort_by(f64::total_cmp);
         let (middle, worst) = median(&times)
             .zip(times.last())
             .context("no download goes on")?;
@@ -133,7 +132,7 @@ impl Measurement<'_> {
         };
         let bar = format!(
             "up after {outage} ms; from then recovered after {half:.0} ms in the median, all after {whole:.0}; \
-             {} resume when TCP next tries, median {middle:.0} ms, worst {worst:.0} (bar: {bar})",
+             {} resume when TCP next tries and end byte for byte, median {middle:.0} ms, worst {worst:.0} (bar: {bar})",
             times.len()
         );
         let details = json!({
@@ -148,48 +147,6 @@ impl Measurement<'_> {
             is_in_time && times.len() == count as usize,
             details,
         ))
-    }
-
-    /// Something has been downloaded on each.
-    fn connect(
-        client: &Host,
-        (server, address): (&Host, Ipv4Addr),
-        count: u16,
-    ) -> Result<Downloads> {
-        let listener = server.run(|| TcpListener::bind((address, 0)))??;
-        let one = |_| {
-            let mut client = TcpStream::connect_timeout(&listener.local_addr()?, DEADLINE)?;
-            let (mut server, _) = listener.accept()?;
-            client.set_read_timeout(Some(DEADLINE))?;
-            server.write_all(&[0; 1_000])?;
-            client.read_exact(&mut [0; 1_000])?;
-            client.set_nonblocking(true)?;
-            Ok((client, server))
-        };
-        let all = client.run(|| (0..count).map(one).collect::<Result<_>>())??;
-        // All of it is acknowledged.
-        std::thread::sleep(Duration::from_millis(300));
-        Ok(all)
-    }
-
-    /// When something arrives, of each on which it does, in order.
-    fn resumed(&self, mut waiting: Downloads) -> Vec<Instant> {
-        let since = self.clock.now();
-        let (mut times, mut done) = (Vec::new(), Vec::new());
-        while !waiting.is_empty() && self.clock.now() < since + DEADLINE {
-            done.extend(
-                waiting.extract_if(.., |(client, _)| match client.read(&mut [0; 1_000]) {
-                    Ok(1..) => {
-                        times.push(self.clock.now());
-                        true
-                    }
-                    Ok(0) => true,
-                    Err(error) => error.kind() != ErrorKind::WouldBlock,
-                }),
-            );
-            std::thread::sleep(Duration::from_millis(1));
-        }
-        times
     }
 }
 

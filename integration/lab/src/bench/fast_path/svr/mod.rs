@@ -4,7 +4,9 @@
 
 mod chain;
 mod downloads;
-mod troubles;
+mod forgery;
+mod path_failure;
+mod streams;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -28,6 +30,7 @@ use crate::sandbox::{self, Sandbox};
 use crate::topology::pair_witness::SERVER;
 use crate::topology::svr_peers::PeerOptions;
 use chain::Chain;
+use path_failure::Talker;
 
 /// Sessions while packets are counted.
 const SESSIONS: u32 = 8_192;
@@ -131,8 +134,14 @@ fn perform(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
         cases.push(bench.forged(&mut loaded)?);
     }
     if wants(Part::PathFailure) {
-        progress.step(&format!("a path with {} sessions fails", args.moved));
-        cases.push(bench.path_failure(args.moved)?);
+        for talker in [Talker::Beside, Talker::Among] {
+            progress.step(&format!(
+                "a path with {} sessions fails, {}",
+                args.moved,
+                talker.as_str()
+            ));
+            cases.push(bench.path_failure(args.moved, talker)?);
+        }
     }
     if wants(Part::Recovery) {
         for recovery in ["packet-based", "inactivity-based"] {

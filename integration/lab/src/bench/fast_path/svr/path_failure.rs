@@ -1,116 +1,43 @@
-//! A flood of forged requests, and a path that fails.
+//! A path with many sessions fails.
 
-use std::net::{SocketAddr, UdpSocket};
+use std::net::UdpSocket;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow};
-use serde_json::{Value, json};
-use types::{Endpoint, FlowKey, Protocol};
-use wire::build::{Remade, Segment, remake};
-use wire::svr::{Attributes, Control, Header, Key, Numbers, write};
+use anyhow::{Result, anyhow};
+use serde_json::json;
 
 use super::chain::{BYSTANDER, Chain};
-use super::{FRAME, Loaded, PACE, SESSIONS, alone};
-use crate::bench::fast_path::traffic::sender;
+use super::{FRAME, PACE, alone};
 use crate::bench::fast_path::{Measurement, all};
-use crate::bench::forwarding::session::own_mac;
-use crate::bench::forwarding::{NODE_CORE, pin};
-use crate::bench::report::{Case, median};
-use crate::sys::BATCH;
+use crate::bench::report::Case;
 use crate::topology::pair_witness::SERVER;
 use crate::topology::svr_peers::PeerOptions;
 
-/// Forged requests a second.
-const FLOOD: f64 = 100_000.0;
-/// Times that forwarding is measured without them, and with them.
-const ROUNDS: u8 = 7;
+/// Between two hellos; three are missed before a path is down.
+const BFD_MS: u32 = 100;
+/// A session that has packets is to be without a path for no longer than BFD needs, and this.
+const PROMPT_MS: u32 = 100;
+/// Packets after which a session goes without metadata.
+const OPENING: u32 = 100;
 /// When no session has moved for so long, none will.
 const STALL: Duration = Duration::from_secs(1);
 
+/// The one session that has a packet each millisecond, while all others are idle.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Talker {
+    /// It is on the path that stays, and is to lose nothing.
+    Beside,
+    /// It is the last one on the path that fails, and is not to wait for its turn.
+    Among,
+}
+
 impl Measurement<'_> {
-    /// The dearest ones: between the waypoints of a session that exists, and wrong in nothing but the key.
-    ///
-    /// A machine's speed drifts by more than the bar, so each flood is held against the calm just before it.
-    pub(super) fn forged(&self, loaded: &mut Loaded) -> Result<Case> {
-        let mut rounds = Vec::new();
-        for _ in 0..ROUNDS {
-            let calm = self.measure(&mut loaded.offer, &mut loaded.carousel, SESSIONS)?;
-            rounds.push((calm, self.flood(loaded)?));
-        }
-        let sum = |of: fn(&Flood) -> f64| rounds.iter().map(|(_, it)| of(it)).sum::<f64>();
-        let (sent, lasted) = (sum(|it| it.sent), sum(|it| it.lasted_s));
-        let busy = sum(|it| it.processor_s) / lasted;
-        let costs: Vec<_> = rounds
-            .iter()
-            .map(|(calm, it)| 100.0 * (1.0 - it.pps / calm))
-            .collect();
-        let cost = median(&costs).context("no round")?;
-        let branch = &loaded.chain.branch;
-        let counted = branch.figure("metadata", "hmac invalid")?;
-        let believed = branch.figure("session-recovery", "received-enable-metadata")?;
-        let bar = format!(
-            "{:.0} a second cost {cost:.1} % of forwarding in the median of {costs:.0?} (bar 10) and {:.0} % of a session processor \
-             on another core; {counted} of {sent} counted, {believed} believed",
-            sent / lasted,
-            busy * 100.0
-        );
-        let details =
-            json!({ "costs_percent": costs, "processor": busy, "sent": sent, "counted": counted });
-        let pass =
-            cost < 10.0 && believed < 1.0 && counted > sent * 0.9 && sent / lasted > FLOOD * 0.9;
-        let pps = sum(|it| it.pps) / f64::from(ROUNDS);
-        Ok(alone("forged requests".to_owned(), pps, bar, pass, details))
-    }
-
-    fn flood(&self, loaded: &mut Loaded) -> Result<Flood> {
-        let Loaded {
-            carousel,
-            offer,
-            chain,
-        } = loaded;
-        let frames = vec![forgery(chain)?; BATCH];
-        let (link, clock, is_over) = (
-            sender(&chain.hub.host, "net0")?,
-            self.clock,
-            AtomicBool::new(false),
-        );
-        let (begun, before) = (clock.now(), chain.branch.processor_time()?);
-        let (pps, sent) = std::thread::scope(|scope| {
-            let flood = scope.spawn(|| {
-                pin(NODE_CORE)?;
-                let mut sent = 0_u32;
-                while !is_over.load(Ordering::Relaxed) {
-                    if f64::from(sent) > (clock.now() - begun).as_secs_f64() * FLOOD {
-                        std::thread::sleep(Duration::from_micros(200));
-                    } else {
-                        sent += u32::try_from(link.send(&frames).unwrap_or(0))?;
-                    }
-                }
-                anyhow::Ok(f64::from(sent))
-            });
-            let pps = self.measure(offer, carousel, SESSIONS);
-            is_over.store(true, Ordering::Relaxed);
-            anyhow::Ok((
-                pps?,
-                flood.join().map_err(|_| anyhow!("the flood has ended"))??,
-            ))
-        })?;
-        let busy = chain.branch.processor_time()?.saturating_sub(before);
-        Ok(Flood {
-            pps,
-            sent,
-            lasted_s: (clock.now() - begun).as_secs_f64(),
-            processor_s: busy.as_secs_f64(),
-        })
-    }
-
     /// From the cut until the hub has all sessions on the other path, without a packet of any of them; BFD takes 0.3 s of it.
-    /// A session that is on that path already has a packet each millisecond meanwhile.
-    pub(super) fn path_failure(&self, sessions: u32) -> Result<Case> {
+    pub(super) fn path_failure(&self, sessions: u32, talker: Talker) -> Result<Case> {
         let mut chain = Chain::build(self.sandbox)?;
         chain.start(Some(PeerOptions {
-            bfd_ms: 100,
+            bfd_ms: BFD_MS,
             ..PeerOptions::default()
         }))?;
         let mut loaded = self.load(chain, sessions)?;
@@ -120,6 +47,8 @@ impl Measurement<'_> {
             .chain
             .generator
             .run(|| UdpSocket::bind("0.0.0.0:0"))??;
+        let port = BYSTANDER + u16::from(talker == Talker::Among);
+        self.talk((&socket, port), |sent| sent == OPENING)?;
         let (before, is_over) = (all(&loaded.carousel)?, AtomicBool::new(false));
         let processors = || {
             let Chain { branch, hub, .. } = &loaded.chain;
@@ -127,28 +56,22 @@ impl Measurement<'_> {
         };
         let [at_branch, at_hub] = processors()?;
         let (moves, sent) = std::thread::scope(|scope| {
-            let bystander = scope.spawn(|| {
-                let mut sent = 0_u64;
-                while !is_over.load(Ordering::Relaxed) {
-                    socket.send_to(&[0; FRAME], (SERVER, BYSTANDER))?;
-                    sent += 1;
-                    std::thread::sleep(Duration::from_millis(1));
-                }
-                anyhow::Ok(sent)
-            });
+            let talking =
+                scope.spawn(|| self.talk((&socket, port), |_| is_over.load(Ordering::Relaxed)));
             let moves = self.cut(&loaded.chain, sessions);
             is_over.store(true, Ordering::Relaxed);
             anyhow::Ok((
                 moves?,
-                bystander
+                talking
                     .join()
-                    .map_err(|_| anyhow!("the bystander has ended"))??,
+                    .map_err(|_| anyhow!("the talker has ended"))??,
             ))
         })?;
         let [branch, hub] = processors()?;
         let [branch_s, hub_s] = [(branch, at_branch), (hub, at_hub)]
             .map(|(now, then)| now.saturating_sub(then).as_secs_f64());
-        let lost = sent.saturating_sub(all(&loaded.carousel)? - before);
+        let lost = sent.saturating_sub(u32::try_from(all(&loaded.carousel)? - before)?);
+        let (whose, most) = talker.bar();
         let Moves {
             moved,
             took_s,
@@ -157,17 +80,32 @@ impl Measurement<'_> {
         let bar = format!(
             "the hub has {moved} on the other path after {took_s:.2} s (bar: all in 2), for {branch_s:.2} and {hub_s:.2} s of \
              the two session processors, and the queue has shown {queued}; \
-             {lost} of {sent} packets of a session that was there are lost (bar 0)"
+             {lost} of {sent} packets of {whose} are lost (bar {most})"
         );
-        let pass = moved >= f64::from(sessions) && took_s < 2.0 && queued > 0.0 && lost == 0;
+        let pass = moved >= f64::from(sessions) && took_s < 2.0 && queued > 0.0 && lost <= most;
         let details = json!({ "moved_at_the_hub": moved, "queued": queued, "sent": sent, "lost": lost, "processors_s": [branch_s, hub_s] });
         Ok(alone(
-            format!("a path with {sessions} sessions fails"),
+            format!("a path with {sessions} sessions fails, {}", talker.as_str()),
             took_s,
             bar,
             pass,
             details,
         ))
+    }
+
+    /// A packet each millisecond until `is_enough`; how many.
+    fn talk(
+        &self,
+        (socket, port): (&UdpSocket, u16),
+        is_enough: impl Fn(u32) -> bool,
+    ) -> Result<u32> {
+        let (begun, mut sent) = (self.clock.now(), 0);
+        while !is_enough(sent) {
+            socket.send_to(&[0; FRAME], (SERVER, port))?;
+            sent += 1;
+            std::thread::sleep(self.clock.until(begun + Duration::from_millis(sent.into())));
+        }
+        Ok(sent)
     }
 
     /// Cuts the first wire, and looks on until so many `sessions` have moved, or none has for a second.
@@ -207,14 +145,24 @@ impl Measurement<'_> {
     }
 }
 
-/// One round under forged requests.
-struct Flood {
-    /// Forwarded meanwhile.
-    pps: f64,
-    sent: f64,
-    lasted_s: f64,
-    /// Of the router's session processor.
-    processor_s: f64,
+impl Talker {
+    /// Who it is, and how many packets it may lose.
+    const fn bar(self) -> (&'static str, u32) {
+        match self {
+            Self::Beside => ("a session that was there", 0),
+            Self::Among => (
+                "the last session in the table, one a millisecond,",
+                3 * BFD_MS + PROMPT_MS,
+            ),
+        }
+    }
+
+    pub(super) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Beside => "traffic beside it",
+            Self::Among => "traffic on it",
+        }
+    }
 }
 
 /// What was seen of sessions that leave a path.
@@ -223,43 +171,4 @@ struct Moves {
     took_s: f64,
     /// The branch's `modify-queue-depth` when the first ones had.
     queued: f64,
-}
-
-fn forgery(chain: &Chain) -> Result<Vec<u8>> {
-    let reply = chain.branch.observer().show("sessions recovery --rows 1")?;
-    let waypoint = |name: &str| {
-        let text = reply
-            .pointer(&format!("/sessions/0/peer/{name}"))
-            .and_then(Value::as_str);
-        let address: SocketAddr = text.context("the branch has no session")?.parse()?;
-        anyhow::Ok(Endpoint::new(address.ip(), address.port()))
-    };
-    let key = FlowKey {
-        src: waypoint("peer_waypoint")?,
-        dst: waypoint("waypoint")?,
-        protocol: Protocol::UDP,
-    };
-    let header = Header {
-        security_id: Some(1),
-        control: Some(Control::EnableMetadata),
-        wayport: Some(key.src.port),
-        router: Some("hub"),
-        receiver: Some("branch"),
-        sent_us: Some(u64::MAX),
-        ..Header::default()
-    };
-    let (mut payload, mut frame) = (Vec::new(), Vec::new());
-    write(&mut payload, &header, &Attributes::default(), None)?;
-    Key::derive("a guess").sign(&mut payload, None);
-    let remade = Remade {
-        dst_mac: own_mac(&chain.branch.host, "net0")?,
-        src_mac: own_mac(&chain.hub.host, "net0")?,
-        key,
-        tos: 0,
-        ttl: 255,
-        segment: Segment::Own(Numbers::default()),
-        data: &payload,
-    };
-    remake(&mut frame, &remade).context("no such frame")?;
-    Ok(frame)
 }
