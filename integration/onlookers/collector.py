@@ -42,6 +42,7 @@ def take(signal, body):
     for resource in getattr(request, f"resource_{name}"):
         resources[attributes(resource.resource)["tandem.node.name"]] = attributes(resource.resource)
         for scope in getattr(resource, f"scope_{name}"):
+            assert scope.scope.name.startswith("tandem.") and scope.schema_url
             got[signal] += [(attributes(resource.resource)["tandem.node.name"], it) for it in getattr(scope, {"logs": "log_records"}.get(name, name))]
     return b""
 
@@ -233,6 +234,17 @@ def case_o17_o18_by_grpc_a_switchover_is_one_trace_with_a_link_to_the_last():
     assert root.links[0].trace_id in earlier and attributes(root)["tandem.failover.cause"] == "admin"
     got["metrics"].clear()
     until("metrics", lambda: {node for node, _ in got["metrics"]} == {"a", "b"})
+
+
+def case_a_lost_link_is_the_cause_that_is_counted():
+    old = lab.whole()
+    count = lambda: total(lab.other(old), "tandem.ha.failovers", "interface_down", "false")
+    before, link = count(), lambda state: subprocess.run(lab.inside(f"host {old}", "ip", "link", "set", "lan0", state), check=True)
+    link("down")
+    try:
+        until("the failover", lambda: count() == before + 1)
+    finally:
+        link("up")
 
 
 def case_the_trace_goes_on_until_the_routes_are_back():

@@ -170,6 +170,15 @@ def fallback(page):
     assert page.evaluate(FALLBACK, "key-of-viewer") == ["live", "snapshot", "recovering", "resynced", "snapshot"]
 
 
+def switchover(page):
+    lab.whole()
+    serving = re.search(r"from node (\w)", page.locator("#link").inner_text())[1]
+    lab.until("the copy", lambda: lab.stat(serving, "websocket/sessions/unreplicated") == 0)
+    for node in [serving] if lab.whole() == serving else [lab.other(serving), serving]:
+        lab.until("a switchover", lambda: lab.Rest(node)("POST", f"/ha/switchover?node={node}", {"force": True}).status == 200)
+    expect(page.locator("#link")).to_contain_text(f"from node {lab.other(serving)}; recovered")
+
+
 def o25_death(page):
     lab.whole()
     active = re.search(r"from node (\w)", page.locator("#link").inner_text())[1]
@@ -219,7 +228,7 @@ def each_view_works_and_the_page_outlives_its_node():
         try:
             login(page, active)
             overview(page, lab.whole())
-            for view in [sessions, reports, retention, configuration, others, fallback]:
+            for view in [sessions, reports, retention, configuration, others, fallback, switchover]:
                 view(page)
             assert errors == []
             o25_death(page)

@@ -63,15 +63,10 @@ fn a_client_outlives_either_node_and_begins_anew_after_both(sandbox: &Sandbox) -
             }
     );
     while !matches!(follower.next(&pair)?, News::Event(event) if event.get("snapshot").is_some()) {}
+    follows_the_role(&pair, &mut follower)?;
     for (revision, side) in [(2, Side::A), (3, Side::B)] {
         wait::until_true("the other node to have the session", || {
-            let figure = |side, path| {
-                Ok::<_, anyhow::Error>(pair.show(side, path)?.pointer("/stats/0/value").cloned())
-            };
-            Ok(
-                figure(side.other(), "stats websocket sessions copies")? == Some(json!(1.0))
-                    && figure(side, "stats websocket sessions unreplicated")? == Some(json!(0.0)),
-            )
+            is_copied(&pair, side)
         })?;
         pair.fail(side)?;
         let tenant = format!("config authority tenant t{revision}");
@@ -84,6 +79,40 @@ fn a_client_outlives_either_node_and_begins_anew_after_both(sandbox: &Sandbox) -
         pair.ready()?;
     }
     begins_anew(&mut pair, &mut follower)
+}
+
+/// To node b, and back.
+fn follows_the_role(pair: &Pair, follower: &mut Follower) -> Result<()> {
+    for side in Side::BOTH {
+        wait::until_true("the other node to have the session", || {
+            is_copied(pair, side)
+        })?;
+        wait::until_true("a switchover", || {
+            Ok(pair
+                .tell(side, &["request", "ha", "switchover", "--force"])?
+                .exit
+                == Some(0))
+        })?;
+        loop {
+            match follower.next(pair)? {
+                News::Recovered { node, .. } if node == side.other().name() => break,
+                News::Event(_) => {}
+                news @ (News::Recovered { .. } | News::Begun { .. }) => {
+                    bail!("after a switchover: {news:?}")
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Whether the other node has the one session of `side`.
+fn is_copied(pair: &Pair, side: Side) -> Result<bool> {
+    let figure = |side, path| anyhow::Ok(pair.show(side, path)?.pointer("/stats/0/value").cloned());
+    Ok(
+        figure(side.other(), "stats websocket sessions copies")? == Some(json!(1.0))
+            && figure(side, "stats websocket sessions unreplicated")? == Some(json!(0.0)),
+    )
 }
 
 /// Sessions are in memory only.

@@ -58,8 +58,11 @@ pub(crate) fn reason(transition: &Transition) -> Option<Reason> {
         _ if transition.dual_active.is_some() => Reason::SplitBrainResolved,
         Cause::Startup | Cause::NobodyElse | Cause::LinkRestored => return None,
         Cause::ActiveDownTimer if transition.last_heard_at.is_none() => return None,
-        Cause::Shutdown => Reason::Upgrade,
-        Cause::PeerSilent | Cause::ActiveDownTimer if transition.is_peer_process_gone => {
+        // Who stops in order has given the role away before.
+        Cause::Shutdown => Reason::ProcessDead,
+        Cause::PeerSilent | Cause::ActiveDownTimer | Cause::PeerReleased(None)
+            if transition.is_peer_process_gone =>
+        {
             Reason::ProcessDead
         }
         Cause::PeerSilent | Cause::ActiveDownTimer => Reason::NodeDead,
@@ -71,6 +74,7 @@ pub(crate) fn reason(transition: &Transition) -> Option<Reason> {
                 Reason::Admin
             }
             Parting::Stop => Reason::Upgrade,
+            Parting::OutOfReach if transition.is_link_lost => Reason::InterfaceDown,
             Parting::OutOfReach | Parting::Apart => Reason::PathDown,
             Parting::Revert => Reason::Preempt,
         },

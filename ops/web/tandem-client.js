@@ -79,9 +79,15 @@ export class TandemClient {
       if (message.seq_id > this.#last + 1) return this.#retry("a message is missing");
     }
     if (message.kind === "event") this.#event(message, snapshots);
-    else if (message.type === "goaway") this.#pause = message.reconnect_in_ms;
+    else if (message.type === "goaway") this.#heed(message);
     if (message.seq_id !== undefined) this.#last = message.seq_id;
     if (message.kind === "response") this.#response(message);
+  }
+
+  // The next endpoint that we know may be another name of the same node.
+  #heed({ reconnect_in_ms, recovery_endpoints }) {
+    this.#pause = reconnect_in_ms;
+    this.#endpoints = [...new Set([this.#endpoints[0], ...recovery_endpoints, ...this.#endpoints])];
   }
 
   #event(event, snapshots) {

@@ -83,8 +83,10 @@ pub struct Transition {
     pub epoch: Epoch,
     /// Why.
     pub cause: Cause,
-    /// The peer's machine answers, and says that its process is gone.
+    /// The peer says that its process ends, or its machine that it is gone.
     pub is_peer_process_gone: bool,
+    /// The node that the role goes from lacks a link.
+    pub is_link_lost: bool,
     /// It ends a time in which both nodes were Active.
     pub dual_active: Option<DualActive>,
     /// When the Active router was last heard, by advert or heartbeat.

@@ -171,6 +171,17 @@ impl Client {
         }
     }
 
+    /// The endpoint that a `goaway` names is tried next: the next one that we know may be another name of the same node.
+    fn heed(&mut self, notice: &Value) {
+        let named = notice
+            .pointer("/recovery_endpoints/0")
+            .and_then(Value::as_str);
+        let mut others = self.endpoints.iter().skip(1);
+        if let Some(place) = others.position(|it| Some(it.as_str()) == named) {
+            self.endpoints.swap(1, place + 1);
+        }
+    }
+
     fn hear(&mut self, message: Value) -> Result<Option<News>, Ended> {
         let text = |name| {
             message
@@ -219,6 +230,7 @@ impl Client {
             }
             (_, "goaway", _) => {
                 self.pause = Duration::from_millis(number("reconnect_in_ms").unwrap_or(0));
+                self.heed(&message);
                 None
             }
             _ => None,

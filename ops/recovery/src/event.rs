@@ -103,8 +103,8 @@ pub enum Event {
     Asked(u64, Letter),
     /// What has come of the [`Action::Ask`] with this number. Each has exactly one.
     Answered(u64, Option<Answer>),
-    /// At this moment the node has given its last role away, because an operator wanted it.
-    GivenWay(Instant),
+    /// At this moment the node has given its last role away, because an operator wanted it; `None` when it has one again.
+    GivenWay(Option<Instant>),
     /// The node is going to stop, or to listen no more.
     Leave,
     /// The deadline has come.

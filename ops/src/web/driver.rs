@@ -170,8 +170,8 @@ impl Driver {
     fn look_around(&mut self) {
         self.handle(Event::Peer(self.context.port.peer()));
         let given_way = self.context.port.given_way();
-        if let Some(at) = given_way.filter(|at| self.given_way.replace(*at) != Some(*at)) {
-            self.handle(Event::GivenWay(at));
+        if std::mem::replace(&mut self.given_way, given_way) != given_way {
+            self.handle(Event::GivenWay(given_way));
         }
         let wanted = self.hub.wanted();
         self.wanted

@@ -43,7 +43,7 @@ kinds! {
     FLOW_TABLE_UTILIZATION: "tandem.flow.table.utilization", Gauge, "1", "The one of the other.";
     SYNC_LAG: "tandem.session_sync.lag", Gauge, "{entry}", "Changes of the other node (receive) and of this one (transmit) that wait to be agreed on.";
     SYNC_DELAY: "tandem.session_sync.delay", Gauge, "s", "How long the oldest entry has waited to be applied here (receive), and by the other node (transmit).";
-    SESSION_ERRORS: "tandem.redundancy.session_errors", Counter, "{operation}", "Sessions of the other node that were needed here, and missing.";
+    SESSION_ERRORS: "tandem.redundancy.session_errors", Counter, "{operation}", "TCP connections that came without a session (those of a scan too), and sessions of the other node that found no room or port.";
 
     // 4.3
     VERDICT: "tandem.ha.verdict", UpDown, "{state}", "1 for the verdict on the pair, 0 for the others.";
@@ -100,7 +100,8 @@ kinds! {
     PAGING_UTILIZATION: "system.paging.utilization", Gauge, "1", "The share of each state.";
     PAGING_FAULTS: "system.paging.faults", Counter, "{fault}", "Page faults of the machine.";
     PAGING_OPERATIONS: "system.paging.operations", Counter, "{operation}", "Pages that were swapped.";
-    NETWORK_ERRORS: "system.network.errors", Counter, "{error}", "Frames that the device of an interface did not take.";
+    NETWORK_DROPS: "system.network.packet.dropped", Counter, "{packet}", "Frames of an interface that have ended here, and that its device did not take.";
+    NETWORK_ERRORS: "system.network.errors", Counter, "{error}", "Damaged frames and failed transmissions of a device, as its driver counts them.";
     CONNECTIONS: "system.network.connection.count", UpDown, "{connection}", "The kernel's sockets in use; what is forwarded has none.";
     UPTIME: "process.uptime", Gauge, "s", "Since the node has started.";
     PROCESS_TIME: "process.cpu.time", Counter, "s", "What it has used of all cores.";
@@ -112,7 +113,7 @@ kinds! {
     PORT_UP: "hw.network.up", UpDown, "1", "Whether the device has a link.";
     PORT_LIMIT: "hw.network.bandwidth.limit", UpDown, "By/s", "The speed of that link, if its driver knows.";
     PORT_UTILIZATION: "hw.network.bandwidth.utilization", Gauge, "1", "What the busier direction has lately used of it.";
-    HW_ERRORS: "hw.errors", Counter, "{error}", "Damaged frames and failed transmissions, as the driver counts them.";
+    HW_ERRORS: "hw.errors", Counter, "{error}", "Its errors of both directions together.";
     HW_STATUS: "hw.status", UpDown, "1", "1 for the state of a device or sensor, 0 for the others.";
     TEMPERATURE: "hw.temperature", Gauge, "Cel", "Of each sensor that the kernel has a driver for.";
     FAN: "hw.fan.speed", Gauge, "rpm", "The same of fans.";

@@ -55,7 +55,7 @@ const SAID_OTHERWISE: &[&str] = &[
     "vrrp/priority", "vrrp/priority-zero", "vrrp/garp-sent", "bfd/by-peer-path/latency", "alarm/active",
     "websocket/sessions/attached", "websocket/sessions/detached", "websocket/messages", "websocket/conflated",
     "websocket/recoveries/here", "websocket/recoveries/moved", "websocket/recoveries/refused",
-    "telemetry/exported", "telemetry/rejected",
+    "telemetry/exported", "telemetry/rejected", "interface/received/dropped",
 ];
 
 /// Path, name, the unit where it is not the usual one, and an attribute.
@@ -120,7 +120,6 @@ const CATALOGUE: &[(&str, &str, &str, &str)] = &[
     ("interface/sent/bytes", "system.network.io", "", "network.io.direction=transmit"),
     ("interface/received/packets", "system.network.packet.count", "", "network.io.direction=receive"),
     ("interface/sent/packets", "system.network.packet.count", "", "network.io.direction=transmit"),
-    ("interface/received/dropped", "system.network.packet.dropped", "", "network.io.direction=receive"),
     ("system/cpu/usage", "system.cpu.utilization", "", ""),
     ("system/memory/usage", "system.memory.utilization", "", ""),
     ("system/disk/usage", "system.filesystem.utilization", "", ""),

@@ -1,6 +1,7 @@
 //! Our values as OTLP's requests, by its own protobufs. Requests of one signal may be concatenated: that is a request too.
 
 use core::ops::Range;
+use std::collections::BTreeMap;
 
 use opentelemetry_proto::tonic::common::v1::{AnyValue, InstrumentationScope, KeyValue, any_value};
 use opentelemetry_proto::tonic::logs::v1 as logs;
@@ -14,6 +15,9 @@ use types::alarm::Severity;
 use crate::measure::Value;
 use crate::names::{Point, instruments};
 use crate::{Figure, Measure, Shape, Span, TraceId};
+
+/// The version of the conventions that names follow.
+const SCHEMA: &str = "https://opentelemetry.io/schemas/1.44.0";
 
 /// Who tells it.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -90,11 +94,22 @@ fn pairs<'a, V: Into<Attribute>>(all: impl IntoIterator<Item = (&'a str, V)>) ->
     all.into_iter().map(pair).collect()
 }
 
-fn scope() -> InstrumentationScope {
+/// Of the span, event or instrument with that name: `tandem.ha` for `ha.failover` and for `tandem.ha.verdict`.
+fn scope(name: &str) -> InstrumentationScope {
     InstrumentationScope {
-        name: "tandem".to_owned(),
+        name: format!("tandem.{}", family(name)),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         ..Default::default()
+    }
+}
+
+/// A call's span is named by its method and route.
+fn family(name: &str) -> &str {
+    let name = name.strip_prefix("tandem.").unwrap_or(name);
+    if name.contains(' ') {
+        "http"
+    } else {
+        name.split_once('.').map_or(name, |(first, _)| first)
     }
 }
 
@@ -112,14 +127,14 @@ impl Resource {
     }
 
     pub(crate) fn spans(&self, spans: Vec<Span>) -> Vec<u8> {
-        let scoped = traces::ScopeSpans {
-            scope: Some(scope()),
-            spans: spans.into_iter().map(span).collect(),
-            ..Default::default()
-        };
+        let scoped = spans.into_iter().map(|it| traces::ScopeSpans {
+            scope: Some(scope(&it.name)),
+            spans: vec![span(it)],
+            schema_url: SCHEMA.to_owned(),
+        });
         let all = traces::ResourceSpans {
             resource: Some(self.message()),
-            scope_spans: vec![scoped],
+            scope_spans: scoped.collect(),
             ..Default::default()
         };
         traces::TracesData {
@@ -154,9 +169,9 @@ impl Resource {
             ..Default::default()
         };
         let scoped = logs::ScopeLogs {
-            scope: Some(scope()),
+            scope: Some(scope(&record.event_name)),
             log_records: vec![record],
-            ..Default::default()
+            schema_url: SCHEMA.to_owned(),
         };
         let all = logs::ResourceLogs {
             resource: Some(self.message()),
@@ -176,11 +191,12 @@ impl Resource {
         measures: &[Measure],
         unix_ns: u64,
     ) -> (Vec<u8>, usize) {
-        let (mut all, mut count) = (Vec::new(), 0);
+        let (mut families, mut count) = (BTreeMap::<_, Vec<_>>::new(), 0);
         for (instrument, description, points) in instruments(figures, measures) {
             count += points.len();
             let data = data(instrument.shape, points, self.started_unix_ns..unix_ns);
-            all.push(metrics::Metric {
+            let all = families.entry(family(&instrument.name).to_owned());
+            all.or_default().push(metrics::Metric {
                 name: instrument.name,
                 description,
                 unit: instrument.unit,
@@ -188,14 +204,16 @@ impl Resource {
                 ..Default::default()
             });
         }
-        let scoped = metrics::ScopeMetrics {
-            scope: Some(scope()),
-            metrics: all,
-            ..Default::default()
-        };
+        let scoped = families
+            .into_iter()
+            .map(|(family, metrics)| metrics::ScopeMetrics {
+                scope: Some(scope(&family)),
+                metrics,
+                schema_url: SCHEMA.to_owned(),
+            });
         let all = metrics::ResourceMetrics {
             resource: Some(self.message()),
-            scope_metrics: vec![scoped],
+            scope_metrics: scoped.collect(),
             ..Default::default()
         };
         (

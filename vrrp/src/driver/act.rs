@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use nix::poll::ppoll;
 use nix::sys::time::TimeSpec;
-use types::Instant;
+use types::{Instant, PeerState};
+use vrrp_machine::group::links_down;
 use vrrp_machine::{Action, Cause, Event as MachineEvent, MemberId, Priority, Report, StateName};
 
 use super::Driver;
@@ -114,7 +115,11 @@ impl Driver {
                     to: change.to,
                     epoch: change.epoch,
                     cause: change.cause,
-                    is_peer_process_gone: self.links.is_refused(),
+                    is_peer_process_gone: self.links.is_refused()
+                        || self
+                            .peer
+                            .is_some_and(|it| it.state == PeerState::Initialize),
+                    is_link_lost: links_down(self.lost_by_former(change.to)) > 0,
                     dual_active: self
                         .last_dual_active
                         .filter(|it| it.ended_at == now && change.from == StateName::Active),
@@ -153,6 +158,15 @@ impl Driver {
             Report::AdvertsUnheard { peer } => Event::AdvertsUnheard { peer },
         };
         self.tell(event);
+    }
+
+    /// What the node lacks that a role goes from, when this one changes `to` that state.
+    fn lost_by_former(&self, to: StateName) -> u16 {
+        if to == StateName::Active {
+            self.peer.map_or(0, |it| it.lost)
+        } else {
+            self.group.lost()
+        }
     }
 
     pub(super) fn tell(&self, event: Event) {

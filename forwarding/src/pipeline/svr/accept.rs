@@ -57,10 +57,12 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !(is_first || word.vouches() && self.peers().recovers()) {
             return Err(DropReason::UnknownWaypoint);
         }
-        let slot = match told.peering.end {
-            End::Responder => self.respond((interface, packet), word, told)?,
-            End::Initiator => Some(self.initiate_again(word, told)?),
+        let protocol = told.peering.context.protocol;
+        let opened = match told.peering.end {
+            End::Responder => self.respond((interface, packet), word, told),
+            End::Initiator => self.initiate_again(word, told).map(Some),
         };
+        let slot = opened.inspect_err(|_| self.note_setup(protocol, false))?;
         if let Some(slot) = slot.filter(|_| word.vouches()) {
             word.path.tally.count(Count::Rebuilt);
             let idle = self

@@ -40,8 +40,12 @@ fn sessions_leave_a_dead_path_whichever_side_speaks_and_stay_where_they_have_gon
         [Status::Down, Status::Down, Status::Up]
     );
     assert_eq!(counted(&world.branch, Count::Moved), 3);
-    let lives = &world.branch.counters[0].lives;
-    assert_eq!(lives.modified(Modification::PathMove), 3);
+    let moves = world
+        .branch
+        .counters
+        .iter()
+        .map(|it| it.lives.modified(Modification::PathMove));
+    assert_eq!(moves.sum::<u64>(), 3);
     let [sent, heard, missed, flaps] = [
         Count::SentHello,
         Count::HeardHello,

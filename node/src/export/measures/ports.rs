@@ -23,11 +23,8 @@ impl Ports {
         let (before, mut all) = (std::mem::take(&mut self.0), Vec::new());
         let mut devices = BTreeMap::<_, Vec<_>>::new();
         for it in interfaces {
-            let named = [
-                (INTERFACE, it.name.as_str()),
-                ("network.io.direction", "transmit"),
-            ];
-            all.push(kinds::NETWORK_ERRORS.of(&named, it.traffic.tx_drops));
+            let drops = [it.traffic.rx_drops, it.traffic.tx_drops];
+            all.extend(kinds::NETWORK_DROPS.both_ways(&[(INTERFACE, it.name.as_str())], drops));
             devices.entry(it.device.as_str()).or_default().push(it);
         }
         let table = read("/proc/self/net/dev");
@@ -43,11 +40,10 @@ impl Ports {
             );
             all.push(kinds::PORT_UP.of(named, u64::from(is_up)));
             all.extend(status(named, if is_up { "ok" } else { "failed" }));
-            all.extend(
-                errors(&table, device)
-                    .into_iter()
-                    .flat_map(|it| kinds::HW_ERRORS.both_ways(named, it)),
-            );
+            if let Some(errors @ [came, went]) = errors(&table, device) {
+                all.extend(kinds::NETWORK_ERRORS.both_ways(&[(INTERFACE, device)], errors));
+                all.push(kinds::HW_ERRORS.of(named, came + went));
+            }
             if let Some(limit) = forwarding::speed(device).map(|mbit| f64::from(mbit) * 1e6 / 8.0) {
                 let rate = before
                     .get(device)

@@ -1,5 +1,6 @@
 //! What time does: pings, deadlines, and the end of the node.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::json;
@@ -7,6 +8,7 @@ use types::Instant;
 
 use super::{Hub, SWEEP};
 use crate::letter::Matter;
+use crate::limits::network_of;
 use crate::session::{Presence, Session};
 use crate::{Action, Close, ConnectionId, Peer};
 
@@ -21,6 +23,8 @@ const WARNING: Duration = Duration::from_mins(1);
 const BYTES: usize = 256 << 20;
 /// Over so long clients are sent to the other node after a switchover.
 const DRAIN: Duration = Duration::from_secs(2);
+/// So many of one address go in so long: the other node lets three recover in ten seconds, and one may need a second try.
+const WAVE: (u32, Duration) = (2, Duration::from_secs(11));
 
 impl Hub {
     pub(super) fn tick(&mut self) {
@@ -132,16 +136,24 @@ impl Hub {
     }
 
     /// Clients that can recover follow the role, one after the other (§8.9). Who has come since `at` has chosen this node.
-    pub(super) fn give_way(&mut self, at: Instant) {
-        for connection in self.connections.values_mut().filter(|it| it.opened_at < at) {
+    pub(super) fn give_way(&mut self, at: Option<Instant>) {
+        let (now, mut crowds) = (self.press.now.at, BTreeMap::<_, u32>::new());
+        // An old order is not why the last role has gone now.
+        let at = at.filter(|at| now.saturating_since(*at) < DRAIN);
+        for connection in self.connections.values_mut() {
             let session = connection
                 .session
                 .as_ref()
                 .and_then(|id| self.sessions.get(id));
-            if session.is_some_and(Session::is_recoverable) {
+            let follows = at.is_some_and(|at| connection.opened_at < at)
+                && session.is_some_and(Session::is_recoverable);
+            connection.moves_at = follows.then(|| {
+                let before = crowds.entry(network_of(connection.address)).or_default();
+                let waves = *before / WAVE.0;
+                *before += u32::from(!self.site.limits.trusts(connection.address));
                 let wait = u64::try_from(self.press.draw() % DRAIN.as_millis()).unwrap_or_default();
-                connection.moves_at = Some(self.press.now.at + Duration::from_millis(wait));
-            }
+                now + (WAVE.1 + DRAIN) * waves + Duration::from_millis(wait)
+            });
         }
     }
 

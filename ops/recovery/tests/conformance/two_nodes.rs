@@ -169,7 +169,7 @@ fn c59_who_can_recover_follows_the_role_within_two_seconds() {
     world.say(plain, &json!({ "type": "auth", "api_key": "key" }));
     world.pass(Duration::from_millis(10));
     let (at, (late, _)) = (world.now.at, world.session("events"));
-    world.handle(A, Event::GivenWay(at));
+    world.handle(A, Event::GivenWay(Some(at)));
     let is_sent = |world: &World, id| world.last(id)["reason"] == "switchover";
     world.pass(Duration::from_secs(1));
     let sent = early.iter().filter(|(id, _)| is_sent(&world, *id)).count();
@@ -189,12 +189,47 @@ fn c59_who_can_recover_follows_the_role_within_two_seconds() {
 }
 
 #[test]
-fn nobody_is_sent_to_a_node_that_is_silent() {
+fn nobody_is_sent_to_a_silent_node_after_the_role_is_back_or_for_an_old_order() {
+    for (age_s, then) in [
+        (0, Event::Peer(Peer::Silent)),
+        (0, Event::GivenWay(None)),
+        (5, Event::Tick),
+    ] {
+        let mut world = World::pair();
+        let (id, _) = world.session("events");
+        world.pass(Duration::from_millis(10));
+        let at = world.now.at;
+        world.pass(Duration::from_secs(age_s));
+        world.handle(A, Event::GivenWay(Some(at)));
+        world.handle(A, then);
+        world.pass(Duration::from_secs(3));
+        assert!(world.got(id).iter().all(|it| it["type"] != "goaway"));
+    }
+}
+
+#[test]
+fn a_crowd_behind_one_address_is_sent_no_faster_than_it_may_recover() {
     let mut world = World::pair();
-    let (id, _) = world.session("events");
+    let mut waiting = Vec::new();
+    for _ in 0..5 {
+        let id = world.open(A, 7);
+        world.say(id, &json!({ "type": "auth", "api_key": "key" }));
+        let terms = world.say(id, &json!({ "type": "enable_session_recovery" }));
+        waiting.push((id, terms["recovery_token"].clone()));
+    }
     world.pass(Duration::from_millis(10));
-    world.handle(A, Event::GivenWay(world.now.at));
-    world.handle(A, Event::Peer(Peer::Silent));
-    world.pass(Duration::from_secs(3));
-    assert!(world.got(id).iter().all(|it| it["type"] != "goaway"));
+    world.handle(A, Event::GivenWay(Some(world.now.at)));
+    for _ in 0..29 {
+        world.pass(Duration::from_secs(1));
+        waiting.retain(|(id, token)| {
+            let stays = world.last(*id)["type"] != "goaway";
+            if !stays {
+                let there = world.open(B, 7);
+                world.recover_on(there, token, 2);
+                assert!(world.got(there).iter().any(|it| it["success"] == true));
+            }
+            stays
+        });
+    }
+    assert_eq!(waiting, []);
 }
