@@ -330,6 +330,12 @@ impl Outbox for WorkerIo {
         }
     }
 
+    fn divert(&mut self, paths: &[(Giid, std::net::IpAddr)]) {
+        if let Some(fast_path) = self.shared.fast_path() {
+            fast_path.divert(paths, &self.shared.neighbors.load());
+        }
+    }
+
     fn recall(&mut self, flows: &[Untaught], credit: impl FnMut(&Untaught, Repeated)) {
         if let Some(teacher) = &mut self.teacher {
             teacher.recall(flows, self.now, credit);

@@ -1,5 +1,7 @@
 //! What a shard asks its worker to do: the only way out of the pipeline, and what tests replace.
 
+use std::net::IpAddr;
+
 use session::table::{Moving, Repeated, Untaught};
 use types::{Epoch, FlowKey, Giid, GroupId, Instant};
 
@@ -112,6 +114,9 @@ pub trait Outbox {
 
     /// Packets of these flows come to their shard again; `credit` hears what the fast path has repeated of each.
     fn recall(&mut self, flows: &[Untaught], credit: impl FnMut(&Untaught, Repeated));
+
+    /// Packets that would leave by these interfaces to these waypoints come to their shards, and no longer those of other paths.
+    fn divert(&mut self, paths: &[(Giid, IpAddr)]);
 
     /// What the fast path has repeated of this flow so far.
     fn repeated(&self, ingress: Giid, key: &FlowKey) -> Repeated;

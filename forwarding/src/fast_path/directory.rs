@@ -1,8 +1,9 @@
 //! Where neighbours stand in the program's list, and since which configuration.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
-use ahash::HashMap;
+use ahash::{HashMap, HashSet};
 use types::Giid;
 use xdp::{NextHop, NextHops, Place};
 
@@ -14,11 +15,14 @@ use crate::plan::Topology;
 type Members = HashMap<Giid, Result<Member, String>>;
 
 /// Places of the neighbours that flows were taught for. A place is given once in a configuration: a flow that was
-/// taught for it must never find another neighbour there.
+/// taught for it must never find another neighbour there. A neighbour has one more for each peer's waypoint behind it, so
+/// that one write takes all flows off a path.
 pub(super) struct Directory {
     next_hops: NextHops,
     topology: Arc<Topology>,
-    places: HashMap<NeighborKey, Place>,
+    places: HashMap<NeighborKey, HashMap<Option<IpAddr>, Place>>,
+    /// The peer paths whose places are empty.
+    pub(super) diverted: HashSet<(Giid, IpAddr)>,
     free: std::vec::IntoIter<Place>,
     generation: u16,
     /// Looks since this configuration began.
@@ -34,6 +38,7 @@ impl Directory {
             next_hops,
             topology,
             places: HashMap::default(),
+            diverted: HashSet::default(),
             free: Vec::new().into_iter(),
             generation: 0,
             age: 0,
@@ -77,41 +82,56 @@ impl Directory {
     /// The place of a neighbour, a new one if need be; `None` when there is none left.
     pub(super) fn place(
         &mut self,
-        neighbor: NeighborKey,
+        (neighbor, waypoint): (NeighborKey, Option<IpAddr>),
         neighbors: &NeighborMap,
         members: &Members,
     ) -> Option<Place> {
-        if let Some(place) = self.places.get(&neighbor) {
+        if let Some(place) = self.places.get(&neighbor).and_then(|it| it.get(&waypoint)) {
             return Some(*place);
         }
         let place = self.free.next()?;
-        self.places.insert(neighbor, place);
-        let next_hop = self.next_hop(&neighbor, neighbors, members);
+        self.places
+            .entry(neighbor)
+            .or_default()
+            .insert(waypoint, place);
+        let next_hop = self.next_hop((&neighbor, waypoint), neighbors, members);
         self.next_hops.set(place, next_hop);
         Some(place)
     }
 
     /// Writes all places again.
     pub(super) fn renew(&mut self, neighbors: &NeighborMap, members: &Members) {
-        let places = std::mem::take(&mut self.places);
-        for (neighbor, place) in &places {
-            let next_hop = self.next_hop(neighbor, neighbors, members);
-            self.next_hops.set(*place, next_hop);
+        let all = std::mem::take(&mut self.places);
+        for (neighbor, places) in &all {
+            for (waypoint, place) in places {
+                let next_hop = self.next_hop((neighbor, *waypoint), neighbors, members);
+                self.next_hops.set(*place, next_hop);
+            }
         }
-        self.places = places;
+        self.places = all;
     }
 
     pub(super) fn take_used(&self, neighbor: &NeighborKey) -> bool {
-        let place = self.places.get(neighbor);
-        place.is_some_and(|place| self.next_hops.take_used(*place))
+        let places = self
+            .places
+            .get(neighbor)
+            .into_iter()
+            .flat_map(|it| it.values());
+        places
+            .filter(|place| self.next_hops.take_used(**place))
+            .count()
+            > 0
     }
 
     fn next_hop(
         &self,
-        neighbor: &NeighborKey,
+        (neighbor, waypoint): (&NeighborKey, Option<IpAddr>),
         neighbors: &NeighborMap,
         members: &Members,
     ) -> Option<NextHop> {
+        if waypoint.is_some_and(|it| self.diverted.contains(&(neighbor.interface, it))) {
+            return None;
+        }
         let interface = self.topology.by_giid(neighbor.interface)?;
         let member = members.get(&neighbor.interface)?.as_ref().ok()?;
         let known = neighbors.get(neighbor)?;

@@ -19,6 +19,7 @@ mod reception;
 mod teacher;
 
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -57,6 +58,8 @@ pub struct Shortcut {
     pub leaves: FlowKey,
     /// Whom it leaves to.
     pub neighbor: NeighborKey,
+    /// The peer's waypoint, if it goes there.
+    pub waypoint: Option<IpAddr>,
     /// Whose gates it passes.
     pub groups: Groups,
 }
@@ -200,6 +203,13 @@ impl FastPath {
     /// Says where all neighbours are by now.
     pub(crate) fn learn(&self, neighbors: &NeighborMap) {
         let mut directory = self.directory.lock();
+        directory.renew(neighbors, &self.members.load());
+    }
+
+    /// See [`Outbox::divert`](crate::outbox::Outbox::divert).
+    pub(crate) fn divert(&self, paths: &[(Giid, IpAddr)], neighbors: &NeighborMap) {
+        let mut directory = self.directory.lock();
+        directory.diverted = paths.iter().copied().collect();
         directory.renew(neighbors, &self.members.load());
     }
 

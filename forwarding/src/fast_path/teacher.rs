@@ -45,7 +45,7 @@ impl Teacher {
         let mut directory = fast_path.directory.lock();
         let neighbors = self.shared.neighbors.load();
         let members = fast_path.members.load();
-        let place = directory.place(shortcut.neighbor, &neighbors, &members);
+        let place = directory.place((shortcut.neighbor, shortcut.waypoint), &neighbors, &members);
         let generation = directory.generation();
         drop(directory);
         if let Some(next_hop) = place {

@@ -1,13 +1,14 @@
 //! What one shard keeps for peers, and when it looks after them.
 
 use core::time::Duration;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use ahash::{HashMap, RandomState};
 use svr::PeerPath;
 use svr::waypoint::Ports;
 use types::bfd::Control;
-use types::{DropReason, FlowKey, Instant, Name, NodeId};
+use types::{DropReason, FlowKey, Giid, Instant, Name, NodeId};
 
 use super::Peers;
 use super::early::Early;
@@ -33,6 +34,8 @@ const AFTERMATH: Duration = Duration::from_secs(10);
 pub(crate) struct Attendance {
     /// The first shard has one for each path, with the hello that waits for its neighbour; while it has the role.
     pub(crate) machines: Vec<(PeerPath, Option<Control>)>,
+    /// The paths that it has taken the fast path off.
+    pub(crate) diverted: Vec<(Giid, IpAddr)>,
     pub(crate) ports: Ports,
     pub(crate) early: Early,
     pub(crate) moves: Window,
@@ -54,6 +57,7 @@ impl Attendance {
     pub(crate) fn new(node: NodeId, seed: u64) -> Self {
         Self {
             machines: Vec::new(),
+            diverted: Vec::new(),
             ports: Ports::new(node, seed),
             early: Early::default(),
             moves: Window::default(),

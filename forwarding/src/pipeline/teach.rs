@@ -1,5 +1,7 @@
 //! Behind the last stage: what the fast path may repeat of a decision, and what it may not any more.
 
+use std::net::IpAddr;
+
 use session::table::{Hit, Session, Slot};
 use types::{Direction, Giid, GroupId};
 use xdp::Groups;
@@ -32,6 +34,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 mac: packet.ip.dst_mac,
                 arrives: session.key(hit.direction),
                 leaves: session.outgoing(hit.direction),
+                waypoint: waypoint(session, hit.direction),
                 groups: groups(self.env, session, hit.direction),
                 neighbor: NeighborKey {
                     interface: hop.interface,
@@ -54,7 +57,10 @@ impl State {
             };
             let (ingress, hop) = (session.arrives_at(direction), session.hop(direction));
             let (arrives, leaves) = (session.key(direction), session.outgoing(direction));
-            let groups = groups(env, session, direction);
+            let (groups, waypoint) = (
+                groups(env, session, direction),
+                waypoint(session, direction),
+            );
             let Some(interface) = env.topology.by_giid(ingress) else {
                 continue;
             };
@@ -70,6 +76,7 @@ impl State {
                     mac: interface.forwarding_mac(arrives.dst.ip),
                     arrives,
                     leaves,
+                    waypoint,
                     groups,
                     neighbor: NeighborKey {
                         interface: hop.interface,
@@ -98,6 +105,12 @@ impl State {
             }
         });
     }
+}
+
+fn waypoint(session: &Session, direction: Direction) -> Option<IpAddr> {
+    session
+        .goes_to_peer(direction)
+        .then(|| session.outgoing(direction).dst.ip)
 }
 
 /// Whose gates one direction of a session passes.

@@ -35,6 +35,7 @@ fn a_flow_is_taught_as_it_was_decided() {
     let mut bench = Bench::active();
     let external = ask_twice(&mut bench);
     let forward = Shortcut {
+        waypoint: None,
         ingress: Giid(1),
         groups: xdp::Groups::default(),
         mac: LAN_VIRTUAL,

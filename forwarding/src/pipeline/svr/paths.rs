@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use svr::path::{Action, Event, Hello};
 use svr::{PathState, PeerPath, Status};
@@ -15,6 +16,9 @@ use crate::peers::{Count, KnownPath, Peers, Tally};
 use crate::pipeline::{Outcome, Packet, Pipeline};
 use crate::plan::Interface;
 use crate::steering::ShardIndex;
+
+/// By then all sessions have left a failed path that may; the packets of the others are not to cost a session processor.
+const DIVERTED: Duration = Duration::from_secs(5);
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Makes machines and what is published follow the plan and the role; sends hellos whose neighbour is known by now.
@@ -55,6 +59,21 @@ impl<O: Outbox> Pipeline<'_, O> {
             {
                 self.step(place, Event::Tick);
             }
+        }
+        self.divert();
+    }
+
+    /// Sessions that have packets leave a failed path first, for which their shards have to see those.
+    fn divert(&mut self) {
+        let svr = &mut self.state.svr;
+        let failed = svr.machines.iter().filter_map(|(machine, _)| {
+            let state = machine.state();
+            let has_failed = state.status == Status::Down && self.env.now < state.since + DIVERTED;
+            has_failed.then(|| (machine.plan().interface, state.remote.ip))
+        });
+        if failed.clone().ne(svr.diverted.iter().copied()) {
+            svr.diverted = failed.collect();
+            self.out.divert(&svr.diverted);
         }
     }
 
@@ -265,6 +284,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             paths: plan.paths.iter().enumerate().map(path).collect(),
             spoken_since: has_role.then(|| former.spoken_since.unwrap_or(env.now)),
         }));
+        self.divert();
         self.out.wake_all();
     }
 }

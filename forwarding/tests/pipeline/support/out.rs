@@ -35,6 +35,7 @@ pub(crate) struct FakeOut {
     /// What the fast path would repeat.
     pub taught: Vec<Shortcut>,
     pub untaught: Vec<FlowKey>,
+    pub diverted: Vec<(Giid, std::net::IpAddr)>,
     /// What it has repeated of every flow.
     pub repeated: Repeated,
 }
@@ -103,6 +104,10 @@ impl Outbox for FakeOut {
 
     fn unteach(&mut self, _ingress: Giid, key: &FlowKey) {
         self.untaught.push(*key);
+    }
+
+    fn divert(&mut self, paths: &[(Giid, std::net::IpAddr)]) {
+        self.diverted = paths.into();
     }
 
     fn recall(&mut self, flows: &[Untaught], mut credit: impl FnMut(&Untaught, Repeated)) {

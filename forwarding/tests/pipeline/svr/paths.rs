@@ -338,3 +338,30 @@ fn a_move_is_one_change_for_the_other_node_where_nothing_translates() {
     );
     assert_eq!(world.branch.changes(), []);
 }
+
+#[test]
+fn the_fast_path_is_taken_off_a_failed_path_at_once_and_for_a_while() {
+    let mut world = with(Resiliency::None);
+    let seen = world.connect(40_000);
+    assert!(world.works(40_000, seen) && world.works(40_000, seen));
+    let ways = [world.branch.taught(), world.hub.taught()].map(|taught| {
+        let ways = taught
+            .iter()
+            .filter_map(|it| Some((it.neighbor.interface, it.waypoint?)));
+        ways.collect::<Vec<_>>()
+    });
+    assert!(ways.iter().all(|it| !it.is_empty()));
+    let are_diverted = |world: &World| {
+        let both = [&world.branch, &world.hub].into_iter().zip(&ways);
+        both.map(|(bench, ways)| ways.iter().all(|it| bench.out.diverted.contains(it)))
+            .collect::<Vec<_>>()
+    };
+    world.loses = Box::new(|it| it.is_spare);
+    world.run(400);
+    assert_eq!(are_diverted(&world), [false; 2]);
+    world.loses = Box::new(|_| true);
+    world.run(400);
+    assert_eq!(are_diverted(&world), [true; 2]);
+    world.run(5_000);
+    assert_eq!(are_diverted(&world), [false; 2]);
+}

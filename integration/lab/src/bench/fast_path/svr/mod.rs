@@ -142,6 +142,8 @@ fn perform(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
             ));
             cases.push(bench.path_failure(args.moved, talker)?);
         }
+        progress.step("the same with traffic in all of them");
+        cases.push(bench.busy_path_failure(args.moved)?);
     }
     if wants(Part::Recovery) {
         for recovery in ["packet-based", "inactivity-based"] {

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::chain::{BYSTANDER, Chain};
-use super::{FRAME, PACE, alone};
+use super::{FRAME, Loaded, PACE, alone};
 use crate::bench::fast_path::{Measurement, all};
 use crate::bench::report::Case;
 use crate::topology::pair_witness::SERVER;
@@ -20,6 +20,8 @@ const BFD_MS: u32 = 100;
 const PROMPT_MS: u32 = 100;
 /// Packets after which a session goes without metadata.
 const OPENING: u32 = 100;
+/// Packets a second on a busy path.
+const BUSY: f64 = 200_000.0;
 /// When no session has moved for so long, none will.
 const STALL: Duration = Duration::from_secs(1);
 
@@ -35,14 +37,7 @@ pub(super) enum Talker {
 impl Measurement<'_> {
     /// From the cut until the hub has all sessions on the other path, without a packet of any of them; BFD takes 0.3 s of it.
     pub(super) fn path_failure(&self, sessions: u32, talker: Talker) -> Result<Case> {
-        let mut chain = Chain::build(self.sandbox)?;
-        chain.start(Some(PeerOptions {
-            bfd_ms: BFD_MS,
-            ..PeerOptions::default()
-        }))?;
-        let mut loaded = self.load(chain, sessions)?;
-        loaded.offer.send_paced(sessions, PACE, self.clock)?;
-        self.settle(&mut loaded, sessions)?;
+        let loaded = self.on_first_path(sessions)?;
         let socket = loaded
             .chain
             .generator
@@ -91,6 +86,57 @@ impl Measurement<'_> {
             pass,
             details,
         ))
+    }
+
+    /// The same while all sessions have packets, which do not wait for the pace of moves: the other path has to stay up.
+    pub(super) fn busy_path_failure(&self, sessions: u32) -> Result<Case> {
+        let Loaded {
+            mut offer,
+            chain,
+            carousel: _kept,
+        } = self.on_first_path(sessions)?;
+        let (begun, is_over) = (self.clock.now(), AtomicBool::new(false));
+        let Moves { moved, took_s, .. } = std::thread::scope(|scope| {
+            scope.spawn(|| {
+                while !is_over.load(Ordering::Relaxed) {
+                    offer.send_paced(1_024, BUSY, self.clock)?;
+                }
+                anyhow::Ok(())
+            });
+            let moves = self.cut(&chain, sessions);
+            is_over.store(true, Ordering::Relaxed);
+            moves
+        })?;
+        let lasted_ms = u64::try_from((self.clock.now() - begun).as_millis())?;
+        let paths = chain.branch.observer().show("peers")?;
+        let since_ms = paths.pointer("/paths/1/status_ms").and_then(Value::as_u64);
+        let has_stayed = since_ms.is_some_and(|it| it >= lasted_ms);
+        let bar = format!(
+            "the hub has {moved} on the other path after {took_s:.2} s, beside a generator on the same cores; \
+             that path has {} up (bar: all, and it has)",
+            if has_stayed { "stayed" } else { "not stayed" }
+        );
+        let name = format!("a path with {sessions} sessions fails, {BUSY} packets a second on it");
+        let pass = moved >= f64::from(sessions) && has_stayed;
+        Ok(alone(
+            name,
+            took_s,
+            bar,
+            pass,
+            json!({ "moved_at_the_hub": moved }),
+        ))
+    }
+
+    fn on_first_path(&self, sessions: u32) -> Result<Loaded> {
+        let mut chain = Chain::build(self.sandbox)?;
+        chain.start(Some(PeerOptions {
+            bfd_ms: BFD_MS,
+            ..PeerOptions::default()
+        }))?;
+        let mut loaded = self.load(chain, sessions)?;
+        loaded.offer.send_paced(sessions, PACE, self.clock)?;
+        self.settle(&mut loaded, sessions)?;
+        Ok(loaded)
     }
 
     /// A packet each millisecond until `is_enough`; how many.
