@@ -14,6 +14,7 @@ mod routers;
 pub(super) mod setup;
 pub(super) mod svr;
 pub(super) mod traffic;
+mod turns;
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

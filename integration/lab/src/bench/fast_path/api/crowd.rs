@@ -1,6 +1,7 @@
 //! Clients that are idle, restless, mad or stuck, all at once, and a good one among them.
 
 use std::convert::Infallible;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -18,7 +19,7 @@ const AT_ONCE: u32 = 10;
 /// Between two requests of one client: within its twenty a second.
 const PAUSE: Duration = Duration::from_millis(100);
 /// By then the buffers have been full for the ten seconds after which a client is closed.
-const STUCK: Duration = Duration::from_secs(14);
+const STUCK: Duration = Duration::from_secs(17);
 
 /// Who comes in each round.
 pub(super) struct Crowd {
@@ -26,6 +27,8 @@ pub(super) struct Crowd {
     pub(super) idle: usize,
     pub(super) reconnects: u32,
     pub(super) clock: Clock,
+    /// Meanwhile its thread sleeps; its connections stay.
+    pub(super) stands_still: AtomicBool,
 }
 
 /// What they have seen.
@@ -33,7 +36,7 @@ pub(super) struct Seen {
     pub(super) recoveries: u32,
     /// Those.
     pub(super) took: Duration,
-    /// Of the good client.
+    /// Of the good client, which stands still with the others.
     pub(super) slowest_pong: Duration,
 }
 
@@ -51,6 +54,7 @@ impl Crowd {
                 done = bad => done?,
                 failed = self.ping(&mut good, &mut slowest_pong) => match failed? {},
                 failed = self.mad() => match failed? {},
+                never = self.obey() => match never {},
             };
             good.leave().await?;
             Ok(Seen {
@@ -59,6 +63,16 @@ impl Crowd {
                 slowest_pong,
             })
         })
+    }
+
+    async fn obey(&self) -> Infallible {
+        const GLANCE: Duration = Duration::from_millis(2);
+        loop {
+            while self.stands_still.load(Ordering::Relaxed) {
+                std::thread::sleep(GLANCE);
+            }
+            tokio::time::sleep(GLANCE).await;
+        }
     }
 
     /// They read, which answers the node's pings, and say nothing.

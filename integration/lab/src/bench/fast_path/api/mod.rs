@@ -1,10 +1,12 @@
 //! `tandem lab bench api`: what bad WebSocket clients cost a node. The fast path forwards on one core all the time; on the other
-//! one, which is the node's, a crowd comes and goes in rounds, and the rates with it and without it are compared.
+//! one, which is the node's, a crowd comes and goes in rounds, and stands still every other fifth of a second, so that
+//! the rates with it and without it can be compared.
 
 mod crowd;
 mod talk;
 
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
@@ -15,10 +17,10 @@ use serde_json::json;
 
 use super::routers::Running;
 use super::traffic::{Carousel, Offer};
-use super::{FEW, Measurement, Traffic, begin};
+use super::{FEW, Measurement, Traffic, begin, turns};
 use crate::bench::forwarding::session::own_mac;
 use crate::bench::forwarding::{Family, Frames, NODE_CORE, check_cores, pin};
-use crate::bench::report::{Case, Layout, case, median, object, verdict};
+use crate::bench::report::{Case, Layout, case, object, verdict};
 use crate::failure::Audience;
 use crate::progress::Progress;
 use crate::sandbox::{self, Sandbox};
@@ -26,8 +28,6 @@ use crate::topology::Single;
 use crowd::{Crowd, Seen};
 use talk::Door;
 
-/// Seconds without clients in each round.
-const CALM: usize = 4;
 /// By so much the node may grow after its second round, when the allocator has seen it all.
 const GROWTH_MIB: f64 = 16.0;
 
@@ -62,9 +62,8 @@ pub struct ApiArgs {
 
 /// One round.
 struct Round {
-    /// Packets a second, before the crowd and beside it.
-    calm_pps: f64,
-    pps: f64,
+    /// Packets a second, while the crowd stands still and while it does not.
+    turns: Vec<[f64; 2]>,
     seen: Seen,
     /// Of the node, when the crowd has gone.
     memory_mib: f64,
@@ -83,7 +82,7 @@ fn perform(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
     let bench = Measurement {
         sandbox,
         clock,
-        seconds: 1,
+        seconds: 2,
     };
     progress.step("starting the node");
     let network = Single::build()?;
@@ -106,12 +105,18 @@ fn perform(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
         idle: args.idle.into(),
         reconnects: args.reconnects.div_ceil(args.rounds),
         clock,
+        stands_still: AtomicBool::new(false),
     };
     let mut rounds = Vec::new();
     for number in 1..=args.rounds {
         progress.step(&format!("round {number} of {}", args.rounds));
-        let second = || bench.measure(&mut offer, &mut carousel, FEW);
-        rounds.push(round(&network, &running, &crowd, second)?);
+        let switch = |slice| {
+            crowd
+                .stands_still
+                .store(!turns::is_disturbed(slice), Ordering::Relaxed);
+        };
+        let slices = || bench.slices((&mut offer, &mut carousel), FEW, switch);
+        rounds.push(round(&network, &running, &crowd, slices)?);
         running.check()?;
     }
     progress.end();
@@ -124,15 +129,14 @@ fn perform(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
     Ok(passed)
 }
 
-/// `second` counts the packets of one.
+/// `slices` counts the packets of some turns.
 fn round(
     network: &Single,
     running: &Running,
     crowd: &Crowd,
-    mut second: impl FnMut() -> Result<f64>,
+    mut slices: impl FnMut() -> Result<Vec<f64>>,
 ) -> Result<Round> {
-    let calm: Vec<_> = (0..CALM).map(|_| second()).collect::<Result<_>>()?;
-    let (beside, seen) = std::thread::scope(|scope| {
+    let (turns, seen) = std::thread::scope(|scope| {
         let clients = scope.spawn(|| {
             network
                 .node
@@ -140,7 +144,10 @@ fn round(
         });
         let mut rates = Vec::new();
         while !clients.is_finished() {
-            rates.push(second()?);
+            let counted = slices();
+            crowd.stands_still.store(false, Ordering::Relaxed);
+            // Those in which the crowd has left would flatter the node.
+            rates.extend(turns::of(&counted?).filter(|_| !clients.is_finished()));
         }
         let seen = clients
             .join()
@@ -148,31 +155,34 @@ fn round(
         anyhow::Ok((rates, seen))
     })?;
     Ok(Round {
-        calm_pps: mean(&calm)?,
-        pps: mean(&beside)?,
+        turns,
         seen,
         memory_mib: f64::from(u32::try_from(running.memory()? >> 10)?) / 1_024.0,
     })
 }
 
-/// Not the median: the crowd is worse in some seconds than in most.
-fn mean(rates: &[f64]) -> Result<f64> {
-    Ok(rates.iter().sum::<f64>() / f64::from(u32::try_from(rates.len())?))
+/// Of the turns' packets a second, in thousands: while the crowd stands still, and while it does not.
+fn means(turns: &[[f64; 2]]) -> [f64; 2] {
+    let (count, calm, beside) = turns.iter().fold((0.0, 0.0, 0.0), |sums, [calm, beside]| {
+        (sums.0 + 1e3, sums.1 + calm, sums.2 + beside)
+    });
+    [calm / count, beside / count]
 }
 
 fn table(rounds: &[Round]) -> Table {
     let mut table = Table::new();
     table.set_header([
-        "without clients",
-        "beside them",
+        "clients stand still",
+        "they do not",
         "recoveries",
         "slowest pong",
         "memory afterwards",
     ]);
     for round in rounds {
+        let [calm, beside] = means(&round.turns);
         table.add_row([
-            format!("{:.0} kpps", round.calm_pps / 1e3),
-            format!("{:.0} kpps", round.pps / 1e3),
+            format!("{calm:.0} kpps"),
+            format!("{beside:.0} kpps"),
             format!("{} in {:.1?}", round.seen.recoveries, round.seen.took),
             format!("{:.1?}", round.seen.slowest_pong),
             format!("{:.1} MiB", round.memory_mib),
@@ -181,13 +191,9 @@ fn table(rounds: &[Round]) -> Table {
     table
 }
 
-/// Each round is held against its own seconds without clients: a machine's speed drifts by more than the bar.
 fn cases(rounds: &[Round], closed: f64) -> Result<Vec<Case>> {
-    let costs: Vec<_> = rounds
-        .iter()
-        .map(|it| 100.0 * (1.0 - it.pps / it.calm_pps))
-        .collect();
-    let cost = median(&costs).context("no round")?;
+    let all = rounds.iter().flat_map(|it| it.turns.iter().copied());
+    let (cost, doubt) = turns::cost(all).context("too few turns")?;
     let (second, last) = rounds.get(1).zip(rounds.last()).context("too few rounds")?;
     let grown = last.memory_mib - second.memory_mib;
     let slowest = rounds
@@ -198,10 +204,10 @@ fn cases(rounds: &[Round], closed: f64) -> Result<Vec<Case>> {
     let has_closed = closed >= f64::from(u32::try_from(rounds.len())?);
     Ok(vec![
         case(
-            &format!("the crowd costs {cost:.1} % of forwarding in the median round"),
+            &format!("the crowd costs {cost:.1} ± {doubt:.1} % of forwarding"),
             cost,
             None,
-            ("within 3", cost < 3.0),
+            ("within 3", cost + doubt < 3.0),
         ),
         case(
             &format!("the node grows by {grown:.1} MiB after the second round"),

@@ -1,7 +1,4 @@
 //! A flood of forged requests for metadata.
-//!
-//! A machine's speed drifts by more than the bar, and within seconds. So the flood is switched on and off all the time, while the
-//! same packets go round, and each fifth of a second with it is held against the calm on both sides.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,8 +12,8 @@ use wire::svr::{Attributes, Control, Header, Key, Numbers, Period, write};
 
 use super::chain::Chain;
 use super::{Loaded, SESSIONS, alone};
-use crate::bench::fast_path::Measurement;
 use crate::bench::fast_path::traffic::sender;
+use crate::bench::fast_path::{Measurement, turns};
 use crate::bench::forwarding::session::own_mac;
 use crate::bench::forwarding::{NODE_CORE, pin};
 use crate::bench::report::Case;
@@ -27,8 +24,6 @@ use crate::topology::svr_peers::SECRET;
 const FLOOD: f64 = 100_000.0;
 /// For so many times the bench's seconds forwarding is measured.
 const LONGER: u64 = 10;
-/// Slices without the flood, and with it.
-const ROUND: [bool; 4] = [false, true, true, false];
 /// On the hub's network, and not the hub.
 const STRANGER: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 66);
 
@@ -57,12 +52,7 @@ impl Measurement<'_> {
             seconds: self.seconds * LONGER,
             ..*self
         };
-        let switch = |slice| {
-            is_on.store(
-                ROUND.get(slice % ROUND.len()) == Some(&true),
-                Ordering::Relaxed,
-            );
-        };
+        let switch = |slice| is_on.store(turns::is_disturbed(slice), Ordering::Relaxed);
         let (rates, (sent, lasted)) = std::thread::scope(|scope| {
             let flood = scope.spawn(|| self.flood(&maker, &link, [&is_on, &is_over]));
             let rates = long.slices((offer, carousel), SESSIONS, switch);
@@ -78,11 +68,7 @@ impl Measurement<'_> {
         let believed = chain
             .branch
             .figure("session-recovery", "received-enable-metadata")?;
-        let rounds = rates.as_chunks::<4>().0.iter();
-        let costs: Vec<_> = rounds
-            .map(|[a, b, c, d]| 100.0 * (1.0 - (b + c) / (a + d)))
-            .collect();
-        let (cost, doubt) = mean(&costs).context("too few rounds")?;
+        let (cost, doubt) = turns::cost(turns::of(&rates)).context("too few turns")?;
         let bar = format!(
             "{:.0} a second cost {cost:.1} ± {doubt:.1} % of forwarding (bar 10) and {:.0} % of a session processor on another core; \
              of {sent}, {forged} are counted for their key and {stale} as replayed or from elsewhere, {believed} believed",
@@ -201,12 +187,4 @@ fn figures(Chain { branch, .. }: &Chain) -> Result<[f64; 3]> {
         branch.figure("metadata", "stale")?,
         branch.processor_time()?.as_secs_f64(),
     ])
-}
-
-/// With two standard errors.
-fn mean(all: &[f64]) -> Option<(f64, f64)> {
-    let count = f64::from(u32::try_from(all.len()).ok().filter(|it| *it > 1)?);
-    let mean = all.iter().sum::<f64>() / count;
-    let variance = all.iter().map(|it| (it - mean).powi(2)).sum::<f64>() / (count - 1.0);
-    Some((mean, 2.0 * (variance / count).sqrt()))
 }
