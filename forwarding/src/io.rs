@@ -332,7 +332,7 @@ impl Outbox for WorkerIo {
 
     fn divert(&mut self, paths: &[(Giid, std::net::IpAddr)]) {
         if let Some(fast_path) = self.shared.fast_path() {
-            fast_path.divert(paths, &self.shared.neighbors.load());
+            fast_path.divert(paths, &self.shared.neighbors);
         }
     }
 

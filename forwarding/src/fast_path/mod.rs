@@ -207,10 +207,11 @@ impl FastPath {
     }
 
     /// See [`Outbox::divert`](crate::outbox::Outbox::divert).
-    pub(crate) fn divert(&self, paths: &[(Giid, IpAddr)], neighbors: &NeighborMap) {
+    pub(crate) fn divert(&self, paths: &[(Giid, IpAddr)], neighbors: &ArcSwap<NeighborMap>) {
         let mut directory = self.directory.lock();
         directory.diverted = paths.iter().copied().collect();
-        directory.renew(neighbors, &self.members.load());
+        // Read under the lock, or a newer map might be overwritten.
+        directory.renew(&neighbors.load(), &self.members.load());
     }
 
     /// Whether packets went to a neighbour since the last call.

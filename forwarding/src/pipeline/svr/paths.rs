@@ -17,7 +17,7 @@ use crate::pipeline::{Outcome, Packet, Pipeline};
 use crate::plan::Interface;
 use crate::steering::ShardIndex;
 
-/// By then all sessions have left a failed path that may; the packets of the others are not to cost a session processor.
+/// By then a hundred thousand sessions have left a failed path, if they may; the packets of the others are not to cost a session processor.
 const DIVERTED: Duration = Duration::from_secs(5);
 
 impl<O: Outbox> Pipeline<'_, O> {
