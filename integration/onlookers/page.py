@@ -154,6 +154,10 @@ def others(page):
     expect(page.locator("main")).to_contain_text("203.0.113.0/24")
     shoot(page, "network")
     go(page, "f", "failovers")
+    # A drill is refused until each node has heard that the other one runs the last commit, which they ask each second.
+    lab.until("one revision", lambda: len({lab.get(it, "/ha")["config_revision"] for it in "ab"}) == 1)
+    page.wait_for_timeout(2000)
+    lab.until("a protected pair", lambda: all(lab.get(it, "/ha")["verdict"] == "protected" for it in "ab"))
     press(page, "Drill…")
     press(page, "Begin")
     expect(page.get_by_role("dialog")).to_contain_text("The drill is over")
