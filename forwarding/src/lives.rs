@@ -52,7 +52,7 @@ words! {
 words! {
     /// What has become of a session under another plan.
     Modification {
-        Route "route" "It has another next hop, or none for now.",
+        Route "route" "It has another next hop, or waits for a route.",
         PathMove "path_move" "It has another peer path.",
         Policy "policy" "It has ended.",
     }

@@ -10,6 +10,7 @@ pub(super) mod datagram;
 mod delay;
 mod opening;
 pub(super) mod ports;
+mod rate;
 mod routers;
 pub(super) mod setup;
 pub(super) mod svr;
@@ -21,14 +22,14 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{bail, ensure};
+use anyhow::ensure;
 use comfy_table::Table;
 use runtime::Clock;
 use serde_json::json;
 use types::MacAddr;
 
 use super::forwarding::session::own_mac;
-use super::forwarding::{Family, ForwardingArgs, Frames, LAB_CORE, pin};
+use super::forwarding::{Family, ForwardingArgs, Frames};
 use super::report::{Case, object, verdict};
 use crate::failure::Audience;
 use crate::host::Host;
@@ -50,15 +51,6 @@ const FIRST_PACE: f64 = 60_000.0;
 const PACE: f64 = 100_000.0;
 /// Packets of each session behind its first, before it counts as established, with one to spare.
 const ROUNDS: u32 = 3;
-/// Of so many packets one may have taken the long way, which has a core of its own.
-const STRAYS: u64 = 100;
-/// How often packets are started anew that have left their core.
-const TRIES: u32 = 40;
-/// Between two looks at whether they have.
-const SLICE: Duration = Duration::from_millis(100);
-/// Batches of frames that are under way at a time: fewer than a virtual device has room for, and enough to fill each
-/// of the kernel's turns.
-const BATCHES: usize = 2;
 /// Sessions while the carousel is measured alone.
 const FEW: u32 = 128;
 /// How long frames are compared.
@@ -69,8 +61,6 @@ const SETTLED: Duration = Duration::from_millis(100);
 const CHECK_SEQUENCE: usize = 4;
 /// For a router to start and to find its neighbours.
 const DEADLINE: Duration = Duration::from_secs(20);
-/// Not measured: caches warm up.
-const WARM_UP: Duration = Duration::from_millis(300);
 /// From this many sessions on the second bar holds.
 const MANY: u32 = 100_000;
 
@@ -317,71 +307,6 @@ impl Measurement<'_> {
         let all = sessions.max(1024);
         offer.send_paced(all, FIRST_PACE, self.clock)?;
         offer.send_paced(all * ROUNDS, PACE, self.clock)
-    }
-
-    /// Packets a second that get through, with everything on one core: that of whoever sends the first ones.
-    fn measure(
-        &self,
-        offer: &mut Offer,
-        carousel: &mut Carousel,
-        sessions: u32,
-    ) -> anyhow::Result<f64> {
-        let rates = self.slices((offer, carousel), sessions, |_| ())?;
-        Ok(rates.iter().sum::<f64>() / f64::from(u32::try_from(rates.len())?))
-    }
-
-    /// The same of each [`SLICE`], before which `prepare` hears its number.
-    ///
-    /// A packet that takes the long way once goes on where its session processor runs, and draws the others there. So does one
-    /// that a router sends by itself. That time does not count, and all start anew.
-    fn slices(
-        &self,
-        (offer, carousel): (&mut Offer, &mut Carousel),
-        sessions: u32,
-        mut prepare: impl FnMut(usize),
-    ) -> anyhow::Result<Vec<f64>> {
-        pin(LAB_CORE)?;
-        let wanted = Duration::from_secs(self.seconds);
-        let (mut rates, mut lasted) = (Vec::new(), Duration::ZERO);
-        for _ in 0..TRIES {
-            carousel.turn(&offer.ends, sessions, 1)?;
-            for _ in 0..BATCHES {
-                offer.send()?;
-            }
-            std::thread::sleep(WARM_UP);
-            while lasted < wanted {
-                prepare(rates.len());
-                let Some((packets, time)) = self.slice(carousel)? else {
-                    break;
-                };
-                rates.push(f64::from(u32::try_from(packets)?) / time.as_secs_f64());
-                lasted += time;
-            }
-            carousel.rest()?;
-            if lasted >= wanted {
-                ensure!(
-                    rates.iter().any(|it| *it > 0.0),
-                    "the router lost all packets that were under way"
-                );
-                return Ok(rates);
-            }
-            eprintln!("packets took another core after {lasted:.1?}, and start anew");
-            // Those that are still under way would keep the next ones on their core.
-            all(carousel)?;
-        }
-        bail!("packets took another core in each of {TRIES} tries")
-    }
-
-    /// How many packets came back on the laboratory's core, and in which time; `None` if they came on others too.
-    fn slice(&self, carousel: &Carousel) -> anyhow::Result<Option<(u64, Duration)>> {
-        let (begun, before) = (self.clock.now(), carousel.count()?);
-        std::thread::sleep(SLICE);
-        let (after, ended) = (carousel.count()?, self.clock.now());
-        let cores = after.into_iter().zip(before);
-        let cores: Vec<_> = cores.map(|(after, before)| after - before).collect();
-        let taken = cores.get(LAB_CORE).copied().unwrap_or_default();
-        let strays = cores.iter().sum::<u64>() - taken;
-        Ok((strays * STRAYS <= taken).then_some((taken, ended - begun)))
     }
 }
 

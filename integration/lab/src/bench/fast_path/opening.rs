@@ -6,9 +6,10 @@ use anyhow::ensure;
 use runtime::Clock;
 
 use super::datagram::Ends;
+use super::rate::BATCHES;
 use super::routers::{Router, Running};
 use super::traffic::{Carousel, Offer};
-use super::{BATCHES, FIRST_CLIENT, begin};
+use super::{FIRST_CLIENT, begin};
 use crate::bench::forwarding::session::own_mac;
 use crate::bench::forwarding::{LAB_CORE, pin};
 use crate::sandbox::Sandbox;

@@ -14,10 +14,11 @@ use comfy_table::Table;
 use runtime::Clock;
 use serde_json::{Value, json};
 
+use super::DEADLINE;
 use super::opening::{LENGTH, Opening, ends};
+use super::rate::BATCHES;
 use super::routers::{Router, check_linux};
 use super::traffic::{Carousel, Offer, sender};
-use super::{BATCHES, DEADLINE};
 use crate::bench::forwarding::{LAB_CORE, pin};
 use crate::bench::report::{Case, Layout, object};
 use crate::failure::Audience;
