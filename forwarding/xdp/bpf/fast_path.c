@@ -11,7 +11,7 @@
  * its end. Up to there no byte is changed.
  *
  * The way there is short for packets whose transport was read: a socket at the driver (`processor`). All other frames
- * (ARP, VRRP, fragments, what a neighbour on this host left unfinished) pass through the kernel, which can say more of
+ * (ARP, VRRP, hellos, fragments, what a neighbour on this host left unfinished) pass through the kernel, which can say more of
  * them, to a packet socket.
  */
 #include <linux/bpf.h>
@@ -29,6 +29,9 @@
 /* UDP (RFC 5881 §4, RFC 5883 §5) */
 #define BFD_CONTROL 3784
 #define BFD_MULTIHOP 4784
+/* Between peers: wire::svr::PORT. A hello has its metadata behind so many bytes of BFD. */
+#define PEERS 1280
+#define BFD_LEN 24
 /* Identifier of the pings that the node sends itself: wire::presence::PING. */
 #define PING 0x7461
 /* Ports from which it opens connections itself: wire::presence::CALLERS. */
@@ -139,6 +142,9 @@ static __always_inline int read_transport(void *l4, void *end, __u32 length, str
 			return 0;
 		/* The node hears its own beside its session processors, by a socket of the kernel's. */
 		if (ports[1] == bpf_htons(BFD_CONTROL) || ports[1] == bpf_htons(BFD_MULTIHOP))
+			return 0;
+		/* By the kernel a hello has a queue apart from the sessions' packets, so that load takes no path down. */
+		if (ports[1] == bpf_htons(PEERS) && has_cookie(l4 + 8 + BFD_LEN, end))
 			return 0;
 		out->decides = has_cookie(l4 + 8, end);
 		out->sum = ports[3];

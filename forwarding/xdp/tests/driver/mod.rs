@@ -1,6 +1,6 @@
 //! What session processors take at the driver.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::process::Command;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use nix::sys::socket::{
 };
 use types::MacAddr;
 use wire::icmp::Echo;
+use wire::svr::COOKIE;
 use xdp::Receiver;
 
 use crate::rig::{Bench, DEVICE, NEIGHBOR, OURS};
@@ -29,7 +30,7 @@ fn on_loopback() -> (Bench, Receiver) {
 fn answers_to_the_node_s_own_pings_are_for_its_socket_at_the_kernel() {
     let (mut bench, mut receiver) = on_loopback();
     bench.program.take_for(DEVICE, [MacAddr::ZERO; 3]).unwrap();
-    let sender = Sender::new();
+    let sender = Sender::of(SockProtocol::Icmp);
     for (id, is_own) in [(77, false), (wire::presence::PING, true)] {
         sender.send(&reply(id));
         let mut count = 0;
@@ -41,6 +42,29 @@ fn answers_to_the_node_s_own_pings_are_for_its_socket_at_the_kernel() {
     }
 }
 
+#[test]
+fn a_peer_s_hello_gets_past_a_queue_that_is_full() {
+    let (mut bench, mut receiver) = on_loopback();
+    bench.program.take_for(DEVICE, [MacAddr::ZERO; 3]).unwrap();
+    let behind = UdpSocket::bind((Ipv4Addr::LOCALHOST, wire::svr::PORT)).unwrap();
+    behind
+        .set_read_timeout(Some(Duration::from_secs(5)))
+        .unwrap();
+    let sender = Sender::of(SockProtocol::Udp);
+    let datagram = |front: usize| {
+        let length = u16::try_from(8 + front + COOKIE.len()).unwrap();
+        let header = [wire::svr::PORT, wire::svr::PORT, length, 0].map(u16::to_be_bytes);
+        [header.as_flattened(), &vec![0; front], &COOKIE].concat()
+    };
+    (0..3_000).for_each(|_| sender.send(&datagram(0)));
+    sender.send(&datagram(wire::bfd::LEN));
+    assert_eq!(
+        behind.recv(&mut [0; 64]).unwrap(),
+        wire::bfd::LEN + COOKIE.len()
+    );
+    assert_eq!(receiver.missed(), 3_000 - 2_048);
+}
+
 /// What the program does not forward comes to the session processor's socket, each frame once, with the time that it has
 /// waited; what finds no room is counted, and its place is free again afterwards.
 #[test]
@@ -49,7 +73,7 @@ fn a_session_processor_takes_at_the_driver_what_is_not_forwarded() {
     let program = &mut bench.program;
     let loopback = IpAddr::V4(Ipv4Addr::LOCALHOST);
     let echo = Echo::new(loopback, 77);
-    let sender = Sender::new();
+    let sender = Sender::of(SockProtocol::Icmp);
 
     // Frames on this device are for nobody in particular.
     program.take_for(DEVICE, [OURS; 3]).unwrap();
@@ -118,14 +142,13 @@ fn reply(id: u16) -> Vec<u8> {
     message(wire::checksum::Sum::new().bytes(&blank).checksum())
 }
 
-/// Sends echoes over the loopback device.
+/// Sends messages of one protocol over the loopback device.
 struct Sender(OwnedFd);
 
 impl Sender {
-    fn new() -> Self {
+    fn of(protocol: SockProtocol) -> Self {
         let flags = SockFlag::SOCK_NONBLOCK;
-        let icmp = SockProtocol::Icmp;
-        let socket = socket(AddressFamily::Inet, SockType::Raw, flags, icmp);
+        let socket = socket(AddressFamily::Inet, SockType::Raw, flags, protocol);
         Self(socket.expect("root may have raw sockets"))
     }
 
