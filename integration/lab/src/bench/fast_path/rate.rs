@@ -28,7 +28,7 @@ impl Measurement<'_> {
         carousel: &mut Carousel,
         sessions: u32,
     ) -> anyhow::Result<f64> {
-        let rates = self.slices((offer, carousel), sessions, |_| ())?;
+        let rates = self.slices((offer, carousel), sessions, |_| Ok(()))?;
         Ok(rates.iter().sum::<f64>() / f64::from(u32::try_from(rates.len())?))
     }
 
@@ -40,7 +40,7 @@ impl Measurement<'_> {
         &self,
         (offer, carousel): (&mut Offer, &mut Carousel),
         sessions: u32,
-        mut prepare: impl FnMut(usize),
+        mut prepare: impl FnMut(usize) -> anyhow::Result<()>,
     ) -> anyhow::Result<Vec<f64>> {
         pin(LAB_CORE)?;
         let wanted = Duration::from_secs(self.seconds);
@@ -52,7 +52,7 @@ impl Measurement<'_> {
             }
             std::thread::sleep(WARM_UP);
             while lasted < wanted {
-                prepare(rates.len());
+                prepare(rates.len())?;
                 let Some((packets, time)) = self.slice(carousel)? else {
                     break;
                 };

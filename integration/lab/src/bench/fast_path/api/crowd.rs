@@ -43,15 +43,36 @@ pub(super) struct Seen {
 impl Crowd {
     /// On this thread, until the restless ones have had enough and the stuck one has been closed.
     pub(super) fn come_and_go(&self) -> Result<Seen> {
+        let each = self.reconnects.div_ceil(AT_ONCE);
+        self.around(async {
+            let until = self.clock.now() + STUCK;
+            let restless = self.restless(|recoveries| recoveries == each);
+            Ok(tokio::try_join!(restless, self.stuck(|| self.clock.now() >= until))?.0)
+        })
+    }
+
+    /// On this thread: tells when all are there, and stays until it `is_over`.
+    pub(super) fn visit(
+        &self,
+        are_there: impl FnOnce(),
+        is_over: impl Fn() -> bool,
+    ) -> Result<Seen> {
+        self.around(async {
+            are_there();
+            Ok(tokio::try_join!(self.restless(|_| is_over()), self.stuck(&is_over))?.0)
+        })
+    }
+
+    /// The idle, the mad and the good are there as long as the others, who say how many recoveries took how long.
+    fn around(&self, others: impl Future<Output = Result<(u32, Duration)>>) -> Result<Seen> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
         runtime.block_on(async {
             let (mut good, mut slowest_pong) = (self.door.session().await?, Duration::ZERO);
-            let bad = self.beside_idle(async { tokio::try_join!(self.restless(), self.stuck()) });
             // Those that lose are not needed any more.
-            let ((recoveries, took), ()) = tokio::select! {
-                done = bad => done?,
+            let (recoveries, took) = tokio::select! {
+                done = self.beside_idle(others) => done?,
                 failed = self.ping(&mut good, &mut slowest_pong) => match failed? {},
                 failed = self.mad() => match failed? {},
                 never = self.obey() => match never {},
@@ -96,32 +117,31 @@ impl Crowd {
         Ok(done)
     }
 
-    async fn restless(&self) -> Result<(u32, Duration)> {
-        let (each, begun) = (self.reconnects.div_ceil(AT_ONCE), self.clock.now());
+    /// Each of them recovers until its count `is_enough`.
+    async fn restless(&self, is_enough: impl Fn(u32) -> bool) -> Result<(u32, Duration)> {
+        let begun = self.clock.now();
         let one = async |_| {
-            let mut talk = self.door.session().await?;
-            for _ in 0..each {
+            let (mut talk, mut recoveries) = (self.door.session().await?, 0);
+            while !is_enough(recoveries) {
                 talk = self.door.recover(talk).await?;
+                recoveries += 1;
             }
-            talk.leave().await
+            talk.leave().await.map(|()| recoveries)
         };
-        futures::future::try_join_all((0..AT_ONCE).map(one)).await?;
-        Ok((each * AT_ONCE, self.clock.now() - begun))
+        let all = futures::future::try_join_all((0..AT_ONCE).map(one)).await?;
+        Ok((all.iter().sum(), self.clock.now() - begun))
     }
 
     /// Asks for long answers and reads none.
-    async fn stuck(&self) -> Result<()> {
+    async fn stuck(&self, is_over: impl Fn() -> bool) -> Result<()> {
         let mut talk = self.door.session().await?;
         let wide =
             |count| json!({ "channel": "events", "query": { "types": vec!["system"; count] } });
         let subscriptions: Vec<_> = (200..208).map(wide).collect();
         talk.ask(json!({ "type": "subscribe", "subscriptions": subscriptions }))
             .await?;
-        let (request, until) = (
-            json!({ "type": "list_subscriptions" }),
-            self.clock.now() + STUCK,
-        );
-        while self.clock.now() < until && talk.say(&request).await.is_ok() {
+        let request = json!({ "type": "list_subscriptions" });
+        while !is_over() && talk.say(&request).await.is_ok() {
             tokio::time::sleep(PAUSE).await;
         }
         Ok(())

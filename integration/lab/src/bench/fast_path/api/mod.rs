@@ -1,9 +1,10 @@
 //! `tandem lab bench api`: what bad WebSocket clients cost a node. The fast path forwards on one core all the time; on the other
-//! one, which is the node's, a crowd comes and goes in rounds, and stands still every other fifth of a second, so that
-//! the rates with it and without it can be compared.
+//! one, which is the node's, a crowd comes and goes. In long rounds it stands still every other fifth of a second, which shows what
+//! its doings cost; then it pays short visits, which show what it costs against a node without any client.
 
 mod crowd;
 mod talk;
+mod visits;
 
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -34,14 +35,14 @@ const GROWTH_MIB: f64 = 16.0;
 /// What is measured.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "\
-Needs root and two cores, and takes some minutes.
+Needs root and two cores, and takes ten minutes.
 
 Exit status:
   0 every bar is met   1 one is not, or the lab failed
 
 Examples:
   tandem lab bench api
-  tandem lab bench api --reconnects 3000 --rounds 3 --json")]
+  tandem lab bench api --reconnects 3000 --rounds 3 --visits 20 --json")]
 pub struct ApiArgs {
     /// Recoveries on a new connection, in all rounds together.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(..=10_000_000))]
@@ -52,6 +53,9 @@ pub struct ApiArgs {
     /// How often the crowd comes.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(3..=100))]
     pub rounds: u32,
+    /// How often it comes afterwards, for a moment: more make the figure surer.
+    #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u16).range(5..=5_000))]
+    pub visits: u16,
     /// How the table is drawn.
     #[arg(long, value_enum, default_value_t)]
     pub table: Layout,
@@ -114,14 +118,22 @@ fn perform(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
             crowd
                 .stands_still
                 .store(!turns::is_disturbed(slice), Ordering::Relaxed);
+            Ok(())
         };
         let slices = || bench.slices((&mut offer, &mut carousel), FEW, switch);
         rounds.push(round(&network, &running, &crowd, slices)?);
         running.check()?;
     }
+    let closed = running.figure("websocket", "slow-disconnects")?;
+    let mut visited = Vec::new();
+    while visited.len() < args.visits.into() {
+        progress.step(&format!("visit {} of {}", visited.len() + 1, args.visits));
+        visited.extend(bench.visits(&network, &crowd, (&mut offer, &mut carousel))?);
+        running.check()?;
+    }
     progress.end();
     args.table.print(table(&rounds));
-    let cases = cases(&rounds, running.figure("websocket", "slow-disconnects")?)?;
+    let cases = cases(&rounds, &visited, closed)?;
     let passed = verdict(&cases);
     if args.json {
         println!("{}", object("api", "by case", &cases, &json!(null)));
@@ -191,9 +203,15 @@ fn table(rounds: &[Round]) -> Table {
     table
 }
 
-fn cases(rounds: &[Round], closed: f64) -> Result<Vec<Case>> {
+/// Of forwarding, in these turns, and `against` what.
+fn cost(turns: impl Iterator<Item = [f64; 2]>, against: &str) -> Result<Case> {
+    let (cost, doubt) = turns::cost(turns).context("too few turns")?;
+    let name = format!("the crowd costs {cost:.1} ± {doubt:.1} % of forwarding, against {against}");
+    Ok(case(&name, cost, None, ("within 3", cost + doubt < 3.0)))
+}
+
+fn cases(rounds: &[Round], visits: &[[f64; 2]], closed: f64) -> Result<Vec<Case>> {
     let all = rounds.iter().flat_map(|it| it.turns.iter().copied());
-    let (cost, doubt) = turns::cost(all).context("too few turns")?;
     let (second, last) = rounds.get(1).zip(rounds.last()).context("too few rounds")?;
     let grown = last.memory_mib - second.memory_mib;
     let slowest = rounds
@@ -203,12 +221,8 @@ fn cases(rounds: &[Round], closed: f64) -> Result<Vec<Case>> {
         .unwrap_or_default();
     let has_closed = closed >= f64::from(u32::try_from(rounds.len())?);
     Ok(vec![
-        case(
-            &format!("the crowd costs {cost:.1} ± {doubt:.1} % of forwarding"),
-            cost,
-            None,
-            ("within 3", cost + doubt < 3.0),
-        ),
+        cost(visits.iter().copied(), "a node without clients")?,
+        cost(all, "one that stands still")?,
         case(
             &format!("the node grows by {grown:.1} MiB after the second round"),
             grown,

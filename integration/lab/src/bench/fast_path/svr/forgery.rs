@@ -52,7 +52,10 @@ impl Measurement<'_> {
             seconds: self.seconds * LONGER,
             ..*self
         };
-        let switch = |slice| is_on.store(turns::is_disturbed(slice), Ordering::Relaxed);
+        let switch = |slice| {
+            is_on.store(turns::is_disturbed(slice), Ordering::Relaxed);
+            Ok(())
+        };
         let (rates, (sent, lasted)) = std::thread::scope(|scope| {
             let flood = scope.spawn(|| self.flood(&maker, &link, [&is_on, &is_over]));
             let rates = long.slices((offer, carousel), SESSIONS, switch);
