@@ -3,11 +3,9 @@
 //! This is the [`Outbox`] that shards run with outside of tests. It counts what goes in and out.
 
 use core::sync::atomic::Ordering;
-use std::io;
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 
-use crossbeam_queue::ArrayQueue;
 use runtime::Outlet;
 use session::table::{Moving, Repeated, Untaught};
 use types::{DropReason, Epoch, FlowKey, Giid, GroupId, Instant};
@@ -18,6 +16,7 @@ use crate::counters::WorkerCounters;
 use crate::driver::neighbor::Message;
 use crate::fast_path::{FastPath, Shortcut, Teacher};
 use crate::handle::Handle;
+use crate::inbox::{HandOver, Peer};
 use crate::outbox::{Full, Outbox, OwnedParcel, Parcel, Stage};
 use crate::plan::PortIndex;
 use crate::port::{Offload, RxBatch};
@@ -25,29 +24,6 @@ use crate::ports::{PortChange, WorkerPort};
 use crate::premiere::Premieres;
 use crate::shared::Shared;
 use crate::steering::ShardIndex;
-use crate::waker::Waker;
-
-/// Frames that may wait for a worker; further ones are dropped as `queue-full`.
-pub(crate) const HAND_OVERS: usize = 4096;
-/// Room beyond it for sessions that move, which are never dropped.
-const SESSIONS: usize = 256;
-
-/// What one worker gives another, in order.
-pub(crate) enum HandOver {
-    /// A frame for the other one's shard.
-    Frame(OwnedParcel),
-    /// A frame that came in by that interface's link on the other node, or by its twin.
-    Carried(Giid, OwnedParcel),
-    /// Sessions that belong to the other one's shard.
-    Sessions(Vec<Moving>),
-}
-
-/// Another worker, or this one, as the others reach it.
-#[derive(Clone)]
-pub(crate) struct Peer {
-    pub(crate) queue: Arc<ArrayQueue<HandOver>>,
-    pub(crate) waker: Waker,
-}
 
 /// Everything a worker's shard acts through.
 pub(crate) struct WorkerIo {
@@ -87,22 +63,11 @@ impl Handle {
             stage,
             queued_at: now,
         };
-        let queue = &worker.peer.queue;
         let carried = HandOver::Carried(interface, parcel);
-        if queue.len() >= HAND_OVERS || queue.push(carried).is_err() {
+        if !worker.peer.has_room(frame, now) || worker.peer.queue.push(carried).is_err() {
             worker.counters.drops.count(DropReason::QueueFull);
         }
         worker.peer.waker.wake();
-    }
-}
-
-impl Peer {
-    /// The way to a worker that is to come.
-    pub(crate) fn new() -> io::Result<Self> {
-        Ok(Self {
-            queue: Arc::new(ArrayQueue::new(HAND_OVERS + SESSIONS)),
-            waker: Waker::new()?,
-        })
     }
 }
 
@@ -242,7 +207,7 @@ impl Outbox for WorkerIo {
 
     fn hand_over(&mut self, to: ShardIndex, parcel: &Parcel<'_>) -> Result<(), Full> {
         let peer = self.peers.get(to.0).ok_or(Full)?;
-        if peer.queue.len() >= HAND_OVERS {
+        if !peer.has_room(parcel.frame, self.now) {
             return Err(Full);
         }
         let owned = OwnedParcel {

@@ -29,6 +29,7 @@ mod fast_path;
 mod first_packets;
 mod fragments;
 mod handle;
+mod inbox;
 mod io;
 mod limiter;
 mod listing;

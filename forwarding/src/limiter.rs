@@ -1,5 +1,5 @@
 //! A token bucket for ICMP errors, so that nobody makes us send more than the network can want
-//! (RFC 4443 §2.4 (f), RFC 1812 §4.3.2.8).
+//! (RFC 4443 §2.4 (f), RFC 1812 §4.3.2.8), and for whatever else a stranger could overdo.
 
 use std::time::Duration;
 

@@ -24,7 +24,7 @@ use crate::device::Device;
 use crate::driver::neighbor::Message;
 use crate::error::{StartError, Stopped};
 use crate::handle::{Handle, Live};
-use crate::io::Peer;
+use crate::inbox::Peer;
 use crate::opening::{Opening, fanout};
 use crate::plan::Interface;
 use crate::reconfigure::ReconfigureError;

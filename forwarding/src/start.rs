@@ -18,7 +18,7 @@ use crate::event::Event;
 use crate::fabric::Fabric;
 use crate::fast_path::{FastPath, Keeper};
 use crate::handle::{Handle, Inner, Live};
-use crate::io::Peer;
+use crate::inbox::Peer;
 use crate::opening::{Found, Opening, new_counters, open_senders};
 use crate::plan::{Plan, Topology};
 use crate::ports::{Devices, HostDevices};

@@ -6,7 +6,7 @@ use session::table::Table;
 use tokio::sync::oneshot;
 use xdp::Receiver;
 
-use crate::io::Peer;
+use crate::inbox::Peer;
 use crate::plan::PortIndex;
 use crate::port::Fanout;
 use crate::worker::Worker;

@@ -9,7 +9,7 @@
 //!
 //! A turn looks at everything once and never waits; a turn that found nothing is followed by a sleep
 //! in `ppoll` over all sockets and the waker, until the next timer. Queues and their policies:
-//! hand-overs (4096 frames) drop the newest as `queue-full`; first packets of a processor that does not keep up
+//! hand-overs (4096 frames) drop the newest as `queue-full`, hellos last; first packets of a processor that does not keep up
 //! are held to equal shares of their tenants beyond 16384; commands (256) make the sender wait; events refuse, and
 //! the worker offers again.
 
@@ -28,7 +28,8 @@ use types::{DropReason, Gates, Giid, Instant};
 
 use crate::command::Command;
 use crate::event::Event;
-use crate::io::{HandOver, WorkerIo};
+use crate::inbox::HandOver;
+use crate::io::WorkerIo;
 use crate::outbox::{OwnedParcel, Parcel, Stage};
 use crate::plan::PortIndex;
 use crate::port::{BATCH, RxBatch};

@@ -143,7 +143,7 @@ static __always_inline int read_transport(void *l4, void *end, __u32 length, str
 		/* The node hears its own beside its session processors, by a socket of the kernel's. */
 		if (ports[1] == bpf_htons(BFD_CONTROL) || ports[1] == bpf_htons(BFD_MULTIHOP))
 			return 0;
-		/* By the kernel a hello has a queue apart from the sessions' packets, so that load takes no path down. */
+		/* By the kernel a hello has a queue apart from plain packets, so that many of those take no path down. */
 		if (ports[1] == bpf_htons(PEERS) && has_cookie(l4 + 8 + BFD_LEN, end))
 			return 0;
 		out->decides = has_cookie(l4 + 8, end);

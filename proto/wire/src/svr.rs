@@ -11,7 +11,10 @@ mod header;
 mod key;
 mod tlv;
 
+use types::Protocol;
+
 use crate::bytes::{be16, put16};
+use crate::packet::{Frame, parse};
 
 pub use attributes::{Attributes, View};
 pub use header::{Capabilities, Control, Header, HealthCheck, Numbers, Probe, Speaker};
@@ -95,6 +98,22 @@ impl<'a> Block<'a> {
 #[inline]
 pub fn has_cookie(payload: &[u8]) -> bool {
     payload.starts_with(&COOKIE)
+}
+
+/// Whether a frame looks like a peer's hello: BFD to [`PORT`], with metadata behind it. Nothing is verified.
+pub fn is_hello(frame: &[u8]) -> bool {
+    let Ok(Frame::Ip(ip)) = parse(frame) else {
+        return false;
+    };
+    let is_to_peers = ip
+        .flow_key()
+        .is_some_and(|it| (it.protocol, it.dst.port) == (Protocol::UDP, PORT));
+    is_to_peers
+        && ip
+            .split(frame)
+            .1
+            .get(crate::bfd::LEN..)
+            .is_some_and(has_cookie)
 }
 
 /// Appends metadata; its attributes are encrypted if there is a `cipher`, a key and a vector that nobody can foresee.

@@ -7,7 +7,7 @@ use forwarding::lives::Modification;
 use session::table::Repeated;
 use svr::{Recovery, Resiliency, Sla, Status};
 use types::{Direction, DropReason, Volume};
-use wire::svr::PORT;
+use wire::svr::{PORT, is_hello};
 
 use super::sites::Sites;
 use super::world::{
@@ -364,4 +364,24 @@ fn the_fast_path_is_taken_off_a_failed_path_at_once_and_for_a_while() {
     assert_eq!(are_diverted(&world), [true; 2]);
     world.run(5_000);
     assert_eq!(are_diverted(&world), [false; 2]);
+}
+
+#[test]
+fn hellos_are_told_from_all_else_that_peers_say() {
+    let mut world = with(Resiliency::Failover);
+    world.connect(40_000);
+    world.beside.clear();
+    let sent = |world: &World| counted(&world.branch, Count::SentHello);
+    let before = sent(&world);
+    world.restart_hub();
+    world.run(2_000);
+    let hellos = sent(&world) - before;
+    let all = world
+        .beside
+        .iter()
+        .chain(&world.crossed)
+        .filter(|it| it.to_hub);
+    let (found, others): (Vec<_>, Vec<_>) = all.partition(|it| is_hello(&it.frame));
+    assert_eq!(found.len() as u64, hellos);
+    assert!(others.iter().any(|it| key(&it.frame).dst.port == PORT));
 }
