@@ -14,19 +14,33 @@ pub(super) fn of(slices: &[f64]) -> impl Iterator<Item = [f64; 2]> {
 }
 
 /// In percent, with two standard errors; `None` of fewer than two turns.
+///
+/// Of the sums: the mean of each turn's share would be the lower the more the rates scatter.
 pub(super) fn cost(turns: impl Iterator<Item = [f64; 2]>) -> Option<(f64, f64)> {
-    let all: Vec<_> = turns
-        .map(|[calm, disturbed]| 100.0 * (1.0 - disturbed / calm))
-        .collect();
+    let all: Vec<_> = turns.collect();
     let count = f64::from(u32::try_from(all.len()).ok().filter(|it| *it > 1)?);
-    let mean = all.iter().sum::<f64>() / count;
-    let variance = all.iter().map(|it| (it - mean).powi(2)).sum::<f64>() / (count - 1.0);
-    Some((mean, 2.0 * (variance / count).sqrt()))
+    let [calm, disturbed] = all.iter().fold([0.0; 2], |[a, b], [c, d]| [a + c, b + d]);
+    let left = disturbed / calm;
+    let squares = all
+        .iter()
+        .map(|[calm, disturbed]| (disturbed - left * calm).powi(2));
+    let error = (squares.sum::<f64>() * count / (count - 1.0)).sqrt() / calm;
+    Some((100.0 * (1.0 - left), 200.0 * error))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn scatter_is_doubt_and_no_gain() {
+        let turns = [[90.0, 110.0], [110.0, 90.0]].into_iter().cycle().take(400);
+        let (found, doubt) = cost(turns).unwrap();
+        assert!(
+            found.abs() < 1e-9 && (doubt - 2.0).abs() < 0.01,
+            "{found} {doubt}"
+        );
+    }
 
     #[test]
     fn a_steady_drift_neither_hides_a_cost_nor_makes_one() {

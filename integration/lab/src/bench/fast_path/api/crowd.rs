@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 use futures::{StreamExt as _, TryStreamExt as _};
 use runtime::Clock;
-use serde_json::json;
+use serde_json::{Value, json};
 use sim::random::Random;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
@@ -21,6 +21,9 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// By then the buffers have been full for the ten seconds after which a client is closed.
 const STUCK: Duration = Duration::from_secs(17);
 
+/// Long answers that are more than the buffers take, and fewer than the requests that a client may make at once.
+const CLOG: usize = 15;
+
 /// Who comes in each round.
 pub(super) struct Crowd {
     pub(super) door: Door,
@@ -32,6 +35,7 @@ pub(super) struct Crowd {
 }
 
 /// What they have seen.
+#[derive(Default)]
 pub(super) struct Seen {
     pub(super) recoveries: u32,
     /// Those.
@@ -40,14 +44,21 @@ pub(super) struct Seen {
     pub(super) slowest_pong: Duration,
 }
 
+impl Seen {
+    pub(super) fn add(&mut self, more: &Self) {
+        self.recoveries += more.recoveries;
+        self.took += more.took;
+        self.slowest_pong = self.slowest_pong.max(more.slowest_pong);
+    }
+}
+
 impl Crowd {
     /// On this thread, until the restless ones have had enough and the stuck one has been closed.
     pub(super) fn come_and_go(&self) -> Result<Seen> {
         let each = self.reconnects.div_ceil(AT_ONCE);
         self.around(async {
-            let until = self.clock.now() + STUCK;
             let restless = self.restless(|recoveries| recoveries == each);
-            Ok(tokio::try_join!(restless, self.stuck(|| self.clock.now() >= until))?.0)
+            Ok(tokio::try_join!(restless, self.stuck())?.0)
         })
     }
 
@@ -58,8 +69,10 @@ impl Crowd {
         is_over: impl Fn() -> bool,
     ) -> Result<Seen> {
         self.around(async {
+            let stuck = self.clogged().await?;
             are_there();
-            Ok(tokio::try_join!(self.restless(|_| is_over()), self.stuck(&is_over))?.0)
+            let recovered = self.restless(|_| is_over()).await?;
+            stuck.catch_up_and_leave().await.map(|()| recovered)
         })
     }
 
@@ -132,16 +145,24 @@ impl Crowd {
         Ok((all.iter().sum(), self.clock.now() - begun))
     }
 
-    /// Asks for long answers and reads none.
-    async fn stuck(&self, is_over: impl Fn() -> bool) -> Result<()> {
+    /// Has asked for long answers, and read none.
+    async fn clogged(&self) -> Result<Talk> {
         let mut talk = self.door.session().await?;
         let wide =
             |count| json!({ "channel": "events", "query": { "types": vec!["system"; count] } });
         let subscriptions: Vec<_> = (200..208).map(wide).collect();
         talk.ask(json!({ "type": "subscribe", "subscriptions": subscriptions }))
             .await?;
-        let request = json!({ "type": "list_subscriptions" });
-        while !is_over() && talk.say(&request).await.is_ok() {
+        for _ in 0..CLOG {
+            talk.say(&long_request()).await?;
+        }
+        Ok(talk)
+    }
+
+    /// Goes on with that until it is closed.
+    async fn stuck(&self) -> Result<()> {
+        let (mut talk, until) = (self.clogged().await?, self.clock.now() + STUCK);
+        while self.clock.now() < until && talk.say(&long_request()).await.is_ok() {
             tokio::time::sleep(PAUSE).await;
         }
         Ok(())
@@ -173,4 +194,8 @@ impl Crowd {
             tokio::time::sleep(PAUSE).await;
         }
     }
+}
+
+fn long_request() -> Value {
+    json!({ "type": "list_subscriptions" })
 }

@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::Args;
 use comfy_table::Table;
 use runtime::Clock;
@@ -35,7 +35,7 @@ const GROWTH_MIB: f64 = 16.0;
 /// What is measured.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "\
-Needs root and two cores, and takes ten minutes.
+Needs root and two cores, and takes twenty minutes. Few visits leave too much doubt to meet the bar.
 
 Exit status:
   0 every bar is met   1 one is not, or the lab failed
@@ -54,7 +54,7 @@ pub struct ApiArgs {
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(3..=100))]
     pub rounds: u32,
     /// How often it comes afterwards, for a moment: more make the figure surer.
-    #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u16).range(5..=5_000))]
+    #[arg(long, default_value_t = 600, value_parser = clap::value_parser!(u16).range(10..=5_000))]
     pub visits: u16,
     /// How the table is drawn.
     #[arg(long, value_enum, default_value_t)]
@@ -64,13 +64,24 @@ pub struct ApiArgs {
     pub json: bool,
 }
 
-/// One round.
+/// One round, or all visits.
 struct Round {
-    /// Packets a second, while the crowd stands still and while it does not.
+    /// Packets a second, while the crowd stands still or is away, and while it is busy.
     turns: Vec<[f64; 2]>,
     seen: Seen,
     /// Of the node, when the crowd has gone.
     memory_mib: f64,
+}
+
+impl Round {
+    fn of(turns: Vec<[f64; 2]>, seen: Seen, running: &Running) -> Result<Self> {
+        let memory_mib = f64::from(u32::try_from(running.memory()? >> 10)?) / 1_024.0;
+        Ok(Self {
+            turns,
+            seen,
+            memory_mib,
+        })
+    }
 }
 
 /// Runs the measurement; to be called before the process starts any thread.
@@ -125,14 +136,12 @@ fn perform(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
         running.check()?;
     }
     let closed = running.figure("websocket", "slow-disconnects")?;
-    let mut visited = Vec::new();
-    while visited.len() < args.visits.into() {
-        progress.step(&format!("visit {} of {}", visited.len() + 1, args.visits));
-        visited.extend(bench.visits(&network, &crowd, (&mut offer, &mut carousel))?);
-        running.check()?;
-    }
+    let some =
+        |seen: &mut Seen| bench.visits(&network, (&crowd, seen), (&mut offer, &mut carousel));
+    let visited = visit(args.visits.into(), &running, &progress, some)?;
+    running.check()?;
     progress.end();
-    args.table.print(table(&rounds));
+    args.table.print(table(&rounds, &visited));
     let cases = cases(&rounds, &visited, closed)?;
     let passed = verdict(&cases);
     if args.json {
@@ -166,11 +175,35 @@ fn round(
             .map_err(|_| anyhow!("the clients have ended"))??;
         anyhow::Ok((rates, seen))
     })?;
-    Ok(Round {
-        turns,
-        seen,
-        memory_mib: f64::from(u32::try_from(running.memory()? >> 10)?) / 1_024.0,
-    })
+    Round::of(turns, seen, running)
+}
+
+/// Until there have been so `many` visits. Those of one call of `some` share the calm between them, and so are one turn.
+fn visit(
+    many: usize,
+    running: &Running,
+    progress: &Progress,
+    mut some: impl FnMut(&mut Seen) -> Result<Vec<[f64; 2]>>,
+) -> Result<Round> {
+    let (mut turns, mut seen, mut count) = (Vec::new(), Seen::default(), 0);
+    while count < many {
+        progress.step(&format!("visit {} of {many}", count + 1));
+        let visits = some(&mut seen)?;
+        count += visits.len();
+        turns.push(means(&visits).map(|kpps| kpps * 1e3));
+    }
+    let [attached, detached] =
+        ["sessions attached", "sessions detached"].map(|it| running.figure("websocket", it));
+    // The stuck one of the last round may still be waited for.
+    ensure!(
+        attached? < 1.0 && detached? < 2.0,
+        "clients have stayed between their visits"
+    );
+    ensure!(
+        seen.recoveries as usize > count,
+        "hardly a client has recovered in its visits"
+    );
+    Round::of(turns, seen, running)
 }
 
 /// Of the turns' packets a second, in thousands: while the crowd stands still, and while it does not.
@@ -181,18 +214,23 @@ fn means(turns: &[[f64; 2]]) -> [f64; 2] {
     [calm / count, beside / count]
 }
 
-fn table(rounds: &[Round]) -> Table {
+fn table(rounds: &[Round], visits: &Round) -> Table {
     let mut table = Table::new();
     table.set_header([
-        "clients stand still",
-        "they do not",
+        "",
+        "crowd still or away",
+        "crowd busy",
         "recoveries",
         "slowest pong",
         "memory afterwards",
     ]);
-    for round in rounds {
+    let named = (1..)
+        .map(|number: u32| format!("round {number}"))
+        .zip(rounds);
+    for (name, round) in named.chain([("visits".to_owned(), visits)]) {
         let [calm, beside] = means(&round.turns);
         table.add_row([
+            name,
             format!("{calm:.0} kpps"),
             format!("{beside:.0} kpps"),
             format!("{} in {:.1?}", round.seen.recoveries, round.seen.took),
@@ -210,18 +248,19 @@ fn cost(turns: impl Iterator<Item = [f64; 2]>, against: &str) -> Result<Case> {
     Ok(case(&name, cost, None, ("within 3", cost + doubt < 3.0)))
 }
 
-fn cases(rounds: &[Round], visits: &[[f64; 2]], closed: f64) -> Result<Vec<Case>> {
+fn cases(rounds: &[Round], visits: &Round, closed: f64) -> Result<Vec<Case>> {
     let all = rounds.iter().flat_map(|it| it.turns.iter().copied());
     let (second, last) = rounds.get(1).zip(rounds.last()).context("too few rounds")?;
     let grown = last.memory_mib - second.memory_mib;
     let slowest = rounds
         .iter()
+        .chain([visits])
         .map(|it| it.seen.slowest_pong)
         .max()
         .unwrap_or_default();
     let has_closed = closed >= f64::from(u32::try_from(rounds.len())?);
     Ok(vec![
-        cost(visits.iter().copied(), "a node without clients")?,
+        cost(visits.turns.iter().copied(), "a node without clients")?,
         cost(all, "one that stands still")?,
         case(
             &format!("the node grows by {grown:.1} MiB after the second round"),

@@ -72,6 +72,12 @@ impl Door {
 
     /// A connection on which nothing has been said.
     pub(super) async fn open(&self) -> Result<Talk> {
+        tokio::time::timeout(PATIENCE, self.connect())
+            .await
+            .context("the node lets no client in")?
+    }
+
+    async fn connect(&self) -> Result<Talk> {
         let socket = TcpSocket::new_v4()?;
         socket.set_recv_buffer_size(BUFFER.into())?;
         let stream = socket.connect(ADDRESS).await?;
@@ -144,6 +150,13 @@ impl Talk {
                 return Ok(());
             }
         }
+    }
+
+    /// Ends the session, and reads all that has waited, until the node closes.
+    pub(super) async fn catch_up_and_leave(mut self) -> Result<()> {
+        self.say(&json!({ "type": "logout" })).await?;
+        while let Some(Ok(_)) = tokio::time::timeout(PATIENCE, self.socket.next()).await? {}
+        Ok(())
     }
 
     /// Ends the session, which has to be there still.

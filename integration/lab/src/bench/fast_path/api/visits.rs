@@ -18,6 +18,7 @@ struct Visits<'scope, 'env> {
     crowd: &'env Crowd,
     /// The crowd's thread, which stays as long as the sender.
     present: Option<(ScopedJoinHandle<'scope, Result<Seen>>, SyncSender<()>)>,
+    seen: &'env mut Seen,
 }
 
 impl Measurement<'_> {
@@ -25,7 +26,7 @@ impl Measurement<'_> {
     pub(super) fn visits(
         &self,
         network: &Single,
-        crowd: &Crowd,
+        (crowd, seen): (&Crowd, &mut Seen),
         packets: (&mut Offer, &mut Carousel),
     ) -> Result<Vec<[f64; 2]>> {
         std::thread::scope(|scope| {
@@ -34,6 +35,7 @@ impl Measurement<'_> {
                 network,
                 crowd,
                 present: None,
+                seen,
             };
             let slices = self.slices(packets, FEW, |slice| {
                 visits.are_there(turns::is_disturbed(slice))
@@ -51,9 +53,10 @@ impl Visits<'_, '_> {
             self.come();
         } else if let Some((thread, stay)) = self.present.take_if(|_| !wanted) {
             drop(stay);
-            thread
+            let seen = thread
                 .join()
                 .map_err(|_| anyhow!("the clients have ended"))??;
+            self.seen.add(&seen);
         }
         Ok(())
     }
