@@ -1,4 +1,4 @@
-"""A collector made of OTLP's own protobufs, for HTTP and for gRPC. TANDEM_OUTAGE_S says for how long it is a black hole."""
+"""A collector made of OTLP's own protobufs, for HTTP and for gRPC. TANDEM_OUTAGE_S says for how long it is a black hole, and slow."""
 
 import asyncio
 import os
@@ -31,6 +31,8 @@ OUTAGE_S = int(os.environ.get("TANDEM_OUTAGE_S", 8))
 got, statuses, is_open = {it: [] for it in REQUESTS}, [], threading.Event()
 is_open.set()
 resources = {}
+# Then each answer takes so long, which is a second less than a node waits.
+is_slow, SLOW_S = threading.Event(), 4
 
 
 def attributes(item):
@@ -52,6 +54,8 @@ class Http(BaseHTTPRequestHandler):
         signal, body = self.path.removeprefix("/v1/"), self.rfile.read(int(self.headers["content-length"]))
         if not is_open.is_set():
             return time.sleep(6)
+        if is_slow.is_set():
+            time.sleep(SLOW_S)
         status = statuses.pop(0) if statuses and signal == "traces" else 200
         if status == 200:
             take(signal, body)
@@ -201,21 +205,28 @@ def case_o20_what_may_do_better_is_tried_again_and_the_rest_is_counted():
     until("the counts", lambda: grown("failures") == 2 and grown("rejected") > 0)
 
 
-def case_o16_o19_the_trace_of_a_death_waits_for_a_collector_that_is_a_black_hole():
-    is_open.clear()
-    end, (old, new, epoch) = time.monotonic() + OUTAGE_S, failover(has_died=True)
-    before = lab.resident_mib(new)
+def endure(node, end):
+    """Memory and forwarding of the active node are none the worse until then; gives the data points that it has dropped meanwhile."""
+    before, earlier = lab.resident_mib(node), stat(node, "telemetry/dropped", "metrics")
     end = max(end, time.monotonic() + 3)
     ping = ["ping", "-q", "-i", "0.01", "-c", str(int(50 * (end - time.monotonic()))), "-W", "5", "203.0.113.10"]
     pings = subprocess.Popen(lab.inside("client a", *ping), stdout=subprocess.PIPE, text=True)
     while time.monotonic() < end:
-        assert stat(new, "telemetry/queue-bytes", "metrics") <= 8 << 20
+        assert stat(node, "telemetry/queue-bytes", "metrics") <= 8 << 20
         time.sleep(1)
-    print(f"  {stat(new, 'telemetry/dropped', 'metrics'):.0f} data points dropped; the node has grown by {lab.resident_mib(new) - before:.1f} MiB")
-    assert lab.resident_mib(new) - before < 32 and (stat(new, "telemetry/dropped", "metrics") > 0) == (OUTAGE_S >= 300)
+    dropped, grown = stat(node, "telemetry/dropped", "metrics") - earlier, lab.resident_mib(node) - before
+    print(f"  {dropped:.0f} data points dropped; the node has grown by {grown:.1f} MiB")
+    assert grown < 32
     forwarded = pings.communicate()[0].splitlines()[-2:]
     print("  meanwhile through the router:", *forwarded)
     assert " 0% packet loss" in forwarded[0] or not lab.IS_QUIET and pings.returncode == 0
+    return dropped
+
+
+def case_o16_o19_the_trace_of_a_death_waits_for_a_collector_that_is_a_black_hole():
+    is_open.clear()
+    end, (old, new, epoch) = time.monotonic() + OUTAGE_S, failover(has_died=True)
+    assert (endure(new, end) > 0) == (OUTAGE_S >= 300)
     is_open.set()
     root = one_trace(old, new, epoch)
     totals = lambda: [it for it in metric(new, "tandem.ha.failover.duration").histogram.data_points if "total" in attributes(it).values()]
@@ -224,6 +235,21 @@ def case_o16_o19_the_trace_of_a_death_waits_for_a_collector_that_is_a_black_hole
     assert cause in ("process_dead", "node_dead") and total(new, "tandem.ha.failovers", cause, "false") >= 1
     # On a busy machine the role may have come here before.
     assert timed.count > 1 or abs(timed.sum - (root.end_time_unix_nano - root.start_time_unix_nano) / 1e9) < 1e-6
+
+
+def case_a_slow_collector_gets_what_it_can_take_and_then_the_rest():
+    active, since = lab.whole(), time.time_ns()
+    newest = lambda: points(metric(active, "tandem.thread.cpu.utilization"))[0].time_unix_nano
+    until("the queue of the outage to be gone", lambda: newest() > since, 60)
+    is_slow.set()
+    try:
+        since = time.time_ns()
+        endure(active, time.monotonic() + OUTAGE_S)
+        until("what was measured meanwhile", lambda: newest() > since)
+    finally:
+        is_slow.clear()
+    since = time.time_ns()
+    until("the node to catch up", lambda: newest() > since, 60)
 
 
 def case_o17_o18_by_grpc_a_switchover_is_one_trace_with_a_link_to_the_last():

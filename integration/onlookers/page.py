@@ -228,7 +228,7 @@ def each_view_works_and_the_page_outlives_its_node():
         browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=QUIET)
         page = browser.new_context(ignore_https_errors=True, viewport={"width": 1280, "height": 800}).new_page()
         page.on("console", lambda it: it.type == "error" and errors.append(it.text))
-        page.on("pageerror", lambda it: errors.append(it.stack))
+        page.on("pageerror", lambda it: errors.append(f"thrown: {it.stack}"))
         try:
             login(page, active)
             overview(page, lab.whole())
@@ -238,7 +238,7 @@ def each_view_works_and_the_page_outlives_its_node():
             o25_death(page)
             narrow(page)
             # The browser itself tells of connections to the dead node.
-            assert [it for it in errors if "net::ERR" not in it and "WebSocket" not in it] == []
+            assert [it for it in errors if not it.startswith(("Failed to load resource: net::ERR", "WebSocket connection to"))] == []
         except Exception:
             print(errors)
             page.screenshot(path=SHOTS / "failure.png", full_page=True)
