@@ -1,7 +1,7 @@
 //! Time in which a virtual machine wanted to run and was not let: every gap that is measured meanwhile is longer for it.
 
-/// Of all processors since the machine started, by `proc_stat(5)`.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+/// Of all processors, or of one, since the machine started, by `proc_stat(5)`.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(super) struct Ticks {
     all: u64,
     stolen: u64,
@@ -10,6 +10,27 @@ pub(super) struct Ticks {
 impl Ticks {
     pub(super) fn now() -> Option<Self> {
         Self::of(&std::fs::read_to_string("/proc/stat").ok()?)
+    }
+
+    pub(super) fn of_core(core: usize) -> Option<Self> {
+        let (stat, name) = (
+            std::fs::read_to_string("/proc/stat").ok()?,
+            format!("cpu{core} "),
+        );
+        Self::of(stat.lines().find(|line| line.starts_with(&name))?)
+    }
+
+    /// Adds those between two readings.
+    pub(super) const fn add_between(&mut self, before: Self, after: Self) {
+        self.all += after.all.saturating_sub(before.all);
+        self.stolen += after.stolen.saturating_sub(before.stolen);
+    }
+
+    /// From 0 to 1.
+    pub(super) fn share_stolen(self) -> f64 {
+        let [stolen, all] =
+            [self.stolen, self.all].map(|it| f64::from(u32::try_from(it).unwrap_or(u32::MAX)));
+        stolen / all.max(1.0)
     }
 
     /// Says so if it was enough since `before` to be the cause of `effects`.
@@ -40,6 +61,16 @@ impl Ticks {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_share_is_of_the_spans_that_were_added() {
+        let at = |all, stolen| Ticks { all, stolen };
+        let mut sum = Ticks::default();
+        assert!(sum.share_stolen() < 1e-9);
+        sum.add_between(at(100, 50), at(110, 51));
+        sum.add_between(at(200, 90), at(230, 99));
+        assert!((sum.share_stolen() - 0.25).abs() < 1e-9);
+    }
 
     #[test]
     fn guests_are_not_counted_twice_and_a_kernel_may_know_of_no_theft() {

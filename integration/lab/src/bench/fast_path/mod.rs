@@ -250,6 +250,26 @@ struct Measurement<'a> {
 }
 
 impl Measurement<'_> {
+    /// Looks until `holds`; a look that fails is one more.
+    fn until(
+        &self,
+        what: &str,
+        mut holds: impl FnMut() -> anyhow::Result<bool>,
+    ) -> anyhow::Result<()> {
+        let deadline = self.clock.now() + DEADLINE;
+        loop {
+            let seen = holds();
+            if matches!(seen, Ok(true)) {
+                return Ok(());
+            }
+            ensure!(
+                self.clock.now() < deadline,
+                "still waiting for {what}: {seen:?}"
+            );
+            std::thread::sleep(Duration::from_millis(2));
+        }
+    }
+
     /// Packets a second that start and arrive with nobody in between.
     fn alone(&self, traffic: Traffic) -> anyhow::Result<f64> {
         let [generator, sink] = [Host::new("generator")?, Host::new("sink")?];

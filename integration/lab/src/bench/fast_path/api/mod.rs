@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow};
 use clap::Args;
 use comfy_table::Table;
 use runtime::Clock;
@@ -28,6 +28,7 @@ use crate::sandbox::{self, Sandbox};
 use crate::topology::Single;
 use crowd::{Crowd, Seen};
 use talk::Door;
+use visits::Batch;
 
 /// By so much the node may grow after its second round, when the allocator has seen it all.
 const GROWTH_MIB: f64 = 16.0;
@@ -104,15 +105,7 @@ fn perform(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
     let mut carousel = Carousel::start(&network.sink, "wan0", &network.generator)?;
     let mut running =
         Running::tandem(&network, sandbox, (&[NODE_CORE], 1), &talk::configuration())?;
-    let traffic = Traffic {
-        family: Family::Ipv4,
-        frames: Frames::Of([64]),
-    };
-    let ends = traffic.ends(
-        own_mac(&network.generator, "lan0")?,
-        own_mac(&network.node, "lan0")?,
-    );
-    let mut offer = Offer::new(&network.generator, ends, FEW, &traffic.lengths())?;
+    let mut offer = offer(&network)?;
     begin(&mut offer, &carousel, &mut running, clock)?;
     bench.establish(&mut offer, FEW)?;
     let crowd = Crowd {
@@ -136,18 +129,36 @@ fn perform(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
         running.check()?;
     }
     let closed = running.figure("websocket", "slow-disconnects")?;
-    let some =
-        |seen: &mut Seen| bench.visits(&network, (&crowd, seen), (&mut offer, &mut carousel));
-    let visited = visit(args.visits.into(), &running, &progress, some)?;
+    let (mut batches, mut seen) = (Vec::<Batch>::new(), Seen::default());
+    while let made = batches.iter().map(|it| it.visits).sum::<usize>()
+        && made < args.visits.into()
+    {
+        progress.step(&format!("visit {} of {}", made + 1, args.visits));
+        batches.push(bench.visits(&network, (&crowd, &mut seen), (&mut offer, &mut carousel))?);
+    }
     running.check()?;
+    let mut cases = of_visits(&batches, &seen, bench.left_behind(&running)?)?;
+    let visited = Round::of(batches.iter().map(|it| it.rates).collect(), seen, &running)?;
+    cases.extend(of_rounds(&rounds, &visited, closed)?);
     progress.end();
     args.table.print(table(&rounds, &visited));
-    let cases = cases(&rounds, &visited, closed)?;
     let passed = verdict(&cases);
     if args.json {
         println!("{}", object("api", "by case", &cases, &json!(null)));
     }
     Ok(passed)
+}
+
+fn offer(network: &Single) -> Result<Offer> {
+    let traffic = Traffic {
+        family: Family::Ipv4,
+        frames: Frames::Of([64]),
+    };
+    let ends = traffic.ends(
+        own_mac(&network.generator, "lan0")?,
+        own_mac(&network.node, "lan0")?,
+    );
+    Offer::new(&network.generator, ends, FEW, &traffic.lengths())
 }
 
 /// `slices` counts the packets of some turns.
@@ -178,40 +189,22 @@ fn round(
     Round::of(turns, seen, running)
 }
 
-/// Until there have been so `many` visits. Those of one call of `some` share the calm between them, and so are one turn.
-fn visit(
-    many: usize,
-    running: &Running,
-    progress: &Progress,
-    mut some: impl FnMut(&mut Seen) -> Result<Vec<[f64; 2]>>,
-) -> Result<Round> {
-    let (mut turns, mut seen, mut count) = (Vec::new(), Seen::default(), 0);
-    while count < many {
-        progress.step(&format!("visit {} of {many}", count + 1));
-        let visits = some(&mut seen)?;
-        count += visits.len();
-        turns.push(means(&visits).map(|kpps| kpps * 1e3));
+impl Measurement<'_> {
+    /// Detached sessions, once the node's figures have caught up with the last client's leaving.
+    fn left_behind(&self, running: &Running) -> Result<f64> {
+        let figure = |name| running.figure("websocket", name);
+        self.until("the clients to be gone", || {
+            Ok(figure("sessions attached")? < 1.0)
+        })?;
+        figure("sessions detached")
     }
-    let [attached, detached] =
-        ["sessions attached", "sessions detached"].map(|it| running.figure("websocket", it));
-    // The stuck one of the last round may still be waited for.
-    ensure!(
-        attached? < 1.0 && detached? < 2.0,
-        "clients have stayed between their visits"
-    );
-    ensure!(
-        seen.recoveries as usize > count,
-        "hardly a client has recovered in its visits"
-    );
-    Round::of(turns, seen, running)
 }
 
-/// Of the turns' packets a second, in thousands: while the crowd stands still, and while it does not.
-fn means(turns: &[[f64; 2]]) -> [f64; 2] {
-    let (count, calm, beside) = turns.iter().fold((0.0, 0.0, 0.0), |sums, [calm, beside]| {
-        (sums.0 + 1e3, sums.1 + calm, sums.2 + beside)
+fn means(pairs: impl Iterator<Item = [f64; 2]>) -> [f64; 2] {
+    let (count, calm, busy) = pairs.fold((0.0, 0.0, 0.0), |sums, [calm, busy]| {
+        (sums.0 + 1.0, sums.1 + calm, sums.2 + busy)
     });
-    [calm / count, beside / count]
+    [calm / count, busy / count]
 }
 
 fn table(rounds: &[Round], visits: &Round) -> Table {
@@ -228,7 +221,7 @@ fn table(rounds: &[Round], visits: &Round) -> Table {
         .map(|number: u32| format!("round {number}"))
         .zip(rounds);
     for (name, round) in named.chain([("visits".to_owned(), visits)]) {
-        let [calm, beside] = means(&round.turns);
+        let [calm, beside] = means(round.turns.iter().copied()).map(|it| it / 1e3);
         table.add_row([
             name,
             format!("{calm:.0} kpps"),
@@ -248,7 +241,32 @@ fn cost(turns: impl Iterator<Item = [f64; 2]>, against: &str) -> Result<Case> {
     Ok(case(&name, cost, None, ("within 3", cost + doubt < 3.0)))
 }
 
-fn cases(rounds: &[Round], visits: &Round, closed: f64) -> Result<Vec<Case>> {
+fn of_visits(batches: &[Batch], seen: &Seen, detached: f64) -> Result<Vec<Case>> {
+    let (gross, doubt) =
+        turns::cost(batches.iter().map(|it| it.rates)).context("too few visits")?;
+    let [calm, busy] = means(batches.iter().map(|it| it.stolen)).map(|it| it * 100.0);
+    let against = format!(
+        "a node without clients ({gross:.1} ± {doubt:.1} % with the time that the machine's host took: \
+         {busy:.1} % beside them, {calm:.1} % without)"
+    );
+    let visits: usize = batches.iter().map(|it| it.visits).sum();
+    // The stuck one of the last round may still be waited for.
+    let are_real = seen.recoveries as usize > visits && detached < 2.0;
+    Ok(vec![
+        cost(batches.iter().map(Batch::net_rates), &against)?,
+        case(
+            &format!(
+                "{visits} visits have {} recoveries, and leave {detached} sessions",
+                seen.recoveries
+            ),
+            detached,
+            None,
+            ("some in each, and one at most", are_real),
+        ),
+    ])
+}
+
+fn of_rounds(rounds: &[Round], visits: &Round, closed: f64) -> Result<Vec<Case>> {
     let all = rounds.iter().flat_map(|it| it.turns.iter().copied());
     let (second, last) = rounds.get(1).zip(rounds.last()).context("too few rounds")?;
     let grown = last.memory_mib - second.memory_mib;
@@ -260,7 +278,6 @@ fn cases(rounds: &[Round], visits: &Round, closed: f64) -> Result<Vec<Case>> {
         .unwrap_or_default();
     let has_closed = closed >= f64::from(u32::try_from(rounds.len())?);
     Ok(vec![
-        cost(visits.turns.iter().copied(), "a node without clients")?,
         cost(all, "one that stands still")?,
         case(
             &format!("the node grows by {grown:.1} MiB after the second round"),

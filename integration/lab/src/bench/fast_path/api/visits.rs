@@ -1,4 +1,7 @@
 //! The crowd comes for a fifth of a second and leaves again, so that the node has no client at all before and after.
+//!
+//! The host of a virtual machine takes more of one core's time while the other one is busy, whatever that does. So what it takes
+//! of the forwarding core is counted too, with the crowd and without.
 
 use std::sync::mpsc::{self, SyncSender, TryRecvError};
 use std::thread::{Scope, ScopedJoinHandle};
@@ -6,10 +9,29 @@ use std::thread::{Scope, ScopedJoinHandle};
 use anyhow::{Result, anyhow};
 
 use super::crowd::{Crowd, Seen};
+use super::means;
 use crate::bench::fast_path::traffic::{Carousel, Offer};
 use crate::bench::fast_path::{FEW, Measurement, turns};
-use crate::bench::forwarding::{NODE_CORE, pin};
+use crate::bench::forwarding::{LAB_CORE, NODE_CORE, pin};
+use crate::bench::steal::Ticks;
 use crate::topology::Single;
+
+/// Some visits in a row, which share the calm between them and so are one turn. Each pair is without any client, and with all.
+pub(super) struct Batch {
+    pub(super) visits: usize,
+    /// Packets a second.
+    pub(super) rates: [f64; 2],
+    /// The share of the forwarding core's time that the host has taken.
+    pub(super) stolen: [f64; 2],
+}
+
+impl Batch {
+    /// Packets in each second that the core has had.
+    pub(super) fn net_rates(&self) -> [f64; 2] {
+        let ([calm, busy], [of_calm, of_busy]) = (self.rates, self.stolen);
+        [calm / (1.0 - of_calm), busy / (1.0 - of_busy)]
+    }
+}
 
 /// Lets the crowd in and out.
 struct Visits<'scope, 'env> {
@@ -22,13 +44,13 @@ struct Visits<'scope, 'env> {
 }
 
 impl Measurement<'_> {
-    /// Packets a second in each of some visits: without any client, and with all. Coming and leaving do not count.
+    /// Coming and leaving do not count.
     pub(super) fn visits(
         &self,
         network: &Single,
         (crowd, seen): (&Crowd, &mut Seen),
         packets: (&mut Offer, &mut Carousel),
-    ) -> Result<Vec<[f64; 2]>> {
+    ) -> Result<Batch> {
         std::thread::scope(|scope| {
             let mut visits = Visits {
                 scope,
@@ -37,11 +59,28 @@ impl Measurement<'_> {
                 present: None,
                 seen,
             };
-            let slices = self.slices(packets, FEW, |slice| {
-                visits.are_there(turns::is_disturbed(slice))
-            })?;
-            visits.are_there(false)?;
-            Ok(turns::of(&slices).collect())
+            let (mut calm, mut busy, mut since) = (Ticks::default(), Ticks::default(), None);
+            let mut switch = |are_wanted| {
+                let sum = if visits.present.is_some() {
+                    &mut busy
+                } else {
+                    &mut calm
+                };
+                if let Some((before, after)) = since.zip(Ticks::of_core(LAB_CORE)) {
+                    sum.add_between(before, after);
+                }
+                visits.are_there(are_wanted)?;
+                since = Ticks::of_core(LAB_CORE);
+                Ok(())
+            };
+            let slices = self.slices(packets, FEW, |slice| switch(turns::is_disturbed(slice)))?;
+            switch(false)?;
+            let turns: Vec<_> = turns::of(&slices).collect();
+            Ok(Batch {
+                visits: turns.len(),
+                rates: means(turns.iter().copied()),
+                stolen: [calm, busy].map(Ticks::share_stolen),
+            })
         })
     }
 }

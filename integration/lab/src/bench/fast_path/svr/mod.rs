@@ -11,7 +11,7 @@ mod streams;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use clap::{Args, ValueEnum};
 use comfy_table::Table;
 use runtime::Clock;
@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use super::datagram::Ends;
 use super::traffic::{Carousel, Offer};
-use super::{DEADLINE, FIRST_CLIENT, Measurement, all};
+use super::{FIRST_CLIENT, Measurement, all};
 use crate::bench::forwarding::check_cores;
 use crate::bench::forwarding::session::own_mac;
 use crate::bench::peer::check_programs;
@@ -318,21 +318,5 @@ impl Measurement<'_> {
             overhead: (between - inside).abs(),
             first: None,
         })
-    }
-
-    /// Looks until `holds`; a look that fails is one more.
-    fn until(&self, what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
-        let deadline = self.clock.now() + DEADLINE;
-        loop {
-            let seen = holds();
-            if matches!(seen, Ok(true)) {
-                return Ok(());
-            }
-            ensure!(
-                self.clock.now() < deadline,
-                "still waiting for {what}: {seen:?}"
-            );
-            std::thread::sleep(Duration::from_millis(2));
-        }
     }
 }
