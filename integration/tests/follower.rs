@@ -87,11 +87,12 @@ fn follows_the_role(pair: &Pair, follower: &mut Follower) -> Result<()> {
         wait::until_true("the other node to have the session", || {
             is_copied(pair, side)
         })?;
+        // On a busy machine the role may be taken after the order has stopped waiting for that.
         wait::until_true("a switchover", || {
-            Ok(pair
-                .tell(side, &["request", "ha", "switchover", "--force"])?
-                .exit
-                == Some(0))
+            let told = pair.tell(side, &["request", "ha", "switchover", "--force"])?;
+            let has_moved = told.exit == Some(0) || pair.ha(side.other())?.is_active();
+            ensure!(has_moved, "node {} says: {}", side.name(), told.text);
+            Ok(true)
         })?;
         loop {
             match follower.next(pair)? {
