@@ -170,6 +170,12 @@ impl Handle {
         }
     }
 
+    /// The same, unless new sessions would be short of ports without them: whether they are revoked.
+    pub fn give_back(&self, address: IpAddr, blocks: &[u16]) -> bool {
+        let blocks: Vec<_> = blocks.iter().copied().filter_map(Block::new).collect();
+        self.0.shared.nat.lock().give_back(address, &blocks)
+    }
+
     /// Sums over all processors.
     pub fn counts(&self) -> Counts {
         let crew = self.0.crew.load();

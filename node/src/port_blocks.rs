@@ -1,8 +1,8 @@
 //! Ports for sessions that are translated: claimed from the control group, and taken ahead of its word where there is none.
 //!
 //! Packets never wait for a quorum, and a node that is left alone has to open sessions for as long as that lasts. It takes the
-//! blocks that the other node would be granted last. As soon as the group has granted others, it gives them back; sessions keep
-//! the ports that they have.
+//! blocks that the other node would be granted last. As soon as the group has granted others that have room, it gives them back;
+//! sessions keep the ports that they have.
 //!
 //! Grants are for good, and a node that was busy once may have them all. So where none is left the node that needs ports uses the
 //! other one's as well: a standby opens no sessions, and the ports of those that it has opened are known here as taken. Only while
@@ -61,14 +61,14 @@ impl PortBlocks {
                 () = self.clock.wait_until(owes.then_some(again)) => None,
             };
             if let Some(address) = short {
-                self.give_back(address);
+                self.catch_up(address);
                 if !self.claim(address).await {
                     self.take(address);
                 }
             } else {
                 let all: Vec<_> = self.ahead.keys().copied().collect();
                 for address in all {
-                    let _later = self.give_back(address) || self.claim(address).await;
+                    let _later = self.catch_up(address) || self.claim(address).await;
                 }
             }
             if short.is_none() || !owes {
@@ -144,8 +144,8 @@ impl PortBlocks {
         ahead.blocks.extend(more);
     }
 
-    /// Whether a claim that nobody waited for was granted since blocks were taken: then these are given back.
-    fn give_back(&mut self, address: IpAddr) -> bool {
+    /// Whether a claim that nobody waited for was granted since blocks were taken: then it is settled.
+    fn catch_up(&mut self, address: IpAddr) -> bool {
         let granted = self.cluster.control.state().granted(self.site.id, address);
         let ahead = self.ahead.get(&address);
         let is_settled = ahead.is_some_and(|ahead| granted.len() > ahead.granted);
@@ -155,19 +155,15 @@ impl PortBlocks {
         is_settled
     }
 
-    /// These blocks are granted now. Others are given back, if there are as many in their place.
+    /// These blocks are granted now. Others are given back, unless the ports that are left are in those.
     fn settle(&mut self, address: IpAddr, granted: &[u16]) {
         self.data_plane.grant(address, granted);
         let Some(ahead) = self.ahead.remove(&address) else {
             return;
         };
-        let fresh = granted.len().saturating_sub(ahead.granted);
-        let is_enough = fresh >= ahead.blocks.len();
         let others = ahead.blocks.into_iter();
         let blocks: Vec<_> = others.filter(|block| !granted.contains(block)).collect();
-        if is_enough {
-            self.data_plane.revoke(address, &blocks);
-        } else if !blocks.is_empty() {
+        if !blocks.is_empty() && !self.data_plane.give_back(address, &blocks) {
             let granted = granted.len();
             self.ahead.insert(address, Ahead { blocks, granted });
         }

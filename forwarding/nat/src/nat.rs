@@ -134,6 +134,23 @@ impl Nat {
         }
     }
 
+    /// Revokes all these blocks if the others have enough free ports, and none if they have not: whether it did.
+    ///
+    /// Enough is [`Settings::low_water`] in every protocol. How many blocks remain says nothing, for they may be full.
+    pub fn give_back(&mut self, address: IpAddr, blocks: &[Block]) -> bool {
+        let Some(found) = find(&mut self.addresses, address) else {
+            return true;
+        };
+        let has_enough = |space: &Space| space.free_without(blocks) >= self.settings.low_water;
+        let can = found.spaces.iter().all(has_enough);
+        if can {
+            for block in blocks {
+                self.revoke(address, *block);
+            }
+        }
+        can
+    }
+
     /// The outside endpoint of `inside` on `external`, for one more session: pair each `Ok` with a
     /// [`Nat::release`]. An inside endpoint has the same one for all destinations.
     pub fn map(

@@ -91,6 +91,13 @@ impl Space {
         self.free
     }
 
+    /// Free ports in granted blocks other than these, which are all different.
+    pub(crate) fn free_without(&self, blocks: &[Block]) -> u32 {
+        let granted = blocks.iter().filter(|block| self.grants.has(**block));
+        let theirs = granted.map(|block| self.holders.bitmap(*block).count_free());
+        self.free.saturating_sub(theirs.sum())
+    }
+
     pub(crate) const fn in_use(&self) -> u32 {
         self.in_use
     }

@@ -321,6 +321,21 @@ fn an_address_asks_for_blocks_once_and_again_when_a_grant_was_not_enough() {
 }
 
 #[test]
+fn blocks_are_not_given_back_while_the_last_free_ports_are_in_them() {
+    let mut nat = granted(&[0, 1]);
+    let (taken, open) = ([block(1)], |nat: &mut Nat, port| {
+        nat.map(Protocol::UDP, inside(1, port), external(), NOW)
+    });
+    // Each keeps its port, so the first block is full.
+    assert!((1024..1536).all(|port| open(&mut nat, port).is_ok()));
+    assert!(!nat.give_back(external(), &taken));
+    assert!(open(&mut nat, 5000).is_ok());
+    nat.grant(external(), block(2));
+    assert!(nat.give_back(external(), &taken));
+    assert!(!nat.is_granted(external(), block(1)));
+}
+
+#[test]
 fn addresses_that_stay_keep_their_mappings() {
     let mut nat = granted(&[0]);
     let outside = nat
