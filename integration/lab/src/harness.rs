@@ -9,9 +9,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use crate::sandbox::{self, Place, Sandbox};
+use crate::traffic::unix_nanos;
 
 /// A test: it fails by an error or by a panic.
 pub type Case = fn(&Sandbox) -> anyhow::Result<()>;
@@ -69,12 +70,13 @@ fn run(
     println!("\nrunning {} tests", chosen.len());
     let mut failures = Vec::new();
     for (name, case) in &chosen {
+        let began = UNIX_EPOCH + Duration::from_nanos(unix_nanos());
         // One flush a test: who watches a hanging run sees which one it is.
         match run_case(*case, sandbox) {
             Ok(()) => println!("test {name} ... ok"),
             Err(why) => {
                 println!("test {name} ... FAILED");
-                failures.push((name, why));
+                failures.push((name, why + &sandbox.last_words(began)));
             }
         }
     }

@@ -3,13 +3,16 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use super::Sandbox;
 
 /// Where the logs of failed runs go, each in a folder of its own.
 const KEPT: &str = "/tmp/tandem-logs-";
-/// Logs stand in the run's directory or one folder below.
-const DEPTH: u8 = 2;
+/// Logs stand in the run's directory, in a member's folder, or in that of a test's member.
+const DEPTH: u8 = 3;
+/// Lines of each log that a failed test prints.
+const LAST_LINES: usize = 30;
 
 impl Sandbox {
     /// Copies every log of this run to a folder that stays, and says where; `None` when there is none.
@@ -27,6 +30,23 @@ impl Sandbox {
             fs::copy(&log, folder.join(flat))?;
         }
         Ok(Some(folder))
+    }
+
+    /// The ends of the logs that were written to `since`, each under its name. Of a run in CI nothing else is left.
+    pub(crate) fn last_words(&self, since: SystemTime) -> String {
+        let mut logs = Vec::new();
+        // As many as can be found: the failure itself is told in any case.
+        let _unreadable = find(self.directory(), DEPTH, &mut logs);
+        logs.sort();
+        let end_of = |log: &PathBuf| {
+            let is_fresh = fs::metadata(log).ok()?.modified().ok()? >= since;
+            let text = fs::read(log).ok().filter(|_| is_fresh)?;
+            let text = String::from_utf8_lossy(&text);
+            let earlier = text.lines().count().saturating_sub(LAST_LINES);
+            let end: Vec<_> = text.lines().skip(earlier).collect();
+            Some(format!("\n\n{}:\n{}", log.display(), end.join("\n")))
+        };
+        logs.iter().filter_map(end_of).collect()
     }
 
     /// Tells a person where the logs are, after a failure.
