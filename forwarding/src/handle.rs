@@ -176,6 +176,11 @@ impl Handle {
         self.0.shared.nat.lock().give_back(address, &blocks)
     }
 
+    /// Whether `address` has so few free ports that more blocks are wanted.
+    pub fn is_short(&self, address: IpAddr) -> bool {
+        self.0.shared.nat.lock().is_short(address)
+    }
+
     /// Sums over all processors.
     pub fn counts(&self) -> Counts {
         let crew = self.0.crew.load();

@@ -34,15 +34,8 @@ pub(crate) struct PortBlocks {
     pub(crate) data_plane: forwarding::Handle,
     /// Addresses whose ports run out.
     pub(crate) short: Mailbox<IpAddr>,
-    pub(crate) ahead: BTreeMap<IpAddr, Ahead>,
-}
-
-/// Blocks of an address that this node has taken without a grant.
-#[derive(Debug, Default)]
-pub(crate) struct Ahead {
-    blocks: Vec<u16>,
-    /// How many it had been granted when it took the first.
-    granted: usize,
+    /// Blocks that this node has taken without a grant.
+    pub(crate) ahead: BTreeMap<IpAddr, Vec<u16>>,
 }
 
 impl PortBlocks {
@@ -61,14 +54,14 @@ impl PortBlocks {
                 () = self.clock.wait_until(owes.then_some(again)) => None,
             };
             if let Some(address) = short {
-                self.catch_up(address);
-                if !self.claim(address).await {
-                    self.take(address);
-                }
+                self.provide(address).await;
             } else {
                 let all: Vec<_> = self.ahead.keys().copied().collect();
                 for address in all {
-                    let _later = self.catch_up(address) || self.claim(address).await;
+                    self.catch_up(address);
+                    if self.ahead.contains_key(&address) {
+                        self.claim(address).await;
+                    }
                 }
             }
             if short.is_none() || !owes {
@@ -77,53 +70,50 @@ impl PortBlocks {
         }
     }
 
-    /// Asks for more. Whether there is an answer; none if every block has somebody.
-    async fn claim(&mut self, address: IpAddr) -> bool {
+    /// Tries one source after the other, until an address is short of ports no more.
+    async fn provide(&mut self, address: IpAddr) {
+        self.catch_up(address);
+        if self.data_plane.is_short(address) {
+            self.claim(address).await;
+        }
+        if self.data_plane.is_short(address) {
+            self.take(address);
+        }
+    }
+
+    /// Asks for more, unless every block has somebody.
+    async fn claim(&mut self, address: IpAddr) {
         let control = &self.cluster.control;
         let state = control.state();
         let held = state.granted(self.site.id, address);
         if free(&state, self.pair(), address).next().is_none() {
-            return false;
+            return;
         }
-        let ahead = self.ahead.get(&address);
-        let ahead = ahead.map_or(0, |ahead| ahead.blocks.len());
         let claim = ControlCommand::ClaimPortBlocks {
             node: self.site.id,
             address,
             held: u16::try_from(held.len()).unwrap_or(u16::MAX),
-            count: BLOCKS_A_CLAIM.max(u16::try_from(ahead).unwrap_or(u16::MAX)),
+            count: BLOCKS_A_CLAIM,
         };
         let answer = tokio::time::timeout(PATIENCE, control.propose(claim));
         match answer.await {
             Ok(Ok(ControlOutcome::PortBlocks { blocks, .. })) => {
-                let fresh = blocks.iter().copied();
-                let fresh: Vec<_> = fresh.filter(|block| !held.contains(block)).collect();
-                tracing::info!(%address, blocks = fresh.len(), "port blocks granted");
+                let fresh = blocks.iter().filter(|block| !held.contains(block));
+                tracing::info!(%address, blocks = fresh.count(), "port blocks granted");
                 self.settle(address, &blocks);
-                true
             }
-            Ok(Ok(other)) => {
-                tracing::warn!(%address, %other, "no port blocks were granted");
-                true
-            }
-            Ok(Err(error)) => {
-                tracing::debug!(%address, %error, "port blocks could not be claimed");
-                false
-            }
-            Err(_late) => false,
+            Ok(Ok(other)) => tracing::warn!(%address, %other, "no port blocks were granted"),
+            Ok(Err(error)) => tracing::debug!(%address, %error, "port blocks could not be claimed"),
+            Err(_late) => {}
         }
     }
 
     /// Takes some more without being asked.
     fn take(&mut self, address: IpAddr) {
-        let state = self.cluster.control.state();
-        if let Some(ahead) = self.ahead.get_mut(&address) {
-            // In a new lineage of the group all were revoked that were not granted in it.
-            ahead.blocks = self.data_plane.granted(address, &ahead.blocks);
-        }
-        let taken = self.ahead.get(&address);
-        let taken = taken.map_or(&[][..], |ahead| &ahead.blocks);
-        let more = next(&state, self.pair(), address, taken);
+        let taken = self.ahead.get(&address).map_or(&[][..], Vec::as_slice);
+        // In a new lineage of the group all were revoked that were not granted in it.
+        let taken = self.data_plane.granted(address, taken);
+        let more = next(&self.cluster.control.state(), self.pair(), address, &taken);
         if more.is_empty() {
             // They are all in use: `nat-exhausted` counts what finds none.
             return;
@@ -135,37 +125,28 @@ impl PortBlocks {
             );
         }
         self.data_plane.grant(address, &more);
-        let granted = state.granted(self.site.id, address).len();
-        let fresh = || Ahead {
-            granted,
-            ..Ahead::default()
-        };
-        let ahead = self.ahead.entry(address).or_insert_with(fresh);
-        ahead.blocks.extend(more);
+        self.ahead.insert(address, [taken, more].concat());
     }
 
-    /// Whether a claim that nobody waited for was granted since blocks were taken: then it is settled.
-    fn catch_up(&mut self, address: IpAddr) -> bool {
+    /// Settles with the agreed state, which also has the answers that nobody waited for.
+    fn catch_up(&mut self, address: IpAddr) {
         let granted = self.cluster.control.state().granted(self.site.id, address);
-        let ahead = self.ahead.get(&address);
-        let is_settled = ahead.is_some_and(|ahead| granted.len() > ahead.granted);
-        if is_settled {
-            self.settle(address, &granted);
-        }
-        is_settled
+        self.settle(address, &granted);
     }
 
     /// These blocks are granted now. Others are given back, unless the ports that are left are in those.
     fn settle(&mut self, address: IpAddr, granted: &[u16]) {
-        self.data_plane.grant(address, granted);
-        let Some(ahead) = self.ahead.remove(&address) else {
+        // A grant makes the data plane tell of its shortage anew, which would never end when there is nothing more to get.
+        let known = self.data_plane.granted(address, granted);
+        if known.len() < granted.len() {
+            self.data_plane.grant(address, granted);
+        }
+        let Some(mut taken) = self.ahead.remove(&address) else {
             return;
         };
-        let others = ahead.blocks.into_iter();
-        let blocks: Vec<_> = others.filter(|block| !granted.contains(block)).collect();
-        if !blocks.is_empty() && !self.data_plane.give_back(address, &blocks) {
-            let granted = granted.len();
-            self.ahead.insert(address, Ahead { blocks, granted });
+        taken.retain(|block| !granted.contains(block));
+        if !taken.is_empty() && !self.data_plane.give_back(address, &taken) {
+            self.ahead.insert(address, taken);
         }
     }
 

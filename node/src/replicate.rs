@@ -56,11 +56,10 @@ impl Replicate {
             match event {
                 Event::Sessions(changes) => self.publish(changes, Vec::new()),
                 Event::Neighbors(records) => self.publish(Vec::new(), records),
-                // A full queue means that this address (or another) is being claimed for already, and
-                // the data plane says it again while it is short.
+                // The data plane says it once for each shortage, so the queue has room for all addresses.
                 Event::NatBlocksLow { address } => {
                     if self.claims.offer(address).is_err() {
-                        tracing::debug!(%address, "a claim for port blocks is under way");
+                        tracing::warn!(%address, "too many addresses wait for port blocks");
                     }
                 }
                 Event::FirstPacket { group, epoch, at } => {

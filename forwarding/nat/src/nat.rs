@@ -68,7 +68,7 @@ struct Address {
     ip: IpAddr,
     spaces: [Space; SpaceKind::COUNT],
     directory: Arc<AddressDirectory>,
-    /// That it needs blocks has been told since the last grant.
+    /// It needs blocks, and that has been told since the last grant.
     told_low: bool,
 }
 
@@ -250,6 +250,12 @@ impl Nat {
             .map_or(0, Address::free)
     }
 
+    /// Whether one of our addresses has fewer than [`Settings::low_water`]. If it has not, its next shortage is told.
+    pub fn is_short(&mut self, address: IpAddr) -> bool {
+        self.check_low_water(address);
+        find(&mut self.addresses, address).is_some_and(|found| found.told_low)
+    }
+
     /// Ports of all addresses that sessions have now.
     pub fn ports_in_use(&self) -> u32 {
         let spaces = self.addresses.iter().flat_map(|address| &address.spaces);
@@ -263,7 +269,7 @@ impl Nat {
         addresses.map(move |address| (address.ip, busiest(address).unwrap_or(0)))
     }
 
-    /// An address that needs more blocks. Each is told once, and again after a grant that was not enough.
+    /// An address that needs more blocks. Each shortage is told once, and again after a grant that was not enough.
     pub fn take_low_water(&mut self) -> Option<IpAddr> {
         self.low.pop_front()
     }
@@ -275,14 +281,15 @@ impl Nat {
     }
 
     fn check_low_water(&mut self, address: IpAddr) {
-        let low_water = self.settings.low_water;
-        if let Some(found) = find(&mut self.addresses, address)
-            && !found.told_low
-            && found.free() < low_water
-        {
-            found.told_low = true;
+        let Some(found) = find(&mut self.addresses, address) else {
+            return;
+        };
+        let is_low = found.free() < self.settings.low_water;
+        if is_low && !found.told_low {
+            self.low.retain(|low| *low != address);
             self.low.push_back(address);
         }
+        found.told_low = is_low;
     }
 }
 

@@ -336,6 +336,21 @@ fn blocks_are_not_given_back_while_the_last_free_ports_are_in_them() {
 }
 
 #[test]
+fn a_shortage_that_has_passed_by_itself_is_told_when_it_comes_again() {
+    let mut nat = granted(&[0]);
+    for now in [NOW, at(60)] {
+        let all = || (1024..1400).map(|port| inside(1, port));
+        let mut map = |inside| nat.map(Protocol::UDP, inside, external(), now).unwrap();
+        let outsides: Vec<_> = all().map(|inside| map(inside).outside).collect();
+        assert!(nat.is_short(external()));
+        assert_eq!(nat.take_low_water(), Some(external()));
+        for (inside, outside) in all().zip(outsides) {
+            nat.release(Protocol::UDP, inside, outside, now);
+        }
+    }
+}
+
+#[test]
 fn addresses_that_stay_keep_their_mappings() {
     let mut nat = granted(&[0]);
     let outside = nat

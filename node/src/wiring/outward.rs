@@ -17,8 +17,8 @@ use crate::replicate::Replicate;
 use crate::takeover::{self, Takeover};
 use crate::trace::Trace;
 
-/// Claims for port blocks that wait; more than one an address is never needed.
-const CLAIMS: usize = 16;
+/// Claims for port blocks that wait: one or two for each address that is short of them.
+const CLAIMS: usize = 1_024;
 
 /// Starts what listens to the data plane and to the heartbeat threads; gives the films of each group.
 pub(super) fn start(
