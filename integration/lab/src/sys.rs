@@ -59,6 +59,15 @@ pub(crate) fn run_first() {
     }
 }
 
+/// Lets the calling thread run only when no other one wants its core.
+pub(crate) fn run_last() -> io::Result<()> {
+    let parameters = libc::sched_param { sched_priority: 0 };
+    // SAFETY: the kernel reads the parameters, which outlive the call, and changes this thread only.
+    let result = unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &raw const parameters) };
+    nix::errno::Errno::result(result)?;
+    Ok(())
+}
+
 /// Threads that `start` starts all run on one core, the last of those that the caller may use.
 pub(crate) fn on_one_core<T>(start: impl FnOnce() -> T) -> io::Result<T> {
     let this = Pid::from_raw(0);

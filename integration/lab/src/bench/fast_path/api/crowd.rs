@@ -1,7 +1,6 @@
 //! Clients that are idle, restless, mad or stuck, all at once, and a good one among them.
 
 use std::convert::Infallible;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -11,6 +10,7 @@ use serde_json::{Value, json};
 use sim::random::Random;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 
 use super::talk::{ADDRESS, Door, Talk};
 
@@ -24,6 +24,18 @@ const STUCK: Duration = Duration::from_secs(17);
 /// Long answers that are more than the buffers take, and fewer than the requests that a client may make at once.
 const CLOG: usize = 15;
 
+/// Recoveries a second in a steady visit: the pace of case C-62 of websocket-api.md.
+pub(super) const STEADY: u32 = 200;
+
+/// How fast the restless ones come back.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Pace {
+    /// [`STEADY`] in all.
+    Steady,
+    /// As soon as the node has answered: its core has no rest.
+    Storm,
+}
+
 /// Who comes in each round.
 pub(super) struct Crowd {
     pub(super) door: Door,
@@ -31,7 +43,7 @@ pub(super) struct Crowd {
     pub(super) reconnects: u32,
     pub(super) clock: Clock,
     /// Meanwhile its thread sleeps; its connections stay.
-    pub(super) stands_still: AtomicBool,
+    pub(super) stands_still: watch::Sender<bool>,
 }
 
 /// What they have seen.
@@ -57,7 +69,7 @@ impl Crowd {
     pub(super) fn come_and_go(&self) -> Result<Seen> {
         let each = self.reconnects.div_ceil(AT_ONCE);
         self.around(async {
-            let restless = self.restless(|recoveries| recoveries == each);
+            let restless = self.restless(Pace::Storm, |recoveries| recoveries == each);
             Ok(tokio::try_join!(restless, self.stuck())?.0)
         })
     }
@@ -65,13 +77,14 @@ impl Crowd {
     /// On this thread: tells when all are there, and stays until it `is_over`.
     pub(super) fn visit(
         &self,
+        pace: Pace,
         are_there: impl FnOnce(),
         is_over: impl Fn() -> bool,
     ) -> Result<Seen> {
         self.around(async {
             let stuck = self.clogged().await?;
             are_there();
-            let recovered = self.restless(|_| is_over()).await?;
+            let recovered = self.restless(pace, |_| is_over()).await?;
             stuck.catch_up_and_leave().await.map(|()| recovered)
         })
     }
@@ -88,7 +101,7 @@ impl Crowd {
                 done = self.beside_idle(others) => done?,
                 failed = self.ping(&mut good, &mut slowest_pong) => match failed? {},
                 failed = self.mad() => match failed? {},
-                never = self.obey() => match never {},
+                failed = self.obey() => match failed? {},
             };
             good.leave().await?;
             Ok(Seen {
@@ -99,13 +112,13 @@ impl Crowd {
         })
     }
 
-    async fn obey(&self) -> Infallible {
-        const GLANCE: Duration = Duration::from_millis(2);
+    async fn obey(&self) -> Result<Infallible> {
+        let mut stands_still = self.stands_still.subscribe();
         loop {
-            while self.stands_still.load(Ordering::Relaxed) {
-                std::thread::sleep(GLANCE);
-            }
-            tokio::time::sleep(GLANCE).await;
+            stands_still.wait_for(|it| *it).await?;
+            // Blocks the thread, and so all other clients.
+            let going_on = tokio::task::unconstrained(stands_still.wait_for(|it| !*it));
+            futures::executor::block_on(going_on)?;
         }
     }
 
@@ -131,11 +144,19 @@ impl Crowd {
     }
 
     /// Each of them recovers until its count `is_enough`.
-    async fn restless(&self, is_enough: impl Fn(u32) -> bool) -> Result<(u32, Duration)> {
+    async fn restless(
+        &self,
+        pace: Pace,
+        is_enough: impl Fn(u32) -> bool,
+    ) -> Result<(u32, Duration)> {
         let begun = self.clock.now();
         let one = async |_| {
             let (mut talk, mut recoveries) = (self.door.session().await?, 0);
+            let mut turns = tokio::time::interval(Duration::from_secs(AT_ONCE.into()) / STEADY);
             while !is_enough(recoveries) {
+                if pace == Pace::Steady {
+                    turns.tick().await;
+                }
                 talk = self.door.recover(talk).await?;
                 recoveries += 1;
             }

@@ -1,13 +1,12 @@
 //! `tandem lab bench api`: what bad WebSocket clients cost a node. The fast path forwards on one core all the time; on the other
 //! one, which is the node's, a crowd comes and goes. In long rounds it stands still every other fifth of a second, which shows what
-//! its doings cost; then it pays short visits, which show what it costs against a node without any client.
+//! its doings cost; then it pays short visits, steady ones and storms, which show what it costs against a node without any client.
 
 mod crowd;
 mod talk;
 mod visits;
 
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
@@ -15,6 +14,7 @@ use clap::Args;
 use comfy_table::Table;
 use runtime::Clock;
 use serde_json::json;
+use tokio::sync::watch;
 
 use super::routers::Running;
 use super::traffic::{Carousel, Offer};
@@ -26,7 +26,7 @@ use crate::failure::Audience;
 use crate::progress::Progress;
 use crate::sandbox::{self, Sandbox};
 use crate::topology::Single;
-use crowd::{Crowd, Seen};
+use crowd::{Crowd, Pace, Seen};
 use talk::Door;
 use visits::Batch;
 
@@ -36,7 +36,7 @@ const GROWTH_MIB: f64 = 16.0;
 /// What is measured.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "\
-Needs root and two cores, and takes twenty minutes. Few visits leave too much doubt to meet the bar.
+Needs root and two cores, and takes 35 minutes. Few visits leave too much doubt to meet the bar.
 
 Exit status:
   0 every bar is met   1 one is not, or the lab failed
@@ -54,7 +54,7 @@ pub struct ApiArgs {
     /// How often the crowd comes.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(3..=100))]
     pub rounds: u32,
-    /// How often it comes afterwards, for a moment: more make the figure surer.
+    /// How often it comes afterwards for a moment, at each of two paces: more make the figure surer.
     #[arg(long, default_value_t = 600, value_parser = clap::value_parser!(u16).range(10..=5_000))]
     pub visits: u16,
     /// How the table is drawn.
@@ -65,7 +65,7 @@ pub struct ApiArgs {
     pub json: bool,
 }
 
-/// One round, or all visits.
+/// One round, or all visits of one pace.
 struct Round {
     /// Packets a second, while the crowd stands still or is away, and while it is busy.
     turns: Vec<[f64; 2]>,
@@ -113,15 +113,13 @@ fn perform(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
         idle: args.idle.into(),
         reconnects: args.reconnects.div_ceil(args.rounds),
         clock,
-        stands_still: AtomicBool::new(false),
+        stands_still: watch::Sender::new(false),
     };
     let mut rounds = Vec::new();
     for number in 1..=args.rounds {
         progress.step(&format!("round {number} of {}", args.rounds));
         let switch = |slice| {
-            crowd
-                .stands_still
-                .store(!turns::is_disturbed(slice), Ordering::Relaxed);
+            crowd.stands_still.send_replace(!turns::is_disturbed(slice));
             Ok(())
         };
         let slices = || bench.slices((&mut offer, &mut carousel), FEW, switch);
@@ -129,16 +127,22 @@ fn perform(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
         running.check()?;
     }
     let closed = running.figure("websocket", "slow-disconnects")?;
-    let (mut batches, mut seen) = (Vec::<Batch>::new(), Seen::default());
-    while let made = batches.iter().map(|it| it.visits).sum::<usize>()
-        && made < args.visits.into()
-    {
-        progress.step(&format!("visit {} of {}", made + 1, args.visits));
-        batches.push(bench.visits(&network, (&crowd, &mut seen), (&mut offer, &mut carousel))?);
+    let (mut cases, mut visited) = (Vec::new(), Vec::new());
+    for pace in [Pace::Steady, Pace::Storm] {
+        let (mut batches, mut seen) = (Vec::<Batch>::new(), Seen::default());
+        while let made = batches.iter().map(|it| it.visits).sum::<usize>()
+            && made < args.visits.into()
+        {
+            progress.step(&format!("{}: {made} of {}", name(pace), args.visits));
+            let packets = (&mut offer, &mut carousel);
+            batches.push(bench.visits(&network, (&crowd, pace, &mut seen), packets)?);
+        }
+        running.check()?;
+        let detached = bench.left_behind(&running)?;
+        cases.extend(of_visits(pace, &batches, &seen, detached)?);
+        let rates = batches.iter().map(|it| it.rates).collect();
+        visited.push((pace, Round::of(rates, seen, &running)?));
     }
-    running.check()?;
-    let mut cases = of_visits(&batches, &seen, bench.left_behind(&running)?)?;
-    let visited = Round::of(batches.iter().map(|it| it.rates).collect(), seen, &running)?;
     cases.extend(of_rounds(&rounds, &visited, closed)?);
     progress.end();
     args.table.print(table(&rounds, &visited));
@@ -177,7 +181,7 @@ fn round(
         let mut rates = Vec::new();
         while !clients.is_finished() {
             let counted = slices();
-            crowd.stands_still.store(false, Ordering::Relaxed);
+            crowd.stands_still.send_replace(false);
             // Those in which the crowd has left would flatter the node.
             rates.extend(turns::of(&counted?).filter(|_| !clients.is_finished()));
         }
@@ -207,7 +211,14 @@ fn means(pairs: impl Iterator<Item = [f64; 2]>) -> [f64; 2] {
     [calm / count, busy / count]
 }
 
-fn table(rounds: &[Round], visits: &Round) -> Table {
+const fn name(pace: Pace) -> &'static str {
+    match pace {
+        Pace::Steady => "steady visits",
+        Pace::Storm => "storms",
+    }
+}
+
+fn table(rounds: &[Round], visits: &[(Pace, Round)]) -> Table {
     let mut table = Table::new();
     table.set_header([
         "",
@@ -220,7 +231,10 @@ fn table(rounds: &[Round], visits: &Round) -> Table {
     let named = (1..)
         .map(|number: u32| format!("round {number}"))
         .zip(rounds);
-    for (name, round) in named.chain([("visits".to_owned(), visits)]) {
+    let visits = visits
+        .iter()
+        .map(|(pace, all)| (name(*pace).to_owned(), all));
+    for (name, round) in named.chain(visits) {
         let [calm, beside] = means(round.turns.iter().copied()).map(|it| it / 1e3);
         table.add_row([
             name,
@@ -234,51 +248,55 @@ fn table(rounds: &[Round], visits: &Round) -> Table {
     table
 }
 
-/// Of forwarding, in these turns, and `against` what.
-fn cost(turns: impl Iterator<Item = [f64; 2]>, against: &str) -> Result<Case> {
+/// What `who` costs of forwarding in these turns, and `against` what.
+fn cost(who: &str, turns: impl Iterator<Item = [f64; 2]>, against: &str) -> Result<Case> {
     let (cost, doubt) = turns::cost(turns).context("too few turns")?;
-    let name = format!("the crowd costs {cost:.1} ± {doubt:.1} % of forwarding, against {against}");
+    let name = format!("{who} cost {cost:.1} ± {doubt:.1} % of forwarding, against {against}");
     Ok(case(&name, cost, None, ("within 3", cost + doubt < 3.0)))
 }
 
-fn of_visits(batches: &[Batch], seen: &Seen, detached: f64) -> Result<Vec<Case>> {
-    let (gross, doubt) =
-        turns::cost(batches.iter().map(|it| it.rates)).context("too few visits")?;
+fn of_visits(pace: Pace, batches: &[Batch], seen: &Seen, detached: f64) -> Result<[Case; 2]> {
     let [calm, busy] = means(batches.iter().map(|it| it.stolen)).map(|it| it * 100.0);
+    let (awake, least) = match pace {
+        Pace::Steady => ("", crowd::STEADY * 9 / 10),
+        Pace::Storm => (" whose core is kept awake", 2 * crowd::STEADY),
+    };
     let against = format!(
-        "a node without clients ({gross:.1} ± {doubt:.1} % with the time that the machine's host took: \
-         {busy:.1} % beside them, {calm:.1} % without)"
+        "a node without clients{awake} (the machine's host took {busy:.1} % beside them, {calm:.1} % without)"
     );
-    let visits: usize = batches.iter().map(|it| it.visits).sum();
+    let (who, visits) = (
+        name(pace),
+        batches.iter().map(|it| it.visits).sum::<usize>(),
+    );
+    let rate = f64::from(seen.recoveries) / seen.took.as_secs_f64();
     // The stuck one of the last round may still be waited for.
-    let are_real = seen.recoveries as usize > visits && detached < 2.0;
-    Ok(vec![
-        cost(batches.iter().map(Batch::net_rates), &against)?,
+    let are_real = rate >= f64::from(least) && detached < 2.0;
+    Ok([
+        cost(who, batches.iter().map(|it| it.rates), &against)?,
         case(
             &format!(
-                "{visits} visits have {} recoveries, and leave {detached} sessions",
-                seen.recoveries
+                "{visits} {who} have {rate:.0} recoveries a second, and leave {detached} sessions"
             ),
             detached,
             None,
-            ("some in each, and one at most", are_real),
+            (&format!("{least} at least, and one at most"), are_real),
         ),
     ])
 }
 
-fn of_rounds(rounds: &[Round], visits: &Round, closed: f64) -> Result<Vec<Case>> {
+fn of_rounds(rounds: &[Round], visits: &[(Pace, Round)], closed: f64) -> Result<Vec<Case>> {
     let all = rounds.iter().flat_map(|it| it.turns.iter().copied());
-    let (second, last) = rounds.get(1).zip(rounds.last()).context("too few rounds")?;
-    let grown = last.memory_mib - second.memory_mib;
-    let slowest = rounds
-        .iter()
-        .chain([visits])
+    let every = || rounds.iter().chain(visits.iter().map(|(_, all)| all));
+    let second = rounds.get(1).context("too few rounds")?.memory_mib;
+    let later = every().skip(2).map(|it| it.memory_mib);
+    let grown = later.fold(second, f64::max) - second;
+    let slowest = every()
         .map(|it| it.seen.slowest_pong)
         .max()
         .unwrap_or_default();
     let has_closed = closed >= f64::from(u32::try_from(rounds.len())?);
     Ok(vec![
-        cost(all, "one that stands still")?,
+        cost("the rounds", all, "a crowd that stands still")?,
         case(
             &format!("the node grows by {grown:.1} MiB after the second round"),
             grown,

@@ -1,19 +1,23 @@
 //! The crowd comes for a fifth of a second and leaves again, so that the node has no client at all before and after.
 //!
-//! The host of a virtual machine takes more of one core's time while the other one is busy, whatever that does. So what it takes
-//! of the forwarding core is counted too, with the crowd and without.
+//! A core is slower while its neighbour is busy, whatever that does: they share a clock rate, a cache, or a hypervisor that takes
+//! more of their time. A storm keeps the node's core busy, and would be blamed for that. So between storms that core does not sleep
+//! either, as with the kernel's `idle=poll`. Steady visits are held against a machine that is left as it is.
 
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, SyncSender, TryRecvError};
 use std::thread::{Scope, ScopedJoinHandle};
 
 use anyhow::{Result, anyhow};
 
-use super::crowd::{Crowd, Seen};
+use super::crowd::{Crowd, Pace, Seen};
 use super::means;
 use crate::bench::fast_path::traffic::{Carousel, Offer};
 use crate::bench::fast_path::{FEW, Measurement, turns};
 use crate::bench::forwarding::{LAB_CORE, NODE_CORE, pin};
 use crate::bench::steal::Ticks;
+use crate::sys;
 use crate::topology::Single;
 
 /// Some visits in a row, which share the calm between them and so are one turn. Each pair is without any client, and with all.
@@ -25,19 +29,12 @@ pub(super) struct Batch {
     pub(super) stolen: [f64; 2],
 }
 
-impl Batch {
-    /// Packets in each second that the core has had.
-    pub(super) fn net_rates(&self) -> [f64; 2] {
-        let ([calm, busy], [of_calm, of_busy]) = (self.rates, self.stolen);
-        [calm / (1.0 - of_calm), busy / (1.0 - of_busy)]
-    }
-}
-
 /// Lets the crowd in and out.
 struct Visits<'scope, 'env> {
     scope: &'scope Scope<'scope, 'env>,
     network: &'env Single,
     crowd: &'env Crowd,
+    pace: Pace,
     /// The crowd's thread, which stays as long as the sender.
     present: Option<(ScopedJoinHandle<'scope, Result<Seen>>, SyncSender<()>)>,
     seen: &'env mut Seen,
@@ -48,41 +45,69 @@ impl Measurement<'_> {
     pub(super) fn visits(
         &self,
         network: &Single,
-        (crowd, seen): (&Crowd, &mut Seen),
+        (crowd, pace, seen): (&Crowd, Pace, &mut Seen),
         packets: (&mut Offer, &mut Carousel),
     ) -> Result<Batch> {
-        std::thread::scope(|scope| {
-            let mut visits = Visits {
-                scope,
-                network,
-                crowd,
-                present: None,
-                seen,
-            };
-            let (mut calm, mut busy, mut since) = (Ticks::default(), Ticks::default(), None);
-            let mut switch = |are_wanted| {
-                let sum = if visits.present.is_some() {
-                    &mut busy
-                } else {
-                    &mut calm
+        let visit = || {
+            std::thread::scope(|scope| {
+                let mut visits = Visits {
+                    scope,
+                    network,
+                    crowd,
+                    pace,
+                    present: None,
+                    seen,
                 };
-                if let Some((before, after)) = since.zip(Ticks::of_core(LAB_CORE)) {
-                    sum.add_between(before, after);
-                }
-                visits.are_there(are_wanted)?;
-                since = Ticks::of_core(LAB_CORE);
-                Ok(())
-            };
-            let slices = self.slices(packets, FEW, |slice| switch(turns::is_disturbed(slice)))?;
-            switch(false)?;
-            let turns: Vec<_> = turns::of(&slices).collect();
-            Ok(Batch {
-                visits: turns.len(),
-                rates: means(turns.iter().copied()),
-                stolen: [calm, busy].map(Ticks::share_stolen),
+                let (mut calm, mut busy, mut since) = (Ticks::default(), Ticks::default(), None);
+                let mut switch = |are_wanted| {
+                    let sum = if visits.present.is_some() {
+                        &mut busy
+                    } else {
+                        &mut calm
+                    };
+                    if let Some((before, after)) = since.zip(Ticks::of_core(LAB_CORE)) {
+                        sum.add_between(before, after);
+                    }
+                    visits.are_there(are_wanted)?;
+                    since = Ticks::of_core(LAB_CORE);
+                    Ok(())
+                };
+                let slices =
+                    self.slices(packets, FEW, |slice| switch(turns::is_disturbed(slice)))?;
+                switch(false)?;
+                let turns: Vec<_> = turns::of(&slices).collect();
+                Ok(Batch {
+                    visits: turns.len(),
+                    rates: means(turns.iter().copied()),
+                    stolen: [calm, busy].map(Ticks::share_stolen),
+                })
             })
-        })
+        };
+        match pace {
+            Pace::Steady => visit(),
+            Pace::Storm => without_sleep(NODE_CORE, visit)?,
+        }
     }
+}
+
+/// During `work` a thread takes all the time of `core` that nobody else wants.
+fn without_sleep<T>(core: usize, work: impl FnOnce() -> T) -> Result<T> {
+    let is_over = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let filler = scope.spawn(|| {
+            pin(core)?;
+            sys::run_last()?;
+            // Not `spin_loop`, at which a hypervisor takes the core away.
+            while !std::hint::black_box(is_over.load(Ordering::Relaxed)) {}
+            anyhow::Ok(())
+        });
+        let done = catch_unwind(AssertUnwindSafe(work));
+        is_over.store(true, Ordering::Relaxed);
+        filler
+            .join()
+            .map_err(|_| anyhow!("the filler has ended"))??;
+        Ok(done.unwrap_or_else(|panic| resume_unwind(panic)))
+    })
 }
 
 impl Visits<'_, '_> {
@@ -103,11 +128,12 @@ impl Visits<'_, '_> {
     fn come(&mut self) {
         let ((coming, have_come), (stay, staying)) =
             (mpsc::sync_channel::<()>(0), mpsc::sync_channel(0));
-        let (network, crowd) = (self.network, self.crowd);
+        let (network, crowd, pace) = (self.network, self.crowd, self.pace);
         let thread = self.scope.spawn(move || {
             network.node.run(move || {
                 pin(NODE_CORE)?;
                 crowd.visit(
+                    pace,
                     || drop(coming),
                     || staying.try_recv() == Err(TryRecvError::Disconnected),
                 )
