@@ -40,9 +40,11 @@ fn a_client_outlives_either_node_and_begins_anew_after_both(sandbox: &Sandbox) -
         TANDEM,
         &lines.map(|it| format!("access-management {it}")),
     )?;
+    // Either may have won the first election.
+    let first = pair.ready()?;
     let tls = trusting(&pair)?;
     let (url, wanted) = (
-        format!("wss://{}:{}/api/v1/ws", Side::A.ha0(), api::PORT),
+        format!("wss://{}:{}/api/v1/ws", first.ha0(), api::PORT),
         json!([{ "channel": "config" }]),
     );
     let mut stranger = Follower::new(Client::new(&url, "guessed", wanted.clone(), tls.clone()))?;
@@ -59,12 +61,12 @@ fn a_client_outlives_either_node_and_begins_anew_after_both(sandbox: &Sandbox) -
     ensure!(
         follower.next(&pair)?
             == News::Begun {
-                node: "a".to_owned()
+                node: first.name().to_owned()
             }
     );
     while !matches!(follower.next(&pair)?, News::Event(event) if event.get("snapshot").is_some()) {}
-    follows_the_role(&pair, &mut follower)?;
-    for (revision, side) in [(2, Side::A), (3, Side::B)] {
+    follows_the_role(&pair, &mut follower, first)?;
+    for (revision, side) in [(2, first), (3, first.other())] {
         wait::until_true("the other node to have the session", || {
             is_copied(&pair, side)
         })?;
@@ -81,9 +83,9 @@ fn a_client_outlives_either_node_and_begins_anew_after_both(sandbox: &Sandbox) -
     begins_anew(&mut pair, &mut follower)
 }
 
-/// To node b, and back.
-fn follows_the_role(pair: &Pair, follower: &mut Follower) -> Result<()> {
-    for side in Side::BOTH {
+/// From the `active` node to the other one, and back.
+fn follows_the_role(pair: &Pair, follower: &mut Follower, active: Side) -> Result<()> {
+    for side in [active, active.other()] {
         wait::until_true("the other node to have the session", || {
             is_copied(pair, side)
         })?;
