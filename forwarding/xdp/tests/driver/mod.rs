@@ -128,8 +128,12 @@ fn a_session_processor_takes_at_the_driver_what_is_not_forwarded() {
     );
 
     drop(receiver);
-    sender.send(&echo.request(3));
-    assert!(sender.hears_reply(), "without a socket the kernel has them");
+    // A program that another test is starting has the socket too, until its `exec` closes it.
+    let is_answered = (0..1_000_000).any(|_| {
+        sender.send(&echo.request(3));
+        sender.hears_reply()
+    });
+    assert!(is_answered, "without a socket the kernel has them");
 }
 
 /// An answer to somebody's echo request.
