@@ -77,8 +77,10 @@ fn allow_takes_a_connection_up_whatever_its_window(sandbox: &Sandbox) -> Result<
 
 fn reset_ends_it_at_once(sandbox: &Sandbox) -> Result<()> {
     let (pair, mut client, _server) = orphaned(sandbox, "reset")?;
-    client.write_all(b"still there?")?;
-    let end = client.read(&mut [0]).map_err(|error| error.kind());
+    // What the kernel has sent by itself meanwhile may have been answered with the reset already.
+    let end = client.write_all(b"still there?");
+    let end = end.and_then(|()| client.read(&mut [0]));
+    let end = end.map_err(|error| error.kind());
     ensure!(end == Err(ErrorKind::ConnectionReset), "{end:?}");
     connect(&pair).map(drop)
 }
