@@ -9,7 +9,7 @@ mod visits;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::Args;
 use comfy_table::Table;
 use runtime::Clock;
@@ -36,16 +36,18 @@ const GROWTH_MIB: f64 = 16.0;
 /// What is measured.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "\
-Needs root and two cores, and takes 35 minutes. Few visits leave too much doubt to meet the bar.
+Needs root and two cores, and takes 75 minutes, most of them for the steady visits.
+Few visits leave too much doubt to meet the bar.
 
 Exit status:
   0 every bar is met   1 one is not, or the lab failed
 
 Examples:
   tandem lab bench api
+  tandem lab bench api --reconnects 30000      # in half the time
   tandem lab bench api --reconnects 3000 --rounds 3 --visits 20 --json")]
 pub struct ApiArgs {
-    /// Recoveries on a new connection, in all rounds together.
+    /// Recoveries on a new connection: in all rounds together, and again in the visits of each pace.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(..=10_000_000))]
     pub reconnects: u32,
     /// Clients that say nothing meanwhile.
@@ -54,7 +56,7 @@ pub struct ApiArgs {
     /// How often the crowd comes.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(3..=100))]
     pub rounds: u32,
-    /// How often it comes afterwards for a moment, at each of two paces: more make the figure surer.
+    /// How often at least it comes afterwards for a moment, at each of two paces: more make the figure surer.
     #[arg(long, default_value_t = 600, value_parser = clap::value_parser!(u16).range(10..=5_000))]
     pub visits: u16,
     /// How the table is drawn.
@@ -131,11 +133,19 @@ fn perform(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
     for pace in [Pace::Steady, Pace::Storm] {
         let (mut batches, mut seen) = (Vec::<Batch>::new(), Seen::default());
         while let made = batches.iter().map(|it| it.visits).sum::<usize>()
-            && made < args.visits.into()
+            && (made < args.visits.into() || seen.recoveries < args.reconnects)
         {
-            progress.step(&format!("{}: {made} of {}", name(pace), args.visits));
+            progress.step(&format!(
+                "{}: {made} ({} at least) with {} recoveries ({} at least)",
+                name(pace),
+                args.visits,
+                seen.recoveries,
+                args.reconnects
+            ));
             let packets = (&mut offer, &mut carousel);
+            let before = seen.recoveries;
             batches.push(bench.visits(&network, (&crowd, pace, &mut seen), packets)?);
+            ensure!(seen.recoveries > before, "no client recovers in a visit");
         }
         running.check()?;
         let detached = bench.left_behind(&running)?;
@@ -268,18 +278,22 @@ fn of_visits(pace: Pace, batches: &[Batch], seen: &Seen, detached: f64) -> Resul
         name(pace),
         batches.iter().map(|it| it.visits).sum::<usize>(),
     );
-    let rate = f64::from(seen.recoveries) / seen.took.as_secs_f64();
+    let recoveries = seen.recoveries;
+    let rate = f64::from(recoveries) / seen.took.as_secs_f64();
     // The stuck one of the last round may still be waited for.
     let are_real = rate >= f64::from(least) && detached < 2.0;
     Ok([
         cost(who, batches.iter().map(|it| it.rates), &against)?,
         case(
             &format!(
-                "{visits} {who} have {rate:.0} recoveries a second, and leave {detached} sessions"
+                "{visits} {who} have {recoveries} recoveries, {rate:.0} a second, and leave {detached} sessions"
             ),
             detached,
             None,
-            (&format!("{least} at least, and one at most"), are_real),
+            (
+                &format!("{least} a second at least, and one at most"),
+                are_real,
+            ),
         ),
     ])
 }
