@@ -2,10 +2,10 @@
 
 use std::net::SocketAddr;
 
-use config::valid::{Authority, Graph, OtlpProtocol, Router};
+use config::valid::{self, Api, Authority, Graph, OtlpProtocol, Router};
 use ops::web::Settings;
 use proto::ops::{Report, ReportGraph};
-use recovery::{Limits, Site};
+use recovery::{Limits, Replication, Room, Site};
 use telemetry::Collector;
 
 /// The API over HTTPS of `node`, beside its `peer`; `None` if that has no api-address.
@@ -21,13 +21,6 @@ pub(crate) fn api(router: &Router, node: &str, peer: Option<String>) -> Option<S
         .filter(|it| !it.ip().is_unspecified())
         .map(|it| it.to_string().trim_end_matches(":443").to_owned())
         .collect();
-    let limits = Limits {
-        ttl: api.recovery_ttl,
-        peer_ack_timeout: api.peer_ack_timeout,
-        connections: api.connections.into(),
-        connections_per_key: api.connections_per_key.into(),
-        trusted: api.trusted.clone(),
-    };
     let endpoints = hosts.iter().map(|host| format!("wss://{host}/api/v1/ws"));
     let origins = hosts.iter().map(|host| format!("https://{host}"));
     Some(Settings {
@@ -36,13 +29,40 @@ pub(crate) fn api(router: &Router, node: &str, peer: Option<String>) -> Option<S
             node: node.to_owned(),
             router: router.name.to_string(),
             endpoints: endpoints.collect(),
-            limits,
+            limits: limits(api),
         },
         peer,
         origins: origins.chain(api.origins.iter().cloned()).collect(),
         requests_per_second: api.requests_per_second.into(),
         prometheus: api.prometheus,
     })
+}
+
+fn limits(api: &Api) -> Limits {
+    let bytes = |kib| usize::from(kib) << 10;
+    Limits {
+        offers_recovery: api.recovery,
+        ttl: api.recovery_ttl,
+        room: Room {
+            messages: api.recovery_messages.into(),
+            bytes: bytes(api.recovery_kib),
+            soft: bytes(api.queue_soft_kib),
+            hard: bytes(api.queue_hard_kib),
+        },
+        replication: match api.replication {
+            valid::Replication::BeforeSend => Replication::BeforeSend,
+            valid::Replication::Async => Replication::Async,
+            valid::Replication::Off => Replication::Off,
+        },
+        peer_ack_timeout: api.peer_ack_timeout,
+        claim_wait: api.claim_wait,
+        recoveries: api.recoveries_per_address,
+        ping_interval: api.ping_interval,
+        dead_after: api.ping_interval + api.pong_timeout,
+        connections: api.connections.into(),
+        connections_per_key: api.connections_per_key.into(),
+        trusted: api.trusted.clone(),
+    }
 }
 
 /// Where telemetry goes, if anywhere.

@@ -174,6 +174,45 @@ fn a_static_route_to_an_interface_is_on_that_link() {
 }
 
 #[test]
+fn the_websocket_has_its_own_defaults_until_it_is_told_others() {
+    use std::time::Duration;
+
+    let limits = |settings: &str| {
+        let lines = settings
+            .split_terminator(',')
+            .map(|it| format!("\nR system api {it}"));
+        let valid = site(
+            &lines.fold("R node a api-address 198.18.0.1".to_owned(), |all, it| {
+                all + &it
+            }),
+        );
+        operators::api(&valid.routers()[0], "a", None)
+            .unwrap()
+            .site
+            .limits
+    };
+    assert_eq!(limits(""), recovery::Limits::default());
+    let settings = "session-recovery false,recovery-messages 111,recovery-size 2222,recovery-replication async,claim-wait 444,\
+        recoveries-per-address 5,ping-interval 6,pong-timeout 7,queue-soft-limit 88,queue-hard-limit 999";
+    let wanted = recovery::Limits {
+        offers_recovery: false,
+        room: recovery::Room {
+            messages: 111,
+            bytes: 2_222 << 10,
+            soft: 88 << 10,
+            hard: 999 << 10,
+        },
+        replication: recovery::Replication::Async,
+        claim_wait: Duration::from_millis(444),
+        recoveries: 5,
+        ping_interval: Duration::from_secs(6),
+        dead_after: Duration::from_secs(13),
+        ..recovery::Limits::default()
+    };
+    assert_eq!(limits(settings), wanted);
+}
+
+#[test]
 fn those_who_look_in_get_what_is_configured_for_them() {
     let lines = "R node a api-address 198.18.0.1
         R system api recovery-ttl 45

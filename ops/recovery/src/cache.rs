@@ -5,12 +5,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Role;
 use crate::press::opening;
-
-/// Most messages; the seed's number.
-pub(crate) const MESSAGES: usize = 1_000;
-const BYTES: usize = 4 << 20;
+use crate::{Role, Room};
 
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Message {
@@ -82,8 +78,9 @@ impl Cache {
     }
 
     /// Forgets the oldest while there is too much, but none behind `seq`.
-    pub(crate) fn trim(&mut self, seq: u64) {
-        while (self.messages.len() > MESSAGES || self.bytes > BYTES) && self.floor() < seq {
+    pub(crate) fn trim(&mut self, room: Room, seq: u64) {
+        while (self.messages.len() > room.messages || self.bytes > room.bytes) && self.floor() < seq
+        {
             self.pop();
         }
     }

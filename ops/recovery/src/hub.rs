@@ -89,7 +89,7 @@ pub struct Census {
 impl Hub {
     /// A hub without clients, whose other node is silent. Tokens are made of `seed`: it has to be secret and random.
     pub fn new(site: Site, seed: &[u8; 32], now: Moment) -> Self {
-        let mut press = Press::new(seed, now);
+        let mut press = Press::new(seed, site.limits.room, now);
         Self {
             site,
             connections: BTreeMap::new(),
@@ -118,8 +118,8 @@ impl Hub {
             }
             Event::Pong(id, flushed) => self.lives(id, Some(flushed)),
             Event::Flushed(id, seq) => {
-                if let Some((session, _)) = self.session_of(id) {
-                    session.flushed(seq, now.at);
+                if let Some((session, press)) = self.session_of(id) {
+                    session.flushed(seq, press);
                 }
             }
             Event::Closed(id, code) => self.forget(id, code),
@@ -130,7 +130,7 @@ impl Hub {
             Event::Looked(channel, rows, as_of) => self.look(channel, rows, as_of),
             Event::Recalled(past) => self.recalled(past.as_ref()),
             Event::Rights(id, principal) => self.rights(&id, principal.as_ref()),
-            Event::Configured(site) => self.site = site,
+            Event::Configured(site) => self.configure(site),
             Event::Peer(peer) => self.peer_is(peer),
             Event::Asked(number, letter) => self.answer(number, letter),
             Event::Answered(number, answer) => self.answered(number, answer),
@@ -211,7 +211,14 @@ impl Hub {
         own.chain(self.mirror.records())
     }
 
+    fn configure(&mut self, site: Site) {
+        self.press.room = site.limits.room;
+        self.keeping_clients_told(|hub| hub.site = site);
+        self.touched.extend(self.sessions.keys().cloned());
+    }
+
     fn settle(&mut self) {
+        let waits_for_copy = self.waits_for_copy();
         while let Some(id) = self.touched.pop_first() {
             let Some(session) = self.sessions.get_mut(&id) else {
                 continue;
@@ -222,8 +229,7 @@ impl Hub {
             if session.is_recoverable() && session.copied != Some(session.cache.last()) {
                 self.mirror.due.insert(id);
             }
-            let written =
-                session.write(self.mirror.is_in_step, self.press.now.at, &mut self.actions);
+            let written = session.write(waits_for_copy, &self.press, &mut self.actions);
             if let (Err(close), Some(connection)) =
                 (written, session.attachment().map(|it| it.connection))
             {

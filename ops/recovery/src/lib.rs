@@ -26,7 +26,7 @@ pub use event::{Action, Attempt, ConnectionId, Event, Moment, Peer, Principal, R
 pub use feed::{Cursor, Entry, Names, Position, Row};
 pub use hub::{Census, Hub, Wanted};
 pub use letter::{Answer, Letter};
-pub use limits::{Bucket, Limits, network_of};
+pub use limits::{Bucket, Limits, Replication, Room, network_of};
 pub use past::{Past, Recall};
 pub use press::{Counts, OfChannel};
 pub use refusal::Close;

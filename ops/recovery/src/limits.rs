@@ -7,11 +7,25 @@ use std::time::Duration;
 use ipnet::IpNet;
 use types::Instant;
 
-/// What an operator can set.
+/// What an operator can set (§13).
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Limits {
+    /// Whether sessions get a token.
+    pub offers_recovery: bool,
     /// For how long a session outlives its connection.
     pub ttl: Duration,
+    /// What it holds.
+    pub room: Room,
+    /// When the other node gets that.
+    pub replication: Replication,
+    /// For the owner to answer, or for a quorum to do without it (§8.4).
+    pub claim_wait: Duration,
+    /// Of one address in ten seconds; 1 to 100.
+    pub recoveries: u16,
+    /// Between two pings.
+    pub ping_interval: Duration,
+    /// A connection without any frame for so long is closed.
+    pub dead_after: Duration,
     /// For how long a message waits for the other node.
     pub peer_ack_timeout: Duration,
     /// Of the node; and as many sessions may wait for one.
@@ -22,10 +36,46 @@ pub struct Limits {
     pub trusted: Vec<IpNet>,
 }
 
+/// What one session holds (§7.2, §9).
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct Room {
+    /// Most messages in its cache.
+    pub messages: usize,
+    /// Their most bytes.
+    pub bytes: usize,
+    /// Unflushed bytes with which its client is behind.
+    pub soft: usize,
+    /// Those with which it is given up, beside a whole replay.
+    pub hard: usize,
+}
+
+/// When the other node gets the messages of a recoverable session (§8.3).
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Replication {
+    /// Before the client does.
+    BeforeSend,
+    /// When it does: a client may be ahead of the copy.
+    Async,
+    /// Only with the session, if a living owner gives that away.
+    Off,
+}
+
 impl Default for Limits {
     fn default() -> Self {
         Self {
+            offers_recovery: true,
             ttl: Duration::from_secs(30),
+            room: Room {
+                messages: 1_000,
+                bytes: 4 << 20,
+                soft: 512 << 10,
+                hard: 2 << 20,
+            },
+            replication: Replication::BeforeSend,
+            claim_wait: Duration::from_millis(1_500),
+            recoveries: 3,
+            ping_interval: Duration::from_secs(15),
+            dead_after: Duration::from_secs(35),
             peer_ack_timeout: Duration::from_millis(250),
             connections: 500,
             connections_per_key: 20,
@@ -80,7 +130,12 @@ impl<const MOST: usize, const SECONDS: u64> Window<MOST, SECONDS> {
 
     /// How long it is until there is room for one more; `None` if there is.
     pub(crate) fn wait(&self, now: Instant) -> Option<Duration> {
-        let oldest = self.0.front().filter(|_| self.0.len() >= MOST)?;
+        self.wait_within(MOST, now)
+    }
+
+    /// The same where there is room for only `most`.
+    fn wait_within(&self, most: usize, now: Instant) -> Option<Duration> {
+        let oldest = self.0.get(self.0.len().checked_sub(most)?)?;
         Some((*oldest + Self::SPAN).saturating_since(now)).filter(|time| !time.is_zero())
     }
 
@@ -98,10 +153,10 @@ impl<const MOST: usize, const SECONDS: u64> Window<MOST, SECONDS> {
     }
 }
 
-/// The recoveries of one address: three in ten seconds, and none for a minute after ten that failed (§8.10).
+/// The recoveries of one address: some in ten seconds, and none for a minute after ten that failed (§8.10).
 #[derive(Debug, Default)]
 pub(crate) struct Attempts {
-    made: Window<3, 10>,
+    made: Window<100, 10>,
     failed: Window<10, 60>,
     barred_until: Instant,
     /// Clients that were told to come back, and have not.
@@ -109,14 +164,15 @@ pub(crate) struct Attempts {
 }
 
 impl Attempts {
-    /// Counts one, or says when to come back: each three a window later, so that a crowd behind one address drains in order.
-    pub(crate) fn admit(&mut self, now: Instant) -> Result<(), Duration> {
+    /// Counts one, or says when to come back: each `most` a window later, so that a crowd behind one address drains in order.
+    pub(crate) fn admit(&mut self, most: u16, now: Instant) -> Result<(), Duration> {
         if now < self.barred_until {
             return Err(self.barred_until - now);
         }
-        if let Some(wait) = self.made.wait(now) {
-            let behind = Duration::from_secs(10) * (self.promised / 3);
-            self.promised = (self.promised + 1).min(33);
+        if let Some(wait) = self.made.wait_within(most.into(), now) {
+            let most = u32::from(most.max(1));
+            let behind = Duration::from_secs(10) * (self.promised / most);
+            self.promised = (self.promised + 1).min(11 * most);
             return Err(wait + behind);
         }
         self.promised = self.promised.saturating_sub(1);

@@ -1,4 +1,4 @@
-//! What messages are made with: the time, unguessable numbers, the envelope.
+//! What messages are made with: the time, unguessable numbers, the envelope, the room that there is for them.
 
 use data_encoding::HEXLOWER;
 use ring::digest::{SHA256, digest};
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::request::Head;
-use crate::{Channel, Moment};
+use crate::{Channel, Moment, Room};
 
 /// What has happened since the start.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -66,15 +66,17 @@ impl Digest {
 #[derive(Debug)]
 pub(crate) struct Press {
     pub(crate) now: Moment,
+    pub(crate) room: Room,
     pub(crate) counts: Counts,
     key: hmac::Key,
     drawn: u64,
 }
 
 impl Press {
-    pub(crate) fn new(seed: &[u8; 32], now: Moment) -> Self {
+    pub(crate) fn new(seed: &[u8; 32], room: Room, now: Moment) -> Self {
         Self {
             now,
+            room,
             counts: Counts::default(),
             key: hmac::Key::new(hmac::HMAC_SHA256, seed),
             drawn: 0,

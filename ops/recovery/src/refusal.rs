@@ -34,6 +34,8 @@ pub(crate) enum Refusal {
     BadQuery(usize, Channel, String),
     TooManySubscriptions,
     Full,
+    /// The operator wants no recovery.
+    Disabled,
     /// It was followed, too long ago to say how.
     Forgotten,
 }
@@ -66,6 +68,7 @@ impl Refusal {
             Self::BadQuery(..) => ("INVALID_QUERY", "Invalid query"),
             Self::TooManySubscriptions => ("SUBSCRIPTION_LIMIT", "Subscription limit exceeded"),
             Self::Full => ("SESSION_LIMIT", "Session limit exceeded"),
+            Self::Disabled => ("RECOVERY_DISABLED", "Session recovery is disabled"),
             Self::Forgotten => ("RESPONSE_FORGOTTEN", "The request was followed, and its response is not kept"),
         }
     }
@@ -101,6 +104,7 @@ impl Refusal {
             | Self::KeyUsage
             | Self::TooManySubscriptions
             | Self::Full
+            | Self::Disabled
             | Self::Forgotten => Value::Null,
         };
         crate::press::join(

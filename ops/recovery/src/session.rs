@@ -22,14 +22,12 @@ use crate::request::Resumption;
 use crate::subscription::Subscription;
 use crate::{Action, Close, ConnectionId, Principal, Role};
 
-/// With so many messages or bytes unflushed a client is behind, and with fewer bytes than the last it is so no more (§9).
-const BEHIND: (u64, usize) = (200, 512 << 10);
+/// With so many messages unflushed a client is behind, however small they are; with fewer bytes than these it is so no more (§9).
+const BEHIND: u64 = 200;
 const CAUGHT_UP: usize = 16 << 10;
-/// With so many it is given up: a whole replay, and 2 MiB.
-const HOPELESS: usize = 6 << 20;
-/// A stranger much sooner.
+/// With so many bytes a stranger is given up.
 const HOPELESS_STRANGER: usize = 32 << 10;
-/// Or when its socket has taken nothing for so long.
+/// Anybody is when its socket has taken nothing for so long.
 const STUCK: Duration = Duration::from_secs(10);
 /// Most messages that the shell has and the socket has not.
 const IN_FLIGHT: u64 = 64;
@@ -219,14 +217,16 @@ impl Outbox<'_> {
         let seq = self.next();
         if let Some(it) = &mut self.attachment {
             it.unflushed += text.len();
-            it.is_behind |= seq - it.flushed >= BEHIND.0 || it.unflushed >= BEHIND.1;
+            it.is_behind |= seq - it.flushed >= BEHIND || it.unflushed >= self.press.room.soft;
         }
         self.cache.push(Message {
             text: text.into(),
             role,
         });
-        self.cache
-            .trim(self.attachment.as_ref().map_or(seq, |it| it.flushed));
+        self.cache.trim(
+            self.press.room,
+            self.attachment.as_ref().map_or(seq, |it| it.flushed),
+        );
         self.press.counts.messages += 1;
         seq
     }
@@ -316,7 +316,7 @@ impl Session {
         }
     }
 
-    pub(crate) fn flushed(&mut self, seq: u64, now: Instant) {
+    pub(crate) fn flushed(&mut self, seq: u64, press: &Press) {
         let is_recoverable = self.is_recoverable();
         let Presence::Attached(it) = &mut self.presence else {
             return;
@@ -324,9 +324,9 @@ impl Session {
         let seq = seq.clamp(it.flushed, it.written);
         let taken = self.cache.after(it.flushed).zip(it.flushed..seq);
         it.unflushed -= taken.map(|(message, _)| message.text.len()).sum::<usize>();
-        (it.flushed, it.waits_since) = (seq, now);
+        (it.flushed, it.waits_since) = (seq, press.now.at);
         it.is_behind &= it.unflushed >= CAUGHT_UP;
-        self.cache.trim(seq);
+        self.cache.trim(press.room, seq);
         if !is_recoverable {
             self.cache.forget(seq.saturating_sub(UNENABLED));
         }
@@ -337,7 +337,7 @@ impl Session {
     pub(crate) fn write(
         &mut self,
         waits_for_copy: bool,
-        now: Instant,
+        press: &Press,
         actions: &mut Vec<Action>,
     ) -> Result<(), Close> {
         if !(waits_for_copy && self.is_recoverable()) {
@@ -351,13 +351,13 @@ impl Session {
             > if role == Role::Anonymous {
                 HOPELESS_STRANGER
             } else {
-                HOPELESS
+                press.room.bytes + press.room.hard
             }
         {
             return Err(Close::SLOW);
         }
         if it.written == it.flushed {
-            it.waits_since = now;
+            it.waits_since = press.now.at;
         }
         let due = it.written + 1..=self.safe.min(it.flushed + IN_FLIGHT);
         for (message, seq) in self.cache.after(it.written).zip(due) {

@@ -214,3 +214,11 @@ impl Keyword for PortChoice {
 impl Keyword for crate::valid::OtlpProtocol {
     const WORDS: &'static [(&'static str, Self)] = &[("http", Self::Http), ("grpc", Self::Grpc)];
 }
+
+impl Keyword for crate::valid::Replication {
+    const WORDS: &'static [(&'static str, Self)] = &[
+        ("before-send", Self::BeforeSend),
+        ("async", Self::Async),
+        ("off", Self::Off),
+    ];
+}

@@ -16,7 +16,7 @@ mod routing;
 use crate::problem::Problem;
 
 pub use access::{Access, ApiKey, PasswordPolicy, Role, User};
-pub use api::{Api, Collector, Graph, OtlpProtocol, Report};
+pub use api::{Api, Collector, Graph, OtlpProtocol, Replication, Report};
 pub use authority::{
     AccessPolicy, Authority, Permission, PortRange, Scope, Service, ServicePolicy, SessionType,
     SessionTypes, Source, SourceNat, Tenant, TenantMember, Timeouts, Transport, TransportProtocol,

@@ -23,7 +23,7 @@ pub(super) struct Mirror {
     /// The life and the number of its last shipment: one that was given up may still come.
     pub(super) their_last: (u64, u64),
     pub(super) copies: BTreeMap<SessionId, Copy>,
-    /// Messages wait for the other node: `durability` is `cluster`.
+    /// The other node has taken all that it was to have, and answers in time.
     pub(super) is_in_step: bool,
     /// Sessions that have changed since they were shipped.
     pub(super) due: BTreeSet<SessionId>,
@@ -104,10 +104,6 @@ impl Mirror {
             rests_until: Instant::START,
             letters: 0,
         }
-    }
-
-    pub(super) const fn durability(&self) -> &'static str {
-        if self.is_in_step { "cluster" } else { "node" }
     }
 
     pub(super) fn records(&self) -> impl Iterator<Item = &Record> {

@@ -15,8 +15,6 @@ use crate::request::{Body, Head, LAST_SEQ, Resumption};
 use crate::session::{Presence, Session, SessionId, check_gap};
 use crate::{Action, Attempt, ConnectionId, Peer, Principal, Request};
 
-/// For the owner to answer, or for a quorum to do without it (§8.4).
-const CLAIM_WAIT: Duration = Duration::from_millis(1_500);
 /// For so long after the owner has fallen silent a quorum may still be forming, and clients are told to come back.
 const ELECTION: Duration = Duration::from_secs(5);
 /// Most that a session waits beyond its time for a client that is told to wait (§9).
@@ -68,7 +66,7 @@ impl Hub {
             asked,
             principal,
             since,
-            until: since + CLAIM_WAIT,
+            until: since + self.site.limits.claim_wait,
             letter: None,
             deferred: Vec::new(),
         };
@@ -115,7 +113,7 @@ impl Hub {
                 .attempts
                 .entry(network_of(address))
                 .or_default()
-                .admit(self.press.now.at)
+                .admit(self.site.limits.recoveries, self.press.now.at)
         {
             if let (Ok(asked), Some(principal)) = (&asked, &principal) {
                 self.keep_waiting(asked, &principal.id, wait);

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::Hub;
 use super::subscribe::{SUBSCRIPTIONS, listed};
-use crate::cache::{Cache, MESSAGES};
+use crate::cache::Cache;
 use crate::press::{join, response};
 use crate::refusal::Refusal;
 use crate::request::{Body, Head, RECOVER, Wish};
@@ -243,7 +243,7 @@ impl Hub {
             .session_of(id)
             .and_then(|(it, _)| it.record.principal.clone())
             .is_some_and(|it| self.has_too_many(&it));
-        let terms = self.terms();
+        let (terms, is_offered) = (self.terms(), self.site.limits.offers_recovery);
         let (session, press) = self.session_of(id).ok_or(Refusal::Unauthenticated)?;
         if let Some(wait) = session.enablings.wait(press.now.at) {
             return Err(Refusal::RateLimited(wait));
@@ -251,6 +251,7 @@ impl Hub {
         session.enablings.count(press.now.at);
         let token = match &session.token {
             Some(token) => token.clone(),
+            None if !is_offered => return Err(Refusal::Disabled),
             None if is_full => return Err(Refusal::Full),
             None => session.new_token(press),
         };
@@ -260,8 +261,8 @@ impl Hub {
     /// What a client is told with each token.
     pub(super) fn terms(&self) -> Value {
         json!({
-            "ttl_seconds": self.site.limits.ttl.as_secs(), "durability": self.mirror.durability(),
-            "max_buffered_messages": MESSAGES, "recovery_endpoints": self.site.endpoints,
+            "ttl_seconds": self.site.limits.ttl.as_secs(), "durability": self.durability(),
+            "max_buffered_messages": self.site.limits.room.messages, "recovery_endpoints": self.site.endpoints,
         })
     }
 

@@ -11,7 +11,7 @@ use super::Hub;
 use super::mirror::{Shipment, parcel};
 use crate::letter::{Matter, Parcel, Verdict};
 use crate::session::SessionId;
-use crate::{Action, Letter, Peer};
+use crate::{Action, Letter, Peer, Replication};
 
 /// Between two rosters, and after a shipment that was lost.
 pub(super) const ROSTER: Duration = Duration::from_secs(1);
@@ -41,6 +41,11 @@ impl Hub {
             // Its copies of them end by themselves.
             return mirror.ended.clear();
         }
+        // An empty roster ends the copies that there are.
+        let is_wanted = self.site.limits.replication != Replication::Off;
+        if !is_wanted {
+            mirror.due.clear();
+        }
         let has_roster = now >= mirror.roster_at || !mirror.is_in_step;
         if mirror.under_way.is_some()
             || now < mirror.rests_until
@@ -50,7 +55,10 @@ impl Hub {
         }
         let (parcels, sessions) = self.pack();
         let mirror = &mut self.mirror;
-        let recoverable = self.sessions.values().filter(|it| it.is_recoverable());
+        let recoverable = self
+            .sessions
+            .values()
+            .filter(|it| is_wanted && it.is_recoverable());
         let roster = has_roster.then(|| recoverable.map(|it| it.record.id.clone()).collect());
         if has_roster {
             mirror.roster_at = now + ROSTER;
@@ -120,10 +128,29 @@ impl Hub {
         Some(shipment.sent_at + self.site.limits.peer_ack_timeout)
     }
 
+    pub(super) fn waits_for_copy(&self) -> bool {
+        self.mirror.is_in_step && self.site.limits.replication == Replication::BeforeSend
+    }
+
+    pub(super) fn durability(&self) -> &'static str {
+        if self.waits_for_copy() {
+            "cluster"
+        } else {
+            "node"
+        }
+    }
+
     pub(super) fn set_in_step(&mut self, is_in_step: bool) {
-        if std::mem::replace(&mut self.mirror.is_in_step, is_in_step) != is_in_step {
+        self.keeping_clients_told(|hub| hub.mirror.is_in_step = is_in_step);
+    }
+
+    /// Makes a `change` that may be one of their durability.
+    pub(super) fn keeping_clients_told(&mut self, change: impl FnOnce(&mut Self)) {
+        let before = self.waits_for_copy();
+        change(self);
+        if self.waits_for_copy() != before {
             let recoverable = self.sessions.values().filter(|it| it.is_recoverable());
-            let data = json!({ "durability": self.mirror.durability() });
+            let data = json!({ "durability": self.durability() });
             for id in recoverable
                 .map(|it| it.record.id.clone())
                 .collect::<Vec<_>>()

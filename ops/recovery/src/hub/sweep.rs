@@ -15,8 +15,6 @@ use crate::{Action, Close, ConnectionId, Peer};
 /// For the first message, and for a session.
 const FIRST_WORD: Duration = Duration::from_secs(10);
 const FIRST_SESSION: Duration = Duration::from_mins(1);
-const PING: Duration = Duration::from_secs(15);
-const DEAD: Duration = Duration::from_secs(35);
 /// So long before its credential ends a client is told.
 const WARNING: Duration = Duration::from_mins(1);
 /// Most bytes in the caches of a node's own sessions.
@@ -85,7 +83,7 @@ impl Hub {
         if attachment.is_some_and(|it| it.is_stuck(now)) {
             return Err(Close::SLOW);
         }
-        if now - connection.heard_at >= DEAD {
+        if now - connection.heard_at >= self.site.limits.dead_after {
             return Err(Close::SILENT);
         }
         // Who could not go on there loses less by staying.
@@ -93,7 +91,7 @@ impl Hub {
             self.go_away(id, "switchover", 0);
             return Err(Close::RESTART);
         }
-        if now - connection.pinged_at >= PING {
+        if now - connection.pinged_at >= self.site.limits.ping_interval {
             connection.pinged_at = now;
             self.actions
                 .push(Action::Ping(id, attachment.map_or(0, |it| it.flushed)));

@@ -93,15 +93,20 @@ impl Story {
                 self.step(Step::Happen(node, 3));
                 (0..self.world.log.len() % 4).for_each(|_| self.step(Step::Carry));
                 self.read(self.world.log.len() % 3);
-                self.world.kill(node);
-                self.unheard[node].clear();
-                if is_noticed {
-                    self.world.handle(1 - node, Event::Peer(Peer::Dead));
-                }
-                self.connect(1 - node);
-                self.world.meet();
+                self.kill(is_noticed);
             }
         }
+    }
+
+    fn kill(&mut self, is_noticed: bool) {
+        let node = self.node();
+        self.world.kill(node);
+        self.unheard[node].clear();
+        if is_noticed {
+            self.world.handle(1 - node, Event::Peer(Peer::Dead));
+        }
+        self.connect(1 - node);
+        self.world.meet();
     }
 
     fn connect(&mut self, node: usize) {
@@ -254,6 +259,33 @@ proptest! {
         prop_assert!(numbers.iter().zip(1..).all(|(seq, due)| *seq == due));
         let mut recoveries = got.iter().filter(|it| it["type"] == "recover_session");
         prop_assert!(recoveries.all(|it| it["error"].as_str().unwrap().starts_with("Cannot recover session")));
+    }
+}
+
+proptest! {
+    // `.ci/run nightly` has 500.
+    #![proptest_config(ProptestConfig::with_cases(std::env::var("TANDEM_STREAMS").map_or(4, |it| it.parse().unwrap())))]
+
+    #[test]
+    fn c54_the_owner_dies_anywhere_in_ten_thousand_messages(
+        bursts in proptest::collection::vec((0..2_usize, 0..6, 0..60_usize), 200),
+        (fatal, is_noticed) in (0..200_usize, any::<bool>()),
+    ) {
+        let mut story = Story::new(World::pair());
+        for (number, (node, letters, read)) in bursts.into_iter().enumerate() {
+            story.step(Step::Happen(node, 50));
+            story.step(Step::Exchange);
+            (0..letters).for_each(|_| story.step(Step::Carry));
+            story.read(read);
+            if number == fatal {
+                story.kill(is_noticed);
+            }
+            // Else the client would soon be further behind than a cache is long.
+            if number % 8 == 7 {
+                story.catch_up();
+            }
+        }
+        story.check();
     }
 }
 

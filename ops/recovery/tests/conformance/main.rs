@@ -10,5 +10,6 @@
 mod channels;
 mod histories;
 mod one_node;
+mod settings;
 mod two_nodes;
 mod world;

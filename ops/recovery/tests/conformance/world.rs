@@ -47,21 +47,21 @@ pub(crate) struct World {
     lives: u8,
 }
 
-fn hub(node: usize, life: u8, now: Moment) -> Hub {
+fn site(node: usize) -> Site {
     let limits = Limits {
         connections_per_key: 1_000,
         trusted: vec!["192.0.2.1/32".parse().unwrap()],
         ..Limits::default()
     };
-    Hub::new(
-        Site {
-            node: ["a", "b"][node].to_owned(),
-            limits,
-            ..Site::default()
-        },
-        &[life; 32],
-        now,
-    )
+    Site {
+        node: ["a", "b"][node].to_owned(),
+        limits,
+        ..Site::default()
+    }
+}
+
+fn hub(node: usize, life: u8, now: Moment) -> Hub {
+    Hub::new(site(node), &[life; 32], now)
 }
 
 pub(crate) fn row(key: &str, value: impl Into<Value>, is_conflated: bool) -> Row {
@@ -103,6 +103,15 @@ impl World {
         let mut world = Self::new();
         world.meet();
         world
+    }
+
+    /// Both nodes get the usual limits with this `change`.
+    pub(crate) fn configure(&mut self, change: impl Fn(&mut Limits)) {
+        for node in [A, B] {
+            let mut site = site(node);
+            change(&mut site.limits);
+            self.handle(node, Event::Configured(site));
+        }
     }
 
     pub(crate) fn meet(&mut self) {

@@ -3,7 +3,7 @@
 use super::authority::NAME;
 use super::{Branch, Item, Kind, Leaf};
 use crate::keyword::words;
-use crate::valid::OtlpProtocol;
+use crate::valid::{OtlpProtocol, Replication};
 
 /// Where a node listens.
 pub static API_ADDRESS: Leaf = Leaf::new(
@@ -43,6 +43,86 @@ pub static CONNECTIONS_PER_KEY: Leaf = Leaf::new(
     "Those of them that have one API key, or one login.",
 )
 .default("20");
+
+/// Whether sessions can be recovered.
+pub static RECOVERY: Leaf = Leaf::new(
+    "session-recovery",
+    Kind::Flag,
+    "Whether WebSocket clients get recovery tokens; those that have one keep it.",
+)
+.default("true");
+
+/// How many messages a session keeps.
+pub static RECOVERY_MESSAGES: Leaf = Leaf::new(
+    "recovery-messages",
+    Kind::number(100, 10_000),
+    "How many of its last messages a recoverable session keeps.",
+)
+.default("1000");
+
+/// How large they may be.
+pub static RECOVERY_SIZE: Leaf = Leaf::new(
+    "recovery-size",
+    Kind::number(1_024, 4_096),
+    "How much these may be together.",
+)
+.default("4096")
+.unit("KiB");
+
+/// When the other node gets them.
+pub static REPLICATION: Leaf = Leaf::new(
+    "recovery-replication",
+    Kind::Choice(words::<Replication>),
+    "When the other node gets them: only before-send keeps every session when a node dies.",
+)
+.default("before-send");
+
+/// How long a recovery waits for the other node.
+pub static CLAIM_WAIT: Leaf = Leaf::new("claim-wait", Kind::number(100, 10_000), "For how long a recovery waits for the node that has the session, or for a quorum to do without it.").default("1500").unit("ms");
+
+/// How often an address may recover.
+pub static RECOVERIES: Leaf = Leaf::new(
+    "recoveries-per-address",
+    Kind::number(3, 100),
+    "Recoveries of one address in ten seconds.",
+)
+.default("3");
+
+/// How often a client is pinged.
+pub static PING_INTERVAL: Leaf = Leaf::new(
+    "ping-interval",
+    Kind::number(1, 300),
+    "Between two pings of a WebSocket client.",
+)
+.default("15")
+.unit("s");
+
+/// How long it has for its answer.
+pub static PONG_TIMEOUT: Leaf = Leaf::new(
+    "pong-timeout",
+    Kind::number(2, 300),
+    "A client that has been silent for ping-interval and this loses its connection.",
+)
+.default("20")
+.unit("s");
+
+/// When a client is behind.
+pub static QUEUE_SOFT: Leaf = Leaf::new(
+    "queue-soft-limit",
+    Kind::number(32, 1_024),
+    "With so much unsent a client gets only the last state of each thing.",
+)
+.default("512")
+.unit("KiB");
+
+/// When it is given up.
+pub static QUEUE_HARD: Leaf = Leaf::new(
+    "queue-hard-limit",
+    Kind::number(512, 2_048),
+    "With so much unsent, beside a replay of recovery-size, it loses its connection.",
+)
+.default("2048")
+.unit("KiB");
 
 /// How long a session waits for its client.
 pub static RECOVERY_TTL: Leaf = Leaf::new(
@@ -102,8 +182,18 @@ pub static API: Branch = Branch {
         Item::Leaf(&REQUESTS),
         Item::Leaf(&CONNECTIONS),
         Item::Leaf(&CONNECTIONS_PER_KEY),
+        Item::Leaf(&RECOVERY),
         Item::Leaf(&RECOVERY_TTL),
+        Item::Leaf(&RECOVERY_MESSAGES),
+        Item::Leaf(&RECOVERY_SIZE),
+        Item::Leaf(&REPLICATION),
         Item::Leaf(&PEER_ACK_TIMEOUT),
+        Item::Leaf(&CLAIM_WAIT),
+        Item::Leaf(&RECOVERIES),
+        Item::Leaf(&PING_INTERVAL),
+        Item::Leaf(&PONG_TIMEOUT),
+        Item::Leaf(&QUEUE_SOFT),
+        Item::Leaf(&QUEUE_HARD),
         Item::Leaf(&PROMETHEUS),
         Item::Branch(&TRUSTED_PREFIX),
         Item::Branch(&ALLOWED_ORIGIN),

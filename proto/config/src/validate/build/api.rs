@@ -6,9 +6,11 @@ use super::authority::each;
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::api::{
-    ALLOWED_ORIGIN, API, CA_FILE, CONNECTIONS, CONNECTIONS_PER_KEY, ENDPOINT, GRAPH, GRAPH_METRIC,
-    GRAPH_NODE, GRAPH_SERIES, INTERVAL, OPENTELEMETRY, ORIGIN, PEER_ACK_TIMEOUT, PORT, PREFIX,
-    PROMETHEUS, PROTOCOL, RECOVERY_TTL, REPORT, REQUESTS, TRUSTED_PREFIX,
+    ALLOWED_ORIGIN, API, CA_FILE, CLAIM_WAIT, CONNECTIONS, CONNECTIONS_PER_KEY, ENDPOINT, GRAPH,
+    GRAPH_METRIC, GRAPH_NODE, GRAPH_SERIES, INTERVAL, OPENTELEMETRY, ORIGIN, PEER_ACK_TIMEOUT,
+    PING_INTERVAL, PONG_TIMEOUT, PORT, PREFIX, PROMETHEUS, PROTOCOL, QUEUE_HARD, QUEUE_SOFT,
+    RECOVERIES, RECOVERY, RECOVERY_MESSAGES, RECOVERY_SIZE, RECOVERY_TTL, REPLICATION, REPORT,
+    REQUESTS, TRUSTED_PREFIX,
 };
 use crate::schema::authority::NAME;
 use crate::schema::metrics::SYSTEM;
@@ -21,6 +23,16 @@ pub(super) fn api(router: &Block) -> Result<Api, Problem> {
         requests_per_second: block.get(&REQUESTS)?,
         connections: block.get(&CONNECTIONS)?,
         connections_per_key: block.get(&CONNECTIONS_PER_KEY)?,
+        recovery: block.get(&RECOVERY)?,
+        recovery_messages: block.get(&RECOVERY_MESSAGES)?,
+        recovery_kib: block.get(&RECOVERY_SIZE)?,
+        replication: block.get(&REPLICATION)?,
+        claim_wait: Duration::from_millis(block.get(&CLAIM_WAIT)?),
+        recoveries_per_address: block.get(&RECOVERIES)?,
+        ping_interval: Duration::from_secs(block.get(&PING_INTERVAL)?),
+        pong_timeout: Duration::from_secs(block.get(&PONG_TIMEOUT)?),
+        queue_soft_kib: block.get(&QUEUE_SOFT)?,
+        queue_hard_kib: block.get(&QUEUE_HARD)?,
         recovery_ttl: Duration::from_secs(block.get(&RECOVERY_TTL)?),
         peer_ack_timeout: Duration::from_millis(block.get(&PEER_ACK_TIMEOUT)?),
         prometheus: block.get(&PROMETHEUS)?,
