@@ -63,6 +63,14 @@ def case_an_order_about_the_role_finds_the_active_node():
     assert standby("POST", f"/ha/switchover?node={lab.other(active)}", asked).status == 409
 
 
+def case_a_switchover_that_is_repeated_with_its_key_moves_the_role_once():
+    active = lab.whole()
+    switch = lambda **more: Rest("a")("POST", "/ha/switchover", {"force": True, **more}, idempotency_key="one")
+    first = lab.until("a switchover", lambda: (it := switch()).status == 200 and it)
+    assert lab.whole() == lab.other(active)
+    assert switch().text == first.text and switch(dry_run=True).status == 422 and lab.whole() == lab.other(active)
+
+
 def case_no_update_is_lost():
     rest = Rest("a")
     shown = rest("GET", "/config")

@@ -19,6 +19,7 @@ mod looker;
 mod openapi;
 mod page;
 mod problem;
+mod repeat;
 mod rest;
 mod socket;
 mod tls;

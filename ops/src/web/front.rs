@@ -21,6 +21,7 @@ use types::access::{Caller, Holder};
 use super::calls::{BASE, ROUTES};
 use super::listener::Client;
 use super::problem::Problem;
+use super::repeat::Orders;
 use super::rest::{self, reply_with, text};
 use super::{Context, openapi, page, socket};
 
@@ -34,6 +35,7 @@ const LOGINS_PER_SECOND: u32 = 2;
 
 pub(super) struct Front {
     pub(super) context: Arc<Context>,
+    pub(super) orders: Orders,
     /// By address, and whether it is that of logins.
     rates: Mutex<BTreeMap<(Option<IpAddr>, bool), Bucket>>,
     /// The holder's id, and when it ends.
@@ -43,6 +45,7 @@ pub(super) struct Front {
 pub(super) fn router(context: &Arc<Context>) -> Router {
     let front = Arc::new(Front {
         context: Arc::clone(context),
+        orders: Orders::default(),
         rates: Mutex::default(),
         tickets: Mutex::default(),
     });
@@ -120,7 +123,7 @@ const PREFLIGHT: (StatusCode, [(&str, &str); 3]) = (
         ("access-control-allow-methods", "GET, POST, PUT, PATCH"),
         (
             "access-control-allow-headers",
-            "authorization, content-type, if-match, if-none-match, traceparent",
+            "authorization, content-type, idempotency-key, if-match, if-none-match, traceparent",
         ),
         ("access-control-max-age", "600"),
     ],
@@ -143,7 +146,7 @@ impl Front {
         })
     }
 
-    fn holder(&self, request: &Request) -> Result<Holder, Problem> {
+    pub(super) fn holder(&self, request: &Request) -> Result<Holder, Problem> {
         let shown =
             text(request.headers(), "authorization").and_then(|value| value.split_once(' '));
         let secret = shown.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));

@@ -7,6 +7,7 @@ use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor};
 use serde_json::{Map, Value, json};
 
 use super::calls::{self, BASE, Manner, ROUTES, Route};
+use super::repeat::LONGEST_KEY;
 use super::rest::{FARTHEST, LONGEST_PAGE, PAGE};
 use crate::gate::Need;
 
@@ -94,6 +95,7 @@ fn operation(route: &Route, schemas: &mut Map<String, Value>) -> Option<Value> {
                 .map(|it| parameter(it.name(), "query", &value(&it, schemas))),
         );
     } else {
+        parameters.push(idempotency_key());
         let schema = reference(&call.input(), schemas);
         fields.insert(
             "requestBody".to_owned(),
@@ -105,6 +107,11 @@ fn operation(route: &Route, schemas: &mut Map<String, Value>) -> Option<Value> {
         ("responses".to_owned(), responses.into()),
     ]);
     Some(operation)
+}
+
+fn idempotency_key() -> Value {
+    let key = json!({ "type": "string", "minLength": 1, "maxLength": LONGEST_KEY, "description": "Within ten minutes this node answers the same order with the same reply, and does not follow it again." });
+    parameter("Idempotency-Key", "header", &key)
 }
 
 fn parameter(name: &str, place: &str, schema: &Value) -> Value {

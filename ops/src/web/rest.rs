@@ -31,7 +31,9 @@ pub(super) async fn answer(front: Arc<Front>, route: &'static Route, request: Re
     );
     let _counted = front.context.calls.subscribe();
     let response = match front.caller(&request) {
-        Ok(caller) => follow(&front, route, caller, request).await.into_response(),
+        Ok(caller) => follow_once(&front, route, caller, request)
+            .await
+            .into_response(),
         // Strangers leave no trace: they would fill the collector.
         Err(problem) => return problem.into_response(),
     };
@@ -43,6 +45,41 @@ pub(super) async fn answer(front: Arc<Front>, route: &'static Route, request: Re
         traceparent: traceparent.as_deref(),
     });
     response
+}
+
+async fn follow_once(
+    front: &Arc<Front>,
+    route: &'static Route,
+    caller: Caller,
+    request: Request,
+) -> Result<Response, Problem> {
+    let Some(key) =
+        text(request.headers(), "idempotency-key").filter(|_| route.method != Method::GET)
+    else {
+        return follow(front, route, caller, request).await;
+    };
+    let key = (front.holder(&request)?.id, key.to_owned());
+    let (head, body) = request.into_parts();
+    let (body, base) = (
+        bytes(body, LARGEST_REQUEST).await?,
+        text(&head.headers, "if-match"),
+    );
+    let all = [
+        format!("{} {} {base:?}\n", head.method, head.uri).as_bytes(),
+        &body,
+    ]
+    .concat();
+    if let Some(reply) = front.orders.begin(&key, &all, front.context.clock.now()) {
+        return Ok(reply);
+    }
+    let (own, request) = (Arc::clone(front), Request::from_parts(head, body.into()));
+    let followed = front.orders.see_through(async move {
+        let reply = follow(&own, route, caller, request).await.into_response();
+        own.orders.end(&key, reply).await
+    });
+    followed
+        .await
+        .map_err(|_| tonic::Status::internal("the order has failed").into())
 }
 
 async fn follow(
@@ -264,16 +301,7 @@ pub(super) async fn object(
     body: axum::body::Body,
     most: usize,
 ) -> Result<Map<String, Value>, Problem> {
-    let bytes = tokio::time::timeout(PATIENCE, axum::body::to_bytes(body, most)).await;
-    let bytes = bytes
-        .map_err(|_| Problem::new(StatusCode::REQUEST_TIMEOUT, "late", "the body did not come"))?;
-    let bytes = bytes.map_err(|_| {
-        Problem::new(
-            StatusCode::PAYLOAD_TOO_LARGE,
-            "too-large",
-            format!("a body has {most} bytes at most"),
-        )
-    })?;
+    let bytes = bytes(body, most).await?;
     if bytes.is_empty() {
         return Ok(Map::new());
     }
@@ -284,6 +312,19 @@ pub(super) async fn object(
             error.line(),
             error.column()
         ))
+    })
+}
+
+async fn bytes(body: axum::body::Body, most: usize) -> Result<axum::body::Bytes, Problem> {
+    let bytes = tokio::time::timeout(PATIENCE, axum::body::to_bytes(body, most)).await;
+    let bytes = bytes
+        .map_err(|_| Problem::new(StatusCode::REQUEST_TIMEOUT, "late", "the body did not come"))?;
+    bytes.map_err(|_| {
+        Problem::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            "too-large",
+            format!("a body has {most} bytes at most"),
+        )
     })
 }
 
