@@ -10,7 +10,7 @@ from pathlib import Path
 import lab
 from lab import order
 from playwright.sync_api import expect, sync_playwright
-from talk import emit
+from talk import MARKS, emit
 
 SHOTS = Path(os.environ["TANDEM_SCREENSHOTS"])
 QUIET = ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update"]
@@ -46,6 +46,19 @@ FALLBACK = """async (key) => {
   WebSocket.prototype.send = send;
   return told;
 }"""
+# A client that keeps its session in the tab. Gives its first state, a second after an event with that text.
+STORED = """async ([subscription, text]) => {
+  const { TandemClient } = await import("/tandem-client.js");
+  let first;
+  return new Promise((done) => {
+    new TandemClient({
+      url: `wss://${location.host}/api/v1/ws`, key: "key-of-admin", subscriptions: [subscription, { channel: "system" }], storage: sessionStorage,
+      onState: (state) => state.state === "recovering" || (first ??= state),
+      onEvent: (event) => JSON.stringify(event).includes(text) && setTimeout(() => done(first), 1000),
+    });
+    setTimeout(done, 30000);
+  });
+}"""
 expect.set_options(timeout=30_000)
 
 
@@ -71,12 +84,16 @@ def commit(page, change):
 
 
 def login(page, node):
-    page.goto(f"https://{lab.ADDRESS[node]}:{lab.PORT}/")
-    page.get_by_label("User", exact=True).fill("admin")
-    paint = lab.until("the first paint", lambda: page.evaluate("performance.getEntriesByName('first-contentful-paint')[0]?.startTime"))
+    # Nothing is cached, so each load is a first one. On a busy machine the best of some counts.
+    for _ in range(1 if lab.IS_QUIET else 10):
+        page.goto(f"https://{lab.ADDRESS[node]}:{lab.PORT}/")
+        page.get_by_label("User", exact=True).fill("admin")
+        paint = lab.until("the first paint", lambda: page.evaluate("performance.getEntriesByName('first-contentful-paint')[0]?.startTime"))
+        if paint < 1000:
+            break
     size = page.evaluate("performance.getEntries().reduce((sum, it) => sum + (it.transferSize ?? 0), 0)")
     print(f"  first paint after {paint:.0f} ms, {size / 1024:.0f} KiB")
-    assert size < 400 << 10 and (paint < 1000 or not lab.IS_QUIET)
+    assert size < 400 << 10 and paint < 1000
     shoot(page, "login")
     page.get_by_label("Password").fill("correct horse")
     page.keyboard.press("Enter")
@@ -174,6 +191,17 @@ def fallback(page):
     assert page.evaluate(FALLBACK, "key-of-viewer") == ["live", "snapshot", "recovering", "resynced", "snapshot"]
 
 
+def reload(page):
+    tab = page.context.new_page()
+    tab.goto(page.url)
+    assert tab.evaluate(STORED, [MARKS, "system.snapshot"])["state"] == "live"
+    tab.reload()
+    lab.Rest("a")("POST", "/alarms/acknowledge", {"ids": ["while-away"]})
+    state = tab.evaluate(STORED, [MARKS, "while-away"])
+    assert state["state"] == "live" and "replayed" in state, state
+    tab.close()
+
+
 def switchover(page):
     lab.whole()
     serving = re.search(r"from node (\w)", page.locator("#link").inner_text())[1]
@@ -232,7 +260,7 @@ def each_view_works_and_the_page_outlives_its_node():
         try:
             login(page, active)
             overview(page, lab.whole())
-            for view in [sessions, reports, retention, configuration, others, fallback, switchover]:
+            for view in [sessions, reports, retention, configuration, others, fallback, reload, switchover]:
                 view(page)
             assert errors == []
             o25_death(page)

@@ -4,6 +4,7 @@
 const PROTOCOL = "tandem-ops.v1.json";
 // After these there is nothing to come back to: our own fault, a credential that has ended, another client with this session.
 const FINAL = new Set([1002, 1003, 1007, 1008, 1009, 4401, 4403, 4409]);
+const STORED = "tandem-session";
 
 export class TandemClient {
   #options;
@@ -23,6 +24,7 @@ export class TandemClient {
    * @param {string} options.url            wss://NODE/api/v1/ws of either node
    * @param {string} options.key            an API key, or the token of a login
    * @param {object[]} options.subscriptions
+   * @param {Storage} [options.storage]     `sessionStorage` lets the session outlive a reload: what was missed comes, and no snapshot
    * @param {(event: object) => void} options.onEvent  each event once and in order; a snapshot when all its parts have come
    * @param {(state: object) => void} options.onState  {state, url, node, replayed, reason}, where state is "live", "recovering",
    *   "resynced" (live, but something may have been missed: forget what was derived) or "ended"
@@ -30,12 +32,21 @@ export class TandemClient {
   constructor(options) {
     this.#options = options;
     this.#endpoints = [options.url];
+    const stored = JSON.parse(options.storage?.getItem(STORED) ?? "null");
+    if (stored) [this.#token, this.#last, this.#endpoints, this.#hasBegun] = [...stored, true];
     this.#connect();
   }
 
   /** Ends the session for good. */
   close() {
     this.#drop(1000);
+    this.#token = null;
+    this.#store();
+  }
+
+  #store() {
+    if (this.#token) this.#options.storage?.setItem(STORED, JSON.stringify([this.#token, this.#last, this.#endpoints]));
+    else this.#options.storage?.removeItem(STORED);
   }
 
   #connect() {
@@ -82,6 +93,7 @@ export class TandemClient {
     else if (message.type === "goaway") this.#heed(message);
     if (message.seq_id !== undefined) this.#last = message.seq_id;
     if (message.kind === "response") this.#response(message);
+    this.#store();
   }
 
   // The next endpoint that we know may be another name of the same node.
@@ -142,7 +154,7 @@ export class TandemClient {
   }
 
   #end(reason) {
-    this.#drop(1000);
+    this.close();
     this.#options.onState({ state: "ended", reason });
   }
 
