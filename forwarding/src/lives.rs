@@ -1,8 +1,10 @@
 //! How sessions begin, change and end, as a worker counts it (observability.md 4.2). It costs no look at the clock: setups are
 //! timed when their turn is over, and lives by what the record says.
 
+use core::ops::Range;
 use core::time::Duration;
 
+use parking_lot::Mutex;
 use types::{Durations, Instant, Protocol, SessionRecord, TcpState};
 
 use crate::counters::{Counter, Histogram, WorkerCounters};
@@ -95,11 +97,28 @@ pub(crate) struct Setup {
     pub(crate) since: Instant,
 }
 
+/// Of so many sessions that are opened one is a [`Sample`] (observability.md 8.1).
+const SAMPLED: u64 = 10_000;
+
+/// A setup that is traced.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Sample {
+    /// Of its first packet.
+    pub transport: Transport,
+    /// Else it was refused.
+    pub is_opened: bool,
+    /// Until that packet had left.
+    pub time: Range<Instant>,
+}
+
 /// One worker's.
 #[derive(Debug, Default)]
 pub struct Lives {
     /// Refused, and opened.
     setups: [[Histogram; 2]; Transport::ALL.len()],
+    /// The last of each that was not taken yet. Nobody waits for these locks.
+    samples: [Mutex<Option<Sample>>; 2],
+    opened: Counter,
     modified: [Counter; Modification::ALL.len()],
     ended: [Counter; Ending::ALL.len()],
     spans: Histogram,
@@ -125,6 +144,42 @@ impl Lives {
     /// For how long those were in the table.
     pub fn spans(&self) -> Durations {
         self.spans.get()
+    }
+
+    /// The last refusal and the last sampled session since this was called before.
+    pub fn take_samples(&self) -> Vec<Sample> {
+        self.samples
+            .iter()
+            .filter_map(|it| it.try_lock()?.take())
+            .collect()
+    }
+
+    fn set_up(
+        &self,
+        Setup {
+            transport,
+            is_opened,
+            since,
+        }: Setup,
+        now: Instant,
+    ) {
+        if let Some(histogram) = self.of_setups(transport, is_opened) {
+            histogram.add(1, now.saturating_since(since));
+        }
+        let is_sampled = !is_opened || self.opened.get().is_multiple_of(SAMPLED);
+        self.opened.add(is_opened.into());
+        if is_sampled
+            && let Some(mut slot) = self
+                .samples
+                .get(usize::from(is_opened))
+                .and_then(Mutex::try_lock)
+        {
+            *slot = Some(Sample {
+                transport,
+                is_opened,
+                time: since..now,
+            });
+        }
     }
 
     fn of_setups(&self, transport: Transport, is_opened: bool) -> Option<&Histogram> {
@@ -165,9 +220,7 @@ impl Shard {
     pub fn time_setups(&mut self, now: Instant) {
         let lives = &self.env.counters.lives;
         for setup in self.state.setups.drain(..) {
-            if let Some(histogram) = lives.of_setups(setup.transport, setup.is_opened) {
-                histogram.add(1, now.saturating_since(setup.since));
-            }
+            lives.set_up(setup, now);
         }
     }
 }
@@ -177,5 +230,45 @@ impl Handle {
     pub fn lives<T>(&self, read: impl Fn(&Lives) -> T) -> Vec<T> {
         let crew = self.0.crew.load();
         crew.counters().map(|it| read(&it.lives)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_session_in_ten_thousand_is_a_sample_and_the_last_refusal() {
+        let (lives, since) = (Lives::default(), Instant::START);
+        let set_up = |transport, is_opened| {
+            lives.set_up(
+                Setup {
+                    transport,
+                    is_opened,
+                    since,
+                },
+                since,
+            );
+        };
+        let mut taken = Vec::new();
+        for _ in 0..2 * SAMPLED {
+            set_up(Transport::Tcp, true);
+            taken.extend(lives.take_samples());
+        }
+        set_up(Transport::Tcp, false);
+        set_up(Transport::Udp, false);
+        taken.extend(lives.take_samples());
+        let taken: Vec<_> = taken
+            .iter()
+            .map(|it| (it.transport, it.is_opened))
+            .collect();
+        assert_eq!(
+            taken,
+            [
+                (Transport::Tcp, true),
+                (Transport::Tcp, true),
+                (Transport::Udp, false)
+            ]
+        );
     }
 }

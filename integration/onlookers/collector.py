@@ -2,13 +2,16 @@
 
 import asyncio
 import os
+import re
 import ssl
+import statistics
 import subprocess
 import sys
 import threading
 import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
@@ -70,24 +73,36 @@ class Http(BaseHTTPRequestHandler):
 def failover(has_died):
     """Causes one; gives the two nodes and the epoch."""
     old = lab.whole()
-    if has_died:
+
+    async def outlive():
+        talk = await Talk.session(node=old)
+        if talk.terms["durability"] != "cluster":
+            await talk.until(lambda it: it["type"] == "session.durability")
         order(f"kill {old}")
         until("the takeover", lambda: lab.get(lab.other(old), "/ha/history")["changes"][0]["name"] == lab.other(old))
+        await talk.moved(lab.other(old))
+
+    if has_died:
+        asyncio.run(outlive())
         order(f"start {old}")
     else:
         assert lab.Rest(old)("POST", "/ha/switchover", {"force": True}).status == 200
     return old, lab.other(old), lab.get(lab.whole(), "/ha")["epoch"]
 
 
-def one_trace(old, new, epoch):
+def one_trace(old, new, epoch, has_died=False):
     spans = lambda: [(node, it) for node, it in got["traces"] if attributes(it).get("tandem.ha.epoch") == epoch]
-    until("spans of both nodes", lambda: {(new, "ha.failover"), (old, "ha.demote")} <= {(node, it.name) for node, it in spans()})
+    wanted = {(new, "ha.failover"), (new, "vrrp.transition"), (old, "ha.demote"), (new, "ops.takeover") if has_died else (old, "vrrp.transition")}
+    until("spans of both nodes", lambda: wanted <= {(node, it.name) for node, it in spans()})
     [root] = [it for _, it in spans() if not it.parent_span_id]
-    assert all(it.trace_id == root.trace_id and it.parent_span_id in (b"", root.span_id) for _, it in spans())
+    names = {b"": None} | {it.span_id: it.name for _, it in spans()}
+    parents = {"ha.failover": None, "vrrp.garp": "vrrp.transition"}
+    assert all(it.trace_id == root.trace_id and names[it.parent_span_id] == parents.get(it.name, "ha.failover") for _, it in spans())
     ends = {it.name: it.end_time_unix_nano for _, it in spans()}
     assert root.start_time_unix_nano <= ends["ha.detect"] <= ends["ha.decide"] <= ends["session.activate"] <= root.end_time_unix_nano
     linked = lambda: {(node, it.event_name) for node, it in got["logs"] if it.trace_id == root.trace_id}
-    until("its logs", lambda: linked() == {(new, "tandem.ha.failover.completed"), (old, "tandem.ha.demoted")})
+    logs = {(new, "tandem.ha.failover.started"), (new, "tandem.ha.failover.completed"), (old, "tandem.ha.demoted")}
+    until("its logs", lambda: linked() == logs | ({(old, "tandem.process.exited")} if has_died else set()))
     return root
 
 
@@ -106,6 +121,14 @@ def case_metrics_are_those_of_the_registry_and_each_node_has_its_id():
         it = resources[node]
         name = f"{it.get('host.id', '')}/{it['tandem.cluster.id']}/pair/{node}"
         assert it["service.instance.id"] == str(uuid.uuid5(uuid.UUID("4d63009a-8d0f-11ee-aad7-4c796ed8e320"), name))
+
+
+def spans_named(name):
+    return [it for _, it in got["traces"] if it.name == name]
+
+
+def logged(name):
+    return until(name, lambda: [it for _, it in got["logs"] if it.event_name == name])[-1]
 
 
 def metric(node, name):
@@ -131,6 +154,17 @@ def case_counters_follow_what_happens_to_sessions():
     for name in ["thread.task.duration", "thread.cpu.time", "raft.fsync.duration", "ha.link.rtt", "ha.link.io", "garp.bursts", "event.log.size"]:
         assert total(active, f"tandem.{name}") > 0, name
     assert total(active, "tandem.vrrp.transitions", "backup", "active") >= 4
+    until("the first session's span", lambda: any(attributes(it)["outcome"] == "success" for it in spans_named("session.setup")))
+
+
+def case_commands_are_traced_and_logins_are_logged():
+    show = [os.environ["TANDEM_PROGRAM"], "show", "fib", "--socket", "a/tandem.sock"]
+    is_traced = lambda: any(attributes(it)["rpc.method"] == "ShowFib" for it in spans_named("cli.command"))
+    until("one in ten", lambda: subprocess.check_output(show) and is_traced(), 90)
+    assert lab.Rest("a", None)("POST", "/login", {"user": "admin", "password": "correct horse"}).status == 200
+    it = attributes(logged("tandem.user.login"))
+    assert (it["user.name"], it["process.pid"], it["process.executable.name"]) == (f"admin from {HERE}", int(order("pid a")), "tandem")
+    assert 0 < time.time() - datetime.fromisoformat(it["process.creation.time"]).timestamp() < 3600
 
 
 def case_o22_states_are_one_hot_and_histograms_count_what_has_happened():
@@ -159,6 +193,7 @@ def case_a_commit_is_one_trace_and_a_call_goes_on_in_its_caller_s():
     revision = lab.get("a", "/config")["revision"]
     [root] = until("the commit", lambda: [it for _, it in got["traces"] if attributes(it).get("tandem.config.revision") == revision])
     until("both nodes' parts", lambda: {node for node, it in got["traces"] if it.parent_span_id == root.span_id} == {"a", "b"})
+    assert {it.name for _, it in got["traces"] if it.parent_span_id == root.span_id} == {"config.validate", "config.replicate", "config.apply"}
     lab.Rest("a")("GET", "/ha", traceparent=f"00-{'ab' * 16}-{'cd' * 8}-01")
     [call] = until("the call", lambda: [it for _, it in got["traces"] if it.trace_id.hex() == "ab" * 16])
     assert (call.name, call.parent_span_id.hex()) == ("GET /api/v1/ha", "cd" * 8)
@@ -172,6 +207,7 @@ def case_a_session_that_moves_is_traced():
     is_it = lambda node, it: (node, it.name) == ("b", "ws.recover") and attributes(it)["tandem.ws.moved"]
     until("its span", lambda: any(is_it(*it) for it in got["traces"]))
     until("its count", lambda: total("b", "tandem.ws.recoveries", "ok_peer") == total("b", "tandem.ws.recovery.replayed") == 1)
+    assert "from the other node" in logged("tandem.ws.recovery").body.string_value
 
 
 def case_over_tls_the_authority_is_a_file_and_no_device():
@@ -205,8 +241,27 @@ def case_o20_what_may_do_better_is_tried_again_and_the_rest_is_counted():
     until("the counts", lambda: grown("failures") == 2 and grown("rejected") > 0)
 
 
+def pace_of(node):
+    """Milliseconds for a packet through the router and back, one after the other, and for a call; medians of ten rounds."""
+    rest, trips, calls = lab.Rest(node), [], []
+    for _ in range(10):
+        said = subprocess.check_output(lab.inside("client a", "ping", "-q", "-A", "-i", "0.002", "-c", "50", "203.0.113.10"), text=True)
+        trips.append(float(re.search(r"= [\d.]+/([\d.]+)/", said)[1]))
+        begun = time.perf_counter()
+        assert all(rest("GET", "/system/version").status == 200 for _ in range(10))
+        calls.append(100 * (time.perf_counter() - begun))
+    return statistics.median(trips), statistics.median(calls)
+
+
+def is_unchanged(node, earlier):
+    """The pace that the node had then is about what it has now, with a collector that is well."""
+    for what, then, now in zip(["a round trip through the router", "a call"], earlier, pace_of(node)):
+        print(f"  {what} took {then:.3f} ms, and takes {now:.3f} ms with a sound collector")
+        assert then < (1.5 * now + 0.1 if lab.IS_QUIET else 5 * now + 20)
+
+
 def endure(node, end):
-    """Memory and forwarding of the active node are none the worse until then; gives the data points that it has dropped meanwhile."""
+    """Memory and forwarding of the active node are none the worse until then; gives the data points that it has dropped meanwhile, and its pace then."""
     before, earlier = lab.resident_mib(node), stat(node, "telemetry/dropped", "metrics")
     end = max(end, time.monotonic() + 3)
     ping = ["ping", "-q", "-i", "0.01", "-c", str(int(50 * (end - time.monotonic()))), "-W", "5", "203.0.113.10"]
@@ -219,16 +274,19 @@ def endure(node, end):
     assert grown < 32
     forwarded = pings.communicate()[0].splitlines()[-2:]
     print("  meanwhile through the router:", *forwarded)
-    assert " 0% packet loss" in forwarded[0] or not lab.IS_QUIET and pings.returncode == 0
-    return dropped
+    assert float(re.search(r"([\d.]+)% packet loss", forwarded[0])[1]) <= (0 if lab.IS_QUIET else 25)
+    return dropped, pace_of(node)
 
 
 def case_o16_o19_the_trace_of_a_death_waits_for_a_collector_that_is_a_black_hole():
     is_open.clear()
     end, (old, new, epoch) = time.monotonic() + OUTAGE_S, failover(has_died=True)
-    assert (endure(new, end) > 0) == (OUTAGE_S >= 300)
+    dropped, pace = endure(new, end)
+    assert (dropped > 0) == (OUTAGE_S >= 300)
     is_open.set()
-    root = one_trace(old, new, epoch)
+    root = one_trace(old, new, epoch, has_died=True)
+    assert [attributes(it)["tandem.ws.sessions.adopted"] for it in spans_named("ops.takeover") if it.trace_id == root.trace_id] == [1]
+    is_unchanged(new, pace)
     totals = lambda: [it for it in metric(new, "tandem.ha.failover.duration").histogram.data_points if "total" in attributes(it).values()]
     [timed] = until("it to be timed", lambda: [it for it in totals() if it.count])
     cause = attributes(root)["tandem.failover.cause"]
@@ -244,12 +302,13 @@ def case_a_slow_collector_gets_what_it_can_take_and_then_the_rest():
     is_slow.set()
     try:
         since = time.time_ns()
-        endure(active, time.monotonic() + OUTAGE_S)
+        _, pace = endure(active, time.monotonic() + OUTAGE_S)
         until("what was measured meanwhile", lambda: newest() > since)
     finally:
         is_slow.clear()
     since = time.time_ns()
     until("the node to catch up", lambda: newest() > since, 60)
+    is_unchanged(active, pace)
 
 
 def case_o17_o18_by_grpc_a_switchover_is_one_trace_with_a_link_to_the_last():
@@ -304,7 +363,19 @@ def case_metrics_have_the_catalogue_s_names_shapes_units_and_attributes():
     until("the catalogue", are_all_there)
     until("hellos", lambda: total(active, "tandem.bfd.packets", "transmit") > 0)
     print(f"  {len(lines)} instruments of the catalogue have come with their shapes, units and attributes")
+    assert "silent" in logged("tandem.peer_path.state").body.string_value
     lab.edit(f"delete {bgp}")
+
+
+def case_an_alarm_that_is_shelved_and_a_node_that_stops_are_logged():
+    until("the alarm of the silent peer", lambda: lab.get("a", "/alarms")["alarms"], 60)
+    lab.edit("authority router pair maintenance-mode true")
+    assert "maintenance-mode" in logged("tandem.alarm.shelved").body.string_value
+    lab.edit("delete authority router pair maintenance-mode")
+    order("stop b")
+    until("its last word", lambda: logged("tandem.process.exited").body.string_value == "node b stops")
+    order("start b")
+    lab.whole()
 
 
 def case_o21_o24_a_dead_collector_does_not_hold_up_the_end_and_has_seen_no_secret():

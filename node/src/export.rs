@@ -4,30 +4,27 @@
 
 mod failover;
 mod failover_counts;
+mod logs;
 mod measures;
+mod moves;
+mod spans;
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alarms::{Change, Topic};
-use ops::web::Served;
-use recovery::{Attempt, Cursor};
+use recovery::Cursor;
 use runtime::Subsystem;
-use telemetry::kinds::{RECOVERIES, RECOVERY, REPLAYED, REQUEST};
-use telemetry::{Attribute, Figure, Record, Resource, Span, TraceId, Worth};
-use types::alarm::Severity;
-use types::{Instant, Revision};
+use telemetry::{Figure, Resource, Span, Worth};
+use types::Instant;
 
-use crate::operator::{Desk, exact};
+use crate::operator::Desk;
 use crate::plan;
+pub(crate) use moves::Moves;
 
 /// Between two looks at what has happened.
 const GLANCE: Duration = Duration::from_secs(1);
 /// For what waits when the node stops.
 const LAST_WORDS: Duration = Duration::from_secs(1);
-/// A call that takes longer is always traced.
-const SLOW: Duration = Duration::from_secs(1);
 
 /// Exports whenever the configuration names a collector.
 pub(crate) fn start(desk: &Desk, subsystem: &mut Subsystem) {
@@ -35,7 +32,7 @@ pub(crate) fn start(desk: &Desk, subsystem: &mut Subsystem) {
     subsystem.spawn("export", async move {
         let mut teller = Teller {
             desk: &desk,
-            log: Reader::default(),
+            logs: logs::Told::default(),
             alarms: measures::AlarmCounter::new(&desk),
             failovers: failover::Told::default(),
             counted: failover_counts::Counted::new(&desk),
@@ -112,7 +109,7 @@ impl Reader {
 
 struct Teller<'a> {
     desk: &'a Desk,
-    log: Reader,
+    logs: logs::Told,
     alarms: measures::AlarmCounter,
     failovers: failover::Told,
     counted: failover_counts::Counted,
@@ -144,15 +141,8 @@ impl Teller<'_> {
             return;
         }
         self.failovers.tell(desk, is_last);
-        self.log.each(desk, |event| {
-            let is_wanted = matches!(event.topic, Topic::Alarm | Topic::Ha);
-            let worth = if is_wanted {
-                Worth::Failure
-            } else {
-                Worth::Rare
-            };
-            desk.telemetry.record(record(event), worth);
-        });
+        self.logs.tell(desk, is_last);
+        desk.trace_setups();
     }
 }
 
@@ -170,49 +160,6 @@ fn architecture() -> &'static str {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
         other => other,
-    }
-}
-
-fn record(event: &alarms::Event) -> Record {
-    let (name, severity) = match (event.topic, event.alarm.as_ref().map(|(change, _)| *change)) {
-        (Topic::Alarm, Some("add")) => ("tandem.alarm.raised", event.severity),
-        (Topic::Alarm, Some("clear")) => ("tandem.alarm.cleared", Severity::Info),
-        (Topic::Alarm, _) => ("tandem.alarm.acknowledged", Severity::Info),
-        (Topic::Audit, _) => ("tandem.audit", event.severity),
-        (Topic::Config, _) => ("tandem.config.committed", event.severity),
-        (Topic::Ha, _) => ("tandem.ha.state", event.severity),
-        (Topic::Routing, _) => ("tandem.routing.state", event.severity),
-        (Topic::System, _) => ("tandem.system.state", event.severity),
-    };
-    let name = match &event.change {
-        Some(Change::Role { .. }) => "tandem.vrrp.transition",
-        Some(Change::Conflict { .. }) => "tandem.ha.split_brain",
-        Some(Change::Link { .. }) => "tandem.interface.state",
-        Some(Change::Leader { .. }) => "tandem.raft.leader.changed",
-        Some(Change::Verdict { .. } | Change::Peer { .. }) | None => name,
-    };
-    let mut attributes: Vec<(_, Attribute)> = vec![
-        ("tandem.event.sequence", event.sequence.into()),
-        ("process.pid", u64::from(std::process::id()).into()),
-    ];
-    attributes.extend(event.by.as_deref().map(|by| ("user.name", by.into())));
-    if let Some((_, key)) = &event.alarm {
-        attributes.extend([
-            ("tandem.alarm.kind", key.kind.as_str().into()),
-            ("tandem.alarm.severity", event.severity.as_str().into()),
-            (
-                "tandem.alarm.category",
-                alarms::Definition::of(&key.kind).category.as_str().into(),
-            ),
-        ]);
-    }
-    Record {
-        name,
-        unix_ns: event.unix_ms.saturating_mul(1_000_000),
-        severity,
-        body: event.message.clone(),
-        attributes,
-        trace: None,
     }
 }
 
@@ -261,90 +208,6 @@ impl Desk {
                 value: it.value,
             })
             .collect()
-    }
-
-    /// A commit that has made `revision` and has taken so long. Each node adds when it has come into force there.
-    pub(crate) fn trace_commit(&self, revision: Revision, by: &str, took: Duration) {
-        let span = Span::root(
-            self.commit_trace(revision),
-            "config.commit",
-            self.until_now(took),
-        );
-        self.telemetry.spans(
-            vec![
-                span.with("tandem.config.revision", revision.0)
-                    .with("user.name", by),
-            ],
-            Worth::Rare,
-        );
-    }
-
-    /// Each call with a good key is timed. One in ten is traced, and each that fails, is slow, or is sampled by its caller.
-    pub(crate) fn trace_call(&self, call: Served<'_>) {
-        let attributes = [
-            ("http.request.method", call.method),
-            ("http.route", call.route),
-            ("http.response.status_code", &call.status.to_string()),
-        ];
-        self.tally.time(&REQUEST, &attributes, call.took);
-        let mut span = self.served_span(&format!("{} {}", call.method, call.route), call.took);
-        let is_sampled = call
-            .traceparent
-            .and_then(|header| span.follow(header))
-            .unwrap_or_else(|| span.is_chosen());
-        span.is_error = call.status >= 500;
-        if is_sampled || call.status >= 400 || call.took > SLOW {
-            let span = span
-                .with("http.request.method", call.method)
-                .with("http.route", call.route)
-                .with("url.scheme", "https");
-            self.telemetry.spans(
-                vec![span.with("http.response.status_code", u64::from(call.status))],
-                Worth::Common,
-            );
-        }
-    }
-
-    /// Each is timed. Each that has moved a session here is traced, and one in ten of the others.
-    pub(crate) fn trace_recovery(&self, attempt: &Attempt) {
-        let outcome = measures::recovery_outcome(attempt);
-        self.tally.add(&RECOVERIES, &[("outcome", &outcome)], 1.0);
-        self.tally
-            .time(&RECOVERY, &[("outcome", &outcome)], attempt.took);
-        if let Ok(replayed) = attempt.outcome {
-            self.tally.add(&REPLAYED, &[], exact(replayed));
-        }
-        let mut span = self
-            .served_span("ws.recover", attempt.took)
-            .with("tandem.ws.moved", attempt.has_moved);
-        span.is_error = attempt.outcome.is_err();
-        if attempt.has_moved || span.is_chosen() {
-            let span = match attempt.outcome {
-                Ok(replayed) => span.with("tandem.ws.replayed", replayed),
-                Err(code) => span.with("error.type", code),
-            };
-            self.telemetry.spans(vec![span], Worth::Common);
-        }
-    }
-
-    fn served_span(&self, name: &str, took: Duration) -> Span {
-        let when = self.clock.unix_nanos(self.clock.now()).to_string();
-        let mut span = Span::root(
-            TraceId::derive(&["call", self.cluster.id(), &self.site.node, &when]),
-            name,
-            self.until_now(took),
-        );
-        span.is_server = true;
-        span
-    }
-
-    fn commit_trace(&self, revision: Revision) -> TraceId {
-        TraceId::derive(&["commit", self.cluster.id(), &revision.0.to_string()])
-    }
-
-    fn until_now(&self, took: Duration) -> Range<u64> {
-        let now = self.unix_nanos();
-        now.saturating_sub(took.as_nanos().try_into().unwrap_or(u64::MAX))..now
     }
 
     fn unix_nanos(&self) -> u64 {

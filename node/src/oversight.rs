@@ -36,6 +36,7 @@ use crate::operator::Desk;
 use crate::trial;
 pub(crate) use logbook::Logbook;
 pub(crate) use shares::{Shares, Turnover};
+pub(crate) use states::PEER_PATH;
 use vault::Job;
 pub(crate) use vault::Vault;
 use warden::Post;

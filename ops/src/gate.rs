@@ -80,7 +80,20 @@ async fn admit(place: &Place, request: Request<Body>) -> Result<Response<Body>, 
     let badge = Badge::of(&MetadataMap::from_headers(request.headers().clone()));
     let caller = port.admit(uid, badge.credentials).await;
     let caller = caller.map_err(|error| refusal::status(&error))?;
-    follow(place, caller, badge.node, request).await
+    let (method, stopwatch) = (method(&request), runtime::Clock::start());
+    let response = follow(place, caller, badge.node, request)
+        .await
+        .unwrap_or_else(Status::into_http);
+    let outcome = Status::from_header_map(response.headers()).map_or(Code::Ok, |it| it.code());
+    // What there is not has any name.
+    if outcome != Code::Unimplemented {
+        port.commanded(
+            &method,
+            outcome as u8,
+            stopwatch.now() - types::Instant::START,
+        );
+    }
+    Ok(response)
 }
 
 /// Answers the call of somebody who was let in, if they may make it: here, or at `node`.

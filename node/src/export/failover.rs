@@ -12,11 +12,13 @@ use telemetry::{Record, Span, TraceId, Worth};
 use types::alarm::Severity;
 use types::{Epoch, Instant, Name};
 
+use super::moves::ADOPTION;
 use crate::operator::Desk;
 
 /// For the count of lost sessions, which is recorded after the takeover.
 const AFTERMATH: Duration = Duration::from_secs(3);
 
+const STATE: &str = "tandem.vrrp.state";
 pub(super) const PHASE: &str = "tandem.failover.phase";
 pub(super) const CAUSE: &str = "tandem.failover.cause";
 
@@ -31,6 +33,8 @@ struct Seen {
     is_told: bool,
     /// How many routing protocols are; they come back much later.
     protocols: usize,
+    /// Whether the WebSocket sessions are, which come when their clients do.
+    has_adopted: bool,
 }
 
 impl Seen {
@@ -39,6 +43,7 @@ impl Seen {
             since,
             is_told: false,
             protocols: 0,
+            has_adopted: false,
         }
     }
 }
@@ -72,6 +77,9 @@ impl Told {
                     film.converged(protocol);
                     seen.protocols += 1;
                 }
+                if !seen.has_adopted && now - seen.since < 2 * ADOPTION {
+                    seen.has_adopted = film.adopted().is_some();
+                }
             }
             if seen.is_told {
                 continue;
@@ -90,13 +98,9 @@ impl Told {
                 let has_died = left.is_none() && had.at_unix_ms < started_ms;
                 seen.is_told = left.is_some() || has_died;
                 if has_died && of_group().all(|it| it.epoch <= taken.epoch) {
-                    let why = (Some(Reason::ProcessDead), "its process had ended");
-                    film.left(taken.at_unix_ms..started_ms, why);
+                    film.died(started_ms);
                 } else if let Some(left) = left.filter(|it| it.at_unix_ms >= started_ms) {
-                    film.left(
-                        left.at_unix_ms..left.at_unix_ms,
-                        (reason(desk, left), &left.cause),
-                    );
+                    film.gave_way(left);
                 }
             }
         }
@@ -132,8 +136,17 @@ impl Film<'_> {
     fn took(&self, phases: TakeoverPhases) {
         let (taken, trace, node) = (self.taken, self.trace(self.taken), &self.desk.site.node);
         let parts = parts(taken, phases);
+        let decided = nanos(taken.at_unix_ms);
+        let announced =
+            decided.saturating_add(phases.announced_us.unwrap_or(0).saturating_mul(1_000));
+        let transition = self.transition(decided..announced, "active");
         let part = |(name, phase, time): (_, _, Option<_>)| {
-            Some(self.marked(Span::child(trace, node, name, time?), phase))
+            let span = self.marked(Span::child(trace, node, name, time?), phase);
+            Some(if phase == "vip" {
+                span.below(&transition)
+            } else {
+                span
+            })
         };
         let mut spans: Vec<_> = parts.into_iter().filter_map(part).collect();
         let Range { start: begun, end } = whole(spans.iter().map(|it| &it.time));
@@ -153,8 +166,10 @@ impl Film<'_> {
                 lost.not_replicated + lost.no_room + lost.port_collision,
             );
         }
-        spans.push(root);
+        spans.extend([transition, root]);
         self.desk.telemetry.spans(spans, Worth::Failure);
+        let body = format!("node {node} is to take {}: {}", taken.group, taken.cause);
+        self.log("tandem.ha.failover.started", begun, body);
         self.log(
             "tandem.ha.failover.completed",
             end,
@@ -162,11 +177,36 @@ impl Film<'_> {
         );
     }
 
+    /// Of all virtual routers of the group, which move as one.
+    fn transition(&self, time: Range<u64>, to: &str) -> Span {
+        let span = Span::child(
+            self.trace(self.taken),
+            &self.desk.site.node,
+            "vrrp.transition",
+            time,
+        );
+        self.marked(span.with(STATE, to), "vip")
+    }
+
+    /// Tells of the WebSocket sessions that have followed the role; `None` while there is nothing to tell.
+    fn adopted(&self) -> Option<()> {
+        let (desk, begun) = (self.desk, self.taken.at_unix_ms);
+        let (count, last) = desk.moves.after(begun, desk.clock.unix_millis())?;
+        let span = Span::child(
+            self.trace(self.taken),
+            &desk.site.node,
+            "ops.takeover",
+            nanos(begun)..nanos(last),
+        );
+        let span = self.marked(span.with("tandem.ws.sessions.adopted", count), "ops");
+        desk.telemetry.spans(vec![span], Worth::Failure);
+        Some(())
+    }
+
     /// Packets have passed all the while, so the root does not wait for it.
     fn converged(&self, protocol: &Convergence) {
         let begun = self.taken.at_unix_ms;
-        let [start, end] =
-            [begun, begun.saturating_add(protocol.held_ms)].map(|ms| ms.saturating_mul(1_000_000));
+        let [start, end] = [begun, begun.saturating_add(protocol.held_ms)].map(nanos);
         let part = format!("{}/{}", self.desk.site.node, protocol.protocol);
         let mut span = Span::child(
             self.trace(self.taken),
@@ -183,10 +223,24 @@ impl Film<'_> {
             .spans(vec![self.marked(span, "control")], Worth::Failure);
     }
 
+    fn died(&self, back_ms: u64) {
+        let (at, why) = (self.taken.at_unix_ms, "its process had ended");
+        self.left(at..back_ms, (Some(Reason::ProcessDead), why));
+        let body = format!("node {} had ended without a word", self.desk.site.node);
+        self.log(super::logs::EXITED, nanos(at), body);
+    }
+
+    fn gave_way(&self, left: &RoleChange) {
+        let at = left.at_unix_ms;
+        self.left(at..at, (reason(self.desk, left), &left.cause));
+        let transition = self.transition(nanos(at)..nanos(at), "backup");
+        self.desk.telemetry.spans(vec![transition], Worth::Failure);
+    }
+
     fn left(&self, unix_ms: Range<u64>, why @ (_, cause): (Option<Reason>, &str)) {
         let (node, [start, end]) = (
             &self.desk.site.node,
-            [unix_ms.start, unix_ms.end].map(|it| it.saturating_mul(1_000_000)),
+            [unix_ms.start, unix_ms.end].map(nanos),
         );
         let span = self.marked(
             Span::child(self.trace(self.taken), node, "ha.demote", start..end),
@@ -237,6 +291,10 @@ pub(super) fn reason(desk: &Desk, change: &RoleChange) -> Option<Reason> {
     }
 }
 
+const fn nanos(millis: u64) -> u64 {
+    millis.saturating_mul(1_000_000)
+}
+
 fn explained(span: Span, (reason, sentence): (Option<Reason>, &str)) -> Span {
     let span = span.with("tandem.failover.description", sentence);
     match reason {
@@ -258,7 +316,7 @@ pub(super) fn parts(
     taken: &RoleChange,
     phases: TakeoverPhases,
 ) -> [(&'static str, &'static str, Option<Range<u64>>); 5] {
-    let decided = taken.at_unix_ms.saturating_mul(1_000_000);
+    let decided = nanos(taken.at_unix_ms);
     let earlier = |us: u64| decided.saturating_sub(us.saturating_mul(1_000));
     let later = |us: u64| decided.saturating_add(us.saturating_mul(1_000));
     let (begun, programmed) = (

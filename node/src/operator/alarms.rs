@@ -13,7 +13,7 @@ use super::past::check_comment;
 use crate::words::millis;
 
 impl Desk {
-    pub(super) fn answer_alarms(
+    pub(crate) fn answer_alarms(
         &self,
         shelved: bool,
         id: Option<&str>,

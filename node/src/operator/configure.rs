@@ -33,6 +33,7 @@ impl Desk {
         commit: Commit,
         author: String,
     ) -> Result<CommitConfigReply, Unanswered> {
+        let begun = self.clock.now();
         if let Some(base) = commit
             .base
             .filter(|_| commit.text.contains(HIDDEN) || !commit.edits.is_empty())
@@ -46,7 +47,7 @@ impl Desk {
         if reply.outcome == "stale" || proposal.commit.dry_run {
             return Ok(reply);
         }
-        let base = proposal.base;
+        let (base, examined) = (proposal.base, self.clock.now());
         let at_unix_ms = self.clock.unix_millis();
         let confirm_by_unix_ms = self.remark(&proposal, &author, at_unix_ms).await?;
         let command = ControlCommand::SetConfig {
@@ -55,7 +56,11 @@ impl Desk {
             author,
             at_unix_ms,
         };
-        match self.cluster.control.propose(command).await {
+        let outcome = self.cluster.control.propose(command).await;
+        if let Ok(ControlOutcome::ConfigSet { revision }) = outcome {
+            self.trace_agreement(revision, begun..examined);
+        }
+        match outcome {
             Ok(ControlOutcome::ConfigSet { revision }) => Ok(CommitConfigReply {
                 outcome: "committed".to_owned(),
                 revision: revision.0,

@@ -66,6 +66,10 @@ impl ManagementPort for Desk {
         });
     }
 
+    fn commanded(&self, method: &str, status: u8, took: std::time::Duration) {
+        self.trace_command(method, status, took);
+    }
+
     fn relay(&self, node: String, call: Relayed) -> Answer<'_, RelayedReply> {
         Box::pin(async move {
             if self

@@ -57,6 +57,7 @@ use types::stat::Family;
 
 pub(crate) use stats::exact;
 pub(crate) use threads::PROCESS;
+pub(crate) use web::{LOGGING_IN, RECOVERING};
 
 use crate::anew::Contradiction;
 use crate::drift::DriftStatus;
@@ -101,6 +102,7 @@ pub(crate) struct Desk {
     pub(crate) web: ops::web::Web,
     pub(crate) telemetry: telemetry::Exporter,
     pub(crate) tally: telemetry::Tally,
+    pub(crate) moves: crate::export::Moves,
     /// What the kernel has last said of the machine, for monitoring systems.
     pub(crate) machine: watch::Sender<Vec<telemetry::Measure>>,
     /// One password is checked at a time: each takes memory, and counts before the next one is looked at.

@@ -23,6 +23,10 @@ use crate::counsel::Question;
 use crate::oversight::Stray;
 use crate::plan;
 
+/// What their entries of the audit trail begin with.
+pub(crate) const LOGGING_IN: &str = "Login";
+pub(crate) const RECOVERING: &str = "RecoverSession";
+
 /// For how long a login is good: a shift.
 const LOGIN: Duration = Duration::from_hours(8);
 /// What a wrong password takes, however soon it is known.
@@ -67,7 +71,7 @@ impl WebPort for Desk {
                 self.audit_sparingly(
                     Stray::Stranger,
                     &format!("{} from {from}", if is_known { &user } else { "nobody" }),
-                    "Login",
+                    LOGGING_IN,
                     Some(&denied.to_string()),
                 );
                 // Neither the words nor the time tell a stranger who exists.
@@ -77,7 +81,7 @@ impl WebPort for Desk {
                 ));
             }
             let until = self.clock.unix_millis() / 1_000 + LOGIN.as_secs();
-            self.audit_stray(&format!("{user} from {from}"), "Login", None);
+            self.audit_stray(&format!("{user} from {from}"), LOGGING_IN, None);
             let token =
                 identity::random().and_then(|nonce| self.realm(&valid).login(&user, until, &nonce));
             token.ok_or_else(|| refused("no token could be made: try again"))
@@ -170,7 +174,7 @@ impl WebPort for Desk {
             });
             self.audit_stray(
                 &format!("{by} from {}", attempt.address),
-                &format!("RecoverSession{}", replayed.as_deref().unwrap_or_default()),
+                &format!("{RECOVERING}{}", replayed.as_deref().unwrap_or_default()),
                 attempt.outcome.err(),
             );
         }

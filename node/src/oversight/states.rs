@@ -7,6 +7,9 @@ use alarms::{Change, Fact, Note, Topic};
 
 use crate::operator::Desk;
 
+/// What the events of one begin with.
+pub(crate) const PEER_PATH: &str = "the path to peer";
+
 /// How each thing was at the last look.
 #[derive(Debug, Default)]
 pub(super) struct States(BTreeMap<String, String>);
@@ -112,7 +115,7 @@ fn others(desk: &Desk) -> Vec<Seen> {
     }
     for it in desk.answer_peers().paths {
         let thing = format!(
-            "the path to peer {} at {} by {}",
+            "{PEER_PATH} {} at {} by {}",
             it.peer, it.destination, it.interface
         );
         all.push((Topic::Routing, thing, format!("is {}", it.status)));

@@ -93,6 +93,7 @@ pub(super) fn start(
         web: ops::web::Web::default(),
         telemetry: telemetry::Exporter::default(),
         tally: telemetry::Tally::default(),
+        moves: crate::export::Moves::default(),
         machine: watch::Sender::default(),
         doorkeepers: Default::default(),
         pair_key: parts.pair_key.clone(),

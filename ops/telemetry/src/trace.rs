@@ -81,6 +81,15 @@ impl Span {
         }
     }
 
+    /// A child of `parent` instead.
+    #[must_use]
+    pub fn below(self, parent: &Self) -> Self {
+        Self {
+            parent: Some(parent.id),
+            ..self
+        }
+    }
+
     /// With one more attribute.
     #[must_use]
     pub fn with(mut self, name: &'static str, value: impl Into<Attribute>) -> Self {

@@ -1,0 +1,42 @@
+//! WebSocket sessions that have come from the other node. They come when their clients do, so a takeover's record has nothing of them.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::words::millis;
+
+/// After so long without one, no more are waited for.
+const CALM: Duration = Duration::from_secs(3);
+/// Those that come within so long are a takeover's.
+pub(super) const ADOPTION: Duration = Duration::from_mins(1);
+/// Most that are counted.
+const MOVES: usize = 20_000;
+
+/// When the last ones have come, in milliseconds of Unix time.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Moves(Arc<Mutex<VecDeque<u64>>>);
+
+impl Moves {
+    pub(super) fn add(&self, unix_ms: u64) {
+        let mut all = self.0.lock();
+        if all.len() >= MOVES {
+            all.pop_front();
+        }
+        all.push_back(unix_ms);
+    }
+
+    /// How many have followed a takeover and when the last one did, once no more seem to come.
+    pub(super) fn after(&self, taken_ms: u64, now_ms: u64) -> Option<(u64, u64)> {
+        let (all, span) = (
+            self.0.lock(),
+            taken_ms..taken_ms.saturating_add(millis(ADOPTION)),
+        );
+        let (count, last) = (1..)
+            .zip(all.iter().filter(|it| span.contains(it)))
+            .last()?;
+        (now_ms.saturating_sub(*last) >= millis(CALM)).then_some((count, *last))
+    }
+}
