@@ -9,7 +9,7 @@ mod visits;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow};
 use clap::Args;
 use comfy_table::Table;
 use runtime::Clock;
@@ -36,15 +36,13 @@ const GROWTH_MIB: f64 = 16.0;
 /// What is measured.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "\
-Needs root and two cores, and takes 75 minutes, most of them for the steady visits.
-Few visits leave too much doubt to meet the bar.
+Needs root and two cores, and takes 50 minutes. Few visits leave too much doubt to meet the bar.
 
 Exit status:
   0 every bar is met   1 one is not, or the lab failed
 
 Examples:
   tandem lab bench api
-  tandem lab bench api --reconnects 30000      # in half the time
   tandem lab bench api --reconnects 3000 --rounds 3 --visits 20 --json")]
 pub struct ApiArgs {
     /// Recoveries on a new connection: in all rounds together, and again in the visits of each pace.
@@ -135,17 +133,9 @@ fn perform(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
         while let made = batches.iter().map(|it| it.visits).sum::<usize>()
             && (made < args.visits.into() || seen.recoveries < args.reconnects)
         {
-            progress.step(&format!(
-                "{}: {made} ({} at least) with {} recoveries ({} at least)",
-                name(pace),
-                args.visits,
-                seen.recoveries,
-                args.reconnects
-            ));
+            progress.step(&so_far(args, pace, made, seen.recoveries));
             let packets = (&mut offer, &mut carousel);
-            let before = seen.recoveries;
             batches.push(bench.visits(&network, (&crowd, pace, &mut seen), packets)?);
-            ensure!(seen.recoveries > before, "no client recovers in a visit");
         }
         running.check()?;
         let detached = bench.left_behind(&running)?;
@@ -161,6 +151,11 @@ fn perform(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
         println!("{}", object("api", "by case", &cases, &json!(null)));
     }
     Ok(passed)
+}
+
+fn so_far(args: &ApiArgs, pace: Pace, made: usize, recovered: u32) -> String {
+    let (who, visits, reconnects) = (name(pace), args.visits, args.reconnects);
+    format!("{who}: {made} ({visits} at least) with {recovered} recoveries ({reconnects} at least)")
 }
 
 fn offer(network: &Single) -> Result<Offer> {

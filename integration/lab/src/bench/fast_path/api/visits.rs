@@ -1,4 +1,4 @@
-//! The crowd comes for a fifth of a second and leaves again, so that the node has no client at all before and after.
+//! The crowd comes for less than a second and leaves again, so that the node has no client at all before and after.
 //!
 //! A core is slower while its neighbour is busy, whatever that does: they share a clock rate, a cache, or a hypervisor that takes
 //! more of their time. A storm keeps the node's core busy, and would be blamed for that. So between storms that core does not sleep
@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, SyncSender, TryRecvError};
 use std::thread::{Scope, ScopedJoinHandle};
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, anyhow, ensure};
 
 use super::crowd::{Crowd, Pace, Seen};
 use super::means;
@@ -48,6 +48,13 @@ impl Measurement<'_> {
         (crowd, pace, seen): (&Crowd, Pace, &mut Seen),
         packets: (&mut Offer, &mut Carousel),
     ) -> Result<Batch> {
+        // Coming and leaving take over a second: at its pace a steady visit has to be longer to be worth that. A batch ends calm.
+        let (stretch, seconds) = match pace {
+            Pace::Steady => (4, 10),
+            Pace::Storm => (1, 2),
+        };
+        let bench = Measurement { seconds, ..*self };
+        let before = seen.recoveries;
         let visit = || {
             std::thread::scope(|scope| {
                 let mut visits = Visits {
@@ -56,7 +63,7 @@ impl Measurement<'_> {
                     crowd,
                     pace,
                     present: None,
-                    seen,
+                    seen: &mut *seen,
                 };
                 let (mut calm, mut busy, mut since) = (Ticks::default(), Ticks::default(), None);
                 let mut switch = |are_wanted| {
@@ -72,9 +79,12 @@ impl Measurement<'_> {
                     since = Ticks::of_core(LAB_CORE);
                     Ok(())
                 };
-                let slices =
-                    self.slices(packets, FEW, |slice| switch(turns::is_disturbed(slice)))?;
+                let slices = bench.slices(packets, FEW, |slice| {
+                    switch(turns::is_disturbed(slice / stretch))
+                })?;
                 switch(false)?;
+                let mean = |rates: &[f64]| means(rates.iter().map(|it| [*it; 2]))[0];
+                let slices: Vec<_> = slices.chunks_exact(stretch).map(mean).collect();
                 let turns: Vec<_> = turns::of(&slices).collect();
                 Ok(Batch {
                     visits: turns.len(),
@@ -83,10 +93,15 @@ impl Measurement<'_> {
                 })
             })
         };
-        match pace {
+        let batch: Result<_> = match pace {
             Pace::Steady => visit(),
             Pace::Storm => without_sleep(NODE_CORE, visit)?,
-        }
+        };
+        ensure!(
+            batch.is_err() || seen.recoveries > before,
+            "no client has recovered"
+        );
+        batch
     }
 }
 
