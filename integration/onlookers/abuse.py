@@ -5,13 +5,14 @@ import os
 import random
 import resource
 import socket
+import statistics
 import time
 from asyncio import to_thread
 from contextlib import suppress
 from pathlib import Path
 
 import lab
-from talk import MARKS, Talk, listener, made, stranger
+from talk import MARKS, Talk, emit, listener, made, mark_of, stranger
 from websockets.exceptions import WebSocketException
 
 RECONNECTS = int(os.environ.get("TANDEM_RECONNECTS", 600))
@@ -45,14 +46,39 @@ async def few(count, work, at_once=20):
     return await asyncio.gather(*(one() for _ in range(count)))
 
 
+async def delivered(readers, count):
+    """So many events, one after the other, to each reader and no others; and within how many milliseconds 99 % have come."""
+    marks, delays = [], []
+
+    async def read(talk, begun):
+        await talk.until(mark_of)
+        delays.append(1000 * (time.perf_counter() - begun))
+
+    for talk in readers:
+        talk.seen.clear()
+    for _ in range(count):
+        begun = time.perf_counter()
+        marks += (await asyncio.gather(to_thread(emit, "a"), *(read(it, begun) for it in readers)))[0]
+    assert all(it.marks() == marks for it in readers)
+    return marks, statistics.quantiles(delays, n=100)[-1]
+
+
 @bystander
-async def c60_a_client_that_stops_reading_is_closed_and_recovers_with_all():
-    slow = await listener(receive_buffer=4096)
+async def c60_a_client_that_stops_reading_delays_none_of_99_is_closed_and_recovers_with_all():
+    readers = await few(99, lambda: Talk.session(MARKS))
+    [first] = await made("a")
+    await asyncio.gather(*(it.upto(first) for it in readers))
+    _, calm = await delivered(readers, 80)
+    slow = await Talk.session(MARKS, receive_buffer=4096)
     # Each event is told once for each subscription, and repeats its query.
     wide = [{**MARKS, "query": {**MARKS["query"], "types": ["audit"] * n}} for n in range(200, 208)]
     await slow.ask("subscribe", subscriptions=wide)
     slow.ws.transport.pause_reading()
-    marks = await made("a", 80)
+    marks, beside = await delivered(readers, 80)
+    print(f"  99 readers have each event within {calm:.0f} ms (p99), and within {beside:.0f} ms beside one that reads nothing")
+    # Who waited for that one would wait for ten seconds.
+    assert beside < (1.5 * calm + 10 if lab.IS_QUIET else calm + 3000)
+    await asyncio.gather(*(it.ws.close() for it in readers))
     await to_thread(lab.until, "4408", lambda: lab.stat("a", "websocket/slow-disconnects") == 1)
     slow.ws.transport.resume_reading()
     assert await slow.closed() == 4408
@@ -176,7 +202,7 @@ async def c63_full_caches_of_detached_sessions_are_bounded_and_given_back():
 
 
 lab.run(
-    c60_a_client_that_stops_reading_is_closed_and_recovers_with_all,
+    c60_a_client_that_stops_reading_delays_none_of_99_is_closed_and_recovers_with_all,
     a_thousand_idle_clients_cost_little,
     c62_two_hundred_come_back_at_once_and_the_data_plane_does_not_notice,
     c64_garbage_is_closed_at_every_layer,

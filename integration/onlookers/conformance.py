@@ -1,4 +1,4 @@
-"""websocket-api.md 14 on one node, by its ids. Times to the millisecond are tried in ops/recovery/tests."""
+"""websocket-api.md 14 on one node, which is a router alone or one of a pair, by its ids. Times to the millisecond are tried in ops/recovery/tests."""
 
 import asyncio
 import json
@@ -13,6 +13,7 @@ import lab
 from lab import KEY, Rest
 from talk import IN_USE, MARKS, SYSTEM, UNKNOWN, Talk, emit, listener, made, new_key, stranger
 from websockets.exceptions import InvalidStatus
+from websockets.protocol import State
 
 GAP = "Recovery gap expired from resend cache"
 LIMITED = "Rate limit exceeded"
@@ -232,7 +233,16 @@ async def c52_a_request_that_is_repeated_is_not_followed_twice():
 
 async def c61_a_half_open_connection_is_taken_over():
     talk = await Talk.session()
-    await talk.recovered()
+    port = talk.ws.local_address[1]
+    rule = f"table ip deaf {{ chain c {{ type filter hook input priority 0; tcp dport {port} drop; }};"
+    rule += f" chain d {{ type filter hook output priority 0; tcp sport {port} drop; }}; }}"
+    await to_thread(subprocess.run, ["/usr/sbin/nft", rule], check=True)
+    try:
+        again, _ = await talk.recovered()
+        await again.ask("ping")
+        assert talk.ws.state == State.OPEN
+    finally:
+        await to_thread(subprocess.run, ["/usr/sbin/nft", "delete table ip deaf"], check=True)
     assert await talk.closed() == 4409
 
 
@@ -256,17 +266,36 @@ async def alone_every_channel_has_both_nodes_and_what_rest_has():
         return talk, [item for it in talk.seen if "snapshot" in it for item in it["data"]["items"]]
 
     for channel in ["cluster", "vrrp", "interfaces", "config"]:
-        assert {it["node"] for it in (await snapshot(channel))[1] if "node" in it} == {"a", "b"}, channel
+        assert {it["node"] for it in (await snapshot(channel))[1] if "node" in it} == set(lab.ADDRESS), channel
     fib = await to_thread(lab.get, "a", "/routing/fib")
     assert {it["prefix"] for it in (await snapshot("routes"))[1] if "prefix" in it} == {it["prefix"] for it in fib["routes"]}
     assert (await snapshot("sessions"))[1] == [{"key": "summary", "total": 0, "is_listed": True}]
     assert (await snapshot("alarms", severity_min="critical"))[1] == []
     talk, series = await snapshot("metrics", ids=["/stats/vrrp/active"], filters={"interface": "lan"})
     points = (await talk.until(lambda it: it["type"] == "metrics.tick"))["data"]["points"]
-    assert len(series) == 4 and sorted(value for _, value in points) == [0, 0, 1, 1]
+    assert len(series) == 2 * len(lab.ADDRESS) and sorted(value for _, value in points) == [0, 0, 1, 1][-len(series) :]
 
 
 # Those that count events, or commit, run one after the other.
+
+
+async def alone_c19_the_time_of_a_refusal_does_not_tell_whether_the_token_exists():
+    async def refusal(token):
+        talk = await Talk.open()
+        begun = time.perf_counter()
+        it = await talk.ask("recover_session", recovery_token=token, last_seq_id=0, api_key="key-of-reader")
+        took = time.perf_counter() - begun
+        talk.drop()
+        assert it["error"] == UNKNOWN
+        return took
+
+    talk, dice, longer = await Talk.session(), random.Random(19), 0
+    for _ in range(100):
+        times = {it: await refusal(it) for it in dice.sample([talk.token, str(uuid.uuid4())], 2)}
+        longer += max(times, key=times.get) == talk.token
+    print(f"  the real token has taken longer in {longer} of 100 pairs")
+    # Five standard deviations of a coin.
+    assert 25 <= longer <= 75
 
 
 async def alone_c22_what_was_missed_comes_byte_for_byte_and_then_the_response():
@@ -335,7 +364,7 @@ async def c_a_first_snapshot_of_metrics_has_their_past():
     query = {"ids": ["/stats/vrrp/active"], "filters": {"interface": "lan"}, "backfill": "1h"}
     # Each node has the other's past some samples late.
     await sleep(25)
-    for more, count in [({}, 4), ({"node": "b"}, 2)]:
+    for more, count in [({}, 2 * len(lab.ADDRESS)), ({"node": lab.other("a")}, 2)]:
         talk = await Talk.session({"channel": "metrics", "query": query | more})
         snapshot = talk.seen[-1]
         assert snapshot["snapshot"]["backfill"] == "complete" and len(snapshot["data"]["items"]) == count
@@ -388,6 +417,20 @@ async def alone_c50_who_may_less_gets_numbers_without_content():
     assert {it["type"] for it in again.seen[:-1]} == {"redacted"} and "mark-" not in json.dumps(again.seen)
 
 
+async def alone_what_an_operator_sets_holds_for_new_sessions():
+    async def is_disabled():
+        talk = await Talk.session()
+        await talk.ws.close()
+        return talk.terms.get("code") == "RECOVERY_DISABLED"
+
+    api = "authority router pair system api"
+    await to_thread(lab.edit, f"{api} session-recovery false")
+    await to_thread(lab.until, "no tokens", lambda: asyncio.run(is_disabled()))
+    await to_thread(lab.edit, f"delete {api} session-recovery", f"{api} recovery-messages 2000")
+    await to_thread(lab.until, "tokens", lambda: not asyncio.run(is_disabled()))
+    assert (await Talk.session()).terms["max_buffered_messages"] == 2000
+
+
 async def alone_the_busiest_sessions_of_the_active_node_are_ranked_on_the_other_one():
     sender = "import socket, time\ns = [socket.socket(type=socket.SOCK_DGRAM) for _ in range(3)]\nfor _ in range(3000):\n"
     sender += " [it.sendto(bytes(10**n), ('203.0.113.10', 7000 + n)) for n, it in enumerate(s, 1)]; time.sleep(0.02)"
@@ -406,7 +449,9 @@ async def alone_the_busiest_sessions_of_the_active_node_are_ranked_on_the_other_
 async def calm():
     """The nodes are in step, so that no change of that comes between what the cases count."""
     talk = await Talk.session()
-    if talk.terms["durability"] != "cluster":
+    if len(lab.ADDRESS) == 1:
+        assert talk.terms["durability"] == "node"
+    elif talk.terms["durability"] != "cluster":
         await talk.until(lambda it: it["type"] == "session.durability")
 
 

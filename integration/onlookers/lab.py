@@ -15,7 +15,8 @@ import traceback
 from contextlib import suppress
 from pathlib import Path
 
-ADDRESS = {"a": "198.18.0.1", "b": "198.18.0.2"}
+# A router may have only the first.
+ADDRESS = {node: ip for node, ip in [("a", "198.18.0.1"), ("b", "198.18.0.2")] if Path(node).exists()}
 HERE = "198.18.0.3"
 PORT = 8443
 KEY = "key-of-admin"
@@ -40,7 +41,7 @@ def order(words):
 
 
 def other(node):
-    return "b" if node == "a" else "a"
+    return next((it for it in ADDRESS if it != node), node)
 
 
 def inside(words, *command):

@@ -4,7 +4,7 @@ TANDEM_ROUNDS says how often, TANDEM_SEED when and how. TANDEM_PYTHON names anot
 handshakes take more than the second that they have.
 
 Events are made on both nodes all the time. In the end each client must have each that the cluster's log has or that any client has
-seen: once, and each node's in their order.
+seen: once, and each node's in their order. And these are all that were made, but for what a node has told nobody before it died.
 """
 
 import asyncio
@@ -23,6 +23,8 @@ from talk import MARKS, Talk, emit, made, mark_of
 from websockets.exceptions import ConnectionClosed
 
 CLIENTS, EVENTS_PER_SECOND = 200, 5
+# For an entry of the log to reach the other node, and for the reply of a node that is dead by now to be read.
+LAST_MOMENT_S = 0.25 if lab.IS_QUIET else 3
 ROUNDS, SEED = int(os.environ.get("TANDEM_ROUNDS", 3)), int(os.environ.get("TANDEM_SEED", 1))
 
 
@@ -66,14 +68,14 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
 
     # All clients share one thread, and a collection goes through all that they have got so far: not while they are timed.
     gc.disable()
-    events, begun = [], time.monotonic()
+    events, deaths, begun = [], [], time.monotonic()
 
     async def make(node):
         while True:
             # What a dead node or a busy machine has not made is made up for.
             if node in alive and len(events) < (time.monotonic() - begun) * EVENTS_PER_SECOND:
                 with suppress(OSError, HTTPException):
-                    events.extend(await to_thread(emit, node))
+                    events.append((*await to_thread(emit, node), node, time.monotonic()))
             await asyncio.sleep(0.02)
 
     async def everybody(what, is_there):
@@ -92,6 +94,7 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
             has_power, talks, killed_at = dice.random() < 0.7, [it.talk for it in clients], time.monotonic()
             await to_thread(order, f"{'kill' if has_power else 'power-off'} {owner}")
             alive.remove(owner)
+            deaths.append((owner, killed_at - LAST_MOMENT_S, time.monotonic() + LAST_MOMENT_S))
             # A node without power closes nothing: its clients have to notice by themselves, and cannot come before.
             noticed_at = killed_at if has_power else time.monotonic()
             if not has_power:
@@ -122,6 +125,10 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
     for client in clients:
         # The sort is stable: each node's events stay as they have come.
         assert sorted(client.got, key=lambda it: it[0]) == everything, set(everything) - set(client.got)
+    known = {mark for *_, mark in everything}
+    untold = [(node, at) for mark, node, at in events if mark not in known]
+    assert all(any(node == dead and begin < at < end for dead, begin, end in deaths) for node, at in untold), (untold, deaths)
+    print(f"  of {len(events)} events {len(untold)} have died with their node, before its log had them")
     print(f"  seed {SEED}, {ROUNDS} rounds, {len(everything) * CLIENTS} messages, {rate:.0f} a second: 0 lost, 0 duplicated, 0 reordered")
     print(f"  from the kill until the last client is back: median {statistics.median(gaps):.2f} s, worst {max(gaps):.2f} s")
     print(f"  from the failover, or the clients' notice of a node without power: median {statistics.median(spreads):.2f} s, worst {max(spreads):.2f} s")

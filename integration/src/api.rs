@@ -7,8 +7,8 @@ use anyhow::Result;
 use lab::cluster::Member;
 use lab::host::Change;
 use lab::sandbox::Sandbox;
-use lab::topology::Side;
 use lab::topology::pair_witness::{WITNESS, net};
+use lab::topology::{Arbiter, Side};
 
 use crate::pair::{Files, Pair};
 use crate::wait;
@@ -19,6 +19,16 @@ pub const PORT: u16 = 8443;
 /// Starts it with these more `lines` below `config authority`. The client's own address is trusted; it has 198.18.0.64 to .127
 /// besides, which are not.
 pub fn start(sandbox: &Sandbox, program: &str, lines: &[String]) -> Result<Pair> {
+    start_with(sandbox, program, Arbiter::Witness, lines)
+}
+
+/// The same with the members that `arbiter` has.
+pub fn start_with(
+    sandbox: &Sandbox,
+    program: &str,
+    arbiter: Arbiter,
+    lines: &[String],
+) -> Result<Pair> {
     let settings = [
         format!("port {PORT}"),
         format!("trusted-prefix {WITNESS}/32"),
@@ -29,8 +39,12 @@ pub fn start(sandbox: &Sandbox, program: &str, lines: &[String]) -> Result<Pair>
         "prometheus true".to_owned(),
     ];
     let all = settings.map(|it| format!("system api {it}")).into_iter();
-    let all = all
-        .chain(Side::BOTH.map(|side| format!("node {} api-address {}", side.name(), side.ha0())));
+    let all = all.chain(
+        arbiter
+            .sides()
+            .iter()
+            .map(|side| format!("node {} api-address {}", side.name(), side.ha0())),
+    );
     let all = all
         .map(|it| format!("router pair {it}"))
         .chain(lines.iter().cloned());
@@ -43,6 +57,7 @@ pub fn start(sandbox: &Sandbox, program: &str, lines: &[String]) -> Result<Pair>
         sandbox,
         program,
         Files {
+            arbiter,
             edit: &edit,
             ..Files::default()
         },
@@ -52,7 +67,8 @@ pub fn start(sandbox: &Sandbox, program: &str, lines: &[String]) -> Result<Pair>
         .collect();
     pair.network.witness.apply(&others)?;
     wait::until_true("the nodes' certificates", || {
-        Ok(Side::BOTH
+        Ok(arbiter
+            .sides()
             .iter()
             .all(|side| certificate(&pair, *side).exists()))
     })?;

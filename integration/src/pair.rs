@@ -60,6 +60,7 @@ pub struct Pair {
     members: Vec<(Member, Process)>,
     /// The network, for tests that cut it.
     pub network: PairWitness,
+    arbiter: Arbiter,
     program: PathBuf,
     directory: PathBuf,
 }
@@ -73,6 +74,7 @@ impl Pair {
         let pair = Self {
             members: Vec::new(),
             network: PairWitness::build()?,
+            arbiter: options.arbiter,
             program: PathBuf::from(program),
             directory: sandbox.directory().join(number.to_string()),
         };
@@ -231,6 +233,10 @@ impl Pair {
 
     /// Waits until one node is active, the other stands by, and any member may fail.
     pub fn ready(&mut self) -> Result<Side> {
+        if self.arbiter == Arbiter::Alone {
+            let active = self.active(Side::A).map(|_| Side::A);
+            return active.with_context(|| self.last_words(Member::Node(Side::A), 15));
+        }
         let mut told = String::new();
         let ready = wait::until("both nodes to be ready", || {
             self.check_running()?;

@@ -1,6 +1,6 @@
 //! The API, its WebSocket, the web page and the telemetry, tried by other people's clients: the scripts of `integration/onlookers`.
 //!
-//! Each has a pair of its own, runs on the witness's host, and says on a socket what is to happen to the nodes.
+//! Each has a router of its own, runs on the witness's host, and says on a socket what is to happen to the nodes.
 
 #[path = "onlookers/hasty.rs"]
 mod hasty;
@@ -16,7 +16,7 @@ use integration::{Pair, api, packages, wait};
 use lab::cluster::Member;
 use lab::harness::{self, Case};
 use lab::sandbox::Sandbox;
-use lab::topology::Side;
+use lab::topology::{Arbiter, Side};
 use nix::sys::signal::Signal;
 
 const TANDEM: &str = env!("CARGO_BIN_EXE_tandem");
@@ -27,6 +27,9 @@ const CASES: &[(&str, Case)] = &[
         |it| run(it, "rest"),
     ),
     ("websocket_conforms_on_one_node", |it| {
+        run_with(it, "conformance", Arbiter::Alone)
+    }),
+    ("websocket_conforms_on_a_node_of_a_pair", |it| {
         run(it, "conformance")
     }),
     ("websocket_conforms_across_nodes", |it| run(it, "cluster")),
@@ -64,6 +67,10 @@ fn program() -> String {
 }
 
 fn run(sandbox: &Sandbox, script: &str) -> Result<()> {
+    run_with(sandbox, script, Arbiter::Witness)
+}
+
+fn run_with(sandbox: &Sandbox, script: &str, arbiter: Arbiter) -> Result<()> {
     packages::installed(&[("chromium", "chromium")])?;
     let target = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let python = std::env::var_os("TANDEM_PYTHON")
@@ -79,7 +86,7 @@ fn run(sandbox: &Sandbox, script: &str) -> Result<()> {
         .filter(|line| !line.starts_with('#'))
         .map(str::to_owned)
         .collect();
-    let (mut pair, mut hasty) = (api::start(sandbox, &program(), &lines)?, None);
+    let (mut pair, mut hasty) = (api::start_with(sandbox, &program(), arbiter, &lines)?, None);
     let listener = UnixListener::bind(pair.directory().join("orders"))?;
     listener.set_nonblocking(true)?;
     let mut command = Command::new(python);

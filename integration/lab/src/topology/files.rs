@@ -55,6 +55,8 @@ pub enum Arbiter {
     /// The node that is left, by the evidence: when all has been silent for [`HOLD_TIME`] and the client
     /// or the server answers.
     Survive,
+    /// There is nothing to decide: the router has only node a.
+    Alone,
 }
 
 /// How long the other node must have been silent under [`Arbiter::Survive`].
@@ -66,13 +68,22 @@ impl Arbiter {
         match self {
             Self::Witness => &Member::ALL,
             Self::Freeze | Self::Survive => &[Member::Node(Side::A), Member::Node(Side::B)],
+            Self::Alone => &[Member::Node(Side::A)],
+        }
+    }
+
+    /// Those that are nodes.
+    pub const fn sides(self) -> &'static [Side] {
+        match self {
+            Self::Witness | Self::Freeze | Self::Survive => &Side::BOTH,
+            Self::Alone => &[Side::A],
         }
     }
 
     /// `[ha]` of every `node.toml`.
     fn policy(self) -> String {
         match self {
-            Self::Witness => String::new(),
+            Self::Witness | Self::Alone => String::new(),
             Self::Freeze => "\n[ha]\nwithout-quorum = \"freeze\"\n".to_owned(),
             Self::Survive => format!(
                 "\n[ha]\nwithout-quorum = \"survive\"\nhold-time = \"{}s\"\n\
@@ -113,7 +124,7 @@ pub fn files(member: Member, home: &Path, options: SiteOptions) -> Vec<MemberFil
     if let Member::Node(_) = member {
         files.push(MemberFile {
             name: "site.conf",
-            text: site("pair", &Side::BOTH, options),
+            text: site("pair", options.arbiter.sides(), options),
         });
     }
     files
@@ -153,7 +164,9 @@ fn bootstrap(member: Member, home: &Path, options: SiteOptions) -> String {
              addresses = [\"{address}:{RAFT_PORT}\"{direct}]\n"
         );
     }
-    if let Member::Node(side) = member {
+    if let Member::Node(side) = member
+        && options.arbiter != Arbiter::Alone
+    {
         let peer = side.other();
         for (name, local, remote) in [
             ("ha0", side.ha0(), peer.ha0()),
