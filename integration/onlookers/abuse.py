@@ -74,15 +74,19 @@ async def c60_a_client_that_stops_reading_delays_none_of_99_is_closed_and_recove
     wide = [{**MARKS, "query": {**MARKS["query"], "types": ["audit"] * n}} for n in range(200, 208)]
     await slow.ask("subscribe", subscriptions=wide)
     slow.ws.transport.pause_reading()
-    marks, beside = await delivered(readers, 80)
+
+    async def come_back():
+        await asyncio.sleep(8)
+        await to_thread(lab.until, "4408", lambda: lab.stat("a", "websocket/slow-disconnects") == 1, 120)
+        slow.ws.transport.resume_reading()
+        assert await slow.closed() == 4408
+        return await slow.moved("a")
+
+    (marks, beside), (slow, _) = await asyncio.gather(delivered(readers, 80), come_back())
     print(f"  99 readers have each event within {calm:.0f} ms (p99), and within {beside:.0f} ms beside one that reads nothing")
     # Who waited for that one would wait for ten seconds.
     assert beside < (1.5 * calm + 10 if lab.IS_QUIET else calm + 3000)
     await asyncio.gather(*(it.ws.close() for it in readers))
-    await to_thread(lab.until, "4408", lambda: lab.stat("a", "websocket/slow-disconnects") == 1)
-    slow.ws.transport.resume_reading()
-    assert await slow.closed() == 4408
-    slow, _ = await slow.moved("a")
     while len(slow.marks()) < 9 * len(marks):
         await slow.read()
     assert sorted(slow.marks()) == sorted(marks * 9)

@@ -257,7 +257,7 @@ def is_unchanged(node, earlier):
     """The pace that the node had then is about what it has now, with a collector that is well."""
     for what, then, now in zip(["a round trip through the router", "a call"], earlier, pace_of(node)):
         print(f"  {what} took {then:.3f} ms, and takes {now:.3f} ms with a sound collector")
-        assert then < (1.5 * now + 0.1 if lab.IS_QUIET else 5 * now + 20)
+        assert then < (1.5 * now + 0.1 if lab.IS_QUIET else 5 * now + 5)
 
 
 def endure(node, end):

@@ -85,14 +85,13 @@ async fn admit(place: &Place, request: Request<Body>) -> Result<Response<Body>, 
         .await
         .unwrap_or_else(Status::into_http);
     let outcome = Status::from_header_map(response.headers()).map_or(Code::Ok, |it| it.code());
-    // What there is not has any name.
-    if outcome != Code::Unimplemented {
-        port.commanded(
-            &method,
-            outcome as u8,
-            stopwatch.now() - types::Instant::START,
-        );
-    }
+    // A caller may name anything.
+    let method: String = method.chars().take(64).collect();
+    port.commanded(
+        &method,
+        outcome as u8,
+        stopwatch.now() - types::Instant::START,
+    );
     Ok(response)
 }
 

@@ -4,11 +4,11 @@
 const PROTOCOL = "tandem-ops.v1.json";
 // After these there is nothing to come back to: our own fault, a credential that has ended, another client with this session.
 const FINAL = new Set([1002, 1003, 1007, 1008, 1009, 4401, 4403, 4409]);
-const STORED = "tandem-session";
 
 export class TandemClient {
   #options;
   #endpoints;
+  #name;
   #socket = null;
   #timer = null;
   #token = null;
@@ -32,7 +32,9 @@ export class TandemClient {
   constructor(options) {
     this.#options = options;
     this.#endpoints = [options.url];
-    const stored = JSON.parse(options.storage?.getItem(STORED) ?? "null");
+    // In the storage. A session with another router, or for other things, is not this one.
+    this.#name = `tandem ${options.url} ${JSON.stringify(options.subscriptions)}`;
+    const stored = JSON.parse(options.storage?.getItem(this.#name) ?? "null");
     if (stored) [this.#token, this.#last, this.#endpoints, this.#hasBegun] = [...stored, true];
     this.#connect();
   }
@@ -45,8 +47,8 @@ export class TandemClient {
   }
 
   #store() {
-    if (this.#token) this.#options.storage?.setItem(STORED, JSON.stringify([this.#token, this.#last, this.#endpoints]));
-    else this.#options.storage?.removeItem(STORED);
+    if (this.#token) this.#options.storage?.setItem(this.#name, JSON.stringify([this.#token, this.#last, this.#endpoints]));
+    else this.#options.storage?.removeItem(this.#name);
   }
 
   #connect() {

@@ -127,7 +127,11 @@ impl Found<'_> {
             );
         }
         let alone = desk.web.census().unreplicated;
-        if alone > 0 && desk.site.peer().is_some() {
+        let valid = desk.valid();
+        let is_wanted = valid
+            .router(&desk.site.router)
+            .is_some_and(|it| it.api.replication != config::valid::Replication::Off);
+        if alone > 0 && is_wanted && desk.site.peer().is_some() {
             self.of_node(
                 "api-sessions-unreplicated",
                 "",

@@ -26,7 +26,9 @@ use crate::feed::Feeds;
 use crate::limits::Attempts;
 use crate::press::{Counts, Press, message};
 use crate::session::{Presence, Record, Session, SessionId};
-use crate::{Action, Channel, Close, ConnectionId, Cursor, Event, Moment, Role, Row, Site};
+use crate::{
+    Action, Channel, Close, ConnectionId, Cursor, Event, Moment, Replication, Role, Row, Site,
+};
 use backfill::Backfills;
 use connection::Connection;
 use mirror::Mirror;
@@ -76,7 +78,7 @@ pub struct Census {
     pub claims: usize,
     /// Sessions of the other node.
     pub copies: usize,
-    /// Recoverable sessions whose messages do not wait for the other node.
+    /// Recoverable sessions that the other node may not have.
     pub unreplicated: usize,
     /// Of its own sessions.
     pub subscriptions: usize,
@@ -190,7 +192,9 @@ impl Hub {
                 .values()
                 .map(|it| it.record.subscriptions.len())
                 .sum(),
-            unreplicated: if self.mirror.is_in_step {
+            unreplicated: if self.mirror.is_in_step
+                && self.site.limits.replication != Replication::Off
+            {
                 0
             } else {
                 count(|it| it.is_recoverable())
@@ -213,6 +217,12 @@ impl Hub {
 
     fn configure(&mut self, site: Site) {
         self.press.room = site.limits.room;
+        // Who was silent between the rare pings of before has done nothing wrong.
+        if site.limits.ping_interval < self.site.limits.ping_interval {
+            for connection in self.connections.values_mut() {
+                connection.heard_at = self.press.now.at;
+            }
+        }
         self.keeping_clients_told(|hub| hub.site = site);
         self.touched.extend(self.sessions.keys().cloned());
     }

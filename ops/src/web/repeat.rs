@@ -18,13 +18,15 @@ use super::problem::Problem;
 pub(super) const LONGEST_KEY: usize = 128;
 /// For how long an order is known.
 const MEMORY: Duration = Duration::from_mins(10);
-/// Orders that are, of one API key or login and of all.
+/// Orders that are, of one user and of all.
 const OF_ONE: usize = 256;
 const OF_ALL: usize = 2_048;
+/// Orders that are followed at a time: no connection bounds them.
+const UNDER_WAY: usize = 16;
 /// Bytes of a reply that is kept.
 const LARGEST: usize = 16 << 10;
 
-/// The holder's id, and the header's value.
+/// The name of the user or API key, and the header's value.
 pub(super) type Key = (String, String);
 
 #[derive(Debug, Default)]
@@ -65,6 +67,18 @@ impl Orders {
                     StatusCode::TOO_MANY_REQUESTS,
                     "rate",
                     "too many orders of the last ten minutes have had an Idempotency-Key",
+                );
+            }
+            if all
+                .values()
+                .filter(|it| matches!(it.outcome, Outcome::Open))
+                .count()
+                >= UNDER_WAY
+            {
+                return refuse(
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    "unavailable",
+                    "too many orders are being followed: try again",
                 );
             }
             let (until, outcome) = (now + MEMORY, Outcome::Open);
@@ -167,14 +181,16 @@ mod tests {
         assert_eq!(ask("ann", b"go", now + MEMORY), None);
     }
 
-    #[test]
-    fn one_holder_cannot_take_the_room_of_all() {
+    #[tokio::test]
+    async fn one_user_cannot_take_the_room_of_all() {
         let orders = Orders::default();
-        let is_taken = |key| orders.begin(&key, b"", Instant::START).is_none();
-        assert_eq!(
-            (0..OF_ALL).filter(|it| is_taken(key("ann", it))).count(),
-            OF_ONE
-        );
-        assert!(is_taken(key("bob", 0)) && !is_taken(key("bob", "")));
+        let is_taken = |key: &Key| orders.begin(key, b"", Instant::START).is_none();
+        for key in (0..OF_ONE).map(|it| key("ann", it)) {
+            assert!(is_taken(&key));
+            orders.end(&key, Response::default()).await;
+        }
+        assert!(!is_taken(&key("ann", "more")) && !is_taken(&key("bob", "")));
+        let open = (0..OF_ONE).filter(|it| is_taken(&key("bob", it)));
+        assert_eq!(open.count(), UNDER_WAY);
     }
 }

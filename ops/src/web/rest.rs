@@ -15,6 +15,7 @@ use super::calls::{self, BASE, Manner, Route};
 use super::front::Front;
 use super::json;
 use super::problem::Problem;
+use crate::gate::Need;
 use crate::server::LARGEST_REQUEST;
 
 /// Rows of a page, unless `limit` says otherwise; the most that it may say; the most that may be skipped.
@@ -53,19 +54,21 @@ async fn follow_once(
     caller: Caller,
     request: Request,
 ) -> Result<Response, Problem> {
-    let Some(key) =
-        text(request.headers(), "idempotency-key").filter(|_| route.method != Method::GET)
+    let Some(key) = text(request.headers(), "idempotency-key")
+        .filter(|_| route.method != Method::GET && Need::of(route.call) != Need::Nothing)
     else {
         return follow(front, route, caller, request).await;
     };
-    let key = (front.holder(&request)?.id, key.to_owned());
+    let holder = front.holder(&request)?;
+    // The user's other logins can neither have it followed again nor read its reply.
+    let key = (holder.caller.name, key.to_owned());
     let (head, body) = request.into_parts();
     let (body, base) = (
         bytes(body, LARGEST_REQUEST).await?,
         text(&head.headers, "if-match"),
     );
     let all = [
-        format!("{} {} {base:?}\n", head.method, head.uri).as_bytes(),
+        format!("{} {} {} {base:?}\n", holder.id, head.method, head.uri).as_bytes(),
         &body,
     ]
     .concat();

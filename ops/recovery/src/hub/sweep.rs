@@ -155,7 +155,7 @@ impl Hub {
         }
     }
 
-    /// While the nodes are in step the other one has all that clients have seen: it only has to hear that it may go on (§8.9).
+    /// While messages wait for it, the other node has all that clients have seen: it only has to hear that it may go on (§8.9).
     pub(super) fn leave(&mut self) {
         self.has_left = true;
         if self.mirror.peer == Peer::Heard {

@@ -59,6 +59,7 @@ fn without_replication_copies_end_and_a_living_owner_still_gives_its_session() {
     world.configure(|it| it.replication = Replication::Off);
     world.pass(32 * SECOND);
     assert_eq!(world.hubs[B].census().copies, 0);
+    assert_eq!(world.hubs[A].census().unreplicated, 1);
     let (id, response) = world.recover(B, &token, 4);
     assert_eq!(
         (&response["previous_node"], &response["durability"]),
@@ -99,8 +100,9 @@ fn an_address_has_as_many_recoveries_as_are_set() {
 #[test]
 fn who_answers_no_ping_is_closed_as_soon_as_is_set() {
     let mut world = World::new();
-    world.configure(|it| (it.ping_interval, it.dead_after) = (SECOND, 3 * SECOND));
     let [deaf, good] = [(); 2].map(|()| world.session("events").0);
+    world.pass(14 * SECOND);
+    world.configure(|it| (it.ping_interval, it.dead_after) = (SECOND, 3 * SECOND));
     world.sockets.get_mut(&deaf).unwrap().is_deaf = true;
     world.pass(4 * SECOND);
     assert_eq!(

@@ -73,12 +73,12 @@ pub static RECOVERY_SIZE: Leaf = Leaf::new(
 pub static REPLICATION: Leaf = Leaf::new(
     "recovery-replication",
     Kind::Choice(words::<Replication>),
-    "When the other node gets them: only before-send keeps every session when a node dies.",
+    "When the other node gets them: only before-send keeps every session when a node dies or stops.",
 )
 .default("before-send");
 
 /// How long a recovery waits for the other node.
-pub static CLAIM_WAIT: Leaf = Leaf::new("claim-wait", Kind::number(100, 10_000), "For how long a recovery waits for the node that has the session, or for a quorum to do without it.").default("1500").unit("ms");
+pub static CLAIM_WAIT: Leaf = Leaf::new("claim-wait", Kind::number(100, 2_500), "For how long a recovery waits for the node that has the session, or for a quorum to do without it.").default("1500").unit("ms");
 
 /// How often an address may recover.
 pub static RECOVERIES: Leaf = Leaf::new(
