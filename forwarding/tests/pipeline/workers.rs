@@ -160,12 +160,8 @@ async fn devices_may_come_late_go_and_be_made_again() {
     assert_eq!(out_of_service(&node), missing);
     assert!(!node.handle.follow_devices().await.unwrap(), "nothing new");
     let question = from_client(SERVER).udp(40_000, 53, b"question");
-    assert!(node.devices.wire("fake-lan").send(question));
-    node.until("the loss is counted", || {
-        let mut drops = node.handle.drops().into_iter();
-        drops.any(|drop| drop.reason == DropReason::EgressDown && drop.count == 1)
-    })
-    .await;
+    node.lost("fake-lan", question, DropReason::EgressDown)
+        .await;
 
     node.devices.make("fake-wan", 7);
     assert!(node.handle.follow_devices().await.unwrap());
@@ -183,11 +179,9 @@ async fn devices_may_come_late_go_and_be_made_again() {
     let large = from_client(SERVER)
         .dont_fragment()
         .udp(40_000, 53, &[7; 700]);
-    assert!(node.devices.wire("fake-lan").send(large));
-    let told = node.next_frame("fake-lan").await;
+    let told = node.passed_on("fake-lan", large, "fake-lan").await;
     assert_eq!(told[34..36], [3, 4], "fragmentation needed: {told:02x?}");
-    let mut drops = node.handle.drops().into_iter();
-    assert!(drops.any(|drop| drop.reason == DropReason::TooBig && drop.count == 1));
+    assert_eq!(node.dropped_for(DropReason::TooBig), 1);
     node.devices.set_mtu("fake-wan", 1_500);
     assert!(node.handle.follow_devices().await.unwrap());
 

@@ -95,21 +95,38 @@ impl Node {
     /// What leaves by `there` when `frame` comes in by `here`. On a machine that is busy with other things a frame may wait
     /// for too long between two processors, and is dropped; then it is sent again, as its sender would.
     pub(crate) async fn passed_on(&self, here: &str, frame: Vec<u8>, there: &str) -> Vec<u8> {
+        self.next_frame_while(there, self.send(here, frame)).await
+    }
+
+    /// The same for a frame that is to be the first one dropped for `reason`.
+    pub(crate) async fn lost(&self, here: &str, frame: Vec<u8>, reason: DropReason) {
+        let mut again_if_late = self.send(here, frame);
+        self.until("the loss is counted", || {
+            again_if_late();
+            self.dropped_for(reason) == 1
+        })
+        .await;
+    }
+
+    /// Gives what sends it again if it was too late.
+    fn send(&self, here: &str, frame: Vec<u8>) -> impl FnMut() {
         let wire = self.devices.wire(here);
-        let too_late = || {
-            let drops = self.handle.drops().into_iter();
-            let late = drops.filter(|drop| drop.reason == DropReason::QueueTimeout);
-            late.map(|drop| drop.count).sum::<u64>()
-        };
-        let mut known = too_late();
+        let mut known = self.dropped_for(DropReason::QueueTimeout);
         assert!(wire.send(frame.clone()));
-        self.next_frame_while(there, || {
-            if too_late() > known {
-                known = too_late();
+        move || {
+            let late = self.dropped_for(DropReason::QueueTimeout);
+            if late > std::mem::replace(&mut known, late) {
                 assert!(wire.send(frame.clone()));
             }
-        })
-        .await
+        }
+    }
+
+    pub(crate) fn dropped_for(&self, reason: DropReason) -> u64 {
+        let drops = self.handle.drops().into_iter();
+        drops
+            .filter(|it| it.reason == reason)
+            .map(|it| it.count)
+            .sum()
     }
 
     async fn next_frame_while(&self, device: &str, mut waits: impl FnMut()) -> Vec<u8> {
