@@ -59,6 +59,14 @@ pub fn stays_silent(socket: &UdpSocket, span: Duration) -> Result<()> {
     Ok(())
 }
 
+/// Whether `host` has an acknowledgement for all that it has sent by TCP over IPv4: `tx_queue` in the kernel's table.
+pub fn is_all_acknowledged(host: &Host) -> Result<bool> {
+    let table = host.run(|| std::fs::read_to_string("/proc/thread-self/net/tcp"))??;
+    let sockets = table.lines().skip(1);
+    let mut queues = sockets.filter_map(|line| line.split_whitespace().nth(4));
+    Ok(queues.all(|it| it.starts_with("00000000:")))
+}
+
 /// Bytes that differ from place to place and from `seed` to `seed`.
 pub fn bytes(seed: u8, length: usize) -> Vec<u8> {
     let mut state = u32::from(seed);

@@ -158,6 +158,10 @@ fn outlive_the_nats_state(peers: &Peers) -> Result<()> {
     let provider = &peers.branch.network.server;
     run(provider, "nft", SILENT)?;
     let mut downloads = peers.downloads(20)?;
+    // An acknowledgement that comes late would open its mapping again, with the same port if the NAT keeps ports.
+    wait::until_true("the last acknowledgements", || {
+        sockets::is_all_acknowledged(&peers.hub.server)
+    })?;
     run(provider, "conntrack", "--flush")?;
     downloads.send()?;
     downloads.arrive()?;
