@@ -247,6 +247,7 @@ def narrow(page):
         expect(page.locator("main .card").first).to_be_visible()
         expect(page.locator("main")).not_to_contain_text("Asking…")
         shoot(page, f"narrow-{view}")
+        assert page.evaluate("[...document.querySelectorAll('.scroll')].every((it) => it.scrollWidth <= it.clientWidth)"), f"{view} hides columns"
 
 
 def each_view_works_and_the_page_outlives_its_node():

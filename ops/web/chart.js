@@ -6,6 +6,8 @@ import { button, download, fill, h, number, utc } from "./dom.js";
 // Okabe and Ito's, which most colour-blind people tell apart.
 const COLOURS = ["#0072b2", "#e69f00", "#009e73", "#cc79a7", "#56b4e9", "#d55e00", "#999933", "#888888"];
 const HEIGHT = 190;
+// Between two marks of the time axis, in seconds: none is finer than its label.
+const STEPS = [[1, 5, 15, 30], [1, 5, 15, 30].map((it) => it * 60), [1, 3, 6, 12].map((it) => it * 3600), [1, 2, 7, 14, 28, 91, 364].map((it) => it * 86_400)].flat();
 
 const like = (pattern) => new RegExp(`^${pattern.split("*").map((part) => part.replace(/\W/g, "\\$&")).join(".*")}$`);
 const label = (series) => [series.node, ...series.labels.filter((it) => it !== "highway")].join(" ");
@@ -76,7 +78,7 @@ function options(all, box, advice) {
       y: { range: (_, low, high) => [Math.min(low ?? 0, 0), Math.max(advice ? 100 : 1, (high ?? 0) * 1.1)] },
     },
     axes: [
-      { ...axis, size: 28, space: 80, values: clock },
+      { ...axis, size: 28, space: 80, incrs: STEPS, values: clock },
       { ...axis, size: 48, values: (_, all) => all.map((it) => it.toLocaleString("en", { notation: "compact" })) },
     ],
     series: [{ label: "UTC", value: (_, it) => (it ? utc(it * 1000) : "–") }, ...all.map(line)],

@@ -33,8 +33,8 @@ export const select = (attributes, options) =>
 /** `columns` maps each heading to a field's name, or to a function of the row. */
 export function table(columns, rows, empty = "None.") {
   if (!rows.length) return h("p.faint", empty);
-  const cell = (row, column) => h("td", (typeof column === "function" ? column(row) : row[column]) ?? "–");
-  const body = rows.map((row) => h("tr", Object.values(columns).map((column) => cell(row, column))));
+  const cell = (row, name, column) => h("td", { "data-name": name }, (typeof column === "function" ? column(row) : row[column]) ?? "–");
+  const body = rows.map((row) => h("tr", Object.entries(columns).map((it) => cell(row, ...it))));
   return h("div.scroll", h("table", h("thead", h("tr", Object.keys(columns).map((name) => h("th", name)))), h("tbody", body)));
 }
 

@@ -27,6 +27,7 @@ export function sessions() {
     };
     found.replaceChildren(card(
       `${number(reply.matched)} of ${number(reply.total)} sessions on node ${reply.node}`,
+      reply.matched > PAGE && h("p.faint", `${number(offset + 1)} to ${number(offset + reply.sessions.length)}`),
       table(columns, reply.sessions, "None matches."),
       h("div.row", offset > 0 && button("Previous", () => search(query, offset - PAGE)), offset + PAGE < reply.matched && button("Next", () => search(query, offset + PAGE))),
     ));
