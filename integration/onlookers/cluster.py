@@ -7,25 +7,9 @@ from asyncio import to_thread
 
 import lab
 from lab import KEY, Rest, order, whole
-from talk import IN_USE, MARKS, UNKNOWN, Talk, made
+from talk import IN_USE, MARKS, UNKNOWN, Talk, durable, made, safe
 
 CLUSTER = {"channel": "cluster", "query": {}}
-
-
-async def durable(talk, durability):
-    said = [talk.terms, *(it.get("data", {}) for it in talk.seen)]
-    if [it["durability"] for it in said if "durability" in it][-1] != durability:
-        await talk.until(lambda it: it["type"] == "session.durability" and it["data"]["durability"] == durability)
-
-
-async def safe(node, *more):
-    """A session that the other node has."""
-    talk = await Talk.session(MARKS, *more, node=node)
-    await durable(talk, "cluster")
-    await talk.upto((await made(lab.other(node)))[0])
-    await talk.upto((await made(node))[0])
-    talk.terms, talk.seen = {"durability": "cluster"}, []
-    return talk
 
 
 async def c40_of_two_at_once_on_two_nodes_one_wins():

@@ -157,4 +157,4 @@ def run(*groups):
 
 def cases(names, beginning=""):
     """The functions of a script that begin so, in their order."""
-    return [it for name, it in names.items() if name.startswith(beginning) and getattr(it, "__module__", "") == "__main__"]
+    return [it for name, it in names.items() if name.startswith(beginning) and getattr(it, "__module__", "") == names["__name__"]]

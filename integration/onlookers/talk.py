@@ -7,11 +7,12 @@ import json
 import re
 import socket
 
-from lab import ADDRESS, HERE, KEY, PORT, TLS, Rest, edit
+from lab import ADDRESS, HERE, KEY, PORT, TLS, Rest, edit, other
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed
 
 UNKNOWN = "Recovery token not found or expired"
+GAP = "Recovery gap expired from resend cache"
 IN_USE = "Recovery token is already in use"
 SYSTEM = {"channel": "system", "query": {}}
 # Orders that fail are on the audit trail with what they said: that is how a test makes events of its own.
@@ -159,9 +160,31 @@ async def made(node, count=1):
     return marks
 
 
+async def dropped(*subscriptions, **options):
+    talk = await Talk.session(*subscriptions, **options)
+    talk.drop()
+    return talk
+
+
 async def listener(node="a", **options):
     """A session with MARKS, which has read all that earlier cases have caused."""
     talk = await Talk.session(MARKS, node=node, **options)
     await talk.upto((await made(node))[0])
     talk.seen.clear()
+    return talk
+
+
+async def durable(talk, durability):
+    said = [talk.terms, *(it.get("data", {}) for it in talk.seen)]
+    if [it["durability"] for it in said if "durability" in it][-1] != durability:
+        await talk.until(lambda it: it["type"] == "session.durability" and it["data"]["durability"] == durability)
+
+
+async def safe(node, *more):
+    """A session that the other node has."""
+    talk = await Talk.session(MARKS, *more, node=node)
+    await durable(talk, "cluster")
+    await talk.upto((await made(other(node)))[0])
+    await talk.upto((await made(node))[0])
+    talk.terms, talk.seen = {"durability": "cluster"}, []
     return talk

@@ -37,6 +37,9 @@ const CASES: &[(&str, Case)] = &[
         "websocket_loses_nothing_when_nodes_are_killed_under_load",
         |it| run(it, "rounds"),
     ),
+    ("websocket_streams_outlive_their_owner", |it| {
+        run(it, "streams")
+    }),
     ("websocket_sessions_go_by_no_wall_clock", |it| {
         run(it, "clocks")
     }),
