@@ -76,7 +76,8 @@ def case_no_update_is_lost():
     shown = rest("GET", "/config")
     tag = shown.headers["etag"]
     assert "argon2" not in shown.text and "sha256" not in shown.text
-    assert rest("GET", "/config", if_none_match=tag).status == 304
+    assert [rest("GET", "/config", if_none_match=it).status for it in (tag, f'"0", W/{tag}', "*", '"0"')] == [304, 304, 304, 200]
+    assert "nothing to commit" in rest("PATCH", "/config", {}, if_match=tag).json["detail"]
     assert rest("PATCH", "/config", {"edits": ["authority tenant one"]}).status == 428
     won = rest("PUT", "/config", {"text": shown.json["text"] + "config authority tenant one\n"}, if_match=tag)
     assert won.status == 200 and won.headers["etag"] != tag, won.text

@@ -137,7 +137,7 @@ async fn follow(
             (has_more && offset + limit <= FARTHEST)
                 .then(|| (header::LINK, next_page(route, query, offset + limit)))
         }
-        Manner::Tagged if text(&head.headers, "if-none-match") == Some(&tag) => {
+        Manner::Tagged if is_held(&head.headers, &tag) => {
             return Ok((StatusCode::NOT_MODIFIED, [(header::ETAG, tag)]).into_response());
         }
         Manner::Conditional
@@ -181,10 +181,15 @@ async fn call(
     fields: &Map<String, Value>,
 ) -> Result<Value, Problem> {
     let place = &front.context.place;
-    let reply = calls::call(place, who.clone(), route.call, fields).await;
-    if let Err(refusal) = &reply
-        && (route.manner, refusal.code()) == (Manner::Conditional, Code::FailedPrecondition)
-        && let Ok(now) = calls::call(place, who, "ShowConfigCommitted", &Map::new()).await
+    let refusal = match calls::call(place, who.clone(), route.call, fields).await {
+        Err(it) if (route.manner, it.code()) == (Manner::Conditional, Code::FailedPrecondition) => {
+            it
+        }
+        reply => return Ok(reply?),
+    };
+    // Only now: who may not commit is told that first.
+    has_a_change(fields)?;
+    if let Ok(now) = calls::call(place, who, "ShowConfigCommitted", &Map::new()).await
         && let Some(revision) = now
             .get("revision")
             .filter(|it| Some(*it) != fields.get("base"))
@@ -196,7 +201,7 @@ async fn call(
             detail,
         ));
     }
-    Ok(reply?)
+    Err(refusal.into())
 }
 
 fn stale(tag: &str, reply: Value) -> Problem {
@@ -248,6 +253,22 @@ impl Asked {
         }
         Ok(asked)
     }
+}
+
+/// Whether `If-None-Match` names `tag`: in a list, weakly, or as any (RFC 9110 §13.1.2).
+fn is_held(headers: &HeaderMap, tag: &str) -> bool {
+    let held = text(headers, "if-none-match").into_iter();
+    held.flat_map(|list| list.split(','))
+        .map(|it| it.trim().trim_start_matches("W/"))
+        .any(|it| it == tag || it == "*")
+}
+
+fn has_a_change(fields: &Map<String, Value>) -> Result<(), Problem> {
+    let is_there = |name: &&str| fields.get(*name).is_some_and(|it| !it.is_null());
+    let found = ["text", "edits", "rollback"].into_iter().find(is_there);
+    found.map(drop).ok_or_else(|| {
+        Problem::invalid("there is nothing to commit: send 'text', 'edits' or 'rollback'")
+    })
 }
 
 /// No commit without its base: a lost update is impossible.
