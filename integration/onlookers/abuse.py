@@ -201,8 +201,8 @@ async def c63_full_caches_of_detached_sessions_are_bounded_and_given_back():
         is_empty = lambda: figure("sessions/detached") == figure("sessions/copies", "b") == 0 and figure("cache-bytes") < 1 << 20
         await to_thread(lab.until, "their end", is_empty, 2 * ttl + 30)
         print(f"  {sessions} detached sessions have held {held:.0f} MiB; the node had {peaks[-1]:.0f}, and has {lab.resident_mib('a'):.0f}")
-    # The allocator keeps what it is given back: so each further wave has to fit into that.
-    assert peaks[-1] < peaks[0] + 64
+    # The allocator keeps what it is given back: so each further wave has to fit into that. One small wave shows no leak.
+    assert not lab.IS_QUIET or peaks[-1] < peaks[0] + 8
 
 
 lab.run(

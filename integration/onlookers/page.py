@@ -110,10 +110,10 @@ def overview(page, active):
 
 def sessions(page):
     page.keyboard.press("/")
-    page.get_by_label("Address").fill("192.0.2.100")
-    unfiltered = page.wait_for_selector("tbody")
-    page.keyboard.press("Enter")
-    unfiltered.wait_for_element_state("hidden")
+    for address, count in [("192.0.2.99", 0), ("192.0.2.100", 60)]:
+        page.get_by_label("Address").fill(address)
+        page.keyboard.press("Enter")
+        expect(page.get_by_role("heading", name=re.compile(f"^{count} of "))).to_be_visible()
     press(page, "Next")
     expect(page.locator("tbody tr")).to_have_count(10)
     press(page, "Explain")

@@ -68,7 +68,7 @@ function node({ node: name, answers, role, ready, reasons, epoch, config_revisio
     reasons.map((reason) => h("p.warn", reason)),
     facts([
       ["Sessions", `${number(replication?.sessions)}, ${number(figures(ARRIVALS)[0]?.value, 1)} new a second`],
-      ["Replication lag", `${number(replication?.session_lag_ms)} ms`],
+      ["Replication lag", nodes().some((it) => it.node !== name && it.answers) ? `${number(replication?.session_lag_ms)} ms` : "no other node answers"],
       ...(replication?.links ?? []).map(link),
       ...routers.map((it) => [`VRRP ${it.vrid} ${it.interface}`, [badge(it.state), ` priority ${it.priority_effective}`]]),
       ...threads.map(load),

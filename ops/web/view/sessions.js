@@ -56,7 +56,7 @@ async function explain(it, node) {
     ["Leaves", `by ${reverse.interface}${translated(forward) ? `, translated to ${translated(forward)}` : ", untranslated"}`],
     peer && ["Peer", `${peer.name}, between ${peer.waypoint} and ${peer.peer_waypoint}; moved ${peer.moves} times`],
     ["The FIB says now", routes.map((route) => `${route.prefix} ${route.via} (${route.origin})`).join("; ") || "there is no route"],
-    ["State", `${it.state} for ${number(it.uptime_ms / 1000)} s; it ends after ${number(it.timeout_ms / 1000)} s of silence`],
+    ["State", `${it.state}, and ${number(it.uptime_ms / 1000)} s old; it ends after ${number(it.timeout_ms / 1000)} s of silence`],
     ["Forward", volume(forward)],
     ["Back", volume(reverse)],
     ["Owner", `member ${it.owner}, since epoch ${it.epoch}`],
