@@ -25,26 +25,28 @@ while True:
         end.sendto(b"x", ("203.0.113.10", 7))
         time.sleep(0.05)
 """
-# A client of its own, whose first socket drops once it has a snapshot, and whose token is spoilt on the way. Gives what it is told.
-FALLBACK = """async (key) => {
+# A client of its own, whose first socket drops once it has a snapshot, and whose token is spoilt on the way, or never asked for.
+# Gives what it is told, and at how many nodes it has been.
+FALLBACK = """async ([key, hasToken]) => {
   const { TandemClient } = await import("/tandem-client.js");
-  const [told, send] = [[], WebSocket.prototype.send];
+  const [told, nodes, send] = [[], new Set(), WebSocket.prototype.send];
   let socket;
   WebSocket.prototype.send = function (text) {
     const message = JSON.parse(text);
     if (message.api_key === key) socket = this;
+    if (!hasToken && this === socket && message.type === "enable_session_recovery") return;
     send.call(this, message.recovery_token && this === socket ? JSON.stringify({ ...message, recovery_token: crypto.randomUUID() }) : text);
   };
   await new Promise((done) => {
     const client = new TandemClient({
       url: `wss://${location.host}/api/v1/ws`, key, subscriptions: [{ channel: "system" }],
-      onState: ({ state }) => told.at(-1) === state || told.push(state),
+      onState: ({ state, node }) => (node && nodes.add(node), told.at(-1) === state || told.push(state)),
       onEvent: ({ snapshot }) => snapshot && (told.push("snapshot") > 2 ? done(client.close()) : socket.close(4000)),
     });
     setTimeout(done, 30000);
   });
   WebSocket.prototype.send = send;
-  return told;
+  return [told, nodes.size];
 }"""
 # A client that keeps its session in the tab. Gives its first state, a second after an event with that text.
 STORED = """async ([subscription, text]) => {
@@ -188,7 +190,9 @@ def others(page):
 
 
 def fallback(page):
-    assert page.evaluate(FALLBACK, "key-of-viewer") == ["live", "snapshot", "recovering", "resynced", "snapshot"]
+    for has_token in [True, False]:
+        told, nodes = page.evaluate(FALLBACK, ["key-of-viewer", has_token])
+        assert (told, nodes) == (["live", "snapshot", "recovering", "resynced", "snapshot"], 2), (has_token, told, nodes)
 
 
 def reload(page):

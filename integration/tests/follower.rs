@@ -57,14 +57,9 @@ fn a_client_outlives_either_node_and_begins_anew_after_both(sandbox: &Sandbox) -
         "a stranger has got {refusal:?}"
     );
 
-    let mut follower = Follower::new(Client::new(&url, &key, wanted, tls))?;
-    ensure!(
-        follower.next(&pair)?
-            == News::Begun {
-                node: first.name().to_owned()
-            }
-    );
-    while !matches!(follower.next(&pair)?, News::Event(event) if event.get("snapshot").is_some()) {}
+    let client = || Client::new(&url, &key, wanted.clone(), tls.clone());
+    let mut follower = Follower::new(client())?;
+    ensure!(follower.begins(&pair)? == first.name());
     follows_the_role(&pair, &mut follower, first)?;
     for (revision, side) in [(2, first), (3, first.other())] {
         wait::until_true("the other node to have the session", || {
@@ -80,7 +75,8 @@ fn a_client_outlives_either_node_and_begins_anew_after_both(sandbox: &Sandbox) -
         pair.start(Member::Node(side))?;
         pair.ready()?;
     }
-    begins_anew(&mut pair, &mut follower)
+    begins_anew(&mut pair, &mut follower)?;
+    finds_the_other_node_without_a_token(&mut pair, Follower::new(client())?, first)
 }
 
 /// From the `active` node to the other one, and back.
@@ -124,14 +120,26 @@ fn begins_anew(pair: &mut Pair, follower: &mut Follower) -> Result<()> {
     nodes.into_iter().try_for_each(|node| pair.kill(node))?;
     nodes.into_iter().try_for_each(|node| pair.start(node))?;
     pair.ready()?;
-    loop {
-        match follower.next(pair)? {
-            News::Begun { .. } => break,
-            News::Recovered { .. } => bail!("nobody can have had the session"),
-            News::Event(_) => {}
-        }
-    }
-    while !matches!(follower.next(pair)?, News::Event(event) if event.get("snapshot").is_some()) {}
+    follower.begins(pair).map(drop)
+}
+
+fn finds_the_other_node_without_a_token(
+    pair: &mut Pair,
+    mut follower: Follower,
+    first: Side,
+) -> Result<()> {
+    let off = "config authority router pair system api session-recovery false";
+    wait::until_true("a commit", || {
+        Ok(pair.tell(first, &["shell", off, "commit"])?.exit == Some(0))
+    })?;
+    // A node that starts with the setting has it from its first client on.
+    pair.kill(Member::Node(first))?;
+    pair.start(Member::Node(first))?;
+    pair.ready()?;
+    let node = wait::until("the API", || follower.begins(pair).map(Some))?;
+    ensure!(node == first.name());
+    pair.kill(Member::Node(first))?;
+    ensure!(follower.begins(pair)? == first.other().name());
     Ok(())
 }
 
@@ -163,6 +171,19 @@ impl Follower {
         Ok(pair.network.witness.run(|| {
             runtime.block_on(async { tokio::time::timeout(wait::PATIENCE, client.next()).await })
         })???)
+    }
+
+    /// Reads until a new session has its snapshot; at which node.
+    fn begins(&mut self, pair: &Pair) -> Result<String> {
+        let node = loop {
+            match self.next(pair)? {
+                News::Begun { node } => break node,
+                News::Recovered { .. } => bail!("nobody can have had the session"),
+                News::Event(_) => {}
+            }
+        };
+        while !matches!(self.next(pair)?, News::Event(event) if event.get("snapshot").is_some()) {}
+        Ok(node)
     }
 
     /// Reads until it has recovered at `side`, and has heard once from there of the `revision` that was made while it was away.

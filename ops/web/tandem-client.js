@@ -117,8 +117,8 @@ export class TandemClient {
 
   #response(response) {
     const { type, success, node } = response;
-    if (response.recovery_token) {
-      this.#token = response.recovery_token;
+    if (response.recovery_token) this.#token = response.recovery_token;
+    if (response.recovery_endpoints) {
       const [here] = this.#endpoints;
       this.#endpoints = [here, ...new Set([...response.recovery_endpoints, this.#options.url].filter((url) => url !== here))];
     }

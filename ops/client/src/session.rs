@@ -153,21 +153,16 @@ impl Client {
         .into();
     }
 
-    /// Keeps a token, and where it is good.
+    /// Keeps a token, and where the nodes are.
     fn learn(&mut self, message: &Value) {
         if let Some(token) = message.get("recovery_token").and_then(Value::as_str) {
             self.token = Some(token.to_owned());
-            let named = message
-                .get("recovery_endpoints")
-                .and_then(Value::as_array)
-                .into_iter()
-                .flatten()
-                .filter_map(Value::as_str);
-            let new: Vec<_> = named
-                .map(str::to_owned)
-                .filter(|url| !self.endpoints.contains(url))
-                .collect();
-            self.endpoints.extend(new);
+        }
+        let named = message.get("recovery_endpoints").and_then(Value::as_array);
+        for url in named.into_iter().flatten().filter_map(Value::as_str) {
+            if self.endpoints.iter().all(|known| known != url) {
+                self.endpoints.push_back(url.to_owned());
+            }
         }
     }
 

@@ -218,6 +218,8 @@ impl Hub {
         let fields = json!({
             "node": self.site.node, "router": self.site.router, "role": principal.role, "protocol": PROTOCOL,
             "limits": { "subscriptions": SUBSCRIPTIONS, "commands_per_second": COMMANDS_PER_SECOND },
+            // Who gets no token has to find the other node too.
+            "recovery_endpoints": self.site.endpoints,
         });
         Ok(self.session_of(id).map(|(session, _)| {
             session.record.principal = Some(principal);
