@@ -71,13 +71,20 @@ def case_a_switchover_that_is_repeated_with_its_key_moves_the_role_once():
     assert switch().text == first.text and switch(dry_run=True).status == 422 and lab.whole() == lab.other(active)
 
 
+def case_a_key_counts_where_the_description_offers_it():
+    paths = get("a", "/openapi.json")["paths"]
+    for path in ["/stats/clear", "/alarms/acknowledge"]:
+        is_offered = any(it["name"] == "Idempotency-Key" for it in paths["/api/v1" + path]["post"]["parameters"])
+        assert is_offered == ("Idempotency-Key" in Rest("a")("POST", path, {}, idempotency_key="k" * 200).text), path
+
+
 def case_no_update_is_lost():
     rest = Rest("a")
     shown = rest("GET", "/config")
     tag = shown.headers["etag"]
     assert "argon2" not in shown.text and "sha256" not in shown.text
     assert [rest("GET", "/config", if_none_match=it).status for it in (tag, f'"0", W/{tag}', "*", '"0"')] == [304, 304, 304, 200]
-    assert "nothing to commit" in rest("PATCH", "/config", {}, if_match=tag).json["detail"]
+    assert all("nothing to commit" in rest("PATCH", "/config", it, if_match=tag).json["detail"] for it in ({}, {"edits": []}))
     assert rest("PATCH", "/config", {"edits": ["authority tenant one"]}).status == 428
     won = rest("PUT", "/config", {"text": shown.json["text"] + "config authority tenant one\n"}, if_match=tag)
     assert won.status == 200 and won.headers["etag"] != tag, won.text

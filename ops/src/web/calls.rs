@@ -27,6 +27,13 @@ pub(super) struct Route {
     pub(super) manner: Manner,
 }
 
+impl Route {
+    /// Whether an `Idempotency-Key` counts. What anybody may do is harmless twice, and is not to take the room of orders.
+    pub(super) fn is_followed_once(&self) -> bool {
+        self.method != Method::GET && gate::Need::of(self.call) != gate::Need::Nothing
+    }
+}
+
 /// What HTTP adds to a call.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Manner {

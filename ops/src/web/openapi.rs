@@ -95,7 +95,7 @@ fn operation(route: &Route, schemas: &mut Map<String, Value>) -> Option<Value> {
                 .map(|it| parameter(it.name(), "query", &value(&it, schemas))),
         );
     } else {
-        parameters.push(idempotency_key());
+        parameters.extend(route.is_followed_once().then(idempotency_key));
         let schema = reference(&call.input(), schemas);
         fields.insert(
             "requestBody".to_owned(),

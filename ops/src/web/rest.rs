@@ -15,7 +15,6 @@ use super::calls::{self, BASE, Manner, Route};
 use super::front::Front;
 use super::json;
 use super::problem::Problem;
-use crate::gate::Need;
 use crate::server::LARGEST_REQUEST;
 
 /// Rows of a page, unless `limit` says otherwise; the most that it may say; the most that may be skipped.
@@ -54,8 +53,7 @@ async fn follow_once(
     caller: Caller,
     request: Request,
 ) -> Result<Response, Problem> {
-    let Some(key) = text(request.headers(), "idempotency-key")
-        .filter(|_| route.method != Method::GET && Need::of(route.call) != Need::Nothing)
+    let Some(key) = text(request.headers(), "idempotency-key").filter(|_| route.is_followed_once())
     else {
         return follow(front, route, caller, request).await;
     };
@@ -264,7 +262,8 @@ fn is_held(headers: &HeaderMap, tag: &str) -> bool {
 }
 
 fn has_a_change(fields: &Map<String, Value>) -> Result<(), Problem> {
-    let is_there = |name: &&str| fields.get(*name).is_some_and(|it| !it.is_null());
+    let is_empty = |it: &Value| it.is_null() || it.as_array().is_some_and(Vec::is_empty);
+    let is_there = |name: &&str| !fields.get(*name).is_none_or(is_empty);
     let found = ["text", "edits", "rollback"].into_iter().find(is_there);
     found.map(drop).ok_or_else(|| {
         Problem::invalid("there is nothing to commit: send 'text', 'edits' or 'rollback'")
