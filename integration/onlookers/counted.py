@@ -23,6 +23,9 @@ async def alone_every_channel_has_both_nodes_and_what_rest_has():
         assert {it["node"] for it in (await snapshot(channel))[1] if "node" in it} == set(lab.ADDRESS), channel
     fib = await to_thread(lab.get, "a", "/routing/fib")
     assert {it["prefix"] for it in (await snapshot("routes"))[1] if "prefix" in it} == {it["prefix"] for it in fib["routes"]}
+    talk, routes = await snapshot("routes", prefix="2001:DB8:1:0::/64")
+    assert {it["prefix"] for it in routes if "prefix" in it} == {"2001:db8:1::/64"}
+    assert not (await talk.ask("subscribe", subscriptions=[{"channel": "routes", "query": {"prefix": "::/999"}}]))["success"]
     assert (await snapshot("sessions"))[1] == [{"key": "summary", "total": 0, "is_listed": True}]
     assert (await snapshot("alarms", severity_min="critical"))[1] == []
     talk, series = await snapshot("metrics", ids=["/stats/vrrp/active"], filters={"interface": "lan"})

@@ -2,6 +2,7 @@
 //!
 //! A query's field is compared with the field of that name in a message's data. Data that has no such field passes.
 
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use types::alarm::Severity;
@@ -57,6 +58,7 @@ enum Takes {
     Interval,
     Span,
     Rank,
+    Prefix,
 }
 
 const TOPICS: &[&str] = &[
@@ -125,7 +127,7 @@ impl Channel {
             Self::Sessions => &[("summary", Flag), ("stream", Flag), ("service", Text), ("tenant", Text), ("proto", Text),
                 ("top", Takes::Rank)],
             Self::Vrrp => &[("vrid", Number), ("interface", Text), ("node", Text)],
-            Self::Routes => &[("table", OneOf(&["fib", "rib"])), ("family", OneOf(&["ipv4", "ipv6"])), ("protocol", Text), ("prefix", Text),
+            Self::Routes => &[("table", OneOf(&["fib", "rib"])), ("family", OneOf(&["ipv4", "ipv6"])), ("protocol", Text), ("prefix", Takes::Prefix),
                 ("vrf", OneOf(&["default"]))],
             Self::Interfaces => &[("name", Text), ("node", Text)],
             Self::Cluster | Self::Config | Self::System => &[],
@@ -179,9 +181,17 @@ impl Takes {
                 value.as_u64().is_some_and(|it| (1..=TOP).contains(&it)),
                 format!("1 to {TOP}"),
             ),
+            Self::Prefix => (
+                prefix(value).is_some(),
+                "a prefix such as 192.0.2.0/24".to_owned(),
+            ),
         };
         (!is_good).then_some(wanted)
     }
+}
+
+fn prefix(text: &Value) -> Option<IpNet> {
+    text.as_str()?.parse().ok().as_ref().map(IpNet::trunc)
 }
 
 fn severity(word: &Value) -> Option<Severity> {
@@ -272,6 +282,7 @@ fn passes(name: &str, wanted: &Value, data: &Value) -> bool {
     match name {
         "severity_min" => severity(field("severity")) >= severity(wanted),
         "node" if wanted == "all" => true,
+        "prefix" => data.get(name).is_none_or(|it| prefix(it) == prefix(wanted)),
         "shelved" => *wanted == !field("shelved").is_null(),
         "stream" => *wanted == true || data.get("stream").is_none(),
         "summary" => *wanted == true || data.get("total").is_none(),
