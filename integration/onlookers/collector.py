@@ -93,13 +93,16 @@ def failover(has_died):
 def one_trace(old, new, epoch, has_died=False):
     spans = lambda: [(node, it) for node, it in got["traces"] if attributes(it).get("tandem.ha.epoch") == epoch]
     wanted = {(new, "ha.failover"), (new, "vrrp.transition"), (old, "ha.demote"), (new, "ops.takeover") if has_died else (old, "vrrp.transition")}
-    until("spans of both nodes", lambda: wanted <= {(node, it.name) for node, it in spans()})
+    until("spans of both nodes", lambda: wanted <= {(node, it.name) for node, it in spans()}, 60)
     [root] = [it for _, it in spans() if not it.parent_span_id]
     names = {b"": None} | {it.span_id: it.name for _, it in spans()}
     parents = {"ha.failover": None, "vrrp.garp": "vrrp.transition"}
     assert all(it.trace_id == root.trace_id and names[it.parent_span_id] == parents.get(it.name, "ha.failover") for _, it in spans())
     ends = {it.name: it.end_time_unix_nano for _, it in spans()}
     assert root.start_time_unix_nano <= ends["ha.detect"] <= ends["ha.decide"] <= ends["session.activate"] <= root.end_time_unix_nano
+    said = {name.removeprefix("tandem.failover."): it for name, it in attributes(root).items()}
+    assert (said["sessions.lost"], said["from"], said["to"]) == (0, old, new) and abs(said["tandem.clock.offset"]) < 1, said
+    assert said.get("outage_s") == ((ends["ha.first_packet"] - root.start_time_unix_nano) / 1e9 if "ha.first_packet" in ends else None), said
     linked = lambda: {(node, it.event_name) for node, it in got["logs"] if it.trace_id == root.trace_id}
     logs = {(new, "tandem.ha.failover.started"), (new, "tandem.ha.failover.completed"), (old, "tandem.ha.demoted")}
     until("its logs", lambda: linked() == logs | ({(old, "tandem.process.exited")} if has_died else set()))

@@ -13,7 +13,7 @@ use types::{Epoch, Instant};
 use crate::handover::Role;
 
 /// A connection that had something to say has tried five times by then, and sessions that were on their way have come.
-const WATCHED: Duration = Duration::from_secs(10);
+pub(crate) const WATCHED: Duration = Duration::from_secs(10);
 /// Between two attempts to have it agreed on.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Between two readings of the counters on standby.

@@ -4,6 +4,7 @@
 
 mod failover;
 mod failover_counts;
+mod film;
 mod logs;
 mod measures;
 mod moves;
@@ -17,7 +18,7 @@ use runtime::Subsystem;
 use telemetry::{Figure, Resource, Span, Worth};
 use types::Instant;
 
-use crate::operator::Desk;
+use crate::operator::{Desk, exact};
 use crate::plan;
 pub(crate) use moves::Moves;
 
@@ -144,6 +145,10 @@ impl Teller<'_> {
         self.logs.tell(desk, is_last);
         desk.trace_setups();
     }
+}
+
+fn seconds(us: i64) -> f64 {
+    exact(us.unsigned_abs()) / if us < 0 { -1e6 } else { 1e6 }
 }
 
 /// Of a file of one line; empty without it.

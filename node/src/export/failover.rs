@@ -3,24 +3,17 @@
 //! The node that took the role tells the root and its phases. The one that had it adds how it left; if it died, when it is back.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::time::Duration;
 
-use ha::timeline::Reason;
-use raft_state::{ControlState, Convergence, RoleChange, TakeoverPhases};
-use telemetry::{Record, Span, TraceId, Worth};
-use types::alarm::Severity;
 use types::{Epoch, Instant, Name};
 
+use super::film::Film;
 use super::moves::ADOPTION;
+use crate::aftermath::WATCHED;
 use crate::operator::Desk;
 
 /// For the count of lost sessions, which is recorded after the takeover.
-const AFTERMATH: Duration = Duration::from_secs(3);
-
-const STATE: &str = "tandem.vrrp.state";
-pub(super) const PHASE: &str = "tandem.failover.phase";
-pub(super) const CAUSE: &str = "tandem.failover.cause";
+const AFTERMATH: Duration = WATCHED.saturating_add(Duration::from_secs(10));
 
 /// The takeovers that were seen on record.
 #[derive(Debug, Default)]
@@ -31,6 +24,8 @@ struct Seen {
     since: Instant,
     /// Whether this node's part is told.
     is_told: bool,
+    /// Whether the root is, which waits for the count of lost sessions.
+    has_root: bool,
     /// How many routing protocols are; they come back much later.
     protocols: usize,
     /// Whether the WebSocket sessions are, which come when their clients do.
@@ -42,6 +37,7 @@ impl Seen {
         Self {
             since,
             is_told: false,
+            has_root: false,
             protocols: 0,
             has_adopted: false,
         }
@@ -68,10 +64,15 @@ impl Told {
                 taken,
                 before,
             };
-            let is_whole = is_last
-                || state.aftermaths().of(&taken.group, taken.epoch).is_some()
-                || now - seen.since >= AFTERMATH;
             if taken.node == desk.site.id && taken.at_unix_ms >= started_ms {
+                if !std::mem::replace(&mut seen.is_told, true) {
+                    film.took(phases);
+                }
+                let is_whole =
+                    is_last || film.aftermath().is_some() || now - seen.since >= AFTERMATH;
+                if is_whole && !std::mem::replace(&mut seen.has_root, true) {
+                    film.ended(phases);
+                }
                 let protocols = state.convergences().of(&taken.group, taken.epoch);
                 for protocol in protocols.skip(seen.protocols) {
                     film.converged(protocol);
@@ -80,16 +81,10 @@ impl Told {
                 if !seen.has_adopted && now - seen.since < 2 * ADOPTION {
                     seen.has_adopted = film.adopted().is_some();
                 }
-            }
-            if seen.is_told {
-                continue;
-            }
-            if taken.node == desk.site.id {
-                seen.is_told = is_whole;
-                if is_whole && taken.at_unix_ms >= started_ms {
-                    film.took(phases);
-                }
-            } else if let Some(had) = before.filter(|it| it.node == desk.site.id) {
+            } else if !seen.is_told
+                && taken.node != desk.site.id
+                && let Some(had) = before.filter(|it| it.node == desk.site.id)
+            {
                 let left = of_group().find(|it| {
                     it.takeover.is_none()
                         && it.node == had.node
@@ -105,249 +100,4 @@ impl Told {
             }
         }
     }
-}
-
-struct Film<'a> {
-    desk: &'a Desk,
-    state: &'a ControlState,
-    taken: &'a RoleChange,
-    /// The takeover before it.
-    before: Option<&'a RoleChange>,
-}
-
-impl Film<'_> {
-    fn trace(&self, taken: &RoleChange) -> TraceId {
-        TraceId::derive(&[
-            "failover",
-            self.desk.cluster.id(),
-            taken.group.as_str(),
-            &taken.epoch.to_string(),
-        ])
-    }
-
-    fn marked(&self, span: Span, phase: &str) -> Span {
-        let span = span
-            .with("tandem.node.name", self.desk.site.node.as_str())
-            .with(PHASE, phase);
-        span.with("tandem.ha.epoch", self.taken.epoch.to_string().as_str())
-            .with("tandem.ha.group", self.taken.group.as_str())
-    }
-
-    fn took(&self, phases: TakeoverPhases) {
-        let (taken, trace, node) = (self.taken, self.trace(self.taken), &self.desk.site.node);
-        let parts = parts(taken, phases);
-        let decided = nanos(taken.at_unix_ms);
-        let announced =
-            decided.saturating_add(phases.announced_us.unwrap_or(0).saturating_mul(1_000));
-        let transition = self.transition(decided..announced, "active");
-        let part = |(name, phase, time): (_, _, Option<_>)| {
-            let span = self.marked(Span::child(trace, node, name, time?), phase);
-            Some(if phase == "vip" {
-                span.below(&transition)
-            } else {
-                span
-            })
-        };
-        let mut spans: Vec<_> = parts.into_iter().filter_map(part).collect();
-        let Range { start: begun, end } = whole(spans.iter().map(|it| &it.time));
-        let mut root = self
-            .marked(Span::root(trace, "ha.failover", begun..end), "total")
-            .after(self.before.map(|it| self.trace(it)));
-        root = explained(root, (reason(self.desk, taken), &taken.cause))
-            .with("tandem.failover.sessions.kept", phases.sessions);
-        if let Some(lost) = self
-            .state
-            .aftermaths()
-            .of(&taken.group, taken.epoch)
-            .map(|it| it.lost)
-        {
-            root = root.with(
-                "tandem.failover.sessions.lost",
-                lost.not_replicated + lost.no_room + lost.port_collision,
-            );
-        }
-        spans.extend([transition, root]);
-        self.desk.telemetry.spans(spans, Worth::Failure);
-        let body = format!("node {node} is to take {}: {}", taken.group, taken.cause);
-        self.log("tandem.ha.failover.started", begun, body);
-        self.log(
-            "tandem.ha.failover.completed",
-            end,
-            format!("node {node} has taken {}: {}", taken.group, taken.cause),
-        );
-    }
-
-    /// Of all virtual routers of the group, which move as one.
-    fn transition(&self, time: Range<u64>, to: &str) -> Span {
-        let span = Span::child(
-            self.trace(self.taken),
-            &self.desk.site.node,
-            "vrrp.transition",
-            time,
-        );
-        self.marked(span.with(STATE, to), "vip")
-    }
-
-    /// Tells of the WebSocket sessions that have followed the role; `None` while there is nothing to tell.
-    fn adopted(&self) -> Option<()> {
-        let (desk, begun) = (self.desk, self.taken.at_unix_ms);
-        let (count, last) = desk.moves.after(begun, desk.clock.unix_millis())?;
-        let span = Span::child(
-            self.trace(self.taken),
-            &desk.site.node,
-            "ops.takeover",
-            nanos(begun)..nanos(last),
-        );
-        let span = self.marked(span.with("tandem.ws.sessions.adopted", count), "ops");
-        desk.telemetry.spans(vec![span], Worth::Failure);
-        Some(())
-    }
-
-    /// Packets have passed all the while, so the root does not wait for it.
-    fn converged(&self, protocol: &Convergence) {
-        let begun = self.taken.at_unix_ms;
-        let [start, end] = [begun, begun.saturating_add(protocol.held_ms)].map(nanos);
-        let part = format!("{}/{}", self.desk.site.node, protocol.protocol);
-        let mut span = Span::child(
-            self.trace(self.taken),
-            &part,
-            "routing.takeover",
-            start..end,
-        )
-        .with("tandem.routing.protocol", protocol.protocol.as_str())
-        .with("tandem.routing.routes.kept", protocol.kept)
-        .with("tandem.routing.routes.swept", protocol.swept);
-        span.is_error = !protocol.awaited.is_empty();
-        self.desk
-            .telemetry
-            .spans(vec![self.marked(span, "control")], Worth::Failure);
-    }
-
-    fn died(&self, back_ms: u64) {
-        let (at, why) = (self.taken.at_unix_ms, "its process had ended");
-        self.left(at..back_ms, (Some(Reason::ProcessDead), why));
-        let body = format!("node {} had ended without a word", self.desk.site.node);
-        self.log(super::logs::EXITED, nanos(at), body);
-    }
-
-    fn gave_way(&self, left: &RoleChange) {
-        let at = left.at_unix_ms;
-        self.left(at..at, (reason(self.desk, left), &left.cause));
-        let transition = self.transition(nanos(at)..nanos(at), "backup");
-        self.desk.telemetry.spans(vec![transition], Worth::Failure);
-    }
-
-    fn left(&self, unix_ms: Range<u64>, why @ (_, cause): (Option<Reason>, &str)) {
-        let (node, [start, end]) = (
-            &self.desk.site.node,
-            [unix_ms.start, unix_ms.end].map(nanos),
-        );
-        let span = self.marked(
-            Span::child(self.trace(self.taken), node, "ha.demote", start..end),
-            "demote",
-        );
-        self.desk
-            .telemetry
-            .spans(vec![explained(span, why)], Worth::Failure);
-        self.log(
-            "tandem.ha.demoted",
-            start,
-            format!("node {node} has left {}: {cause}", self.taken.group),
-        );
-    }
-
-    fn log(&self, name: &'static str, unix_ns: u64, body: String) {
-        let attributes = vec![(
-            "tandem.ha.epoch",
-            self.taken.epoch.to_string().as_str().into(),
-        )];
-        let record = Record {
-            name,
-            unix_ns,
-            severity: Severity::Info,
-            body,
-            attributes,
-            trace: Some(self.trace(self.taken)),
-        };
-        self.desk.telemetry.record(record, Worth::Failure);
-    }
-}
-
-/// Of a change that this node has made in this life: the record has only the sentence.
-pub(super) fn reason(desk: &Desk, change: &RoleChange) -> Option<Reason> {
-    let mut groups = desk.roles.iter().zip(&desk.films);
-    let films = groups
-        .find(|(role, _)| role.name == change.group)?
-        .1
-        .borrow();
-    match change.takeover {
-        Some(_) => films.films().find(|it| it.epoch == change.epoch)?.reason,
-        None => {
-            films
-                .departures()
-                .find(|it| it.epoch == change.epoch)?
-                .reason
-        }
-    }
-}
-
-const fn nanos(millis: u64) -> u64 {
-    millis.saturating_mul(1_000_000)
-}
-
-fn explained(span: Span, (reason, sentence): (Option<Reason>, &str)) -> Span {
-    let span = span.with("tandem.failover.description", sentence);
-    match reason {
-        Some(it) => span
-            .with(CAUSE, it.as_str())
-            .with("tandem.failover.planned", it.is_planned()),
-        None => span,
-    }
-}
-
-/// From the first beginning to the last end.
-pub(super) fn whole<'a>(times: impl Iterator<Item = &'a Range<u64>>) -> Range<u64> {
-    let both = |all: Range<u64>, it: Range<u64>| all.start.min(it.start)..all.end.max(it.end);
-    times.cloned().reduce(both).unwrap_or_default()
-}
-
-/// The spans of a takeover, each with its phase and, if it has come to that, its time.
-pub(super) fn parts(
-    taken: &RoleChange,
-    phases: TakeoverPhases,
-) -> [(&'static str, &'static str, Option<Range<u64>>); 5] {
-    let decided = nanos(taken.at_unix_ms);
-    let earlier = |us: u64| decided.saturating_sub(us.saturating_mul(1_000));
-    let later = |us: u64| decided.saturating_add(us.saturating_mul(1_000));
-    let (begun, programmed) = (
-        earlier(phases.last_heard_us.unwrap_or(phases.detected_us)),
-        later(phases.programmed_us),
-    );
-    [
-        (
-            "ha.detect",
-            "detect",
-            Some(begun..earlier(phases.detected_us)),
-        ),
-        (
-            "ha.decide",
-            "decide",
-            Some(earlier(phases.detected_us)..decided),
-        ),
-        ("session.activate", "dataplane", Some(decided..programmed)),
-        (
-            "vrrp.garp",
-            "vip",
-            phases
-                .announced_us
-                .map(|us| programmed.min(later(us))..later(us)),
-        ),
-        (
-            "ha.first_packet",
-            "forwarding",
-            phases
-                .first_packet_us
-                .map(|us| programmed.min(later(us))..later(us)),
-        ),
-    ]
 }

@@ -10,7 +10,7 @@ use raft_state::{RoleChange, TakeoverPhases};
 use telemetry::kinds::{FAILOVER, FAILOVER_SESSIONS, FAILOVERS, OUTAGE};
 use types::{Epoch, Name};
 
-use super::failover::{CAUSE, PHASE, parts, whole};
+use super::film::{CAUSE, PHASE, parts, whole};
 use crate::operator::{Desk, exact};
 
 #[rustfmt::skip]

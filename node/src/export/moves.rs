@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use crate::words::millis;
 
 /// After so long without one, no more are waited for.
-const CALM: Duration = Duration::from_secs(3);
+const CALM: Duration = recovery::Hub::LULL.saturating_add(Duration::from_secs(1));
 /// Those that come within so long are a takeover's.
 pub(super) const ADOPTION: Duration = Duration::from_mins(1);
 /// Most that are counted.
@@ -38,5 +38,21 @@ impl Moves {
             .zip(all.iter().filter(|it| span.contains(it)))
             .last()?;
         (now_ms.saturating_sub(*last) >= millis(CALM)).then_some((count, *last))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_of_one_address_are_waited_for_between_their_waves() {
+        let moves = Moves::default();
+        moves.add(500);
+        for at_ms in [1_000, 1_100, 16_000, 16_100] {
+            assert_eq!(moves.after(1_000, at_ms), None);
+            moves.add(at_ms);
+        }
+        assert_eq!(moves.after(1_000, 33_000), Some((4, 16_100)));
     }
 }

@@ -60,6 +60,12 @@ impl From<u64> for Attribute {
     }
 }
 
+impl From<f64> for Attribute {
+    fn from(number: f64) -> Self {
+        Self(any_value::Value::DoubleValue(number))
+    }
+}
+
 impl From<bool> for Attribute {
     fn from(flag: bool) -> Self {
         Self(any_value::Value::BoolValue(flag))

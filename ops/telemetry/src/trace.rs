@@ -97,6 +97,13 @@ impl Span {
         self
     }
 
+    /// The same, if its value is known.
+    #[must_use]
+    pub fn with_known(mut self, name: &'static str, value: Option<impl Into<Attribute>>) -> Self {
+        self.attributes.extend(value.map(|it| (name, it.into())));
+        self
+    }
+
     /// With a link to the root of `before`.
     #[must_use]
     pub fn after(self, before: Option<TraceId>) -> Self {

@@ -6,7 +6,8 @@ use vrrp::frame::Invalid;
 use vrrp::{LinkStatus, MemberStatus};
 
 use super::{ERROR, INTERFACE};
-use crate::operator::{Desk, exact};
+use crate::export::seconds;
+use crate::operator::Desk;
 use crate::words;
 
 #[rustfmt::skip]
@@ -53,7 +54,6 @@ impl Desk {
             all.extend(to.map(|it| kinds::SYNC_DELAY.of(&way, it.lag.as_secs_f64())));
         }
         let ahead_us = self.roles.status().and_then(|it| it.clock_ahead_us());
-        let seconds = |us: i64| exact(us.unsigned_abs()) / if us < 0 { -1e6 } else { 1e6 };
         all.extend(ahead_us.map(|us| kinds::CLOCK_OFFSET.of(&named, seconds(us))));
         all
     }

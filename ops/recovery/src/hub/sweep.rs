@@ -25,6 +25,9 @@ const DRAIN: Duration = Duration::from_secs(2);
 const WAVE: (u32, Duration) = (2, Duration::from_secs(11));
 
 impl Hub {
+    /// The longest time between two clients that are sent to the other node after a switchover.
+    pub const LULL: Duration = WAVE.1.saturating_add(DRAIN.saturating_mul(2));
+
     pub(super) fn tick(&mut self) {
         let now = self.press.now.at;
         if self
