@@ -16,6 +16,7 @@ import time
 from asyncio import to_thread
 from contextlib import suppress
 from http.client import HTTPException
+from pathlib import Path
 
 import lab
 from lab import order, other, whole
@@ -60,6 +61,11 @@ def took_over_at(node):
     return at_unix_ms / 1000 - time.time() + time.monotonic()
 
 
+def spent():
+    """Seconds of processor time so far: the clients', and what a hypervisor has taken from this machine."""
+    return time.thread_time(), int(Path("/proc/stat").read_text().split()[8]) / os.sysconf("SC_CLK_TCK")
+
+
 async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
     if lab.IS_QUIET:
         await to_thread(lab.edit, "delete authority router pair system api peer-ack-timeout")
@@ -91,6 +97,7 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
         for number in range(1, ROUNDS + 1):
             gc.collect()
             await asyncio.sleep(dice.uniform(0.3, 1.3))
+            before = spent()
             has_power, talks, killed_at = dice.random() < 0.7, [it.talk for it in clients], time.monotonic()
             await to_thread(order, f"{'kill' if has_power else 'power-off'} {owner}")
             alive.remove(owner)
@@ -102,6 +109,7 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
                     talk.drop()
             await everybody("are back", lambda it: it.back_at > killed_at)
             gaps.append(max(it.back_at for it in clients) - killed_at)
+            own, stolen = (now - then for now, then in zip(spent(), before))
             await to_thread(lambda: (has_power or order(f"plug-in {owner}"), order(f"start {owner}"), whole()))
             alive.add(owner)
             owner, whole_at = other(owner), time.monotonic()
@@ -109,7 +117,8 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
             copies.append(time.monotonic() - whole_at)
             # By now the takeover is on record. The wait for the quorum's decision counts. If the standby has died, all counts.
             spreads.append(killed_at + gaps[-1] - max(noticed_at, await to_thread(took_over_at, owner)))
-            print(f"  round {number}: all back after {gaps[-1]:.2f} s ({spreads[-1]:.2f} s); on both nodes {copies[-1]:.2f} s after the pair was whole")
+            print(f"  round {number}: all back after {gaps[-1]:.2f} s ({spreads[-1]:.2f} s), {own:.2f} s the clients' own work, {stolen:.2f} s stolen;", end="")
+            print(f" on both nodes {copies[-1]:.2f} s after the pair was whole")
         rate = len(events) * CLIENTS / (time.monotonic() - begun)
         for it in makers:
             it.cancel()
