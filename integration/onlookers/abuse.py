@@ -69,7 +69,7 @@ async def c60_a_client_that_stops_reading_delays_none_of_99_is_closed_and_recove
     [first] = await made("a")
     await asyncio.gather(*(it.upto(first) for it in readers))
     _, calm = await delivered(readers, 80)
-    slow = await Talk.session(MARKS, receive_buffer=4096)
+    slow = await Talk.session(MARKS, {"channel": "interfaces", "query": {}}, receive_buffer=4096)
     # Each event is told once for each subscription, and repeats its query.
     wide = [{**MARKS, "query": {**MARKS["query"], "types": ["audit"] * n}} for n in range(200, 208)]
     await slow.ask("subscribe", subscriptions=wide)
@@ -90,6 +90,7 @@ async def c60_a_client_that_stops_reading_delays_none_of_99_is_closed_and_recove
     while len(slow.marks()) < 9 * len(marks):
         await slow.read()
     assert sorted(slow.marks()) == sorted(marks * 9)
+    assert {it["type"] for it in slow.seen if "conflated" in it} == {"interface.rates"}
     await slow.ws.close()
     return marks
 

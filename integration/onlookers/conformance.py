@@ -132,7 +132,7 @@ async def c28_c29_responses_are_replayed_too_but_no_token():
     assert again.texts[3] == talk.texts[3] and talk.token not in "".join(again.texts.values())
 
 
-async def c32_c33_until_the_client_has_spoken_both_tokens_work_once():
+async def c33_until_the_client_has_spoken_both_tokens_work_once():
     for uses_old in [True, False]:
         first = await dropped(SYSTEM)
         second, _ = await first.recovered(last_seq_id=2)
@@ -205,7 +205,7 @@ async def c44_who_leaves_has_left():
     assert await one.refused() == UNKNOWN == await two.refused()
 
 
-async def c47_c48_a_snapshot_that_is_not_whole_comes_again_before_the_response():
+async def c48_a_snapshot_that_has_not_come_comes_again_before_the_response():
     ids = [it["id"] for it in (await to_thread(lab.get, "a", "/catalog"))["metrics"]]
     talk = await dropped({"channel": "metrics", "query": {"ids": ids[:30], "interval_s": 300}})
     again, it = await talk.recovered(last_seq_id=talk.last - 1)

@@ -13,6 +13,8 @@ import lab
 from lab import KEY
 from talk import GAP, MARKS, UNKNOWN, Talk, dropped, emit, listener, made, new_key
 
+ROUTES = {"channel": "routes", "query": {}}
+
 
 async def alone_every_channel_has_both_nodes_and_what_rest_has():
     async def snapshot(channel, **query):
@@ -98,6 +100,49 @@ async def alone_c30_c46_nothing_overtakes_a_replay_wherever_the_connection_drops
             talk.drop()
             talk, _ = await talk.moved("a")
     assert talk.marks() == await flowing
+
+
+async def alone_c32_c47_connections_die_in_a_snapshot_of_many_parts_and_in_its_replay():
+    async def cut_off(talk, count):
+        """Its window is so small that most of what follows has not left the node."""
+        for _ in range(count):
+            await talk.read()
+        talk.drop()
+
+    routing, narrow = "authority router pair routing default-instance", {"receive_buffer": 4096, "max_queue": 1}
+    routes = [f"{routing} static-route 2001:db8:ffff:ffff:ffff:ffff:ffff:{n}/128 1 next-hop 2001:db8:1:0:ffff:ffff:ffff:1000" for n in range(1000, 2950)]
+    # A commit takes a thousand edits.
+    for half in (routes[::2], routes[1::2]):
+        await to_thread(lab.edit, *half)
+    await to_thread(lab.until, "the routes", lambda: lab.get("a", "/routing/fib")["total"] > len(routes))
+    # The channel looks at the tables by itself, and may be later than REST.
+    watcher = await Talk.session(ROUTES)
+    while sum(len(it["data"].get("items", [it])) for it in watcher.seen if "subscription" in it) < len(routes):
+        await watcher.read()
+    await watcher.ws.close()
+
+    first = await Talk.session(**narrow)
+    await first.ask("subscribe", subscriptions=[ROUTES])
+    await cut_off(first, 2)
+    old = first.seen[-1]["snapshot"]
+    print(f"  dropped behind part {old['part']} of {old['parts']}")
+    assert old["parts"] >= 6
+    second = await Talk.open(**narrow)
+    second.last = first.last
+    await second.say("recover_session", recovery_token=first.token, last_seq_id=first.last, api_key=KEY)
+    await cut_off(second, 1)
+
+    third, it = await first.moved("a")
+    assert second.token is None and second.texts.items() < third.texts.items()
+    parts = [it for it in third.seen if "snapshot" in it]
+    replayed, fresh = parts[: old["parts"]], parts[-it["resent_snapshot_messages_count"] :]
+    for whole in (replayed, fresh):
+        assert [it["snapshot"] for it in whole] == [whole[0]["snapshot"] | {"part": n + 1} for n in range(old["parts"])]
+        assert sum(":ffff:" in item.get("prefix", "") for it in whole for item in it["data"]["items"]) == len(routes)
+    assert fresh[0]["snapshot"]["id"] != old["id"] and fresh[-1]["seq_id"] == it["seq_id"] - 1
+    await third.ws.close()
+    for half in (routes[::2], routes[1::2]):
+        await to_thread(lab.edit, *(f"delete {it.partition(' next-hop')[0]}" for it in half))
 
 
 async def alone_c43_a_replay_that_meets_a_damaged_message_is_closed_there():
