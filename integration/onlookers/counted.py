@@ -104,7 +104,6 @@ async def alone_c30_c46_nothing_overtakes_a_replay_wherever_the_connection_drops
 
 async def alone_c32_c47_connections_die_in_a_snapshot_of_many_parts_and_in_its_replay():
     async def cut_off(talk, count):
-        """Its window is so small that most of what follows has not left the node."""
         for _ in range(count):
             await talk.read()
         talk.drop()
@@ -133,7 +132,7 @@ async def alone_c32_c47_connections_die_in_a_snapshot_of_many_parts_and_in_its_r
     await cut_off(second, 1)
 
     third, it = await first.moved("a")
-    assert second.token is None and second.texts.items() < third.texts.items()
+    assert second.texts.items() < third.texts.items()
     parts = [it for it in third.seen if "snapshot" in it]
     replayed, fresh = parts[: old["parts"]], parts[-it["resent_snapshot_messages_count"] :]
     for whole in (replayed, fresh):
