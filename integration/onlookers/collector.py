@@ -381,6 +381,23 @@ def case_an_alarm_that_is_shelved_and_a_node_that_stops_are_logged():
     lab.whole()
 
 
+def case_a_node_that_stops_soon_after_a_takeover_tells_all_of_it():
+    lab.edit(f"{SETTING} endpoint http://{HERE}:4317", f"{SETTING} protocol grpc")
+    pings = subprocess.Popen(lab.inside("client a", "ping", "-q", "-i", "0.01", "-w", "120", "203.0.113.10"), stdout=subprocess.DEVNULL)
+    try:
+        _, new, epoch = failover(has_died=True)
+    finally:
+        pings.terminate()
+    until("the old node's part", lambda: any(attributes(it)["tandem.ha.epoch"] == epoch for it in spans_named("ha.demote")))
+    order(f"stop {new}")
+    order(f"start {new}")
+    lab.whole()
+    told = {it.name: it for node, it in got["traces"] if node == new and attributes(it).get("tandem.ha.epoch") == epoch}
+    assert attributes(told["ops.takeover"])["tandem.ws.sessions.adopted"] == 1
+    outage_ns = told["ha.first_packet"].end_time_unix_nano - told["ha.failover"].start_time_unix_nano
+    assert attributes(told["ha.failover"])["tandem.failover.outage_s"] == outage_ns / 1e9 > 0
+
+
 def case_o21_o24_a_dead_collector_does_not_hold_up_the_end_and_has_seen_no_secret():
     assert not any(secret in it.SerializeToString() for items in got.values() for _, it in items for secret in (b"key-of-", b"argon2"))
     lab.edit(f"{SETTING} endpoint http://{HERE}:4318", f"{SETTING} protocol http")

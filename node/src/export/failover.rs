@@ -79,7 +79,7 @@ impl Told {
                     seen.protocols += 1;
                 }
                 if !seen.has_adopted && now - seen.since < 2 * ADOPTION {
-                    seen.has_adopted = film.adopted().is_some();
+                    seen.has_adopted = film.adopted(is_last).is_some();
                 }
             } else if !seen.is_told
                 && taken.node != desk.site.id

@@ -116,9 +116,9 @@ impl Film<'_> {
     }
 
     /// Tells of the WebSocket sessions that have followed the role; `None` while there is nothing to tell.
-    pub(super) fn adopted(&self) -> Option<()> {
+    pub(super) fn adopted(&self, is_last: bool) -> Option<()> {
         let (desk, begun) = (self.desk, self.taken.at_unix_ms);
-        let (count, last) = desk.moves.after(begun, desk.clock.unix_millis())?;
+        let (count, last) = desk.moves.after(begun, desk.clock.unix_millis(), is_last)?;
         let span = Span::child(
             self.trace(self.taken),
             &desk.site.node,

@@ -28,8 +28,8 @@ impl Moves {
         all.push_back(unix_ms);
     }
 
-    /// How many have followed a takeover and when the last one did, once no more seem to come.
-    pub(super) fn after(&self, taken_ms: u64, now_ms: u64) -> Option<(u64, u64)> {
+    /// How many have followed a takeover and when the last one did, once no more seem to come or the node stops (`is_last`).
+    pub(super) fn after(&self, taken_ms: u64, now_ms: u64, is_last: bool) -> Option<(u64, u64)> {
         let (all, span) = (
             self.0.lock(),
             taken_ms..taken_ms.saturating_add(millis(ADOPTION)),
@@ -37,7 +37,7 @@ impl Moves {
         let (count, last) = (1..)
             .zip(all.iter().filter(|it| span.contains(it)))
             .last()?;
-        (now_ms.saturating_sub(*last) >= millis(CALM)).then_some((count, *last))
+        (is_last || now_ms.saturating_sub(*last) >= millis(CALM)).then_some((count, *last))
     }
 }
 
@@ -50,9 +50,17 @@ mod tests {
         let moves = Moves::default();
         moves.add(500);
         for at_ms in [1_000, 1_100, 16_000, 16_100] {
-            assert_eq!(moves.after(1_000, at_ms), None);
+            assert_eq!(moves.after(1_000, at_ms, false), None);
             moves.add(at_ms);
         }
-        assert_eq!(moves.after(1_000, 33_000), Some((4, 16_100)));
+        assert_eq!(moves.after(1_000, 33_000, false), Some((4, 16_100)));
+    }
+
+    #[test]
+    fn a_node_that_stops_waits_for_nobody() {
+        let moves = Moves::default();
+        assert_eq!(moves.after(1_000, 1_050, true), None);
+        moves.add(1_100);
+        assert_eq!(moves.after(1_000, 1_200, true), Some((1, 1_100)));
     }
 }
