@@ -1,79 +1,78 @@
 """200 clients get 1 000 messages a second, and the node that has their sessions dies, again and again.
 
-TANDEM_ROUNDS says how often, TANDEM_SEED when and how. TANDEM_PYTHON names another Python: with OpenSSL 3.0 the clients' own
-handshakes take more than the second that they have.
+TANDEM_ROUNDS says how often, TANDEM_SEED when and how. The clients are in JavaScript: in Python their own handshakes take
+most of the second that they have, or more.
 
 Events are made on both nodes all the time. In the end each client must have each that the cluster's log has or that any client has
 seen: once, and each node's in their order. And these are all that were made, but for what a node has told nobody before it died.
 """
 
 import asyncio
-import gc
+import json
 import os
 import random
 import statistics
+import sys
 import time
 from asyncio import to_thread
 from contextlib import suppress
 from http.client import HTTPException
 from pathlib import Path
+from subprocess import PIPE, Popen
 
 import lab
 from lab import order, other, whole
-from talk import MARKS, Talk, emit, made, mark_of
-from websockets.exceptions import ConnectionClosed
+from talk import MARKS, emit, made, mark_of
 
+BUN = Path(sys.executable).with_name("bun")
 CLIENTS, EVENTS_PER_SECOND = 200, 5
 # For an entry of the log to reach the other node, and for the reply of a node that is dead by now to be read.
 LAST_MOMENT_S = 0.25 if lab.IS_QUIET else 3
 ROUNDS, SEED = int(os.environ.get("TANDEM_ROUNDS", 3)), int(os.environ.get("TANDEM_SEED", 1))
 
 
-class Client:
-    def __init__(self, talk):
-        self.talk, self.got, self.back_at, self.is_safe = talk, [], 0, talk.terms["durability"] == "cluster"
+class Crowd:
+    """The clients of crowd.js, which begin on node a and end with this script."""
 
-    async def listen(self, node):
-        while True:
-            with suppress(ConnectionClosed):
-                while True:
-                    self.take()
-                    await self.talk.read()
-            self.take()
-            node = other(node)
-            self.talk, response = await self.talk.moved(node)
-            assert response["recovered"]
-            self.back_at = time.monotonic()
+    def __init__(self):
+        assert BUN.exists(), "Bun is missing: install it with '.ci/run python'"
+        urls = [f"wss://{it}:{lab.PORT}/api/v1/ws" for it in lab.ADDRESS.values()]
+        settings = {"count": CLIENTS, "urls": urls, "key": lab.KEY, "subscription": MARKS, "authority": Path("nodes.crt").read_text()}
+        command = [BUN, Path(__file__).with_name("crowd.js"), json.dumps(settings)]
+        self.process = Popen(command, stdin=PIPE, stdout=PIPE, text=True)
 
-    def take(self):
-        for it in self.talk.seen:
-            self.is_safe = it.get("data", it).get("durability", "cluster" if self.is_safe else "node") == "cluster"
-            if mark := mark_of(it):
-                self.got.append((it["data"]["node"], it["data"]["at_unix_ms"], it["data"]["sequence"], mark))
-        self.talk.seen.clear()
-        self.talk.texts.clear()
+    async def ask(self, what):
+        print(what, file=self.process.stdin, flush=True)
+        answer = await to_thread(self.process.stdout.readline)
+        assert answer, "the clients have ended"
+        return json.loads(answer)
+
+    async def until(self, what, is_there):
+        """Gives each client's answer, when all are as they should be."""
+        end = time.monotonic() + 30
+        while not all(map(is_there, answers := await self.ask(what))):
+            assert time.monotonic() < end, f"{what}: only {sum(map(is_there, answers))} clients are there"
+            await asyncio.sleep(0.05)
+        return answers
+
+    async def spent(self):
+        """Seconds of processor time so far: the clients', and what a hypervisor has taken from this machine."""
+        return await self.ask("spent"), int(Path("/proc/stat").read_text().split()[8]) / os.sysconf("SC_CLK_TCK")
 
 
 def took_over_at(node):
-    """When it has last decided to take the role, by the clock of `time.monotonic`."""
+    """When it has last decided to take the role, in seconds of Unix time."""
     changes = lab.get(node, "/ha/history")["changes"]
     at_unix_ms = max((it["at_unix_ms"] for it in changes if (it["name"], it["change"]) == (node, "took")), default=0)
-    return at_unix_ms / 1000 - time.time() + time.monotonic()
-
-
-def spent():
-    """Seconds of processor time so far: the clients', and what a hypervisor has taken from this machine."""
-    return time.thread_time(), int(Path("/proc/stat").read_text().split()[8]) / os.sysconf("SC_CLK_TCK")
+    return at_unix_ms / 1000
 
 
 async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
     if lab.IS_QUIET:
         await to_thread(lab.edit, "delete authority router pair system api peer-ack-timeout")
     dice, owner, alive, gaps, spreads, copies = random.Random(SEED), "a", {"a", "b"}, [], [], []
-    clients = [Client(it) for it in await asyncio.gather(*(Talk.session(MARKS) for _ in range(CLIENTS)))]
-
-    # All clients share one thread, and a collection goes through all that they have got so far: not while they are timed.
-    gc.disable()
+    crowd = Crowd()
+    await crowd.until("back", bool)
     events, deaths, begun = [], [], time.monotonic()
 
     async def make(node):
@@ -81,39 +80,29 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
             # What a dead node or a busy machine has not made is made up for.
             if node in alive and len(events) < (time.monotonic() - begun) * EVENTS_PER_SECOND:
                 with suppress(OSError, HTTPException):
-                    events.append((*await to_thread(emit, node), node, time.monotonic()))
-            await asyncio.sleep(0.02)
-
-    async def everybody(what, is_there):
-        end = time.monotonic() + 30
-        while not all(map(is_there, clients)):
-            assert time.monotonic() < end, f"{sum(map(is_there, clients))} clients {what}"
+                    events.append((*await to_thread(emit, node), node, time.time()))
             await asyncio.sleep(0.02)
 
     async with asyncio.TaskGroup() as tasks:
-        listeners = [tasks.create_task(it.listen(owner)) for it in clients]
         makers = [tasks.create_task(make(node)) for node in "ab"]
-        await everybody("are on both nodes", lambda it: it.is_safe)
+        await crowd.until("durability", lambda it: it == "cluster")
         for number in range(1, ROUNDS + 1):
-            gc.collect()
             await asyncio.sleep(dice.uniform(0.3, 1.3))
-            before = spent()
-            has_power, talks, killed_at = dice.random() < 0.7, [it.talk for it in clients], time.monotonic()
+            before = await crowd.spent()
+            has_power, killed_at = dice.random() < 0.7, time.time()
             await to_thread(order, f"{'kill' if has_power else 'power-off'} {owner}")
             alive.remove(owner)
-            deaths.append((owner, killed_at - LAST_MOMENT_S, time.monotonic() + LAST_MOMENT_S))
+            deaths.append((owner, killed_at - LAST_MOMENT_S, time.time() + LAST_MOMENT_S))
             # A node without power closes nothing: its clients have to notice by themselves, and cannot come before.
-            noticed_at = killed_at if has_power else time.monotonic()
+            noticed_at = killed_at if has_power else time.time()
             if not has_power:
-                for talk in talks:
-                    talk.drop()
-            await everybody("are back", lambda it: it.back_at > killed_at)
-            gaps.append(max(it.back_at for it in clients) - killed_at)
-            own, stolen = (now - then for now, then in zip(spent(), before))
+                await crowd.ask("notice")
+            gaps.append(max(await crowd.until("back", lambda at: at > killed_at)) - killed_at)
+            own, stolen = (now - then for now, then in zip(await crowd.spent(), before))
             await to_thread(lambda: (has_power or order(f"plug-in {owner}"), order(f"start {owner}"), whole()))
             alive.add(owner)
             owner, whole_at = other(owner), time.monotonic()
-            await everybody("are on both nodes", lambda it: it.is_safe)
+            await crowd.until("durability", lambda it: it == "cluster")
             copies.append(time.monotonic() - whole_at)
             # By now the takeover is on record. The wait for the quorum's decision counts. If the standby has died, all counts.
             spreads.append(killed_at + gaps[-1] - max(noticed_at, await to_thread(took_over_at, owner)))
@@ -124,16 +113,15 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
             it.cancel()
         await asyncio.sleep(1)
         ends = {(await made(node))[0] for node in "ab"}
-        await everybody("have the last events", lambda it: ends <= {mark for *_, mark in it.got[-20:]})
-        for it in listeners:
-            it.cancel()
+        await crowd.until("latest", ends.issubset)
 
+    received = [list(map(tuple, it)) for it in await crowd.ask("got")]
     pages = [lab.get(owner, f"/events?topic=audit&limit=1000&offset={n}000")["events"] for n in range(10)]
     logged = {(it["node"], it["at_unix_ms"], it["sequence"], mark_of(it)) for page in pages for it in page if mark_of(it)}
-    everything = sorted(logged.union(*(it.got for it in clients)))
-    for client in clients:
+    everything = sorted(logged.union(*received))
+    for got in received:
         # The sort is stable: each node's events stay as they have come.
-        assert sorted(client.got, key=lambda it: it[0]) == everything, set(everything) - set(client.got)
+        assert sorted(got, key=lambda it: it[0]) == everything, set(everything) - set(got)
     known = {mark for *_, mark in everything}
     untold = [(node, at) for mark, node, at in events if mark not in known]
     assert all(any(node == dead and begin < at < end for dead, begin, end in deaths) for node, at in untold), (untold, deaths)

@@ -76,8 +76,7 @@ fn run(sandbox: &Sandbox, script: &str) -> Result<()> {
 fn run_with(sandbox: &Sandbox, script: &str, arbiter: Arbiter) -> Result<()> {
     packages::installed(&[("chromium", "chromium")])?;
     let target = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let python = std::env::var_os("TANDEM_PYTHON")
-        .map_or_else(|| target.join("python/bin/python"), PathBuf::from);
+    let python = target.join("python/bin/python");
     ensure!(
         python.exists(),
         "the Python clients are missing: install them with '.ci/run python'"
