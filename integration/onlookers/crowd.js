@@ -18,6 +18,8 @@ class Client {
   /** Node, time, number and mark of each event, in the order in which they have come. */
   got = [];
   backAt = 0;
+  liveAt = 0;
+  lag = 0;
 
   constructor() {
     this.connect("auth", {});
@@ -42,6 +44,7 @@ class Client {
 
   move() {
     this.abandon();
+    this.backAt = this.liveAt = 0;
     this.node = 1 - this.node;
     this.recover();
   }
@@ -66,6 +69,11 @@ class Client {
 
   keep({ node, at_unix_ms, sequence, message }) {
     this.got.push([node, at_unix_ms, sequence, Number(/mark-(\d+)/.exec(message)[1])]);
+    const [now, made] = [Date.now() / 1000, at_unix_ms / 1000];
+    if (this.backAt && made >= this.backAt) {
+      this.liveAt ||= now;
+      this.lag = Math.max(this.lag, now - made);
+    }
   }
 
   answered(response) {
@@ -85,6 +93,14 @@ const clients = Array.from({ length: count }, () => new Client());
 const orders = {
   /** When each one's stream has last begun or gone on, behind all that was replayed, in seconds of Unix time. */
   back: () => clients.map((it) => it.backAt),
+  /** When each one has got the first event that was made after that. */
+  live: () => clients.map((it) => it.liveAt),
+  /** The most seconds that such an event has taken, since this was last asked. */
+  lag() {
+    const most = Math.max(...clients.map((it) => it.lag));
+    for (const it of clients) it.lag = 0;
+    return most;
+  },
   durability: () => clients.map((it) => it.durability),
   latest: () => clients.map((it) => it.got.slice(-20).map((event) => event.at(-1))),
   got: () => clients.map((it) => it.got),

@@ -15,6 +15,7 @@ import statistics
 import sys
 import time
 from asyncio import to_thread
+from collections import namedtuple
 from contextlib import suppress
 from http.client import HTTPException
 from pathlib import Path
@@ -29,6 +30,16 @@ CLIENTS, EVENTS_PER_SECOND = 200, 5
 # For an entry of the log to reach the other node, and for the reply of a node that is dead by now to be read.
 LAST_MOMENT_S = 0.25 if lab.IS_QUIET else 3
 ROUNDS, SEED = int(os.environ.get("TANDEM_ROUNDS", 3)), int(os.environ.get("TANDEM_SEED", 1))
+TIMES = {
+    "away": "from the kill until the last client has its replay and its response",
+    "back": "the same from the failover",
+    "live": "from the failover until the last one has an event that was made after its response",
+    "lag": "the slowest event from then on, while the dead node returns",
+    "copied": "from a whole pair until all sessions are on both nodes",
+    "own": "the clients' own work for coming back",
+    "stolen": "taken by the hypervisor meanwhile",
+}
+Times = namedtuple("Times", TIMES)
 
 
 class Crowd:
@@ -70,7 +81,7 @@ def took_over_at(node):
 async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
     if lab.IS_QUIET:
         await to_thread(lab.edit, "delete authority router pair system api peer-ack-timeout")
-    dice, owner, alive, gaps, spreads, copies = random.Random(SEED), "a", {"a", "b"}, [], [], []
+    dice, owner, alive, rounds = random.Random(SEED), "a", {"a", "b"}, []
     crowd = Crowd()
     await crowd.until("back", bool)
     events, deaths, begun = [], [], time.monotonic()
@@ -90,24 +101,25 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
             await asyncio.sleep(dice.uniform(0.3, 1.3))
             before = await crowd.spent()
             has_power, killed_at = dice.random() < 0.7, time.time()
+            # A node without power closes nothing. Its clients give up as soon as it is silent, so that no timer of theirs is timed.
+            if not has_power:
+                await to_thread(order, f"pause {owner}")
+                await crowd.ask("notice")
             await to_thread(order, f"{'kill' if has_power else 'power-off'} {owner}")
             alive.remove(owner)
             deaths.append((owner, killed_at - LAST_MOMENT_S, time.time() + LAST_MOMENT_S))
-            # A node without power closes nothing: its clients have to notice by themselves, and cannot come before.
-            noticed_at = killed_at if has_power else time.time()
-            if not has_power:
-                await crowd.ask("notice")
-            gaps.append(max(await crowd.until("back", lambda at: at > killed_at)) - killed_at)
+            back_at = max(await crowd.until("back", lambda at: at > killed_at))
+            live_at = max(await crowd.until("live", bool))
             own, stolen = (now - then for now, then in zip(await crowd.spent(), before))
             await to_thread(lambda: (has_power or order(f"plug-in {owner}"), order(f"start {owner}"), whole()))
             alive.add(owner)
             owner, whole_at = other(owner), time.monotonic()
             await crowd.until("durability", lambda it: it == "cluster")
-            copies.append(time.monotonic() - whole_at)
+            copied = time.monotonic() - whole_at
             # By now the takeover is on record. The wait for the quorum's decision counts. If the standby has died, all counts.
-            spreads.append(killed_at + gaps[-1] - max(noticed_at, await to_thread(took_over_at, owner)))
-            print(f"  round {number}: all back after {gaps[-1]:.2f} s ({spreads[-1]:.2f} s), {own:.2f} s the clients' own work, {stolen:.2f} s stolen;", end="")
-            print(f" on both nodes {copies[-1]:.2f} s after the pair was whole")
+            failover_at = max(killed_at, await to_thread(took_over_at, owner))
+            rounds.append(Times(back_at - killed_at, back_at - failover_at, live_at - failover_at, await crowd.ask("lag"), copied, own, stolen))
+            print(f"  round {number}:", ", ".join(f"{name} {it:.2f} s" for name, it in rounds[-1]._asdict().items()))
         rate = len(events) * CLIENTS / (time.monotonic() - begun)
         for it in makers:
             it.cancel()
@@ -127,10 +139,9 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
     assert all(any(node == dead and begin < at < end for dead, begin, end in deaths) for node, at in untold), (untold, deaths)
     print(f"  of {len(events)} events {len(untold)} have died with their node, before its log had them")
     print(f"  seed {SEED}, {ROUNDS} rounds, {len(everything) * CLIENTS} messages, {rate:.0f} a second: 0 lost, 0 duplicated, 0 reordered")
-    print(f"  from the kill until the last client is back: median {statistics.median(gaps):.2f} s, worst {max(gaps):.2f} s")
-    print(f"  from the failover, or the clients' notice of a node without power: median {statistics.median(spreads):.2f} s, worst {max(spreads):.2f} s")
-    print(f"  from a whole pair until all sessions are on both nodes: median {statistics.median(copies):.2f} s, worst {max(copies):.2f} s")
-    assert max(spreads) < 1 and rate > 980 or not lab.IS_QUIET
+    for meaning, times in zip(TIMES.values(), zip(*rounds)):
+        print(f"  {meaning}: median {statistics.median(times):.2f} s, worst {max(times):.2f} s")
+    assert max(it.live for it in rounds) < 1 and rate > 980 or not lab.IS_QUIET
 
 
 lab.run(c53_c54_no_message_is_lost_doubled_or_out_of_order)
