@@ -102,19 +102,25 @@ async def alone_c30_c46_nothing_overtakes_a_replay_wherever_the_connection_drops
     assert talk.marks() == await flowing
 
 
-async def alone_c32_c47_connections_die_in_a_snapshot_of_many_parts_and_in_its_replay():
+async def alone_c32_c47_connections_die_in_a_snapshot_of_ten_parts_and_in_its_replay():
     async def cut_off(talk, count):
         for _ in range(count):
             await talk.read()
+        # The rest has not left the node.
+        socket = subprocess.check_output(lab.inside("host a", "ss", "-Htn", "dst", "%s:%d" % talk.ws.local_address), text=True)
+        assert int(socket.split()[2]) > 0, socket
         talk.drop()
 
+    async def commit(edits):
+        # One takes a thousand.
+        for half in (edits[::2], edits[1::2]):
+            await to_thread(lab.edit, *half)
+
     routing, narrow = "authority router pair routing default-instance", {"receive_buffer": 4096, "max_queue": 1}
-    routes = [f"{routing} static-route 2001:db8:ffff:ffff:ffff:ffff:ffff:{n}/128 1 next-hop 2001:db8:1:0:ffff:ffff:ffff:1000" for n in range(1000, 2950)]
-    # A commit takes a thousand edits.
-    for half in (routes[::2], routes[1::2]):
-        await to_thread(lab.edit, *half)
-    await to_thread(lab.until, "the routes", lambda: lab.get("a", "/routing/fib")["total"] > len(routes))
-    # The channel looks at the tables by itself, and may be later than REST.
+    prefixes = [f"{routing} static-route 2001:db8:ffff:ffff:ffff:ffff:ffff:{n}/128 1" for n in range(1000, 2820)]
+    routes = [f"{it} next-hop 2001:db8:1:0:ffff:ffff:ffff:1000" for it in prefixes]
+    await commit(routes)
+    # The channel looks at the tables by itself, and is later than the commit.
     watcher = await Talk.session(ROUTES)
     while sum(len(it["data"].get("items", [it])) for it in watcher.seen if "subscription" in it) < len(routes):
         await watcher.read()
@@ -125,7 +131,7 @@ async def alone_c32_c47_connections_die_in_a_snapshot_of_many_parts_and_in_its_r
     await cut_off(first, 2)
     old = first.seen[-1]["snapshot"]
     print(f"  dropped behind part {old['part']} of {old['parts']}")
-    assert old["parts"] >= 6
+    assert old["parts"] == 10
     second = await Talk.open(**narrow)
     second.last = first.last
     await second.say("recover_session", recovery_token=first.token, last_seq_id=first.last, api_key=KEY)
@@ -140,8 +146,7 @@ async def alone_c32_c47_connections_die_in_a_snapshot_of_many_parts_and_in_its_r
         assert sum(":ffff:" in item.get("prefix", "") for it in whole for item in it["data"]["items"]) == len(routes)
     assert fresh[0]["snapshot"]["id"] != old["id"] and fresh[-1]["seq_id"] == it["seq_id"] - 1
     await third.ws.close()
-    for half in (routes[::2], routes[1::2]):
-        await to_thread(lab.edit, *(f"delete {it.partition(' next-hop')[0]}" for it in half))
+    await commit([f"delete {it}" for it in prefixes])
 
 
 async def alone_c43_a_replay_that_meets_a_damaged_message_is_closed_there():
@@ -197,6 +202,8 @@ async def alone_c50_who_may_less_gets_numbers_without_content():
     again, it = await talk.recovered()
     assert (it["dropped_subscriptions"], it["recovered_subscriptions"]) == ([config], [MARKS])
     assert {it["type"] for it in again.seen[:-1]} == {"redacted"} and "mark-" not in json.dumps(again.seen)
+    for types, code in [(["audit", "config"], "FORBIDDEN"), (["audit", "ha"], None)]:
+        assert (await again.ask("subscribe", subscriptions=[{"channel": "events", "query": {"types": types}}])).get("code") == code
 
 
 async def alone_what_an_operator_sets_holds_for_new_sessions():

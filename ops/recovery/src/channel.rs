@@ -245,6 +245,15 @@ impl Topic {
         Ok(Self { channel, query })
     }
 
+    /// Below which nothing of it would ever come.
+    pub(crate) fn least_role(&self) -> Role {
+        let is_guarded = |it: &Value| matches!(it.as_str(), Some("admin" | "audit" | "config"));
+        match self.query.get("types").and_then(Value::as_array) {
+            Some(types) if types.iter().all(is_guarded) => Role::Operator,
+            Some(_) | None => self.channel.role(),
+        }
+    }
+
     /// Its bytes as JSON.
     pub(crate) fn weight(&self) -> usize {
         json!(self).to_string().len()

@@ -31,7 +31,7 @@ impl Hub {
     ) -> Result<(), Refusal> {
         if let Some(index) = wishes
             .iter()
-            .position(|wish| wish.topic.channel.role() > role)
+            .position(|wish| wish.topic.least_role() > role)
         {
             return Err(Refusal::Forbidden(index));
         }

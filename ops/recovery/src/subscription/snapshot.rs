@@ -11,7 +11,7 @@ use crate::session::Outbox;
 use crate::{Channel, Past, Role};
 
 /// Most bytes of rows in one part; a message has 256 KiB at most.
-const PART: usize = 128 << 10;
+const PART: usize = 64 << 10;
 
 impl Subscription {
     /// Numbers the snapshot that is owed, if the channel's state is known.
