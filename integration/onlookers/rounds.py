@@ -16,6 +16,7 @@ import sys
 import time
 from asyncio import to_thread
 from collections import namedtuple
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from http.client import HTTPException
 from pathlib import Path
@@ -81,7 +82,8 @@ def took_over_at(node):
 async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
     if lab.IS_QUIET:
         await to_thread(lab.edit, "delete authority router pair system api peer-ack-timeout")
-    dice, owner, alive, rounds = random.Random(SEED), "a", {"a", "b"}, []
+    dice, owner, rounds = random.Random(SEED), "a", []
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(32))
     crowd = Crowd()
     await crowd.until("back", bool)
     events, deaths, begun = [], [], time.monotonic()
@@ -89,13 +91,13 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
     async def make(node):
         while True:
             # What a dead node or a busy machine has not made is made up for.
-            if node in alive and len(events) < (time.monotonic() - begun) * EVENTS_PER_SECOND:
+            if len(events) < (time.monotonic() - begun) * EVENTS_PER_SECOND:
                 with suppress(OSError, HTTPException):
                     events.append((*await to_thread(emit, node), node, time.time()))
             await asyncio.sleep(0.02)
 
     async with asyncio.TaskGroup() as tasks:
-        makers = [tasks.create_task(make(node)) for node in "ab"]
+        makers = {node: tasks.create_task(make(node)) for node in "ab"}
         await crowd.until("durability", lambda it: it == "cluster")
         for number in range(1, ROUNDS + 1):
             await asyncio.sleep(dice.uniform(0.3, 1.3))
@@ -106,13 +108,14 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
                 await to_thread(order, f"pause {owner}")
                 await crowd.ask("notice")
             await to_thread(order, f"{'kill' if has_power else 'power-off'} {owner}")
-            alive.remove(owner)
+            # A call to a node without power waits for its timeout, which is rounds later.
+            makers[owner].cancel()
             deaths.append((owner, killed_at - LAST_MOMENT_S, time.time() + LAST_MOMENT_S))
             back_at = max(await crowd.until("back", lambda at: at > killed_at))
             live_at = max(await crowd.until("live", bool))
             own, stolen = (now - then for now, then in zip(await crowd.spent(), before))
             await to_thread(lambda: (has_power or order(f"plug-in {owner}"), order(f"start {owner}"), whole()))
-            alive.add(owner)
+            makers[owner] = tasks.create_task(make(owner))
             owner, whole_at = other(owner), time.monotonic()
             await crowd.until("durability", lambda it: it == "cluster")
             copied = time.monotonic() - whole_at
@@ -121,7 +124,7 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
             rounds.append(Times(back_at - killed_at, back_at - failover_at, live_at - failover_at, await crowd.ask("lag"), copied, own, stolen))
             print(f"  round {number}:", ", ".join(f"{name} {it:.2f} s" for name, it in rounds[-1]._asdict().items()))
         rate = len(events) * CLIENTS / (time.monotonic() - begun)
-        for it in makers:
+        for it in makers.values():
             it.cancel()
         await asyncio.sleep(1)
         ends = {(await made(node))[0] for node in "ab"}
