@@ -12,6 +12,7 @@ use proto::raft::peering_client::PeeringClient;
 use tokio::sync::Mutex;
 use tonic::Status;
 use tonic::transport::Channel;
+use types::Instant;
 
 use super::dial::dial;
 use super::tls::Tls;
@@ -32,7 +33,7 @@ pub(crate) struct Peer {
     local: Arc<Local>,
     pub(super) member: Member,
     tls: Option<Tls>,
-    // Held while connecting, so that those who wait share the connection instead of making their own.
+    // Held while connecting, so that those who wait share the connection, or the failure, instead of trying one after the other.
     urgent: Mutex<Connection>,
     bulk: Mutex<Connection>,
 }
@@ -48,6 +49,8 @@ struct Connection {
     credentials: u64,
     /// Requests in a row that this connection has left unanswered.
     misses: Arc<AtomicU32>,
+    /// When all addresses had last been tried in vain, and what the last one said.
+    failure: Option<(Instant, Status)>,
 }
 
 /// A connection to send one request on.
@@ -82,6 +85,7 @@ impl Peer {
 
     /// The lane's connection, made if there is none.
     pub(crate) async fn connected(&self, lane: Lane) -> Result<Connected, Status> {
+        let asked = self.local.clock.now();
         let mut connection = self.lane(lane).lock().await;
         let renewed = self.tls.as_ref().map_or(0, Tls::number);
         let channel = match &connection.channel {
@@ -90,9 +94,10 @@ impl Peer {
             // begins on a new connection, or on the old one if there is no other.
             Some(old) => {
                 let old = old.clone();
-                self.connect(&mut connection, renewed).await.unwrap_or(old)
+                let new = self.connect(&mut connection, renewed, asked).await;
+                new.unwrap_or(old)
             }
-            None => self.connect(&mut connection, renewed).await?,
+            None => self.connect(&mut connection, renewed, asked).await?,
         };
         let client = PeeringClient::new(channel.clone())
             .max_decoding_message_size(MAX_MESSAGE)
@@ -130,7 +135,11 @@ impl Peer {
         &self,
         connection: &mut Connection,
         credentials: u64,
+        asked: Instant,
     ) -> Result<Channel, Status> {
+        if let Some((_, why)) = connection.failure.as_ref().filter(|(at, _)| *at > asked) {
+            return Err(why.clone());
+        }
         let addresses = &self.member.addresses;
         let mut last = Status::unavailable(format!("{} has no address", self.member.name));
         let dead = self.local.dead_ways.borrow().clone();
@@ -156,6 +165,43 @@ impl Peer {
             }
             connection.place = place + 1;
         }
+        connection.failure = Some((self.local.clock.now(), last.clone()));
         Err(last)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::future::join_all;
+    use tokio::net::TcpSocket;
+    use types::{Name, NodeId};
+
+    use super::*;
+    use crate::local::tests::pair_with_witness;
+    use crate::plan::MemberKind;
+
+    #[tokio::test]
+    async fn those_who_wait_for_a_connection_share_its_failure() {
+        let closed = TcpSocket::new_v4().unwrap();
+        closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let member = Member {
+            id: NodeId(2),
+            name: Name::from("b".to_owned()),
+            kind: MemberKind::Node,
+            addresses: vec![closed.local_addr().unwrap()],
+        };
+        let peer = Peer::new(&Arc::new(pair_with_witness(NodeId(1))), member, None);
+        let listen_after_one_attempt = async {
+            let _turn = peer.bulk.lock().await;
+            closed.listen(1).unwrap()
+        };
+        let waiting = join_all((0..20).map(|_| peer.connected(Lane::Bulk)));
+        let (first, _listener, others) =
+            tokio::join!(biased; peer.connected(Lane::Bulk), listen_after_one_attempt, waiting);
+        assert!(first.is_err() && others.iter().all(Result::is_err));
+        assert!(
+            peer.connected(Lane::Bulk).await.is_ok(),
+            "who comes later tries again"
+        );
     }
 }
