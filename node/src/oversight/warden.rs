@@ -101,6 +101,11 @@ pub(super) async fn run(
 impl Warden<'_> {
     /// What an operator has done at the other node before is to have the lower number, however shortly before.
     async fn hear_first(&mut self) {
+        // The events of a failover are not to wait for the node that has failed. Heartbeats tell first, where there is a role.
+        let roles = &self.desk.roles;
+        if roles.first().is_some() && !roles.hears_peer() {
+            return;
+        }
         if let Ok(entries) = self
             .desk
             .their_journal(self.journal.knowledge(), HEARING)
