@@ -86,14 +86,16 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(32))
     crowd = Crowd()
     await crowd.until("back", bool)
-    events, deaths, begun = [], [], time.monotonic()
+    events, making, deaths, begun = [], set(), [], time.monotonic()
 
     async def make(node):
         while True:
             # What a dead node or a busy machine has not made is made up for.
-            if len(events) < (time.monotonic() - begun) * EVENTS_PER_SECOND:
+            if len(events) + len(making) < (time.monotonic() - begun) * EVENTS_PER_SECOND:
+                making.add(node)
                 with suppress(OSError, HTTPException):
                     events.append((*await to_thread(emit, node), node, time.time()))
+                making.discard(node)
             await asyncio.sleep(0.02)
 
     async with asyncio.TaskGroup() as tasks:
@@ -110,6 +112,7 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
             await to_thread(order, f"{'kill' if has_power else 'power-off'} {owner}")
             # A call to a node without power waits for its timeout, which is rounds later.
             makers[owner].cancel()
+            making.discard(owner)
             deaths.append((owner, killed_at - LAST_MOMENT_S, time.time() + LAST_MOMENT_S))
             back_at = max(await crowd.until("back", lambda at: at > killed_at))
             live_at = max(await crowd.until("live", bool))
@@ -140,7 +143,7 @@ async def c53_c54_no_message_is_lost_doubled_or_out_of_order():
     known = {mark for *_, mark in everything}
     untold = [(node, at) for mark, node, at in events if mark not in known]
     assert all(any(node == dead and begin < at < end for dead, begin, end in deaths) for node, at in untold), (untold, deaths)
-    print(f"  of {len(events)} events {len(untold)} have died with their node, before its log had them")
+    print(f"  of {len(events)} events, {sum(it[1] == 'a' for it in events)} of them node a's, {len(untold)} have died with their node, before its log had them")
     print(f"  seed {SEED}, {ROUNDS} rounds, {len(everything) * CLIENTS} messages, {rate:.0f} a second: 0 lost, 0 duplicated, 0 reordered")
     for meaning, times in zip(TIMES.values(), zip(*rounds)):
         print(f"  {meaning}: median {statistics.median(times):.2f} s, worst {max(times):.2f} s")
