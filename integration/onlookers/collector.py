@@ -267,7 +267,7 @@ def endure(node, end):
     """Memory and forwarding of the active node are none the worse until then; gives the data points that it has dropped meanwhile, and its pace then."""
     before, earlier = lab.resident_mib(node), stat(node, "telemetry/dropped", "metrics")
     end = max(end, time.monotonic() + 3)
-    ping = ["ping", "-q", "-i", "0.01", "-c", str(int(50 * (end - time.monotonic()))), "-W", "5", "203.0.113.10"]
+    ping = ["ping", "-q", "-i", "0.01", "-w", str(int(end - time.monotonic()) + 1), "203.0.113.10"]
     pings = subprocess.Popen(lab.inside("client a", *ping), stdout=subprocess.PIPE, text=True)
     while time.monotonic() < end:
         assert stat(node, "telemetry/queue-bytes", "metrics") <= 8 << 20
@@ -277,7 +277,9 @@ def endure(node, end):
     assert grown < 32
     forwarded = pings.communicate()[0].splitlines()[-2:]
     print("  meanwhile through the router:", *forwarded)
-    assert float(re.search(r"([\d.]+)% packet loss", forwarded[0])[1]) <= (0 if lab.IS_QUIET else 25)
+    # An error would have ended the pings early. The last one may be on its way at the deadline.
+    sent, received = map(int, re.findall(r"\d+", forwarded[0])[:2])
+    assert "errors" not in forwarded[0] and sent - received <= (1 if lab.IS_QUIET else sent / 4)
     return dropped, pace_of(node)
 
 
