@@ -44,11 +44,14 @@ def attributes(item):
 
 def take(signal, body):
     request, name = REQUESTS[signal].FromString(body), {"traces": "spans"}.get(signal, signal)
+    items = []
     for resource in getattr(request, f"resource_{name}"):
         resources[attributes(resource.resource)["tandem.node.name"]] = attributes(resource.resource)
         for scope in getattr(resource, f"scope_{name}"):
             assert scope.scope.name.startswith("tandem.") and scope.schema_url
-            got[signal] += [(attributes(resource.resource)["tandem.node.name"], it) for it in getattr(scope, {"logs": "log_records"}.get(name, name))]
+            items += [(attributes(resource.resource)["tandem.node.name"], it) for it in getattr(scope, {"logs": "log_records"}.get(name, name))]
+    # The cases look from another thread, and are not to see half a request.
+    got[signal] += items
     return b""
 
 
@@ -112,7 +115,8 @@ def one_trace(old, new, epoch, has_died=False):
 def case_metrics_are_those_of_the_registry_and_each_node_has_its_id():
     lab.edit(f"{SETTING} endpoint http://{HERE}:4318", f"{SETTING} metrics-interval 1")
     for node in "ab":
-        metrics = until("metrics", lambda: {it.name: it for by, it in got["metrics"] if by == node})
+        metric(node, "tandem.thread.cpu.utilization")
+        metrics = {it.name: it for by, it in got["metrics"] if by == node}
         shape = lambda it: (it.unit, it.WhichOneof("data"), it.sum.is_monotonic)
         assert shape(metrics["tandem.thread.cpu.utilization"]) == ("1", "gauge", False)
         assert shape(metrics["tandem.thread.queue.delay"]) == ("s", "gauge", False)
