@@ -1,6 +1,7 @@
 """Clients that are slow, idle, mad or restless, while a good one listens."""
 
 import asyncio
+import itertools
 import os
 import random
 import resource
@@ -16,6 +17,7 @@ from talk import MARKS, Talk, emit, listener, made, mark_of, stranger
 from websockets.exceptions import WebSocketException
 
 RECONNECTS = int(os.environ.get("TANDEM_RECONNECTS", 600))
+LOGGED = 5_000 if lab.IS_QUIET else 500
 resource.setrlimit(resource.RLIMIT_NOFILE, (4096, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
 
 
@@ -206,6 +208,33 @@ async def c63_full_caches_of_detached_sessions_are_bounded_and_given_back():
     assert not lab.IS_QUIET or peaks[-1] < peaks[0] + 8
 
 
+async def who_asks_for_the_whole_log_a_hundred_times_and_goes_delays_nobody():
+    good = await listener()
+    since = (await good.upto((await made("a"))[0]))["position"]
+    await good.ask("unsubscribe", all=True)
+    await made("a", LOGGED)
+    kinds = itertools.islice(itertools.product(["alarm", "config", "ha", "routing", "system"], repeat=3), 100)
+    wishes = [{"channel": "events", "query": {"types": ["audit", *more]}, "since": since} for more in kinds]
+    before, waits = lab.stat("a", "websocket/messages"), []
+    greedy = await Talk.session()
+    assert all(it["recovered"] for it in (await greedy.ask("subscribe", subscriptions=wishes))["subscribed"])
+    greedy.drop()
+    begun = time.monotonic()
+    has_all = lambda: lab.stat("a", "websocket/messages") - before > 100 * LOGGED
+    reading = asyncio.create_task(to_thread(lab.until, "its messages", has_all, 60))
+    while not reading.done():
+        asked = time.monotonic()
+        await good.ask("ping")
+        waits.append(time.monotonic() - asked)
+        await asyncio.sleep(0.06)
+    await reading
+    took = time.monotonic() - begun
+    print(f"  {100 * LOGGED} messages are made in {took:.1f} s; the slowest pong beside them takes {1000 * max(waits):.0f} ms")
+    # Who waited for them would wait for all of them.
+    assert max(waits) < (0.1 if lab.IS_QUIET else max(took / 2, 1))
+    await good.ws.close()
+
+
 lab.run(
     c60_a_client_that_stops_reading_delays_none_of_99_is_closed_and_recovers_with_all,
     a_thousand_idle_clients_cost_little,
@@ -213,5 +242,6 @@ lab.run(
     c64_garbage_is_closed_at_every_layer,
     one_address_has_fifty_connections,
     reconnects_leave_nothing_behind,
+    who_asks_for_the_whole_log_a_hundred_times_and_goes_delays_nobody,
     c63_full_caches_of_detached_sessions_are_bounded_and_given_back,
 )

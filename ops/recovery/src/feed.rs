@@ -224,13 +224,12 @@ impl Feeds {
         let Position { epoch, offset } = &bookmark.position;
         // One of the other node may be ahead of what has come here.
         let is_ahead = self.end.0.get(epoch).is_some_and(|newest| newest < offset);
-        if !is_ahead
-            && self
-                .log
-                .iter()
-                .rev()
-                .all(|entry| entry.position != bookmark.position)
-        {
+        let is_kept = self.strands.get(epoch).is_some_and(|strand| {
+            strand
+                .binary_search_by_key(offset, |(kept, _)| *kept)
+                .is_ok()
+        });
+        if !is_ahead && !is_kept {
             return (self.end.clone(), false);
         }
         let mut read = bookmark.beside.clone().unwrap_or_default();

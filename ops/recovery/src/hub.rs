@@ -4,6 +4,7 @@
 //! writes what it may: always in that order, and in one place.
 
 mod backfill;
+mod backlog;
 mod connection;
 mod handover;
 mod mirror;
@@ -22,6 +23,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use types::Instant;
 
+use crate::allowance::Allowance;
 use crate::feed::Feeds;
 use crate::limits::Attempts;
 use crate::press::{Counts, Press, message};
@@ -30,6 +32,7 @@ use crate::{
     Action, Channel, Close, ConnectionId, Cursor, Event, Moment, Replication, Role, Row, Site,
 };
 use backfill::Backfills;
+use backlog::Backlog;
 use connection::Connection;
 use mirror::Mirror;
 use recover::Claim;
@@ -48,6 +51,7 @@ pub struct Hub {
     attempts: BTreeMap<IpAddr, Attempts>,
     feeds: Feeds,
     backfills: Backfills,
+    backlog: Backlog,
     mirror: Mirror,
     press: Press,
     swept_at: Instant,
@@ -100,6 +104,7 @@ impl Hub {
             attempts: BTreeMap::new(),
             feeds: Feeds::default(),
             backfills: Backfills::default(),
+            backlog: Backlog::default(),
             mirror: Mirror::new(u64::try_from(press.draw() >> 64).unwrap_or_default()),
             press,
             swept_at: now.at,
@@ -149,6 +154,7 @@ impl Hub {
         let claims = self.claims.values().map(|claim| claim.until);
         claims
             .chain(self.receipt_deadline())
+            .chain(self.backlog.deadline(self.press.now.at))
             .chain([self.swept_at + SWEEP])
             .min()
     }
@@ -228,13 +234,28 @@ impl Hub {
     }
 
     fn settle(&mut self) {
+        self.serve_touched();
+        self.take_turn();
+        self.serve_touched();
+        self.ship();
+        self.recall();
+    }
+
+    fn serve_touched(&mut self) {
         let waits_for_copy = self.waits_for_copy();
         while let Some(id) = self.touched.pop_first() {
             let Some(session) = self.sessions.get_mut(&id) else {
                 continue;
             };
             if !self.has_left {
-                session.pump(&self.feeds, &mut self.press);
+                let mut allowance = match session.presence {
+                    Presence::Attached(_) => Allowance::SHARE,
+                    Presence::Detached { .. } => Allowance::NONE,
+                };
+                session.pump(&self.feeds, &mut self.press, &mut allowance);
+                if allowance.is_exceeded() {
+                    self.backlog.enlist(session);
+                }
             }
             if session.is_recoverable() && session.copied != Some(session.cache.last()) {
                 self.mirror.due.insert(id);
@@ -246,8 +267,6 @@ impl Hub {
                 self.close(connection, close);
             }
         }
-        self.ship();
-        self.recall();
     }
 
     /// The session of a connection, which is touched by that.

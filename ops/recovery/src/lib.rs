@@ -7,6 +7,7 @@
 //! The cache is the only queue. A connection is a cursor into it, so that a replay is nothing but a cursor set back, and nothing
 //! new can overtake it. Section numbers in this crate are those of websocket-api.md.
 
+mod allowance;
 mod cache;
 mod channel;
 mod event;

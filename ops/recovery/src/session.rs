@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use types::Instant;
 
+use crate::allowance::Allowance;
 use crate::cache::{Cache, Message};
 use crate::feed::Feeds;
 use crate::limits::Window;
@@ -176,6 +177,8 @@ pub(crate) struct Session {
     pub(crate) copied: Option<u64>,
     /// Up to here it may be written.
     pub(crate) safe: u64,
+    /// It is among those that have more of the log to read.
+    pub(crate) awaits_turn: bool,
 }
 
 /// Where a session's messages get their numbers.
@@ -242,6 +245,7 @@ impl Session {
             token: None,
             enablings: Window::default(),
             copied: None,
+            awaits_turn: false,
         }
     }
 
@@ -277,10 +281,10 @@ impl Session {
         )
     }
 
-    pub(crate) fn pump(&mut self, feeds: &Feeds, press: &mut Press) {
+    pub(crate) fn pump(&mut self, feeds: &Feeds, press: &mut Press, allowance: &mut Allowance) {
         let (subscriptions, mut out) = self.parts(press);
         for subscription in subscriptions {
-            subscription.pump(feeds, &mut out);
+            subscription.pump(feeds, &mut out, allowance);
         }
     }
 

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use types::Instant;
 
+use crate::allowance::Allowance;
 use crate::channel::Topic;
 use crate::feed::{Change, Cursor, Feeds, Table};
 use crate::press::join;
@@ -143,7 +144,7 @@ impl Subscription {
     }
 
     /// Numbers what is due, for as long as the client keeps up. The log waits where it is, and loses nothing.
-    pub(crate) fn pump(&mut self, feeds: &Feeds, out: &mut Outbox<'_>) {
+    pub(crate) fn pump(&mut self, feeds: &Feeds, out: &mut Outbox<'_>, allowance: &mut Allowance) {
         let table = feeds.tables.get(&self.topic.channel);
         if let Some(table) = table.filter(|_| !out.is_behind()) {
             self.sample(table, out);
@@ -158,11 +159,11 @@ impl Subscription {
             self.tell(&change, replaced, out);
         }
         if self.topic.channel.has_log() {
-            self.read(feeds, out);
+            self.read(feeds, out, allowance);
         }
     }
 
-    fn read(&mut self, feeds: &Feeds, out: &mut Outbox<'_>) {
+    fn read(&mut self, feeds: &Feeds, out: &mut Outbox<'_>, allowance: &mut Allowance) {
         let mut next = self
             .next
             .unwrap_or_else(|| feeds.first_unread(&self.cursor));
@@ -172,6 +173,7 @@ impl Subscription {
         }
         while !out.is_behind()
             && let Some(entry) = feeds.entry(next)
+            && allowance.look(self.weight)
         {
             next += 1;
             let kind = entry
@@ -189,6 +191,7 @@ impl Subscription {
                     entry.role,
                     out,
                 );
+                allowance.told(self.weight);
             }
         }
         self.next = Some(next);

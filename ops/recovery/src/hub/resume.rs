@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::Hub;
 use super::recover::{Claim, Origin};
+use crate::allowance::Allowance;
 use crate::cache::Cache;
 use crate::feed::Feeds;
 use crate::press::{Press, join};
@@ -79,10 +80,11 @@ impl Hub {
 /// read it, then the snapshots that the client lacks. Gives how many messages are replayed, and the response's number.
 fn catch_up(session: &mut Session, from: u64, feeds: &Feeds, press: &mut Press) -> (u64, u64) {
     let (subscriptions, mut out) = session.parts(press);
+    let mut allowance = Allowance::TURN;
     for it in subscriptions.iter_mut() {
         it.is_owed |= it.snapshot_end > from;
         if !it.is_owed {
-            it.pump(feeds, &mut out);
+            it.pump(feeds, &mut out, &mut allowance);
         }
     }
     let replayed = out.next() - 1 - from;

@@ -7,6 +7,7 @@
     reason = "helpers of a test may fail it"
 )]
 
+mod backlog;
 mod channels;
 mod histories;
 mod one_node;

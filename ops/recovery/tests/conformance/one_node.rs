@@ -222,6 +222,7 @@ fn c63_five_hundred_full_caches_are_within_the_limit_and_gone_after_their_time()
         world.cut(id);
     }
     world.happen(1_010);
+    world.take_turns(ms(5_000));
     let full = world.hubs[A].census();
     assert!(
         full.detached == 500 && (100 << 20..256 << 20).contains(&full.bytes),

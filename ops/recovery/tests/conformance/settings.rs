@@ -29,6 +29,7 @@ fn the_cache_has_as_many_messages_and_bytes_as_are_set() {
         assert_eq!(world.got(id)[1]["max_buffered_messages"], messages);
         world.cut(id);
         world.happen(kept + 1);
+        world.take_turns(Duration::from_millis(20));
         assert_eq!(world.recover(A, &token, 3).1["error"], GAP);
         assert_eq!(
             world.recover(A, &token, 4).1["buffered_messages_count"],

@@ -214,6 +214,24 @@ impl World {
         }
     }
 
+    /// Follows the deadlines of node a for so long, and gives how many messages each one has brought.
+    pub(crate) fn take_turns(&mut self, time: Duration) -> Vec<u64> {
+        let (end, mut made) = (self.now.at + time, Vec::new());
+        while let Some(at) = self.hubs[A].next_deadline().filter(|at| *at < end) {
+            let before = self.messages();
+            self.now.at = at;
+            self.handle(A, Event::Tick);
+            made.push(self.messages() - before);
+            assert!(made.len() < 10_000, "it does not rest");
+        }
+        made
+    }
+
+    /// That node a has numbered.
+    pub(crate) fn messages(&self) -> u64 {
+        self.hubs[A].census().counts.messages
+    }
+
     /// One more entry of the log, written by `author`, which no node has heard of yet.
     pub(crate) fn write(&mut self, author: usize) -> Entry {
         let offset = self.log.len() as u64 + 1;

@@ -1,0 +1,72 @@
+//! Sessions that have more of the log to read than their share take turns, and between two turns the hub rests from them: a slow
+//! or dead client never slows another one (§1, rule 9). The log waits where it is meanwhile.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use types::Instant;
+
+use super::Hub;
+use crate::allowance::Allowance;
+use crate::session::{Session, SessionId};
+
+/// After a turn that was used up.
+const REST: Duration = Duration::from_millis(10);
+
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
+    /// Each session once at most.
+    queue: VecDeque<SessionId>,
+    rest: Rest,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+enum Rest {
+    #[default]
+    Over,
+    /// It begins with the next event, since the hub does not know how long its turn takes.
+    Due,
+    Until(Instant),
+}
+
+impl Backlog {
+    pub(super) fn enlist(&mut self, session: &mut Session) {
+        if !std::mem::replace(&mut session.awaits_turn, true) {
+            self.queue.push_back(session.record.id.clone());
+        }
+    }
+
+    pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
+        match self.rest {
+            Rest::Over | Rest::Due => self.queue.front().map(|_| now),
+            Rest::Until(end) => Some(end),
+        }
+    }
+}
+
+impl Hub {
+    /// Lets those who wait read on, unless it is too soon; they are touched by that.
+    pub(super) fn take_turn(&mut self) {
+        let (backlog, now) = (&mut self.backlog, self.press.now.at);
+        backlog.rest = match backlog.rest {
+            Rest::Due => Rest::Until(now + REST),
+            Rest::Until(end) if now < end => Rest::Until(end),
+            Rest::Until(_) | Rest::Over => Rest::Over,
+        };
+        let mut allowance = Allowance::TURN;
+        while matches!(backlog.rest, Rest::Over)
+            && let Some(id) = backlog.queue.pop_front()
+        {
+            let Some(session) = self.sessions.get_mut(&id) else {
+                continue;
+            };
+            session.awaits_turn = false;
+            session.pump(&self.feeds, &mut self.press, &mut allowance);
+            if allowance.is_exceeded() {
+                backlog.enlist(session);
+                backlog.rest = Rest::Due;
+            }
+            self.touched.insert(id);
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Sessions that have much of the log to read (§1, rule 9).
+
+use std::time::Duration;
+
+use recovery::{ConnectionId, Event};
+use serde_json::{Value, json};
+
+use crate::world::{A, World};
+
+/// Entries behind the place that [`greedy`] begins at.
+const LOGGED: u64 = 500;
+/// To the requests of that.
+const RESPONSES: u64 = 5;
+
+/// A node with such a log, and that place.
+fn logged() -> (World, Value) {
+    let mut world = World::new();
+    let (id, _) = world.session("events");
+    world.happen(1);
+    let since = world.last(id)["position"].clone();
+    world.say(id, &json!({ "type": "logout" }));
+    for _ in 0..LOGGED {
+        let mut entry = world.write(A);
+        entry.data["topic"] = json!("ha");
+        world.handle(A, Event::Logged(vec![entry]));
+    }
+    (world, since)
+}
+
+/// A client that reads nothing, with a hundred subscriptions to `topic` from `since` on.
+fn greedy(world: &mut World, topic: &str, since: &Value) -> ConnectionId {
+    let (id, _) = world.session("system");
+    world.say(id, &json!({ "type": "unsubscribe", "all": true }));
+    world.stall(id, true);
+    let wish = |n: u8| {
+        let query = json!({ "types": [topic], "node": n.to_string() });
+        json!({ "channel": "events", "query": query, "since": since })
+    };
+    let wishes: Vec<_> = (0..100).map(wish).collect();
+    world.say(id, &json!({ "type": "subscribe", "subscriptions": wishes }));
+    id
+}
+
+#[test]
+fn what_a_dead_client_has_asked_for_is_made_in_turns_and_delays_no_other() {
+    let (mut world, since) = logged();
+    let (good, _) = world.session("events");
+    let begun = world.messages() + RESPONSES;
+    let id = greedy(&mut world, "ha", &since);
+    let before = world.messages();
+    world.cut(id);
+    assert!(world.messages() - before <= 1_200);
+    world.happen(1);
+    assert_eq!(world.last(good)["data"]["n"], LOGGED + 2);
+
+    let made = world.take_turns(Duration::from_secs(1));
+    assert!(made.iter().all(|it| *it <= 1_200), "{made:?}");
+    assert!(
+        !made.windows(2).any(|it| it[0] > 0 && it[1] > 0),
+        "{made:?}"
+    );
+    // The good one has the last entry too, which is of no topic.
+    assert_eq!(world.messages() - begun, 100 * LOGGED + 1);
+}
+
+#[test]
+fn entries_that_are_not_wanted_take_turns_too() {
+    let (mut world, since) = logged();
+    let mut wanted = world.write(A);
+    wanted.data["topic"] = json!("alarm");
+    world.handle(A, Event::Logged(vec![wanted]));
+    let begun = world.messages() + RESPONSES;
+    greedy(&mut world, "alarm", &since);
+    assert!(world.messages() - begun < 50);
+    world.take_turns(Duration::from_secs(1));
+    assert_eq!(world.messages() - begun, 100);
+}
+
+#[test]
+fn who_has_little_to_read_does_not_wait_until_who_has_much_is_through() {
+    let (mut world, since) = logged();
+    let (modest, token) = world.session("events");
+    world.cut(modest);
+    let id = greedy(&mut world, "ha", &since);
+    world.cut(id);
+    world.happen(300);
+    world.take_turns(Duration::from_millis(30));
+    let (_, response) = world.recover(A, &token, 3);
+    assert_eq!(response["buffered_messages_count"], 300);
+}
