@@ -158,12 +158,14 @@ impl Subscription {
         {
             self.tell(&change, replaced, out);
         }
-        if self.topic.channel.has_log() {
-            self.read(feeds, out, allowance);
-        }
+        self.read(feeds, out, allowance);
     }
 
-    fn read(&mut self, feeds: &Feeds, out: &mut Outbox<'_>, allowance: &mut Allowance) {
+    /// Numbers what is new in its channel's log, if that has one.
+    pub(crate) fn read(&mut self, feeds: &Feeds, out: &mut Outbox<'_>, allowance: &mut Allowance) {
+        if !self.topic.channel.has_log() {
+            return;
+        }
         let mut next = self
             .next
             .unwrap_or_else(|| feeds.first_unread(&self.cursor));

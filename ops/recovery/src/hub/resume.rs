@@ -83,7 +83,9 @@ fn catch_up(session: &mut Session, from: u64, feeds: &Feeds, press: &mut Press) 
     let mut allowance = Allowance::TURN;
     for it in subscriptions.iter_mut() {
         it.is_owed |= it.snapshot_end > from;
-        if !it.is_owed {
+        if it.is_owed {
+            it.read(feeds, &mut out, &mut allowance);
+        } else {
             it.pump(feeds, &mut out, &mut allowance);
         }
     }

@@ -137,3 +137,26 @@ fn the_busiest_sessions_are_ranked_only_for_who_asks() {
     let count = |id| world.last(id)["data"]["items"].as_array().unwrap().len();
     assert_eq!([count(plain), count(two)], [1, 2]);
 }
+
+#[test]
+fn what_was_logged_during_a_failover_comes_before_the_fresh_snapshot_and_the_response() {
+    let mut world = World::pair();
+    let (id, token) = world.session("vrrp");
+    let look = || Event::Looked(Channel::Vrrp, vec![row("1", 1, false)], Cursor::default());
+    world.handle(A, look());
+    world.handle(B, look());
+    let last_seq = world.last(id)["seq_id"].as_u64().unwrap();
+    world.kill(A);
+    let mut entry = world.write(B);
+    entry.types = vec![(Channel::Vrrp, "vrrp.transition".to_owned())];
+    world.handle(B, Event::Logged(vec![entry]));
+    world.handle(B, Event::Peer(Peer::Dead));
+
+    let (id, response) = world.recover(B, &token, last_seq);
+    let types: Vec<_> = world.got(id).iter().map(|it| it["type"].clone()).collect();
+    assert_eq!(
+        types,
+        ["vrrp.transition", "vrrp.snapshot", "recover_session"]
+    );
+    assert_eq!(response["buffered_messages_count"], 1);
+}
