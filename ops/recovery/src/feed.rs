@@ -164,6 +164,8 @@ pub(crate) struct Feeds {
     log: VecDeque<Entry>,
     /// How many have left its front.
     forgotten: usize,
+    /// Of somebody who has read just those.
+    front: Cursor,
     /// Of each strand in the log, its entries' offsets and numbers: both grow.
     strands: BTreeMap<String, VecDeque<(u64, usize)>>,
     /// Of somebody who has read all.
@@ -184,7 +186,9 @@ impl Feeds {
             self.log.push_back(entry);
         }
         let too_many = self.log.len().saturating_sub(LOG);
-        self.log.drain(..too_many);
+        for entry in self.log.drain(..too_many) {
+            self.front.pass(&entry.position);
+        }
         self.forgotten += too_many;
         self.strands.retain(|_, strand| {
             strand.drain(..strand.partition_point(|(_, number)| *number < self.forgotten));
@@ -200,6 +204,18 @@ impl Feeds {
         });
         let first = unread.map(|(_, number)| *number).min();
         first.unwrap_or(self.forgotten + self.log.len())
+    }
+
+    /// Whether entries that are news to `cursor` have left the log. Strands of which it has read nothing do not count: they may
+    /// have ended before the log of the node that it comes from began.
+    pub(crate) fn has_forgotten(&self, cursor: &Cursor) -> bool {
+        let mut begun = cursor.0.iter().filter(|(_, read)| **read > 0);
+        begun.any(|(epoch, read)| self.front.0.get(epoch).is_some_and(|gone| read < gone))
+    }
+
+    /// How often a tenth of the log has been filled.
+    pub(crate) fn tenths(&self) -> usize {
+        (self.forgotten + self.log.len()) / (LOG / 10)
     }
 
     /// The number of the oldest entry that is kept.

@@ -29,7 +29,8 @@ use crate::limits::Attempts;
 use crate::press::{Counts, Press, message};
 use crate::session::{Presence, Record, Session, SessionId};
 use crate::{
-    Action, Channel, Close, ConnectionId, Cursor, Event, Moment, Replication, Role, Row, Site,
+    Action, Channel, Close, ConnectionId, Cursor, Entry, Event, Moment, Replication, Role, Row,
+    Site,
 };
 use backfill::Backfills;
 use backlog::Backlog;
@@ -130,10 +131,7 @@ impl Hub {
                 }
             }
             Event::Closed(id, code) => self.forget(id, code),
-            Event::Logged(entries) => {
-                self.feeds.log(entries);
-                self.touched.extend(self.sessions.keys().cloned());
-            }
+            Event::Logged(entries) => self.log(entries),
             Event::Looked(channel, rows, as_of) => self.look(channel, rows, as_of),
             Event::Recalled(past) => self.recalled(past.as_ref()),
             Event::Rights(id, principal) => self.rights(&id, principal.as_ref()),
@@ -317,6 +315,16 @@ impl Hub {
     fn detach(&mut self, id: &SessionId, close: Close) {
         if let Some(attachment) = self.sessions.get(id).and_then(Session::attachment) {
             self.close(attachment.connection, close);
+        }
+    }
+
+    fn log(&mut self, entries: Vec<Entry>) {
+        let before = self.feeds.tenths();
+        self.feeds.log(entries);
+        self.touched.extend(self.sessions.keys().cloned());
+        // A session that wants none of them has no message to ship, and its copy's place would fall out of the log.
+        if self.feeds.tenths() > before {
+            self.mirror.due.extend(self.sessions.keys().cloned());
         }
     }
 

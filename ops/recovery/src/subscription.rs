@@ -83,7 +83,7 @@ impl Subscription {
             self.cursor = feeds.start(self.topic.channel, false);
         }
         Self {
-            is_broken: self.is_broken,
+            is_broken: self.is_broken || feeds.has_forgotten(&self.cursor),
             wants_past: self.wants_past,
             ..Self::new(self.id, self.topic, self.cursor, false)
         }

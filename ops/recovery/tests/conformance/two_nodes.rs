@@ -233,3 +233,32 @@ fn a_crowd_behind_one_address_is_sent_no_faster_than_it_may_recover() {
     }
     assert_eq!(waiting, []);
 }
+
+#[test]
+fn a_session_that_moves_is_told_of_a_gap_if_the_log_has_outrun_it_and_only_then() {
+    for (owner_sees_them, gaps) in [(true, 0), (false, 1)] {
+        let mut world = World::pair();
+        world.happen(1);
+        let (_, token) = world.session("events");
+        if !owner_sees_them {
+            world.kill(A);
+        }
+        for _ in 0..101 {
+            let mut entries: Vec<_> = (0..100).map(|_| world.write(A)).collect();
+            for entry in &mut entries {
+                entry.types.clear();
+            }
+            world.handle(B, Event::Logged(entries.clone()));
+            if owner_sees_them {
+                world.handle(A, Event::Logged(entries));
+            }
+        }
+        world.kill(A);
+        world.handle(B, Event::Peer(Peer::Dead));
+        let (id, _) = world.recover(B, &token, 3);
+        let got = world.got(id);
+        assert!(got.iter().any(|it| it["recovered"] == true));
+        let told = got.iter().filter(|it| it["type"] == "log.gap");
+        assert_eq!(told.count(), gaps);
+    }
+}
