@@ -11,7 +11,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
 use proto::Guest;
-use recovery::network_of;
+use recovery::{Limits, network_of};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
@@ -23,6 +23,8 @@ use super::{Context, front};
 /// Connections beside the WebSockets that are configured, and of one address.
 const SPARE: usize = 128;
 const OF_ONE_ADDRESS: usize = 100;
+/// More connections, which only trusted addresses get: strangers who have taken all others do not keep the operators out.
+const OF_THE_TRUSTED: usize = 128;
 /// Descriptors that clients leave to the data plane, the store and the other members.
 const RESERVED: usize = 512;
 /// For a handshake; and for the head of a request, so for an idle connection too.
@@ -46,6 +48,24 @@ type Seats = Arc<Mutex<BTreeMap<IpAddr, usize>>>;
 
 /// One of them; it goes with the stream, also into a WebSocket.
 struct Seat(Seats, IpAddr);
+
+impl Seat {
+    /// `None` if there is none for `address`. The process has `descriptors` for all.
+    fn take(seats: &Seats, address: IpAddr, limits: &Limits, descriptors: usize) -> Option<Self> {
+        let (network, mut taken) = (network_of(address), seats.lock());
+        let all = descriptors.min(limits.connections + SPARE + OF_THE_TRUSTED);
+        let (of_all, of_one) = if limits.trusts(address) {
+            (all, all)
+        } else {
+            (all - OF_THE_TRUSTED.min(all / 4), OF_ONE_ADDRESS)
+        };
+        let own = taken.get(&network).copied().unwrap_or_default();
+        (own < of_one && taken.values().sum::<usize>() < of_all).then(|| {
+            taken.insert(network, own + 1);
+            Self(Arc::clone(seats), network)
+        })
+    }
+}
 
 impl Drop for Seat {
     fn drop(&mut self) {
@@ -93,18 +113,7 @@ pub(super) async fn run(
             continue;
         };
         let (address, settings) = (from.ip().to_canonical(), context.settings());
-        let (limits, network, mut taken) =
-            (&settings.site.limits, network_of(address), seats.lock());
-        let is_crowded = !limits.trusts(address)
-            && taken
-                .get(&network)
-                .is_some_and(|taken| *taken >= OF_ONE_ADDRESS);
-        if !is_crowded
-            && taken.values().sum::<usize>() < descriptors.min(limits.connections + SPARE)
-        {
-            *taken.entry(network).or_default() += 1;
-            let seat = Seat(Arc::clone(&seats), network);
-            drop(taken);
+        if let Some(seat) = Seat::take(&seats, address, &settings.site.limits, descriptors) {
             connections.spawn(serve(
                 stream,
                 (seat, Client(address)),
@@ -139,4 +148,28 @@ async fn serve(
         .with_upgrades()
         .await
         .ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn strangers_who_take_all_that_they_get_leave_room_for_the_trusted() {
+        let limits = Limits {
+            connections: 500,
+            trusted: vec!["192.0.2.1/32".parse().unwrap()],
+            ..Limits::default()
+        };
+        for (descriptors, strangers, trusted) in [(10_000, 628, 128), (400, 300, 100)] {
+            let seats = Seats::default();
+            let all_of = |host: u8| {
+                let take = || Seat::take(&seats, [192, 0, 2, host].into(), &limits, descriptors);
+                std::iter::from_fn(take).collect::<Vec<_>>()
+            };
+            assert_eq!(all_of(2).len(), 100);
+            let held: Vec<_> = (2..20).flat_map(all_of).collect();
+            assert_eq!((held.len(), all_of(1).len()), (strangers, trusted));
+        }
+    }
 }
