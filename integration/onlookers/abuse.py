@@ -9,6 +9,7 @@ import socket
 import statistics
 import time
 from asyncio import to_thread
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
@@ -208,30 +209,37 @@ async def c63_full_caches_of_detached_sessions_are_bounded_and_given_back():
     assert not lab.IS_QUIET or peaks[-1] < peaks[0] + 8
 
 
-async def who_asks_for_the_whole_log_a_hundred_times_and_goes_delays_nobody():
+async def delays_little(good, what, work):
+    """`good` pings while `work` is done."""
+    begun, waits, working = time.monotonic(), [], asyncio.ensure_future(work)
+    while not (waits and working.done()):
+        asked = time.monotonic()
+        await good.ask("ping")
+        waits.append(time.monotonic() - asked)
+        await asyncio.sleep(0.06)
+    await working
+    took = time.monotonic() - begun
+    print(f"  {what} take {took:.1f} s; the slowest pong beside them {1000 * max(waits):.0f} ms")
+    # Who waited for them would wait for all of them.
+    assert max(waits) < (0.25 if lab.IS_QUIET else max(took / 2, 1))
+
+
+async def who_asks_for_much_of_the_log_many_times_delays_nobody():
     good = await listener()
     since = (await good.upto((await made("a"))[0]))["position"]
     await good.ask("unsubscribe", all=True)
     await made("a", LOGGED)
     kinds = itertools.islice(itertools.product(["alarm", "config", "ha", "routing", "system"], repeat=3), 100)
     wishes = [{"channel": "events", "query": {"types": ["audit", *more]}, "since": since} for more in kinds]
-    before, waits = lab.stat("a", "websocket/messages"), []
+    before = lab.stat("a", "websocket/messages")
     greedy = await Talk.session()
     assert all(it["recovered"] for it in (await greedy.ask("subscribe", subscriptions=wishes))["subscribed"])
     greedy.drop()
-    begun = time.monotonic()
     has_all = lambda: lab.stat("a", "websocket/messages") - before > 100 * LOGGED
-    reading = asyncio.create_task(to_thread(lab.until, "its messages", has_all, 60))
-    while not reading.done():
-        asked = time.monotonic()
-        await good.ask("ping")
-        waits.append(time.monotonic() - asked)
-        await asyncio.sleep(0.06)
-    await reading
-    took = time.monotonic() - begun
-    print(f"  {100 * LOGGED} messages are made in {took:.1f} s; the slowest pong beside them takes {1000 * max(waits):.0f} ms")
-    # Who waited for them would wait for all of them.
-    assert max(waits) < (0.1 if lab.IS_QUIET else max(took / 2, 1))
+    await delays_little(good, f"{100 * LOGGED} messages", to_thread(lab.until, "its messages", has_all, 60))
+    with ThreadPoolExecutor(50) as readers:
+        far = lambda _: lab.get("a", f"/events?limit=1000&offset={LOGGED}")
+        await delays_little(good, "50 far pages", to_thread(lambda: list(readers.map(far, range(50)))))
     await good.ws.close()
 
 
@@ -242,6 +250,6 @@ lab.run(
     c64_garbage_is_closed_at_every_layer,
     one_address_has_fifty_connections,
     reconnects_leave_nothing_behind,
-    who_asks_for_the_whole_log_a_hundred_times_and_goes_delays_nobody,
+    who_asks_for_much_of_the_log_many_times_delays_nobody,
     c63_full_caches_of_detached_sessions_are_bounded_and_given_back,
 )

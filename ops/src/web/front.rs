@@ -36,6 +36,8 @@ const LOGINS_PER_SECOND: u32 = 2;
 pub(super) struct Front {
     pub(super) context: Arc<Context>,
     pub(super) orders: Orders,
+    /// Held by who is the next to read a far page; as many wait as there are connections.
+    pub(super) far_pages: tokio::sync::Mutex<()>,
     /// By address, and whether it is that of logins.
     rates: Mutex<BTreeMap<(Option<IpAddr>, bool), Bucket>>,
     /// The holder's id, and when it ends.
@@ -46,6 +48,7 @@ pub(super) fn router(context: &Arc<Context>) -> Router {
     let front = Arc::new(Front {
         context: Arc::clone(context),
         orders: Orders::default(),
+        far_pages: tokio::sync::Mutex::default(),
         rates: Mutex::default(),
         tickets: Mutex::default(),
     });

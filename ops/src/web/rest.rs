@@ -23,6 +23,8 @@ pub(super) const LONGEST_PAGE: u64 = 1_000;
 pub(super) const FARTHEST: u64 = 10_000;
 /// For the body of a request to come.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// Before a far page. All rows up to it are read, on the thread of all clients: the others get that back between two such.
+const REST: Duration = Duration::from_millis(10);
 
 pub(super) async fn answer(front: Arc<Front>, route: &'static Route, request: Request) -> Response {
     let (begun, traceparent) = (
@@ -102,15 +104,7 @@ async fn follow(
     let mut limit = PAGE;
     match route.manner {
         Manner::Pages(_) | Manner::PagesBack(_) => {
-            let asked = fields
-                .get("limit")
-                .map_or(Some(PAGE), Value::as_u64)
-                .filter(|it| (1..=LONGEST_PAGE).contains(it));
-            limit = asked.ok_or_else(|| {
-                Problem::invalid(&format!("limit must be a number from 1 to {LONGEST_PAGE}"))
-            })?;
-            // One more tells whether there is another page.
-            fields.insert("limit".to_owned(), (offset + limit + 1).into());
+            limit = turn_page(front, offset, &mut fields).await?;
         }
         Manner::Conditional => name_base(&head.headers, &mut fields)?,
         Manner::ToActive if node.is_none() => {
@@ -148,6 +142,28 @@ async fn follow(
         Manner::Tagged | Manner::Conditional => Some((header::ETAG, tag)),
     };
     Ok((AppendHeaders(more), reply_with(&reply)).into_response())
+}
+
+/// Gives the rows of a page, and makes `fields` ask for all up to its end.
+async fn turn_page(
+    front: &Front,
+    offset: u64,
+    fields: &mut Map<String, Value>,
+) -> Result<u64, Problem> {
+    let asked = fields
+        .get("limit")
+        .map_or(Some(PAGE), Value::as_u64)
+        .filter(|it| (1..=LONGEST_PAGE).contains(it));
+    let limit = asked.ok_or_else(|| {
+        Problem::invalid(&format!("limit must be a number from 1 to {LONGEST_PAGE}"))
+    })?;
+    if offset + limit > LONGEST_PAGE {
+        let _next = front.far_pages.lock().await;
+        tokio::time::sleep(REST).await;
+    }
+    // One more tells whether there is another page.
+    fields.insert("limit".to_owned(), (offset + limit + 1).into());
+    Ok(limit)
 }
 
 /// The other node, if that has the role of `group` and this one has not. Whatever else is the case, this one says it.
