@@ -1,8 +1,9 @@
-//! How much of the log is read in one go. A hundred subscriptions with a `since` can ask for a million messages, and the hub has
-//! one thread for all its clients.
+//! How much is done for a session in one go. A hundred subscriptions can ask for a million entries of the log, or as many
+//! snapshots of a table, and the hub has one thread for all its clients.
 
-/// Steps of numbering a message; a look at an entry is one.
+/// Steps of numbering a message, and of a row in a snapshot; a look at an entry is one.
 const MESSAGE: usize = 16;
+const ROW: usize = 8;
 /// For so many bytes of a query each step counts once more: entries are held against it, and messages repeat it.
 const QUERY: usize = 256;
 
@@ -18,8 +19,10 @@ impl Allowance {
     pub(crate) const NONE: Self = Self::of(0);
     /// For one with a client, whenever something happens to it: enough for what comes live.
     pub(crate) const SHARE: Self = Self::of(32);
-    /// For all that have more to read, together; and for a recovery. It fills a cache, in some milliseconds.
+    /// For all that have more to get, together; and for one session's changes of a table. It fills a cache, in some milliseconds.
     pub(crate) const TURN: Self = Self::of(1_200);
+    /// For what belongs before the response to a recovery: about the rows that a cache has room for.
+    pub(crate) const RECOVERY: Self = Self::of(8_000);
 
     const fn of(messages: usize) -> Self {
         Self {
@@ -28,7 +31,7 @@ impl Allowance {
         }
     }
 
-    /// Whether a subscription of this `weight` may look at one more entry.
+    /// Whether a subscription of this `weight` may look at one more thing.
     pub(crate) const fn look(&mut self, weight: usize) -> bool {
         self.is_exceeded = self.steps == 0;
         self.spend(1, weight);
@@ -40,7 +43,12 @@ impl Allowance {
         self.spend(MESSAGE, weight);
     }
 
-    /// Whether somebody had more to read than it allowed.
+    /// It has gone through a table of so many `rows`.
+    pub(crate) const fn showed(&mut self, rows: usize, weight: usize) {
+        self.spend(rows * ROW, weight);
+    }
+
+    /// Whether somebody had more to get than it allowed.
     pub(crate) const fn is_exceeded(&self) -> bool {
         self.is_exceeded
     }

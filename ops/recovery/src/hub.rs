@@ -332,11 +332,12 @@ impl Hub {
         let changes = self.feeds.look(channel, rows, as_of);
         for (id, session) in self.sessions.iter_mut().filter(|_| !self.has_left) {
             let (subscriptions, mut out) = session.parts(&mut self.press);
+            let mut allowance = Allowance::TURN;
             for subscription in subscriptions
                 .iter_mut()
                 .filter(|it| it.topic.channel == channel)
             {
-                subscription.hear(&changes, &mut out);
+                subscription.hear(&changes, &mut out, &mut allowance);
                 self.touched.insert(id.clone());
             }
         }

@@ -177,7 +177,7 @@ pub(crate) struct Session {
     pub(crate) copied: Option<u64>,
     /// Up to here it may be written.
     pub(crate) safe: u64,
-    /// It is among those that have more of the log to read.
+    /// It is among those that have more to get than their share.
     pub(crate) awaits_turn: bool,
 }
 

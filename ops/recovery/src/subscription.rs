@@ -100,7 +100,12 @@ impl Subscription {
     }
 
     /// Takes what has changed in its channel's table.
-    pub(crate) fn hear(&mut self, changes: &[Change], out: &mut Outbox<'_>) {
+    pub(crate) fn hear(
+        &mut self,
+        changes: &[Change],
+        out: &mut Outbox<'_>,
+        allowance: &mut Allowance,
+    ) {
         if self.is_owed {
             return;
         }
@@ -128,18 +133,20 @@ impl Subscription {
             out.press
                 .counts
                 .add(self.topic.channel, 0, before.is_some());
-            if change.row.names.is_conflated && out.is_behind() {
+            if change.row.names.is_conflated && (out.is_behind() || !allowance.look(self.weight)) {
                 self.waiting.insert(
                     change.row.key.clone(),
                     (change.clone(), before.unwrap_or(0)),
                 );
             } else {
                 self.tell(change, before.unwrap_or(0), out);
+                allowance.told(self.weight);
             }
-        }
-        if self.waiting.len() > WAITING {
-            self.waiting.clear();
-            self.is_owed = true;
+            if self.waiting.len() > WAITING {
+                self.waiting.clear();
+                self.is_owed = true;
+                return;
+            }
         }
     }
 
@@ -147,16 +154,22 @@ impl Subscription {
     pub(crate) fn pump(&mut self, feeds: &Feeds, out: &mut Outbox<'_>, allowance: &mut Allowance) {
         let table = feeds.tables.get(&self.topic.channel);
         if let Some(table) = table.filter(|_| !out.is_behind()) {
-            self.sample(table, out);
-            self.settle(feeds, out);
+            if self.tick.is_some() && allowance.look(self.weight) {
+                self.sample(table, out);
+                allowance.showed(table.rows.len(), self.weight);
+            }
+            self.settle(feeds, out, allowance);
         }
         if self.is_owed {
             return;
         }
         while !out.is_behind()
-            && let Some((_, (change, replaced))) = self.waiting.pop_first()
+            && let Some(first) = self.waiting.first_entry()
+            && allowance.look(self.weight)
         {
+            let (change, replaced) = first.remove();
             self.tell(&change, replaced, out);
+            allowance.told(self.weight);
         }
         self.read(feeds, out, allowance);
     }
@@ -169,7 +182,8 @@ impl Subscription {
         let mut next = self
             .next
             .unwrap_or_else(|| feeds.first_unread(&self.cursor));
-        if std::mem::take(&mut self.is_broken) || next < feeds.first() {
+        if (self.is_broken || next < feeds.first()) && allowance.look(self.weight) {
+            self.is_broken = false;
             self.emit("log.gap", json!({ "data": {} }), Role::Anonymous, out);
             next = next.max(feeds.first());
         }

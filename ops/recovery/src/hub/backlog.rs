@@ -1,5 +1,5 @@
-//! Sessions that have more of the log to read than their share take turns, and between two turns the hub rests from them: a slow
-//! or dead client never slows another one (§1, rule 9). The log waits where it is meanwhile.
+//! Sessions that have more to get than their share take turns, and between two turns the hub rests from them: a slow
+//! or dead client never slows another one (§1, rule 9). Log and tables wait where they are meanwhile.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -45,7 +45,7 @@ impl Backlog {
 }
 
 impl Hub {
-    /// Lets those who wait read on, unless it is too soon; they are touched by that.
+    /// Lets those who wait go on, unless it is too soon; they are touched by that.
     pub(super) fn take_turn(&mut self) {
         let (backlog, now) = (&mut self.backlog, self.press.now.at);
         backlog.rest = match backlog.rest {

@@ -80,7 +80,7 @@ impl Hub {
 /// read it, then the snapshots that the client lacks. Gives how many messages are replayed, and the response's number.
 fn catch_up(session: &mut Session, from: u64, feeds: &Feeds, press: &mut Press) -> (u64, u64) {
     let (subscriptions, mut out) = session.parts(press);
-    let mut allowance = Allowance::TURN;
+    let mut allowance = Allowance::RECOVERY;
     for it in subscriptions.iter_mut() {
         it.is_owed |= it.snapshot_end > from;
         if it.is_owed {
@@ -91,7 +91,7 @@ fn catch_up(session: &mut Session, from: u64, feeds: &Feeds, press: &mut Press) 
     }
     let replayed = out.next() - 1 - from;
     for it in subscriptions {
-        it.settle(feeds, &mut out);
+        it.settle(feeds, &mut out, &mut allowance);
     }
     (replayed, out.next())
 }

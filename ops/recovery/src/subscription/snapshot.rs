@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use serde_json::{Value, json};
 
 use super::{Subscription, value};
+use crate::allowance::Allowance;
 use crate::feed::{Feeds, Table};
 use crate::press::join;
 use crate::session::Outbox;
@@ -15,12 +16,19 @@ const PART: usize = 64 << 10;
 
 impl Subscription {
     /// Numbers the snapshot that is owed, if the channel's state is known.
-    pub(crate) fn settle(&mut self, feeds: &Feeds, out: &mut Outbox<'_>) {
+    pub(crate) fn settle(
+        &mut self,
+        feeds: &Feeds,
+        out: &mut Outbox<'_>,
+        allowance: &mut Allowance,
+    ) {
         if let Some(table) = feeds.tables.get(&self.topic.channel)
             && self.is_owed
             && !self.wants_past
+            && allowance.look(self.weight)
         {
             self.show(table, (Value::Null, &Past::new()), out);
+            allowance.showed(table.rows.len(), self.weight);
         }
     }
 

@@ -1,11 +1,11 @@
-//! Sessions that have much of the log to read (§1, rule 9).
+//! Sessions that have much to get (§1, rule 9).
 
 use std::time::Duration;
 
-use recovery::{ConnectionId, Event};
+use recovery::{Channel, ConnectionId, Cursor, Event};
 use serde_json::{Value, json};
 
-use crate::world::{A, World};
+use crate::world::{A, World, row};
 
 /// Entries behind the place that [`greedy`] begins at.
 const LOGGED: u64 = 500;
@@ -87,4 +87,36 @@ fn who_has_little_to_read_does_not_wait_until_who_has_much_is_through() {
     world.take_turns(Duration::from_millis(30));
     let (_, response) = world.recover(A, &token, 3);
     assert_eq!(response["buffered_messages_count"], 300);
+}
+
+#[test]
+fn a_dead_client_gets_the_snapshots_and_changes_of_many_subscriptions_in_turns() {
+    let mut world = World::new();
+    let (id, _) = world.session("sessions");
+    let look = |world: &mut World, value: u8| {
+        let rows = (0..400).map(|key| row(&key.to_string(), value, true));
+        let before = world.messages();
+        world.handle(
+            A,
+            Event::Looked(Channel::Sessions, rows.collect(), Cursor::default()),
+        );
+        world.messages() - before
+    };
+    look(&mut world, 1);
+    world.cut(id);
+    let (id, _) = world.session("system");
+    world.stall(id, true);
+    let wish = |n: u8| json!({ "channel": "sessions", "query": { "service": n.to_string() } });
+    let wishes: Vec<_> = (0..99).map(wish).collect();
+    let before = world.messages() + 1;
+    world.say(id, &json!({ "type": "subscribe", "subscriptions": wishes }));
+    world.cut(id);
+    assert!(world.messages() - before < 10);
+    world.take_turns(Duration::from_secs(1));
+    assert_eq!(world.messages() - before, 99);
+
+    let at_once = look(&mut world, 2);
+    let later: u64 = world.take_turns(Duration::from_secs(1)).iter().sum();
+    assert!(at_once < 3_000, "{at_once}");
+    assert_eq!(at_once + later, 100 * 400);
 }
