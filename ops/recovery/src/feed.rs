@@ -150,6 +150,31 @@ pub(crate) struct Change {
     pub(crate) is_removal: bool,
 }
 
+/// A row at two looks; at one of them it may be missing.
+#[derive(Debug)]
+pub(crate) struct Difference([Option<Arc<Row>>; 2]);
+
+impl Difference {
+    /// What is said of it to a subscription that `admits` only some rows: a changed field can bring one into view, or take it out.
+    pub(crate) fn seen(&self, admits: impl Fn(&Row) -> bool) -> Option<Change> {
+        let visible = self
+            .0
+            .each_ref()
+            .map(|it| it.as_ref().filter(|row| admits(row)));
+        let (kind, row, is_removal) = match visible {
+            [None, None] => return None,
+            [None, Some(new)] => (new.names.added, new, false),
+            [Some(_), Some(new)] => (new.names.changed, new, false),
+            [Some(old), None] => (old.names.removed, old, true),
+        };
+        (!kind.is_empty()).then(|| Change {
+            kind,
+            row: Arc::clone(row),
+            is_removal,
+        })
+    }
+}
+
 /// A channel's state.
 #[derive(Debug)]
 pub(crate) struct Table {
@@ -272,7 +297,12 @@ impl Feeds {
     }
 
     /// Takes a channel's new state, and gives what has changed; nothing, if there was no old one.
-    pub(crate) fn look(&mut self, channel: Channel, rows: Vec<Row>, as_of: Cursor) -> Vec<Change> {
+    pub(crate) fn look(
+        &mut self,
+        channel: Channel,
+        rows: Vec<Row>,
+        as_of: Cursor,
+    ) -> Vec<Difference> {
         let keyed = |mut row: Row| {
             if let Some(data) = row.data.as_object_mut() {
                 data.insert("key".to_owned(), row.key.clone().into());
@@ -280,25 +310,18 @@ impl Feeds {
             (row.key.clone(), Arc::new(row))
         };
         let new: BTreeMap<_, _> = rows.into_iter().map(keyed).collect();
-        let mut changes = Vec::new();
+        let mut differences = Vec::new();
         if let Some(Table { rows: old, .. }) = self.tables.get(&channel) {
-            let change = |kind, row: &Arc<Row>, is_removal| Change {
-                kind,
-                row: Arc::clone(row),
-                is_removal,
-            };
             let gone = old.values().filter(|row| !new.contains_key(&row.key));
-            changes.extend(gone.map(|row| change(row.names.removed, row, true)));
-            changes.extend(new.values().filter_map(|row| match old.get(&row.key) {
-                None => Some(change(row.names.added, row, false)),
-                Some(before) => {
-                    (before.data != row.data).then(|| change(row.names.changed, row, false))
-                }
+            differences.extend(gone.map(|row| Difference([Some(Arc::clone(row)), None])));
+            differences.extend(new.values().filter_map(|row| {
+                let before = old.get(&row.key);
+                let differs = before.is_none_or(|it| it.data != row.data);
+                differs.then(|| Difference([before.cloned(), Some(Arc::clone(row))]))
             }));
         }
         self.tables.insert(channel, Table { rows: new, as_of });
-        changes.retain(|change| !change.kind.is_empty());
-        changes
+        differences
     }
 }
 

@@ -329,7 +329,7 @@ impl Hub {
     }
 
     fn look(&mut self, channel: Channel, rows: Vec<Row>, as_of: Cursor) {
-        let changes = self.feeds.look(channel, rows, as_of);
+        let differences = self.feeds.look(channel, rows, as_of);
         for (id, session) in self.sessions.iter_mut().filter(|_| !self.has_left) {
             let (subscriptions, mut out) = session.parts(&mut self.press);
             let mut allowance = Allowance::TURN;
@@ -337,7 +337,7 @@ impl Hub {
                 .iter_mut()
                 .filter(|it| it.topic.channel == channel)
             {
-                subscription.hear(&changes, &mut out, &mut allowance);
+                subscription.hear(&differences, &mut out, &mut allowance);
                 self.touched.insert(id.clone());
             }
         }

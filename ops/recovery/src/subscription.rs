@@ -11,7 +11,7 @@ use types::Instant;
 
 use crate::allowance::Allowance;
 use crate::channel::Topic;
-use crate::feed::{Change, Cursor, Feeds, Table};
+use crate::feed::{Change, Cursor, Difference, Feeds, Table};
 use crate::press::join;
 use crate::session::Outbox;
 use crate::{Channel, Role, Row};
@@ -102,7 +102,7 @@ impl Subscription {
     /// Takes what has changed in its channel's table.
     pub(crate) fn hear(
         &mut self,
-        changes: &[Change],
+        differences: &[Difference],
         out: &mut Outbox<'_>,
         allowance: &mut Allowance,
     ) {
@@ -122,10 +122,10 @@ impl Subscription {
             }
             return;
         }
-        for change in changes
-            .iter()
-            .filter(|change| self.topic.admits(&change.row.data))
-        {
+        for difference in differences {
+            let Some(change) = difference.seen(|row| self.topic.admits(&row.data)) else {
+                continue;
+            };
             let before = self
                 .waiting
                 .remove(&change.row.key)
@@ -134,12 +134,10 @@ impl Subscription {
                 .counts
                 .add(self.topic.channel, 0, before.is_some());
             if change.row.names.is_conflated && (out.is_behind() || !allowance.look(self.weight)) {
-                self.waiting.insert(
-                    change.row.key.clone(),
-                    (change.clone(), before.unwrap_or(0)),
-                );
+                self.waiting
+                    .insert(change.row.key.clone(), (change, before.unwrap_or(0)));
             } else {
-                self.tell(change, before.unwrap_or(0), out);
+                self.tell(&change, before.unwrap_or(0), out);
                 allowance.told(self.weight);
             }
             if self.waiting.len() > WAITING {

@@ -139,6 +139,32 @@ fn the_busiest_sessions_are_ranked_only_for_who_asks() {
 }
 
 #[test]
+fn a_row_that_leaves_a_query_is_removed_and_one_that_enters_it_is_added() {
+    let mut world = World::new();
+    let look = |world: &mut World, service: &str, value: u8| {
+        let mut row = row("top/01", value, true);
+        row.data["service"] = json!(service);
+        world.handle(
+            A,
+            Event::Looked(Channel::Sessions, vec![row], Cursor::default()),
+        );
+    };
+    let (id, _) = subscribe(
+        &mut world,
+        &json!({ "channel": "sessions", "query": { "service": "web" } }),
+    );
+    for (value, service) in (1..).zip(["web", "mail", "mail", "web", "web"]) {
+        look(&mut world, service, value);
+    }
+    assert_eq!(
+        each(&world, id, "/type"),
+        ["sessions.snapshot", "removed", "added", "changed"]
+    );
+    assert_eq!(each(&world, id, "/data/removed"), [true]);
+    assert_eq!(each(&world, id, "/data/value"), [1, 4, 5]);
+}
+
+#[test]
 fn what_was_logged_during_a_failover_comes_before_the_fresh_snapshot_and_the_response() {
     let mut world = World::pair();
     let (id, token) = world.session("vrrp");
