@@ -1,7 +1,7 @@
 //! How much is done for a session in one go. A hundred subscriptions can ask for a million entries of the log, or as many
 //! snapshots of a table, and the hub has one thread for all its clients.
 
-/// Steps of numbering a message, and of a row in a snapshot; a look at an entry is one.
+/// Steps of numbering a message, and of a row in a snapshot; a look at an entry or a row is one.
 const MESSAGE: usize = 16;
 const ROW: usize = 8;
 /// For so many bytes of a query each step counts once more: entries are held against it, and messages repeat it.
@@ -33,7 +33,7 @@ impl Allowance {
 
     /// Whether a subscription of this `weight` may look at one more thing.
     pub(crate) const fn look(&mut self, weight: usize) -> bool {
-        self.is_exceeded = self.steps == 0;
+        self.is_exceeded = self.is_spent();
         self.spend(1, weight);
         !self.is_exceeded
     }
@@ -43,9 +43,18 @@ impl Allowance {
         self.spend(MESSAGE, weight);
     }
 
-    /// It has gone through a table of so many `rows`.
+    /// It has held so many `rows` against its query.
+    pub(crate) const fn sifted(&mut self, rows: usize, weight: usize) {
+        self.spend(rows, weight);
+    }
+
+    /// It has put so many `rows` into messages.
     pub(crate) const fn showed(&mut self, rows: usize, weight: usize) {
         self.spend(rows * ROW, weight);
+    }
+
+    pub(crate) const fn is_spent(&self) -> bool {
+        self.steps == 0
     }
 
     /// Whether somebody had more to get than it allowed.

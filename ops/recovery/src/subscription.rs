@@ -99,7 +99,8 @@ impl Subscription {
         (self.is_owed, self.is_broken) = (self.topic.channel.has_snapshot(), true);
     }
 
-    /// Takes what has changed in its channel's table.
+    /// Takes what has changed in its channel's table. If the session's other subscriptions have spent the `allowance` on that,
+    /// a snapshot in its turn stands for it.
     pub(crate) fn hear(
         &mut self,
         differences: &[Difference],
@@ -122,6 +123,10 @@ impl Subscription {
             }
             return;
         }
+        if allowance.is_spent() {
+            return self.owe();
+        }
+        allowance.sifted(differences.len(), self.weight);
         for difference in differences {
             let Some(change) = difference.seen(|row| self.topic.admits(&row.data)) else {
                 continue;
@@ -141,11 +146,14 @@ impl Subscription {
                 allowance.told(self.weight);
             }
             if self.waiting.len() > WAITING {
-                self.waiting.clear();
-                self.is_owed = true;
-                return;
+                return self.owe();
             }
         }
+    }
+
+    fn owe(&mut self) {
+        self.waiting.clear();
+        self.is_owed = true;
     }
 
     /// Numbers what is due, for as long as the client keeps up. The log waits where it is, and loses nothing.
@@ -154,7 +162,8 @@ impl Subscription {
         if let Some(table) = table.filter(|_| !out.is_behind()) {
             if self.tick.is_some() && allowance.look(self.weight) {
                 self.sample(table, out);
-                allowance.showed(table.rows.len(), self.weight);
+                allowance.sifted(table.rows.len(), self.weight);
+                allowance.showed(self.series.len(), self.weight);
             }
             self.settle(feeds, out, allowance);
         }

@@ -64,6 +64,8 @@ impl Hub {
             session.pump(&self.feeds, &mut self.press, &mut allowance);
             if allowance.is_exceeded() {
                 backlog.enlist(session);
+            }
+            if allowance.is_spent() {
                 backlog.rest = Rest::Due;
             }
             self.touched.insert(id);

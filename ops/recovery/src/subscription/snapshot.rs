@@ -27,8 +27,9 @@ impl Subscription {
             && !self.wants_past
             && allowance.look(self.weight)
         {
-            self.show(table, (Value::Null, &Past::new()), out);
-            allowance.showed(table.rows.len(), self.weight);
+            let shown = self.show(table, (Value::Null, &Past::new()), out);
+            allowance.sifted(table.rows.len(), self.weight);
+            allowance.showed(shown, self.weight);
         }
     }
 
@@ -49,7 +50,8 @@ impl Subscription {
         self.show(table, (said, past.unwrap_or(&Past::new())), out);
     }
 
-    fn show(&mut self, table: &Table, (more, past): (Value, &Past), out: &mut Outbox<'_>) {
+    /// Gives how many rows it has.
+    fn show(&mut self, table: &Table, (more, past): (Value, &Past), out: &mut Outbox<'_>) -> usize {
         let rows = self.rows(table);
         let parts = split(rows.iter().map(|row| match past.get(&row.key) {
             Some(points) => Cow::Owned(join(row.data.clone(), json!({ "points": points }))),
@@ -75,6 +77,7 @@ impl Subscription {
         }
         (self.is_owed, self.tick) = (false, None);
         self.waiting.clear();
+        rows.len()
     }
 }
 

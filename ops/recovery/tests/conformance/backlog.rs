@@ -89,34 +89,77 @@ fn who_has_little_to_read_does_not_wait_until_who_has_much_is_through() {
     assert_eq!(response["buffered_messages_count"], 300);
 }
 
+/// Node a sees 400 sessions of the service `web`, each with this `value`. Gives how many messages it makes of that at once.
+fn look(world: &mut World, value: u8, is_conflated: bool) -> u64 {
+    let rows = (0..400).map(|key| {
+        let mut row = row(&key.to_string(), value, is_conflated);
+        row.data["service"] = json!("web");
+        row
+    });
+    let before = world.messages();
+    world.handle(
+        A,
+        Event::Looked(Channel::Sessions, rows.collect(), Cursor::default()),
+    );
+    world.messages() - before
+}
+
+/// A request for 99 subscriptions to the sessions of `service`.
+fn many(service: &str) -> Value {
+    let query = |n: u8| json!({ "service": service, "tenant": n.to_string() });
+    let wish = |n| json!({ "channel": "sessions", "query": query(n) });
+    json!({ "type": "subscribe", "subscriptions": (0..99).map(wish).collect::<Vec<_>>() })
+}
+
 #[test]
 fn a_dead_client_gets_the_snapshots_and_changes_of_many_subscriptions_in_turns() {
-    let mut world = World::new();
-    let (id, _) = world.session("sessions");
-    let look = |world: &mut World, value: u8| {
-        let rows = (0..400).map(|key| row(&key.to_string(), value, true));
-        let before = world.messages();
-        world.handle(
-            A,
-            Event::Looked(Channel::Sessions, rows.collect(), Cursor::default()),
-        );
-        world.messages() - before
-    };
-    look(&mut world, 1);
-    world.cut(id);
-    let (id, _) = world.session("system");
-    world.stall(id, true);
-    let wish = |n: u8| json!({ "channel": "sessions", "query": { "service": n.to_string() } });
-    let wishes: Vec<_> = (0..99).map(wish).collect();
-    let before = world.messages() + 1;
-    world.say(id, &json!({ "type": "subscribe", "subscriptions": wishes }));
-    world.cut(id);
-    assert!(world.messages() - before < 10);
-    world.take_turns(Duration::from_secs(1));
-    assert_eq!(world.messages() - before, 99);
+    for is_conflated in [true, false] {
+        let mut world = World::new();
+        let (id, _) = world.session("sessions");
+        look(&mut world, 1, is_conflated);
+        world.say(id, &json!({ "type": "unsubscribe", "all": true }));
+        world.stall(id, true);
+        let before = world.messages() + 1;
+        world.say(id, &many("web"));
+        world.cut(id);
+        assert!(world.messages() - before < 10);
+        world.take_turns(Duration::from_secs(1));
+        assert_eq!(world.messages() - before, 99);
 
-    let at_once = look(&mut world, 2);
-    let later: u64 = world.take_turns(Duration::from_secs(1)).iter().sum();
-    assert!(at_once < 3_000, "{at_once}");
-    assert_eq!(at_once + later, 100 * 400);
+        let at_once = look(&mut world, 2, is_conflated);
+        let later: u64 = world.take_turns(Duration::from_secs(1)).iter().sum();
+        // Three subscriptions get the changes, and the others a snapshot.
+        assert_eq!(at_once + later, 3 * 400 + 96);
+        assert!(later > 80, "{later}");
+    }
+}
+
+#[test]
+fn queries_that_admit_nothing_take_turns_too() {
+    let mut world = World::new();
+    let (id, _) = world.session("system");
+    world.say(id, &many("mail"));
+    look(&mut world, 1, true);
+    world.take_turns(Duration::from_secs(1));
+    let before = world.messages();
+    look(&mut world, 2, true);
+    world.take_turns(Duration::from_secs(1));
+    // Half of them have gone through the changes.
+    assert_eq!(world.messages() - before, 51);
+    assert_eq!(world.last(id)["type"], "sessions.snapshot");
+}
+
+#[test]
+fn small_snapshots_of_a_large_table_all_come_before_the_response() {
+    let mut world = World::new();
+    let (id, token) = world.session("system");
+    world.say(id, &many("mail"));
+    let last_seq = world.last(id)["seq_id"].as_u64().unwrap();
+    look(&mut world, 1, true);
+    world.cut(id);
+    let (id, _) = world.recover(A, &token, last_seq);
+    world.take_turns(Duration::from_secs(1));
+    // The replay has those that the client has missed, and fresh ones follow.
+    assert_eq!(world.got(id).len(), 2 * 99 + 1);
+    assert_eq!(world.last(id)["type"], "recover_session");
 }
