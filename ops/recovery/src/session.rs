@@ -198,6 +198,10 @@ impl Outbox<'_> {
         self.attachment.as_ref().is_some_and(|it| it.is_behind)
     }
 
+    pub(crate) const fn has_client(&self) -> bool {
+        self.attachment.is_some()
+    }
+
     /// Puts the next message into the cache, for who has `role`; gives its number.
     pub(crate) fn number(&mut self, body: &Value, role: Role) -> u64 {
         let stamp = self.press.stamp(Some(self.next()));

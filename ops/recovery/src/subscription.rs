@@ -19,6 +19,15 @@ use crate::{Channel, Role, Row};
 /// Most rows that wait for a client that is behind; with more, a snapshot is shorter.
 const WAITING: usize = 500;
 
+/// When a snapshot that is owed is made.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+enum Due {
+    #[default]
+    InTurn,
+    /// It stands for changes. Without a client, one at each look would only push what matters out of the cache.
+    WithClient,
+}
+
 /// What the other node needs to go on is serialised; the rest begins anew there.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Subscription {
@@ -29,6 +38,8 @@ pub(crate) struct Subscription {
     cursor: Cursor,
     /// A snapshot is to come before anything else.
     pub(crate) is_owed: bool,
+    #[serde(skip)]
+    due: Due,
     /// That is to have the past of its series, which has not come yet.
     #[serde(default)]
     pub(crate) wants_past: bool,
@@ -60,6 +71,7 @@ impl Subscription {
             is_owed: topic.channel.has_snapshot() && !skips_snapshot,
             wants_past: topic.backfill().is_some() && !skips_snapshot,
             weight: topic.weight(),
+            due: Due::InTurn,
             is_broken: false,
             topic,
             cursor,
@@ -153,7 +165,7 @@ impl Subscription {
 
     fn owe(&mut self) {
         self.waiting.clear();
-        self.is_owed = true;
+        (self.is_owed, self.due) = (true, Due::WithClient);
     }
 
     /// Numbers what is due, for as long as the client keeps up. The log waits where it is, and loses nothing.
@@ -165,7 +177,9 @@ impl Subscription {
                 allowance.sifted(table.rows.len(), self.weight);
                 allowance.showed(self.series.len(), self.weight);
             }
-            self.settle(feeds, out, allowance);
+            if self.due == Due::InTurn || out.has_client() {
+                self.settle(feeds, out, allowance);
+            }
         }
         if self.is_owed {
             return;

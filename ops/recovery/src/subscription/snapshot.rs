@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use serde_json::{Value, json};
 
-use super::{Subscription, value};
+use super::{Due, Subscription, value};
 use crate::allowance::Allowance;
 use crate::feed::{Feeds, Table};
 use crate::press::join;
@@ -75,7 +75,7 @@ impl Subscription {
             let series = rows.iter().map(|row| (row.key.clone(), value(row)));
             self.series = series.collect();
         }
-        (self.is_owed, self.tick) = (false, None);
+        (self.is_owed, self.due, self.tick) = (false, Due::InTurn, None);
         self.waiting.clear();
         rows.len()
     }

@@ -128,16 +128,15 @@ fn a_dead_client_gets_the_snapshots_and_changes_of_many_subscriptions_in_turns()
 
         let at_once = look(&mut world, 2, is_conflated);
         let later: u64 = world.take_turns(Duration::from_secs(1)).iter().sum();
-        // Three subscriptions get the changes, and the others a snapshot.
-        assert_eq!(at_once + later, 3 * 400 + 96);
-        assert!(later > 80, "{later}");
+        // Three subscriptions get the changes, and the others a snapshot if the client returns.
+        assert_eq!(at_once + later, 3 * 400);
     }
 }
 
 #[test]
 fn queries_that_admit_nothing_take_turns_too() {
     let mut world = World::new();
-    let (id, _) = world.session("system");
+    let (id, token) = world.session("system");
     world.say(id, &many("mail"));
     look(&mut world, 1, true);
     world.take_turns(Duration::from_secs(1));
@@ -147,6 +146,18 @@ fn queries_that_admit_nothing_take_turns_too() {
     // Half of them have gone through the changes.
     assert_eq!(world.messages() - before, 51);
     assert_eq!(world.last(id)["type"], "sessions.snapshot");
+
+    // Without a client the other half fills no cache, and has its snapshots before the response.
+    let last_seq = world.last(id)["seq_id"].as_u64().unwrap();
+    world.cut(id);
+    for value in 3..25 {
+        look(&mut world, value, true);
+        world.take_turns(Duration::from_secs(1));
+    }
+    let (id, response) = world.recover(A, &token, last_seq);
+    assert_eq!(response["buffered_messages_count"], 0);
+    assert!(world.got(id).len() > 51);
+    assert_eq!(world.last(id)["type"], "recover_session");
 }
 
 #[test]
