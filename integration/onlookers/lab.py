@@ -109,7 +109,14 @@ def until(what, found, patience=30):
 
 def whole():
     """Waits until both nodes serve and either may fail; gives the active one."""
-    active = order("ready a")
+    try:
+        active = order("ready a")
+    except AssertionError:
+        # Their logs do not say who leads, who votes, and how far each member is.
+        for node in ADDRESS:
+            with suppress(OSError):
+                print(f"  {node} says: {Rest(node)('GET', '/ha').text}")
+        raise
     until("both to serve", lambda: all(get(node, "/system/version") for node in ADDRESS))
     return active
 
