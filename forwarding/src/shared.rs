@@ -18,7 +18,7 @@ use crate::claims::Claims;
 use crate::fabric::Fabric;
 use crate::fast_path::{FastPath, Way};
 use crate::neighbors::NeighborMap;
-use crate::peers::Peers;
+use crate::peers::{Heritage, Peers};
 use crate::pool::BufferPool;
 use crate::ports::WorkerPort;
 use crate::routing::Routing;
@@ -39,6 +39,8 @@ pub struct Shared {
     pub peers: ArcSwap<Peers>,
     /// Tells this start from all others, for peers.
     pub(crate) boot: u64,
+    /// Whose sessions it has from before it got the role.
+    pub(crate) heritage: Heritage,
     /// The ways to the routing stack.
     pub(crate) twins: ArcSwap<BTreeMap<Giid, ToTwin>>,
     /// See [`Handle::reached_from_there`](crate::Handle::reached_from_there).
@@ -76,6 +78,7 @@ impl Shared {
             routing: ArcSwap::default(),
             peers: ArcSwap::default(),
             boot: rand::random(),
+            heritage: Heritage::default(),
             twins: ArcSwap::default(),
             reached_from_there: Mutex::default(),
             pool: BufferPool::default(),

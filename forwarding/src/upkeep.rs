@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use session::FragmentKey;
 use session::table::{Installed, Stamp, Table};
-use types::{Direction, DropReason, Epoch, Instant, Part, PerGroup, SessionChange};
+use types::{Direction, DropReason, Epoch, GroupId, Instant, Part, PerGroup, SessionChange};
 
 use crate::lives::Ending;
 use crate::outbox::Outbox;
@@ -24,6 +24,9 @@ impl Shard {
     /// Takes over what the cluster says of sessions, with their NAT mappings. Both roles do this; what
     /// is not newer than this shard's own knowledge changes nothing.
     pub fn install(&mut self, changes: &[SessionChange], out: &mut impl Outbox) {
+        if !self.env.parts[GroupId::First].has_role() {
+            self.env.shared.heritage.hear(changes);
+        }
         let now = self.env.now;
         let (collisions, moves_in) = (self.state.table.collisions(), self.state.table.moves_in());
         let mut nat = None;

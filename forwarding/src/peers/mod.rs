@@ -8,6 +8,7 @@
 
 mod attendance;
 mod early;
+mod heritage;
 mod tally;
 mod window;
 
@@ -22,6 +23,7 @@ use wire::svr::PORT;
 use crate::handle::Handle;
 
 pub(crate) use attendance::Attendance;
+pub(crate) use heritage::Heritage;
 pub use tally::{Count, RECOVERY_BOUNDS, Tally};
 
 /// One version.

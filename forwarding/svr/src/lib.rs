@@ -10,6 +10,7 @@
 
 mod choice;
 pub mod dialogue;
+mod knock;
 mod link_test;
 pub mod path;
 mod plan;

@@ -16,6 +16,7 @@ use types::digest::mix;
 use types::{Endpoint, Instant};
 use wire::svr::{Capabilities, PORT, Probe, Speaker};
 
+use crate::knock::Knock;
 use crate::link_test::{LinkTest, Quality};
 use crate::plan::PathPlan;
 
@@ -83,6 +84,8 @@ pub struct Hello {
     pub from: Endpoint,
     /// Who has sent it.
     pub speaker: Speaker,
+    /// That one has taken over none of our sessions.
+    pub is_anew: bool,
     /// When, in microseconds of that one's Unix time.
     pub sent_us: u64,
     /// Where it sees us.
@@ -125,6 +128,7 @@ pub struct PeerPath {
     /// When `Unknown` or `Held` ends.
     until: Instant,
     test: Option<LinkTest>,
+    knock: Knock,
     /// With the time in the last word of each; the present one first.
     speakers: Vec<(Speaker, u64)>,
     /// The times in the present one's latest probes.
@@ -142,6 +146,7 @@ impl PeerPath {
             discriminator,
             until: now + grace(&plan),
             test: None,
+            knock: Knock::default(),
             speakers: Vec::new(),
             probes: BTreeSet::new(),
             plan,
@@ -199,7 +204,12 @@ impl PeerPath {
     pub fn next_deadline(&self) -> Option<Instant> {
         let waits = matches!(self.state.status, Status::Unknown | Status::Held);
         let test = self.test.as_ref().and_then(LinkTest::next_deadline);
-        let all = [self.bfd.next_deadline(), waits.then_some(self.until), test];
+        let all = [
+            self.bfd.next_deadline(),
+            waits.then_some(self.until),
+            test,
+            self.knock.next_deadline(),
+        ];
         all.into_iter().flatten().min()
     }
 
@@ -219,30 +229,37 @@ impl PeerPath {
         };
         self.judge(now);
         let hellos = of_bfd.into_iter().filter_map(|action| match action {
-            bfd::Action::Send(control) => Some(Action::Hello(control)),
+            bfd::Action::Send(control) => Some(control),
             bfd::Action::Report(_) => None,
         });
+        let hellos = hellos.inspect(|it| self.knock.said(*it));
+        let mut actions: Vec<_> = hellos.map(Action::Hello).collect();
         let probe = self.test.as_mut().and_then(|test| test.tick(now));
         if let Some(test) = &self.test {
             self.state.quality = test.quality().or(self.state.quality);
         }
         let others = [
+            self.knock.tick(now).map(Action::Hello),
             probe.map(Action::Probe),
             round_trip.map(|it| Action::Measured(it / 2)),
             Some(self.bfd.take_missed())
                 .filter(|it| *it > 0)
                 .map(Action::Missed),
         ];
-        hellos.chain(others.into_iter().flatten()).collect()
+        actions.extend(others.into_iter().flatten());
+        actions
     }
 
-    /// Another node of the peer's cluster has its sessions; the same node after a start, or another cluster, has not.
+    /// Another node of the peer's cluster has its sessions, unless it says that it has none; the same node after a start, or
+    /// another cluster, has not.
     fn meet(&mut self, hello: &Hello, now: Instant) {
         let present = self.speakers.first().map(|(speaker, _)| *speaker);
         if let Some(former) = present.filter(|former| *former != hello.speaker) {
             self.state.met_at = now;
             self.probes.clear();
-            if former.cluster != hello.speaker.cluster || former.node == hello.speaker.node {
+            let is_heir =
+                former.cluster == hello.speaker.cluster && former.node != hello.speaker.node;
+            if hello.is_anew || !is_heir {
                 self.state.lost_at = Some(now);
             }
             self.bfd = session(&self.plan, self.discriminator, now);
@@ -264,6 +281,16 @@ impl PeerPath {
         self.state.remote = hello.from;
         self.state.observed = hello.observed.or(self.state.observed);
         self.state.capabilities = hello.capabilities;
+        let interval = self
+            .plan
+            .timers
+            .required_min_rx
+            .max(hello.control.desired_min_tx);
+        let is_hidden = self
+            .state
+            .observed
+            .is_some_and(|it| it != Endpoint::new(self.plan.local, PORT));
+        self.knock.heard(is_hidden.then_some(interval), now);
     }
 
     fn judge(&mut self, now: Instant) {

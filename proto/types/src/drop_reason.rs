@@ -81,7 +81,7 @@ drop_reasons! {
     FabricDown "fabric-down" "The other node owns the packet's session, and no HA link took the packet there.",
     PeerDown "peer-down" "The service is delivered by a peer, and no path there may be used.",
     UnknownWaypoint "unknown-waypoint" "A peer has sent a packet without metadata of a session that is not known here.",
-    UnknownPeer "unknown-peer" "Metadata of a router that has no adjacency on this interface.",
+    UnknownPeer "unknown-peer" "Metadata of a router that has no adjacency on this interface, or not from the address that its hellos come from.",
     MetadataMalformed "metadata-malformed" "Metadata that cannot be read, lacks an attribute, or is of another version.",
     MetadataForged "metadata-forged" "Metadata with a wrong signature: another key, or clocks more than two seconds apart.",
     MetadataStale "metadata-stale" "Signed metadata that has come before, is outdated, or was written for another session.",

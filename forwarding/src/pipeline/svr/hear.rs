@@ -5,7 +5,7 @@ use svr::Recovery;
 use svr::dialogue::{Event, Say, Stamp};
 use svr::waypoint::Wayport;
 use types::{DropReason, End, FlowKey, Protocol};
-use wire::svr::{Attributes, Block, Control, Header, MARKER, PORT, has_cookie};
+use wire::svr::{Block, Control, MARKER, PORT, has_cookie};
 
 use super::say::Channel;
 use super::word::Word;
@@ -173,6 +173,11 @@ impl<O: Outbox> Pipeline<'_, O> {
             path.tally.count(Count::Stale);
             return Err(DropReason::MetadataStale);
         }
+        // Whoever has overheard a word could else say it first, or open its session for an address of his own.
+        if on.is_none() && !path.leads_to(key.src.ip) {
+            path.tally.count(Count::Stale);
+            return Err(DropReason::UnknownPeer);
+        }
         let opened = path
             .plan
             .security
@@ -219,6 +224,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         let event = word.event().ok_or(DropReason::MetadataMalformed)?;
         let named = word.header.wayport.and_then(Wayport::new);
         if !word.is_beside() && named != Wayport::of_arriving(&word.key) {
+            return Err(DropReason::MetadataStale);
+        }
+        if let Some(slot) = on.filter(|slot| self.asks_about_another(*slot, word, event)) {
+            self.reopen(packet, word, slot);
             return Err(DropReason::MetadataStale);
         }
         let slot = if word.is_context() {
@@ -320,25 +329,6 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.say((slot, path), say, &by);
         }
         Ok(())
-    }
-
-    /// Tells a peer that the session of its packet is not known here.
-    fn ask_for_metadata(&mut self, packet: &Packet<'_>, key: &FlowKey, path: &KnownPath) {
-        let (now, svr) = (self.env.now, &mut self.state.svr);
-        let by = Channel::back(packet.ingress, &packet.ip);
-        let Some(by) = by.filter(|_| svr.may_ask(&path.plan.peer, key, now)) else {
-            return;
-        };
-        let header = Header {
-            control: Some(Control::EnableMetadata),
-            wayport: Wayport::of_arriving(key).map(Wayport::get),
-            ..Header::default()
-        };
-        svr.payload.clear();
-        let sealed = svr.seal((self.env, path), (header, &Attributes::default()), &[]);
-        if sealed.is_ok() && self.send_signed(&by) {
-            path.tally.count(Count::SentEnable);
-        }
     }
 }
 

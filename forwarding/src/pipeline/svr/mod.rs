@@ -4,6 +4,7 @@
 //!  to a peer:    classify ─► choose (path, waypoints) ─► egress ─► carry (metadata while the dialogue wants it) ─► say
 //!                                                                   └─► duplicate (once more, on a second path)
 //!  from a peer:  session_lookup ─► hear (whose is it, what does it say?) ─► accept (opens, finds or rebuilds) ─► carry
+//!                                    ├─► enable (a packet without a session: ask; such a request: is it about this one?)
 //!                                    └─► paths (hellos and probes)
 //!  in between:   modify ─► choose (another path)        watch (silence, a peer that has begun anew) ─► say
 //! ```
@@ -13,6 +14,7 @@ mod accept;
 mod carry;
 mod choose;
 mod duplicate;
+mod enable;
 mod hear;
 mod paths;
 mod say;

@@ -28,6 +28,11 @@ impl<O: Outbox> Pipeline<'_, O> {
         let published = env.shared.peers.load();
         if !Arc::ptr_eq(&published.plan, plan) || published.spoken_since.is_some() != has_role {
             let mut former = std::mem::take(&mut self.state.svr.machines);
+            if !has_role {
+                // It keeps its own sessions, and hears what becomes of them.
+                let peers = former.iter().map(|(it, _)| &it.plan().peer);
+                env.shared.heritage.add(peers);
+            }
             for path in plan.paths.iter().filter(|_| has_role) {
                 let kept = former.iter_mut().position(|(it, _)| it.follows(path));
                 let fresh = || {
@@ -233,6 +238,13 @@ impl<O: Outbox> Pipeline<'_, O> {
                 node: plan.node.0,
                 boot: self.env.shared.boot,
             }),
+            anew: machine.and_then(|(it, _)| {
+                self.env
+                    .shared
+                    .heritage
+                    .lacks(&it.plan().peer)
+                    .then_some(())
+            }),
             ..Header::default()
         };
         let is_sent = self.send_on(place, &wire::bfd::write(&control), header);
@@ -260,10 +272,17 @@ impl<O: Outbox> Pipeline<'_, O> {
         let (env, plan) = (self.env, &self.env.topology.plan.peers);
         let former = env.shared.peers.load();
         // Each path meets a peer's new process at a time of its own, and a session's words are in one order on all of them.
+        // That goes on when a path is taken away: with an earlier time nothing that the peer says would be news.
         let mut met = BTreeMap::new();
-        for (machine, _) in &self.state.svr.machines {
-            let latest = met.entry(&machine.plan().peer).or_default();
-            *latest = machine.state().met_at.max(*latest);
+        let machines = self.state.svr.machines.iter();
+        let now = machines.map(|(it, _)| (&it.plan().peer, it.state().met_at));
+        let before = former
+            .paths
+            .iter()
+            .map(|it| (&it.plan.peer, it.state.met_at));
+        for (peer, at) in now.chain(before) {
+            let latest = met.entry(peer).or_default();
+            *latest = at.max(*latest);
         }
         let path = |(place, plan): (usize, &Arc<svr::PathPlan>)| {
             let machine = self.state.svr.machines.get(place);
@@ -294,6 +313,7 @@ fn hello(control: Control, from: Endpoint, header: &Header<'_>) -> Option<Hello>
         control,
         from,
         speaker: header.speaker?,
+        is_anew: header.anew.is_some(),
         sent_us: header.sent_us?,
         observed: header.observed,
         capabilities: header.capabilities.unwrap_or_default(),

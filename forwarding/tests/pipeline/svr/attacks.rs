@@ -8,15 +8,17 @@ use wire::svr::has_cookie;
 
 use super::sites::Sites;
 use super::world::{
-    ACK, Crossing, SYN, World, client, counted, data, key, only, packet, statuses, upload,
+    ACK, Crossing, SYN, World, client, counted, data, download, key, only, packet, statuses, upload,
 };
+use crate::support::DMZ;
+use crate::support::frames::Build;
 
 /// Two connections, and the request for metadata that the hub has once sent about the first.
 fn overheard() -> (World, Crossing) {
     let mut world = World::new(Sites::default());
     world.connect(40_000);
     world.connect(40_001);
-    world.mask = 0x8003;
+    world.forget();
     world.crossed.clear();
     world.ask(upload(40_000, ACK, b"lost"));
     world.ask(upload(40_001, ACK, b"lost"));
@@ -65,6 +67,83 @@ fn a_request_for_metadata_is_believed_once_and_only_as_it_was_sent() {
     assert_eq!(world.signed(), [false]);
     let counts = [Count::ReceivedEnable, Count::Forged, Count::Stale];
     assert_eq!(counts.map(|it| counted(&world.branch, it)), [2, 2, 3]);
+}
+
+#[test]
+fn a_request_that_was_provoked_for_another_flow_of_the_same_wayport_is_not_believed() {
+    for has_nat in [true, false] {
+        let mut world = World::new(Sites {
+            has_nat,
+            ..Sites::default()
+        });
+        let seen = world.connect(40_000);
+        let (plain, back) = (world.crossed[2].clone(), world.crossed[1].clone());
+        let (flow, to_branch) = (key(&plain.frame), key(&back.frame));
+        let src = Endpoint {
+            port: 6_666,
+            ..flow.src
+        };
+        let ip = packet(&plain.frame);
+        let datagram = Build::new(
+            ip.src_mac,
+            ip.dst_mac,
+            &flow.src.ip.to_string(),
+            &flow.dst.ip.to_string(),
+        );
+        let same_ports = Crossing {
+            frame: datagram.udp(flow.src.port, flow.dst.port, b"junk"),
+            ..plain.clone()
+        };
+        for junk in [between(&plain, src, flow.dst), same_ports] {
+            let _unknown = world.inject(junk);
+            let (_, request) = world.hub.only_sent();
+            let ip = packet(&back.frame);
+            let segment = Build::new(
+                ip.src_mac,
+                ip.dst_mac,
+                &to_branch.src.ip.to_string(),
+                &to_branch.dst.ip.to_string(),
+            );
+            let ports = (to_branch.src.port, to_branch.dst.port);
+            let replayed = Crossing {
+                frame: segment.tcp(ports, ACK, 900, 100, data(&request)),
+                ..back.clone()
+            };
+            assert_eq!(world.inject(replayed), Err(DropReason::MetadataStale));
+            // Behind a NAT it might be true, and the hub hears the context.
+            world.signed();
+            world.carry();
+            assert_eq!(world.signed().is_empty(), !has_nat);
+            world.run(1_000);
+        }
+        let counts = [Count::ReceivedEnable, Count::Recovered, Count::Stale];
+        assert_eq!(counts.map(|it| counted(&world.branch, it)), [0, 0, 2]);
+        assert!(world.works(40_000, seen));
+        assert_eq!(world.signed(), [false; 2]);
+    }
+}
+
+#[test]
+fn a_word_beside_a_session_is_nothing_from_another_address_even_if_it_comes_first() {
+    let mut world = World::new(Sites::default());
+    let seen = world.connect(40_000);
+    world.loses = Box::new(|it| !it.is_spare);
+    world.run(400);
+    world
+        .hub
+        .receive(DMZ, download(seen, ACK, b"stranded"))
+        .unwrap();
+    let mut sent = world.hub.sent().into_iter().map(|(_, frame)| frame);
+    let enable = Crossing {
+        to_hub: false,
+        is_spare: true,
+        frame: sent.find(|it| key(it).dst.port == 1_280).unwrap(),
+    };
+    let stranger = Endpoint::new([198, 19, 0, 66].into(), 1_280);
+    let copy = between(&enable, stranger, key(&enable.frame).dst);
+    assert_eq!(world.inject(copy), Err(DropReason::UnknownPeer));
+    assert!(world.branch.sent().is_empty());
+    assert!(world.inject(enable).is_ok());
 }
 
 #[test]

@@ -219,6 +219,29 @@ fn sessions_of_an_adjacency_that_the_hub_gives_up_move_and_no_metadata_reaches_t
 }
 
 #[test]
+fn sessions_of_an_adjacency_that_came_later_outlive_its_removal() {
+    let mut world = with(Resiliency::Failover);
+    let keep = |world: &mut World, paths: core::ops::Range<usize>| {
+        let plans = [world.sites.branch(1), world.sites.hub()];
+        for (bench, mut plan) in [&mut world.branch, &mut world.hub].into_iter().zip(plans) {
+            let peers = std::sync::Arc::make_mut(&mut plan.peers);
+            peers.paths = peers.paths[paths.clone()].to_vec();
+            bench.reconfigure(plan);
+        }
+        world.run(2_000);
+    };
+    keep(&mut world, 2..3);
+    keep(&mut world, 0..3);
+    let seen = world.connect(40_000);
+    assert!(!is_on_the_spare(&mut world, 40_000));
+    keep(&mut world, 2..3);
+    assert!(is_on_the_spare(&mut world, 40_000) && world.works(40_000, seen));
+    world.signed();
+    assert!(world.works(40_000, seen));
+    assert_eq!(world.signed(), [false; 2]);
+}
+
+#[test]
 fn a_download_follows_the_branch_to_another_public_address() {
     let mut world = with(Resiliency::None);
     let seen = world.connect(40_000);

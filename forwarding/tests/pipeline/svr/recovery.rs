@@ -25,24 +25,6 @@ fn connected(recovery: Recovery, count: u16) -> (World, Vec<(u16, Endpoint)>) {
     (world, all)
 }
 
-/// The hub's sessions are gone and no hello says so.
-fn forget(world: &mut World) {
-    let ends = world
-        .hub
-        .changes()
-        .into_iter()
-        .map(|change| types::SessionChange::Remove {
-            id: change.id(),
-            epoch: types::Epoch(u64::MAX),
-            version: 1,
-        });
-    let ends: Vec<_> = ends.collect();
-    for shard in &mut world.hub.shards {
-        shard.install(&ends, &mut world.hub.out);
-    }
-    assert_eq!(world.hub.sessions(), 0);
-}
-
 #[test]
 fn a_hub_that_starts_anew_has_all_sessions_back_before_any_of_them_speaks() {
     for recovery in [Recovery::PacketBased, INACTIVITY] {
@@ -96,7 +78,7 @@ fn what_is_lost_of_the_telling_is_told_again() {
 #[test]
 fn packet_based_one_packet_is_lost_and_one_round_trip_later_the_session_is_back() {
     let (mut world, all) = connected(Recovery::PacketBased, 1);
-    forget(&mut world);
+    world.forget();
     assert!(world.ask(upload(40_000, ACK, b"lost")).is_empty());
     // Each of the routers' own segments has the numbers that a firewall on the way expects.
     let numbers = world
@@ -123,7 +105,7 @@ fn packet_based_one_packet_is_lost_and_one_round_trip_later_the_session_is_back(
 #[test]
 fn inactivity_based_nothing_is_answered_until_it_is_asked() {
     let (mut world, all) = connected(INACTIVITY, 1);
-    forget(&mut world);
+    world.forget();
     let mut lost = 0;
     while world.ask(upload(40_000, ACK, &[1; 1_460])).is_empty() {
         assert!(
@@ -173,7 +155,7 @@ fn what_the_fast_path_has_seen_is_no_silence() {
 #[test]
 fn a_peer_that_asks_and_never_confirms_is_not_believed_to_listen() {
     let (mut world, _) = connected(Recovery::PacketBased, 1);
-    forget(&mut world);
+    world.forget();
     world.loses = Box::new(|it| it.to_hub && data(&it.frame).len() > 200);
     world.ask(upload(40_000, ACK, b"lost"));
     world.run(3_000);
@@ -210,6 +192,53 @@ fn the_other_node_of_a_pair_goes_on_without_a_word_about_any_session() {
         "translated from a multiple of 4"
     );
     assert!(world.works(41_000, seen));
+}
+
+#[test]
+fn a_pair_that_comes_back_empty_on_its_other_node_is_told() {
+    let (mut world, all) = connected(Recovery::PacketBased, 50);
+    let _never_replicated = world.branch.changes();
+    world.replace_branch("branch", 2);
+    world.run(100);
+    assert_eq!(counted(&world.branch, Count::Rebuilt), 50);
+    assert!(all.iter().all(|(port, seen)| world.works(*port, *seen)));
+}
+
+#[test]
+fn a_branch_behind_a_nat_is_found_at_once_by_a_hub_that_was_away_for_longer_than_a_hello() {
+    // Also when BFD has given up, and says a word a second.
+    for away in [120, 170, 450, 2_200, 50_000] {
+        let (mut world, _) = connected(Recovery::PacketBased, 1);
+        world.loses = Box::new(|it| !it.is_spare);
+        world.sites.resiliency = svr::Resiliency::None;
+        world.branch.reconfigure(world.sites.branch(1));
+        world.run(away);
+        world.restart_hub();
+        world.loses = Box::new(|_| false);
+        world.run(50);
+        assert_eq!(world.hub.sessions(), 1, "{away}");
+    }
+}
+
+#[test]
+fn only_a_hidden_router_knocks_and_not_for_long() {
+    let hellos = |world: &mut World, ms| {
+        let before = counted(&world.branch, Count::SentHello);
+        world.run(ms);
+        counted(&world.branch, Count::SentHello) - before
+    };
+    for has_nat in [true, false] {
+        let mut world = World::new(Sites {
+            has_nat,
+            ..Sites::default()
+        });
+        assert!(hellos(&mut world, 1_000) <= 3 * 14);
+        world.loses = Box::new(|_| true);
+        world.run(1_000);
+        assert_eq!(hellos(&mut world, 1_000) >= 50, has_nat);
+        world.run(60_000);
+        assert!(hellos(&mut world, 1_000) <= 3 * 2);
+    }
 }
 
 #[test]
@@ -250,6 +279,7 @@ fn a_nat_that_forgets_its_mapping_costs_one_packet() {
     world.mask = 0x8003;
     assert!(world.ask(upload(40_000, ACK, b"lost")).is_empty());
     assert!(world.works(all[0].0, all[0].1));
+    assert_eq!(counted(&world.hub, Count::Moved), 1);
     world.run(1_000);
     assert_eq!(
         (statuses(&world.hub)[0], world.hub.sessions()),
@@ -344,7 +374,7 @@ fn a_hub_that_has_no_route_at_first_is_told_until_it_has() {
 fn a_connection_that_begins_again_says_its_context_again() {
     let (mut world, _) = connected(Recovery::Disabled, 1);
     only(world.ask(upload(40_000, 0x04, b"")));
-    forget(&mut world);
+    world.forget();
     let seen = world.connect(40_000);
     assert!(world.works(40_000, seen));
 }

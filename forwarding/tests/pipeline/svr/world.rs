@@ -84,6 +84,24 @@ impl World {
         self.hub = router(self.sites.hub(), Some(&self.hub));
     }
 
+    /// The hub's sessions are gone and no hello says so.
+    pub(super) fn forget(&mut self) {
+        let ends = self
+            .hub
+            .changes()
+            .into_iter()
+            .map(|change| types::SessionChange::Remove {
+                id: change.id(),
+                epoch: types::Epoch(u64::MAX),
+                version: 1,
+            });
+        let ends: Vec<_> = ends.collect();
+        for shard in &mut self.hub.shards {
+            shard.install(&ends, &mut self.hub.out);
+        }
+        assert_eq!(self.hub.sessions(), 0);
+    }
+
     /// Another machine has the branch's addresses, and its sessions if it is a node of the same router.
     pub(super) fn replace_branch(&mut self, router_name: &'static str, node: u8) {
         let is_same = router_name == self.sites.router && node != 1;

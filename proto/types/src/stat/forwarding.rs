@@ -146,7 +146,7 @@ pub(super) static SESSION_RECOVERY: Table = Table {
     labels: &["peer"],
     rows: &[
         counter("lost", "sessions", "The peer did not answer about them."),
-        counter("peer-restarts", "times", "The peer has begun anew."),
+        counter("peer-restarts", "times", "The peer has begun anew, or its other node has taken over without any of our sessions."),
         counter("probing", "sessions", "Were asked about."),
         counter("rebuilt", "sessions", "Were got back from the peer."),
         counter("received-enable-metadata", "packets", "Requests of the peer for metadata that were believed."),

@@ -23,6 +23,7 @@ const SPEAKER: u16 = 0x8014;
 const PROBE: u16 = 0x8015;
 const PROBE_REPLY: u16 = 0x8016;
 const RECEIVER: u16 = 0x8019;
+const ANEW: u16 = 0x801a;
 
 /// Each field is one attribute; what is `None` is not sent.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -55,6 +56,8 @@ pub struct Header<'a> {
     pub ttl: Option<u8>,
     /// Which process speaks for the router.
     pub speaker: Option<Speaker>,
+    /// That one has taken over none of the receiver's sessions.
+    pub anew: Option<()>,
     /// To be sent back at once.
     pub probe: Option<Probe>,
     /// Sent back.
@@ -163,6 +166,7 @@ impl<'a> Header<'a> {
             OBSERVED => keep(&mut it.observed, value),
             TTL => keep(&mut it.ttl, value),
             SPEAKER => keep(&mut it.speaker, value),
+            ANEW => keep(&mut it.anew, value),
             PROBE => keep(&mut it.probe, value),
             PROBE_REPLY => keep(&mut it.probe_reply, value),
             _ => Some(()),
@@ -185,6 +189,7 @@ impl<'a> Header<'a> {
         put(out, OBSERVED, self.observed)?;
         put(out, TTL, self.ttl)?;
         put(out, SPEAKER, self.speaker)?;
+        put(out, ANEW, self.anew)?;
         put(out, PROBE, self.probe)?;
         put(out, PROBE_REPLY, self.probe_reply)
     }

@@ -1,0 +1,35 @@
+//! Of which peers this process has sessions from before it got the role. All others are told that it begins anew, and say theirs:
+//! a pair that has lost its power may come back on either node.
+
+use std::collections::BTreeSet;
+
+use parking_lot::Mutex;
+use types::{Name, SessionChange};
+
+/// Their names. No packet takes the lock but a hello that leaves.
+#[derive(Debug, Default)]
+pub(crate) struct Heritage(Mutex<BTreeSet<Name>>);
+
+impl Heritage {
+    /// What the active node tells its standby.
+    pub(crate) fn hear(&self, changes: &[SessionChange]) {
+        self.add(changes.iter().filter_map(|change| match change {
+            SessionChange::Put(record) => record.peering.as_ref().map(|it| &it.peer),
+            SessionChange::Remove { .. } => None,
+        }));
+    }
+
+    pub(crate) fn add<'a>(&self, peers: impl Iterator<Item = &'a Name>) {
+        let mut known = None;
+        for peer in peers {
+            let known = known.get_or_insert_with(|| self.0.lock());
+            if !known.contains(peer) {
+                known.insert(peer.clone());
+            }
+        }
+    }
+
+    pub(crate) fn lacks(&self, peer: &Name) -> bool {
+        !self.0.lock().contains(peer)
+    }
+}

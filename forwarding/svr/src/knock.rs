@@ -1,0 +1,49 @@
+//! A router that has started cannot reach a peer behind a NAT: it does not know the port. So that one knocks, with hellos out of
+//! turn, as soon as a hello of the other has not come.
+
+use core::time::Duration;
+
+use types::Instant;
+use types::bfd::Control;
+
+/// Between two knocks: half of it is what the NAT adds to a recovery on average.
+const INTERVAL: Duration = Duration::from_millis(20);
+/// A hello is not missed for coming so much later than its interval.
+const SLACK: Duration = Duration::from_millis(10);
+/// After so long an outage TCP waits for longer than BFD does, and a metered line has paid for half a megabyte.
+const PATIENCE: Duration = Duration::from_mins(1);
+
+/// The knocks of one path.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Knock {
+    /// Our last hello.
+    said: Option<Control>,
+    /// The next one, and the last.
+    due: Option<(Instant, Instant)>,
+}
+
+impl Knock {
+    /// A hello has come. `interval` is that of the peer's hellos, if the peer could not find us by itself.
+    pub(crate) fn heard(&mut self, interval: Option<Duration>, now: Instant) {
+        self.due = interval.map(|it| (now + it + SLACK, now + it + PATIENCE));
+    }
+
+    pub(crate) const fn said(&mut self, control: Control) {
+        self.said = Some(control);
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        self.due.map(|(next, _)| next)
+    }
+
+    /// The hello that is due. It polls, so that a peer whose own was merely lost ends the knocking at once.
+    pub(crate) fn tick(&mut self, now: Instant) -> Option<Control> {
+        let (_, last) = self.due.filter(|(next, _)| *next <= now)?;
+        self.due = (now < last).then_some((now + INTERVAL, last));
+        self.said.map(|said| Control {
+            poll: true,
+            answers_poll: false,
+            ..said
+        })
+    }
+}
