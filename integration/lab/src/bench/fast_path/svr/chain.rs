@@ -222,6 +222,15 @@ impl Site {
         value.with_context(|| format!("{} has no figure {metric}", self.name))
     }
 
+    /// How many it has forwarded in the session to [`BYSTANDER`].
+    pub(super) fn packets_of_bystander(&self) -> Result<u64> {
+        let reply = self.observer().show("sessions --service bystander")?;
+        let packets = reply.pointer("/sessions/0/forward/volume/packets");
+        packets
+            .and_then(serde_json::Value::as_u64)
+            .with_context(|| format!("{} has no session of the bystander", self.name))
+    }
+
     fn threads(&self) -> Result<Vec<(i32, String)>> {
         let id = self
             .process

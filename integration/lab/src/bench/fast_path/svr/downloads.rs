@@ -23,11 +23,13 @@ use crate::cluster::{Cluster, Member};
 use crate::host::Host;
 use crate::observe::Observer;
 use crate::topology::pair_witness::SERVER;
-use crate::topology::svr_peers::{self, FILES, Hub, PeerOptions};
+use crate::topology::svr_peers::{self, FILES, Hub, NAT_RULES, PROVIDER, PeerOptions};
 use crate::topology::{PairWitness, Side, SiteOptions};
 
 /// For so long the servers go on when the router has all sessions again.
 const AFTERWARDS: Duration = Duration::from_secs(1);
+/// Shorter than a restart, and three of them longer.
+const CLOSE_HELLOS_MS: u32 = 300;
 
 impl Measurement<'_> {
     pub(super) fn hub_restart(&self, count: u16, options: PeerOptions) -> Result<Case> {
@@ -43,11 +45,46 @@ impl Measurement<'_> {
         self.recovery(("the hub restarts", options), &hub, (all, count, lost))
     }
 
-    pub(super) fn takeover(&self, count: u16, options: PeerOptions) -> Result<Case> {
-        let (program, home) = (
-            self.sandbox.program(),
-            self.sandbox.directory().join(options.recovery),
+    /// The hub cannot find the branch then. That one knocks when a hello has not come, so hellos are closer than the hub is away.
+    pub(super) fn hub_restart_behind_nat(&self, count: u16, options: PeerOptions) -> Result<Case> {
+        let options = PeerOptions {
+            bfd_ms: CLOSE_HELLOS_MS,
+            ..options
+        };
+        let (_branch, mut hub, all) = self.behind_nat("restart", count, options)?;
+        let lost = self.clock.now();
+        hub.wipe()?;
+        hub.start()?;
+        let what = format!(
+            "the hub restarts, the branch is behind a NAT with BFD at {CLOSE_HELLOS_MS} ms"
         );
+        self.recovery((&what, options), &hub.observer(), (all, count, lost))
+    }
+
+    pub(super) fn takeover(&self, count: u16, options: PeerOptions) -> Result<Case> {
+        let (mut branch, _hub, all) = self.behind_nat("takeover", count, options)?;
+        let lost = self.clock.now();
+        branch.halt(Side::A)?;
+        self.recovery(
+            ("the other router takes over behind a NAT", options),
+            &branch.observer(Side::B),
+            (all, count, lost),
+        )
+    }
+
+    /// A branch of two routers, the kernel's NAT with a strict firewall, the hub, and downloads through them.
+    fn behind_nat(
+        &self,
+        name: &str,
+        count: u16,
+        options: PeerOptions,
+    ) -> Result<(Cluster, Hub, Streams)> {
+        let options = PeerOptions {
+            branch: PROVIDER,
+            ..options
+        };
+        let (tandem, directory) = (self.sandbox.program(), self.sandbox.directory());
+        let home = directory.join(name).join(options.recovery);
         let timers = SiteOptions {
             advertisement_ms: 100,
             ..SiteOptions::default()
@@ -57,8 +94,16 @@ impl Measurement<'_> {
             Member::Witness => Vec::new(),
         };
         place(Pid::from_raw(0), &[LAB_CORE, NODE_CORE])?;
-        let mut branch = Cluster::prepare(PairWitness::build()?, program, &home, files)?;
-        let mut hub = Hub::build(branch.network(), program, &home.join("hub"), options)?;
+        let mut branch = Cluster::prepare(PairWitness::build()?, tandem, &home, files)?;
+        let mut hub = Hub::build(branch.network(), tandem, &home.join("hub"), options)?;
+        let nft = Command::new(program("nft")?);
+        finish(
+            &branch.network().server,
+            "nft",
+            nft,
+            &[NAT_RULES],
+            directory,
+        )?;
         hub.start()?;
         for (side, wanted) in [(Side::A, "up"), (Side::B, "standby")] {
             branch.start(Member::Node(side))?;
@@ -73,13 +118,7 @@ impl Measurement<'_> {
             count,
             self.clock,
         )?;
-        let lost = self.clock.now();
-        branch.halt(Side::A)?;
-        self.recovery(
-            ("the other router takes over", options),
-            &branch.observer(Side::B),
-            (all, count, lost),
-        )
+        Ok((branch, hub, all))
     }
 
     /// Makes a server's device send like a card of 100 Mbit/s with a queue. All its timers fire in one go, and a virtual wire

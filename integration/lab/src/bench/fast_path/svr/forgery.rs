@@ -1,4 +1,7 @@
 //! A flood of forged requests for metadata.
+//!
+//! On a virtual wire the receiver's driver runs where the sender does, which cannot be the core that forwards. So the flood goes in
+//! turns to the branch and into a wire that leads nowhere, and what the first takes longer is charged to forwarding.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,22 +11,27 @@ use anyhow::{Context as _, Result, anyhow};
 use serde_json::{Value, json};
 use types::{Endpoint, FlowKey, MacAddr, Protocol};
 use wire::build::{Remade, Segment, remake};
-use wire::svr::{Attributes, Control, Header, Key, Numbers, Period, write};
+use wire::svr::{Attributes, Control, Header, IV_LEN, Key, Numbers, Period, View, write};
 
-use super::chain::Chain;
+use super::chain::{Chain, Site};
 use super::{Loaded, SESSIONS, alone};
 use crate::bench::fast_path::traffic::sender;
 use crate::bench::fast_path::{Measurement, turns};
 use crate::bench::forwarding::session::own_mac;
 use crate::bench::forwarding::{NODE_CORE, pin};
 use crate::bench::report::Case;
-use crate::sys::{BATCH, FrameSender};
+use crate::link::Wire;
+use crate::sys::{BATCH, FrameSender, run_first};
 use crate::topology::svr_peers::SECRET;
 
 /// Forged requests a second.
 const FLOOD: f64 = 100_000.0;
 /// For so many times the bench's seconds forwarding is measured.
 const LONGER: u64 = 10;
+/// Between two looks whether a batch is due.
+const PAUSE: Duration = Duration::from_micros(200);
+/// The wire at whose end nobody listens.
+const ASIDE: &str = "aside0";
 /// On the hub's network, and not the hub.
 const STRANGER: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 66);
 
@@ -35,6 +43,17 @@ struct Forger {
     macs: [MacAddr; 2],
 }
 
+/// What has happened while the flood went one way.
+#[derive(Clone, Copy, Debug, Default)]
+struct Spent {
+    lasted: Duration,
+    sent: u32,
+    /// In the calls that send, which run the receiver's driver as well.
+    sending: Duration,
+    /// By the branch's session processor.
+    processing: Duration,
+}
+
 impl Measurement<'_> {
     pub(super) fn forged(&self, loaded: &mut Loaded) -> Result<Case> {
         let Loaded {
@@ -42,12 +61,12 @@ impl Measurement<'_> {
             offer,
             chain,
         } = loaded;
-        let (maker, link) = (Forger::of(chain)?, sender(&chain.hub.host, "net0")?);
-        let (before, is_on, is_over) = (
-            figures(chain)?,
-            AtomicBool::new(false),
-            AtomicBool::new(false),
-        );
+        let (branch, hub) = (&chain.branch, &chain.hub.host);
+        Wire::between(hub, &chain.sink, ASIDE)?;
+        let maker = Forger::of(chain)?;
+        let links = [sender(hub, ASIDE)?, sender(hub, "net0")?];
+        let before = refused(branch)?;
+        let (is_on, is_over) = (AtomicBool::new(false), AtomicBool::new(false));
         let long = Measurement {
             seconds: self.seconds * LONGER,
             ..*self
@@ -56,8 +75,8 @@ impl Measurement<'_> {
             is_on.store(turns::is_disturbed(slice), Ordering::Relaxed);
             Ok(())
         };
-        let (rates, (sent, lasted)) = std::thread::scope(|scope| {
-            let flood = scope.spawn(|| self.flood(&maker, &link, [&is_on, &is_over]));
+        let (rates, spent) = std::thread::scope(|scope| {
+            let flood = scope.spawn(|| self.flood(&maker, &links, branch, [&is_on, &is_over]));
             let rates = long.slices((offer, carousel), SESSIONS, switch);
             is_over.store(true, Ordering::Relaxed);
             anyhow::Ok((
@@ -65,60 +84,76 @@ impl Measurement<'_> {
                 flood.join().map_err(|_| anyhow!("the flood has ended"))??,
             ))
         })?;
-        let after = figures(chain)?;
-        let (forged, stale) = (after[0] - before[0], after[1] - before[1]);
-        let busy = (after[2] - before[2]) / lasted;
-        let believed = chain
-            .branch
-            .figure("session-recovery", "received-enable-metadata")?;
-        let (cost, doubt) = turns::cost(turns::of(&rates)).context("too few turns")?;
-        let bar = format!(
-            "{:.0} a second cost {cost:.1} ± {doubt:.1} % of forwarding (bar 10) and {:.0} % of a session processor on another core; \
-             of {sent}, {forged} are counted for their key and {stale} as replayed or from elsewhere, {believed} believed",
-            sent / lasted,
-            busy * 100.0
-        );
-        let details = json!({ "doubt_percent": doubt, "processor": busy, "sent": sent, "forged": forged, "stale": stale });
-        let is_counted = forged > sent * 0.3 && stale > sent * 0.6;
-        let pass =
-            cost + doubt < 10.0 && believed < 1.0 && is_counted && sent / lasted > FLOOD * 0.9;
-        Ok(alone(
-            "forged requests".to_owned(),
-            cost,
-            bar,
-            pass,
-            details,
-        ))
+        let after = refused(branch)?;
+        let believed = branch.figure("session-recovery", "received-enable-metadata")?;
+        let slowdown = turns::cost(turns::of(&rates)).context("too few turns")?;
+        let counted = [after[0] - before[0], after[1] - before[1], believed];
+        Ok(judge(slowdown, spent, counted))
     }
 
-    /// How many it has sent, and in how many seconds.
+    /// By the first of the `links` while it is off, by the second while it is on.
     fn flood(
         &self,
         maker: &Forger,
-        link: &FrameSender,
+        [aside, to_branch]: &[FrameSender; 2],
+        branch: &Site,
         [is_on, is_over]: [&AtomicBool; 2],
-    ) -> Result<(f64, f64)> {
+    ) -> Result<[Spent; 2]> {
         pin(NODE_CORE)?;
-        let (mut all, mut lasted) = (0.0, Duration::ZERO);
-        let rest = || std::thread::sleep(Duration::from_micros(200));
+        // Else the session processor that a request wakes would run in the time of its sending.
+        run_first();
+        let [mut calm, mut flooded] = [Spent::default(); 2];
         while !is_over.load(Ordering::Relaxed) {
-            if !is_on.load(Ordering::Relaxed) {
-                rest();
-                continue;
-            }
-            let (begun, mut sent) = (self.clock.now(), 0.0);
+            let was_on = is_on.load(Ordering::Relaxed);
+            let (link, spent) = if was_on {
+                (to_branch, &mut flooded)
+            } else {
+                (aside, &mut calm)
+            };
             let frames = maker.batch(self.clock.unix_millis())?;
-            while is_on.load(Ordering::Relaxed) && !is_over.load(Ordering::Relaxed) {
-                if sent > (self.clock.now() - begun).as_secs_f64() * FLOOD {
-                    rest();
-                } else {
-                    sent += f64::from(u32::try_from(link.send(&frames).unwrap_or(0))?);
+            let (processed, begun, mut sent) = (branch.processor_time()?, self.clock.now(), 0);
+            while is_on.load(Ordering::Relaxed) == was_on && !is_over.load(Ordering::Relaxed) {
+                let now = self.clock.now();
+                if f64::from(sent) <= (now - begun).as_secs_f64() * FLOOD {
+                    sent += u32::try_from(link.send(&frames).unwrap_or(0))?;
+                    spent.sending += self.clock.now() - now;
                 }
+                std::thread::sleep(PAUSE);
             }
-            (all, lasted) = (all + sent, lasted + (self.clock.now() - begun));
+            spent.sent += sent;
+            spent.lasted += self.clock.now() - begun;
+            spent.processing += branch.processor_time()?.saturating_sub(processed);
         }
-        Ok((all, lasted.as_secs_f64()))
+        Ok([calm, flooded])
     }
+}
+
+/// `slowdown` and `doubt` are percent of the packets that the other core forwards.
+fn judge(
+    (slowdown, doubt): (f64, f64),
+    [calm, flooded]: [Spent; 2],
+    [forged, stale, believed]: [f64; 3],
+) -> Case {
+    let more = |of: fn(&Spent) -> Duration| {
+        100.0
+            * (of(&flooded).div_duration_f64(flooded.lasted)
+                - of(&calm).div_duration_f64(calm.lasted))
+    };
+    let (driver, processor) = (more(|it| it.sending), more(|it| it.processing));
+    let sent = f64::from(flooded.sent);
+    let (cost, rate) = (slowdown + driver, sent / flooded.lasted.as_secs_f64());
+    let bar = format!(
+        "{rate:.0} a second cost {cost:.1} ± {doubt:.1} % of a core that forwards (bar 10), {driver:.1} of them at the driver, \
+         and {processor:.1} % of the session processor's; \
+         of {sent}, {forged} are counted for their key and {stale} as replayed or from elsewhere, {believed} believed"
+    );
+    let details = json!({
+        "doubt_percent": doubt, "driver_percent": driver, "processor_percent": processor,
+        "sent": sent, "forged": forged, "stale": stale,
+    });
+    let is_counted = forged > sent * 0.3 && stale > sent * 0.6;
+    let pass = cost + doubt < 10.0 && believed < 1.0 && is_counted && rate > FLOOD * 0.9;
+    alone("forged requests".to_owned(), cost, bar, pass, details)
 }
 
 impl Forger {
@@ -153,6 +188,10 @@ impl Forger {
             (SECRET, 1, hub),
             (SECRET, new, Endpoint::new(STRANGER.into(), hub.port)),
         ];
+        let attributes = Attributes {
+            my_view: Some(View::of(&self.key).mirrored()),
+            ..Attributes::default()
+        };
         let frames = kinds.map(|(secret, sent_us, src)| {
             let header = Header {
                 security_id: Some(1),
@@ -164,8 +203,14 @@ impl Forger {
                 ..Header::default()
             };
             let (mut payload, mut frame) = (Vec::new(), Vec::new());
-            write(&mut payload, &header, &Attributes::default(), None)?;
-            Key::derive(secret).sign(&mut payload, Some(Period::of(unix_ms)));
+            let key = Key::derive(secret);
+            write(
+                &mut payload,
+                &header,
+                &attributes,
+                Some((&key, [0; IV_LEN])),
+            )?;
+            key.sign(&mut payload, Some(Period::of(unix_ms)));
             let remade = Remade {
                 dst_mac: self.macs[0],
                 src_mac: self.macs[1],
@@ -183,11 +228,10 @@ impl Forger {
     }
 }
 
-/// What the branch has refused for its key and as stale, and the seconds of its session processor.
-fn figures(Chain { branch, .. }: &Chain) -> Result<[f64; 3]> {
+/// What it has refused for its key, and as stale.
+fn refused(site: &Site) -> Result<[f64; 2]> {
     Ok([
-        branch.figure("metadata", "hmac invalid")?,
-        branch.figure("metadata", "stale")?,
-        branch.processor_time()?.as_secs_f64(),
+        site.figure("metadata", "hmac invalid")?,
+        site.figure("metadata", "stale")?,
     ])
 }

@@ -44,7 +44,7 @@ const ONE_WAY: Duration = Duration::from_millis(600);
 /// What is measured.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "\
-Needs root, two cores, ip and tc (iproute2).
+Needs root, two cores, ip and tc (iproute2), and nft (nftables).
 
 Examples:
   tandem lab bench svr
@@ -108,7 +108,7 @@ pub(in crate::bench) fn run(args: &SvrArgs) -> ExitCode {
 
 fn perform(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
     check_cores()?;
-    check_programs(&[("ip", "iproute2"), ("tc", "iproute2")])?;
+    check_programs(&[("ip", "iproute2"), ("tc", "iproute2"), ("nft", "nftables")])?;
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let bench = Measurement {
@@ -153,6 +153,7 @@ fn perform(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
                 ..PeerOptions::default()
             };
             cases.push(bench.hub_restart(args.downloads, options)?);
+            cases.push(bench.hub_restart_behind_nat(args.downloads, options)?);
             cases.push(bench.takeover(args.downloads, options)?);
         }
     }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::chain::{BYSTANDER, Chain};
 use super::{FRAME, Loaded, PACE, alone};
@@ -88,43 +88,39 @@ impl Measurement<'_> {
         ))
     }
 
-    /// The same while all sessions have packets, which do not wait for the pace of moves: the other path has to stay up.
+    /// The same while all sessions have packets, which do not wait for the pace of moves. Generator and both routers share the cores.
     pub(super) fn busy_path_failure(&self, sessions: u32) -> Result<Case> {
         let Loaded {
             mut offer,
             chain,
             carousel: _kept,
         } = self.on_first_path(sessions)?;
-        let (begun, is_over) = (self.clock.now(), AtomicBool::new(false));
-        let Moves { moved, took_s, .. } = std::thread::scope(|scope| {
+        let socket = chain.generator.run(|| UdpSocket::bind("0.0.0.0:0"))??;
+        self.talk((&socket, BYSTANDER), |sent| sent == OPENING)?;
+        let (before, is_over) = (chain.hub.packets_of_bystander()?, AtomicBool::new(false));
+        let (Moves { moved, took_s, .. }, sent) = std::thread::scope(|scope| {
             scope.spawn(|| {
                 while !is_over.load(Ordering::Relaxed) {
                     offer.send_paced(1_024, BUSY, self.clock)?;
                 }
                 anyhow::Ok(())
             });
+            let talking = scope
+                .spawn(|| self.talk((&socket, BYSTANDER), |_| is_over.load(Ordering::Relaxed)));
             let moves = self.cut(&chain, sessions);
             is_over.store(true, Ordering::Relaxed);
-            moves
+            let sent = talking.join().map_err(|_| anyhow!("the talker has ended"));
+            anyhow::Ok((moves?, sent??))
         })?;
-        let lasted_ms = u64::try_from((self.clock.now() - begun).as_millis())?;
-        let paths = chain.branch.observer().show("peers")?;
-        let since_ms = paths.pointer("/paths/1/status_ms").and_then(Value::as_u64);
-        let has_stayed = since_ms.is_some_and(|it| it >= lasted_ms);
+        let lost = u64::from(sent).saturating_sub(chain.hub.packets_of_bystander()? - before);
         let bar = format!(
-            "the hub has {moved} on the other path after {took_s:.2} s, beside a generator on the same cores; \
-             that path has {} up (bar: all, and it has)",
-            if has_stayed { "stayed" } else { "not stayed" }
+            "the hub has {moved} on the other path after {took_s:.2} s (bar: all in 2), beside a generator on the same cores; \
+             {lost} of {sent} packets of a session that was there are lost (bar 0)"
         );
         let name = format!("a path with {sessions} sessions fails, {BUSY} packets a second on it");
-        let pass = moved >= f64::from(sessions) && has_stayed;
-        Ok(alone(
-            name,
-            took_s,
-            bar,
-            pass,
-            json!({ "moved_at_the_hub": moved }),
-        ))
+        let pass = moved >= f64::from(sessions) && took_s < 2.0 && lost == 0;
+        let details = json!({ "moved_at_the_hub": moved, "sent": sent, "lost": lost });
+        Ok(alone(name, took_s, bar, pass, details))
     }
 
     fn on_first_path(&self, sessions: u32) -> Result<Loaded> {
