@@ -105,7 +105,7 @@ impl Measurement<'_> {
         let [mut calm, mut flooded] = [Spent::default(); 2];
         while !is_over.load(Ordering::Relaxed) {
             let was_on = is_on.load(Ordering::Relaxed);
-            let (link, spent) = if was_on {
+            let (link, all) = if was_on {
                 (to_branch, &mut flooded)
             } else {
                 (aside, &mut calm)
@@ -116,13 +116,13 @@ impl Measurement<'_> {
                 let now = self.clock.now();
                 if f64::from(sent) <= (now - begun).as_secs_f64() * FLOOD {
                     sent += u32::try_from(link.send(&frames).unwrap_or(0))?;
-                    spent.sending += self.clock.now() - now;
+                    all.sending += self.clock.now() - now;
                 }
                 std::thread::sleep(PAUSE);
             }
-            spent.sent += sent;
-            spent.lasted += self.clock.now() - begun;
-            spent.processing += branch.processor_time()?.saturating_sub(processed);
+            all.sent += sent;
+            all.lasted += self.clock.now() - begun;
+            all.processing += branch.processor_time()?.saturating_sub(processed);
         }
         Ok([calm, flooded])
     }
