@@ -118,14 +118,7 @@ impl Shard {
         let before = std::mem::replace(&mut self.env.peers, Arc::clone(&peers));
         drop(peers);
         let (peers, now) = (&self.env.peers, self.env.now);
-        let last_loss = |it: &Peers| {
-            let losses = it
-                .paths
-                .iter()
-                .map(|it| it.state.lost_at.max(it.state.remapped_at));
-            losses.max().flatten()
-        };
-        if last_loss(peers) > last_loss(&before) {
+        if peers.losses().ne(before.losses()) {
             self.state.svr.keep_watch(now);
             self.state.svr.watch = Some((0, now));
         }

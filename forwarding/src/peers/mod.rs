@@ -54,6 +54,14 @@ impl Peers {
         self.plan.recovery != Recovery::Disabled
     }
 
+    /// When peers, or NATs on the way to them, have last lost sessions. One that is learnt later may have been earlier.
+    fn losses(&self) -> impl Iterator<Item = Instant> {
+        let paths = self.paths.iter();
+        paths
+            .flat_map(|it| [it.state.lost_at, it.state.remapped_at])
+            .flatten()
+    }
+
     /// The paths that end at the address `local` of `interface`.
     pub(crate) fn at(
         &self,

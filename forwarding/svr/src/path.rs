@@ -84,8 +84,8 @@ pub struct Hello {
     pub from: Endpoint,
     /// Who has sent it.
     pub speaker: Speaker,
-    /// That one has taken over none of our sessions.
-    pub is_anew: bool,
+    /// That one has taken over none of our sessions, and has had the role for so long.
+    pub anew: Option<Duration>,
     /// When, in microseconds of that one's Unix time.
     pub sent_us: u64,
     /// Where it sees us.
@@ -127,6 +127,8 @@ pub struct PeerPath {
     discriminator: NonZeroU32,
     /// When `Unknown` or `Held` ends.
     until: Instant,
+    /// Since when this node watches it.
+    begun: Instant,
     test: Option<LinkTest>,
     knock: Knock,
     /// With the time in the last word of each; the present one first.
@@ -145,6 +147,7 @@ impl PeerPath {
             bfd: session(&plan, discriminator, now),
             discriminator,
             until: now + grace(&plan),
+            begun: now,
             test: None,
             knock: Knock::default(),
             speakers: Vec::new(),
@@ -259,13 +262,19 @@ impl PeerPath {
             self.probes.clear();
             let is_heir =
                 former.cluster == hello.speaker.cluster && former.node != hello.speaker.node;
-            if hello.is_anew || !is_heir {
+            if hello.anew.is_some() || !is_heir {
                 self.state.lost_at = Some(now);
             }
             self.bfd = session(&self.plan, self.discriminator, now);
             if self.state.status == Status::Up {
                 self.enter(Status::Unknown, now + grace(&self.plan), now);
             }
+        }
+        // We are new here ourselves. A start that is longer ago has been seen by whoever watched before.
+        let is_unseen =
+            |age: &Duration| *age <= now.saturating_since(self.begun) + grace(&self.plan);
+        if let Some(age) = hello.anew.filter(|age| present.is_none() && is_unseen(age)) {
+            self.state.lost_at = Some(Instant::START + now.saturating_since(Instant::START + age));
         }
         let remote = self.state.remote;
         if present.is_some() && hello.from.ip == remote.ip && hello.from.port != remote.port {

@@ -144,7 +144,7 @@ fn measured(round_trip: impl Fn(u64) -> Option<u64>) -> Quality {
                                 node: 1,
                                 boot: 1,
                             },
-                            is_anew: false,
+                            anew: None,
                             sent_us,
                             observed: None,
                             capabilities: Capabilities::OURS,

@@ -168,7 +168,7 @@ proptest! {
     fn the_decoder_and_a_naive_reader_find_what_the_encoder_was_given(
         (src, dst) in pair(),
         protocol in prop::sample::select(vec![1, 6, 17, 58]),
-        (is_forward, is_anew) in any::<(bool, bool)>(),
+        (is_forward, anew_ms) in any::<(bool, Option<u32>)>(),
         tenant in option::of("\\PC{1,60}"),
         (uuid, moves, sent_us) in any::<(Option<u128>, Option<u32>, Option<u64>)>(),
         view in option::of(pair()),
@@ -189,7 +189,7 @@ proptest! {
             my_view: view.map(|(own, peer)| View { own, peer }),
             ..Attributes::default()
         };
-        let header = Header { sequence, sent_us, anew: is_anew.then_some(()), ..keyed() };
+        let header = Header { sequence, sent_us, anew_ms, ..keyed() };
         let (key, mut bytes, mut buffer) = (key(), Vec::new(), Vec::new());
         write(&mut bytes, &header, &attributes, iv.map(|iv| (&key, iv)))?;
         bytes.extend(&data);

@@ -55,7 +55,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             && !self.peered(slot).is_some_and(is_meant)
     }
 
-    /// Behind a NAT that flow may be this session's, with another port. It is told its context, and nothing is believed.
+    /// That flow may be this session's all the same: a NAT has given it another port, or the other node has moved it and the peer
+    /// has not heard yet. So the peer is told the context, and nothing is believed.
     pub(super) fn reopen(&mut self, packet: &Packet<'_>, word: &Word<'_>, slot: Slot) {
         let may_be = |(session, it): (&Session, &Peering)| {
             it.peer == word.path.plan.peer
@@ -64,7 +65,6 @@ impl<O: Outbox> Pipeline<'_, O> {
                     .is_some_and(|it| it.dialogue.would_be_news(word.stamp()))
         };
         if self.peers().recovers()
-            && !word.path.is_direct()
             && self.peered(slot).is_some_and(may_be)
             && let Some(by) = Channel::back(packet.ingress, &packet.ip)
             && self

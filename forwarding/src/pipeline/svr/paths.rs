@@ -8,7 +8,7 @@ use svr::path::{Action, Event, Hello};
 use svr::{PathState, PeerPath, Status};
 use types::bfd::Control;
 use types::digest::mix;
-use types::{DropReason, Endpoint, FlowKey, GroupId};
+use types::{DropReason, Endpoint, FlowKey, GroupId, Name};
 use wire::svr::{Attributes, Block, Capabilities, Header, Speaker, has_cookie};
 
 use crate::outbox::{Outbox, Stage};
@@ -238,13 +238,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 node: plan.node.0,
                 boot: self.env.shared.boot,
             }),
-            anew: machine.and_then(|(it, _)| {
-                self.env
-                    .shared
-                    .heritage
-                    .lacks(&it.plan().peer)
-                    .then_some(())
-            }),
+            anew_ms: machine.and_then(|(it, _)| self.anew_ms(&it.plan().peer)),
             ..Header::default()
         };
         let is_sent = self.send_on(place, &wire::bfd::write(&control), header);
@@ -252,6 +246,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         if let Some((_, waiting)) = self.state.svr.machines.get_mut(place) {
             *waiting = (!is_sent).then_some(control);
         }
+    }
+
+    fn anew_ms(&self, peer: &Name) -> Option<u32> {
+        let shared = &self.env.shared;
+        let since = shared.peers.load().spoken_since;
+        let since = since.filter(|_| shared.heritage.lacks(peer))?;
+        let age = self.env.now.saturating_since(since);
+        Some(u32::try_from(age.as_millis()).unwrap_or(u32::MAX))
     }
 
     /// Sends metadata behind `front`; whether that could be done.
@@ -313,7 +315,7 @@ fn hello(control: Control, from: Endpoint, header: &Header<'_>) -> Option<Hello>
         control,
         from,
         speaker: header.speaker?,
-        is_anew: header.anew.is_some(),
+        anew: header.anew_ms.map(|it| Duration::from_millis(it.into())),
         sent_us: header.sent_us?,
         observed: header.observed,
         capabilities: header.capabilities.unwrap_or_default(),
@@ -322,7 +324,8 @@ fn hello(control: Control, from: Endpoint, header: &Header<'_>) -> Option<Hello>
 
 fn report(path: &KnownPath, before: &PathState) {
     let (peer, interface, now) = (&path.plan.peer, &path.plan.interface_name, &path.state);
-    if now.lost_at != before.lost_at {
+    // To who hears it for the first time every new router has begun anew.
+    if now.lost_at != before.lost_at && before.observed.is_some() {
         path.tally.count(Count::PeerLost);
         tracing::warn!(%peer, %interface, "the peer has begun anew, and may have lost its sessions");
     }

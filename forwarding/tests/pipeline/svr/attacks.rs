@@ -110,10 +110,10 @@ fn a_request_that_was_provoked_for_another_flow_of_the_same_wayport_is_not_belie
                 ..back.clone()
             };
             assert_eq!(world.inject(replayed), Err(DropReason::MetadataStale));
-            // Behind a NAT it might be true, and the hub hears the context.
+            // It might be true: the hub hears the context, and acknowledges it.
             world.signed();
             world.carry();
-            assert_eq!(world.signed().is_empty(), !has_nat);
+            assert_eq!(world.signed(), [true; 2]);
             world.run(1_000);
         }
         let counts = [Count::ReceivedEnable, Count::Recovered, Count::Stale];

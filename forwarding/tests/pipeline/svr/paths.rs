@@ -269,6 +269,18 @@ fn a_session_moves_to_a_path_that_has_met_the_peers_new_node_before_its_own() {
 }
 
 #[test]
+fn a_connection_that_was_idle_since_it_moved_goes_on_after_a_takeover() {
+    let mut world = with(Resiliency::Failover);
+    let seen = world.connect(40_000);
+    world.loses = Box::new(|it| !it.is_spare);
+    world.run(400);
+    world.replace_branch("branch", 2);
+    world.run(200);
+    assert!(world.ask(upload(40_000, ACK, b"lost")).is_empty());
+    assert!(world.works(40_000, seen));
+}
+
+#[test]
 fn moves_wait_for_a_peer_that_does_not_answer_and_are_told_again() {
     let mut world = World::new(Sites {
         recovery: Recovery::Disabled,

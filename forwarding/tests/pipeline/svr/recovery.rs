@@ -184,6 +184,7 @@ fn the_other_node_of_a_pair_goes_on_without_a_word_about_any_session() {
     assert!(world.crossed.iter().all(|it| !it.is_spare));
     assert_eq!(world.signed(), [false; 500]);
     assert_eq!(counted(&world.hub, Count::PeerLost), 0);
+    assert_eq!(counted(&world.branch, Count::Recovered), 0);
     // Its own sessions meet none of those that it has inherited.
     let seen = world.connect(41_000);
     assert_eq!(
@@ -202,6 +203,21 @@ fn a_pair_that_comes_back_empty_on_its_other_node_is_told() {
     world.run(100);
     assert_eq!(counted(&world.branch, Count::Rebuilt), 50);
     assert!(all.iter().all(|(port, seen)| world.works(*port, *seen)));
+}
+
+#[test]
+fn a_hub_that_starts_while_the_branch_changes_its_node_is_told_once() {
+    let (mut world, all) = connected(Recovery::PacketBased, 50);
+    world.loses = Box::new(|_| true);
+    world.replace_branch("branch", 2);
+    world.run(100);
+    world.restart_hub();
+    world.loses = Box::new(|_| false);
+    world.run(1_100);
+    assert_eq!(counted(&world.hub, Count::Rebuilt), 50);
+    assert!(all.iter().all(|(port, seen)| world.works(*port, *seen)));
+    world.run(5_000);
+    assert_eq!(counted(&world.branch, Count::Recovered), 50);
 }
 
 #[test]

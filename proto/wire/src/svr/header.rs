@@ -56,8 +56,8 @@ pub struct Header<'a> {
     pub ttl: Option<u8>,
     /// Which process speaks for the router.
     pub speaker: Option<Speaker>,
-    /// That one has taken over none of the receiver's sessions.
-    pub anew: Option<()>,
+    /// That one has taken over none of the receiver's sessions, and has had the role for so many milliseconds.
+    pub anew_ms: Option<u32>,
     /// To be sent back at once.
     pub probe: Option<Probe>,
     /// Sent back.
@@ -166,7 +166,7 @@ impl<'a> Header<'a> {
             OBSERVED => keep(&mut it.observed, value),
             TTL => keep(&mut it.ttl, value),
             SPEAKER => keep(&mut it.speaker, value),
-            ANEW => keep(&mut it.anew, value),
+            ANEW => keep(&mut it.anew_ms, value),
             PROBE => keep(&mut it.probe, value),
             PROBE_REPLY => keep(&mut it.probe_reply, value),
             _ => Some(()),
@@ -189,7 +189,7 @@ impl<'a> Header<'a> {
         put(out, OBSERVED, self.observed)?;
         put(out, TTL, self.ttl)?;
         put(out, SPEAKER, self.speaker)?;
-        put(out, ANEW, self.anew)?;
+        put(out, ANEW, self.anew_ms)?;
         put(out, PROBE, self.probe)?;
         put(out, PROBE_REPLY, self.probe_reply)
     }
