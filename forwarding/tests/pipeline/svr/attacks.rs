@@ -33,6 +33,17 @@ fn between(crossing: &Crossing, src: Endpoint, dst: Endpoint) -> Crossing {
     changed
 }
 
+/// Makes frames between the same addresses.
+fn like(crossing: &Crossing) -> Build {
+    let ip = packet(&crossing.frame);
+    Build::new(
+        ip.src_mac,
+        ip.dst_mac,
+        &ip.src.to_string(),
+        &ip.dst.to_string(),
+    )
+}
+
 #[test]
 fn a_request_for_metadata_is_believed_once_and_only_as_it_was_sent() {
     let (mut world, enable) = overheard();
@@ -83,30 +94,16 @@ fn a_request_that_was_provoked_for_another_flow_of_the_same_wayport_is_not_belie
             port: 6_666,
             ..flow.src
         };
-        let ip = packet(&plain.frame);
-        let datagram = Build::new(
-            ip.src_mac,
-            ip.dst_mac,
-            &flow.src.ip.to_string(),
-            &flow.dst.ip.to_string(),
-        );
         let same_ports = Crossing {
-            frame: datagram.udp(flow.src.port, flow.dst.port, b"junk"),
+            frame: like(&plain).udp(flow.src.port, flow.dst.port, b"junk"),
             ..plain.clone()
         };
         for junk in [between(&plain, src, flow.dst), same_ports] {
             let _unknown = world.inject(junk);
             let (_, request) = world.hub.only_sent();
-            let ip = packet(&back.frame);
-            let segment = Build::new(
-                ip.src_mac,
-                ip.dst_mac,
-                &to_branch.src.ip.to_string(),
-                &to_branch.dst.ip.to_string(),
-            );
             let ports = (to_branch.src.port, to_branch.dst.port);
             let replayed = Crossing {
-                frame: segment.tcp(ports, ACK, 900, 100, data(&request)),
+                frame: like(&back).tcp(ports, ACK, 900, 100, data(&request)),
                 ..back.clone()
             };
             assert_eq!(world.inject(replayed), Err(DropReason::MetadataStale));

@@ -6,4 +6,5 @@ mod duplication;
 mod paths;
 mod recovery;
 mod sites;
+mod waypoints;
 mod world;

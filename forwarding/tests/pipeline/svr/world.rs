@@ -283,6 +283,11 @@ pub(super) fn download(to: Endpoint, flags: u8, data: &[u8]) -> Vec<u8> {
     server(&to.ip.to_string()).tcp((443, to.port), flags, 900, 100, data)
 }
 
+pub(super) fn is_on_the_spare(world: &mut World, port: u16) -> bool {
+    only(world.ask(upload(port, ACK, b"where?")));
+    world.crossed.last().unwrap().is_spare
+}
+
 pub(super) fn statuses(bench: &Bench) -> Vec<Status> {
     let peers = bench.shared.peers.load();
     peers.paths.iter().map(|path| path.state.status).collect()
