@@ -53,7 +53,7 @@ pub(crate) fn config_of(group: GroupName, local: &Local) -> Result<Config, Confi
 pub(crate) const MAX_MESSAGE: usize = 64 << 20;
 
 /// The most entries in one message; fewer where they are long (see `store::log`).
-pub(crate) const fn in_message(group: GroupName) -> u64 {
+const fn in_message(group: GroupName) -> u64 {
     match group {
         GroupName::Control => 12,
         GroupName::State => 64,

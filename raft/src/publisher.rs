@@ -24,7 +24,7 @@ const REST: Duration = Duration::from_millis(100);
 const LOOK: Duration = Duration::from_millis(20);
 /// Batches that may be answered and not applied here; with more, the next one waits.
 const UNHEARD: usize = 16;
-/// How much larger the batches of a node are that is left alone: its witness acknowledges five a second.
+/// Batch size factor while the peer is down: each batch then takes a round trip to the witness, which may be distant.
 const ALONE: usize = 8;
 /// A step towards a shorter log is taken when it has grown by as many changes as so many usual batches hold.
 const LOGGED_ALONE: usize = 12;

@@ -47,8 +47,6 @@ const WORKERS: usize = 2;
 const CONTROL: &str = "control";
 /// Renewals that may wait to be asked for; an operator asks for one at a time.
 const RENEWALS: usize = 4;
-/// Between two looks at how small a witness could be.
-const REST: Duration = Duration::from_secs(2);
 /// For what runs to end, when it is asked to.
 const PATIENCE: Duration = Duration::from_millis(500);
 
@@ -232,9 +230,6 @@ async fn run(
     mut shutdown: Shutdown,
 ) {
     let mut inner = Subsystem::default();
-    if prepared.local.is_witness() {
-        inner.spawn("stay small", stay_small());
-    }
     let seats = match begin(prepared, &mut inner) {
         Ok(cluster) => {
             let seats = (
@@ -270,18 +265,6 @@ async fn run(
     close(&seats.1).await;
     close(&seats.0).await;
     inner.stop(PATIENCE).await;
-}
-
-/// A witness needs little of what a node can do: most of its memory would be instructions of its start, and room that
-/// many commits at once have needed. What it runs comes back from the kernel's cache by itself.
-async fn stay_small() {
-    loop {
-        tokio::time::sleep(REST).await;
-        runtime::memory::give_back_free();
-        if let Err(error) = runtime::memory::give_back_program() {
-            tracing::debug!(%error, "the witness is larger than it need be");
-        }
-    }
 }
 
 async fn close<G: Group>(seat: &Seat<G>) {

@@ -3,7 +3,6 @@
 
 pub mod clock;
 pub mod mailbox;
-pub mod memory;
 pub mod resident;
 pub mod scheduling;
 pub mod subsystem;

@@ -87,12 +87,10 @@ impl Client {
         self.local.timing.of(self.group)
     }
 
-    /// What the member with the number `id` is for.
-    pub(super) fn kind_of(&self, id: u64) -> MemberKind {
-        let member = MemberId::from_u64(id);
-        member.map_or(MemberKind::Witness, |member| {
-            self.local.kind_of(member.node)
-        })
+    /// Records that the member acknowledged an append request.
+    pub(super) fn acknowledged(&self) {
+        let now = self.local.clock.now();
+        self.local.acknowledged.record(self.line(), now);
     }
 
     pub(super) fn request(&self, kind: Kind, payload: Vec<u8>) -> Request {

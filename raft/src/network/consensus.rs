@@ -22,7 +22,7 @@ use serde::de::DeserializeOwned;
 
 use super::believed::{Sent, believe};
 use super::client::{Client, Clients};
-use super::entries::{paced, strip};
+use super::entries::{witness_last, strip};
 use super::gap::watched;
 use super::line::{Line, open};
 use super::snapshot::{Parcel, deliver};
@@ -156,7 +156,7 @@ impl<G: Group> GroupClient<G> {
         // Answers come in the order of their questions.
         let unanswered = Arc::new(Mutex::new(VecDeque::new()));
         let asked = Arc::clone(&unanswered);
-        let requests = paced::<G>(self.client.clone(), input).map(move |rpc| {
+        let requests = witness_last::<G>(self.client.clone(), input).map(move |rpc| {
             let (sent, request) = sender.entries::<G>(rpc);
             asked.lock().push_back(sent);
             request
@@ -195,14 +195,14 @@ impl<G: Group> RaftNetworkV2<Types<G>> for GroupClient<G> {
             self.client.turn(&rpc).await;
             strip::<G>(&mut rpc);
         }
-        let sent = Sent::<G>::of(&rpc, self.client.local.clock.now());
-        let (at, last) = (sent.at, sent.last);
+        let sent = Sent::<G>::of(&rpc);
+        let last = sent.last;
         let answer = self.rpc(Kind::Append, &rpc, option).await?;
         let answer = sent
             .answered(answer)
             .map_err(|failure| unreachable::<G>(&failure))?;
         if answer.is_success() {
-            self.client.acknowledged(at);
+            self.client.acknowledged();
             self.client.holds::<G>(last);
         }
         Ok(answer)
@@ -221,10 +221,6 @@ impl<G: Group> RaftNetworkV2<Types<G>> for GroupClient<G> {
             Lane::Urgent => true,
             Lane::Bulk => false,
         };
-        if heartbeat && self.client.is_spared() {
-            // Not asked and not answered: the consensus counts it as a heartbeat that was lost.
-            return Box::pin(async { Ok(futures::stream::empty().boxed() as Results<'s, G>) });
-        }
         let streams = self.client.peers.streaming().is_some();
         match (streams, heartbeat) {
             (true, true) => Box::pin(self.heartbeat(input, option.soft_ttl())),
@@ -236,8 +232,8 @@ impl<G: Group> RaftNetworkV2<Types<G>> for GroupClient<G> {
             (false, true) => openraft::network::stream_append_sequential(self, input, option),
             (false, false) => {
                 let (input, gap) = watched::<G>(input);
-                let paced = paced::<G>(self.client.clone(), input);
-                let entries = openraft::network::stream_append_sequential(self, paced, option);
+                let input = witness_last::<G>(self.client.clone(), input);
+                let entries = openraft::network::stream_append_sequential(self, input, option);
                 Box::pin(async { Ok(gap.ends(entries.await?)) })
             }
         }

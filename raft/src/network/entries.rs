@@ -9,7 +9,6 @@ use super::believed::Sent;
 use super::client::Client;
 use super::transport::Failure;
 use super::{run, seal};
-use crate::config::in_message;
 use crate::group::{Group, LogId, Types, position};
 use crate::store::{decode, encode};
 
@@ -18,23 +17,17 @@ const LATE: u32 = 3;
 
 type Requests<G> = futures::stream::BoxStream<'static, AppendEntriesRequest<Types<G>>>;
 
-/// `input` as fast as the member has to hear it. It is composed when it is asked for, so what waits comes
-/// in larger pieces.
-pub(super) fn paced<G: Group>(
+/// Holds back each request to a witness until the other node has its entries; see `turn`.
+pub(super) fn witness_last<G: Group>(
     client: Client,
     input: impl Stream<Item = AppendEntriesRequest<Types<G>>> + OptionalSend + Unpin + 'static,
 ) -> Requests<G> {
-    let full = usize::try_from(in_message(G::NAME)).unwrap_or(usize::MAX);
-    let begin = (input, client, None);
-    let paced = futures::stream::unfold(begin, move |(mut input, mut client, last)| async move {
-        client.pace(last).await;
+    futures::stream::unfold((input, client), |(mut input, mut client)| async move {
         let request = input.next().await?;
         client.turn(&request).await;
-        // Behind a full one there is more already.
-        let last = (request.entries.len() < full).then(|| client.local.clock.now());
-        Some((request, (input, client, last)))
-    });
-    paced.boxed()
+        Some((request, (input, client)))
+    })
+    .boxed()
 }
 
 impl Client {
@@ -84,7 +77,7 @@ impl Client {
         if self.strip {
             strip::<G>(&mut rpc);
         }
-        let sent = Sent::<G>::of(&rpc, self.local.clock.now());
+        let sent = Sent::<G>::of(&rpc);
         let run = if self.strip {
             run::pack::<G>(&rpc)
         } else {
@@ -105,10 +98,9 @@ impl Client {
         reply: &proto::raft::Reply,
     ) -> Result<StreamAppendResult<Types<G>>, Failure> {
         let answer = decode(seal::open(reply)?);
-        let at = sent.at;
         let answer = sent.streamed(answer.map_err(|error| Failure::Broken(error.to_string()))?)?;
         if let Ok(matching) = &answer {
-            self.acknowledged(at);
+            self.acknowledged();
             self.holds::<G>(*matching);
         }
         Ok(answer)

@@ -7,6 +7,7 @@
 //! Whoever is addressed wrongly says so and does nothing: after a restart a node is another member, and
 //! must not answer for its earlier life. Only `grpc` knows what carries the messages.
 
+mod acknowledged;
 mod answer;
 mod believed;
 mod client;
@@ -18,7 +19,6 @@ mod handover;
 mod legible;
 mod line;
 mod questions;
-mod quiet;
 mod run;
 mod seal;
 mod server;
@@ -33,7 +33,7 @@ pub(crate) use questions::{
     Asked, JoinReply, ProposeReply, hello, join, keep_in_touch, known_lives, may_yield, propose_to,
     speaks_of_control,
 };
-pub(crate) use quiet::Acknowledged;
+pub(crate) use acknowledged::Acknowledged;
 pub use server::Server;
 pub(crate) use server::propose_here;
 pub(crate) use snapshot::Partials;

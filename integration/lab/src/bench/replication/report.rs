@@ -21,9 +21,9 @@ const BAR_BYTES: f64 = 512.0;
 /// With fewer sessions, what a node needs for itself is much of what is measured: its index is made for a million.
 const ENOUGH_FOR_MEMORY: u64 = 1_000_000;
 /// Memory of the witness.
-const BAR_WITNESS_MIB: f64 = 20.0;
+const BAR_WITNESS_MIB: f64 = 100.0;
 /// What the witness sends and gets beside sessions at the highest rate.
-const BAR_WITNESS_KBIT: f64 = 50.0;
+const BAR_WITNESS_KBIT: f64 = 1_000.0;
 
 /// The highest rate that held.
 fn best(figures: &Figures) -> Option<&Step> {
