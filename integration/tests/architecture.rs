@@ -67,10 +67,13 @@ const ARROWS: &[(&str, &[&str])] = &[
         "sim",
         &["types", "proto", "raft-state", "raft", "runtime", "ha"],
     ),
-    // The laboratory's benchmarks measure the shells themselves, without a process around them.
+    // The lab drives the binary from outside, so a change to the router does not rebuild it.
+    ("lab", &["types", "wire", "bfd", "runtime"]),
+    // Some benchmarks measure one crate, without the router around it.
     (
-        "lab",
+        "bench",
         &[
+            "lab",
             "types",
             "wire",
             "bfd",

@@ -63,10 +63,19 @@ pub(crate) enum Command {
     #[command(after_help = "Examples:\n  tandem witness --config /etc/tandem/witness.toml")]
     Witness(ProcessArgs),
     /// Build a lab in namespaces of its own, kill the active router, and show what was lost.
+    #[cfg(feature = "lab")]
     Demo(lab::demo::DemoArgs),
     /// Laboratory: measure Tandem beside what it replaces.
+    #[cfg(feature = "lab")]
     #[command(subcommand)]
-    Lab(lab::bench::LabCommand),
+    Lab(bench::LabCommand),
+    /// Stands in for `demo` and `lab`, to say why they are missing.
+    #[cfg(not(feature = "lab"))]
+    #[command(alias = "demo", hide = true, disable_help_flag = true)]
+    Lab {
+        #[arg(allow_hyphen_values = true)]
+        arguments: Vec<String>,
+    },
     /// Look around and edit the configuration, with completion and help; or run such lines from a script.
     #[command(after_help = cli::SHELL_EXAMPLES)]
     Shell {

@@ -83,8 +83,15 @@ fn main() -> ExitCode {
         Command::Witness(args) => process(&args.config, Kind::Witness),
         // The laboratory enters namespaces of its own, which the kernel allows only to a process
         // that has no other thread yet.
+        #[cfg(feature = "lab")]
         Command::Demo(args) => lab::demo::run(&args),
-        Command::Lab(command) => lab::bench::run(&command),
+        #[cfg(feature = "lab")]
+        Command::Lab(command) => bench::run(&command),
+        #[cfg(not(feature = "lab"))]
+        Command::Lab { .. } => {
+            eprintln!("error: this build has no demo or lab; rebuild it with '--features lab'");
+            ExitCode::from(2)
+        }
         Command::Show(command) => client(cli::run_show(command)),
         Command::Request(command) => client(cli::run_request(command)),
         Command::Configure(command) => client(cli::run_configure(command)),

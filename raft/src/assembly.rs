@@ -86,7 +86,7 @@ pub async fn start_in<S: KvStore>(
     local.follows = follows;
     local.trails = trails;
     local.silence = silence;
-    #[cfg(debug_assertions)]
+    #[cfg(feature = "mutants")]
     if crate::mutants::is(crate::mutants::Mutant::OlderDiskBelieved) {
         (local.follows, local.trails, local.silence) = (None, false, false);
     }

@@ -12,9 +12,9 @@ use crate::plan::GroupTiming;
 pub(crate) fn config_of(group: GroupName, local: &Local) -> Result<Config, ConfigError> {
     let timing = local.timing.of(group);
     let log = local.limits.log;
-    #[cfg(not(debug_assertions))]
+    #[cfg(not(feature = "mutants"))]
     let restore = false;
-    #[cfg(debug_assertions)]
+    #[cfg(feature = "mutants")]
     let restore = crate::mutants::is(crate::mutants::Mutant::LeaderRestored);
     let GroupTiming {
         heartbeat,

@@ -155,7 +155,7 @@ impl Generations {
     /// Whether it is this life of this node that begins the generation.
     fn founds(&self, lineage: Lineage) -> bool {
         let local = &self.state.local;
-        #[cfg(debug_assertions)]
+        #[cfg(feature = "mutants")]
         if crate::mutants::is(crate::mutants::Mutant::TwoFounders) {
             return !local.is_witness();
         }
@@ -256,7 +256,7 @@ impl Generations {
             .hub
             .agreed()
             .ask(|state| known.missing_in(state).collect::<Vec<_>>());
-        #[cfg(debug_assertions)]
+        #[cfg(feature = "mutants")]
         let missing = mutated(missing, self.state.local.me.id);
         let neighbors = self
             .hub
@@ -341,7 +341,7 @@ impl Generations {
 }
 
 /// What a mistaken member would tell.
-#[cfg(debug_assertions)]
+#[cfg(feature = "mutants")]
 fn mutated(mut missing: Vec<types::SessionChange>, me: types::NodeId) -> Vec<types::SessionChange> {
     use types::SessionChange;
 

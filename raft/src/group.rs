@@ -103,7 +103,7 @@ impl Group for ControlGroup {
     type State = ControlState;
 
     fn apply(state: &mut ControlState, command: &ControlCommand) -> ControlOutcome {
-        #[cfg(debug_assertions)]
+        #[cfg(feature = "mutants")]
         let command = &mutated(state, command);
         state.apply(command)
     }
@@ -218,7 +218,7 @@ impl Group for ControlGroup {
 }
 
 /// The command as a mistaken state would read it.
-#[cfg(debug_assertions)]
+#[cfg(feature = "mutants")]
 fn mutated(state: &ControlState, command: &ControlCommand) -> ControlCommand {
     use crate::mutants::{Mutant, is};
     let mut command = command.clone();

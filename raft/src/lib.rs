@@ -26,7 +26,7 @@ mod lost;
 mod member_id;
 mod members;
 mod membership;
-#[cfg(debug_assertions)]
+#[cfg(feature = "mutants")]
 mod mutants;
 mod network;
 mod newcomer;

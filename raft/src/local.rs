@@ -111,7 +111,7 @@ impl Local {
         incarnation: Incarnation,
         clock: Clock,
     ) -> Result<Self, StartError> {
-        #[cfg(debug_assertions)]
+        #[cfg(feature = "mutants")]
         let incarnation = if crate::mutants::is(crate::mutants::Mutant::OldMemberId) {
             Incarnation(1)
         } else {

@@ -1,5 +1,6 @@
-//! Bugs on purpose, one of which a simulation may switch on for its thread: what it does not catch
-//! then, it would not catch if somebody made the mistake. A release build does not have them.
+//! Planted bugs that the simulator must detect. A test selects one for its thread.
+//!
+//! Only builds with the `mutants` feature contain them; the simulator's tests enable it.
 
 use std::cell::Cell;
 

@@ -125,7 +125,7 @@ impl<G: Group> Proposer<G> {
                     };
                 }
                 Attempt::Nothing => {}
-                #[cfg(debug_assertions)]
+                #[cfg(feature = "mutants")]
                 Attempt::Unknown if crate::mutants::is(crate::mutants::Mutant::UnknownAsFailed) => {
                 }
                 Attempt::Unknown => {
@@ -149,7 +149,7 @@ impl<G: Group> Proposer<G> {
             Told::WhatThisLogHas => {}
             Told::Nothing => return false,
         }
-        #[cfg(debug_assertions)]
+        #[cfg(feature = "mutants")]
         if crate::mutants::is(crate::mutants::Mutant::TailsForgotten) {
             return true;
         }

@@ -74,7 +74,7 @@ impl Publisher {
                 logged_alone = 0;
                 self.shorten_log().await;
             }
-            #[cfg(debug_assertions)]
+            #[cfg(feature = "mutants")]
             if crate::mutants::is(crate::mutants::Mutant::AnsweredForgotten) {
                 continue;
             }

@@ -17,5 +17,5 @@ pub use crate::probe::{Content, Place, Probe, View};
 pub use crate::store::{Change, Headroom, Key, KvStore, kept_aside};
 pub use crate::version::PROTOCOL;
 
-#[cfg(debug_assertions)]
+#[cfg(feature = "mutants")]
 pub use crate::mutants::{Mutant, choose};

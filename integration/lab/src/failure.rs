@@ -4,9 +4,12 @@ use std::process::ExitCode;
 
 use serde_json::{Value, json};
 
+/// Exit code when a required package is not installed.
+pub const MISSING: u8 = 2;
+
 /// Who reads standard output.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Audience {
+pub enum Audience {
     /// People: standard error tells them enough.
     People,
     /// Programs, to which every `--json` promises one object on the last line.
@@ -15,13 +18,13 @@ pub(crate) enum Audience {
 
 impl Audience {
     /// By the option of the command.
-    pub(crate) const fn of(json: bool) -> Self {
+    pub const fn of(json: bool) -> Self {
         if json { Self::Programs } else { Self::People }
     }
 
     /// Says on standard error why there is no result, to programs on standard output too, and
     /// returns the exit status.
-    pub(crate) fn told(self, what: &str, exit: u8) -> ExitCode {
+    pub fn told(self, what: &str, exit: u8) -> ExitCode {
         eprintln!("error: {what}");
         match self {
             Self::People => {}

@@ -14,7 +14,7 @@ use types::MacAddr;
 use crate::host::{Change, Host, HostError, Unknown, VethEnd};
 
 /// The usual MTU of networks with long frames.
-pub(crate) const JUMBO: u32 = 9_000;
+pub const JUMBO: u32 = 9_000;
 
 /// How a link fails.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

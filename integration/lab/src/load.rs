@@ -15,7 +15,7 @@ use crate::traffic::{
 };
 
 /// The echo protocol's own port (RFC 862).
-pub(crate) const ECHO: u16 = 7;
+pub const ECHO: u16 = 7;
 /// How long connections may take to open.
 const OPEN_DEADLINE: Duration = Duration::from_secs(30);
 /// Time between two looks at the traffic.
@@ -31,9 +31,9 @@ const PROOF_DEADLINE: Duration = Duration::from_secs(12);
 
 /// Everything that flows.
 #[derive(Debug)]
-pub(crate) struct Load {
+pub struct Load {
     _server: EchoServer,
-    pub(crate) tcp: TcpTraffic,
+    pub tcp: TcpTraffic,
     udp: UdpProbe,
     udp_v6: UdpProbe,
     pings: [Ping; 2],
@@ -42,16 +42,16 @@ pub(crate) struct Load {
 /// The traffic's last words.
 #[derive(Debug)]
 pub(crate) struct Ended {
-    pub(crate) tcp: TcpReport,
-    pub(crate) deaths: Deaths,
-    pub(crate) udp: ProbeReport,
+    pub tcp: TcpReport,
+    pub deaths: Deaths,
+    pub udp: ProbeReport,
     pub(crate) udp_corrupt: u64,
     pub(crate) udp_duplicates: u64,
 }
 
 impl Load {
     /// Starts all traffic and waits until it flows.
-    pub(crate) fn start(
+    pub fn start(
         network: &PairWitness,
         connections: u32,
         clock: Clock,
@@ -62,7 +62,7 @@ impl Load {
     }
 
     /// The same with other TCP connections than usual.
-    pub(crate) fn with(
+    pub fn with(
         network: &PairWitness,
         options: TcpOptions,
         clock: Clock,
@@ -113,7 +113,7 @@ impl Load {
 
     /// Waits until every connection has proven itself since the latest demand or is dead, and the
     /// probe has gone on for a while. `check` may end the wait by an error.
-    pub(crate) fn watch(
+    pub fn watch(
         &self,
         clock: Clock,
         progress: &Progress,
@@ -138,7 +138,7 @@ impl Load {
 
     /// What became of the probes since `from`, once each has been answered or never will be: the
     /// UDP probes of IPv4 and IPv6, then the pings of both; and whether they were answered lately.
-    pub(crate) fn since(&self, from: u64) -> [(ProbeReport, bool); 4] {
+    pub fn since(&self, from: u64) -> [(ProbeReport, bool); 4] {
         let until = unix_nanos();
         std::thread::sleep(GRACE);
         let late = until.saturating_sub(u64::try_from(WATCH.as_nanos() / 4).unwrap_or(0));
@@ -158,12 +158,12 @@ impl Load {
     }
 
     /// Sessions that a router has for it now: one for each connection, probe and ping.
-    pub(crate) fn sessions(&self) -> u64 {
+    pub fn sessions(&self) -> u64 {
         self.tcp.report().alive + 4
     }
 
     /// Ends everything and counts.
-    pub(crate) fn stop(self) -> anyhow::Result<Ended> {
+    pub fn stop(self) -> anyhow::Result<Ended> {
         let Self {
             _server, tcp, udp, ..
         } = self;

@@ -156,7 +156,7 @@ impl Drop for Process {
 }
 
 /// Memory that a process has now, in bytes.
-pub(crate) fn memory_of(id: u32) -> anyhow::Result<u64> {
+pub fn memory_of(id: u32) -> anyhow::Result<u64> {
     let text = std::fs::read_to_string(format!("/proc/{id}/status"))?;
     let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let number = line.and_then(|line| line.split_whitespace().next());

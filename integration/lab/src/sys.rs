@@ -19,7 +19,7 @@ use nix::sys::signal::{self, SigHandler, SigSet, Signal};
 use nix::unistd::Pid;
 use socket2::{Domain, Socket, Type};
 
-pub(crate) use packet_ring::PacketRing;
+pub use packet_ring::PacketRing;
 
 /// Makes `command` start inside the network namespace behind `namespace`.
 pub(crate) fn start_in_namespace(command: &mut Command, namespace: OwnedFd) {
@@ -50,7 +50,7 @@ pub(crate) fn listen_to_signals(command: &mut Command) {
 
 /// Lets the calling thread run before all ordinary ones, where that is permitted: a measuring thread
 /// that waits for its turn measures the machine instead of the network.
-pub(crate) fn run_first() {
+pub fn run_first() {
     let parameters = libc::sched_param { sched_priority: 1 };
     // SAFETY: the kernel reads the parameters, which outlive the call, and changes this thread only.
     let refused = unsafe { libc::sched_setscheduler(0, libc::SCHED_FIFO, &raw const parameters) };
@@ -60,7 +60,7 @@ pub(crate) fn run_first() {
 }
 
 /// Lets the calling thread run only when no other one wants its core.
-pub(crate) fn run_last() -> io::Result<()> {
+pub fn run_last() -> io::Result<()> {
     let parameters = libc::sched_param { sched_priority: 0 };
     // SAFETY: the kernel reads the parameters, which outlive the call, and changes this thread only.
     let result = unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &raw const parameters) };
@@ -69,7 +69,7 @@ pub(crate) fn run_last() -> io::Result<()> {
 }
 
 /// Threads that `start` starts all run on one core, the last of those that the caller may use.
-pub(crate) fn on_one_core<T>(start: impl FnOnce() -> T) -> io::Result<T> {
+pub fn on_one_core<T>(start: impl FnOnce() -> T) -> io::Result<T> {
     let this = Pid::from_raw(0);
     let (all, mut one) = (sched_getaffinity(this)?, CpuSet::new());
     let last = (0..CpuSet::count()).rfind(|core| all.is_set(*core) == Ok(true));
@@ -88,7 +88,7 @@ pub(crate) fn make_room(socket: &impl AsFd) -> io::Result<()> {
 
 /// A value that the ethtool interface can set on a device.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Offload {
+pub enum Offload {
     /// Transmit checksums are left to hardware that a veth pair does not have.
     TransmitChecksum,
     /// TCP segments larger than the link's frames.
@@ -183,14 +183,14 @@ fn ethtool<T: EthtoolCommand>(socket: BorrowedFd<'_>, name: &str, value: &mut T)
 
 /// A packet socket that sends whole frames through one device, past its queueing discipline.
 #[derive(Debug)]
-pub(crate) struct FrameSender(OwnedFd);
+pub struct FrameSender(OwnedFd);
 
 /// Frames that one system call sends at most.
-pub(crate) const BATCH: usize = 64;
+pub const BATCH: usize = 64;
 
 impl FrameSender {
     /// Opens it in the namespace of the calling thread.
-    pub(crate) fn open(device: &str) -> io::Result<Self> {
+    pub fn open(device: &str) -> io::Result<Self> {
         // Protocol zero: it receives nothing.
         let socket = Socket::new(Domain::PACKET, Type::RAW, None)?;
         bind_to_device(socket.as_fd(), device, 0)?;
@@ -199,7 +199,7 @@ impl FrameSender {
     }
 
     /// Sends the first [`BATCH`] of `frames` at most; gives how many the kernel took.
-    pub(crate) fn send<F: AsRef<[u8]>>(&self, frames: &[F]) -> io::Result<usize> {
+    pub fn send<F: AsRef<[u8]>>(&self, frames: &[F]) -> io::Result<usize> {
         // SAFETY: every field of iovec is a pointer or an integer, all valid when zero.
         let mut parts: [libc::iovec; BATCH] = unsafe { std::mem::zeroed() };
         // SAFETY: every field of mmsghdr is a pointer or an integer, all valid when zero.
@@ -222,7 +222,7 @@ impl FrameSender {
 
 /// A packet socket that gets a copy of every frame that arrives at `device` of the calling thread's
 /// namespace.
-pub(crate) fn frame_receiver(device: &str) -> io::Result<Socket> {
+pub fn frame_receiver(device: &str) -> io::Result<Socket> {
     let socket = Socket::new(Domain::PACKET, Type::RAW, None)?;
     let every = u16::try_from(libc::ETH_P_ALL).map_err(io::Error::other)?;
     bind_to_device(socket.as_fd(), device, every)?;

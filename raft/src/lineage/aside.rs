@@ -49,7 +49,7 @@ pub(super) async fn hand_over(
     mut aside: Vec<Aside>,
     winner: &ControlState,
 ) -> HandedOver {
-    #[cfg(debug_assertions)]
+    #[cfg(feature = "mutants")]
     if crate::mutants::is(crate::mutants::Mutant::AsideForgotten) {
         return HandedOver::All(Vec::new());
     }

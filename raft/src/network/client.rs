@@ -31,7 +31,7 @@ impl Clients {
     pub(super) fn client<G: Group>(&self, target: u64, lane: Lane) -> Client {
         let to = MemberId::from_u64(target).map(|member| member.node);
         let strip = to.is_none_or(|node| self.local.kind_of(node) == MemberKind::Witness);
-        #[cfg(debug_assertions)]
+        #[cfg(feature = "mutants")]
         let strip = strip && !crate::mutants::is(crate::mutants::Mutant::ToldWitness);
         Client {
             local: Arc::clone(&self.local),

@@ -22,7 +22,7 @@ use serde::de::DeserializeOwned;
 
 use super::believed::{Sent, believe};
 use super::client::{Client, Clients};
-use super::entries::{witness_last, strip};
+use super::entries::{strip, witness_last};
 use super::gap::watched;
 use super::line::{Line, open};
 use super::snapshot::{Parcel, deliver};

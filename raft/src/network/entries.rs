@@ -33,7 +33,7 @@ pub(super) fn witness_last<G: Group>(
 impl Client {
     /// Waits until a witness may hear of everything in `rpc`.
     pub(super) async fn turn<G: Group>(&mut self, rpc: &AppendEntriesRequest<Types<G>>) {
-        #[cfg(debug_assertions)]
+        #[cfg(feature = "mutants")]
         if crate::mutants::is(crate::mutants::Mutant::WitnessToldFirst) {
             return;
         }

@@ -27,13 +27,13 @@ mod snapshot;
 mod transport;
 mod turn;
 
+pub(crate) use acknowledged::Acknowledged;
 pub(crate) use client::Clients;
 pub use legible::{entries_in_words, progress_in_words};
 pub(crate) use questions::{
     Asked, JoinReply, ProposeReply, hello, join, keep_in_touch, known_lives, may_yield, propose_to,
     speaks_of_control,
 };
-pub(crate) use acknowledged::Acknowledged;
 pub use server::Server;
 pub(crate) use server::propose_here;
 pub(crate) use snapshot::Partials;

@@ -198,7 +198,7 @@ impl<G: Group> RaftLogStorage<Types<G>> for LogStore<G> {
             return Ok(());
         }
         let change = Change::Put(Key::Vote, encode(vote)?);
-        #[cfg(debug_assertions)]
+        #[cfg(feature = "mutants")]
         if crate::mutants::is(crate::mutants::Mutant::VoteBeforeSync) {
             return self.journal.note(vec![change]).await;
         }
@@ -245,7 +245,7 @@ impl<G: Group> RaftLogStorage<Types<G>> for LogStore<G> {
             }
         }
         let keeping = self.keeping.clone();
-        #[cfg(debug_assertions)]
+        #[cfg(feature = "mutants")]
         if crate::mutants::is(crate::mutants::Mutant::AppendBeforeSync) {
             keeping.reached(last);
             callback.io_completed(Ok(()));

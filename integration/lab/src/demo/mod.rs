@@ -9,7 +9,7 @@ mod keep;
 pub mod observe;
 mod report;
 mod round;
-pub(crate) mod stage;
+pub mod stage;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

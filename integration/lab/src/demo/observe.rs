@@ -13,8 +13,8 @@ use serde_json::json;
 
 use super::stage::{READY_DEADLINE, Stage};
 use super::{keep, round};
-use crate::bench::MISSING;
 use crate::failure::Audience;
+use crate::failure::MISSING;
 use crate::load::Load;
 use crate::progress::Progress;
 use crate::sandbox::{self, Sandbox};

@@ -15,23 +15,23 @@ use crate::topology::files::{self, SiteOptions};
 use crate::topology::{PairWitness, Side, dual_router};
 
 /// How long the cluster may take to become ready, at the start and after a node's return.
-pub(crate) const READY_DEADLINE: Duration = Duration::from_secs(30);
+pub const READY_DEADLINE: Duration = Duration::from_secs(30);
 /// Time between two looks at a node: each one is a process of its own.
 const LOOK: Duration = Duration::from_millis(100);
 
 /// The network with its cluster.
 #[derive(Debug)]
-pub(crate) struct Stage {
-    pub(crate) cluster: Cluster,
-    pub(crate) clock: Clock,
-    pub(crate) deployment: Deployment,
+pub struct Stage {
+    pub cluster: Cluster,
+    pub clock: Clock,
+    pub deployment: Deployment,
     /// How many takeovers both nodes knew of when they were last asked.
-    pub(crate) takeovers: u64,
+    pub takeovers: u64,
 }
 
 impl Stage {
     /// Builds the network and starts all members.
-    pub(crate) fn build(
+    pub fn build(
         sandbox: &Sandbox,
         options: SiteOptions,
         clock: Clock,
@@ -41,7 +41,7 @@ impl Stage {
     }
 
     /// The same on switches that treat frames for unknown addresses like this.
-    pub(crate) fn build_with(
+    pub fn build_with(
         unknown: Unknown,
         sandbox: &Sandbox,
         options: SiteOptions,
@@ -99,12 +99,12 @@ impl Stage {
     }
 
     /// Waits until one node is active, the other stands by, and any member may fail.
-    pub(crate) fn wait_until_ready(&mut self, progress: &Progress) -> anyhow::Result<Side> {
+    pub fn wait_until_ready(&mut self, progress: &Progress) -> anyhow::Result<Side> {
         self.wait_until_ready_for(READY_DEADLINE, progress)
     }
 
     /// The same with another deadline.
-    pub(crate) fn wait_until_ready_for(
+    pub fn wait_until_ready_for(
         &mut self,
         patience: Duration,
         progress: &Progress,
@@ -124,7 +124,7 @@ impl Stage {
     }
 
     /// Waits until the active node has at least `sessions` sessions, and the standby as many as it, if it gets any.
-    pub(crate) fn wait_for_copies(
+    pub fn wait_for_copies(
         &mut self,
         active: Side,
         sessions: u64,
@@ -141,7 +141,7 @@ impl Stage {
     }
 
     /// Waits until both nodes of a cluster tell one epoch, and fails if that is older than the last one they told.
-    pub(crate) fn agree_on_epoch(&mut self, progress: &Progress) -> anyhow::Result<()> {
+    pub fn agree_on_epoch(&mut self, progress: &Progress) -> anyhow::Result<()> {
         if self.deployment == Deployment::DualRouter {
             return Ok(());
         }
@@ -182,7 +182,7 @@ impl Stage {
     }
 
     /// One node's answer, when the other may be dead.
-    pub(crate) fn ha(&self, side: Side) -> anyhow::Result<HaView> {
+    pub fn ha(&self, side: Side) -> anyhow::Result<HaView> {
         self.cluster
             .ha(side)
             .with_context(|| format!("node {}", side.name()))

@@ -94,7 +94,7 @@ impl Sandbox {
 /// not or fails; then the logs of its processes are kept, and a person is told where.
 ///
 /// To be called before the process has a second thread; see [`enter`].
-pub(crate) fn perform(
+pub fn perform(
     audience: Audience,
     work: impl FnOnce(&Sandbox) -> anyhow::Result<bool>,
 ) -> ExitCode {

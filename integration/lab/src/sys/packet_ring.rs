@@ -24,7 +24,7 @@ const TIMEOUT_MS: u32 = 1;
 const HEADER: usize = offset_of!(tpacket_block_desc, hdr);
 
 /// All frames that arrive at a device.
-pub(crate) struct PacketRing {
+pub struct PacketRing {
     memory: NonNull<libc::c_void>,
     /// The block that the kernel hands over next.
     next: u16,
@@ -33,7 +33,7 @@ pub(crate) struct PacketRing {
 
 impl PacketRing {
     /// Opens it in the namespace of the calling thread.
-    pub(crate) fn open(device: &str) -> io::Result<Self> {
+    pub fn open(device: &str) -> io::Result<Self> {
         let socket = frame_receiver(device)?;
         let version = libc::tpacket_versions::TPACKET_V3 as libc::c_int;
         set_packet_option(&socket, libc::PACKET_VERSION, &version)?;
@@ -59,7 +59,7 @@ impl PacketRing {
     }
 
     /// Shows the frames of the next block to `take`, if it has been handed over.
-    pub(crate) fn receive(&mut self, take: impl FnMut(&[u8])) -> io::Result<()> {
+    pub fn receive(&mut self, take: impl FnMut(&[u8])) -> io::Result<()> {
         // SAFETY: `next` is below BLOCKS, so the block lies within the mapping.
         let block = unsafe {
             self.memory

@@ -23,7 +23,7 @@ pub fn bootstrap(side: Side, home: &Path) -> MemberFile {
 }
 
 /// `node.toml` of a `router` whose only node has this `name`.
-pub(crate) fn alone(router: &str, name: &str, home: &Path) -> MemberFile {
+pub fn alone(router: &str, name: &str, home: &Path) -> MemberFile {
     let home = home.display();
     let text = format!(
         "cluster = \"{name}\"\nrouter = \"{router}\"\nnode = \"{name}\"\ninsecure-lab = true\n\

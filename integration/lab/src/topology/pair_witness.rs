@@ -85,7 +85,7 @@ impl Side {
     }
 
     /// The MAC address of its device on the LAN (1), the WAN (2) or the HA network (3).
-    pub(crate) const fn mac(self, network: u8) -> MacAddr {
+    pub const fn mac(self, network: u8) -> MacAddr {
         MacAddr([0x02, 0, 0, 0, network, self.number()])
     }
 
@@ -365,7 +365,7 @@ fn server_routes() -> Vec<(IpNet, IpAddr)> {
 }
 
 /// Everywhere: the default route's prefix.
-pub(crate) fn everywhere() -> IpNet {
+pub fn everywhere() -> IpNet {
     net(Ipv4Addr::UNSPECIFIED, 0)
 }
 

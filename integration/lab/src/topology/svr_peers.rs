@@ -225,11 +225,7 @@ fn hub(options: PeerOptions) -> String {
     text
 }
 
-pub(crate) fn adjacency(
-    path: &str,
-    vector: &str,
-    PeerOptions { bfd_ms, .. }: PeerOptions,
-) -> String {
+pub fn adjacency(path: &str, vector: &str, PeerOptions { bfd_ms, .. }: PeerOptions) -> String {
     format!(
         "{path} vector {vector}\n{path} bfd desired-tx-interval {bfd_ms}\n{path} bfd required-min-rx-interval {bfd_ms}\n\
          {path} bfd hold-down-time 1\n{path} max-way-points 1000000\n"
@@ -251,10 +247,10 @@ pub fn one_of_two(
 }
 
 /// Of the key that both routers have.
-pub(crate) const SECRET: &str = "only-for-the-laboratory-0123456789";
+pub const SECRET: &str = "only-for-the-laboratory-0123456789";
 
 /// What both routers have.
-pub(crate) fn authority(options: PeerOptions) -> String {
+pub fn authority(options: PeerOptions) -> String {
     let lines = [
         &format!("security lab key 1 secret {SECRET}") as &str,
         &format!("session-recovery-detection mode {}", options.recovery),

@@ -36,18 +36,18 @@ const PATIENCE: u64 = 2_000;
 
 /// Of all datagrams so far, questions and answers.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize)]
-pub(crate) struct Passage {
+pub struct Passage {
     /// Seen on their way into a router, and out of it.
-    pub(crate) passed: u64,
+    pub passed: u64,
     /// Those of them that left behind one that had entered later, the same router or the other one.
-    pub(crate) reordered: u64,
+    pub reordered: u64,
     /// Seen on their way in only.
-    pub(crate) swallowed: u64,
+    pub swallowed: u64,
 }
 
 impl Passage {
     /// What has been added to `earlier`.
-    pub(crate) const fn since(self, earlier: Self) -> Self {
+    pub const fn since(self, earlier: Self) -> Self {
         Self {
             passed: self.passed - earlier.passed,
             reordered: self.reordered - earlier.reordered,
@@ -58,7 +58,7 @@ impl Passage {
 
 /// The listener; dropped, it ends.
 #[derive(Debug)]
-pub(crate) struct Tap {
+pub struct Tap {
     passage: Arc<Mutex<Passage>>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<Result<(), NamespaceError>>>,
@@ -66,7 +66,7 @@ pub(crate) struct Tap {
 
 impl Tap {
     /// Listens for the datagrams of `probe` at the LAN and WAN ports of both routers.
-    pub(crate) fn start(network: &PairWitness, probe: &UdpProbe) -> Result<Self, TrafficError> {
+    pub fn start(network: &PairWitness, probe: &UdpProbe) -> Result<Self, TrafficError> {
         let (switch, mark) = (network.switch.host(), probe.mark());
         let open = || -> io::Result<_> {
             let mut ports = BTreeMap::new();
@@ -115,7 +115,7 @@ impl Tap {
     }
 
     /// What it has seen so far.
-    pub(crate) fn passage(&self) -> Passage {
+    pub fn passage(&self) -> Passage {
         *self.passage.lock()
     }
 }

@@ -163,7 +163,7 @@ impl Timeline {
 }
 
 /// Nanoseconds as milliseconds with their fraction, in steps of a microsecond.
-pub(crate) fn milliseconds(nanos: u64) -> f64 {
+pub fn milliseconds(nanos: u64) -> f64 {
     f64::from(u32::try_from(nanos / 1_000).unwrap_or(u32::MAX)) / 1_000.0
 }
 

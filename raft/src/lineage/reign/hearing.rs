@@ -190,7 +190,7 @@ impl<'a> Reign<'a> {
     /// one was there when this member's vote was no longer enough, and the store here is of before. A witness's
     /// word will do: what is here is kept aside, and an operator can go on with it.
     fn lacks_members(&self, answer: &HelloReply) -> Option<Past> {
-        #[cfg(debug_assertions)]
+        #[cfg(feature = "mutants")]
         if crate::mutants::is(crate::mutants::Mutant::OlderDiskBelieved) {
             return None;
         }

@@ -48,7 +48,7 @@ impl<G: Group> Default for Unshared<G> {
 impl<G: Group> Unshared<G> {
     /// Takes over an entry that was purged. Returns whether it has to stay.
     pub(super) fn take(&mut self, entry: Entry<G>) -> bool {
-        #[cfg(debug_assertions)]
+        #[cfg(feature = "mutants")]
         if crate::mutants::is(crate::mutants::Mutant::UnsharedForgotten) {
             return false;
         }

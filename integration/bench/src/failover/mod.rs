@@ -1,0 +1,392 @@
+//! Failures, put to Tandem and to keepalived with conntrackd: same network, same traffic, same advertisement
+//! interval, the same thing that happens.
+
+mod claims;
+mod scenario;
+mod script;
+pub(super) mod trial;
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use clap::{Args, ValueEnum};
+use runtime::Clock;
+use serde_json::json;
+
+use super::peer::{self, Peer};
+use super::report::{Case, median, object};
+use lab::demo::stage::Stage;
+use lab::failure::Audience;
+use lab::host::Unknown;
+use lab::progress::Progress;
+use lab::sandbox::{self, Sandbox};
+use lab::topology::SiteOptions;
+
+pub use self::scenario::Scenario;
+use self::trial::{
+    Cost, Trial, all_survived, measure, measure_into, outages, table, v6_keeps_up, worst,
+};
+use super::steal::Ticks;
+
+/// How the two are compared.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "\
+After each failure everything is mended, and what that costs is measured too.
+
+Exit status:
+  0 of each scenario: Tandem's median outage is not above the peer's, or below one advertisement
+    interval, and over IPv6 no longer; every TCP connection goes on; no two routers are active for
+    longer than an interval; the role moves only with a reason, and hosts find it afterwards
+  1 something of that does not hold, or the lab failed
+  2 a package is missing
+
+Examples:
+  tandem lab bench failover
+  tandem lab bench failover --scenario lan --scenario wan --rounds 20
+  tandem lab bench failover --every-scenario --advertisement-interval 100 --json
+  tandem lab bench failover --scenario random --rounds 100 --seed 7")]
+pub struct FailoverArgs {
+    /// What happens; may be given several times.
+    #[arg(long, value_enum, default_values_t = [Scenario::Node])]
+    pub scenario: Vec<Scenario>,
+    /// Everything that can happen, one after the other.
+    #[arg(long, conflicts_with = "scenario")]
+    pub every_scenario: bool,
+    /// How often it happens to each side.
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=100))]
+    pub rounds: u8,
+    /// Where the random sequences of failures begin; each round has the next one.
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    pub seed: u64,
+    /// TCP connections through the router.
+    #[arg(long, value_name = "N", default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..=20_000))]
+    pub connections: u32,
+    /// Interval of VRRP advertisements in milliseconds, for both.
+    #[arg(long, value_name = "MS", default_value_t = 10, value_parser = clap::value_parser!(u16).range(10..=40_950))]
+    pub advertisement_interval: u16,
+    /// Print the figures as one JSON object on the last line.
+    #[arg(long)]
+    pub json: bool,
+    /// Let the switches flood frames for unknown addresses to the routers: a standby of Linux's own
+    /// forwarding then forwards before it has taken over, and ours drops them as RFC 9568 demands.
+    #[arg(long)]
+    pub flooding: bool,
+    /// Measure one side only; then outages are not compared.
+    #[arg(long, value_enum)]
+    pub only: Option<Contestant>,
+}
+
+impl FailoverArgs {
+    const fn unknown(&self) -> Unknown {
+        if self.flooding {
+            Unknown::Flood
+        } else {
+            Unknown::Block
+        }
+    }
+
+    fn scenarios(&self) -> &[Scenario] {
+        if self.every_scenario {
+            Scenario::value_variants()
+        } else {
+            &self.scenario
+        }
+    }
+
+    fn trial(&self, scenario: Scenario) -> Trial {
+        Trial {
+            scenario,
+            rounds: self.rounds,
+            connections: self.connections,
+            crowd: 0,
+            at_scale: false,
+            seed: self.seed,
+            interval: Duration::from_millis(self.advertisement_interval.into()),
+        }
+    }
+}
+
+/// One side of the comparison.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
+pub enum Contestant {
+    /// Tandem.
+    Ours,
+    /// keepalived with conntrackd.
+    Peer,
+}
+
+/// What a scenario cost: ours, then the peer's; empty where it was not measured.
+struct Outcome {
+    scenario: Scenario,
+    ours: Vec<Cost>,
+    peer: Vec<Cost>,
+}
+
+impl Outcome {
+    fn rows(&self) -> [(String, &Vec<Cost>); 2] {
+        let name = self.scenario.name();
+        [
+            (format!("{name}: Tandem"), &self.ours),
+            (format!("{name}: {}", peer::NAME), &self.peer),
+        ]
+    }
+}
+
+/// Runs the comparison; to be called before the process starts any thread.
+pub fn run(args: &FailoverArgs) -> ExitCode {
+    let audience = Audience::of(args.json);
+    if args.only != Some(Contestant::Ours)
+        && let Err(missing) = peer::check_installed()
+    {
+        return audience.told(&missing.to_string(), super::MISSING);
+    }
+    sandbox::perform(audience, |sandbox| compare(args, sandbox))
+}
+
+fn compare(args: &FailoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
+    let clock = Clock::start();
+    let (progress, before) = (Progress::new(clock), Ticks::now());
+    let empty = |scenario: &Scenario| Outcome {
+        scenario: *scenario,
+        ours: Vec::new(),
+        peer: Vec::new(),
+    };
+    let mut outcomes: Vec<_> = args.scenarios().iter().map(empty).collect();
+    if args.only != Some(Contestant::Peer) {
+        progress.step("Tandem");
+        let options = SiteOptions {
+            advertisement_ms: args.advertisement_interval,
+            tracks_server: true,
+            tracks_client: args.scenarios().contains(&Scenario::Halves),
+            ..SiteOptions::default()
+        };
+        let mut pair = Stage::build_with(args.unknown(), sandbox, options, clock, &progress)?;
+        for outcome in &mut outcomes {
+            let trial = args.trial(outcome.scenario);
+            outcome.ours = measure(&mut pair, trial, clock, &progress).context("Tandem")?;
+        }
+    }
+    if args.only != Some(Contestant::Ours) {
+        progress.step(peer::NAME);
+        let interval = args.advertisement_interval;
+        let mut pair = Peer::build(args.unknown(), sandbox, interval, 0, clock)?;
+        for outcome in &mut outcomes {
+            let trial = args.trial(outcome.scenario);
+            let measured = measure_into(&mut outcome.peer, &mut pair, trial, clock, &progress);
+            // It does not always get all its connections back; that is a result, and Tandem's are not lost for it.
+            if let (Err(error), rounds @ 1..) = (&measured, outcome.peer.len()) {
+                let why = error.to_string();
+                let why = why.lines().next().unwrap_or_default();
+                progress.step(&format!(
+                    "{} is measured no further after {rounds} rounds: {why}",
+                    peer::NAME
+                ));
+                break;
+            }
+            measured.context(peer::NAME)?;
+        }
+    }
+    progress.end();
+    Ticks::tell_since(before, "gaps and false takeovers");
+    Ok(told(args, &outcomes))
+}
+
+/// Prints everything; whether every bar that was judged is met.
+fn told(args: &FailoverArgs, outcomes: &[Outcome]) -> bool {
+    println!(
+        "\n{}",
+        table(&outcomes.iter().flat_map(Outcome::rows).collect::<Vec<_>>())
+    );
+    let cases: Vec<_> = outcomes
+        .iter()
+        .map(|outcome| verdict(args, outcome))
+        .collect();
+    for (case, outcome) in cases.iter().zip(outcomes) {
+        match case.pass {
+            Some(true) => println!("{}: {}: passed", case.name, case.bar),
+            Some(false) => println!(
+                "{}: MISSED: {}",
+                case.name,
+                misses(args, outcome).join("; ")
+            ),
+            None => {}
+        }
+    }
+    if args.json {
+        let ceiling = json!({
+            "active_down_interval_ms": 3.6 * f64::from(args.advertisement_interval),
+            "meaning": "what RFC 9568 alone needs to notice, with priority 100",
+        });
+        println!("{}", object("failover", "ms", &cases, &ceiling));
+    }
+    cases.iter().all(|case| case.pass != Some(false))
+}
+
+/// What of the bar does not hold.
+fn misses(args: &FailoverArgs, outcome: &Outcome) -> Vec<&'static str> {
+    let rounds = &outcome.ours;
+    let Some(ours) = median(&outages(rounds)) else {
+        return Vec::new();
+    };
+    let interval = f64::from(args.advertisement_interval);
+    let is_short =
+        median(&outages(&outcome.peer)).is_none_or(|peer| ours <= peer) || ours < interval;
+    let both_active = worst(rounds.iter().map(|cost| cost.both_active_ms)).unwrap_or(0.0);
+    let has_reason = outcome.scenario.moves_the_role() || rounds.iter().all(|cost| !cost.moved);
+    let conditions = [
+        (is_short, "the median outage is above the peer's"),
+        (v6_keeps_up(rounds), "it is longer over IPv6 than over IPv4"),
+        (all_survived(rounds), "a TCP connection has died"),
+        (
+            both_active <= interval,
+            "two were active for longer than one interval",
+        ),
+        (has_reason, "the role has moved without a reason"),
+        (
+            rounds.iter().all(|cost| cost.is_found),
+            "hosts did not find the gateway afterwards",
+        ),
+    ];
+    let missed = conditions.into_iter().filter(|(holds, _)| !holds);
+    missed.map(|(_, what)| what).collect()
+}
+
+fn verdict(args: &FailoverArgs, outcome: &Outcome) -> Case {
+    let Outcome {
+        scenario,
+        ours: our_rounds,
+        peer: peer_rounds,
+    } = outcome;
+    let [ours, peer] = [our_rounds, peer_rounds].map(|costs| median(&outages(costs)));
+    let interval = f64::from(args.advertisement_interval);
+    let missed = misses(args, outcome);
+    let compared = ours.zip(peer);
+    Case {
+        name: format!("{}, {interval} ms adverts", scenario.name()),
+        ours,
+        peer,
+        peer_name: peer::NAME.to_owned(),
+        ratio: compared.map(|(ours, peer)| ours / peer),
+        bar: format!(
+            "{} no longer over IPv6, no TCP connection dies, never two active for longer than one interval, the role \
+             moves only with a reason, and is found afterwards",
+            peer.map_or(
+                "median outage",
+                |_| "median outage <= the peer's or < one interval,"
+            )
+        ),
+        pass: ours.and(Some(missed.is_empty())),
+        details: json!({
+            "statistic": "median outage",
+            "switch": if args.flooding { "floods unknown unicast to routers" } else { "keeps unknown unicast from routers" },
+            "missed": missed,
+            "ours": our_rounds,
+            "peer": peer_rounds,
+        }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        args: FailoverArgs,
+    }
+
+    fn pass(ours: Cost, peer: Cost) -> Option<bool> {
+        let args = Line::parse_from(["failover"]).args;
+        let outcome = Outcome {
+            scenario: Scenario::Lan,
+            ours: vec![ours],
+            peer: vec![peer],
+        };
+        verdict(&args, &outcome).pass
+    }
+
+    #[test]
+    fn a_short_outage_a_connection_and_a_second_gateway_are_all_judged() {
+        let good = Cost {
+            outage_ms: 20.0,
+            tcp_before: 200,
+            tcp_after: 200,
+            is_found: true,
+            ..Cost::default()
+        };
+        let slow = Cost {
+            outage_ms: 21.0,
+            ..good
+        };
+        assert_eq!(pass(good, slow), Some(true));
+        assert_eq!(pass(slow, good), Some(false));
+        let unnoticed = Cost {
+            outage_ms: 9.0,
+            ..good
+        };
+        let less = Cost {
+            outage_ms: 2.0,
+            ..good
+        };
+        assert_eq!(pass(unnoticed, less), Some(true));
+        let dead = Cost {
+            tcp_after: 199,
+            ..good
+        };
+        assert_eq!(pass(dead, slow), Some(false));
+        let two = Cost {
+            both_active_ms: 11.0,
+            ..good
+        };
+        assert_eq!(pass(two, slow), Some(false));
+        let lost = Cost {
+            is_found: false,
+            ..good
+        };
+        assert_eq!(pass(lost, slow), Some(false));
+        let v6 = |ms| Cost {
+            outage_v6_ms: ms,
+            ..good
+        };
+        assert_eq!(pass(v6(22.0), slow), Some(true));
+        assert_eq!(pass(v6(24.0), slow), Some(false));
+    }
+
+    #[test]
+    fn a_role_that_moves_without_a_reason_is_judged() {
+        let args = Line::parse_from(["failover"]).args;
+        let moved = Cost {
+            moved: true,
+            is_found: true,
+            ..Cost::default()
+        };
+        let of = |scenario| {
+            let (ours, peer) = (vec![moved], Vec::new());
+            verdict(
+                &args,
+                &Outcome {
+                    scenario,
+                    ours,
+                    peer,
+                },
+            )
+            .pass
+        };
+        assert_eq!(of(Scenario::Lan), Some(true));
+        assert_eq!(of(Scenario::Busy), Some(false));
+    }
+
+    #[test]
+    fn a_node_dies_unless_something_else_is_asked_for() {
+        let parse = |words: &[&str]| Line::parse_from(words).args;
+        assert_eq!(parse(&["failover"]).scenarios(), [Scenario::Node]);
+        let two = parse(&["failover", "--scenario", "lan", "--scenario", "one-way"]);
+        assert_eq!(two.scenarios(), [Scenario::Lan, Scenario::OneWay]);
+        let all = parse(&["failover", "--every-scenario"]);
+        assert_eq!(all.scenarios().len(), Scenario::value_variants().len());
+    }
+}

@@ -1,0 +1,125 @@
+//! Looks at a sample of what arrives, every field of it.
+
+use std::collections::HashMap;
+use std::io::Read as _;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use socket2::Socket;
+use types::{MacAddr, Protocol};
+use wire::packet::{Frame, parse};
+
+use super::datagram::{Datagram, Ends, before_label, before_udp, inside};
+use crate::forwarding::receiver;
+use lab::host::Host;
+use lab::netns::NamespaceError;
+
+/// Between two looks.
+const LOOK: Duration = Duration::from_millis(5);
+
+/// What a frame must be at the sink.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Expected {
+    pub(super) ends: Ends,
+    pub(super) router_mac: MacAddr,
+    pub(super) server_mac: MacAddr,
+    /// Who the sessions come from behind the translation, where there is one.
+    pub(super) external: Option<IpAddr>,
+}
+
+/// A checker at work.
+pub(super) struct Check {
+    stop: Arc<AtomicBool>,
+    thread: JoinHandle<Result<(u64, u64), NamespaceError>>,
+}
+
+impl Check {
+    /// At `wan0` of `host`.
+    pub(super) fn start(host: &Host, expected: Expected) -> anyhow::Result<Self> {
+        let socket = receiver(host)?;
+        let stop = Arc::<AtomicBool>::default();
+        let flag = Arc::clone(&stop);
+        let thread = host.thread("check", move || compare(&socket, &expected, &flag))?;
+        Ok(Self { stop, thread })
+    }
+
+    /// Frames compared, and those that were wrong.
+    pub(super) fn stop(self) -> anyhow::Result<(u64, u64)> {
+        self.stop.store(true, Ordering::Relaxed);
+        Ok(self.thread.join().ok().context("the checker panicked")??)
+    }
+}
+
+fn compare(socket: &Socket, expected: &Expected, stop: &AtomicBool) -> (u64, u64) {
+    let (mut compared, mut wrong) = (0, 0);
+    let mut translated = HashMap::new();
+    let mut bytes = [0; 2048];
+    while !stop.load(Ordering::Relaxed) {
+        let mut reader = socket;
+        while let Ok(length) = reader.read(&mut bytes) {
+            let frame = bytes.get(..length).unwrap_or_default();
+            let Some(right) = expected.judge(frame, &mut translated) else {
+                continue;
+            };
+            compared += 1;
+            if !right {
+                if wrong == 0 {
+                    eprintln!("a wrong frame: {frame:02x?}");
+                }
+                wrong += 1;
+            }
+        }
+        std::thread::sleep(LOOK);
+    }
+    (compared, wrong)
+}
+
+impl Expected {
+    /// Whether a frame is what the router had to make of the one that was offered; `None` for what it did not make. Sessions of one
+    /// inside endpoint must come from one port, which is learnt from the first.
+    fn judge(&self, frame: &[u8], translated: &mut HashMap<u32, u16>) -> Option<bool> {
+        match parse(frame) {
+            Ok(Frame::Arp(_)) => return None,
+            // The server's own words: nobody listens at its ports.
+            Ok(Frame::Ip(ip)) if ip.src_mac == self.server_mac => return None,
+            // The router's questions about neighbors.
+            Ok(Frame::Ip(ip)) if ip.protocol == Protocol::ICMPV6 => return None,
+            Ok(Frame::Ip(_)) => {}
+            Err(_) => return Some(false),
+        }
+        let label = frame.get(before_label(self.ends.client)..);
+        let label = label.and_then(<[u8]>::first_chunk);
+        let port = frame.get(before_udp(self.ends.client)..);
+        let port = port.and_then(<[u8]>::first_chunk);
+        let (Some(label), Some(port)) = (label, port) else {
+            return Some(false);
+        };
+        let (number, port) = (u32::from_be_bytes(*label), u16::from_be_bytes(*port));
+        let known = *translated.entry(inside(number)).or_insert(port);
+        Some(known == port && self.frame(number, port, frame.len()) == frame)
+    }
+
+    /// The frame of `length` bytes of a session that leaves from the port `source`, if it is translated.
+    fn frame(&self, session: u32, source: u16, length: usize) -> Vec<u8> {
+        let sent = self.ends.datagram(session);
+        let arrived = Datagram {
+            from: self.router_mac,
+            to: self.server_mac,
+            ttl: sent.ttl - 1,
+            ..sent
+        };
+        let arrived = match self.external {
+            Some(external) => Datagram {
+                ends: (external, sent.ends.1),
+                ports: (source, sent.ports.1),
+                ..arrived
+            },
+            None => arrived,
+        };
+        arrived.frame(length)
+    }
+}

@@ -1,0 +1,206 @@
+//! `tandem lab bench session-setup`: first packets alone, each of a session that nobody has seen: Tandem's
+//! policy, FIB, source NAT, session table and replication record beside what connection tracking of the kernel does on one
+//! core; what a second session processor adds; and how long first packets wait.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use clap::Args;
+use comfy_table::Table;
+use runtime::Clock;
+use serde_json::{Value, json};
+
+use super::delay::{self, Delays};
+use super::opening::Opening;
+use super::routers::{Router, check_linux};
+use crate::forwarding::check_cores;
+use crate::report::{Case, Layout, object, verdict};
+use lab::failure::Audience;
+use lab::progress::Progress;
+use lab::sandbox::{self, Sandbox};
+
+/// What two session processors open, by what one does.
+const TWO: f64 = 1.7;
+/// Of 99 first packets in 100, at four fifths of what the node can open.
+const WAIT: Duration = Duration::from_millis(1);
+
+/// What is measured.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "\
+Exit status:
+  0 every bar was met   1 a bar was missed
+
+Needs root, nftables and two cores.
+
+Examples:
+  tandem lab bench session-setup
+  tandem lab bench session-setup --sessions 100000 --json")]
+pub struct SessionSetupArgs {
+    /// Sessions to open.
+    #[arg(long, value_name = "N", default_value_t = 200_000, value_parser = clap::value_parser!(u32).range(10_000..=1_000_000))]
+    pub sessions: u32,
+    /// How often everything is measured; each bar is judged by its median.
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=25))]
+    pub rounds: u8,
+    /// How tables are printed.
+    #[arg(long, value_enum, default_value_t)]
+    pub table: Layout,
+    /// Print the figures as one JSON object on the last line.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// Runs the measurement; to be called before the process starts any thread.
+pub(crate) fn run(args: &SessionSetupArgs) -> ExitCode {
+    sandbox::perform(Audience::of(args.json), |sandbox| perform(args, sandbox))
+}
+
+fn perform(args: &SessionSetupArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
+    check_linux(args.sessions)?;
+    check_cores()?;
+    let clock = Clock::start();
+    let progress = Progress::new(clock);
+    let mut rounds = Vec::new();
+    for number in 1..=args.rounds {
+        progress.step(&format!("round {number} of {}", args.rounds));
+        rounds.push(Round::measure(args.sessions, clock, sandbox)?);
+    }
+    progress.end();
+    args.table.print(table(&rounds));
+    let p99 = |round: &Round| round.delays.p99.unwrap_or(Duration::MAX).as_secs_f64();
+    let cases = [
+        beside_the_kernel(middle(&rounds, |it| it.kernel / it.one)?, args.sessions),
+        with_a_second(middle(&rounds, |it| it.one / it.two)?, args.sessions),
+        waiting(middle(&rounds, p99)?.delays),
+    ];
+    let passed = verdict(&cases);
+    if args.json {
+        let none = Value::Null;
+        println!("{}", object("session-setup", "sessions/s", &cases, &none));
+    }
+    Ok(passed)
+}
+
+/// Everything once; sessions a second.
+#[derive(Clone, Copy, Debug)]
+struct Round {
+    delays: Delays,
+    kernel: f64,
+    one: f64,
+    two: f64,
+}
+
+impl Round {
+    fn measure(sessions: u32, clock: Clock, sandbox: &Sandbox) -> anyhow::Result<Self> {
+        let rate =
+            |router, cores| Opening::start(router, clock, sandbox)?.rate(sessions, cores, clock);
+        Ok(Self {
+            delays: delay::measure(clock, sandbox)?,
+            kernel: rate(Router::Conntrack, 1)?,
+            one: rate(Router::TandemOnOneCore, 1)?,
+            two: rate(Router::TandemOnTwoCores, 2)?,
+        })
+    }
+}
+
+/// The round whose `cost` is the median; of two the worse one.
+fn middle(rounds: &[Round], cost: impl Fn(&Round) -> f64) -> anyhow::Result<Round> {
+    let mut rounds = rounds.to_vec();
+    rounds.sort_by(|one, other| cost(one).total_cmp(&cost(other)));
+    rounds
+        .get(rounds.len() / 2)
+        .copied()
+        .context("no round was measured")
+}
+
+fn table(rounds: &[Round]) -> Table {
+    let mut table = Table::new();
+    let routers = [
+        Router::Conntrack,
+        Router::TandemOnOneCore,
+        Router::TandemOnTwoCores,
+    ];
+    table.set_header(
+        routers
+            .map(Router::name)
+            .into_iter()
+            .chain(["p99 of a first packet"]),
+    );
+    for round in rounds {
+        let rates = [round.kernel, round.one, round.two].map(|rate| format!("{rate:.0}/s"));
+        table.add_row(
+            rates
+                .into_iter()
+                .chain([text(round.delays.p99.map(millis))]),
+        );
+    }
+    table
+}
+
+fn beside_the_kernel(round: Round, sessions: u32) -> Case {
+    let (ours, theirs) = (round.one, round.kernel);
+    let ratio = ours / theirs;
+    Case {
+        name: "new sessions on one core".to_owned(),
+        ours: Some(ours),
+        peer: Some(theirs),
+        peer_name: Router::Conntrack.name().to_owned(),
+        ratio: Some(ratio),
+        bar: format!("{ratio:.2} x as many as the kernel tracks (bar 1.0)"),
+        pass: Some(ratio >= 1.0),
+        details: json!({ "sessions": sessions }),
+    }
+}
+
+fn with_a_second(Round { one, two, .. }: Round, sessions: u32) -> Case {
+    let ratio = two / one;
+    Case {
+        name: "two session processors on two cores".to_owned(),
+        ours: Some(two),
+        peer: Some(one),
+        peer_name: "Tandem, one processor on one core".to_owned(),
+        ratio: Some(ratio),
+        bar: format!("{ratio:.2} x as many as one opens (bar {TWO})"),
+        pass: Some(ratio >= TWO),
+        details: json!({ "sessions": sessions }),
+    }
+}
+
+fn waiting(delays: Delays) -> Case {
+    let Delays {
+        most,
+        sent,
+        lost,
+        median,
+        p99,
+        worst,
+    } = delays;
+    let [median, p99] = [median, p99].map(|time| time.map(millis));
+    Case {
+        name: format!("first packets at four fifths of {most:.0}/s"),
+        ours: Some(most),
+        peer: None,
+        peer_name: "none".to_owned(),
+        ratio: None,
+        bar: format!(
+            "{} in the median, p99 {} (bar {} ms), worst {:.1} ms, {lost} of {sent} lost",
+            text(median),
+            text(p99),
+            millis(WAIT),
+            millis(worst)
+        ),
+        pass: Some(p99.is_some_and(|p99| p99 < millis(WAIT))),
+        details: json!({
+            "median_ms": median, "p99_ms": p99, "worst_ms": millis(worst), "sent": sent, "lost": lost,
+        }),
+    }
+}
+
+fn millis(time: Duration) -> f64 {
+    1e3 * time.as_secs_f64()
+}
+
+fn text(time_ms: Option<f64>) -> String {
+    time_ms.map_or("never".to_owned(), |time| format!("{time:.2} ms"))
+}

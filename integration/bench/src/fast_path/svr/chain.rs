@@ -1,0 +1,321 @@
+//! Two routers between a generator and a sink, with two wires between them.
+//!
+//! ```text
+//! generator ── lan0 [ branch ] net0 ═══ 198.51.100.0/24 ═══ net0 [ hub ] wan0 ── sink
+//!                              net1 ═══ 198.19.1.0/24 ═════ net1
+//! ```
+
+use std::fmt::Write as _;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use nix::unistd::Pid;
+
+use crate::forwarding::{LAB_CORE, NODE_CORE, pin, place};
+use crate::peer::{finish, program};
+use lab::host::{Change, Host};
+use lab::link::Wire;
+use lab::observe::Observer;
+use lab::process::Process;
+use lab::sandbox::Sandbox;
+use lab::topology::dual_router;
+use lab::topology::pair_witness::{CLIENT, LAN_GATEWAY, SERVER, WAN_ADDRESS, everywhere, net};
+use lab::topology::svr_peers::{PeerOptions, adjacency, authority};
+
+/// The wires between the routers, with their networks; the branch has .1 there and the hub .2.
+const WIRES: [(&str, &str, &str); 2] = [
+    ("net0", "198.51.100", "first"),
+    ("net1", "198.19.1", "second"),
+];
+
+/// UDP to this port of the sink prefers the second wire; all else the first.
+pub(super) const BYSTANDER: u16 = 99;
+
+/// All four hosts.
+pub(super) struct Chain {
+    pub(super) branch: Site,
+    pub(super) hub: Site,
+    pub(super) generator: Host,
+    pub(super) sink: Host,
+    pub(super) first: Wire,
+}
+
+/// One of the routers.
+pub(super) struct Site {
+    process: Option<Process>,
+    pub(super) host: Host,
+    name: &'static str,
+    /// Its number on the wires.
+    number: u8,
+    /// The device towards its own host, and its address there.
+    home: (&'static str, std::net::Ipv4Addr),
+    directory: PathBuf,
+    program: PathBuf,
+}
+
+impl Chain {
+    /// Links up, no router running.
+    pub(super) fn build(sandbox: &Sandbox) -> Result<Self> {
+        let site = |name, number, home| {
+            let host = Host::new(name)?;
+            host.set("ipv6.conf.default.disable_ipv6", "1")?;
+            anyhow::Ok(Site {
+                process: None,
+                host,
+                name,
+                number,
+                home,
+                directory: sandbox.directory().join(name),
+                program: sandbox.program().to_owned(),
+            })
+        };
+        let branch = site("branch", 1, ("lan0", LAN_GATEWAY))?;
+        let hub = site("hub", 2, ("wan0", WAN_ADDRESS))?;
+        let (generator, sink) = (Host::new("generator")?, Host::new("sink")?);
+        let first = Wire::between(&branch.host, &hub.host, "net0")?;
+        Wire::between(&branch.host, &hub.host, "net1")?;
+        for (host, site, address) in [(&generator, &branch, CLIENT), (&sink, &hub, SERVER)] {
+            let (device, via) = site.home;
+            Wire::between(host, &site.host, device)?;
+            let route = Change::Route {
+                to: everywhere(),
+                via: via.into(),
+            };
+            host.apply(&[Change::Address(device, net(address, 24)), route])?;
+        }
+        Ok(Self {
+            branch,
+            hub,
+            generator,
+            sink,
+            first,
+        })
+    }
+
+    /// Makes both Tandem: peers with these options, or plain routers.
+    pub(super) fn start(&mut self, peers: Option<PeerOptions>) -> Result<()> {
+        self.branch.start(peers)?;
+        self.hub.start(peers)
+    }
+
+    /// Makes both Linux, which routes by the first wire.
+    pub(super) fn linux(&self) -> Result<()> {
+        for (site, other) in [(&self.branch, &self.hub), (&self.hub, &self.branch)] {
+            let ((device, address), own, far) = (site.home, site.number, other.number);
+            let beyond = net(other.home.1, 24).trunc();
+            site.ip(&format!("address add {address}/24 dev {device}"))?;
+            site.ip(&format!("address add 198.51.100.{own}/24 dev net0"))?;
+            site.ip(&format!("route add {beyond} via 198.51.100.{far}"))?;
+            site.host.set("ipv4.ip_forward", "1")?;
+        }
+        // What is redirected to it would vanish otherwise.
+        Ok(self.branch.host.receive_in_batches("lan0")?)
+    }
+
+    /// From now on it routes by a tunnel there: GRE, or VXLAN where the kernel has no GRE. Says which.
+    pub(super) fn tunnel(&self) -> Result<&'static str> {
+        let has_gre = self
+            .branch
+            .ip("link add probe type gre remote 198.19.9.9")
+            .is_ok();
+        let kind = if has_gre {
+            "gre"
+        } else {
+            "vxlan id 1 dstport 4789"
+        };
+        for (site, other) in [(&self.branch, &self.hub), (&self.hub, &self.branch)] {
+            let (own, far) = (site.number, other.number);
+            for line in [
+                format!(
+                    "link add tun0 up type {kind} local 198.51.100.{own} remote 198.51.100.{far}"
+                ),
+                format!("address add 198.19.2.{own}/24 dev tun0"),
+                format!(
+                    "route replace {} via 198.19.2.{far}",
+                    net(other.home.1, 24).trunc()
+                ),
+            ] {
+                site.ip(&line)?;
+            }
+        }
+        Ok(if has_gre {
+            "Linux, GRE"
+        } else {
+            "Linux, VXLAN (this kernel has no GRE)"
+        })
+    }
+}
+
+impl Site {
+    /// Starts its node, without anything that a former one has stored.
+    pub(super) fn start(&mut self, peers: Option<PeerOptions>) -> Result<()> {
+        if self.directory.exists() {
+            std::fs::remove_dir_all(&self.directory)?;
+        }
+        std::fs::create_dir_all(&self.directory)?;
+        let file = dual_router::alone(self.name, self.name, &self.directory);
+        let bootstrap = self.directory.join(file.name);
+        std::fs::write(
+            &bootstrap,
+            format!("fast-path = \"untagged\"\n{}", file.text),
+        )?;
+        std::fs::write(self.directory.join("site.conf"), self.configuration(peers))?;
+        let mut command = Command::new(&self.program);
+        command.args(["node", "--config"]).arg(bootstrap);
+        place(Pid::from_raw(0), &[LAB_CORE, NODE_CORE])?;
+        let process = Process::start(&self.host, self.name, command, &self.directory.join("log"));
+        pin(LAB_CORE)?;
+        self.process = Some(process?);
+        Ok(())
+    }
+
+    /// Kills it.
+    pub(super) fn kill(&mut self) -> Result<()> {
+        self.process.take().map_or(Ok(()), |mut it| Ok(it.kill()?))
+    }
+
+    /// From now on its threads keep off the core that forwards.
+    pub(super) fn step_aside(&self) -> Result<()> {
+        for (id, _) in self.threads()? {
+            place(Pid::from_raw(id), &[NODE_CORE])?;
+        }
+        Ok(())
+    }
+
+    /// How long its session processors have run.
+    pub(super) fn processor_time(&self) -> Result<Duration> {
+        let mut sum = Duration::ZERO;
+        for (id, _) in self
+            .threads()?
+            .iter()
+            .filter(|(_, name)| name.starts_with("SessionProc"))
+        {
+            let figures = std::fs::read_to_string(format!("/proc/{id}/schedstat"))?;
+            sum += Duration::from_nanos(figures.split(' ').next().unwrap_or_default().parse()?);
+        }
+        Ok(sum)
+    }
+
+    /// Bytes and frames that have come in by `device`, as the kernel counts them.
+    pub(super) fn received(&self, device: &str) -> Result<(f64, f64)> {
+        let table = self
+            .host
+            .run(|| std::fs::read_to_string("/proc/thread-self/net/dev"))??;
+        let rows = table
+            .lines()
+            .filter_map(|line| line.trim().strip_prefix(device)?.strip_prefix(':'));
+        let mut figures = rows.flat_map(str::split_whitespace).map(str::parse);
+        let mut next = || anyhow::Ok(figures.next().context("no such device")??);
+        Ok((next()?, next()?))
+    }
+
+    /// Whoever looks at it.
+    pub(super) fn observer(&self) -> Observer {
+        Observer::new(&self.program, &self.directory.join("tandem.sock"))
+    }
+
+    /// A figure of `show stats`.
+    pub(super) fn figure(&self, family: &str, metric: &str) -> Result<f64> {
+        let value = self.observer().figure(family, metric)?;
+        value.with_context(|| format!("{} has no figure {metric}", self.name))
+    }
+
+    /// How many it has forwarded in the session to [`BYSTANDER`].
+    pub(super) fn packets_of_bystander(&self) -> Result<u64> {
+        let reply = self.observer().show("sessions --service bystander")?;
+        let packets = reply.pointer("/sessions/0/forward/volume/packets");
+        packets
+            .and_then(serde_json::Value::as_u64)
+            .with_context(|| format!("{} has no session of the bystander", self.name))
+    }
+
+    fn threads(&self) -> Result<Vec<(i32, String)>> {
+        let id = self
+            .process
+            .as_ref()
+            .context("the router does not run")?
+            .id();
+        let thread = |entry: std::fs::DirEntry| {
+            let name = std::fs::read_to_string(entry.path().join("comm")).ok()?;
+            Some((entry.file_name().to_str()?.parse().ok()?, name))
+        };
+        Ok(std::fs::read_dir(format!("/proc/{id}/task"))?
+            .flatten()
+            .filter_map(thread)
+            .collect())
+    }
+
+    fn ip(&self, line: &str) -> Result<()> {
+        std::fs::create_dir_all(&self.directory)?;
+        let words: Vec<_> = line.split(' ').collect();
+        finish(
+            &self.host,
+            "ip",
+            Command::new(program("ip")?),
+            &words,
+            &self.directory,
+        )
+    }
+
+    fn configuration(&self, peers: Option<PeerOptions>) -> String {
+        let (name, own, (device, address)) = (self.name, self.number, self.home);
+        let (other, far, beyond) = if own == 1 {
+            ("hub", 2, SERVER)
+        } else {
+            ("branch", 1, CLIENT)
+        };
+        let router = format!("config authority router {name}");
+        let delivery = if peers.is_some() && own == 1 {
+            "peer hub peer hub"
+        } else {
+            "use-learned-routes true"
+        };
+        let of = |device| {
+            format!("{router} node {name} device-interface {device} network-interface {device}")
+        };
+        let mut text = authority(peers.unwrap_or_default()) + &bystander(&router, delivery);
+        let _infallible = writeln!(
+            text,
+            "config authority name lab\nconfig authority tenant lan name lan\n\
+             config authority service files address 203.0.113.0/24\nconfig authority service files scope public\n\
+             {router} service-route files service-name files\n{router} service-route files {delivery}\n\
+             {router} node {name} session-processor-mode manual\n{router} node {name} session-processor-count 1\n\
+             {router} routing default-instance static-route {} 1 next-hop 198.51.100.{far}",
+            net(beyond, 24).trunc()
+        );
+        let wires = WIRES.map(|(device, network, _)| (device, format!("{network}.{own}")));
+        for (id, (device, address)) in
+            (1..).zip(wires.into_iter().chain([(device, address.to_string())]))
+        {
+            let _infallible = writeln!(
+                text,
+                "{router} node {name} device-interface {device} interface-name {device}\n\
+                 {0} global-id {id}\n{0} address {address} prefix-length 24",
+                of(device)
+            );
+        }
+        for ((device, network, vector), options) in
+            WIRES.into_iter().filter_map(|it| Some(it).zip(peers))
+        {
+            let _infallible = writeln!(text, "{} inter-router-security lab", of(device));
+            text += &adjacency(
+                &format!("{} adjacency {network}.{far} {other}", of(device)),
+                vector,
+                options,
+            );
+        }
+        text
+    }
+}
+
+fn bystander(router: &str, delivery: &str) -> String {
+    let service = "config authority service bystander";
+    format!(
+        "config authority service-policy second vector second priority 1\n\
+         {service} address {SERVER}/32\n{service} transport udp port-range {BYSTANDER}\n\
+         {service} scope public\n{service} service-policy second\n\
+         {router} service-route bystander service-name bystander\n{router} service-route bystander {delivery}\n"
+    )
+}

@@ -1,0 +1,323 @@
+//! `tandem lab bench svr`: one-way UDP sessions through two routers and on one core, which the generator shares: between
+//! waypoints, plainly forwarded, and in a tunnel of the kernel. Then what forged requests cost, how soon all sessions have left a
+//! path that fails, and how soon downloads go on when a router has lost its state.
+
+mod chain;
+mod downloads;
+mod forgery;
+mod path_failure;
+mod streams;
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::{Args, ValueEnum};
+use comfy_table::Table;
+use runtime::Clock;
+use serde_json::{Value, json};
+
+use super::datagram::Ends;
+use super::traffic::{Carousel, Offer};
+use super::{FIRST_CLIENT, Measurement, all};
+use crate::forwarding::check_cores;
+use crate::forwarding::session::own_mac;
+use crate::peer::check_programs;
+use crate::report::{Case, Layout, object, verdict};
+use chain::Chain;
+use lab::failure::Audience;
+use lab::progress::Progress;
+use lab::sandbox::{self, Sandbox};
+use lab::topology::pair_witness::SERVER;
+use lab::topology::svr_peers::PeerOptions;
+use path_failure::Talker;
+
+/// Sessions while packets are counted.
+const SESSIONS: u32 = 8_192;
+/// Packets a second while session processors see them: all four of them share two cores with the generator.
+const PACE: f64 = 20_000.0;
+/// Without the check sequence.
+const FRAME: usize = 60;
+/// After so long a responder acknowledges metadata that no packet answers.
+const ONE_WAY: Duration = Duration::from_millis(600);
+
+/// What is measured.
+#[derive(Args, Clone, Debug)]
+#[command(after_help = "\
+Needs root, two cores, ip and tc (iproute2), and nft (nftables).
+
+Examples:
+  tandem lab bench svr
+  tandem lab bench svr --part path-failure
+  tandem lab bench svr --moved 10000 --downloads 100 --json")]
+pub struct SvrArgs {
+    /// Measure only this; may be given several times.
+    #[arg(long, value_enum)]
+    pub part: Vec<Part>,
+    /// How long packets are counted, each time.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=60))]
+    pub seconds: u8,
+    /// Sessions on the path that fails.
+    #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1_024..=500_000))]
+    pub moved: u32,
+    /// TCP downloads through a router that loses its state.
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(1..=10_000))]
+    pub downloads: u16,
+    /// How the table is drawn.
+    #[arg(long, value_enum, default_value_t)]
+    pub table: Layout,
+    /// Close with one object for programs.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// What can be measured by itself.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
+pub enum Part {
+    /// Packets a second and first packets, beside plain forwarding and the kernel's tunnel.
+    Forwarding,
+    /// What forged requests for metadata cost.
+    Forgery,
+    /// How soon all sessions have left a path that fails.
+    PathFailure,
+    /// How soon downloads go on when a router has lost its state.
+    Recovery,
+}
+
+/// What one way of carrying packets costs.
+struct Figures {
+    name: &'static str,
+    pps: f64,
+    /// Bytes more in each frame between the routers.
+    overhead: f64,
+    /// Time of both session processors for a first packet.
+    first: Option<Duration>,
+}
+
+/// A chain with traffic.
+struct Loaded {
+    carousel: Carousel,
+    offer: Offer,
+    chain: Chain,
+}
+
+/// Runs the measurement; to be called before the process starts any thread.
+pub(crate) fn run(args: &SvrArgs) -> ExitCode {
+    sandbox::perform(Audience::of(args.json), |sandbox| perform(args, sandbox))
+}
+
+fn perform(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
+    check_cores()?;
+    check_programs(&[("ip", "iproute2"), ("tc", "iproute2"), ("nft", "nftables")])?;
+    let clock = Clock::start();
+    let progress = Progress::new(clock);
+    let bench = Measurement {
+        sandbox,
+        clock,
+        seconds: args.seconds.into(),
+    };
+    let wants = |part| args.part.is_empty() || args.part.contains(&part);
+    let (mut cases, mut ways) = (Vec::new(), Vec::new());
+    if wants(Part::Forwarding) {
+        progress.step("Tandem, plain forwarding");
+        let (plain, _) = bench.tandem(None)?;
+        progress.step("Linux, plain and with a tunnel");
+        let [routed, tunnel] = bench.linux()?;
+        progress.step("Tandem, between waypoints");
+        let (ours, _) = bench.tandem(Some(PeerOptions::default()))?;
+        cases.push(case(&ours, &plain, &tunnel));
+        ways.extend([ours, plain, routed, tunnel]);
+    }
+    if wants(Part::Forgery) {
+        progress.step("forged requests for metadata");
+        let (_, mut loaded) = bench.tandem(Some(PeerOptions::default()))?;
+        cases.push(bench.forged(&mut loaded)?);
+    }
+    if wants(Part::PathFailure) {
+        for talker in [Talker::Beside, Talker::Among] {
+            progress.step(&format!(
+                "a path with {} sessions fails, {}",
+                args.moved,
+                talker.as_str()
+            ));
+            cases.push(bench.path_failure(args.moved, talker)?);
+        }
+        progress.step("the same with traffic in all of them");
+        cases.push(bench.busy_path_failure(args.moved)?);
+    }
+    if wants(Part::Recovery) {
+        for recovery in ["packet-based", "inactivity-based"] {
+            progress.step(&format!("a router loses its downloads, {recovery}"));
+            let options = PeerOptions {
+                recovery,
+                ..PeerOptions::default()
+            };
+            cases.push(bench.hub_restart(args.downloads, options)?);
+            cases.push(bench.hub_restart_behind_nat(args.downloads, options)?);
+            cases.push(bench.takeover(args.downloads, options)?);
+        }
+    }
+    progress.end();
+    if !ways.is_empty() {
+        args.table.print(table(&ways));
+    }
+    let passed = verdict(&cases);
+    if args.json {
+        println!("{}", object("svr", "by case", &cases, &Value::Null));
+    }
+    Ok(passed)
+}
+
+fn table(ways: &[Figures]) -> Table {
+    let mut table = Table::new();
+    table.set_header([
+        "two routers, 64 bytes",
+        "forwarded",
+        "more in each frame",
+        "a first packet",
+    ]);
+    for figures in ways {
+        table.add_row([
+            figures.name.to_owned(),
+            format!("{:.0} kpps", figures.pps / 1e3),
+            format!("{:.0} bytes", figures.overhead),
+            figures
+                .first
+                .map(|it| format!("{it:.1?}"))
+                .unwrap_or_default(),
+        ]);
+    }
+    table
+}
+
+fn case(ours: &Figures, plain: &Figures, tunnel: &Figures) -> Case {
+    let ratio = ours.pps / tunnel.pps;
+    let micros = |figures: &Figures| figures.first.map(|it| it.as_secs_f64() * 1e6);
+    Case {
+        name: "established sessions".to_owned(),
+        ours: Some(ours.pps),
+        peer: Some(tunnel.pps),
+        peer_name: tunnel.name.to_owned(),
+        ratio: Some(ratio),
+        bar: format!(
+            "{ratio:.2} x the tunnel's packets (bar 2.5), with {:.0} bytes more in each (bar 0)",
+            ours.overhead
+        ),
+        pass: Some(ratio >= 2.5 && ours.overhead < 0.5),
+        details: json!({
+            "plain_pps": plain.pps, "overhead_bytes": ours.overhead, "peer_overhead_bytes": tunnel.overhead,
+            "first_packet_us": micros(ours), "plain_first_packet_us": micros(plain),
+        }),
+    }
+}
+
+/// A figure that has a bar and nobody beside it.
+fn alone(name: String, ours: f64, bar: String, pass: bool, details: Value) -> Case {
+    Case {
+        name,
+        ours: Some(ours),
+        peer: None,
+        peer_name: String::new(),
+        ratio: None,
+        bar,
+        pass: Some(pass),
+        details,
+    }
+}
+
+impl Measurement<'_> {
+    fn tandem(&self, peers: Option<PeerOptions>) -> Result<(Figures, Loaded)> {
+        let mut chain = Chain::build(self.sandbox)?;
+        chain.start(peers)?;
+        let mut loaded = self.load(chain, SESSIONS)?;
+        let time = |chain: &Chain| {
+            anyhow::Ok(chain.branch.processor_time()? + chain.hub.processor_time()?)
+        };
+        let before = time(&loaded.chain)?;
+        loaded.offer.send_paced(SESSIONS, PACE, self.clock)?;
+        all(&loaded.carousel)?;
+        let first = time(&loaded.chain)?.saturating_sub(before) / SESSIONS;
+        self.settle(&mut loaded, SESSIONS)?;
+        loaded.chain.branch.step_aside()?;
+        loaded.chain.hub.step_aside()?;
+        let name = peers.map_or("Tandem, plain forwarding", |_| "Tandem, between waypoints");
+        let figures = self.count(name, &mut loaded)?;
+        Ok((
+            Figures {
+                first: Some(first),
+                ..figures
+            },
+            loaded,
+        ))
+    }
+
+    /// Without a tunnel, which no tunnel can beat, and with one.
+    fn linux(&self) -> Result<[Figures; 2]> {
+        let chain = Chain::build(self.sandbox)?;
+        chain.linux()?;
+        let mut loaded = self.load(chain, SESSIONS)?;
+        let routed = self.count("Linux, plain forwarding", &mut loaded)?;
+        Ok([routed, self.count(loaded.chain.tunnel()?, &mut loaded)?])
+    }
+
+    /// Waits until packets get through, with sessions that are not among the `sessions` to come.
+    fn load(&self, chain: Chain, sessions: u32) -> Result<Loaded> {
+        let carousel = Carousel::start(&chain.sink, "wan0", &chain.generator)?;
+        let ends = Ends {
+            client_mac: own_mac(&chain.generator, "lan0")?,
+            router_mac: own_mac(&chain.branch.host, "lan0")?,
+            client: FIRST_CLIENT.into(),
+            server: SERVER.into(),
+        };
+        let scout = chain
+            .generator
+            .run(|| std::net::UdpSocket::bind("0.0.0.0:0"))??;
+        self.until("the routers to forward", || {
+            scout.send_to(&[0; FRAME], (SERVER, 9))?;
+            Ok(carousel.total()? > 0)
+        })?;
+        // A router asks once a second which devices take what it redirects.
+        std::thread::sleep(Duration::from_millis(1_500));
+        let offer = Offer::new(&chain.generator, ends, sessions, &[FRAME])?;
+        Ok(Loaded {
+            carousel,
+            offer,
+            chain,
+        })
+    }
+
+    /// Sessions that have had their first packets get more, until a round of them has gone without metadata.
+    fn settle(&self, loaded: &mut Loaded, sessions: u32) -> Result<()> {
+        let (offer, branch) = (&mut loaded.offer, loaded.chain.branch.observer());
+        std::thread::sleep(ONE_WAY);
+        offer.send_paced(sessions * 2, PACE, self.clock)?;
+        self.until("sessions without metadata", || {
+            let before = branch.figure("metadata", "added")?;
+            offer.send_paced(sessions * 2, PACE * 2.0, self.clock)?;
+            all(&loaded.carousel)?;
+            Ok(branch.figure("metadata", "added")? == before)
+        })
+    }
+
+    fn count(&self, name: &'static str, loaded: &mut Loaded) -> Result<Figures> {
+        let Loaded {
+            carousel,
+            offer,
+            chain,
+        } = loaded;
+        let received = || anyhow::Ok([chain.branch.received("lan0")?, chain.hub.received("net0")?]);
+        let before = received()?;
+        let pps = self.measure(offer, carousel, SESSIONS)?;
+        let mut sizes = received()?
+            .into_iter()
+            .zip(before)
+            .map(|(now, then)| (now.0 - then.0) / (now.1 - then.1));
+        let (inside, between) = sizes.next().zip(sizes.next()).unwrap_or_default();
+        Ok(Figures {
+            name,
+            pps,
+            overhead: (between - inside).abs(),
+            first: None,
+        })
+    }
+}

@@ -1,0 +1,156 @@
+//! Downloads that run: each server sends a kilobyte five times a second, its client says nothing, and every byte is compared.
+
+use std::io::{ErrorKind, Read as _, Write as _};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags};
+use runtime::Clock;
+use types::Instant;
+
+use crate::fast_path::DEADLINE;
+use lab::host::Host;
+
+/// What a server sends at once, and how often; the servers take turns.
+const PIECE: usize = 1_000;
+const PERIOD: Duration = Duration::from_millis(200);
+
+/// All of them, in a thread of their own. Dropped, they end.
+pub(super) struct Streams {
+    is_ending: Arc<AtomicBool>,
+    thread: Option<JoinHandle<Result<Vec<Download>>>>,
+}
+
+/// One connection.
+pub(super) struct Download {
+    client: TcpStream,
+    server: TcpStream,
+    sent: usize,
+    got: usize,
+    /// Each time that something has come.
+    pub(super) arrivals: Vec<Instant>,
+}
+
+impl Streams {
+    /// Returns when they have run for a second.
+    pub(super) fn start(
+        client: &Host,
+        (server, address): (&Host, Ipv4Addr),
+        count: u16,
+        clock: Clock,
+    ) -> Result<Self> {
+        let listener = server.run(|| TcpListener::bind((address, 0)))??;
+        let one = |_| {
+            let client = TcpStream::connect_timeout(&listener.local_addr()?, DEADLINE)?;
+            let (server, _) = listener.accept()?;
+            client.set_nonblocking(true)?;
+            server.set_nonblocking(true)?;
+            server.set_nodelay(true)?;
+            Ok(Download {
+                client,
+                server,
+                sent: 0,
+                got: 0,
+                arrivals: Vec::new(),
+            })
+        };
+        let all = client.run(|| (0..count).map(one).collect::<Result<_>>())??;
+        let is_ending = Arc::new(AtomicBool::new(false));
+        let asked = Arc::clone(&is_ending);
+        let thread = std::thread::spawn(move || pump(all, &asked, clock));
+        std::thread::sleep(Duration::from_secs(1));
+        Ok(Self {
+            is_ending,
+            thread: Some(thread),
+        })
+    }
+
+    /// Servers send no more; waits for what they have sent. Fails for a reset, and for a wrong byte.
+    pub(super) fn finish(mut self) -> Result<Vec<Download>> {
+        self.is_ending.store(true, Ordering::Relaxed);
+        let thread = self.thread.take().context("the downloads have ended")?;
+        thread
+            .join()
+            .map_err(|_| anyhow!("the downloads' thread has failed"))?
+    }
+}
+
+impl Drop for Streams {
+    fn drop(&mut self) {
+        self.is_ending.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Download {
+    /// Whether all that was sent has come.
+    pub(super) const fn is_whole(&self) -> bool {
+        self.got == self.sent
+    }
+
+    fn send(&mut self) -> Result<()> {
+        let piece: Vec<_> = content(self.sent).take(PIECE).collect();
+        match self.server.write(&piece) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+            written => self.sent += written.context("a server's connection has ended")?,
+        }
+        Ok(())
+    }
+
+    fn receive(&mut self, buffer: &mut [u8], now: Instant) -> Result<()> {
+        let length = self
+            .client
+            .read(buffer)
+            .context("a client's connection has ended")?;
+        let is_right = content(self.got)
+            .zip(buffer.iter().take(length))
+            .all(|(wanted, it)| wanted == *it);
+        ensure!(
+            length > 0 && is_right,
+            "a download is wrong behind byte {}",
+            self.got
+        );
+        self.got += length;
+        self.arrivals.push(now);
+        Ok(())
+    }
+}
+
+/// The bytes from `place` on; they repeat after a prime number of them.
+fn content(place: usize) -> impl Iterator<Item = u8> {
+    (0..251).cycle().skip(place % 251)
+}
+
+fn pump(mut all: Vec<Download>, is_ending: &AtomicBool, clock: Clock) -> Result<Vec<Download>> {
+    let epoll = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?;
+    for (place, it) in (0..).zip(&all) {
+        epoll.add(&it.client, EpollEvent::new(EpollFlags::EPOLLIN, place))?;
+    }
+    let (mut events, mut buffer) = (vec![EpollEvent::empty(); all.len()], vec![0; 1 << 16]);
+    let (pause, mut turns) = (PERIOD / u32::try_from(all.len())?, (0..all.len()).cycle());
+    let mut due = clock.now();
+    loop {
+        let now = clock.now();
+        if !is_ending.load(Ordering::Relaxed) {
+            while due <= now
+                && let Some(next) = turns.next().and_then(|it| all.get_mut(it))
+            {
+                next.send()?;
+                due += pause;
+            }
+        } else if all.iter().all(Download::is_whole) || now > due + DEADLINE {
+            return Ok(all);
+        }
+        std::thread::sleep(Duration::from_millis(1));
+        let ready = epoll.wait(&mut events, 0_u8)?;
+        for event in events.iter().take(ready) {
+            let download = all.get_mut(usize::try_from(event.data())?);
+            download
+                .context("no such download")?
+                .receive(&mut buffer, clock.now())?;
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! `tandem lab bench fib`: a full table through FPM into a running pair, beside the kernel's load of the same routes; lookups
+//! beside a published crate's; and a storm of flaps under a probe.
+
+mod alone;
+mod pair;
+mod table;
+
+use std::net::{IpAddr, Ipv6Addr};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Args;
+use comfy_table::Table;
+use ipnet::IpNet;
+use runtime::Clock;
+use serde_json::json;
+
+use super::report::{self, Case, Layout, case, object};
+use lab::failure::Audience;
+use lab::progress::Progress;
+use lab::sandbox::{self, Sandbox};
+use pair::Figures;
+
+/// What is measured.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "\
+The bench itself is zebra: FRR is not needed, and its time for a full table is not in the figures.
+
+Exit status:
+  0 every bar is met   1 one is not, or the lab failed
+
+Examples:
+  tandem lab bench fib
+  tandem lab bench fib --ipv4 100000 --ipv6 20000 --storm 10 --json")]
+pub struct FibArgs {
+    /// IPv4 routes.
+    #[arg(long, value_name = "N", default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1_000..=2_000_000))]
+    pub ipv4: u32,
+    /// IPv6 routes.
+    #[arg(long, value_name = "N", default_value_t = 200_000, value_parser = clap::value_parser!(u32).range(..=1_000_000))]
+    pub ipv6: u32,
+    /// Seconds for which routes flap.
+    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(2..=600))]
+    pub storm: u64,
+    /// How tables are printed.
+    #[arg(long, value_enum, default_value_t)]
+    pub table: Layout,
+    /// Print the figures as one JSON object on the last line.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// Runs the measurement; to be called before the process starts any thread.
+pub fn run(args: &FibArgs) -> ExitCode {
+    sandbox::perform(Audience::of(args.json), |sandbox| compare(args, sandbox))
+}
+
+fn compare(args: &FibArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
+    let clock = Clock::start();
+    let progress = Progress::new(clock);
+    progress.step("lookups: ours and those of prefix-trie");
+    let prefixes = table::prefixes(args.ipv4 as usize, args.ipv6 as usize);
+    let lookups = alone::lookups(&prefixes, clock)?;
+    progress.step("starting the witness and both nodes");
+    let figures = pair::measure((args, &prefixes), sandbox, clock, &progress)?;
+    // Last: the kernel frees them later, on the cores of whatever runs then.
+    progress.step("the table, into the kernel");
+    let kernel = alone::kernel_load(&prefixes, clock)?;
+    progress.end();
+    let cases = cases(&figures, lookups, kernel.as_secs_f64());
+    let mut table = Table::new();
+    table.set_header(["", "Tandem", "beside it", ""]);
+    for case in &cases {
+        let [ours, peer] =
+            [case.ours, case.peer].map(|it| it.map_or_else(String::new, |it| format!("{it:.2}")));
+        table.add_row([case.name.clone(), ours, peer, case.peer_name.clone()]);
+    }
+    args.table.print(table);
+    let ([active, standby], [middle, end]) = (figures.memory_mib, figures.storm_memory_mib);
+    println!(
+        "memory for {} routes: {active} MiB on the active node, {standby} MiB on the standby",
+        prefixes.len()
+    );
+    println!(
+        "the storm: both nodes had {middle} MiB at its middle and {end} MiB at its end, and exactly the table afterwards"
+    );
+    let passed = report::verdict(&cases);
+    if args.json {
+        println!(
+            "{}",
+            object("fib", "as each case says", &cases, &json!(figures))
+        );
+    }
+    Ok(passed)
+}
+
+fn cases(figures: &Figures, [v4, v6]: [(f64, f64); 2], kernel_s: f64) -> Vec<Case> {
+    let lookups = |name, (ours, theirs): (f64, f64)| {
+        case(
+            name,
+            ours / 1e6,
+            Some(("prefix-trie", theirs / 1e6)),
+            ("20 or more", ours >= 20e6),
+        )
+    };
+    let Figures {
+        loaded_s,
+        copied_s,
+        updates_per_s,
+        calm_p99_ms,
+        storm_p99_ms,
+        ..
+    } = *figures;
+    let lost = u32::try_from(figures.lost_in_load + figures.lost_in_storm).unwrap_or(u32::MAX);
+    let [middle, end] = figures.storm_memory_mib;
+    let is_calm = storm_p99_ms <= 2.0 * calm_p99_ms && end * 100 <= middle * 105;
+    vec![
+        case(
+            "loaded, s",
+            loaded_s,
+            Some(("Linux, by netlink", kernel_s)),
+            ("under 15", loaded_s < 15.0),
+        ),
+        case(
+            "on the standby, s",
+            copied_s,
+            None,
+            ("under 20", copied_s < 20.0),
+        ),
+        case(
+            "updates, k/s",
+            updates_per_s / 1e3,
+            None,
+            ("100 or more", updates_per_s >= 1e5),
+        ),
+        lookups("IPv4 lookups, M/s", v4),
+        lookups("IPv6 lookups, M/s", v6),
+        // A sender that keeps the pace ends a little after its last flap.
+        case(
+            "changes in the storm, k/s",
+            figures.storm_per_s / 1e3,
+            None,
+            ("all 200 are taken", figures.storm_per_s >= 198e3),
+        ),
+        case("probes lost", lost.into(), None, ("none", lost == 0)),
+        case(
+            "p99 of the probe in the storm, ms",
+            storm_p99_ms,
+            Some(("in peace", calm_p99_ms)),
+            (
+                "at most twice that in peace, and memory within 5 %",
+                is_calm,
+            ),
+        ),
+    ]
+}
+
+/// A neighbour on the laboratory's WAN, of the family of `prefix`.
+fn gateway(prefix: IpNet, host: u8) -> IpAddr {
+    match prefix {
+        IpNet::V4(_) => [203, 0, 113, host].into(),
+        IpNet::V6(_) => Ipv6Addr::new(0x2001, 0xdb8, 2, 0, 0, 0, 0, host.into()).into(),
+    }
+}
+
+fn per_second(count: usize, time: Duration) -> f64 {
+    f64::from(u32::try_from(count).unwrap_or(u32::MAX)) / time.as_secs_f64()
+}

@@ -1,0 +1,377 @@
+//! `tandem lab bench forwarding`: 64-byte UDP of established sessions with source NAT, through one
+//! node on one core, offered from another core.
+//!
+//! ```text
+//! core 0: generator ──► lan0 [ node, core 1 ] wan0 ──► sink: interface counters, sampled frames
+//! ```
+//! The veth pair's receiving half runs on the sender's core: the generator pays for delivering to the
+//! node, and the node for delivering to the sink.
+
+pub(super) mod frame;
+mod generator;
+pub(super) mod session;
+mod sink;
+
+use std::process::{Command, ExitCode};
+use std::str::FromStr;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use clap::{Args, ValueEnum};
+use comfy_table::Table;
+use nix::sched::{CpuSet, sched_setaffinity};
+use nix::unistd::Pid;
+use runtime::Clock;
+use serde_json::json;
+
+use super::fast_path::Traffic;
+use super::report::{Case, Layout, object};
+use generator::Generator;
+use lab::failure::Audience;
+use lab::host::Host;
+use lab::process::Process;
+use lab::progress::Progress;
+use lab::sandbox::{self, Sandbox};
+use lab::topology::{Single, single};
+use sink::Sink;
+pub(super) use sink::receiver;
+
+/// What the raw-socket path has to reach on one core.
+const BAR_PPS: f64 = 150_000.0;
+/// How much more than it forwards a node must have been offered.
+const OVERLOAD: f64 = 1.1;
+/// Sessions that are opened with sockets of their own.
+const MOST: u32 = 4096;
+/// The first part of a run is not counted: caches warm up, queues fill.
+const WARM_UP: Duration = Duration::from_millis(500);
+/// The generator's and the sink's core.
+pub(super) const LAB_CORE: usize = 0;
+/// The node's core.
+pub(super) const NODE_CORE: usize = 1;
+
+/// What is measured.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "\
+Exit status:
+  0 every bar was met, every sampled byte right   1 a bar was missed, or wrong bytes
+
+Needs root and nftables, except with --port, which measures the way without the fast path: at least 150,000
+packets a second on a core of its own.
+
+Examples:
+  tandem lab bench forwarding
+  tandem lab bench forwarding --sessions 128,1000000 --frames 64,1500,imix
+  tandem lab bench forwarding --families ipv6 --table markdown
+  tandem lab bench forwarding --port raw --json")]
+pub struct ForwardingArgs {
+    /// Without the fast path: what carries the node's frames instead.
+    #[arg(long, value_enum)]
+    pub port: Option<Port>,
+    /// Sessions that the packets belong to; several numbers are measured one after another, the first one alone
+    /// with --port.
+    #[arg(long, value_name = "N", value_delimiter = ',', default_values_t = [128, 100_000, 1_000_000], value_parser = clap::value_parser!(u32).range(1..=4_000_000))]
+    pub sessions: Vec<u32>,
+    /// Bytes of a frame with its check sequence, or `imix`: 64, 594 and 1518 bytes, seven to four to one. A datagram of
+    /// IPv6 that says what it is has 72 at least.
+    #[arg(
+        long,
+        value_name = "BYTES",
+        value_delimiter = ',',
+        default_value = "64",
+        conflicts_with = "port"
+    )]
+    pub frames: Vec<Frames>,
+    /// Whose packets; those of IPv6 are not translated, on either side.
+    #[arg(
+        long,
+        value_enum,
+        value_delimiter = ',',
+        default_value = "ipv4",
+        conflicts_with = "port"
+    )]
+    pub families: Vec<Family>,
+    /// Where the fast path runs; the bars are those of the driver.
+    #[arg(long, value_enum, default_value = "driver", conflicts_with = "port")]
+    pub xdp: Xdp,
+    /// How long it is measured.
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=60))]
+    pub seconds: u8,
+    /// How tables are printed.
+    #[arg(long, value_enum, default_value_t)]
+    pub table: Layout,
+    /// Print the figures as one JSON object on the last line.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// What carries a node's frames.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
+pub enum Port {
+    /// Packet sockets, many frames a system call.
+    Raw,
+    /// The pnet library's sockets.
+    Pnet,
+}
+
+/// Where the fast path runs.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
+pub enum Xdp {
+    /// In the driver.
+    Driver,
+    /// Behind it, as on devices whose drivers do not take it.
+    Generic,
+}
+
+/// Which internet protocol.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
+pub enum Family {
+    /// With source NAT.
+    Ipv4,
+    /// With its own addresses.
+    Ipv6,
+}
+
+/// How long frames are, with their check sequence.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Frames {
+    /// All have so many bytes.
+    Of([u16; 1]),
+    /// What is known as the simple mix of the internet.
+    Imix,
+}
+
+/// Seven short ones, four of 594 bytes and a long one, well shuffled.
+const IMIX: [u16; 12] = [64, 594, 64, 64, 594, 64, 1518, 64, 594, 64, 594, 64];
+
+impl Frames {
+    /// The sizes of frames, one after another.
+    pub(super) const fn sizes(&self) -> &[u16] {
+        match self {
+            Self::Of(size) => size,
+            Self::Imix => &IMIX,
+        }
+    }
+}
+
+impl FromStr for Frames {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text.parse() {
+            _ if text == "imix" => Ok(Self::Imix),
+            Ok(size @ 64..=1518) => Ok(Self::Of([size])),
+            Ok(_) | Err(_) => Err("neither a size of 64 to 1518 bytes nor imix".to_owned()),
+        }
+    }
+}
+
+impl ForwardingArgs {
+    /// The numbers of sessions that are asked for.
+    pub(super) fn numbers(&self) -> impl Iterator<Item = u32> + '_ {
+        self.sessions.iter().copied()
+    }
+
+    /// The kinds of traffic that are asked for.
+    pub(super) fn traffic(&self) -> impl Iterator<Item = Traffic> + '_ {
+        let families = self.families.iter().copied();
+        families.flat_map(|family| {
+            let frames = self.frames.iter().copied();
+            frames.map(move |frames| Traffic { family, frames })
+        })
+    }
+
+    /// What the portable path is measured with.
+    fn few(&self) -> anyhow::Result<u16> {
+        let first = self.sessions.first().copied().unwrap_or(MOST);
+        ensure!(
+            first <= MOST,
+            "--port is measured with {MOST} sessions at most"
+        );
+        Ok(u16::try_from(first)?)
+    }
+}
+
+impl Port {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Raw => "raw",
+            Self::Pnet => "pnet",
+        }
+    }
+}
+
+/// What came out.
+#[derive(Clone, Copy, Debug)]
+struct Figures {
+    offered_pps: f64,
+    forwarded_pps: f64,
+    sampled: u64,
+    wrong: u64,
+}
+
+/// Runs the measurement; to be called before the process starts any thread.
+pub fn run(args: &ForwardingArgs) -> ExitCode {
+    match args.port {
+        None => super::fast_path::run(args),
+        Some(port) => sandbox::perform(Audience::of(args.json), |sandbox| {
+            perform(args, port, sandbox)
+        }),
+    }
+}
+
+fn perform(args: &ForwardingArgs, port: Port, sandbox: &Sandbox) -> anyhow::Result<bool> {
+    let few = args.few()?;
+    check_cores()?;
+    let clock = Clock::start();
+    let progress = Progress::new(clock);
+    progress.step("building the lab: generator, one node, sink");
+    let network = Single::build()?;
+    let way = (port.name(), "off");
+    let mut node = start_node(&network.node, sandbox, (&[NODE_CORE], 1), way, "")?;
+    progress.step(&format!("opening {few} UDP sessions through the NAT"));
+    let sessions = session::open(&network, few, clock, || {
+        let ended = node.ended()?;
+        ensure!(ended.is_none(), "the node ended: {}", node.last_words(20));
+        Ok(())
+    })?;
+    progress.step(&format!("offering 64-byte frames for {} s", args.seconds));
+    let figures = measure(&network, &sessions, args, clock)?;
+    progress.end();
+    Ok(report(args, port, figures))
+}
+
+/// A node on `cores` with so many session processors; `port` and `fast_path` are `node.toml`'s words, and `more` are lines of
+/// configuration.
+pub(super) fn start_node(
+    host: &Host,
+    sandbox: &Sandbox,
+    (cores, processors): (&[usize], usize),
+    (port, fast_path): (&str, &str),
+    more: &str,
+) -> anyhow::Result<Process> {
+    let home = sandbox.directory().join("a");
+    if home.exists() {
+        // The node before it, whose configuration would count more than the file.
+        std::fs::remove_dir_all(&home)?;
+    }
+    std::fs::create_dir_all(&home)?;
+    for file in single::files(&home, port, fast_path, processors) {
+        let more = if file.name == "site.conf" { more } else { "" };
+        std::fs::write(home.join(file.name), file.text + more)?;
+    }
+    let mut command = Command::new(sandbox.program());
+    command
+        .arg("node")
+        .arg("--config")
+        .arg(home.join("node.toml"));
+    // The process inherits the cores from this thread, and each of its threads from it.
+    place(Pid::from_raw(0), cores)?;
+    let node = Process::start(host, "a", command, &home.join("log"));
+    pin(LAB_CORE)?;
+    Ok(node?)
+}
+
+/// Ties the calling thread, and what it starts from now on, to one core.
+pub(super) fn pin(core: usize) -> anyhow::Result<()> {
+    place(Pid::from_raw(0), &[core])
+}
+
+/// Ties a thread to `cores`; number 0 is the calling one.
+pub(super) fn place(thread: Pid, cores: &[usize]) -> anyhow::Result<()> {
+    let mut set = CpuSet::new();
+    for core in cores {
+        set.set(*core)?;
+    }
+    sched_setaffinity(thread, &set).with_context(|| format!("cannot use cores {cores:?}"))
+}
+
+/// An error on a machine with one core.
+pub(super) fn check_cores() -> anyhow::Result<()> {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    ensure!(
+        cores >= 2,
+        "the generator and the node need a core each, and there is only one"
+    );
+    Ok(())
+}
+
+fn measure(
+    network: &Single,
+    sessions: &session::Sessions,
+    args: &ForwardingArgs,
+    clock: Clock,
+) -> anyhow::Result<Figures> {
+    let sink = Sink::start(&network.sink, sessions)?;
+    let generator = Generator::start(&network.generator, sessions)?;
+    std::thread::sleep(WARM_UP);
+    let begun = clock.now();
+    let (offered_before, arrived_before) = (generator.sent(), sink.arrived()?);
+    std::thread::sleep(Duration::from_secs(args.seconds.into()));
+    let (offered, arrived) = (generator.sent(), sink.arrived()?);
+    let seconds = clock.now().saturating_since(begun).as_secs_f64();
+    generator.stop()?;
+    let (sampled, wrong) = sink.stop()?;
+    let rate = |packets: u64| f64::from(u32::try_from(packets).unwrap_or(u32::MAX)) / seconds;
+    Ok(Figures {
+        offered_pps: rate(offered - offered_before),
+        forwarded_pps: rate(arrived - arrived_before),
+        sampled,
+        wrong,
+    })
+}
+
+fn report(args: &ForwardingArgs, port: Port, figures: Figures) -> bool {
+    let Figures {
+        offered_pps,
+        forwarded_pps,
+        sampled,
+        wrong,
+    } = figures;
+    // A node that keeps up with what it is offered has not shown what it can do.
+    let pushed = offered_pps >= OVERLOAD * forwarded_pps;
+    let pass = forwarded_pps >= BAR_PPS && wrong == 0 && sampled > 0 && pushed;
+    let mut table = Table::new();
+    table.set_header([
+        "port",
+        "offered",
+        "forwarded",
+        "a packet",
+        "frames compared",
+        "wrong",
+    ]);
+    table.add_row([
+        port.name().to_owned(),
+        format!("{:.0} kpps", offered_pps / 1e3),
+        format!("{:.1} kpps", forwarded_pps / 1e3),
+        format!("{:.2} us", 1e6 / forwarded_pps),
+        sampled.to_string(),
+        wrong.to_string(),
+    ]);
+    args.table.print(table);
+    println!(
+        "at least {:.0} kpps: {}",
+        BAR_PPS / 1e3,
+        if pass { "passed" } else { "MISSED" }
+    );
+    if args.json {
+        let case = Case {
+            name: format!(
+                "64-byte UDP, {} sessions, source NAT, port {}",
+                args.sessions.first().copied().unwrap_or_default(),
+                port.name()
+            ),
+            ours: Some(forwarded_pps),
+            peer: None,
+            peer_name: "none".to_owned(),
+            ratio: Some(forwarded_pps / BAR_PPS),
+            bar: format!("ours >= {BAR_PPS}"),
+            pass: Some(pass),
+            details: json!({ "offered_pps": offered_pps, "compared": sampled, "wrong": wrong }),
+        };
+        println!(
+            "{}",
+            object("forwarding", "packets/s", &[case], &json!(offered_pps))
+        );
+    }
+    pass
+}

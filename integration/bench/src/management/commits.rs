@@ -1,0 +1,110 @@
+//! A large configuration, checked by both nodes and committed, as long as the operator's command takes.
+
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use anyhow::{Result, bail, ensure};
+use runtime::Clock;
+
+use super::worst;
+use crate::report::Case;
+use lab::cluster::{Cluster, Member};
+use lab::demo::Deployment;
+use lab::demo::stage::Stage;
+use lab::operator::Told;
+use lab::progress::Progress;
+use lab::sandbox::Sandbox;
+use lab::topology::{PairWitness, Side, SiteOptions, files};
+
+const ROUNDS: u32 = 10;
+const PATIENCE: Duration = Duration::from_secs(30);
+
+pub(super) fn measure(
+    lines: u32,
+    sandbox: &Sandbox,
+    clock: Clock,
+    progress: &Progress,
+) -> Result<Vec<Case>> {
+    progress.step("starting the witness and both nodes");
+    let options = SiteOptions {
+        advertisement_ms: 200,
+        ..SiteOptions::default()
+    };
+    let files = |member: Member, home: &std::path::Path| files::files(member, home, options);
+    let mut cluster = Cluster::prepare(
+        PairWitness::build()?,
+        sandbox.program(),
+        sandbox.directory(),
+        files,
+    )?;
+    for member in Member::ALL {
+        cluster.start(member)?;
+    }
+    let mut stage = Stage {
+        cluster,
+        clock,
+        deployment: Deployment::DualNode,
+        takeovers: 0,
+    };
+    stage.wait_until_ready(progress)?;
+    let operators = Side::BOTH.map(|side| stage.cluster.operator(side));
+    let (site, file) = (
+        stage.cluster.operator(Side::A).config()?,
+        sandbox.directory().join("large.conf"),
+    );
+    progress.step("validations and commits, at each node in turn");
+    let (mut validations, mut commits) = (Vec::new(), Vec::new());
+    let since = |begun| (clock.now() - begun).as_secs_f64() * 1e3;
+    for (round, operator) in (0..ROUNDS).zip(operators.iter().cycle()) {
+        std::fs::write(&file, large(&site.text, lines, round)?)?;
+        let begun = clock.now();
+        operator.validate(&file)?;
+        validations.push(since(begun));
+
+        let begun = clock.now();
+        let Told::Committed { revision, .. } =
+            operator.commit(&file, site.revision + u64::from(round))?
+        else {
+            bail!("commit {round} was not taken");
+        };
+        for node in &operators {
+            while node.config()?.revision < revision {
+                ensure!(
+                    clock.now() - begun < PATIENCE,
+                    "a node does not run revision {revision}"
+                );
+            }
+        }
+        commits.push(since(begun));
+    }
+    Ok(vec![
+        worst(
+            &format!("{lines} lines checked by both nodes, worst of {ROUNDS}, ms"),
+            &validations,
+            300.0,
+        ),
+        worst("committed and in force on both, ms", &commits, 1_000.0),
+    ])
+}
+
+/// The site with so many more lines of services, all of which have another port in each round.
+fn large(site: &str, lines: u32, round: u32) -> Result<String> {
+    let mut text = site.to_owned();
+    for service in 0..lines / 5 {
+        let [_, _, high, low] = service.to_be_bytes();
+        let (of, route) = (
+            format!("config authority service s{service}"),
+            format!("config authority router pair service-route s{service}"),
+        );
+        writeln!(
+            text,
+            "{of} address 10.{high}.{low}.0/24\n{of} transport tcp port-range {}\n{of} access-policy lan permission allow",
+            1_000 + round
+        )?;
+        writeln!(
+            text,
+            "{route} service-name s{service}\n{route} use-learned-routes true"
+        )?;
+    }
+    Ok(text)
+}

@@ -1,0 +1,173 @@
+//! Half a year of history through the product's sampler and store, on a clock of its own.
+//!
+//! Three million samples would take a day. So there is one an hour until the last day, one in five minutes until the last hour,
+//! and then each one: every tier is as full as it ever gets, and only the counts in old points are lower.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use archive::Store;
+use metrics::{Reading, Sampler, Series};
+use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
+use nix::time::{ClockId, clock_gettime};
+use runtime::Clock;
+use types::retention::{Retention, Tier};
+use types::stat::Kind;
+
+use super::worst;
+use crate::report::Case;
+use lab::progress::Progress;
+
+const HOUR: u64 = 3_600;
+const DAY: u64 = 24 * HOUR;
+const END: u64 = 21_000 * DAY;
+
+pub(super) fn measure(
+    count: u32,
+    folder: &Path,
+    clock: Clock,
+    progress: &Progress,
+) -> Result<Vec<Case>> {
+    let tier = |tier, interval, duration| Retention {
+        tier,
+        interval: Duration::from_secs(interval),
+        duration: Duration::from_secs(duration),
+    };
+    let tiers = [
+        tier(Tier::Short, 5, HOUR),
+        tier(Tier::Intermediate, 300, DAY),
+        tier(Tier::Long, HOUR, 180 * DAY),
+    ];
+    let reading = |index| Reading {
+        series: series(index),
+        kind: Kind::Gauge,
+        value: 0.0,
+    };
+    let mut readings: Vec<_> = (0..count).map(reading).collect();
+    let (mut store, mut sampler) = (Store::open(folder), Sampler::default());
+    let (mut ingests, mut disk) = (Vec::new(), Vec::new());
+    for now in times() {
+        if now.is_multiple_of(10 * DAY) {
+            progress.step(&format!("history: {} days to go", (END - now) / DAY));
+        }
+        for (index, reading) in (0..).zip(&mut readings) {
+            reading.value = value(index, now);
+        }
+        let begun = cpu_ms()?;
+        let sample = sampler.sample(now, 5, &readings);
+        store.record(
+            &sample,
+            readings.iter().map(|it| &it.series),
+            &tiers,
+            |_| Tier::Long,
+        )?;
+        store.expire(now, &tiers);
+        ingests.push(cpu_ms()? - begun);
+        if now.is_multiple_of(6 * HOUR) {
+            disk.push(f64::from(u32::try_from(bytes_in(folder)? >> 20)?));
+        }
+    }
+    progress.step("queries, beside a model that has every sample");
+    let queries = query(count, folder, clock)?;
+    Ok(vec![
+        worst(
+            &format!("{count} series of 180 days on the disk, at most, MiB"),
+            &disk,
+            2_048.0,
+        ),
+        worst(
+            "one sample with all that it completes, worst, ms of a core",
+            &ingests,
+            250.0,
+        ),
+        worst(
+            "one series of 180 days read, none of it in memory, worst, ms",
+            &queries,
+            50.0,
+        ),
+    ])
+}
+
+/// Reads some series anew from the disk, and holds each point against its samples; gives the milliseconds of each.
+fn query(count: u32, folder: &Path, clock: Clock) -> Result<Vec<f64>> {
+    let (store, mut queries) = (Store::open(folder), Vec::new());
+    for index in (0..count).step_by(usize::try_from(count.div_ceil(20))?) {
+        forget(folder)?;
+        let begun = clock.now();
+        let history = store.history(&series(index), END - 180 * DAY..END, Tier::Long);
+        queries.push((clock.now() - begun).as_secs_f64() * 1e3);
+        ensure!(
+            history.0.len() == 4_320,
+            "series {index} has {} points",
+            history.0.len()
+        );
+        for point in history.0 {
+            let samples: Vec<_> = times()
+                .filter(|now| point.time.contains(&(now - 5)))
+                .map(|now| value(index, now))
+                .collect();
+            let of = |pick: fn(f64, f64) -> f64| samples.iter().copied().reduce(pick);
+            let (expected, it) = (
+                [of(f64::min), of(f64::max), of(|a, b| a + b), of(|_, b| b)],
+                point.bucket,
+            );
+            ensure!(
+                [it.min, it.max, it.sum, it.last].map(Some) == expected
+                    && usize::try_from(it.count) == Ok(samples.len()),
+                "series {index}: {point:?}"
+            );
+        }
+    }
+    Ok(queries)
+}
+
+/// Ten days more than are kept, so that the oldest have been deleted for a while.
+fn times() -> impl Iterator<Item = u64> {
+    let every = |from: u64, to: u64, step: u64| {
+        (1..=(from - to) / step).map(move |index| END - from + index * step)
+    };
+    every(190 * DAY, DAY, HOUR)
+        .chain(every(DAY, HOUR, 300))
+        .chain(every(HOUR, 0, 5))
+}
+
+fn series(index: u32) -> Series {
+    Series {
+        metric: "/stats/interface/received/packets".to_owned(),
+        labels: vec![format!("interface-{index}")],
+    }
+}
+
+/// Below 10 000, so that an hour's sum has seven digits.
+fn value(index: u32, now: u64) -> f64 {
+    u32::try_from((u64::from(index) * 7_919 + now * 31) % 9_973).map_or(0.0, f64::from)
+}
+
+fn cpu_ms() -> Result<f64> {
+    Ok(Duration::from(clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID)?).as_secs_f64() * 1e3)
+}
+
+/// Takes all below `path` out of the kernel's cache: who asks for half a year asks for what nobody has read for months.
+fn forget(path: &Path) -> Result<()> {
+    if path.is_dir() {
+        return std::fs::read_dir(path)?.try_for_each(|entry| forget(&entry?.path()));
+    }
+    let file = std::fs::File::open(path)?;
+    file.sync_data()?;
+    Ok(posix_fadvise(
+        &file,
+        0,
+        0,
+        PosixFadviseAdvice::POSIX_FADV_DONTNEED,
+    )?)
+}
+
+fn bytes_in(path: &Path) -> std::io::Result<u64> {
+    if !path.is_dir() {
+        return Ok(path.metadata()?.len());
+    }
+    std::fs::read_dir(path)?
+        .map(|entry| bytes_in(&entry?.path()))
+        .sum()
+}

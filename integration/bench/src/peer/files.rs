@@ -1,0 +1,209 @@
+//! The peer's configuration files, as its own manuals recommend them.
+
+use std::fmt::Write as _;
+use std::fs;
+use std::io;
+use std::path::Path;
+
+use lab::topology::Side;
+use lab::topology::pair_witness::{
+    LAN_GATEWAY, LAN_GATEWAY_V6, SERVER, WAN_ADDRESS, WAN_ADDRESS_V6,
+};
+
+/// Writes all files of a router below `home`.
+pub(super) fn write(home: &Path, side: Side, advertisement_ms: u16, crowd: u32) -> io::Result<()> {
+    fs::write(
+        home.join("keepalived.conf"),
+        keepalived(home, side, advertisement_ms),
+    )?;
+    fs::write(home.join("conntrackd.conf"), conntrackd(home, side, crowd))?;
+    fs::write(home.join("roles.sh"), roles(home))?;
+    fs::write(home.join("gateway.sh"), gateway(home))?;
+    fs::write(home.join("nat.nft"), nat())
+}
+
+/// VRRPv3 without preemption; all virtual routers move together. A start that hears nothing for a
+/// second first: with intervals of milliseconds a router would call itself master before its socket
+/// has read anything.
+fn keepalived(home: &Path, side: Side, advertisement_ms: u16) -> String {
+    let (name, home) = (side.name(), home.display());
+    let priority = match side {
+        Side::A => 110,
+        Side::B => 100,
+    };
+    let interval = f64::from(advertisement_ms) / 1_000.0;
+    let text = format!(
+        "global_defs {{
+    router_id {name}
+    vrrp_version 3
+    vrrp_priority -20
+    vrrp_rt_priority 50
+    vrrp_no_swap
+    vrrp_startup_delay 1
+    vrrp_notify_fifo {home}/roles
+}}
+track_file gateway {{
+    file \"{home}/gateway\"
+    weight 0
+    init_file 0 overwrite
+}}
+vrrp_sync_group pair {{
+    group {{
+        lan
+        wan
+        lan6
+        wan6
+    }}
+    track_file {{
+        gateway
+    }}
+}}
+"
+    );
+    text + &instances(priority, interval)
+}
+
+/// A virtual router for each network and family.
+fn instances(priority: u8, interval: f64) -> String {
+    let mut text = String::new();
+    for (network, family, vrid, address) in [
+        ("lan", "", 10, format!("{LAN_GATEWAY}/32")),
+        ("wan", "", 20, format!("{WAN_ADDRESS}/32")),
+        (
+            "lan",
+            "6",
+            10,
+            format!("fe80::1/64\n        {LAN_GATEWAY_V6}/128"),
+        ),
+        (
+            "wan",
+            "6",
+            20,
+            format!("fe80::1/64\n        {WAN_ADDRESS_V6}/128"),
+        ),
+    ] {
+        let _infallible = write!(
+            text,
+            "vrrp_instance {network}{family} {{
+    state BACKUP
+    nopreempt
+    interface {network}0
+    use_vmac vrrp{family}.{vrid}
+    virtual_router_id {vrid}
+    priority {priority}
+    advert_int {interval}
+    virtual_ipaddress {{
+        {address}
+    }}
+}}
+"
+        );
+    }
+    text
+}
+
+/// Reliable replication over the HA link, straight into the standby's kernel: what a pair that
+/// only ever fails over as a whole should use, and what makes its takeover fastest.
+fn conntrackd(home: &Path, side: Side, crowd: u32) -> String {
+    // Its own default, and twice what is to come.
+    let limit = (2 * crowd).max(131_072);
+    let buckets = limit / 4;
+    let (local, remote, home) = (side.ha0(), side.other().ha0(), home.display());
+    format!(
+        "Sync {{
+    Mode FTFW {{
+        ResendQueueSize 131072
+        ACKWindowSize 300
+        DisableExternalCache On
+    }}
+    UDP {{
+        IPv4_address {local}
+        IPv4_Destination_Address {remote}
+        Port 3780
+        Interface ha0
+        Checksum on
+    }}
+}}
+General {{
+    Systemd off
+    HashSize {buckets}
+    HashLimit {limit}
+    LogFile {home}/conntrackd.messages
+    LockFile {home}/conntrackd.lock
+    UNIX {{
+        Path {home}/conntrackd.ctl
+    }}
+    NetlinkBufferSize 2097152
+    NetlinkBufferSizeMaxGrowth 8388608
+    Filter From Userspace {{
+        Protocol Accept {{
+            TCP
+            UDP
+            ICMP
+        }}
+        Address Ignore {{
+            IPv4_address 127.0.0.1
+            IPv4_address {local}
+            IPv4_address {remote}
+        }}
+    }}
+}}
+"
+    )
+}
+
+/// What Debian's conntrackd package tells to do at each change of role. Keepalived writes the
+/// changes into a FIFO: to run scripts itself it would have to change its groups, which a user
+/// namespace of an ordinary user forbids.
+///
+/// But for `-t`, which empties the kernel's table a minute later: without the external cache, the copies are there.
+fn roles(home: &Path) -> String {
+    let home = home.display();
+    format!(
+        "C=\"/usr/sbin/conntrackd -C {home}/conntrackd.conf\"
+while read -r kind name role priority; do
+    echo \"$kind $name $role\"
+    case \"$kind $role\" in
+    'GROUP MASTER') for step in -c -f -R -B; do $C $step; done ;;
+    'GROUP BACKUP') $C -n ;;
+    esac
+done <>{home}/roles
+"
+    )
+}
+
+/// What a `vrrp_script` with its shortest interval, one second, and `fall 2` does. It writes into a tracked file for the
+/// reason that the roles go through a FIFO.
+fn gateway(home: &Path) -> String {
+    let home = home.display();
+    format!(
+        "missed=0 told=0
+while sleep 1; do
+    if ping -n -q -c 1 -W 1 {SERVER} >/dev/null; then missed=0; else missed=$((missed + 1)); fi
+    lost=$((missed >= 2))
+    [ $lost = $told ] || echo $lost >{home}/gateway
+    told=$lost
+done
+"
+    )
+}
+
+/// IPv6 is not translated; as with Tandem, only the LAN may begin a session.
+fn nat() -> String {
+    format!(
+        "table ip nat {{
+    chain postrouting {{
+        type nat hook postrouting priority srcnat;
+        oifname {{ \"wan0\", \"vrrp.20\" }} ip saddr 192.0.2.0/24 snat to {WAN_ADDRESS}
+    }}
+}}
+table ip6 filter {{
+    chain forward {{
+        type filter hook forward priority filter; policy drop;
+        ct state established,related accept
+        ip6 saddr 2001:db8:1::/64 accept
+    }}
+}}
+"
+    )
+}

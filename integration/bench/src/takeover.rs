@@ -1,0 +1,218 @@
+//! `tandem lab bench takeover-at-scale`: what a node's failure costs when the table is full. Tandem with a few sessions
+//! and with a million, keepalived with conntrackd beside them.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use clap::Args;
+use runtime::Clock;
+use serde_json::{Value, json};
+
+use super::failover::trial::{Cost, Trial, all_survived, measure, outages, table};
+use super::failover::{Contestant, Scenario};
+use super::peer::{self, Peer};
+use super::replication::most_connections;
+use super::report::{self, Case, Layout, median, object};
+use lab::demo::stage::Stage;
+use lab::failure::Audience;
+use lab::host::Unknown;
+use lab::progress::Progress;
+use lab::sandbox::{self, Sandbox};
+use lab::topology::SiteOptions;
+
+/// Interval of advertisements, for everybody.
+const ADVERTISEMENT_MS: u16 = 10;
+/// Connections beside which all others are measured.
+const FEW: u32 = 200;
+/// By how much an outage may be longer with a full table.
+const TOLERANCE_MS: f64 = 20.0;
+
+/// What is measured.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "\
+Exit status:
+  0 outage and longest TCP stall are not 20 ms longer than with 200 sessions, and no TCP connection dies
+  1 they are, or one does, or the lab failed   2 a package is missing
+
+The peer fails once: a router of it that comes back is not given all connections again.
+The kernel must be allowed to track the peer's sessions: the command says what to write where.
+
+Examples:
+  tandem lab bench takeover-at-scale
+  tandem lab bench takeover-at-scale --only ours --sessions 100000 --rounds 1 --json")]
+pub struct TakeoverArgs {
+    /// Sessions that both nodes hold.
+    #[arg(long, value_name = "N", default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1_000..=1_000_000))]
+    pub sessions: u32,
+    /// Sessions of keepalived and conntrackd.
+    #[arg(long, value_name = "N", default_value_t = 300_000, value_parser = clap::value_parser!(u32).range(1_000..=1_000_000))]
+    pub peer_sessions: u32,
+    /// TCP connections through the router that exchange data all the time.
+    #[arg(long, value_name = "N", default_value_t = 2_000, value_parser = clap::value_parser!(u32).range(1..=20_000))]
+    pub connections: u32,
+    /// Failures of Tandem.
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=100))]
+    pub rounds: u8,
+    /// How tables are printed.
+    #[arg(long, value_enum, default_value_t)]
+    pub table: Layout,
+    /// Print the figures as one JSON object on the last line.
+    #[arg(long)]
+    pub json: bool,
+    /// Measure one side only.
+    #[arg(long, value_enum)]
+    pub only: Option<Contestant>,
+}
+
+/// Runs the measurement; to be called before the process starts any thread.
+pub fn run(args: &TakeoverArgs) -> ExitCode {
+    let audience = Audience::of(args.json);
+    if args.only != Some(Contestant::Ours)
+        && let Err(missing) = peer::check_installed()
+    {
+        return audience.told(&missing.to_string(), super::MISSING);
+    }
+    sandbox::perform(audience, |sandbox| compare(args, sandbox))
+}
+
+fn compare(args: &TakeoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
+    let clock = Clock::start();
+    let progress = Progress::new(clock);
+    let few = Trial {
+        scenario: Scenario::Node,
+        rounds: args.rounds,
+        connections: FEW,
+        crowd: 0,
+        at_scale: true,
+        seed: 0,
+        interval: Duration::from_millis(ADVERTISEMENT_MS.into()),
+    };
+    let many = |crowd| Trial {
+        connections: args.connections,
+        crowd,
+        ..few
+    };
+    let mut costs = [const { Vec::new() }; 4];
+    let [ours_few, ours_busy, ours_many, peers] = &mut costs;
+    if args.only != Some(Contestant::Ours) {
+        // Before anything is measured in vain.
+        check_room(args)?;
+    }
+    if args.only != Some(Contestant::Peer) {
+        *ours_few = ours(few, sandbox, clock, &progress)?;
+        // Tells what the connections cost from what the table does.
+        *ours_busy = ours(many(0), sandbox, clock, &progress)?;
+        *ours_many = ours(many(args.sessions), sandbox, clock, &progress)?;
+    }
+    if args.only != Some(Contestant::Ours) {
+        progress.step(peer::NAME);
+        let crowd = args.peer_sessions;
+        let mut pair = Peer::build(Unknown::Block, sandbox, ADVERTISEMENT_MS, crowd, clock)?;
+        let once = Trial {
+            rounds: 1,
+            ..many(crowd)
+        };
+        *peers = measure(&mut pair, once, clock, &progress).context(peer::NAME)?;
+    }
+    progress.end();
+    Ok(told(args, &costs))
+}
+
+/// Prints everything; whether the bars are met, or were not judged.
+fn told(args: &TakeoverArgs, [few, busy, many, peers]: &[Vec<Cost>; 4]) -> bool {
+    args.table.print(table(&[
+        (format!("Tandem, {FEW} sessions"), few),
+        (format!("Tandem, {} sessions", args.connections), busy),
+        (format!("Tandem, {} sessions", args.sessions), many),
+        (
+            format!("{}, {} sessions", peer::NAME, args.peer_sessions),
+            peers,
+        ),
+    ]));
+    let cases = [
+        verdict(args, few, many, peers),
+        stalls([few, busy, many, peers]),
+    ];
+    let passed = many.is_empty() || report::verdict(&cases);
+    if args.json {
+        println!(
+            "{}",
+            object("takeover-at-scale", "ms", &cases, &Value::Null)
+        );
+    }
+    passed
+}
+
+fn ours(
+    trial: Trial,
+    sandbox: &Sandbox,
+    clock: Clock,
+    progress: &Progress,
+) -> anyhow::Result<Vec<Cost>> {
+    progress.step(&format!(
+        "Tandem, {} sessions",
+        trial.crowd.max(trial.connections)
+    ));
+    let options = SiteOptions {
+        advertisement_ms: ADVERTISEMENT_MS,
+        ..SiteOptions::default()
+    };
+    let mut pair = Stage::build(sandbox, options, clock, progress)?;
+    measure(&mut pair, trial, clock, progress).context("Tandem")
+}
+
+fn check_room(args: &TakeoverArgs) -> anyhow::Result<()> {
+    let most = most_connections()?;
+    let needed = u64::from(args.peer_sessions) + 2 * u64::from(args.connections);
+    ensure!(
+        needed <= most,
+        "this kernel tracks {most} connections at most, and {needed} are to be measured: as root, outside, write \
+         {needed} to /proc/sys/net/netfilter/nf_conntrack_max, or give --peer-sessions or --only ours"
+    );
+    Ok(())
+}
+
+fn verdict(args: &TakeoverArgs, few: &[Cost], many: &[Cost], peers: &[Cost]) -> Case {
+    let [base, ours, theirs] = [few, many, peers].map(|costs| median(&outages(costs)));
+    Case {
+        name: format!("node failure with {} sessions", args.sessions),
+        ours,
+        peer: theirs,
+        peer_name: peer::NAME.to_owned(),
+        ratio: ours.zip(theirs).map(|(ours, theirs)| ours / theirs),
+        bar: format!(
+            "an outage at most {TOLERANCE_MS} ms longer than with {FEW}, and all {} TCP connections go on",
+            args.connections
+        ),
+        pass: base
+            .zip(ours)
+            .map(|(base, ours)| ours <= base + TOLERANCE_MS && all_survived(many)),
+        details: json!({
+            "statistic": "median outage",
+            "few_sessions": few, "ours": many,
+            "peer": peers, "peer_sessions": args.peer_sessions,
+        }),
+    }
+}
+
+fn stalls(costs: [&[Cost]; 4]) -> Case {
+    let stall = |cost: &Cost| f64::from(u32::try_from(cost.tcp_stall_ms).unwrap_or(u32::MAX));
+    let [base, busy, ours, theirs] =
+        costs.map(|costs| median(&costs.iter().map(stall).collect::<Vec<_>>()));
+    let [few, many] = [base, ours].map(Option::unwrap_or_default);
+    Case {
+        name: "longest TCP stall of a failure, median".to_owned(),
+        ours,
+        peer: theirs,
+        peer_name: peer::NAME.to_owned(),
+        ratio: ours.zip(theirs).map(|(ours, theirs)| ours / theirs),
+        bar: format!(
+            "{many:.0} ms, and {few:.0} ms with {FEW} sessions (bar {TOLERANCE_MS} ms more)"
+        ),
+        pass: base
+            .zip(ours)
+            .map(|(base, ours)| ours <= base + TOLERANCE_MS),
+        details: json!({ "few_sessions_ms": base, "connections_alone_ms": busy }),
+    }
+}
