@@ -17,6 +17,7 @@ pub mod pair;
 pub mod partition;
 pub mod reply;
 pub mod routes;
+pub mod show;
 pub mod sockets;
 pub mod svr;
 pub mod wait;

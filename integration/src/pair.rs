@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use lab::cluster::{Member, MemberFile};
 use lab::host::Host;
-use lab::observe::{HaView, Observer};
+use lab::observe::{HaView, Observer, ha_view};
 use lab::process::Process;
 use lab::sandbox::Sandbox;
 use lab::topology::files::{self, SiteOptions};
@@ -282,12 +282,12 @@ impl Pair {
 
     /// `show ha` of a node.
     pub fn ha(&self, side: Side) -> Result<HaView> {
-        Ok(Observer::new(&self.program, &self.socket(side)).ha()?)
+        Ok(ha_view(&self.show(side, "ha")?))
     }
 
     /// The object behind any `show` view of a node.
     pub fn show(&self, side: Side, view: &str) -> Result<Value> {
-        Ok(Observer::new(&self.program, &self.socket(side)).show(view)?)
+        crate::show::show(&self.socket(side), view)
     }
 
     /// A figure that a node has of its sessions.

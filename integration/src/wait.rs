@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use nix::time::{ClockId, clock_gettime};
 
-/// Between two looks, at first and at last.
-const LOOKS: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(40));
+/// The shortest and the longest pause between two polls.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
 
 /// What anything here may take on a machine that is busy with something else.
 pub const PATIENCE: Duration = Duration::from_secs(30);
@@ -44,9 +44,9 @@ pub fn throughout(span: Duration, mut holds: impl FnMut() -> Result<()>) -> Resu
     Ok(())
 }
 
-/// Short beside what has been waited for since `begun`. Most looks are processes, and a long wait must not take a core.
+/// Pauses for a tenth of the time since `begun`: a short wait ends promptly, and a long one uses little CPU.
 fn rest(begun: Duration) {
-    std::thread::sleep((now().saturating_sub(begun) / 20).clamp(LOOKS.0, LOOKS.1));
+    std::thread::sleep((now().saturating_sub(begun) / 10).clamp(PAUSE.0, PAUSE.1));
 }
 
 /// Time since the machine's start; a machine without that clock has no deadlines.

@@ -91,7 +91,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "archive",
         ],
     ),
-    ("integration", &["types", "lab"]),
+    ("integration", &["types", "lab", "cli"]),
 ];
 
 /// The composition may know everyone.

@@ -1,23 +1,15 @@
 //! The fuzz targets with the stable compiler: each body on its committed seeds and on some thousand
 //! changed copies of them, so that the targets go on compiling and their claims go on holding.
 
-#![expect(
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test may fail where it stands"
-)]
+#![expect(clippy::expect_used, reason = "a test may fail where it stands")]
 #![expect(unreachable_pub, reason = "the bodies are public for the targets")]
 
-mod bad;
 #[path = "../fuzz/src/hellos.rs"]
 mod hellos;
 #[path = "../fuzz/src/input.rs"]
 mod input;
 #[path = "../fuzz/src/members.rs"]
 mod members;
-mod memory;
 #[path = "../../proto/wire/fuzz/src/mutation.rs"]
 mod mutation;
 #[path = "../../node/src/notice.rs"]

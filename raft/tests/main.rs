@@ -24,6 +24,7 @@ mod disks;
 mod entrance;
 mod far_witness;
 mod full_disk;
+mod fuzz_bodies;
 mod left_behind;
 mod membership;
 mod older_witness;

@@ -11,7 +11,6 @@
     reason = "test helpers stop at the first surprise"
 )]
 
-#[path = "convergence/moves.rs"]
 mod moves;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -40,7 +40,7 @@ pub struct Port {
 
 impl Port {
     /// The device at the switch.
-    pub(crate) fn name(&self) -> &str {
+    pub fn name(&self) -> &str {
         &self.name
     }
 }

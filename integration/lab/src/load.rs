@@ -33,17 +33,21 @@ const PROOF_DEADLINE: Duration = Duration::from_secs(12);
 #[derive(Debug)]
 pub struct Load {
     _server: EchoServer,
+    /// The TCP connections.
     pub tcp: TcpTraffic,
     udp: UdpProbe,
     udp_v6: UdpProbe,
     pings: [Ping; 2],
 }
 
-/// The traffic's last words.
+/// The final counters of the traffic.
 #[derive(Debug)]
-pub(crate) struct Ended {
+pub struct Ended {
+    /// The TCP connections.
     pub tcp: TcpReport,
+    /// Why TCP connections failed.
     pub deaths: Deaths,
+    /// The UDP probe.
     pub udp: ProbeReport,
     pub(crate) udp_corrupt: u64,
     pub(crate) udp_duplicates: u64,

@@ -143,7 +143,8 @@ pub(crate) fn last_object(printed: &[u8]) -> Result<Value, ObserveError> {
     })
 }
 
-fn ha_view(object: &Value) -> HaView {
+/// Reads the reply to `show ha --json`.
+pub fn ha_view(object: &Value) -> HaView {
     HaView {
         role: word(object, "role"),
         epoch: word(object, "epoch"),

@@ -14,6 +14,7 @@ pub struct Progress {
 }
 
 impl Progress {
+    /// Starts a progress display on standard error.
     pub fn new(clock: Clock) -> Self {
         let bar = std::io::stderr().is_terminal().then(|| {
             let bar = ProgressBar::new_spinner();

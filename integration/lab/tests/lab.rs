@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use ipnet::IpNet;
-use lab::harness::{self, Case};
+use lab::harness::{self, Case, case};
 use lab::host::{Change, Host};
 use lab::link::{Cut, Plug, Port, Switch, Wire};
 use lab::sandbox::{self, Place, Sandbox};
@@ -16,37 +16,33 @@ use lab::topology::{PairWitness, Side};
 use lab::traffic::{EchoServer, Ping, TcpOptions, TcpTraffic, UdpProbe, unix_nanos};
 use runtime::Clock;
 
-const CASES: &[(&str, Case)] = &[
-    (
-        "tcp_connections_exchange_right_bytes",
-        tcp_connections_exchange_right_bytes,
-    ),
-    (
-        "a_connection_to_nobody_is_refused",
-        a_connection_to_nobody_is_refused,
-    ),
-    (
+/// Environment variable that makes this executable run [`FIXTURE_CASES`].
+const FIXTURE: &str = "TANDEM_HARNESS_FIXTURE";
+
+#[expect(clippy::panic, reason = "the harness must report it")]
+const FIXTURE_CASES: &[Case] = &[
+    Case::new("passes", |_| Ok(())),
+    Case::new("fails", |_| anyhow::bail!("planned error")),
+    Case::new("panics", |_| panic!("planned panic")).exclusive(),
+    Case::new("exits", |_| std::process::exit(3)),
+    Case::new("slow", |_| Ok(())).slow(),
+];
+
+const CASES: &[Case] = &[
+    case!(the_harness_reports_every_kind_of_failure),
+    case!(tcp_connections_exchange_right_bytes),
+    case!(a_connection_to_nobody_is_refused),
+    Case::new(
         "a_cut_of_fifty_milliseconds_costs_the_probe_that_time",
         a_short_cut_costs_the_probe_that_time,
     ),
-    (
-        "every_kind_of_cut_stops_and_restore_heals",
-        every_kind_of_cut_stops_and_restore_heals,
-    ),
-    (
-        "a_lost_carrier_is_seen_at_once",
-        a_lost_carrier_is_seen_at_once,
-    ),
-    ("a_wire_joins_two_hosts", a_wire_joins_two_hosts),
-    (
-        "processes_run_inside_their_host",
-        processes_run_inside_their_host,
-    ),
-    (
-        "the_pair_forwards_through_whoever_has_the_virtual_addresses",
-        the_pair_forwards_through_whoever_has_the_virtual_addresses,
-    ),
-    ("nothing_outlives_a_run", nothing_outlives_a_run),
+    case!(every_kind_of_cut_stops_and_restore_heals),
+    case!(a_lost_carrier_is_seen_at_once),
+    case!(a_wire_joins_two_hosts),
+    case!(processes_run_inside_their_host),
+    case!(the_pair_forwards_through_whoever_has_the_virtual_addresses),
+    // Any case that starts meanwhile would remove the abandoned directory.
+    case!(nothing_outlives_a_run).exclusive(),
 ];
 
 /// Given as an argument, makes this program a stage for the last case.
@@ -56,7 +52,10 @@ fn main() -> ExitCode {
     if std::env::args().any(|argument| argument == VICTIM) {
         return victim();
     }
-    harness::main(CASES)
+    if std::env::var_os(FIXTURE).is_some() {
+        return harness::main(&[("fixture", FIXTURE_CASES)]);
+    }
+    harness::main(&[("lab", CASES)])
 }
 
 const PORT: u16 = 7;
@@ -303,6 +302,21 @@ fn the_pair_forwards_through_whoever_has_the_virtual_addresses(_: &Sandbox) -> a
     eventually("the server answers again", || answered(since))
 }
 
+fn the_harness_reports_every_kind_of_failure(sandbox: &Sandbox) -> anyhow::Result<()> {
+    let mut command = Command::new(sandbox.program());
+    let output = command.env_clear().env(FIXTURE, "1").output()?;
+    let report = String::from_utf8(output.stdout)?;
+    ensure!(output.status.code() == Some(101), "{report}");
+    for text in [
+        "1 passed; 3 failed; 1 ignored",
+        "planned error",
+        "planned panic",
+    ] {
+        ensure!(report.contains(text), "no {text:?} in {report}");
+    }
+    Ok(())
+}
+
 /// Enters a sandbox, starts a process in a host, prints its directory, and stays.
 fn victim() -> ExitCode {
     let stay = || -> anyhow::Result<ExitCode> {
@@ -334,9 +348,8 @@ struct Victim {
 
 impl Victim {
     fn start(sandbox: &Sandbox) -> anyhow::Result<Self> {
-        let mut outer = Command::new(sandbox.program())
+        let mut outer = sandbox::nested(sandbox.program())
             .arg(VICTIM)
-            .env_remove("TANDEM_LAB_STAGE")
             .stdout(Stdio::piped())
             .spawn()?;
         let mut output = BufReader::new(outer.stdout.take().context("the output is piped")?);

@@ -1,7 +1,7 @@
 //! Each mistake that somebody could make is caught: those that chance finds within 500 seeds of one topology or another, the
 //! rare ones by the seed that found them first.
 //!
-//! To be run with `cargo test --workspace --test mutants`, not in a release build: that has no such mistakes in it.
+//! They take minutes, so they belong to the full tier: `.ci/run mutants`.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -60,92 +60,110 @@ fn caught_by((topology, seed): (Topology, u64), mutant: Mutant) {
 }
 
 #[test]
+#[ignore = "full tier"]
 fn entries_that_are_acknowledged_before_they_are_on_the_disk_are_caught() {
     caught(Mutant::AppendBeforeSync);
 }
 
 #[test]
+#[ignore = "full tier"]
 fn votes_that_are_given_before_they_are_on_the_disk_are_caught() {
     caught_by((Topology::PairWitness, 51), Mutant::VoteBeforeSync);
 }
 
 #[test]
+#[ignore = "full tier"]
 fn a_witness_that_is_told_first_is_caught() {
     caught_by((Topology::WitnessSurvivor, 10), Mutant::WitnessToldFirst);
 }
 
 #[test]
+#[ignore = "full tier"]
 fn a_node_that_returns_as_the_member_it_was_is_caught() {
     caught(Mutant::OldMemberId);
 }
 
 #[test]
+#[ignore = "full tier"]
 fn two_founders_are_caught() {
     caught(Mutant::TwoFounders);
 }
 
 #[test]
+#[ignore = "full tier"]
 fn a_claim_that_is_granted_twice_is_caught() {
     caught(Mutant::ClaimIgnoresHeld);
 }
 
 #[test]
+#[ignore = "full tier"]
 fn a_role_under_an_older_epoch_is_caught() {
     caught(Mutant::EpochUnchecked);
 }
 
 #[test]
+#[ignore = "full tier"]
 fn a_configuration_on_the_wrong_base_is_caught() {
     caught(Mutant::BaseUnchecked);
 }
 
 #[test]
+#[ignore = "full tier"]
 fn an_unknown_outcome_that_is_called_failed_is_caught() {
     caught(Mutant::UnknownAsFailed);
 }
 
 #[test]
+#[ignore = "full tier"]
 fn content_that_is_sent_to_the_witness_is_caught() {
     caught(Mutant::ToldWitness);
 }
 
 #[test]
+#[ignore = "full tier"]
 fn a_leader_that_goes_on_in_its_term_after_a_restart_is_caught() {
     caught(Mutant::LeaderRestored);
 }
 
 #[test]
+#[ignore = "full tier"]
 fn an_answered_batch_that_is_forgotten_is_caught() {
     caught_by((Topology::PairWitness, 262), Mutant::AnsweredForgotten);
 }
 
 #[test]
+#[ignore = "full tier"]
 fn commits_of_a_lineage_that_lost_and_are_forgotten_are_caught() {
     caught_by((Topology::WitnessSurvivor, 16), Mutant::AsideForgotten);
 }
 
 #[test]
+#[ignore = "full tier"]
 fn commits_that_nobody_else_has_and_that_go_with_the_log_are_caught() {
     // Where others commit more than a log holds while a node may go on alone.
     caught_by((Topology::WitnessSurvivor, 120), Mutant::UnsharedForgotten);
 }
 
 #[test]
+#[ignore = "full tier"]
 fn a_denied_commit_that_a_node_goes_on_with_is_caught() {
     caught_by((Topology::WitnessSurvivor, 264), Mutant::TailsForgotten);
 }
 
 #[test]
+#[ignore = "full tier"]
 fn an_older_disk_that_is_believed_is_caught() {
     caught_by((Topology::PairSurvivor, 386), Mutant::OlderDiskBelieved);
 }
 
 #[test]
+#[ignore = "full tier"]
 fn sessions_of_a_dead_node_that_are_forgotten_are_caught() {
     caught(Mutant::OthersForgotten);
 }
 
 #[test]
+#[ignore = "full tier"]
 fn sessions_that_have_ended_and_live_again_are_caught() {
     caught(Mutant::EndsForgotten);
 }

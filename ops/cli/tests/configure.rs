@@ -5,12 +5,10 @@
     reason = "a test ends where its site cannot be built"
 )]
 
-#[path = "../../tests/sample/mod.rs"]
-mod sample;
-
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::sample::Sample;
 use clap::Parser;
 use cli::{
     Committed, ConfigureCommand, EXIT_COMMAND, EXIT_NOT_REACHABLE, EXIT_STALE, EXIT_UNKNOWN,
@@ -18,7 +16,6 @@ use cli::{
 };
 use config::text_file::ReadError;
 use runtime::Subsystem;
-use sample::Sample;
 use serde_json::Value;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::UnixListener;

@@ -5,15 +5,12 @@
     reason = "a test ends where its site cannot be built"
 )]
 
-#[path = "../../tests/sample/mod.rs"]
-mod sample;
-
 use std::time::Duration;
 
+use crate::sample::Sample;
 use clap::Parser;
 use cli::{ClusterCommand, EXIT_COMMAND, Failure, MembersQuestion, Page};
 use runtime::Subsystem;
-use sample::Sample;
 use serde_json::Value;
 
 #[tokio::test]

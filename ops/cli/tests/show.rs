@@ -5,20 +5,15 @@
     reason = "a test ends where its site cannot be built"
 )]
 
-#[path = "../../tests/sample/mod.rs"]
-mod sample;
-#[path = "show/shell.rs"]
 mod shell;
-mod site;
-#[path = "show/tables.rs"]
 mod tables;
 
+use crate::sample::{NOW_MS, Sample};
+use crate::site::{Line, Site, show};
 use clap::Parser;
 use cli::{EXIT_COMMAND, EXIT_NOT_REACHABLE};
 use ops::Unanswered;
-use sample::{NOW_MS, Sample};
 use serde_json::Value;
-use site::{Line, Site, show};
 use tokio::net::UnixListener;
 
 const VIEWS: [&str; 27] = [

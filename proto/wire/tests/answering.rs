@@ -2,12 +2,12 @@
 
 #![expect(clippy::panic, clippy::unwrap_used, reason = "a test fails loudly")]
 
-mod naive;
-
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use naive::{DST_MAC, SRC_MAC, Spec, Transport, assert_intact, error_frame, framed, ip, spec};
+use crate::naive::{
+    DST_MAC, SRC_MAC, Spec, Transport, assert_intact, error_frame, framed, ip, spec,
+};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use types::{Endpoint, MacAddr};
@@ -303,7 +303,7 @@ fn options_go_where_their_copied_bit_says() {
     let total = u16::try_from(packet.len()).unwrap().to_be_bytes();
     packet[2..4].copy_from_slice(&total);
     packet[10..12].fill(0);
-    let sum = naive::checksum(&packet[..32]).to_be_bytes();
+    let sum = crate::naive::checksum(&packet[..32]).to_be_bytes();
     packet[10..12].copy_from_slice(&sum);
     let pieces = cut(&framed(&packet), 80).unwrap();
     assert_eq!(pieces[0][34..46], options);

@@ -6,11 +6,9 @@
     reason = "a test fails loudly"
 )]
 
-mod naive;
-
 use std::net::IpAddr;
 
-use naive::{framed, ip, sealed};
+use crate::naive::{framed, ip, sealed};
 use types::net::solicited_node;
 use types::{DropReason, MacAddr};
 use wire::ndp::{AdvertisementFlags, Message};
@@ -127,7 +125,7 @@ fn our_own_neighbour_messages_are_valid() {
     };
     let mut frame = Vec::new();
     let read = |frame: &[u8]| {
-        naive::assert_intact(frame);
+        crate::naive::assert_intact(frame);
         let packet = parse_ip(frame).unwrap();
         assert_eq!((packet.src_mac, packet.src, packet.ttl), (mac, v6(1), 255));
         let Payload::Ndp(message) = packet.payload else {
@@ -170,7 +168,7 @@ fn our_own_neighbour_messages_are_valid() {
         ip: [0_u16; 8].into(),
     };
     build::neighbor_solicitation(&mut frame, nobody, theirs);
-    naive::assert_intact(&frame);
+    crate::naive::assert_intact(&frame);
     let probe = Message::NeighborSolicitation {
         target: theirs,
         source_mac: None,

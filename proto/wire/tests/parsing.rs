@@ -7,11 +7,9 @@
     reason = "a test fails loudly"
 )]
 
-mod naive;
-
 use std::net::IpAddr;
 
-use naive::{error_frame, framed, ip, sealed};
+use crate::naive::{error_frame, framed, ip, sealed};
 use types::DropReason;
 use wire::icmp;
 use wire::packet::{Fragment, Frame, IpPacket, Payload, parse};
@@ -36,7 +34,7 @@ fn fragment_v4(protocol: u8, word: u16, message: &[u8]) -> Vec<u8> {
     let mut packet = ip(v4(1), v4(2), protocol, 64, 0, message);
     packet[6..8].copy_from_slice(&word.to_be_bytes());
     packet[10..12].fill(0);
-    let sum = naive::checksum(&packet[..20]).to_be_bytes();
+    let sum = crate::naive::checksum(&packet[..20]).to_be_bytes();
     packet[10..12].copy_from_slice(&sum);
     framed(&packet)
 }

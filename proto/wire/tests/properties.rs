@@ -4,11 +4,9 @@
 
 #![expect(clippy::panic, reason = "a test fails loudly")]
 
-mod naive;
-
 use std::net::IpAddr;
 
-use naive::{Spec, Transport, error_frame, framed, spec, spec_and_endpoints};
+use crate::naive::{Spec, Transport, error_frame, framed, spec, spec_and_endpoints};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use types::{DropReason, Endpoint};
@@ -33,7 +31,7 @@ proptest! {
         let packet = parse_ip(&frame);
         prop_assert_eq!(packet.flow_key(), Some(spec.key()));
         prop_assert_eq!((packet.src, packet.dst, packet.ttl), (spec.src.ip, spec.dst.ip, spec.ttl));
-        prop_assert_eq!((packet.src_mac, packet.dst_mac), (naive::SRC_MAC, naive::DST_MAC));
+        prop_assert_eq!((packet.src_mac, packet.dst_mac), (crate::naive::SRC_MAC, crate::naive::DST_MAC));
         prop_assert_eq!((packet.layout.l3, packet.layout.l4, packet.layout.end), (14, spec.l4(), end));
         prop_assert_eq!(packet.l4(&frame), &spec.message()[..]);
         prop_assert_eq!(packet.fragment, None);
@@ -85,7 +83,7 @@ proptest! {
         rewrite::translate(&mut frame, &packet, half_way, src).unwrap();
         let counted = rewrite::decrement_ttl(&mut frame, &packet);
         rewrite::translate(&mut frame, &packet, src, dst).unwrap();
-        rewrite::set_macs(&mut frame, naive::DST_MAC, naive::SRC_MAC);
+        rewrite::set_macs(&mut frame, crate::naive::DST_MAC, crate::naive::SRC_MAC);
         let ttl = if spec.ttl > 1 { spec.ttl - 1 } else { spec.ttl };
         let reached = if spec.ttl > 1 { Ok(()) } else { Err(DropReason::TtlExceeded) };
         prop_assert_eq!(counted, reached);
@@ -184,8 +182,8 @@ proptest! {
         let (src, dst) = (spec.dst, spec.src);
         let reply = Spec { src, dst, ttl: 64, transport: Transport::EchoReply, ..spec };
         let mut expected = reply.frame();
-        expected[..6].copy_from_slice(&naive::SRC_MAC.0);
-        expected[6..12].copy_from_slice(&naive::DST_MAC.0);
+        expected[..6].copy_from_slice(&crate::naive::SRC_MAC.0);
+        expected[6..12].copy_from_slice(&crate::naive::DST_MAC.0);
         prop_assert_eq!(answered, Ok(()));
         prop_assert_eq!(frame, expected);
     }
@@ -240,9 +238,9 @@ fn an_echo_reply_of_nothing_but_zeros_keeps_a_checksum_that_receivers_accept() {
     let frame_of = |kind: u8, id: u16, src, dst| {
         let [high, low] = id.to_be_bytes();
         let mut message = [kind, 0, 0, 0, high, low, 0, 0, 0, 0];
-        let sum = naive::checksum(&message).to_be_bytes();
+        let sum = crate::naive::checksum(&message).to_be_bytes();
         message[2..4].copy_from_slice(&sum);
-        framed(&naive::ip(src, dst, 1, 64, 0, &message))
+        framed(&crate::naive::ip(src, dst, 1, 64, 0, &message))
     };
     let zeros = frame_of(0, 0, server, client);
     assert_eq!(zeros[36..38], [0xff, 0xff]);

@@ -6,8 +6,6 @@
     reason = "a test fails loudly"
 )]
 
-mod naive;
-
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use proptest::collection::vec;
@@ -57,7 +55,7 @@ fn v6_example() -> (Carrier<Ipv6Addr>, Vec<u8>) {
 /// `message` with its checksum in the form of §5.2.8.
 fn resealed(mut message: Vec<u8>) -> Vec<u8> {
     message[6..8].fill(0);
-    let sum = naive::checksum(&message).to_be_bytes();
+    let sum = crate::naive::checksum(&message).to_be_bytes();
     message[6..8].copy_from_slice(&sum);
     message
 }
@@ -179,7 +177,7 @@ fn an_advertisement_is_a_whole_frame_from_the_virtual_mac() {
     let form = ChecksumForm::default();
     build::vrrp_advertisement_v4(&mut frame, CARRIER.src, header(), &addresses, form).unwrap();
     let ethernet = [1, 0, 0x5e, 0, 0, 0x12, 0, 0, 0x5e, 0, 1, 10, 8, 0];
-    let ip = naive::ip(
+    let ip = crate::naive::ip(
         CARRIER.src.into(),
         CARRIER.dst.into(),
         112,
@@ -191,7 +189,7 @@ fn an_advertisement_is_a_whole_frame_from_the_virtual_mac() {
     assert_eq!(frame[14..16], [0x45, 0xc0]);
     assert_eq!(frame[22..24], [255, 112]);
     assert_eq!(frame[26..34], ip[12..20]);
-    assert_eq!(naive::checksum(&frame[14..34]), 0);
+    assert_eq!(crate::naive::checksum(&frame[14..34]), 0);
     assert_eq!(frame[34..], RFC_FORM);
     let form = ChecksumForm::PseudoHeader;
     build::vrrp_advertisement_v4(&mut frame, CARRIER.src, header(), &addresses, form).unwrap();
@@ -201,7 +199,7 @@ fn an_advertisement_is_a_whole_frame_from_the_virtual_mac() {
     let addresses = ["fe80::1".parse().unwrap(), "2001:db8::1".parse().unwrap()];
     build::vrrp_advertisement_v6(&mut frame, carrier.src, header(), &addresses).unwrap();
     let ethernet = [0x33, 0x33, 0, 0, 0, 0x12, 0, 0, 0x5e, 0, 2, 10, 0x86, 0xdd];
-    let ip = naive::ip(
+    let ip = crate::naive::ip(
         carrier.src.into(),
         carrier.dst.into(),
         112,

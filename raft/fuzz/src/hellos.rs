@@ -7,8 +7,8 @@ use prost::Message;
 use proto::raft::HelloRequest;
 use raft::seam::{Failure, PROTOCOL};
 
+use super::input::Input;
 use crate::bad::Stage;
-use crate::input::Input;
 use crate::memory::{A, B, W};
 
 /// Of one input.

@@ -9,8 +9,8 @@ use ha::verdict::{NodeFacts, PairFacts, PeerFacts, Quorum, StorageFacts, judge};
 use raft_state::Versioned;
 use types::{Digest, Epoch, Name, Revision};
 
-use crate::input::Input;
-use crate::notice::Notice;
+use super::input::Input;
+use super::notice::Notice;
 
 /// One input.
 pub fn run(data: &[u8]) {

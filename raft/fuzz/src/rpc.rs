@@ -9,8 +9,8 @@ use raft::Health;
 use raft::seam::Failure;
 use types::NodeId;
 
+use super::input::Input;
 use crate::bad::{GroupLook, Look, Stage};
-use crate::input::Input;
 use crate::memory::{A, B, W, mirror};
 
 /// Of one input.

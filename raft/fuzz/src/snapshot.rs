@@ -8,8 +8,8 @@ use raft::Health;
 use raft::seam::Failure;
 use types::NodeId;
 
+use super::input::Input;
 use crate::bad::{FOLLOWER, Stage};
-use crate::input::Input;
 use crate::memory::W;
 use crate::memory::mirror::{chunk, labelled};
 

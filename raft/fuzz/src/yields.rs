@@ -10,8 +10,8 @@ use raft_state::yielding::{Answer, Question};
 use raft_state::{ControlLineage, Standing};
 use types::Name;
 
+use super::input::Input;
 use crate::bad::{FOLLOWER, LEADER, Stage};
-use crate::input::Input;
 use crate::memory::mirror;
 
 thread_local! {

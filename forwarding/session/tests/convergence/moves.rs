@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use session::Segment;
 use types::{Direction, Epoch, GroupId, Instant, SessionChange, SessionId, Volume};
 
-use crate::{Node, forward};
+use super::{Node, forward};
 
 const GROUPS: [GroupId; 2] = [GroupId::First, GroupId::Second];
 const NOW: Instant = Instant::START;

@@ -22,8 +22,11 @@ const LOOK: Duration = Duration::from_millis(100);
 /// The network with its cluster.
 #[derive(Debug)]
 pub struct Stage {
+    /// The network and the member processes.
     pub cluster: Cluster,
+    /// The clock for deadlines.
     pub clock: Clock,
+    /// Dual-node or dual-router.
     pub deployment: Deployment,
     /// How many takeovers both nodes knew of when they were last asked.
     pub takeovers: u64,

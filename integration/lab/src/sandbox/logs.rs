@@ -3,7 +3,6 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
 use super::Sandbox;
 
@@ -32,15 +31,14 @@ impl Sandbox {
         Ok(Some(folder))
     }
 
-    /// The ends of the logs that were written to `since`, each under its name. Of a run in CI nothing else is left.
-    pub(crate) fn last_words(&self, since: SystemTime) -> String {
+    /// The last lines of each log, for the report of a failed test.
+    pub(crate) fn log_tails(&self) -> String {
         let mut logs = Vec::new();
         // As many as can be found: the failure itself is told in any case.
         let _unreadable = find(self.directory(), DEPTH, &mut logs);
         logs.sort();
         let end_of = |log: &PathBuf| {
-            let is_fresh = fs::metadata(log).ok()?.modified().ok()? >= since;
-            let text = fs::read(log).ok().filter(|_| is_fresh)?;
+            let text = fs::read(log).ok()?;
             let text = String::from_utf8_lossy(&text);
             let earlier = text.lines().count().saturating_sub(LAST_LINES);
             let end: Vec<_> = text.lines().skip(earlier).collect();

@@ -14,7 +14,7 @@ mod logs;
 mod scratch;
 mod supervise;
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
@@ -126,6 +126,13 @@ pub fn enter() -> Result<Place, EnterError> {
         Ok("init") => Ok(Place::Outside(run_init()?)),
         _ => Ok(Place::Outside(run_outer()?)),
     }
+}
+
+/// A command for a `program` that calls [`enter`]: it gets a new sandbox even if the caller is in one.
+pub fn nested(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    command.env_remove(STAGE);
+    command
 }
 
 fn arrive() -> Result<Sandbox, EnterError> {

@@ -5,6 +5,7 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use nix::fcntl::{Flock, FlockArg};
@@ -35,7 +36,7 @@ impl Scratch {
             match fs::create_dir(&path) {
                 Ok(()) => {
                     return Ok(Self {
-                        _lock: lock(&path)?,
+                        _lock: create_lock(&path)?,
                         path,
                     });
                 }
@@ -76,7 +77,7 @@ fn sweep(parent: &Path) {
     };
     for entry in entries.flatten() {
         if entry.file_name().to_string_lossy().starts_with(PREFIX)
-            && let Ok(_ours) = lock(&entry.path())
+            && let Some(_lock) = abandoned_lock(&entry.path())
             && let Err(error) = fs::remove_dir_all(entry.path())
         {
             tracing::debug!(path = %entry.path().display(), %error, "an abandoned directory stays");
@@ -84,11 +85,39 @@ fn sweep(parent: &Path) {
     }
 }
 
-fn lock(directory: &Path) -> io::Result<Flock<File>> {
-    let file = File::options()
-        .create(true)
-        .write(true)
-        .truncate(false)
-        .open(directory.join(LOCK))?;
+/// The file gets its name only once it is locked, so another run never takes a new directory for an abandoned one.
+fn create_lock(directory: &Path) -> io::Result<Flock<File>> {
+    let pending = directory.join("lock.new");
+    let lock = try_lock(File::create(&pending)?)?;
+    fs::rename(pending, directory.join(LOCK))?;
+    Ok(lock)
+}
+
+fn abandoned_lock(directory: &Path) -> Option<Flock<File>> {
+    let lock = File::open(directory.join(LOCK)).and_then(try_lock).ok()?;
+    // If the owner has removed the file meanwhile, the directory's name may belong to a new run.
+    (lock.metadata().ok()?.nlink() > 0).then_some(lock)
+}
+
+fn try_lock(file: File) -> io::Result<Flock<File>> {
     Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|(_, errno)| errno.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn concurrent_runs_do_not_remove_each_others_directories() {
+        std::thread::scope(|scope| {
+            for _ in 0..8 {
+                scope.spawn(|| {
+                    for _ in 0..200 {
+                        let scratch = Scratch::create().unwrap();
+                        File::create_new(scratch.path().join("data")).unwrap();
+                    }
+                });
+            }
+        });
+    }
 }

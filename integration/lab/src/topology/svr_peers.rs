@@ -225,6 +225,7 @@ fn hub(options: PeerOptions) -> String {
     text
 }
 
+/// The configuration text of one adjacency.
 pub fn adjacency(path: &str, vector: &str, PeerOptions { bfd_ms, .. }: PeerOptions) -> String {
     format!(
         "{path} vector {vector}\n{path} bfd desired-tx-interval {bfd_ms}\n{path} bfd required-min-rx-interval {bfd_ms}\n\

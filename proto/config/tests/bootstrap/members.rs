@@ -3,7 +3,7 @@
 use config::bootstrap::PortChoice;
 use config::parse;
 
-use crate::sample::{LAB, SAMPLE, TLS, fails, good, with, witness};
+use crate::bootstrap::sample::{LAB, SAMPLE, TLS, fails, good, with, witness};
 
 #[test]
 fn members_are_told_apart() {

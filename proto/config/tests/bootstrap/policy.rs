@@ -2,7 +2,7 @@
 
 use config::bootstrap::WithoutQuorum;
 
-use crate::sample::{SAMPLE, fails, good, pair, witness};
+use crate::bootstrap::sample::{SAMPLE, fails, good, pair, witness};
 
 #[test]
 fn a_pair_freezes_unless_it_is_told_to_survive_whether_or_not_there_is_a_witness_now() {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use config::bootstrap::StoreChoice;
 
-use crate::sample::{SAMPLE, fails, good, with, witness};
+use crate::bootstrap::sample::{SAMPLE, fails, good, with, witness};
 
 #[test]
 fn how_far_the_farthest_member_is_has_bounds() {

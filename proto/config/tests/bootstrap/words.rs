@@ -5,7 +5,7 @@ use std::path::Path;
 use config::Problem;
 use config::bootstrap::{Security, read};
 
-use crate::sample::{LAB, TLS, fails, good, with};
+use crate::bootstrap::sample::{LAB, TLS, fails, good, with};
 
 #[test]
 fn what_is_missing_is_named_all_at_once() {

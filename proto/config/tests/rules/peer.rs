@@ -3,7 +3,7 @@
 use config::edit::{Edit, Path, diff};
 use config::valid::{Delivery, SessionRecovery};
 
-use crate::support::Site;
+use crate::rules::support::Site;
 
 const WAN: &str = "device-interface wan network-interface wan";
 const SECRET: &str = "secret 0123456789abcdefghijklmn";

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use config::valid::{Placement, StaticTarget};
 
-use crate::support::Site;
+use crate::rules::support::Site;
 
 const I: &str = " routing default-instance";
 const BGP: &str = " routing default-instance routing-protocol bgp";

@@ -1,6 +1,6 @@
 //! Owners, unicast peers, and what both halves of a virtual router have to agree on.
 
-use crate::support::Site;
+use crate::rules::support::Site;
 
 const LAN: &str = " node a device-interface lan vrrp";
 

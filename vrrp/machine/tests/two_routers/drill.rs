@@ -5,7 +5,7 @@ use std::time::Duration;
 use types::Parting;
 use vrrp_machine::{Event, MemberId};
 
-use crate::world::{Setup, World, ms};
+use crate::two_routers::world::{Setup, World, ms};
 
 fn parting(world: &World) -> Option<Parting> {
     world.nodes[0].group.claim(true, ms(0)).parting

@@ -11,8 +11,8 @@ use types::{Epoch, Instant, Parting};
 use vrrp_machine::Event;
 
 use self::script::{Fault, fault};
-use crate::pace::INTERVAL;
-use crate::world::{LATENCY, MEMBERS, Node, Setup, World, plan};
+use crate::two_routers::pace::INTERVAL;
+use crate::two_routers::world::{LATENCY, MEMBERS, Node, Setup, World, plan};
 
 /// For whoever can forward to do so, once nothing new happens: two down intervals of a node that is worse off, and the time
 /// after which a role that nobody wanted is taken back.

@@ -7,8 +7,8 @@ use vrrp_machine::{
     Action, Advert, AdvertInterval, Cause, Event, GroupState, MemberId, Priority, REHEARSAL, Report,
 };
 
-use crate::pace::{DOWN, INTERVAL};
-use crate::world::{MEMBERS, Setup, World, ms, plan};
+use crate::two_routers::pace::{DOWN, INTERVAL};
+use crate::two_routers::world::{MEMBERS, Setup, World, ms, plan};
 
 /// Whether the first node has said so.
 fn told_of(world: &World, report: &Report) -> bool {
@@ -40,11 +40,11 @@ fn a_planned_release_takes_one_message_and_does_not_come_back() {
     assert_eq!(world.active(), [1]);
     assert_eq!(world.outage + world.dual_active, Duration::ZERO);
     assert_eq!(world.nodes[0].gate, None);
-    let farewell = INTERVAL + crate::world::LATENCY;
+    let farewell = INTERVAL + crate::two_routers::world::LATENCY;
     assert!(world.both_forward <= farewell, "{:?}", world.both_forward);
     assert_eq!(world.nodes[0].group.state(), GroupState::Backup);
     // By heartbeat, there and back.
-    let after = crate::world::LATENCY * 2;
+    let after = crate::two_routers::world::LATENCY * 2;
     assert!(told_of(&world, &Report::HandedOver { after }));
 }
 
@@ -66,7 +66,7 @@ fn who_plays_dead_forwards_until_the_other_one_does() {
     assert_eq!(told, Some(Cause::Release(Parting::Drill)));
     assert_eq!(silent, Some(Cause::PeerSilent));
     // One message later than a dead one's hosts would have been served again.
-    let after = dead.outage + crate::world::LATENCY;
+    let after = dead.outage + crate::two_routers::world::LATENCY;
     let taken = Report::HandedOver { after };
     assert!(
         told_of(&world, &taken),
@@ -81,7 +81,7 @@ fn who_plays_dead_forwards_until_the_other_one_does() {
     world.run_for(Duration::from_secs(1));
     assert_eq!(world.active(), [1]);
     assert!(
-        world.dual_active <= crate::world::LATENCY,
+        world.dual_active <= crate::two_routers::world::LATENCY,
         "{:?}",
         world.dual_active
     );
@@ -144,7 +144,7 @@ fn who_plays_dead_speaks_on_the_lan_when_the_ha_links_go() {
         world.run_for(INTERVAL * REHEARSAL * 2);
         assert_eq!(world.active().len(), 1, "{millis} ms");
         assert_eq!(world.outage, Duration::ZERO, "{millis} ms");
-        let longest = crate::world::LATENCY * 2;
+        let longest = crate::two_routers::world::LATENCY * 2;
         assert!(
             world.dual_active <= longest,
             "{millis} ms: {:?}",
@@ -248,7 +248,11 @@ fn an_orderly_shutdown_hands_over_at_once() {
     world.kill(0);
     world.run_for(Duration::from_millis(100));
     assert_eq!(world.active(), [1]);
-    assert!(world.outage <= crate::world::LATENCY, "{:?}", world.outage);
+    assert!(
+        world.outage <= crate::two_routers::world::LATENCY,
+        "{:?}",
+        world.outage
+    );
 }
 
 #[test]
@@ -287,7 +291,7 @@ fn a_better_node_takes_the_role_back_only_when_it_may_preempt() {
     assert_eq!(world.active(), [0]);
     assert_eq!(world.outage, Duration::ZERO);
     assert!(
-        world.dual_active <= crate::world::LATENCY,
+        world.dual_active <= crate::two_routers::world::LATENCY,
         "{:?}",
         world.dual_active
     );

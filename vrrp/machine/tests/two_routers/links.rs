@@ -5,8 +5,8 @@ use std::time::Duration;
 use types::{Parting, PeerState};
 use vrrp_machine::{Cause, Event, GroupState, MemberId};
 
-use crate::pace::{DOWN, INTERVAL, last_cause};
-use crate::world::{LATENCY, Setup, World, plan};
+use crate::two_routers::pace::{DOWN, INTERVAL, last_cause};
+use crate::two_routers::world::{LATENCY, Setup, World, plan};
 
 const SECOND: Duration = Duration::from_secs(1);
 

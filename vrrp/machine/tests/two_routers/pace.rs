@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use vrrp_machine::{Advert, AdvertInterval, Cause, Event, MemberId, Priority};
 
-use crate::world::World;
+use crate::two_routers::world::World;
 
 pub(crate) const INTERVAL: Duration = Duration::from_millis(10);
 /// Three intervals and the skew of priority 110.

@@ -5,9 +5,9 @@ use std::time::Duration;
 use types::{Epoch, Instant, Parting, Probe};
 use vrrp_machine::{Action, Cause, Event, MemberId, Messenger};
 
-use crate::pace::{INTERVAL, last_cause};
-use crate::split::reports;
-use crate::world::{Setup, World, plan};
+use crate::two_routers::pace::{INTERVAL, last_cause};
+use crate::two_routers::split::reports;
+use crate::two_routers::world::{Setup, World, plan};
 
 const SECOND: Duration = Duration::from_secs(1);
 

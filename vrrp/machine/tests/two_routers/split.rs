@@ -5,8 +5,8 @@ use std::time::Duration;
 use types::{Epoch, NodeId};
 use vrrp_machine::{Action, Cause, Event, Messenger, Report};
 
-use crate::pace::{INTERVAL, last_cause};
-use crate::world::{LATENCY, Setup, World};
+use crate::two_routers::pace::{INTERVAL, last_cause};
+use crate::two_routers::world::{LATENCY, Setup, World};
 
 /// What either node has said of two that were Active.
 pub(crate) fn reports(world: &World) -> Vec<(Messenger, Duration)> {

@@ -5,8 +5,8 @@ use std::time::Duration;
 use types::{NodeId, Parting};
 use vrrp_machine::{Action, Cause, Event, GroupState, MemberId, Priority, StateName};
 
-use crate::pace::{DOWN, INTERVAL, SKEW, last_cause};
-use crate::world::{Setup, World, ms};
+use crate::two_routers::pace::{DOWN, INTERVAL, SKEW, last_cause};
+use crate::two_routers::world::{Setup, World, ms};
 
 #[test]
 fn a_common_start_makes_exactly_one_active_and_never_two() {
@@ -74,7 +74,7 @@ fn silent_heartbeats_shorten_the_wait_for_a_dead_node() {
         world.run_for(Duration::from_millis(100));
         assert_eq!(world.active(), [1]);
         // 15 ms without heartbeat or 15 ms without advert, then the skew.
-        let bound = Duration::from_millis(15) + crate::world::LATENCY + SKEW;
+        let bound = Duration::from_millis(15) + crate::two_routers::world::LATENCY + SKEW;
         assert!(world.outage <= bound, "{:?}", world.outage);
         assert_eq!(last_cause(&world, 1), Cause::PeerSilent);
     }
@@ -119,7 +119,7 @@ fn a_lost_link_moves_the_whole_group_at_once() {
     world.run_for(Duration::from_millis(100));
     assert_eq!(world.active(), [1]);
     assert!(
-        world.outage <= crate::world::LATENCY * 2,
+        world.outage <= crate::two_routers::world::LATENCY * 2,
         "{:?}",
         world.outage
     );
@@ -162,7 +162,7 @@ fn a_lost_link_moves_the_group_by_priority_zero_when_the_ha_links_are_cut_too() 
     world.run_for(Duration::from_millis(100));
     assert_eq!(world.active(), [1]);
     assert!(
-        world.outage <= SKEW + crate::world::LATENCY,
+        world.outage <= SKEW + crate::two_routers::world::LATENCY,
         "{:?}",
         world.outage
     );

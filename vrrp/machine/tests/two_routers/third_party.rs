@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use vrrp_machine::{Action, Cause, Event, MemberId, Priority};
 
-use crate::pace::{INTERVAL, foreign, last_cause};
-use crate::world::{Setup, World, ms};
+use crate::two_routers::pace::{INTERVAL, foreign, last_cause};
+use crate::two_routers::world::{Setup, World, ms};
 
 #[test]
 fn a_third_party_that_is_better_gets_the_whole_group_and_resignations_elsewhere() {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use vrrp_machine::{Action, Event, Handicap, MemberId};
 
-use crate::pace::{INTERVAL, foreign};
-use crate::world::{Setup, World, plan};
+use crate::two_routers::pace::{INTERVAL, foreign};
+use crate::two_routers::world::{Setup, World, plan};
 
 const SECOND: Duration = Duration::from_secs(1);
 

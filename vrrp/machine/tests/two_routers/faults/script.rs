@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use crate::world::MEMBERS;
+use crate::two_routers::world::MEMBERS;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Fault {

@@ -1,0 +1,4 @@
+//! The integration tests of `nat`, linked as one executable.
+
+mod properties;
+mod rfc4787;

@@ -1,0 +1,6 @@
+//! The integration tests of `session`, linked as one executable.
+
+mod convergence;
+mod properties;
+mod repair;
+mod rfc9293;

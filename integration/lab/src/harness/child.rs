@@ -1,0 +1,47 @@
+//! The process that runs one case.
+
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::mpsc::{RecvTimeoutError, sync_channel};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+
+use super::{Case, FAILED};
+use crate::sandbox::{self, Place, Sandbox};
+
+/// Time limit of one case.
+const TIMEOUT: Duration = Duration::from_mins(3);
+/// Environment variable that replaces [`TIMEOUT`].
+const TIMEOUT_VARIABLE: &str = "TANDEM_CASE_MINUTES";
+
+/// Runs `case` in a new sandbox. A failure prints its cause and the end of each log.
+pub(super) fn run(case: &Case) -> ExitCode {
+    match sandbox::enter() {
+        Ok(Place::Outside(code)) => return code,
+        Ok(Place::Inside(sandbox)) => {
+            let sandbox = Arc::new(sandbox);
+            match run_with_timeout(case, Arc::clone(&sandbox)) {
+                Ok(()) => return ExitCode::SUCCESS,
+                Err(error) => eprintln!("{error:#}{}", sandbox.log_tails()),
+            }
+        }
+        Err(error) => eprintln!("error: {error}"),
+    }
+    ExitCode::from(FAILED)
+}
+
+fn run_with_timeout(case: &Case, sandbox: Arc<Sandbox>) -> Result<()> {
+    let timeout = match std::env::var(TIMEOUT_VARIABLE) {
+        Ok(text) => Duration::from_mins(text.parse::<u32>().context(TIMEOUT_VARIABLE)?.into()),
+        Err(_) => TIMEOUT,
+    };
+    let (sender, result) = sync_channel(1);
+    let body = case.body;
+    std::thread::spawn(move || sender.send(body(&sandbox)));
+    match result.recv_timeout(timeout) {
+        Ok(result) => result,
+        Err(RecvTimeoutError::Timeout) => bail!("still running after {timeout:?}"),
+        Err(RecvTimeoutError::Disconnected) => bail!("the test panicked"),
+    }
+}

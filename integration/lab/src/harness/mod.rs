@@ -1,0 +1,94 @@
+//! The `main` of test targets that need the lab (`harness = false`).
+//!
+//! The kernel refuses a user namespace to a process with threads, so libtest cannot run these tests.
+//! This harness starts its own executable once per case, and each of those processes enters a sandbox.
+
+mod child;
+mod cpu;
+mod options;
+mod runner;
+
+use std::process::ExitCode;
+
+use clap::Parser as _;
+
+pub use crate::case;
+use crate::sandbox::Sandbox;
+use options::Options;
+
+/// Environment variable that tells a child process which case to run.
+const CASE_VARIABLE: &str = "TANDEM_LAB_CASE";
+/// libtest's exit code for failed tests.
+const FAILED: u8 = 101;
+
+/// A module's name and its cases. A test is named `suite::case`.
+pub type Suite = (&'static str, &'static [Case]);
+
+/// One test. It fails by an error, a panic or a timeout.
+#[derive(Debug)]
+pub struct Case {
+    name: &'static str,
+    body: fn(&Sandbox) -> anyhow::Result<()>,
+    is_slow: bool,
+    is_exclusive: bool,
+}
+
+/// Makes a [`Case`] that is named after its function.
+#[macro_export]
+macro_rules! case {
+    ($body:path) => {
+        $crate::harness::Case::new(stringify!($body), $body)
+    };
+}
+
+impl Case {
+    /// A case that runs by default, in parallel with others.
+    pub const fn new(name: &'static str, body: fn(&Sandbox) -> anyhow::Result<()>) -> Self {
+        Self {
+            name,
+            body,
+            is_slow: false,
+            is_exclusive: false,
+        }
+    }
+
+    /// Moves the case to the full tier: it runs only with `--ignored` or `--include-ignored`.
+    #[must_use]
+    pub const fn slow(mut self) -> Self {
+        self.is_slow = true;
+        self
+    }
+
+    /// Runs the case alone, because it saturates the CPUs or needs them idle.
+    #[must_use]
+    pub const fn exclusive(mut self) -> Self {
+        self.is_exclusive = true;
+        self
+    }
+}
+
+/// Runs the cases that the command line selects. Call it before starting any thread.
+pub fn main(suites: &[Suite]) -> ExitCode {
+    let mut tests = suites.iter().flat_map(|(suite, cases)| {
+        cases
+            .iter()
+            .map(move |case| (format!("{suite}::{}", case.name), case))
+    });
+    if let Ok(wanted) = std::env::var(CASE_VARIABLE) {
+        let Some((_, case)) = tests.find(|(name, _)| *name == wanted) else {
+            eprintln!("error: {CASE_VARIABLE} names no test: {wanted}");
+            return ExitCode::from(FAILED);
+        };
+        return child::run(case);
+    }
+    let options = Options::parse();
+    let (selected, filtered_out): (Vec<_>, Vec<_>) =
+        tests.partition(|(name, case)| options.selects(name, case.is_slow));
+    if options.list {
+        for (name, _) in selected {
+            println!("{name}: test");
+        }
+        return ExitCode::SUCCESS;
+    }
+    runner::run(selected, filtered_out.len(), &options)
+}

@@ -1,0 +1,4 @@
+//! The integration tests of `sim`, linked as one executable.
+
+mod mutants;
+mod simulation;

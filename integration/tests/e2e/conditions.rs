@@ -1,0 +1,175 @@
+//! What is tracked of a node itself moves the role like a neighbour that is lost.
+
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use integration::packages::program;
+use integration::reply::{list, word};
+use integration::{Files, Pair, sockets, wait};
+use lab::cluster::Member;
+use lab::harness::{Case, case};
+use lab::link::{Cut, Plug};
+use lab::process::Process;
+use lab::sandbox::Sandbox;
+use lab::topology::pair_witness::SERVER;
+use lab::topology::{Side, SiteOptions, dual_router};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use runtime::Clock;
+
+use crate::TANDEM;
+
+pub(crate) const CASES: &[Case] = &[
+    case!(the_role_leaves_a_router_whose_program_stands_still),
+    case!(who_preempts_waits_for_its_sessions),
+    case!(the_role_leaves_a_node_without_its_uplink_and_stops_flapping),
+];
+
+fn preempting(site: &str) -> String {
+    site.replace(" priority  ", " preempt  true\n priority  ")
+}
+
+fn state(pair: &Pair, side: Side) -> Result<String> {
+    let reply = pair.show(side, "redundancy-groups")?;
+    let conditions = list(&reply, "groups")
+        .iter()
+        .flat_map(|it| list(it, "conditions"));
+    Ok(conditions.map(|it| word(it, "state")).collect())
+}
+
+fn the_role_leaves_a_router_whose_program_stands_still(sandbox: &Sandbox) -> Result<()> {
+    // Longer than the kernel keeps it, and no other process's.
+    let name = format!(
+        "t{}-name-of-a-program",
+        Clock::start().unix_millis() % 100_000_000
+    );
+    let options = SiteOptions {
+        advertisement_ms: integration::ALONE_ON_THE_LAN_MS,
+        ..SiteOptions::default()
+    };
+    let files = |side, home: &_| {
+        let mut files = dual_router::files(side, home, options, "allow");
+        for file in &mut files {
+            file.text = preempting(&file.text);
+        }
+        files
+    };
+    let (mut pair, first) = Pair::of_two_routers(sandbox, TANDEM, files)?;
+    let file = pair.directory().join(&name);
+    std::os::unix::fs::symlink(program("cat")?, &file)?;
+    nix::unistd::mkfifo(&file.with_extension("in"), nix::sys::stat::Mode::S_IRWXU)?;
+    let mut waits = Command::new(&file);
+    waits.arg(file.with_extension("in"));
+    let process = Process::start(
+        &pair.network.client,
+        "cat",
+        waits,
+        &file.with_extension("log"),
+    )?;
+    let id = Pid::from_raw(process.id().try_into()?);
+    let line = format!(
+        "config authority router edge-a redundancy-group pair track-process {name} weight 20\n"
+    );
+    pair.commit(first, &(pair.runs(first)? + &line))?
+        .is(0, &["is committed"])?;
+    wait::until_true("the program to be seen", || {
+        Ok(state(&pair, first)? == "holds")
+    })?;
+    pair.nobody_moves(first, Duration::from_secs(1))?;
+
+    kill(id, Signal::SIGSTOP)?;
+    pair.active(first.other())?;
+    let verdict = pair.show(first, "ha")?.to_string();
+    ensure!(
+        verdict.contains(&format!("tracked process {name}")),
+        "{verdict}"
+    );
+    kill(id, Signal::SIGCONT)?;
+    wait::until_true("it to go on", || Ok(state(&pair, first)? == "returning"))?;
+    pair.nobody_moves(first.other(), Duration::from_secs(2))?;
+    pair.active(first)?;
+    drop(process);
+    pair.active(first.other()).map(drop)
+}
+
+fn who_preempts_waits_for_its_sessions(sandbox: &Sandbox) -> Result<()> {
+    let weight = "config authority router pair redundancy-group pair sessions-weight 50\n";
+    let edit = |name: &str, text: &str| match name {
+        "site.conf" => preempting(text) + weight,
+        _ => text.to_owned(),
+    };
+    let files = Files {
+        edit: &edit,
+        ..Files::default()
+    };
+    let (mut pair, _) = Pair::start_all(sandbox, TANDEM, files)?;
+    pair.active(Side::A)?;
+    pair.verdict(Side::A, "protected")?;
+    pair.kill(Member::Node(Side::A))?;
+    pair.active(Side::B)?;
+    let listener = sockets::listener(&pair.network.server, SERVER.into())?;
+    let mut client = sockets::connect(&pair.network.client, listener.local_addr()?)?;
+    let mut server = listener.accept()?.0;
+
+    // It hears the advertisements of a worse router, and nothing of its sessions.
+    pair.separate(Side::A, &[])?;
+    pair.start(Member::Node(Side::A))?;
+    wait::until_true("it to miss them", || Ok(state(&pair, Side::A)? == "fails"))?;
+    pair.nobody_moves(Side::B, Duration::from_secs(3))?;
+    pair.reunite(Side::A, &[])?;
+    pair.active(Side::A)?;
+    sockets::bulk(&mut client, &mut server)
+}
+
+/// The uplink is of node a alone, and no member of the group.
+fn the_role_leaves_a_node_without_its_uplink_and_stops_flapping(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let network = &pair.network;
+    network.switch.bridge("uplink")?;
+    let host = &network.node(Side::A).host;
+    let uplink = network.switch.connect(host, Plug::new("uplink", "up0"))?;
+    let commit = |below: &str, lines: &[&str]| {
+        let line = |line: &&str| ["config authority router pair ", below, line, "\n"].concat();
+        let text = pair.runs(first)? + &lines.iter().map(line).collect::<String>();
+        pair.commit(first, &text)?.did("runs it")
+    };
+    let interface = [
+        "interface-name up0",
+        "network-interface up global-id 9",
+        "network-interface up address 198.51.100.1 prefix-length 24",
+    ];
+    commit("node a device-interface up ", &interface)?;
+    wait::until_true("the uplink to be up", || {
+        let reply = pair.show(Side::A, "interfaces")?;
+        let mut interfaces = list(&reply, "interfaces").iter();
+        Ok(interfaces.any(|it| word(it, "name") == "up" && word(it, "oper") == "up"))
+    })?;
+    commit(
+        "redundancy-group pair ",
+        &["track-interface a up weight 50", "revert policy immediate"],
+    )?;
+    wait::until_true("the uplink to be seen", || {
+        Ok(state(&pair, Side::A)? == "holds")
+    })?;
+    pair.active(Side::A)?;
+    pair.network.cut(Side::A, &uplink, Cut::Carrier)?;
+    pair.active(Side::B)?;
+    ensure!(state(&pair, Side::A)? == "fails");
+    pair.network.restore(Side::A, &uplink)?;
+    pair.active(Side::A)?;
+
+    // It may go back three times in an hour, and has done so once or twice.
+    let lan = pair.network.node(Side::A).lan.clone();
+    for _ in 0..3 {
+        pair.network.cut(Side::A, &lan, Cut::Carrier)?;
+        pair.active(Side::B)?;
+        pair.network.restore(Side::A, &lan)?;
+        wait::until_true("the role to go back, or to be held", || {
+            let groups = pair.show(Side::B, "redundancy-groups")?.to_string();
+            Ok(groups.contains("3 times within an hour") || pair.ha(Side::A)?.is_active())
+        })?;
+    }
+    pair.alarmed(Side::A, "role-held")?;
+    pair.nobody_moves(Side::B, Duration::from_secs(1))
+}

@@ -1,0 +1,78 @@
+//! End-to-end tests of the `tandem` binary in network namespaces. They need no root and no packages.
+
+mod addresses;
+mod conditions;
+mod configure;
+mod devices;
+mod drift;
+mod dual_router;
+mod elections;
+mod fabric;
+mod failover;
+mod film;
+mod follower;
+mod forwarding;
+mod freeze;
+mod garbage;
+mod groups;
+mod icmp_errors;
+mod links;
+mod management;
+mod members;
+mod membership;
+mod not_a_file;
+mod operator;
+mod orders;
+mod processors;
+mod robustness;
+mod routes;
+mod split;
+mod support;
+mod survivor;
+mod svr;
+mod switchover;
+mod tracking;
+
+use std::process::ExitCode;
+
+use lab::harness::{self, Suite};
+
+const TANDEM: &str = env!("CARGO_BIN_EXE_tandem");
+
+const SUITES: &[Suite] = &[
+    ("addresses", addresses::CASES),
+    ("conditions", conditions::CASES),
+    ("configure", configure::CASES),
+    ("devices", devices::CASES),
+    ("drift", drift::CASES),
+    ("dual_router", dual_router::CASES),
+    ("elections", elections::CASES),
+    ("fabric", fabric::CASES),
+    ("failover", failover::CASES),
+    ("film", film::CASES),
+    ("follower", follower::CASES),
+    ("forwarding", forwarding::CASES),
+    ("freeze", freeze::CASES),
+    ("garbage", garbage::CASES),
+    ("groups", groups::CASES),
+    ("icmp_errors", icmp_errors::CASES),
+    ("links", links::CASES),
+    ("management", management::CASES),
+    ("members", members::CASES),
+    ("membership", membership::CASES),
+    ("not_a_file", not_a_file::CASES),
+    ("operator", operator::CASES),
+    ("orders", orders::CASES),
+    ("processors", processors::CASES),
+    ("robustness", robustness::CASES),
+    ("routes", routes::CASES),
+    ("split", split::CASES),
+    ("survivor", survivor::CASES),
+    ("svr", svr::CASES),
+    ("switchover", switchover::CASES),
+    ("tracking", tracking::CASES),
+];
+
+fn main() -> ExitCode {
+    harness::main(SUITES)
+}

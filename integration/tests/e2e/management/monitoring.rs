@@ -1,0 +1,281 @@
+//! Figures, alarms and events.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, Result, ensure};
+use integration::{Files, Pair, sockets, wait};
+use lab::cluster::Member;
+use lab::sandbox::Sandbox;
+use lab::topology::Side;
+use lab::topology::pair_witness::SERVER;
+use serde_json::Value;
+use types::stat::{Family, Metric};
+
+use super::{TANDEM, field, rows, shell};
+
+pub(crate) const DETAIL: &str = "show system utilization session-processors detail";
+
+#[expect(clippy::too_many_lines, reason = "one story on one pair")]
+pub(crate) fn the_seed_s_examples_give_the_seed_s_shapes(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let typed: Vec<_> = include_str!("seed.txt").lines().collect();
+    shell(&pair, active, &typed)?.is(
+        0,
+        &["Configuration 2 is committed", "MiB of each node's disk"],
+    )?;
+    pair.both_run_the_same()?;
+    let other = active.other();
+    shell(&pair, other, &["show metrics retention"])?.is(
+        0,
+        &[
+            "180d",
+            "long        /stats/process/thread/queue/depth",
+            "Length of the queue",
+        ],
+    )?;
+
+    let usage =
+        r#"show stats process thread process-name highway | grep SessionProc | grep "cpu usage""#;
+    wait::until_true("the first mean", || {
+        let text = shell(&pair, active, &[usage])?.text;
+        let words: Vec<_> = text
+            .lines()
+            .next()
+            .unwrap_or_default()
+            .split_whitespace()
+            .collect();
+        Ok(
+            matches!(words.as_slice(), ["cpu", "usage", node, "highway", "SessionProc-00", value] if *node == active.name() && value.parse::<f64>().is_ok()),
+        )
+    })?;
+    let service_area =
+        r#"show stats traffic-eng internal-application internal-application "Service Area""#;
+    shell(&pair, active, &[service_area])?.is(
+        0,
+        &[
+            "Internal Application Traffic Engineering Stats",
+            "sent-timeout",
+            "Completed in",
+        ],
+    )?;
+    shell(
+        &pair,
+        active,
+        &["show system utilization session-processors"],
+    )?
+    .is(0, &["peakUsage", "Average"])?;
+    let both = [
+        " Node: a.pair",
+        " Node: b.pair",
+        "State:                            Normal",
+        "Time In State:                    --",
+    ];
+    shell(&pair, active, &[&format!("{DETAIL} node all")])?.is(0, &both)?;
+    pair.tell(other, &["top", "--once"])?.is(
+        0,
+        &[
+            &format!("{}: active", active.name()),
+            &format!("{}: standby", other.name()),
+        ],
+    )?;
+
+    one_session_is_found_by_its_id(&pair, active)?;
+    all_figures_are_those_of_the_registry(&pair, active)?;
+    let sent = || -> Result<f64> {
+        let stats = rows(&pair, active, "stats ha link sent", "stats")?;
+        Ok(field(stats.first().context("a link")?, "/value").parse()?)
+    };
+    wait::until_true("a hundred heartbeats", || Ok(sent()? > 100.0))?;
+    let before = sent()?;
+    shell(&pair, active, &["clear stats"])?.did("count from 0 for you")?;
+    ensure!(sent()? < before, "the counter goes on");
+    pair.check_running()
+}
+
+fn one_session_is_found_by_its_id(pair: &Pair, side: Side) -> Result<()> {
+    let server = sockets::udp(&pair.network.server, SERVER.into())?;
+    for _ in 0..2 {
+        sockets::udp_to(&pair.network.client, server.local_addr()?)?.send(b"")?;
+        sockets::receive(&server)?;
+    }
+    let id = field(
+        rows(pair, side, "sessions", "sessions")?
+            .last()
+            .context("a session")?,
+        "/id",
+    );
+    let found = rows(pair, side, &format!("sessions by-id {id}"), "sessions")?;
+    ensure!(
+        matches!(&found[..], [one] if field(one, "/id") == id),
+        "{found:?}"
+    );
+    Ok(())
+}
+
+/// A figure under another name would be neither shown nor kept. Those that need a peer or a routing protocol are tried where there is one.
+fn all_figures_are_those_of_the_registry(pair: &Pair, side: Side) -> Result<()> {
+    let of_peers = [Family::Metadata, Family::SessionRecovery, Family::PeerPaths];
+    for family in Family::ALL.into_iter().filter(|it| !of_peers.contains(it)) {
+        wait::until_true(family.table().path, || {
+            let stats = rows(
+                pair,
+                side,
+                &format!("stats {}", family.table().path),
+                "stats",
+            )?;
+            let mut shown: Vec<_> = stats.iter().map(|it| field(it, "/metric")).collect();
+            shown.dedup();
+            let known = family.metrics().map(Metric::words);
+            let known: Vec<_> = known
+                .filter(|it| !["convergence-time", "programming-latency"].contains(&it.as_str()))
+                .collect();
+            ensure!(shown == known, "{shown:?} instead of {known:?}");
+            Ok(true)
+        })?;
+    }
+    Ok(())
+}
+
+#[expect(clippy::too_many_lines, reason = "one story on one pair")]
+pub(crate) fn history_and_events_outlive_their_node_and_are_whole_when_it_is_back(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let second = first.other();
+    let lines = [
+        "config authority router pair system metrics retention short interval 1s",
+        "config authority router pair system metrics retention intermediate interval 2s",
+        "config authority metrics-profile lan metric /stats/interface/up",
+        "config authority metrics-profile lan filter interface value lan",
+        "config authority router pair system metrics profile lan retention intermediate",
+        "config authority alarm-shelving shelf works category system",
+        "commit",
+    ];
+    shell(&pair, first, &lines)?.did("is committed")?;
+    // Of a node, as the other or itself has it: its points, and the gaps between them.
+    let history = |pair: &Pair, at: Side, of: Side| -> Result<(Vec<Value>, usize)> {
+        let all = rows(
+            pair,
+            at,
+            &format!(
+                "stats ha node active --since 10m --points 2000 --node {}",
+                of.name()
+            ),
+            "series",
+        )?;
+        let list = |name| {
+            all.first()
+                .and_then(|it| it.get(name)?.as_array().cloned())
+                .unwrap_or_default()
+        };
+        let points = list("points");
+        let breaks = points
+            .iter()
+            .zip(points.iter().skip(1))
+            .filter(|(one, next)| field(one, "/to_unix_ms") != field(next, "/from_unix_ms"));
+        let breaks = breaks.count();
+        ensure!(
+            list("gaps").len() > breaks,
+            "each is told, and the time before the first point"
+        );
+        Ok((points, breaks))
+    };
+    wait::until_true("three samples on the other node", || {
+        Ok(history(&pair, second, first)?.0.len() >= 3)
+    })?;
+
+    wait::until_true("the one series of the profile in its tier", || {
+        let mut tiers = rows(&pair, first, "metrics retention", "tiers")?;
+        tiers.retain(|it| field(it, "/of_node") == first.name() && field(it, "/tier") != "short");
+        Ok(tiers.iter().map(|it| field(it, "/series")).eq(["1", "0"]))
+    })?;
+
+    let (before, _) = history(&pair, first, first)?;
+    pair.fail(first)?;
+    pair.active(second)?;
+    let (copy, _) = history(&pair, second, first)?;
+    ensure!(
+        copy.len() + 4 >= before.len() && !copy.is_empty(),
+        "{} of {} points",
+        copy.len(),
+        before.len()
+    );
+    wait::until_true("the figures of that takeover", || {
+        let stats = rows(&pair, second, "stats ha failover", "stats")?;
+        let values = stats.iter().filter_map(|it| it.get("value")?.as_f64());
+        Ok(
+            matches!(values.collect::<Vec<_>>()[..], [1.0, detected, all, ..] if 0.0 < detected && detected < all),
+        )
+    })?;
+    shell(&pair, second, &["show version node all"])?.is(6, &["Answered by", "nothing of node"])?;
+    let kinds = |pair: &Pair, view| -> Result<Vec<_>> {
+        Ok(rows(pair, second, view, "alarms")?
+            .iter()
+            .map(|it| field(it, "/kind"))
+            .collect())
+    };
+    wait::until_true("an alarm about the node, on the shelf", || {
+        Ok(kinds(&pair, "alarms shelved")?.contains(&"peer".to_owned()))
+    })?;
+    ensure!(!kinds(&pair, "alarms")?.contains(&"peer".to_owned()));
+
+    pair.network.plug_in(first)?;
+    pair.start(Member::Node(first))?;
+    pair.ready()?;
+    let (meanwhile, _) = history(&pair, second, second)?;
+    wait::until_true("both histories on both nodes", || {
+        let (own, breaks) = history(&pair, first, first)?;
+        ensure!(
+            own.starts_with(&before) && breaks >= 1,
+            "its death is a gap, and costs nothing that it had"
+        );
+        Ok(history(&pair, second, first)?.0.starts_with(&own)
+            && history(&pair, first, second)?.0.starts_with(&meanwhile))
+    })?;
+    for counted in [
+        "ha link bytes",
+        "ha raft commit-index",
+        "ha raft proposals",
+        "ha raft proposal-latency",
+        "ha link up-transitions",
+    ] {
+        let stats = rows(&pair, second, &format!("stats {counted}"), "stats")?;
+        let least = if counted.ends_with("up-transitions") {
+            2.0
+        } else {
+            1.0
+        };
+        ensure!(
+            stats
+                .iter()
+                .any(|it| it.get("value").and_then(Value::as_f64) >= Some(least)),
+            "{counted}: {stats:?}"
+        );
+    }
+    // Either it has led all the time, and missed the other node; or it has not.
+    let troubles = ["append-failures", "leader-changes"]
+        .map(|it| rows(&pair, second, &format!("stats ha raft {it}"), "stats"));
+    ensure!(
+        troubles
+            .into_iter()
+            .flatten()
+            .flatten()
+            .any(|it| it.get("value").and_then(Value::as_f64) > Some(0.0))
+    );
+    wait::until_true("one log on both nodes, and no alarm about the node", || {
+        let [a, b] = Side::BOTH.map(|side| rows(&pair, side, "events --rows all", "events"));
+        let (a, b) = (a?, b?);
+        let takes_over = |it: &Value| {
+            field(it, "/node") == second.name()
+                && field(it, "/message")
+                    .to_lowercase()
+                    .contains("is active here")
+        };
+        let numbers: BTreeSet<_> = a.iter().map(|it| field(it, "/sequence")).collect();
+        ensure!(numbers.len() == a.len(), "a number comes twice: {a:?}");
+        Ok(a == b
+            && a.iter().any(takes_over)
+            && !kinds(&pair, "alarms shelved")?.contains(&"peer".to_owned()))
+    })?;
+    pair.check_running()
+}

@@ -1,0 +1,162 @@
+//! FRR as the provider's gateway: its bfdd and our nodes find each other, agree on a pace, and part in peace.
+
+use std::fmt::Write as _;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use anyhow::{Result, ensure};
+use integration::frr::Frr;
+use integration::{Files, Pair, wait};
+use lab::cluster::Member;
+use lab::harness::{Case, case};
+use lab::host::Change;
+use lab::link::Cut;
+use lab::sandbox::Sandbox;
+use lab::topology::Side;
+use lab::topology::pair_witness::{SERVER, SERVER_V6, net};
+use serde_json::Value;
+
+use crate::TANDEM;
+
+pub(crate) const CASES: &[Case] = &[case!(
+    bfdd_and_both_nodes_agree_on_a_session_in_both_families
+)];
+
+/// A host behind the gateway; the same machine plays it.
+const FAR: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 7);
+const FAR_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 9, 0, 0, 0, 0, 7);
+/// Of both nodes: with the gateway and with the host behind it, in two families.
+const SESSIONS: usize = 8;
+
+/// The nodes' own addresses on the WAN, each with the gateway's of the same family.
+fn ends() -> Result<[(IpAddr, IpAddr); SESSIONS]> {
+    Ok([
+        (Side::A.wan().into(), SERVER.into()),
+        (Side::B.wan().into(), SERVER.into()),
+        ("2001:db8:2::2".parse()?, SERVER_V6.into()),
+        ("2001:db8:2::3".parse()?, SERVER_V6.into()),
+        (Side::A.wan().into(), FAR.into()),
+        (Side::B.wan().into(), FAR.into()),
+        ("2001:db8:2::2".parse()?, FAR_V6.into()),
+        ("2001:db8:2::3".parse()?, FAR_V6.into()),
+    ])
+}
+
+fn bfdd_and_both_nodes_agree_on_a_session_in_both_families(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let server = &pair.network.server;
+    server.apply(&[Change::Up("lo"), Change::Address("lo", net(FAR, 32))])?;
+    server.apply(&[Change::Address("lo", net(FAR_V6, 128))])?;
+    // With BFD that alone counts.
+    server.set("ipv4.icmp_echo_ignore_all", "1")?;
+    let gateway = Frr::start(server, pair.directory(), "bfdd", &configuration()?)?;
+    let text = pair.runs(active)? + &tracking();
+    pair.commit(active, &text)?.is(0, &["is committed"])?;
+
+    says(&gateway, "all sessions to be up at their pace", |peer| {
+        let timers = ["remote-transmit-interval", "remote-receive-interval"];
+        peer.get("status") == Some(&"up".into())
+            && timers.iter().all(|name| peer.get(name) == Some(&50.into()))
+    })?;
+    for side in Side::BOTH {
+        wait::until_true("our sessions to be up", || {
+            let reply = pair.show(side, "redundancy-groups")?;
+            let tracked = reply.pointer("/groups/0/tracked").and_then(Value::as_array);
+            let is_up = |one: &Value| {
+                one.pointer("/bfd/state") == Some(&"up".into())
+                    && one.pointer("/bfd/detection_time_us") == Some(&150_000.into())
+            };
+            Ok(tracked
+                .is_some_and(|tracked| tracked.len() == SESSIONS / 2 && tracked.iter().all(is_up)))
+        })?;
+    }
+
+    // Nothing speaks against the node that stands by.
+    let order = ["request", "ha", "switchover", "--dry-run"];
+    // A busy machine may have moved it, at this pace.
+    let active = wait::until("the role to be free to move", || {
+        let is_free = |side: &Side| {
+            pair.tell(*side, &order)
+                .is_ok_and(|told| told.exit == Some(0))
+        };
+        Ok(Side::BOTH.into_iter().find(is_free))
+    })?;
+
+    // A link that leads nowhere: both ends see it, and the role leaves it.
+    let wan = pair.network.node(active).wan.clone();
+    pair.network.cut(active, &wan, Cut::Silent)?;
+    pair.active(active.other())?;
+    pair.network.restore(active, &wan)?;
+    says(&gateway, "all sessions to be up again", |peer| {
+        peer.get("status") == Some(&"up".into())
+    })?;
+    pair.ready()?;
+
+    // Who stops is no failure.
+    let left = own_addresses(active.other())?;
+    pair.terminate(Member::Node(active.other()))?;
+    says(&gateway, "the node that stops to have said so", |peer| {
+        let address = peer.get("peer").and_then(Value::as_str).unwrap_or_default();
+        let has_left = left.iter().any(|left| left.to_string() == address);
+        !has_left || peer.get("remote-diagnostic") == Some(&"administratively down".into())
+    })
+}
+
+/// The gateway and the host behind it are tracked by BFD.
+fn tracking() -> String {
+    let mut text = String::new();
+    let track = "config authority router pair redundancy-group pair track";
+    let _infallible = writeln!(text, "{track} {FAR} gateway-ip {SERVER}");
+    let _infallible = writeln!(text, "{track} {FAR_V6} gateway-ip {SERVER_V6}");
+    for address in [
+        IpAddr::from(SERVER),
+        SERVER_V6.into(),
+        FAR.into(),
+        FAR_V6.into(),
+    ] {
+        let bfd = format!("{track} {address} bfd");
+        for (leaf, value) in [
+            ("desired-tx-interval", 50),
+            ("required-min-rx-interval", 50),
+        ] {
+            let _infallible = writeln!(text, "{bfd} {leaf} {value}");
+        }
+    }
+    text
+}
+
+fn own_addresses(side: Side) -> Result<[IpAddr; 2]> {
+    let [(a4, _), (b4, _), (a6, _), (b6, _), ..] = ends()?;
+    Ok(match side {
+        Side::A => [a4, a6],
+        Side::B => [b4, b6],
+    })
+}
+
+/// Waits until this is so of every session of bfdd.
+fn says(gateway: &Frr, what: &str, is_so: impl Fn(&Value) -> bool) -> Result<()> {
+    wait::until(what, || {
+        let peers = gateway.show("bfd peers")?;
+        ensure!(
+            peers.len() == SESSIONS && peers.iter().all(&is_so),
+            "{peers:#?}"
+        );
+        Ok(Some(()))
+    })
+}
+
+fn configuration() -> Result<String> {
+    let mut text = "bfd\n".to_owned();
+    for (node, own) in ends()? {
+        let (before, behind) = if own == FAR || own == FAR_V6 {
+            ("multihop", "")
+        } else {
+            ("", "interface wan0")
+        };
+        let _infallible = write!(
+            text,
+            " peer {node} {before} local-address {own} {behind}\n  receive-interval 50\n  transmit-interval 50\n  \
+             no shutdown\n !\n"
+        );
+    }
+    Ok(text + "!\n")
+}

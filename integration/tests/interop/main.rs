@@ -1,0 +1,47 @@
+//! End-to-end tests against other programs: routing and VRRP daemons, API clients and Prometheus.
+//!
+//! `.ci/run packages tools` installs them; `cargo test --workspace --test interop` runs the tests.
+
+mod frr;
+mod observe;
+mod onlookers;
+mod peers;
+mod protocols;
+mod svr_peers;
+
+use std::process::ExitCode;
+
+use integration::packages;
+use lab::harness::{self, Suite};
+
+const TANDEM: &str = env!("CARGO_BIN_EXE_tandem");
+
+/// One program of each Debian package that the tests need.
+const PROGRAMS: &[(&str, &str)] = &[
+    ("bird", "bird2"),
+    ("conntrack", "conntrack"),
+    ("ethtool", "ethtool"),
+    ("ip", "iproute2"),
+    ("keepalived", "keepalived"),
+    ("nft", "nftables"),
+    ("tshark", "tshark"),
+    ("zebra", "frr"),
+];
+
+/// The longest suites start first.
+const SUITES: &[Suite] = &[
+    ("onlookers", onlookers::CASES),
+    ("protocols", protocols::CASES),
+    ("svr_peers", svr_peers::CASES),
+    ("peers", peers::CASES),
+    ("frr", frr::CASES),
+    ("observe", observe::CASES),
+];
+
+fn main() -> ExitCode {
+    if let Err(missing) = packages::installed(PROGRAMS) {
+        eprintln!("error: {missing:#}");
+        return ExitCode::FAILURE;
+    }
+    harness::main(SUITES)
+}

@@ -1,0 +1,38 @@
+//! `tandem lab observe`: Debian's Prometheus scrapes a pair through a failover, and tells of it afterwards.
+
+use anyhow::{Context as _, Result};
+use lab::harness::{Case, case};
+use lab::sandbox::{self, Sandbox};
+use serde_json::Value;
+
+use crate::TANDEM;
+
+pub(crate) const CASES: &[Case] = &[case!(prometheus_knows_who_was_away_and_who_has_taken_over)];
+
+fn prometheus_knows_who_was_away_and_who_has_taken_over(_: &Sandbox) -> Result<()> {
+    let mut command = sandbox::nested(TANDEM);
+    let output = command.args(["lab", "observe", "--json"]).output()?;
+    let told = String::from_utf8_lossy(&output.stdout);
+    assert!(
+        output.status.success(),
+        "{told}\n{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    let object: Value = told.lines().next_back().context("no output")?.parse()?;
+    let answers = object
+        .get("answers")
+        .and_then(Value::as_array)
+        .context("no answers")?;
+    let answer = |question: &str, node: &str| {
+        let row = answers.iter().find(|it| it["question"] == question)?;
+        row.get(node)?.as_f64()
+    };
+    let has_seen_it = |(dead, survivor): (&str, &str)| {
+        answer("Was away", dead) == Some(1.0) && answer("Takeovers", survivor) >= Some(1.0)
+    };
+    assert!(
+        [("a", "b"), ("b", "a")].into_iter().any(has_seen_it),
+        "{told}"
+    );
+    Ok(())
+}

@@ -1,0 +1,170 @@
+//! The API, its WebSocket, the web page and the telemetry, tried by other people's clients: the scripts of `integration/onlookers`.
+//!
+//! Each has a router of its own, runs on the witness's host, and says on a socket what is to happen to the nodes.
+
+mod hasty;
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::os::unix::net::UnixListener;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use hasty::Hasty;
+use integration::{Pair, api, packages, wait};
+use lab::cluster::Member;
+use lab::harness::Case;
+use lab::sandbox::Sandbox;
+use lab::topology::{Arbiter, Side};
+use nix::sys::signal::Signal;
+
+use crate::TANDEM;
+
+pub(crate) const CASES: &[Case] = &[
+    Case::new(
+        "rest_is_what_its_description_says_and_lets_each_role_do_its_own",
+        |it| run(it, "rest"),
+    ),
+    Case::new("websocket_conforms_on_one_node", |it| {
+        run_with(it, "conformance", Arbiter::Alone)
+    }),
+    Case::new("websocket_conforms_on_a_node_of_a_pair", |it| {
+        run(it, "conformance")
+    }),
+    Case::new("websocket_conforms_across_nodes", |it| run(it, "cluster")),
+    Case::new(
+        "websocket_loses_nothing_when_nodes_are_killed_under_load",
+        |it| run(it, "rounds"),
+    ),
+    Case::new("websocket_streams_outlive_their_owner", |it| {
+        run(it, "streams")
+    }),
+    Case::new("websocket_sessions_go_by_no_wall_clock", |it| {
+        run(it, "clocks")
+    }),
+    Case::new("websocket_outlasts_bad_clients", |it| run(it, "abuse")),
+    Case::new("the_page_shows_each_view_and_outlives_its_node", |it| {
+        run(it, "page")
+    }),
+    Case::new("a_collector_gets_one_trace_of_both_nodes", |it| {
+        run(it, "collector")
+    }),
+    Case::new("websocket_sessions_pass_between_versions", |it| {
+        previous()?;
+        run(it, "skew")
+    })
+    .slow(),
+];
+
+fn previous() -> Result<String> {
+    std::env::var("TANDEM_PREVIOUS").context(
+        "TANDEM_PREVIOUS must name the binary of the last release; '.ci/run slow' builds it",
+    )
+}
+
+fn program() -> String {
+    std::env::var("TANDEM_PROGRAM").unwrap_or(TANDEM.to_owned())
+}
+
+fn run(sandbox: &Sandbox, script: &str) -> Result<()> {
+    run_with(sandbox, script, Arbiter::Witness)
+}
+
+fn run_with(sandbox: &Sandbox, script: &str, arbiter: Arbiter) -> Result<()> {
+    packages::installed(&[("chromium", "chromium")])?;
+    let target = Path::new(env!("CARGO_TARGET_TMPDIR"));
+    let python = target.join("python/bin/python");
+    ensure!(
+        python.exists(),
+        "the Python clients are missing: install them with '.ci/run tools'"
+    );
+    let scripts = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../integration/onlookers");
+    let users = std::fs::read_to_string(scripts.join("users.conf"))?;
+    let lines: Vec<_> = users
+        .lines()
+        .filter(|line| !line.starts_with('#'))
+        .map(str::to_owned)
+        .collect();
+    let (mut pair, mut hasty) = (api::start_with(sandbox, &program(), arbiter, &lines)?, None);
+    let listener = UnixListener::bind(pair.directory().join("orders"))?;
+    listener.set_nonblocking(true)?;
+    let mut command = Command::new(python);
+    command
+        .args(["-B", "-u"])
+        .arg(scripts.join(script).with_extension("py"))
+        .current_dir(pair.directory());
+    command
+        .env("TANDEM_PROGRAM", program())
+        .env("TANDEM_SCREENSHOTS", target.join("screenshots"));
+    let mut child = pair.network.witness.spawn(command)?;
+    let (orders, _) = wait::until("the script to begin", || Ok(Some(listener.accept()?)))?;
+    for order in BufReader::new(&orders).lines() {
+        let answer = follow(&mut pair, &mut hasty, &order?)
+            .unwrap_or_else(|error| format!("failed: {error:#}"));
+        writeln!(&orders, "{}", answer.replace('\n', " | "))?;
+    }
+    let words = Side::BOTH.map(|side| pair.last_words(Member::Node(side), 15));
+    ensure!(
+        child.wait()?.success(),
+        "{script}.py has failed\nlog of a:\n{}\nlog of b:\n{}",
+        words[0],
+        words[1]
+    );
+    pair.check_running()
+}
+
+fn follow(pair: &mut Pair, hasty: &mut Option<Hasty>, order: &str) -> Result<String> {
+    let (verb, name) = order
+        .split_once(' ')
+        .context("an order is a verb and a member")?;
+    let member = Member::ALL
+        .into_iter()
+        .find(|it| it.name() == name)
+        .context("no such member")?;
+    match (verb, member) {
+        ("ready", _) => return Ok(pair.ready()?.name().to_owned()),
+        ("pid", _) => return Ok(pair.process_id(member)?.to_string()),
+        ("start", _) => pair.start(member)?,
+        ("start-adrift", _) => pair.start_by(member, adrift(&pair.home(member))?)?,
+        ("start-previous", _) => pair.start_by(member, Command::new(previous()?))?,
+        ("hasten", Member::Witness) => {
+            *hasty = Some(Hasty::start(pair.host(member), pair.directory())?);
+        }
+        ("leap", Member::Witness) => hasty.as_ref().context("nobody is hasty")?.leap(),
+        ("kill", _) => pair.kill(member)?,
+        ("stop", _) => ensure!(
+            pair.terminate(member)?.success(),
+            "it has failed at its end"
+        ),
+        ("pause", _) => pair.signal(member, Signal::SIGSTOP)?,
+        ("resume", _) => pair.signal(member, Signal::SIGCONT)?,
+        ("power-off", Member::Node(side)) => pair.fail(side)?,
+        ("plug-in", Member::Node(side)) => pair.network.plug_in(side)?,
+        // A network namespace, for `nsenter`.
+        ("host", _) => return Ok(pair.host(member).netns().path().display().to_string()),
+        ("client", _) => return Ok(pair.network.client.netns().path().display().to_string()),
+        _ => bail!("no such order"),
+    }
+    Ok("done".to_owned())
+}
+
+/// The program with a wall clock that is off by what the file `faketime` in `home` says, from one second to the next.
+fn adrift(home: &Path) -> Result<Command> {
+    let library = format!(
+        "/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1",
+        std::env::consts::ARCH
+    );
+    ensure!(
+        Path::new(&library).exists(),
+        "a package is missing: install it with: sudo apt-get install libfaketime"
+    );
+    let mut command = Command::new(program());
+    command
+        .env("LD_PRELOAD", library)
+        .env("FAKETIME_TIMESTAMP_FILE", home.join("faketime"))
+        .envs(
+            ["CACHE_DURATION", "DONT_FAKE_MONOTONIC", "DISABLE_SHM"]
+                .map(|it| (format!("FAKETIME_{it}"), "1")),
+        );
+    Ok(command)
+}

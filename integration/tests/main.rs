@@ -1,0 +1,4 @@
+//! Checks of the repository itself: crate dependencies and the manual.
+
+mod architecture;
+mod manual;

@@ -1,0 +1,12 @@
+//! The integration tests of `config`, linked as one executable.
+
+mod bootstrap;
+mod edit;
+mod fuzz_bodies;
+mod grammar;
+mod leaves;
+mod limits;
+mod manual;
+mod properties;
+mod rules;
+mod sample;
