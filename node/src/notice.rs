@@ -5,7 +5,8 @@ use raft_state::Versioned;
 use serde::{Deserialize, Serialize};
 use types::{Instant, NodeId};
 
-/// A report on its way; a node of another version does not read it and takes it as missing.
+/// The status that a node sends to its peer. Add fields as extensions of [`Versioned`], which every build skips
+/// if it does not know them; a peer ignores a status with another version byte.
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) struct Notice(pub(crate) Report);
 

@@ -88,17 +88,18 @@ pub(crate) enum ConfigurationError {
     Gone,
 }
 
-/// Checks the agreed text again: it was valid when it was committed, perhaps by a newer version. `None`
-/// without one.
+/// Loads the committed configuration; `None` without one.
 pub(crate) fn check(state: &ControlState) -> Option<Result<Running, ConfigurationError>> {
     let record = state.config()?;
     let origin = format!("committed configuration {}", record.revision);
-    Some(parse(&record.text, origin).map(|valid| Running {
-        revision: record.revision,
-        record: Arc::new(record.clone()),
-        foundation: foundation(state),
-        valid: Arc::new(valid),
-    }))
+    Some(
+        described(config::load(&record.text), origin).map(|valid| Running {
+            revision: record.revision,
+            record: Arc::new(record.clone()),
+            foundation: foundation(state),
+            valid: Arc::new(valid),
+        }),
+    )
 }
 
 /// The last survivor's foundation of the control group.
@@ -260,14 +261,17 @@ fn read_first(path: &Path) -> Result<(String, Valid), ConfigurationError> {
         path: path.to_owned(),
         source,
     })?;
-    let valid = parse(&text, path.display().to_string())?;
+    let valid = described(config::check(&text), path.display().to_string())?;
     for warning in valid.warnings() {
         tracing::warn!(%warning, file = %path.display(), "configuration");
     }
     Ok((text, valid))
 }
 
-fn parse(text: &str, origin: String) -> Result<Valid, ConfigurationError> {
+fn described(
+    result: Result<Valid, Vec<Problem>>,
+    origin: String,
+) -> Result<Valid, ConfigurationError> {
     let invalid = |problems: Vec<Problem>| {
         let list: Vec<_> = problems.iter().map(ToString::to_string).collect();
         ConfigurationError::Invalid {
@@ -275,10 +279,7 @@ fn parse(text: &str, origin: String) -> Result<Valid, ConfigurationError> {
             list: list.join("\n"),
         }
     };
-    match config::check(text) {
-        Ok(valid) => Ok(valid),
-        Err(problems) => Err(invalid(problems)),
-    }
+    result.map_err(invalid)
 }
 
 /// Ends only when it is hopeless; success shows in the committed state.

@@ -33,7 +33,7 @@ impl Need {
             "CommitConfig" | "ConfirmConfig" => Self::One(Capability::ConfigWrite),
             "Switchover" | "Maintain" | "Drill" | "RestartRouting" | "SurviveCluster"
             | "ThawCluster" | "DropCandidates" | "AcknowledgeAlarms" | "Revoke" | "Remove"
-            | "Rotate" => Self::One(Capability::Provisioning),
+            | "Rotate" | "FinalizeUpgrade" => Self::One(Capability::Provisioning),
             "QueryStats" | "ClearStats" => Self::Nothing,
             _ if method.starts_with("Show") => Self::Nothing,
             _ => Self::Everything,

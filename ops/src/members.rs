@@ -5,8 +5,9 @@ use std::time::Duration;
 use proto::Stamped;
 use proto::ops::members_server::Members;
 use proto::ops::{
-    InvitationReply, InviteRequest, MembersReply, RemoveRequest, RemovedReply, ReplaceRequest,
-    RevokeRequest, RevokedReply, RotateRequest, RotatedReply, ShowMembersRequest,
+    FinalizeUpgradeRequest, InvitationReply, InviteRequest, MembersReply, RemoveRequest,
+    RemovedReply, ReplaceRequest, RevokeRequest, RevokedReply, RotateRequest, RotatedReply,
+    ShowMembersRequest, ShowUpgradeRequest, UpgradeReply,
 };
 use tonic::{Request, Response, Status};
 use types::MAX_TOKEN_LIFE;
@@ -33,6 +34,12 @@ pub trait MembersPort: Send + Sync {
     fn rotate(&self) -> Answer<'_, RotatedReply>;
     /// Everybody.
     fn members(&self) -> Answer<'_, MembersReply>;
+
+    /// The cluster version and the versions that each member supports.
+    fn upgrade_status(&self) -> Answer<'_, UpgradeReply>;
+
+    /// Raises the cluster version.
+    fn finalize_upgrade(&self) -> Answer<'_, UpgradeReply>;
 }
 
 /// Who is to be let go.
@@ -133,6 +140,21 @@ impl Members for MembersApi {
     ) -> Result<Response<RotatedReply>, Status> {
         order(&request)?;
         self.follow(self.port()?.rotate()).await
+    }
+
+    async fn show_upgrade(
+        &self,
+        _: Request<ShowUpgradeRequest>,
+    ) -> Result<Response<UpgradeReply>, Status> {
+        self.answer(self.port()?.upgrade_status()).await
+    }
+
+    async fn finalize_upgrade(
+        &self,
+        request: Request<FinalizeUpgradeRequest>,
+    ) -> Result<Response<UpgradeReply>, Status> {
+        order(&request)?;
+        self.follow(self.port()?.finalize_upgrade()).await
     }
 
     async fn show_members(

@@ -74,6 +74,7 @@ stamped!(
     RevokedReply,
     RibReply,
     RotatedReply,
+    UpgradeReply,
     RoutingReply,
     SessionsReply,
     StatsHistoryReply,

@@ -155,6 +155,7 @@ pub(crate) fn assemble(parts: Parts, inner: &mut Subsystem) -> (Cluster, Server)
     let state = start_state((control.clone(), state, hub), agreed.clone(), inner);
     let control = Control {
         local: control.local,
+        peers: control.peers,
         seat: control.seat,
         agreed,
         counter,
@@ -174,6 +175,7 @@ pub(crate) fn assemble(parts: Parts, inner: &mut Subsystem) -> (Cluster, Server)
 /// Shows what the store knows to be agreed on, and then what comes.
 fn publisher_of(parts: &Parts) -> Publisher {
     let (known, edition) = (parts.recovered.agreed(), parts.recovered.edition());
+    parts.local.set_cluster_version(known.cluster_version());
     parts.local.roster.follow(known.members(), edition);
     Publisher {
         states: Arc::new(watch::Sender::new(Arc::new(known))),
@@ -205,6 +207,7 @@ fn start_state(
         control,
         state: state.clone(),
         agreed,
+        stall_recoveries: 0,
         hub: Arc::clone(&hub),
         pending: Arc::clone(&pending),
     };

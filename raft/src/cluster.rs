@@ -24,6 +24,7 @@ use crate::group::{ControlGroup, GroupName, MemoryGroup};
 use crate::lineage::{LineageView, Order, SurviveError};
 use crate::local::Local;
 use crate::members::Membership;
+use crate::network::Peers;
 use crate::pending::Pending;
 use crate::plan::Member;
 use crate::propose::{Counter, Proposer};
@@ -56,6 +57,7 @@ impl Cluster {
 #[derive(Clone)]
 pub struct Control {
     pub(crate) local: Arc<Local>,
+    pub(crate) peers: Peers,
     pub(crate) seat: Arc<Seat<ControlGroup>>,
     pub(crate) agreed: watch::Receiver<Arc<ControlState>>,
     pub(crate) counter: Counter<ControlGroup>,

@@ -26,6 +26,7 @@ use crate::status::Health;
 use crate::store::{Journal, LogStore, Machine, Observer};
 
 mod due;
+pub(crate) mod stall;
 
 use due::{believe_leaders, is_due};
 
@@ -39,6 +40,8 @@ pub(crate) struct Generations {
     pub(crate) agreed: watch::Receiver<Arc<ControlState>>,
     pub(crate) hub: Arc<Hub>,
     pub(crate) pending: Arc<Pending>,
+    /// Generations started because of a stalled join, since the other node last had a vote.
+    pub(crate) stall_recoveries: u32,
 }
 
 /// What became of a generation.
@@ -116,6 +119,7 @@ impl Generations {
                 told = true;
                 self.tell(carried);
             }
+            self.recover_stalled_join(lineage, &running).await;
             let local = &self.state.local;
             let is_well = self.state_health() == Health::Ok && self.outcast().is_none();
             // Whoever is leaving hears a leader that has no quorum without it.
@@ -150,6 +154,31 @@ impl Generations {
             tracing::warn!("the state group's old generation did not end in order");
         }
         end
+    }
+
+    /// On the leader, starts the next generation if the other node's join has stalled.
+    async fn recover_stalled_join(&mut self, lineage: Lineage, running: &Running<MemoryGroup>) {
+        let local = &self.state.local;
+        let stays = |node: &NodeId| local.roster.now().welcomes(*node);
+        let Some(node) = local.other_nodes().find(stays) else {
+            return;
+        };
+        let Some(waited) = local.join_stalled_for(node, lineage.generation) else {
+            if self.stall_recoveries > 0 && running.voting_life(node).is_some() {
+                self.stall_recoveries = 0;
+            }
+            return;
+        };
+        if waited < stall::timeout(self.stall_recoveries)
+            || !running.raft.is_leader()
+            || !self.control_is_well()
+        {
+            return;
+        }
+        tracing::warn!(event = "join-stalled", %node, ?waited, "the node has not become a voter; restarting the state group");
+        self.stall_recoveries = self.stall_recoveries.saturating_add(1);
+        local.state_is_well.store(false, Ordering::Relaxed);
+        self.propose_generation(lineage.generation + 1).await;
     }
 
     /// Whether it is this life of this node that begins the generation.
@@ -328,8 +357,13 @@ impl Generations {
         if !is_due(local, &answers, generation, was_voter, lacking) {
             return;
         }
+        self.propose_generation(generation + 1).await;
+    }
+
+    async fn propose_generation(&self, generation: u64) {
+        let local = &self.state.local;
         let command = ControlCommand::FormState {
-            generation: generation + 1,
+            generation,
             founder: local.me.id,
             incarnation: local.incarnation,
         };

@@ -99,7 +99,11 @@ impl Issuer {
     }
 
     async fn take_in(&self, question: JoinRequest) -> Result<JoinReply, Failure> {
-        let stranger = Stranger::read(&self.control.local.cluster_id, question)?;
+        let (local, protocol) = (&self.control.local, question.protocol);
+        let stranger = Stranger::read(&local.cluster_id, question)?;
+        local
+            .check_protocol(protocol)
+            .map_err(|old| refused(old.to_string()))?;
         self.listed().await?;
         let kind = self
             .expect_token(stranger.token, &stranger.newcomer)

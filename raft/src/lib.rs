@@ -50,6 +50,7 @@ mod stranger;
 mod tls_files;
 mod told;
 mod trail;
+mod upgrade;
 mod version;
 
 pub use changes::{Changes, Committed};
@@ -70,5 +71,6 @@ pub use plan::{
 pub use roster::View;
 pub use start::{check_identity, damaged_stores, start};
 pub use status::{GroupStatus, Health, MemberRole, MemberStatus};
-pub use store::{Headroom, NoRoom, StorageHealth, StoreError, StoreKind};
+pub use store::{Headroom, NoRoom, StorageHealth, StoreError, StoreKind, Unsupported};
 pub use stranger::check_address;
+pub use upgrade::{Build, FinalizeError, MemberBuild, UpgradeStatus};

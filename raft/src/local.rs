@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -11,7 +11,7 @@ use proto::raft::HelloReply;
 use raft_state::{ControlLineage, Incarnation};
 use runtime::Clock;
 use tokio::sync::watch;
-use types::{Instant, NodeId};
+use types::{ClusterVersion, Instant, NodeId};
 
 use crate::consult::Counsellor;
 use crate::dismissed::Dismissed;
@@ -47,6 +47,8 @@ pub(crate) struct Local {
     pub(crate) me: Member,
     pub(crate) incarnation: Incarnation,
     pub(crate) roster: Roster,
+    /// The committed cluster version.
+    cluster_version: AtomicU32,
     pub(crate) timing: Timing,
     pub(crate) limits: Limits,
     pub(crate) clock: Clock,
@@ -162,6 +164,7 @@ impl Local {
             partials: Partials::default(),
             efforts: Efforts::default(),
             roster: Roster::new(members, plan.edition),
+            cluster_version: AtomicU32::new(ClusterVersion::OLDEST.0),
             timing: plan.timing,
             limits: plan.limits,
             clock,
@@ -178,6 +181,18 @@ impl Local {
             group,
             generation,
         })
+    }
+
+    /// Records the cluster version of the applied state.
+    pub(crate) fn set_cluster_version(&self, version: ClusterVersion) {
+        let version = version.min(ClusterVersion::NEWEST);
+        self.cluster_version.store(version.0, Ordering::Relaxed);
+    }
+
+    /// Refuses a member whose build does not support the cluster version.
+    pub(crate) fn check_protocol(&self, protocol: u32) -> Result<(), version::TooOld> {
+        let required = self.cluster_version.load(Ordering::Relaxed);
+        version::check(protocol, ClusterVersion(required))
     }
 
     /// Whether this process votes and no more.
@@ -362,6 +377,12 @@ impl Local {
         }
         let told = self.told.lock();
         told.get(&node).and_then(|told| told.trouble.clone())
+    }
+
+    /// How long `node` has been in `generation` of the state group without a vote and without receiving a snapshot.
+    pub(crate) fn join_stalled_for(&self, node: NodeId, generation: u64) -> Option<Duration> {
+        let joining = self.told.lock().get(&node)?.joining?;
+        joining.stalled_for(generation, self.clock.now())
     }
 
     fn part(&self, node: NodeId, group: GroupName) -> Option<Part> {

@@ -20,6 +20,7 @@ use crate::lost::Outcry;
 use crate::network::{JoinReply, hello, join};
 use crate::propose::Proposer;
 use crate::seat::{Running, Seat, voters_for_good};
+use crate::upgrade::set_initial_version;
 
 /// Between two tries to take part.
 pub(crate) const RETRY: Duration = Duration::from_millis(50);
@@ -197,6 +198,9 @@ pub(crate) async fn take_part(
         } else if founding && !running.is_formed() && may_found(local, answers.len()) {
             let founded = found(&running).await;
             tracing::info!(founded, "founding the control group");
+            if founded {
+                set_initial_version(control, &answers).await;
+            }
         } else if !running.is_formed() && !said {
             said = true;
             tracing::info!("{}", awaited(local, &answers));

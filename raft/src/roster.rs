@@ -115,6 +115,11 @@ impl View {
         self.edition
     }
 
+    /// The committed list; empty while only `node.toml` names the members.
+    pub(crate) const fn list(&self) -> &Members {
+        &self.list
+    }
+
     /// One of them.
     pub fn get(&self, node: NodeId) -> Option<&Member> {
         self.members.iter().find(|member| member.id == node)

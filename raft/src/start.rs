@@ -32,8 +32,8 @@ use crate::plan::{ClusterPlan, Listen, MemberKind, TlsFiles};
 use crate::seat::Seat;
 use crate::signer::Signer;
 use crate::store::{
-    DiskStore, Journal, KvStore, Recovered, damaged_beside, is_beside, make_room, note_incarnation,
-    occupy, open_or_replace, put_away_if_older, put_by,
+    DiskStore, Journal, KvStore, Recovered, check_marker, damaged_beside, is_beside, make_room,
+    note_incarnation, occupy, open_or_replace, put_away_if_older, put_by,
 };
 use crate::tls_files;
 
@@ -63,6 +63,7 @@ pub async fn start(
     let secured = files.map(|files| secure(files, &unborn.cluster_id, &unborn.me.name));
     let secured = secured.transpose()?;
     let occupied = occupy(&plan.data_dir)?;
+    check_marker(&control_store(&plan))?;
     make_room(&plan.data_dir)?;
     let lives = lives(&plan, &unborn, secured.as_ref()).await?;
     // Before any life is noted: a machine whose address is not there yet starts again and again.

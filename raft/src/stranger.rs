@@ -118,7 +118,7 @@ impl Stranger {
                 theirs: Quoted::new(&question.cluster_id),
             });
         }
-        version::check(question.protocol)?;
+        version::check(question.protocol, types::ClusterVersion::OLDEST)?;
         if question.name.len() > NAME_CHARACTERS {
             return Err(Unwelcome::LongName(question.name.len()));
         }

@@ -6,6 +6,7 @@ use proto::raft::HelloReply;
 use raft_state::{ControlLineage, Incarnation};
 use types::Instant;
 
+use crate::generation::stall::Joining;
 use crate::group::GroupName;
 use crate::local::Been;
 
@@ -22,6 +23,8 @@ pub(crate) struct Told {
     pub(crate) lost: Been,
     /// Between its wall clock and this machine's.
     pub(crate) apart: Duration,
+    /// Present while it waits for a vote in the state group.
+    pub(crate) joining: Option<Joining>,
     control: Part,
     state: Part,
 }
@@ -73,6 +76,7 @@ impl Told {
                 generation: answer.lost_generation,
                 held: ControlLineage::from_wire(answer.lost_lineage),
             },
+            joining: Joining::update(earlier.and_then(|told| told.joining), answer, now),
             control: Part::told(answer.control_member, control, now),
             state: Part::told(answer.state_member, state, now),
         }

@@ -25,6 +25,7 @@ mod entrance;
 mod far_witness;
 mod full_disk;
 mod fuzz_bodies;
+mod late_witness;
 mod left_behind;
 mod membership;
 mod older_witness;

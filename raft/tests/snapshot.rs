@@ -227,3 +227,24 @@ fn a_witness_gets_a_snapshot_without_content() {
         assert_eq!(trio.cluster(W).state.state().session_count(), 0);
     });
 }
+
+#[test]
+fn a_node_whose_join_stalls_becomes_a_voter_in_a_new_generation() {
+    virtual_time().block_on(async {
+        let mut trio = Trio::new();
+        trio.limits.log = 32;
+        let mut trio = trio.formed().await;
+        trio.kill(A).await;
+        for id in 0..80 {
+            open(&trio, id..id + 1).await;
+        }
+        // The log is purged, so the node cannot catch up in this generation.
+        trio.wires.forbid_snapshots(true);
+        trio.start(A).await;
+        eventually("the node has every session", || {
+            trio.cluster(A).state.state().session_count() == 80
+        })
+        .await;
+        returned(&trio).await;
+    });
+}

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use raft::{Health, MemberRole};
-use raft_state::SurvivalReason;
+use raft_state::{ControlCommand, SurvivalReason};
 
 use crate::memory::{A, B, Trio, W, eventually, virtual_time};
 use crate::support::set_config;
@@ -47,4 +47,49 @@ fn a_witness_joins_one_of_two_lineages_and_stays_there() {
         })
         .await;
     });
+}
+
+#[test]
+fn port_blocks_granted_on_both_sides_of_a_split_are_merged() {
+    // With 70 of the 110 blocks each, the grants overlap.
+    for count in [8, 70] {
+        virtual_time().block_on(async {
+            let address = [203, 0, 113, 1].into();
+            let mut trio = Trio::new().formed().await;
+            trio.kill(W).await;
+            trio.wires.part(&[[A, B]]);
+            let mut granted = Vec::new();
+            for node in [A, B] {
+                let control = &trio.cluster(node).control;
+                eventually("there is no quorum", || {
+                    control.status().health == Health::NoQuorum
+                })
+                .await;
+                control
+                    .survive(SurvivalReason::Operator, "uid 0".to_owned())
+                    .await
+                    .unwrap();
+                let claim = ControlCommand::ClaimPortBlocks {
+                    node,
+                    address,
+                    held: 0,
+                    count,
+                };
+                control.propose(claim).await.unwrap();
+                granted.push((node, control.state().granted(node, address)));
+            }
+            trio.wires.part(&[]);
+            eventually("each block belongs to one node that had it", || {
+                let [a, b] = [A, B].map(|node| trio.cluster(node).control.state());
+                let kept = granted.iter().flat_map(|(node, before)| {
+                    a.granted(*node, address)
+                        .into_iter()
+                        .filter(|block| before.contains(block))
+                });
+                a.port_blocks() == b.port_blocks()
+                    && kept.count() == usize::from(2 * count).min(110)
+            })
+            .await;
+        });
+    }
 }

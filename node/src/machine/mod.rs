@@ -49,6 +49,7 @@ pub(crate) fn run(command: ClusterCommand) -> ExitCode {
         ClusterCommand::Replace(args) => MembersQuestion::Replace(args),
         ClusterCommand::Rotate(options) => MembersQuestion::Rotate(options),
         ClusterCommand::Status(options) => MembersQuestion::Status(options),
+        ClusterCommand::Upgrade(command) => MembersQuestion::Upgrade(command),
     };
     crate::client(cli::run_members(asked))
 }

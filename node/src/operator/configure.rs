@@ -16,6 +16,7 @@ use types::Revision;
 use super::Desk;
 use super::members::refused;
 use super::proposal::Proposal;
+use super::upgrade;
 use crate::counsel::Question;
 use crate::plan::{self, NotConfigured};
 use crate::words::millis;
@@ -43,6 +44,7 @@ impl Desk {
         }
         let (known, by) = (self.cluster.control.state(), author.clone());
         let proposal = Arc::new(aside(move || Proposal::of(commit, &by, known)).await?);
+        upgrade::check_settings(&self.cluster.control, proposal.tree()).await?;
         let reply = self.examine(&proposal).await?;
         if reply.outcome == "stale" || proposal.commit.dry_run {
             return Ok(reply);

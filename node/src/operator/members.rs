@@ -5,6 +5,7 @@ use std::time::Duration;
 use ops::{Answer, MembersPort, Removal, Unanswered};
 use proto::ops::{
     ClusterMember, InvitationReply, MembersReply, RemovedReply, RevokedReply, RotatedReply,
+    UpgradeReply,
 };
 use raft::{
     GroupStatus, Invitation, MemberKind, MemberRole, MemberStatus, MembersError, Membership,
@@ -13,7 +14,7 @@ use raft::{
 use raft_state::MemberRecord;
 use types::{NodeId, PeerState};
 
-use super::Desk;
+use super::{Desk, upgrade};
 use crate::words::millis;
 
 impl MembersPort for Desk {
@@ -95,6 +96,14 @@ impl MembersPort for Desk {
         })
     }
 
+    fn upgrade_status(&self) -> Answer<'_, UpgradeReply> {
+        Box::pin(async { Ok(upgrade::reply(&self.cluster.control.upgrade_status().await)) })
+    }
+
+    fn finalize_upgrade(&self) -> Answer<'_, UpgradeReply> {
+        Box::pin(upgrade::finalize(&self.cluster.control))
+    }
+
     fn members(&self) -> Answer<'_, MembersReply> {
         Box::pin(async { Ok(self.answer_members()) })
     }
@@ -169,7 +178,7 @@ impl Desk {
             member.kind == MemberKind::Witness && member.role == MemberRole::Absent
         })?;
         Some(format!(
-            "the witness ({}) has no vote yet, and a node that comes after {name} could not take it in: start it first, or \
+            "the witness ({}) has no vote yet, and it cannot join once every node that it knows is gone: start it first, or \
              remove it as well",
             waits.name
         ))

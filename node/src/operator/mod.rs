@@ -33,6 +33,7 @@ mod stats;
 mod switchover;
 mod tables;
 mod threads;
+mod upgrade;
 mod vrrp;
 mod web;
 

@@ -69,7 +69,7 @@ fn has_place(applicant: &Applicant<'_>) -> Result<(), String> {
                 .to_owned(),
         );
     };
-    let valid = config::check(text)
+    let valid = config::load(text)
         .map_err(|_| "the configuration in force cannot be read by this version".to_owned())?;
     let nodes = valid.router(router).map(|router| &router.nodes);
     let nodes: Vec<_> = nodes

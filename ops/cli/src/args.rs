@@ -21,7 +21,7 @@ pub use configure::{CommitArgs, CommitOptions, ConfigureCommand};
 pub use ha::{Event, ExplainArgs, HaArgs, HaView, WhatIf};
 pub use members::{
     ClusterCommand, HaLinkArg, InitArgs, JoinArgs, Kind, Life, MachineArgs, MembersOptions,
-    RemoveArgs, ReplaceArgs, RevokeArgs, TokenArgs,
+    RemoveArgs, ReplaceArgs, RevokeArgs, TokenArgs, UpgradeCommand,
 };
 pub use monitoring::{AlarmsArgs, AlarmsRequest, EventsArgs, MetricsView, StatsArgs, StatsRequest};
 pub use order::{

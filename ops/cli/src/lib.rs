@@ -39,7 +39,7 @@ pub use args::{
 };
 pub use args::{
     ClusterCommand, HaLinkArg, InitArgs, JoinArgs, Kind, Life, MachineArgs, MembersOptions,
-    RemoveArgs, ReplaceArgs, RevokeArgs, TokenArgs,
+    RemoveArgs, ReplaceArgs, RevokeArgs, TokenArgs, UpgradeCommand,
 };
 pub use configure::{Committed, configure, run_configure};
 pub use failure::{

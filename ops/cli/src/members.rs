@@ -4,10 +4,13 @@ use std::process::ExitCode;
 
 use proto::ops::members_client::MembersClient;
 use proto::ops::{
-    InviteRequest, RemoveRequest, ReplaceRequest, RevokeRequest, RotateRequest, ShowMembersRequest,
+    FinalizeUpgradeRequest, InviteRequest, RemoveRequest, ReplaceRequest, RevokeRequest,
+    RotateRequest, ShowMembersRequest, ShowUpgradeRequest,
 };
 
-use crate::args::{MembersOptions, RemoveArgs, ReplaceArgs, RevokeArgs, Rows, TokenArgs};
+use crate::args::{
+    MembersOptions, RemoveArgs, ReplaceArgs, RevokeArgs, Rows, TokenArgs, UpgradeCommand,
+};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::show::{Page, print, status};
@@ -28,6 +31,8 @@ pub enum MembersQuestion {
     Rotate(MembersOptions),
     /// `tandem cluster status`.
     Status(MembersOptions),
+    /// `tandem cluster upgrade …`.
+    Upgrade(UpgradeCommand),
 }
 
 impl MembersQuestion {
@@ -37,7 +42,11 @@ impl MembersQuestion {
             Self::Revoke(args) => &args.options,
             Self::Remove(args) => &args.options,
             Self::Replace(args) => &args.options,
-            Self::Rotate(options) | Self::Status(options) => options,
+            Self::Rotate(options)
+            | Self::Status(options)
+            | Self::Upgrade(UpgradeCommand::Status(options) | UpgradeCommand::Finalize(options)) => {
+                options
+            }
         }
     }
 }
@@ -49,6 +58,7 @@ pub async fn run_members(question: MembersQuestion) -> ExitCode {
 }
 
 /// Asks, and returns what to print.
+#[expect(clippy::too_many_lines, reason = "a table with a row for each command")]
 pub async fn members(question: &MembersQuestion) -> Result<Page, Failure> {
     /// One call, one reply, one page: the calls differ in their types alone.
     macro_rules! ask {
@@ -59,7 +69,11 @@ pub async fn members(question: &MembersQuestion) -> Result<Page, Failure> {
             let asked = client
                 .ask_on(|channel| async move { MembersClient::new(channel).$call(request).await });
             let reply = asked.await.map_err(|failure| match question {
-                MembersQuestion::Status(_) => failure,
+                MembersQuestion::Status(_)
+                | MembersQuestion::Upgrade(UpgradeCommand::Status(_)) => failure,
+                MembersQuestion::Upgrade(UpgradeCommand::Finalize(_)) => {
+                    failure.of_a_change(socket, "tandem cluster upgrade status")
+                }
                 MembersQuestion::Token(_)
                 | MembersQuestion::Revoke(_)
                 | MembersQuestion::Remove(_)
@@ -102,6 +116,12 @@ pub async fn members(question: &MembersQuestion) -> Result<Page, Failure> {
         ),
         MembersQuestion::Rotate(_) => ask!(rotate, RotateRequest {}),
         MembersQuestion::Status(_) => ask!(show_members, ShowMembersRequest {}),
+        MembersQuestion::Upgrade(UpgradeCommand::Status(_)) => {
+            ask!(show_upgrade, ShowUpgradeRequest {})
+        }
+        MembersQuestion::Upgrade(UpgradeCommand::Finalize(_)) => {
+            ask!(finalize_upgrade, FinalizeUpgradeRequest {})
+        }
     }
 }
 

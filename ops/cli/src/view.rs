@@ -24,6 +24,7 @@ mod routing;
 mod sessions;
 mod stats;
 mod system;
+mod upgrade;
 mod utilization;
 mod version;
 mod vrrp;

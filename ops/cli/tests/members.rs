@@ -110,6 +110,21 @@ fn what_init_and_join_need_is_asked_for() {
     assert!(missing("cluster token --life 1y").contains("15m"));
 }
 
+#[tokio::test]
+async fn upgrade_status_shows_each_member_and_the_next_step() {
+    let page = ask("upgrade status").await.unwrap().out;
+    for text in [
+        "Cluster version 13",
+        "13 to 14",
+        "no answer",
+        "version 14: start member b",
+    ] {
+        assert!(page.contains(text), "{page}");
+    }
+    let refused = ask("upgrade finalize").await.unwrap_err().to_string();
+    assert!(refused.contains("member b does not answer"), "{refused}");
+}
+
 #[derive(Debug, Parser)]
 struct Line {
     #[command(subcommand)]
@@ -131,6 +146,7 @@ async fn ask(words: &str) -> Result<Page, Failure> {
         ClusterCommand::Replace(args) => MembersQuestion::Replace(args),
         ClusterCommand::Rotate(options) => MembersQuestion::Rotate(options),
         ClusterCommand::Status(options) => MembersQuestion::Status(options),
+        ClusterCommand::Upgrade(command) => MembersQuestion::Upgrade(command),
         ClusterCommand::Init(_) | ClusterCommand::Join(_) => unreachable!("they ask no node"),
     };
     let page = cli::members(&question).await;

@@ -88,6 +88,8 @@ pub(super) static ROUTES: &[Route] = &[
     post("/cluster/rotate", "Rotate"),
     post("/cluster/survive", "SurviveCluster"),
     post("/cluster/thaw", "ThawCluster"),
+    get("/cluster/upgrade", "ShowUpgrade"),
+    post("/cluster/upgrade/finalize", "FinalizeUpgrade"),
     route(Method::GET, "/config", "ShowConfigCommitted", Manner::Tagged),
     route(Method::PUT, "/config", "CommitConfig", Manner::Conditional),
     route(Method::PATCH, "/config", "CommitConfig", Manner::Conditional),

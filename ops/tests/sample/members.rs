@@ -5,7 +5,7 @@ use std::time::Duration;
 use ops::{Answer, MembersPort, Removal, Unanswered};
 use proto::ops::{
     ClusterMember, InvitationReply, MembersReply, OpenToken, RemovedReply, RevokedReply,
-    RotatedReply,
+    RotatedReply, UpgradeMember, UpgradeReply,
 };
 
 use super::{NOW_MS, Sample};
@@ -80,6 +80,28 @@ impl MembersPort for Sample {
                 ..RemovedReply::default()
             })
         })
+    }
+
+    fn upgrade_status(&self) -> Answer<'_, UpgradeReply> {
+        let member = |name: &str, newest: Option<u32>| UpgradeMember {
+            name: name.to_owned(),
+            kind: "node".to_owned(),
+            software: newest.map(|_| "0.1.0".to_owned()),
+            oldest_version: newest.map(|_| 13),
+            newest_version: newest,
+        };
+        Box::pin(std::future::ready(Ok(UpgradeReply {
+            cluster_version: 13,
+            target_version: 14,
+            next_step: Some("start member b".to_owned()),
+            members: vec![member("a", Some(14)), member("b", None)],
+            ..UpgradeReply::default()
+        })))
+    }
+
+    fn finalize_upgrade(&self) -> Answer<'_, UpgradeReply> {
+        let reason = "member b does not answer".to_owned();
+        Box::pin(std::future::ready(Err(Unanswered::Refused { reason })))
     }
 
     fn rotate(&self) -> Answer<'_, RotatedReply> {

@@ -8,6 +8,7 @@ use crate::problem::{Problem, Problems, Severity};
 pub(crate) struct Findings {
     errors: Kept,
     warnings: Kept,
+    is_lenient: bool,
 }
 
 #[derive(Debug, Default)]
@@ -26,13 +27,25 @@ impl Kept {
 }
 
 impl Findings {
+    /// Records errors as warnings.
+    pub(crate) fn lenient() -> Self {
+        Self {
+            is_lenient: true,
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn error(&mut self, problem: Problem) {
         self.error_with(|| problem);
     }
 
     /// An error whose text takes some work, such as a search for what was probably meant.
     pub(crate) fn error_with(&mut self, problem: impl FnOnce() -> Problem) {
-        self.errors.push(problem);
+        if self.is_lenient {
+            self.warning(problem());
+        } else {
+            self.errors.push(problem);
+        }
     }
 
     pub(crate) fn warning(&mut self, problem: Problem) {

@@ -10,6 +10,7 @@
 
 pub mod bootstrap;
 mod candidate;
+mod compatibility;
 pub mod edit;
 mod findings;
 mod grammar;
@@ -30,4 +31,4 @@ pub use grammar::{parse, quote, render, split};
 pub use problem::{Position, Problem, Problems, Severity};
 pub use text::nearest;
 pub use valid::Valid;
-pub use validate::{check, examine};
+pub use validate::{check, examine, load};

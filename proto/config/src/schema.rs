@@ -8,6 +8,8 @@
 //! leaf    … > vrrp > vrid                                            one value, or several
 //! ```
 
+use types::ClusterVersion;
+
 use core::fmt;
 
 pub mod access;
@@ -64,8 +66,8 @@ pub struct Branch {
     pub keys: &'static [&'static Leaf],
     /// What it holds, in the order in which it is shown.
     pub items: &'static [Item],
-    /// The product version that brought it.
-    pub since: &'static str,
+    /// The cluster version that a commit needs to use it.
+    pub since: ClusterVersion,
     /// One line for people.
     pub help: &'static str,
 }
@@ -98,8 +100,8 @@ pub struct Leaf {
     pub unit: &'static str,
     /// What a change can disturb.
     pub disturbs: Disturbs,
-    /// The product version that brought it.
-    pub since: &'static str,
+    /// The cluster version that a commit needs to use it.
+    pub since: ClusterVersion,
     /// One line for people.
     pub help: &'static str,
 }
@@ -113,7 +115,7 @@ impl Leaf {
             presence: Presence::Optional,
             unit: "",
             disturbs: Disturbs::None,
-            since: "0.1",
+            since: ClusterVersion::V13,
             help,
         }
     }
@@ -213,7 +215,7 @@ pub static CONFIG: Branch = Branch {
     name: "config",
     keys: &[],
     items: &[Item::Branch(&authority::AUTHORITY)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "The configuration that all members share.",
 };
 

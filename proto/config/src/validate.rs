@@ -47,7 +47,7 @@ pub fn check(text: &str) -> Result<Valid, Vec<Problem>> {
 pub fn examine(text: &str) -> (Option<Valid>, Problems) {
     let (candidate, mut findings) = crate::grammar::read(text);
     if !findings.has_error() {
-        return candidate.examine();
+        return candidate.examine(Findings::default());
     }
     wellformed::check(&candidate.config, &mut |problem| {
         // Something that is missing may stand in a line that was not understood.
@@ -58,17 +58,23 @@ pub fn examine(text: &str) -> (Option<Valid>, Problems) {
     (None, findings.finish())
 }
 
+/// Reads a committed configuration. Violated rules are only warnings, because the text passed the rules of the
+/// build that committed it. Fails only if the text cannot be parsed or a value cannot be represented.
+pub fn load(text: &str) -> Result<Valid, Vec<Problem>> {
+    let (valid, problems) = crate::parse(text)?.examine(Findings::lenient());
+    valid.ok_or_else(|| problems.into_listed())
+}
+
 impl Candidate {
     /// Checks everything. Errors come all together, with the warnings, in the order of the file.
     pub fn validate(&self) -> Result<Valid, Vec<Problem>> {
-        match self.examine() {
+        match self.examine(Findings::default()) {
             (Some(valid), _) => Ok(valid),
             (None, problems) => Err(problems.into_listed()),
         }
     }
 
-    fn examine(&self) -> (Option<Valid>, Problems) {
-        let mut findings = Findings::default();
+    fn examine(&self, mut findings: Findings) -> (Option<Valid>, Problems) {
         wellformed::check(&self.config, &mut |problem| findings.error(problem));
         let Some(authority) = self.config.block(&AUTHORITY) else {
             findings.error(self.config.complain(

@@ -6,10 +6,12 @@
 pub mod access;
 pub mod alarm;
 pub mod bfd;
+mod cluster_version;
 pub mod digest;
 pub mod drop_reason;
 mod durations;
 pub mod edition;
+pub mod extensions;
 pub mod flow_key;
 pub mod group;
 pub mod id;
@@ -25,6 +27,7 @@ pub mod session;
 pub mod stat;
 pub mod time;
 
+pub use cluster_version::ClusterVersion;
 pub use digest::{DIGEST_SHARDS, Digest, ShardDigest, ShardSet};
 pub use drop_reason::{DropCounters, DropReason};
 pub use durations::Durations;

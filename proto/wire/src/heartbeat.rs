@@ -4,7 +4,8 @@
 //!  version 1 │ node 1 │ state 1 │ priority 1 │ interval µs 4 │ cluster 8 │ boot 8 │ sequence 8
 //!  epoch 8 │ sent at ns 8 │ echo: boot 8, sent at ns 8, held ns 8 │ sources: count 1, each 1+4/16
 //!  lost 2 (only when it is not 0, or something follows)
-//!  parting 1 (only when the sender has given its role away)
+//!  parting 1 (only when the sender has released its role, or something follows: then 0 is none)
+//!  extensions (from cluster version 14; see `types::extensions`)
 //!  HMAC-SHA256 over all of it, first 16 bytes (only with a key)
 //! ```
 //! All numbers are big-endian. Anything else is refused as a whole, with a reason that is counted.
@@ -12,6 +13,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
+use types::extensions::Extensions;
 use types::{Epoch, NodeId, Parting, PeerState};
 
 pub use crate::seal::{DecodeError, TAG_LEN};
@@ -157,7 +159,12 @@ impl Codec {
                 let lost = u16::from_be_bytes([*high, *low]);
                 (lost, Some(parting_of(*parting)?))
             }
-            [_] | [_, _, _, _, ..] => return Err(DecodeError::Length),
+            [high, low, parting, extensions @ ..] => {
+                Extensions::parse(extensions).ok_or(DecodeError::Length)?;
+                let parting = (*parting != 0).then(|| parting_of(*parting)).transpose()?;
+                (u16::from_be_bytes([*high, *low]), parting)
+            }
+            [_] => return Err(DecodeError::Length),
         };
         let state = match state {
             0 => PeerState::Initialize,

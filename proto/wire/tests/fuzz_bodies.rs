@@ -17,6 +17,8 @@
 mod arp;
 #[path = "../fuzz/src/bfd.rs"]
 mod bfd;
+#[path = "../fuzz/src/extensions.rs"]
+mod extensions;
 #[path = "../fuzz/src/fabric.rs"]
 mod fabric;
 #[path = "../fuzz/src/fpm.rs"]
@@ -88,4 +90,9 @@ fn routes_of_a_routing_stack_hold_their_claims_on_changed_seeds() {
 #[test]
 fn metadata_of_peers_holds_its_claims_on_changed_seeds() {
     mutation::on_changed_seeds("svr", COUNT, svr::run);
+}
+
+#[test]
+fn the_extensions_parser_survives_changed_seeds() {
+    mutation::on_changed_seeds("extensions", 2_000, extensions::run);
 }

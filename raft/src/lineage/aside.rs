@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_state::{
-    Checksum, ControlCommand, ControlOutcome, ControlState, candidates_of, survivals_of,
+    Checksum, ControlCommand, ControlOutcome, ControlState, candidates_of, port_claims_of,
+    survivals_of,
 };
 
 use tokio::sync::watch;
@@ -83,6 +84,9 @@ async fn hand_over_one(
     let Some(lost) = aside.state() else {
         return Ok(());
     };
+    for command in port_claims_of(&lost, me.id, winner) {
+        proposed(control, &command).await;
+    }
     let from = (me.id, &me.name, aside.lineage);
     for command in candidates_of(&lost, &aside.earlier, from, winner) {
         let ControlCommand::KeepCandidate { candidate, .. } = &command else {

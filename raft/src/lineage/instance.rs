@@ -35,6 +35,7 @@ impl Publisher {
             generation: self.generation,
             index,
         };
+        self.local.set_cluster_version(state.cluster_version());
         self.local.roster.follow(state.members(), edition);
         if let Some(removal) = state.members().removal(self.local.me.id) {
             self.local.dismiss(removal.into());

@@ -209,11 +209,11 @@ impl<G: Group> RaftNetworkV2<Types<G>> for GroupClient<G> {
     }
 
     /// Entries flow without waiting for answers, where the transport can do that.
-    fn stream_append<'s, S>(
-        &'s mut self,
+    fn stream_append<S>(
+        &mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<Results<'s, G>, RPCError<Types<G>>>>
+    ) -> BoxFuture<'_, Result<Results<'_, G>, RPCError<Types<G>>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types<G>>> + OptionalSend + Unpin + 'static,
     {

@@ -12,6 +12,7 @@ mod answer;
 mod believed;
 mod client;
 mod consensus;
+mod discovery;
 mod entries;
 mod gap;
 pub(crate) mod grpc;

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use types::{Instant, NodeId};
 
 use super::client::Clients;
+use super::discovery;
 use super::server::Server;
 use super::transport::{Failure, Lane, Peers};
 use crate::group::{ControlGroup, Group, MemberId};
@@ -212,7 +213,7 @@ async fn hello_to(
                 Failure::Unsent(_) | Failure::Invalid(_) | Failure::Late(_) | Failure::Broken(_),
             ) => return None,
         };
-        if let Err(old) = version::check(answer.protocol) {
+        if let Err(old) = local.check_protocol(answer.protocol) {
             local.at_odds(node, &old.to_string());
             return None;
         }
@@ -280,6 +281,10 @@ pub(crate) async fn keep_in_touch(
         let due = |node: &NodeId| known.get(node).is_none_or(|known| known.is_due(now));
         let due: BTreeSet<_> = local.others().filter(due).collect();
         let heard = hello_to(due.iter().copied(), local, &peers, TOUCH).await;
+        let lineage = server.lineage.borrow().lineage;
+        for answer in &heard {
+            discovery::learn_members(local, lineage, answer);
+        }
         let before = std::mem::take(&mut known);
         for node in local.others() {
             let answer = heard.iter().find(|answer| answer.node == u32::from(node.0));

@@ -15,6 +15,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use types::NodeId;
 
 use super::answer;
+use super::discovery;
 use super::handover::Turns;
 use super::questions::{ProposeReply, TOUCH};
 use super::seal;
@@ -180,7 +181,9 @@ impl Server {
         if question.node != u32::from(self.local.me.id.0) {
             return Err(wrong(format!("this is node {}", self.local.me.id)));
         }
-        version::check(question.protocol).map_err(|old| wrong(old.to_string()))?;
+        self.local
+            .check_protocol(question.protocol)
+            .map_err(|old| wrong(old.to_string()))?;
         let asker = self.member(NodeId(u8::try_from(question.source).unwrap_or_default()))?;
         let patience = self.local.timing.state.election_max * 2;
         let (control, state) = (self.control.running(), self.state.running());
@@ -233,8 +236,19 @@ impl Server {
             dismissal: None,
             trouble: self.trouble(),
             unix_s: self.local.clock.unix_millis() / 1_000,
-            ..self.local.lost_here(is_formed)
+            ..self.progress_and_members(&asker, is_formed)
         })
+    }
+
+    /// The fields of a hello reply that help a member to join.
+    fn progress_and_members(&self, asker: &Member, is_formed: bool) -> HelloReply {
+        let snapshot = self.local.partials.arriving(GroupName::State);
+        HelloReply {
+            oldest_protocol: types::ClusterVersion::OLDEST.0,
+            state_snapshot_bytes: snapshot.map_or(0, |(received, _)| received),
+            members: discovery::members_for(&self.local, asker).into(),
+            ..self.local.lost_here(is_formed)
+        }
     }
 
     /// Why this member cannot take part now, if it cannot.
@@ -288,7 +302,9 @@ impl Server {
         if header.cluster_id != self.local.cluster_id {
             return Err(wrong("this is another cluster"));
         }
-        version::check(header.protocol).map_err(|old| wrong(old.to_string()))?;
+        self.local
+            .check_protocol(header.protocol)
+            .map_err(|old| wrong(old.to_string()))?;
         let group = GroupName::from_wire(header.group).ok_or_else(|| bad("no such group"))?;
         let source = MemberId::from_u64(header.source).ok_or_else(|| bad("no such member"))?;
         if source.node == self.local.me.id {

@@ -1,11 +1,10 @@
-//! Encoding of the consensus library's own values: a version byte, then postcard.
+//! The encoding of stored records and Raft RPCs: a version byte, then postcard.
 
 use std::io;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Version of what the consensus library's types look like; a newer library may need the next one.
 const VERSION: u8 = 1;
 
 /// The version, then the value.
@@ -20,7 +19,11 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error)),
         Some((version, _)) => Err(io::Error::new(
             io::ErrorKind::InvalidData,
-            format!("version {version} is not known here, version {VERSION} is"),
+            super::Unsupported {
+                format: "record",
+                found: (*version).into(),
+                supported: VERSION.into(),
+            },
         )),
         None => Err(io::ErrorKind::UnexpectedEof.into()),
     }

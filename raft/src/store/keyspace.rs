@@ -45,6 +45,9 @@ pub enum StoreError {
         /// What is wrong.
         reason: String,
     },
+    /// A newer build has written the store.
+    #[error("the store has {0}; its content is unchanged. Start the newer build again")]
+    Unsupported(super::Unsupported),
     /// Another process has the store open.
     #[error("{path} is in use by another process: stop that one first")]
     InUse {

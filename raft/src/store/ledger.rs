@@ -10,6 +10,7 @@ use raft_state::Checksum;
 
 use super::engine::{Raw, Record};
 use super::keyspace::{Change, Key};
+use super::version::Unsupported;
 
 /// Key of the head; no other key begins like it.
 const HEAD: &[u8] = b"#head";
@@ -147,6 +148,17 @@ impl Ledger {
     }
 }
 
+/// The ledger's format, if its head record is intact and has an unknown one.
+pub(super) fn unsupported(records: &[Record]) -> Option<Unsupported> {
+    let (_, sealed) = records.iter().find(|(key, _)| key == HEAD)?;
+    let found = *open(HEAD, sealed)?.0.first()?;
+    (found != FORMAT).then_some(Unsupported {
+        format: "ledger",
+        found: found.into(),
+        supported: FORMAT.into(),
+    })
+}
+
 /// The value in what was stored under `key`; `None` if it is not what was written.
 pub(super) fn open<'a>(key: &[u8], sealed: &'a [u8]) -> Option<(&'a [u8], Checksum)> {
     let (value, stored) = sealed.split_last_chunk::<SUM_BYTES>()?;
@@ -261,6 +273,7 @@ mod tests {
         records[0].1 = seal(HEAD, &[9; 17]).0;
         let reason = Ledger::read(&records).unwrap_err();
         assert_eq!(reason, "it has format 9, this version knows format 2");
+        assert_eq!(unsupported(&records).unwrap().format, "ledger");
         let reason = Ledger::read(&records[1..]).unwrap_err();
         assert_eq!(reason, "it lacks the record that describes the others");
         assert!(Ledger::read(&[]).is_err());

@@ -20,6 +20,7 @@ use super::codec::encode;
 use super::journal::Journal;
 use super::kept::{Keeping, Kept};
 use super::keyspace::{Change, Key};
+use super::layout::{encode_entry, encode_log_id, encode_vote};
 use crate::config::MAX_MESSAGE;
 use crate::group::{Entry, Group, LogId, Position, SnapshotMeta, Types, Vote, position};
 
@@ -27,8 +28,9 @@ mod recovered;
 mod turn;
 mod unshared;
 
+pub(crate) use super::layout::encode_snapshot;
+pub(crate) use recovered::Recovered;
 use recovered::read;
-pub(crate) use recovered::{Recovered, encode_snapshot};
 pub use turn::kept_aside;
 pub(crate) use turn::{Aside, Held, note_aside};
 use unshared::Unshared;
@@ -197,7 +199,7 @@ impl<G: Group> RaftLogStorage<Types<G>> for LogStore<G> {
         if self.journal.is_none() {
             return Ok(());
         }
-        let change = Change::Put(Key::Vote, encode(vote)?);
+        let change = Change::Put(Key::Vote, encode_vote(vote)?);
         #[cfg(feature = "mutants")]
         if crate::mutants::is(crate::mutants::Mutant::VoteBeforeSync) {
             return self.journal.note(vec![change]).await;
@@ -211,7 +213,7 @@ impl<G: Group> RaftLogStorage<Types<G>> for LogStore<G> {
             return Ok(());
         }
         let change = match committed {
-            Some(committed) => Change::Put(Key::Committed, encode(&committed)?),
+            Some(committed) => Change::Put(Key::Committed, encode_log_id(committed)?),
             None => Change::Delete(Key::Committed),
         };
         self.journal.note(vec![change]).await
@@ -238,7 +240,7 @@ impl<G: Group> RaftLogStorage<Types<G>> for LogStore<G> {
             for entry in entries {
                 let index = entry.index();
                 if durable {
-                    changes.push(Change::Put(Key::Entry(index), encode(&entry)?));
+                    changes.push(Change::Put(Key::Entry(index), encode_entry::<G>(&entry)?));
                 }
                 last = position::<G>(&entry.log_id());
                 log.entries.insert(index, entry);
@@ -286,7 +288,7 @@ impl<G: Group> RaftLogStorage<Types<G>> for LogStore<G> {
         if self.journal.is_none() {
             return Ok(());
         }
-        let mut changes = vec![Change::Put(Key::Purged, encode(&upto)?)];
+        let mut changes = vec![Change::Put(Key::Purged, encode_log_id(upto)?)];
         changes.extend(gone);
         self.journal.write(changes).await?;
         // A snapshot that is on the disk has it; one that came from elsewhere has what never was an entry here.

@@ -20,6 +20,7 @@ mod incarnation;
 mod journal;
 mod kept;
 mod keyspace;
+mod layout;
 mod ledger;
 mod log;
 mod machine;
@@ -32,6 +33,7 @@ mod recovery;
 mod reserve;
 #[cfg(test)]
 mod tests;
+mod version;
 mod watermark;
 
 pub(crate) use codec::{decode, encode};
@@ -53,3 +55,5 @@ pub(crate) use memory::MemoryStore;
 pub(crate) use on_disk::DiskStore;
 pub(crate) use recovery::{damaged_beside, is_beside, open_or_replace, put_away_if_older};
 pub(crate) use reserve::{make_room, put_by};
+pub use version::Unsupported;
+pub(crate) use version::check_marker;

@@ -10,6 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use raft_state::ControlLineage;
+use types::ClusterVersion;
 
 use super::blame::{damaged, gone, guarded, io_error};
 use super::engine::{Engine, EngineError, Raw, StoreKind};
@@ -20,6 +21,7 @@ use super::keyspace::{Change, Headroom, Key, KvStore, StoreError};
 use super::ledger::{self, Ledger};
 use super::reached::Reached;
 use super::reserve::{START_BYTES, START_WRITE_BYTES};
+use super::version;
 use super::watermark::Watermark;
 
 /// Free space that must be left beside a write: the engines need room to move what they hold.
@@ -39,6 +41,8 @@ pub(crate) struct DiskStore {
     ledger: Ledger,
     watermark: Watermark,
     reached: Reached,
+    /// The cluster version in the marker file.
+    version: ClusterVersion,
     /// A vote was written since the last [`KvStore::sync`].
     has_voted: bool,
     /// Set by the first failure and never cleared: after it nobody knows what the disk holds.
@@ -76,6 +80,7 @@ impl DiskStore {
             build(path, kind, &ledger.first(), &ledger)?;
             folder::move_in(path).map_err(|source| io_error(path, source))?;
         }
+        let version = version::check_marker(path)?;
         let found = guarded(path, || StoreKind::found_in(path))?;
         if found != kind {
             return Err(StoreError::OtherKind {
@@ -94,6 +99,7 @@ impl DiskStore {
             ledger: opened.ledger,
             watermark: opened.watermark,
             reached: reached.map_err(|source| io_error(path, source))?,
+            version,
             has_voted: false,
             failed: None,
             reserve_bytes: RESERVE_BYTES,
@@ -132,7 +138,7 @@ impl DiskStore {
             let _left = files::remove_folder(&folder::building_site(&self.path));
             return Err(error);
         }
-        self.carry_incarnation()?;
+        self.copy_markers()?;
         // An engine keeps the name of its folder in mind: so it is closed before the folder moves.
         self.engine = None;
         let moved = folder::move_in(&self.path)
@@ -148,11 +154,12 @@ impl DiskStore {
         }
     }
 
-    /// Notes at the building site who used the store last.
-    fn carry_incarnation(&self) -> Result<(), StoreError> {
+    /// Copies the last incarnation and the cluster version to the new store's folder.
+    fn copy_markers(&self) -> Result<(), StoreError> {
         let site = folder::building_site(&self.path);
         last_incarnation(&self.path)
             .and_then(|last| last.map_or(Ok(()), |last| note_incarnation(&site, last)))
+            .and_then(|()| version::write_marker(&site, self.version))
             .map_err(|source| io_error(&self.path, source))
     }
 
@@ -174,6 +181,14 @@ impl DiskStore {
         self.check_space(bytes, reserve)?;
         let followed = self.reached.follow(changes);
         followed.map_err(|source| self.fails(io_error(&self.path, source)))?;
+        if self.version < ClusterVersion::NEWEST
+            && let Some(raised) = changes.iter().filter_map(version::of_change).max()
+            && raised > self.version
+        {
+            let marked = version::write_marker(&self.path, raised);
+            marked.map_err(|source| self.fails(io_error(&self.path, source)))?;
+            self.version = raised;
+        }
         let raw = self.ledger.write(changes);
         let mut changes = changes.iter();
         self.has_voted |= changes.any(|change| matches!(change, Change::Put(Key::Vote, _)));
@@ -312,6 +327,9 @@ fn open_folder(path: &Path, kind: StoreKind) -> Result<Opened, StoreError> {
         let records = engine.scan()?;
         Ok((engine, records))
     })?;
+    if let Some(unsupported) = ledger::unsupported(&records) {
+        return Err(StoreError::Unsupported(unsupported));
+    }
     let ledger = Ledger::read(&records).map_err(blame)?;
     watermark.check(ledger.head()).map_err(blame)?;
     let value = |key: Key| {

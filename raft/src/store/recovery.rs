@@ -47,6 +47,7 @@ pub(crate) fn open_or_replace(
         }
         Err(
             error @ (StoreError::NoSpace { .. }
+            | StoreError::Unsupported(_)
             | StoreError::OtherKind { .. }
             | StoreError::InUse { .. }
             | StoreError::Io { .. }),

@@ -22,6 +22,7 @@ pub use control::{
     Lineage, LostSessions, Maintenance, Maintenances, MemberRecord, MemberStanding, Members,
     MembersCommand, MembersOutcome, Newcomer, PortBlocks, Remark, Remarks, Role, RoleChange,
     RoleChanges, Standing, Survival, SurvivalReason, Survivals, TakeoverPhases, TokenRecord,
-    TokenRefusal, TokenUse, Trial, candidates_of, forgotten, survivals_of, yielding,
+    TokenRefusal, TokenUse, Trial, candidates_of, forgotten, port_claims_of, survivals_of,
+    yielding,
 };
 pub use snapshot::{SnapshotError, Versioned};

@@ -1,10 +1,11 @@
-//! Encoding of everything that outlives a process or leaves it: a version byte, then postcard.
+//! The encoding of snapshots, commands and peer messages: a version byte, postcard, then extensions.
 //!
-//! A newer version adds its number and the conversion from the older one here; an older process
-//! refuses what it does not know instead of guessing.
+//! Postcard encodes by position, so a released layout never changes. A new field is marked `#[serde(skip)]`
+//! and travels as an extension.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use types::extensions::Extensions;
 
 /// Why bytes are not a snapshot or a command that this version understands.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
@@ -30,7 +31,7 @@ pub enum SnapshotError {
 
 /// A value with a version in front of its encoding.
 pub trait Versioned: Serialize + DeserializeOwned {
-    /// The version that [`Versioned::encode`] writes.
+    /// The newest version.
     const VERSION: u8;
 
     /// Checks and completes a decoded value: what is derived is not stored.
@@ -44,9 +45,25 @@ pub trait Versioned: Serialize + DeserializeOwned {
         None
     }
 
-    /// The version, then the value.
+    /// The version byte of this value: an older one while members of an older build must read it.
+    fn format_version(&self) -> u8 {
+        Self::VERSION
+    }
+
+    /// Appends the fields that postcard skips, with [`types::extensions::put`].
+    fn write_extensions(&self, _out: &mut Vec<u8>) {}
+
+    /// Reads the fields that [`Versioned::write_extensions`] wrote.
+    fn read_extensions(&mut self, _extensions: Extensions<'_>) -> Result<(), SnapshotError> {
+        Ok(())
+    }
+
+    /// The version, the value, then its extensions.
     fn encode(&self) -> Result<Vec<u8>, SnapshotError> {
-        postcard::to_extend(self, vec![Self::VERSION]).map_err(SnapshotError::Damaged)
+        let mut bytes = postcard::to_extend(self, vec![self.format_version()])
+            .map_err(SnapshotError::Damaged)?;
+        self.write_extensions(&mut bytes);
+        Ok(bytes)
     }
 
     /// Reads what [`Versioned::encode`] wrote, now or in an older version.
@@ -63,8 +80,11 @@ pub trait Versioned: Serialize + DeserializeOwned {
                 known: Self::VERSION,
             });
         }
-        postcard::from_bytes::<Self>(content)
-            .map_err(SnapshotError::Damaged)?
-            .completed()
+        let (mut value, rest) =
+            postcard::take_from_bytes::<Self>(content).map_err(SnapshotError::Damaged)?;
+        let extensions =
+            Extensions::parse(rest).ok_or(SnapshotError::Inconsistent("malformed extensions"))?;
+        value.read_extensions(extensions)?;
+        value.completed()
     }
 }

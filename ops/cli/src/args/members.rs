@@ -98,6 +98,20 @@ Examples:
   tandem cluster status
   tandem cluster status --json | jq '.members[] | {name, valid_until_unix_ms}'")]
     Status(MembersOptions),
+    /// Follow and complete a rolling upgrade.
+    #[command(subcommand)]
+    Upgrade(UpgradeCommand),
+}
+
+/// `tandem cluster upgrade`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum UpgradeCommand {
+    /// Show the cluster version, the versions that each member supports, and the next step.
+    #[command(after_help = "Examples:\n  tandem cluster upgrade status")]
+    Status(MembersOptions),
+    /// Raise the cluster version. Afterwards no member can be rolled back to an older build.
+    #[command(after_help = "Examples:\n  tandem cluster upgrade finalize")]
+    Finalize(MembersOptions),
 }
 
 /// What the commands have in common that ask a running node.

@@ -1,5 +1,6 @@
 //! Who may do what (ssr-model 3.9).
 
+use types::ClusterVersion;
 use types::access::Capability;
 
 use super::authority::NAME;
@@ -26,7 +27,7 @@ pub static RESOURCE: Branch = Branch {
     name: "resource",
     keys: &[&RESOURCE_ID],
     items: &[],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "A part of the configuration that config-write is confined to; without any, it holds for the whole.",
 };
 
@@ -35,7 +36,7 @@ pub static ROLE: Branch = Branch {
     name: "role",
     keys: &[&NAME],
     items: &[Item::Leaf(&CAPABILITY), Item::Branch(&RESOURCE)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Rights that users have by name.",
 };
 
@@ -48,7 +49,7 @@ pub static USER_ROLE: Branch = Branch {
     name: "role",
     keys: &[&USER_ROLE_NAME],
     items: &[],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "A role that the user has; without any, the user may only look at the state.",
 };
 
@@ -75,7 +76,7 @@ pub static USER: Branch = Branch {
         Item::Leaf(&PASSWORD_HASH),
         Item::Branch(&USER_ROLE),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "An operator. Once there is one, nobody else is let in but root and the account that runs the node.",
 };
 
@@ -112,7 +113,7 @@ pub static API_KEY: Branch = Branch {
         Item::Leaf(&SCOPE),
         Item::Leaf(&KEY_HASH),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "What a program shows instead of a password.",
 };
 
@@ -125,7 +126,7 @@ pub static ACCESS: Branch = Branch {
         Item::Branch(&USER),
         Item::Branch(&API_KEY),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Who may do what.",
 };
 
@@ -163,6 +164,6 @@ pub static PASSWORD_POLICY: Branch = Branch {
         Item::Leaf(&UNLOCK_TIME),
         Item::Leaf(&MINIMUM_LENGTH),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "What keeps passwords from being guessed.",
 };

@@ -1,5 +1,6 @@
 //! Alarms: when session processors are too busy, and which alarms nobody wants to see (ssr-model 3.7, 4.5).
 
+use types::ClusterVersion;
 use types::alarm::{Category, Severity};
 
 use super::authority::NAME;
@@ -63,7 +64,7 @@ pub static THRESHOLD_PROFILE: Branch = Branch {
         Item::Leaf(&CLEAR_WINDOW),
         Item::Leaf(&THREAD_THRESHOLD),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "When session processors are too busy to take a burst.",
 };
 
@@ -131,7 +132,7 @@ pub static SHELF: Branch = Branch {
         Item::Leaf(&MESSAGE_REGEX),
         Item::Leaf(&MATCH_TYPE),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Alarms that only 'show alarms shelved' shows. They are raised, cleared and recorded like all others.",
 };
 
@@ -140,6 +141,6 @@ pub static SHELVING: Branch = Branch {
     name: "alarm-shelving",
     keys: &[],
     items: &[Item::Branch(&SHELF)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Alarms that nobody has to act on.",
 };

@@ -1,5 +1,7 @@
 //! Programs and browsers looking in: the API over HTTPS, its WebSocket sessions, reports, and the export of telemetry.
 
+use types::ClusterVersion;
+
 use super::authority::NAME;
 use super::{Branch, Item, Kind, Leaf};
 use crate::keyword::words;
@@ -153,7 +155,7 @@ pub static TRUSTED_PREFIX: Branch = Branch {
     name: "trusted-prefix",
     keys: &[&PREFIX],
     items: &[],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Addresses that many clients share, such as a NOC's: the limits of one address do not hold for them.",
 };
 
@@ -169,7 +171,7 @@ pub static ALLOWED_ORIGIN: Branch = Branch {
     name: "allowed-origin",
     keys: &[&ORIGIN],
     items: &[],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Where pages come from that may call the API, beside the nodes' own addresses.",
 };
 
@@ -198,7 +200,7 @@ pub static API: Branch = Branch {
         Item::Branch(&TRUSTED_PREFIX),
         Item::Branch(&ALLOWED_ORIGIN),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "REST, WebSocket and the web page, on the nodes that have an api-address.",
 };
 
@@ -245,7 +247,7 @@ pub static OPENTELEMETRY: Branch = Branch {
         Item::Leaf(&INTERVAL),
         Item::Leaf(&CA_FILE),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Each node sends its metrics, traces and events to a collector.",
 };
 
@@ -276,7 +278,7 @@ pub static GRAPH: Branch = Branch {
         Item::Leaf(&GRAPH_NODE),
         Item::Leaf(&GRAPH_SERIES),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "One metric over time.",
 };
 
@@ -285,6 +287,6 @@ pub static REPORT: Branch = Branch {
     name: "report",
     keys: &[&NAME],
     items: &[Item::Branch(&GRAPH)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Graphs that the web page shows together.",
 };

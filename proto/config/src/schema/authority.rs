@@ -1,5 +1,7 @@
 //! `authority`: what holds for all routers.
 
+use types::ClusterVersion;
+
 use super::router::ROUTER;
 use super::{Branch, Disturbs, Item, Kind, Leaf};
 use super::{access, alarm, metrics, peer};
@@ -35,7 +37,7 @@ pub static TENANT_MEMBER: Branch = Branch {
     name: "member",
     keys: &[&MEMBER_NEIGHBORHOOD],
     items: &[Item::Leaf(&MEMBER_ADDRESS)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Senders that belong to the tenant where the network-interface itself names no tenant.",
 };
 
@@ -44,7 +46,7 @@ pub static TENANT: Branch = Branch {
     name: "tenant",
     keys: &[&TENANT_NAME],
     items: &[Item::Branch(&TENANT_MEMBER)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "A population of users; network-interfaces say whose traffic they receive.",
 };
 
@@ -84,7 +86,7 @@ pub static PORT_RANGE: Branch = Branch {
     name: "port-range",
     keys: &[&START_PORT],
     items: &[Item::Leaf(&END_PORT)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Destination ports; without any, all ports. ICMP has none.",
 };
 
@@ -93,7 +95,7 @@ pub static TRANSPORT: Branch = Branch {
     name: "transport",
     keys: &[&PROTOCOL],
     items: &[Item::Branch(&PORT_RANGE)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "A protocol with its ports; a service without any takes all traffic to its addresses.",
 };
 
@@ -124,7 +126,7 @@ pub static SESSION_TYPE: Branch = Branch {
         Item::Leaf(&INITIAL_TIMEOUT),
         Item::Branch(&TRANSPORT),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Idle timeouts for the transports it lists, instead of the protocol's own.",
 };
 
@@ -177,7 +179,7 @@ pub static ACCESS_POLICY: Branch = Branch {
     name: "access-policy",
     keys: &[&SOURCE],
     items: &[Item::Leaf(&PERMISSION)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Who may use the service; the entry with the most specific source decides.",
 };
 
@@ -211,7 +213,7 @@ pub static SERVICE: Branch = Branch {
         Item::Leaf(&SERVICE_SOURCE_NAT),
         Item::Leaf(&SERVICE_POLICY_REF),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "A destination that tenants may reach; the longest prefix decides among services.",
 };
 
@@ -238,7 +240,7 @@ pub static SERVICE_POLICY: Branch = Branch {
         Item::Leaf(&peer::BEST_EFFORT),
         Item::Branch(&peer::VECTOR_COST),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "A behaviour that services refer to by name.",
 };
 
@@ -261,6 +263,6 @@ pub static AUTHORITY: Branch = Branch {
         Item::Branch(&access::PASSWORD_POLICY),
         Item::Branch(&ROUTER),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "One administrative domain: its tenants, its services and its routers.",
 };

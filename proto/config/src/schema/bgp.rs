@@ -1,5 +1,7 @@
 //! `authority router routing routing-protocol bgp` (RFC 4271, RFC 4724).
 
+use types::ClusterVersion;
+
 use super::policy::{LOCAL_PREFERENCE, MED, PREFIX, PREPEND};
 use super::routing::REDISTRIBUTE;
 use super::{Branch, Disturbs, Item, Kind, Leaf};
@@ -53,7 +55,7 @@ pub static TIMERS: Branch = Branch {
     name: "timers",
     keys: &[],
     items: &[Item::Leaf(&HOLD_TIME), Item::Leaf(&CONNECT_RETRY)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Timers of all neighbors.",
 };
 
@@ -90,7 +92,7 @@ pub static GRACEFUL_RESTART: Branch = Branch {
         Item::Leaf(&RESTART_TIME),
         Item::Leaf(&STALE_ROUTES_TIME),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Packets go on while BGP begins anew (RFC 4724).",
 };
 
@@ -99,7 +101,7 @@ pub static NETWORK: Branch = Branch {
     name: "network",
     keys: &[&PREFIX],
     items: &[],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Announce this prefix, whether a route leads there or not.",
 };
 
@@ -112,7 +114,7 @@ pub static STANDBY: Branch = Branch {
         Item::Leaf(&MED),
         Item::Leaf(&PREPEND),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Attributes of all that a node announces while it is not active: with ha routing prefer both, and on each of two routers.",
 };
 
@@ -186,7 +188,7 @@ pub static BFD: Branch = Branch {
     name: "bfd",
     keys: &[],
     items: &[Item::Leaf(&BFD_INTERVAL), Item::Leaf(&BFD_MULTIPLIER)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "The session ends as soon as Bidirectional Forwarding Detection (RFC 5880) misses the neighbor.",
 };
 
@@ -204,7 +206,7 @@ pub static NEIGHBOR: Branch = Branch {
         Item::Leaf(&OUTBOUND_POLICY),
         Item::Branch(&BFD),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "A router that BGP is spoken with.",
 };
 
@@ -222,6 +224,6 @@ pub static BGP: Branch = Branch {
         Item::Branch(&STANDBY),
         Item::Branch(&NEIGHBOR),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "The Border Gateway Protocol (RFC 4271), for IPv4 and IPv6.",
 };

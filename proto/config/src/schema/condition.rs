@@ -1,5 +1,7 @@
 //! What a redundancy-group tracks of a node itself.
 
+use types::ClusterVersion;
+
 use super::{Branch, Disturbs, Item, Kind, Leaf};
 
 /// What a condition is worth.
@@ -52,7 +54,7 @@ pub static TRACK_INTERFACE: Branch = Branch {
     name: "track-interface",
     keys: &[&TRACKED_NODE, &TRACKED_DEVICE],
     items: &[Item::Leaf(&WEIGHT)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "An interface of one node alone, such as its uplink: the node is worth less while that has no link.",
 };
 
@@ -69,6 +71,6 @@ pub static TRACK_PROCESS: Branch = Branch {
     name: "track-process",
     keys: &[&PROCESS_NAME],
     items: &[Item::Leaf(&WEIGHT)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "A program that the site needs on the active node: a node is worth less while it does not run there, or is stopped.",
 };

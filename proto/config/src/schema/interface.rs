@@ -1,5 +1,7 @@
 //! `authority router node device-interface`: ports, virtual routers, addresses.
 
+use types::ClusterVersion;
+
 use super::authority::NAME;
 use super::peer::{
     ADJACENCY, COST, EXTERNAL_NAT_ADDRESS, INTER_ROUTER_SECURITY, MAX_WAYPOINTS, PATH_BFD,
@@ -152,7 +154,7 @@ pub static UNICAST_PEER: Branch = Branch {
     name: "unicast-peer",
     keys: &[&PEER_ADDRESS],
     items: &[],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "A router to which advertisements are sent directly, where the network carries no multicast. With one or more of an \
            address family, none of that family goes to the multicast group.",
 };
@@ -173,7 +175,7 @@ pub static VRRP: Branch = Branch {
         Item::Leaf(&ACCEPT_MODE),
         Item::Branch(&UNICAST_PEER),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "The virtual router (RFC 9568) that owns the port's addresses, IPv4 and IPv6 alike.",
 };
 
@@ -220,7 +222,7 @@ pub static ADDRESS: Branch = Branch {
         Item::Leaf(&GATEWAY),
         Item::Leaf(&UTILITY_IP_ADDRESS),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "An address with its subnet; a network-interface needs at least one.",
 };
 
@@ -287,7 +289,7 @@ pub static NEIGHBORHOOD: Branch = Branch {
         Item::Branch(&WAYPORTS),
         Item::Branch(&PATH_BFD),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "A part of the network in which the interface is. Tenants name it for their members; interfaces in it that have an \
            inter-router-security get adjacencies to each other.",
 };
@@ -308,7 +310,7 @@ pub static NETWORK_INTERFACE: Branch = Branch {
         Item::Branch(&ADJACENCY),
         Item::Branch(&ADDRESS),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "A logical interface on the port; both halves of a shared one are typed alike.",
 };
 
@@ -325,6 +327,6 @@ pub static DEVICE_INTERFACE: Branch = Branch {
         Item::Branch(&VRRP),
         Item::Branch(&NETWORK_INTERFACE),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "A port of the node.",
 };

@@ -1,5 +1,6 @@
 //! Metrics: which are kept for longer, and how finely (ssr-model 3.6, 4.9).
 
+use types::ClusterVersion;
 use types::retention::Tier;
 
 use super::api::{API, OPENTELEMETRY};
@@ -26,7 +27,7 @@ pub static METRIC: Branch = Branch {
     name: "metric",
     keys: &[&METRIC_ID],
     items: &[Item::Leaf(&DESCRIPTION)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "A metric of the profile.",
 };
 
@@ -50,7 +51,7 @@ pub static FILTER: Branch = Branch {
     name: "filter",
     keys: &[&PARAMETER],
     items: &[Item::Leaf(&FILTER_VALUE)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Only series with one of these values; without any filter, all series.",
 };
 
@@ -59,7 +60,7 @@ pub static METRICS_PROFILE: Branch = Branch {
     name: "metrics-profile",
     keys: &[&NAME],
     items: &[Item::Branch(&METRIC), Item::Branch(&FILTER)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Metrics that routers may keep for longer than the others.",
 };
 
@@ -78,7 +79,7 @@ pub static PROFILE: Branch = Branch {
     name: "profile",
     keys: &[&PROFILE_NAME],
     items: &[Item::Leaf(&PROFILE_RETENTION)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "A metrics-profile that this router keeps.",
 };
 
@@ -115,7 +116,7 @@ pub static SHORT: Branch = Branch {
         Item::Leaf(&SHORT_INTERVAL),
         Item::Leaf(&SHORT_DURATION),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "The samples themselves, of all metrics.",
 };
 
@@ -144,7 +145,7 @@ pub static INTERMEDIATE: Branch = Branch {
         Item::Leaf(&INTERMEDIATE_INTERVAL),
         Item::Leaf(&INTERMEDIATE_DURATION),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Minimum, maximum, sum, count and last value, made from the short tier.",
 };
 
@@ -173,7 +174,7 @@ pub static LONG: Branch = Branch {
         Item::Leaf(&LONG_INTERVAL),
         Item::Leaf(&LONG_DURATION),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "The same, made from the intermediate tier.",
 };
 
@@ -198,7 +199,7 @@ pub static RETENTION: Branch = Branch {
         Item::Branch(&INTERMEDIATE),
         Item::Branch(&LONG),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "How finely and for how long metrics are kept, on both nodes.",
 };
 
@@ -207,7 +208,7 @@ pub static METRICS: Branch = Branch {
     name: "metrics",
     keys: &[],
     items: &[Item::Branch(&PROFILE), Item::Branch(&RETENTION)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "The history of metrics.",
 };
 
@@ -220,6 +221,6 @@ pub static SYSTEM: Branch = Branch {
         Item::Branch(&API),
         Item::Branch(&OPENTELEMETRY),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "What the router keeps and tells about itself.",
 };

@@ -1,5 +1,7 @@
 //! `authority router node`: one machine.
 
+use types::ClusterVersion;
+
 use super::authority::NAME;
 use super::interface::DEVICE_INTERFACE;
 use super::{Branch, Disturbs, Item, Kind, Leaf};
@@ -49,6 +51,6 @@ pub static NODE: Branch = Branch {
         Item::Leaf(&super::api::API_ADDRESS),
         Item::Branch(&DEVICE_INTERFACE),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "One machine of the router; its node.toml has the same name.",
 };

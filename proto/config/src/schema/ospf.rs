@@ -1,5 +1,7 @@
 //! `authority router routing ospf` (RFC 2328, RFC 5340).
 
+use types::ClusterVersion;
+
 use super::router::HOP_INTERFACE;
 use super::routing::{HOP_INTERFACE_NODE, REDISTRIBUTE};
 use super::{Branch, Disturbs, Item, Kind, Leaf};
@@ -99,7 +101,7 @@ pub static INTERFACE: Branch = Branch {
         Item::Leaf(&NETWORK_TYPE),
         Item::Leaf(&PASSIVE),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "A network-interface in the area; of a shared one, name either half.",
 };
 
@@ -108,7 +110,7 @@ pub static AREA: Branch = Branch {
     name: "area",
     keys: &[&AREA_ID],
     items: &[Item::Branch(&INTERFACE)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Interfaces whose routers share one map.",
 };
 
@@ -121,6 +123,6 @@ pub static OSPF: Branch = Branch {
         Item::Branch(&REDISTRIBUTE),
         Item::Branch(&AREA),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Open Shortest Path First (RFC 2328, RFC 5340).",
 };

@@ -1,5 +1,7 @@
 //! Secure vector routing: who the peers are, what they have in common, and which path a session takes.
 
+use types::ClusterVersion;
+
 use super::authority::NAME;
 use super::{Branch, Disturbs, Item, Kind, Leaf};
 use crate::keyword::{HmacMode, RecoveryMode, Topology, words};
@@ -50,7 +52,7 @@ pub static KEY: Branch = Branch {
     name: "key",
     keys: &[&KEY_ID],
     items: &[Item::Leaf(&SECRET)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "What both peers know. To change it without a gap: add the new one everywhere, make it the send-key everywhere, take the old one away.",
 };
 
@@ -64,7 +66,7 @@ pub static SECURITY: Branch = Branch {
         Item::Leaf(&SEND_KEY),
         Item::Branch(&KEY),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "How metadata between peers is signed (HMAC-SHA-256-128) and encrypted.",
 };
 
@@ -91,7 +93,7 @@ pub static SESSION_RECOVERY: Branch = Branch {
     name: "session-recovery-detection",
     keys: &[],
     items: &[Item::Leaf(&RECOVERY_MODE), Item::Leaf(&INACTIVITY_TIMEOUT)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "How a router that has lost sessions gets them back from its peers; same on all of them.",
 };
 
@@ -184,7 +186,7 @@ pub static VECTOR_COST: Branch = Branch {
     name: "vector",
     keys: &[&VECTOR_NAME],
     items: &[Item::Leaf(&VECTOR_PRIORITY), Item::Leaf(&VECTOR_NEVER)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "What peer paths with this vector cost; all others cost more.",
 };
 
@@ -209,7 +211,7 @@ pub static ROUTE_PEER: Branch = Branch {
     name: "peer",
     keys: &[&PEER_NAME],
     items: &[],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Deliver by this peer, between waypoints; where vectors cost the same, the one that is typed first is preferred.",
 };
 
@@ -285,7 +287,7 @@ pub static PATH_BFD: Branch = Branch {
         Item::Leaf(&LINK_TEST_LENGTH),
         Item::Leaf(&HOLD_DOWN_TIME),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "How a peer path is watched, at UDP port 1280. A change lets its BFD begin anew.",
 };
 
@@ -326,7 +328,7 @@ pub static WAYPORTS: Branch = Branch {
     name: "port-range",
     keys: &[],
     items: &[Item::Leaf(&FIRST_WAYPORT), Item::Leaf(&LAST_WAYPORT)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "The ports that new sessions are sent to: in an adjacency the peer's, in a neighborhood this interface's own.",
 };
 
@@ -358,7 +360,7 @@ pub static ADJACENCY: Branch = Branch {
         Item::Branch(&WAYPORTS),
         Item::Branch(&PATH_BFD),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "A peer path from this interface; the peer needs one back. It is reached on link, by the address's gateway, or by the FIB.",
 };
 

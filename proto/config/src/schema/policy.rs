@@ -1,5 +1,7 @@
 //! `authority router routing policy`: which routes of BGP are taken or given, and with which attributes.
 
+use types::ClusterVersion;
+
 use super::authority::NAME;
 use super::{Branch, Disturbs, Item, Kind, Leaf};
 use crate::keyword::words;
@@ -39,7 +41,7 @@ pub static MATCH: Branch = Branch {
     name: "match",
     keys: &[&PREFIX],
     items: &[Item::Leaf(&UP_TO)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "The statement is about these routes; without any match, about all.",
 };
 
@@ -71,7 +73,7 @@ pub static SET: Branch = Branch {
         Item::Leaf(&MED),
         Item::Leaf(&PREPEND),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Attributes that the routes get.",
 };
 
@@ -84,7 +86,7 @@ pub static STATEMENT: Branch = Branch {
         Item::Branch(&MATCH),
         Item::Branch(&SET),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "The first statement that is about a route decides.",
 };
 
@@ -93,6 +95,6 @@ pub static POLICY: Branch = Branch {
     name: "policy",
     keys: &[&NAME],
     items: &[Item::Branch(&STATEMENT)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Which routes are taken from a BGP neighbor or given to it; those that no statement is about are not.",
 };

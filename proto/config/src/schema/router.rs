@@ -1,5 +1,7 @@
 //! `authority router`: redundancy, delivery of services.
 
+use types::ClusterVersion;
+
 use super::alarm::THRESHOLD_PROFILE;
 use super::authority::NAME;
 use super::condition::{ROUTING_WEIGHT, SESSIONS_WEIGHT, TRACK_INTERFACE, TRACK_PROCESS};
@@ -32,7 +34,7 @@ pub static MEMBER: Branch = Branch {
     name: "member",
     keys: &[&MEMBER_NODE, &MEMBER_DEVICE],
     items: &[],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "A device-interface in the group; its half on the other node must be a member as well.",
 };
 
@@ -139,7 +141,7 @@ pub static BFD: Branch = Branch {
         Item::Leaf(&REQUIRED_MIN_RX_INTERVAL),
         Item::Leaf(&MULTIPLIER),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Bidirectional Forwarding Detection (RFC 5880), with a host behind a gateway-ip over several hops (RFC 5883): finds out sooner, and in both directions.",
 };
 
@@ -161,7 +163,7 @@ pub static TRACK: Branch = Branch {
         Item::Leaf(&TRACK_OTHER_ROUTER),
         Item::Branch(&BFD),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "A neighbour that the active node should reach, such as the provider's gateway, or a host behind one.",
 };
 
@@ -215,7 +217,7 @@ pub static REVERT: Branch = Branch {
         Item::Leaf(&WINDOW_START),
         Item::Leaf(&WINDOW_HOURS),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Whether and when the node with the higher priority gets the role back after a takeover.",
 };
 
@@ -243,7 +245,7 @@ pub static REDUNDANCY_GROUP: Branch = Branch {
         Item::Branch(&TRACK_PROCESS),
         Item::Branch(&REVERT),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Shared device-interfaces that move together: one node is active for all of them. A router has up to four groups, which may be active on different nodes.",
 };
 
@@ -294,7 +296,7 @@ pub static NEXT_HOP: Branch = Branch {
     name: "next-hop",
     keys: &[&HOP_NODE, &HOP_INTERFACE],
     items: &[Item::Leaf(&GATEWAY_IP)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Deliver through a network-interface; of a shared one, name both halves.",
 };
 
@@ -308,7 +310,7 @@ pub static SERVICE_ROUTE: Branch = Branch {
         Item::Branch(&NEXT_HOP),
         Item::Branch(&ROUTE_PEER),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "How this router delivers a service: by next-hops, by the FIB or by peers, one of the three.",
 };
 
@@ -335,6 +337,6 @@ pub static ROUTER: Branch = Branch {
         Item::Branch(&SYSTEM),
         Item::Branch(&NODE),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "One logical router: one node, or two that act as one.",
 };

@@ -1,6 +1,8 @@
 //! `authority router routing`: routes by hand, what the protocols have in common, and where they are spoken (ssr-model.md
 //! section 4.8).
 
+use types::ClusterVersion;
+
 use super::bgp::BGP;
 use super::ospf::OSPF;
 use super::policy::POLICY;
@@ -54,7 +56,7 @@ pub static NEXT_HOP_INTERFACE: Branch = Branch {
     name: "next-hop-interface",
     keys: &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
     items: &[],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "The destinations are neighbours on this interface's link; one entry for each node.",
 };
 
@@ -69,7 +71,7 @@ pub static STATIC_ROUTE: Branch = Branch {
         Item::Branch(&NEXT_HOP_INTERFACE),
         Item::Leaf(&BLACKHOLE),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "A route typed by hand: next-hop, next-hop-interface or blackhole, exactly one of them.",
 };
 
@@ -97,7 +99,7 @@ pub static REDISTRIBUTE: Branch = Branch {
     name: "redistribute",
     keys: &[&SOURCE],
     items: &[],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Announce the routes of another source.",
 };
 
@@ -112,7 +114,7 @@ pub static ROUTING: Branch = Branch {
         Item::Branch(&BGP),
         Item::Branch(&OSPF),
     ],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "Routes beside those of the connected subnets. BGP and OSPF need FRR on both nodes, which they start themselves.",
 };
 
@@ -129,7 +131,7 @@ pub static HA_ROUTING: Branch = Branch {
     name: "routing",
     keys: &[],
     items: &[Item::Leaf(&PREFER), Item::Leaf(&HOLD_FIB_TIME)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "What becomes of routing protocols when a node fails.",
 };
 
@@ -138,6 +140,6 @@ pub static HA: Branch = Branch {
     name: "ha",
     keys: &[],
     items: &[Item::Branch(&HA_ROUTING)],
-    since: "0.1",
+    since: ClusterVersion::V13,
     help: "High availability beyond the redundancy-groups.",
 };

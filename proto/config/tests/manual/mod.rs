@@ -93,7 +93,9 @@ fn section(out: &mut String, place: &Place, branch: &Branch) {
         }
     }
     if !rows.is_empty() {
-        out.push_str("\n| Word | Values | Default | Unit | Disturbs | Since | Meaning |\n");
+        out.push_str(
+            "\n| Word | Values | Default | Unit | Disturbs | Cluster version | Meaning |\n",
+        );
         out.push_str("| --- | --- | --- | --- | --- | --- | --- |\n");
         out.push_str(&rows);
     }

@@ -3,6 +3,7 @@
 
 pub mod arp;
 pub mod bfd;
+pub mod extensions;
 pub mod fabric;
 pub mod fpm;
 pub mod heartbeat;

@@ -146,3 +146,20 @@ proptest! {
         prop_assert!(codec.decode(&bytes).is_err());
     }
 }
+
+#[test]
+fn unknown_extensions_are_skipped() {
+    let codec = Codec::new("c", "g", None);
+    let sent = Datagram {
+        lost: 0,
+        parting: None,
+        ..datagram()
+    };
+    let mut bytes = Vec::new();
+    codec.encode(&sent, &mut bytes);
+    bytes.extend([0, 0, 0]);
+    types::extensions::put(&mut bytes, 200, b"later");
+    assert_eq!(codec.decode(&bytes), Ok(sent));
+    bytes.pop();
+    assert_eq!(codec.decode(&bytes), Err(DecodeError::Length));
+}

@@ -299,6 +299,7 @@ impl<S: KvStore> Writer<S> {
         let needed_bytes = match error {
             StoreError::NoSpace { needed_bytes, .. } => *needed_bytes,
             StoreError::Damaged { .. }
+            | StoreError::Unsupported(_)
             | StoreError::OtherKind { .. }
             | StoreError::InUse { .. }
             | StoreError::Io { .. } => 0,

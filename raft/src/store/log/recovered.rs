@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::io;
 
 use openraft::entry::RaftEntry;
-use raft_state::{ControlLineage, Incarnation, Versioned};
+use raft_state::{ControlLineage, Incarnation};
 
 use super::unshared::Unshared;
 use super::{Aside, Log, StoredSnapshot};
-use crate::group::{Entry, Group, LogId, SnapshotMeta};
+use crate::group::{Group, LogId};
 use crate::store::codec::{decode, encode};
 use crate::store::keyspace::{Change, Key, KvStore, StoreError};
+use crate::store::layout;
+use crate::store::version::{Unsupported, check_record};
 
 /// What a durable store held when it was opened.
 #[derive(Debug)]
@@ -29,24 +31,31 @@ impl<G: Group> Recovered<G> {
     /// Reads everything, and refuses what cannot have been written.
     pub(crate) fn read(store: &impl KvStore) -> Result<Self, StoreError> {
         let value = |key| store.get(key);
-        let damaged = |what: &str, error: &dyn std::error::Error| {
-            store.damaged(format!("{what} cannot be read: {error}"))
-        };
+        let damaged = |what: &str, error: &io::Error| unreadable(store, what, error);
         let founded = value(Key::Founded)?
             .map(|bytes| decode(&bytes).map_err(|error| damaged("its founder", &error)))
             .transpose()?;
+        // Read in log order: a record that raises the cluster version precedes all records in its formats.
+        let snapshot = value(Key::Snapshot)?
+            .map(|bytes| {
+                check_record(Key::Snapshot, &bytes)?;
+                layout::decode_snapshot::<G>(&bytes)
+                    .map_err(|error| damaged("its snapshot", &error))
+            })
+            .transpose()?;
         let mut log = Log {
             entries: BTreeMap::new(),
-            purged: read(store, Key::Purged)?,
-            committed: read(store, Key::Committed)?,
-            vote: read(store, Key::Vote)?,
+            purged: read::<layout::LogId>(store, Key::Purged)?.map(Into::into),
+            committed: read::<layout::LogId>(store, Key::Committed)?.map(Into::into),
+            vote: read::<layout::Vote>(store, Key::Vote)?.map(Into::into),
             unshared: Unshared::default(),
         };
         let begin = log.purged.as_ref().map_or(0, |purged| purged.index() + 1);
         let mut next = begin;
         for (index, bytes) in store.entries()? {
-            let entry: Entry<G> =
-                decode(&bytes).map_err(|error| damaged(&format!("entry {index}"), &error))?;
+            check_record(Key::Entry(index), &bytes)?;
+            let entry = layout::decode_entry::<G>(&bytes)
+                .map_err(|error| damaged(&format!("entry {index}"), &error))?;
             if index < begin {
                 log.unshared.take(entry);
                 continue;
@@ -57,11 +66,6 @@ impl<G: Group> Recovered<G> {
             log.entries.insert(index, entry);
             next += 1;
         }
-        let snapshot = value(Key::Snapshot)?
-            .map(|bytes| {
-                decode_snapshot::<G>(&bytes).map_err(|error| damaged("its snapshot", &error))
-            })
-            .transpose()?;
         let covered = snapshot
             .as_ref()
             .and_then(|(meta, _)| meta.last_log_id.as_ref());
@@ -117,23 +121,14 @@ pub(super) fn read<T: serde::de::DeserializeOwned>(
 ) -> Result<Option<T>, StoreError> {
     store
         .get(key)?
-        .map(|bytes| {
-            decode(&bytes)
-                .map_err(|error| store.damaged(format!("{key:?} cannot be read: {error}")))
-        })
+        .map(|bytes| decode(&bytes).map_err(|error| unreadable(store, &format!("{key:?}"), &error)))
         .transpose()
 }
 
-/// What goes to the disk for a snapshot.
-pub(crate) fn encode_snapshot<G: Group>(
-    meta: &SnapshotMeta<G>,
-    state: &G::State,
-) -> io::Result<Vec<u8>> {
-    encode(&(meta, state.encode().map_err(io::Error::other)?))
-}
-
-fn decode_snapshot<G: Group>(bytes: &[u8]) -> io::Result<StoredSnapshot<G>> {
-    let (meta, state): (SnapshotMeta<G>, Vec<u8>) = decode(bytes)?;
-    let state = G::State::decode(&state).map_err(io::Error::other)?;
-    Ok((meta, state))
+/// An intact record that does not decode is either of a newer build or damaged.
+fn unreadable(store: &impl KvStore, what: &str, error: &io::Error) -> StoreError {
+    Unsupported::behind(error).map_or_else(
+        || store.damaged(format!("{what} cannot be read: {error}")),
+        StoreError::Unsupported,
+    )
 }

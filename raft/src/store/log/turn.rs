@@ -18,6 +18,7 @@ use super::{
 };
 use crate::group::{ControlGroup, MemberId, StoredMembership, Vote};
 use crate::local::Local;
+use crate::store::layout::{encode_log_id, encode_vote};
 use crate::store::{KvStore, StoreError};
 
 type Membership = openraft::Membership<u64, ()>;
@@ -125,7 +126,7 @@ impl Recovered<ControlGroup> {
         }
         let node = local.me.id;
         *vote = Vote::<ControlGroup>::new(term, (MemberId { node, incarnation }).to_u64());
-        let written = encode(vote).map_err(|error| store.damaged(error.to_string()))?;
+        let written = encode_vote(vote).map_err(|error| store.damaged(error.to_string()))?;
         store.write_at_start(&[Change::Put(Key::Vote, written)])?;
         store.sync()
     }
@@ -310,7 +311,7 @@ impl Held {
                 Key::Snapshot,
                 encode_snapshot::<ControlGroup>(&meta, &state)?,
             ),
-            Change::Put(Key::Purged, encode(&last)?),
+            Change::Put(Key::Purged, encode_log_id(last)?),
             Change::Delete(Key::Committed),
         ]);
         let recovered = Recovered {

@@ -14,7 +14,7 @@ use openraft::vote::RaftLeaderIdExt;
 use raft_state::{ConfigRecord, ControlCommand};
 use types::Revision;
 
-use super::{Change, Key, Log, delete, encode};
+use super::{Change, Key, Log, delete, encode_entry};
 use crate::group::{ControlGroup, Entry, Group, LogId};
 
 /// What the shortest commit counts for: somebody will have to look at each.
@@ -96,7 +96,12 @@ impl Unshared<ControlGroup> {
     /// What makes a disk hold it.
     pub(super) fn changes(&self) -> io::Result<Vec<Change>> {
         let entries = self.entries.iter();
-        let put = |(index, entry): (&u64, _)| Ok(Change::Put(Key::Entry(*index), encode(entry)?));
+        let put = |(index, entry): (&u64, _)| {
+            Ok(Change::Put(
+                Key::Entry(*index),
+                encode_entry::<ControlGroup>(entry)?,
+            ))
+        };
         entries.map(put).collect()
     }
 }

@@ -42,6 +42,10 @@ impl<'a> Reader<'a> {
         self.0.is_empty()
     }
 
+    pub(super) const fn rest(&self) -> &'a [u8] {
+        self.0
+    }
+
     pub(super) fn byte(&mut self) -> Option<u8> {
         let (first, rest) = self.0.split_first()?;
         self.0 = rest;

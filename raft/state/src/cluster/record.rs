@@ -9,11 +9,15 @@
 //!  epoch  version  1  flags  owner  protocol …  timeouts  opened  names  peering   it lives
 //! ```
 //! Numbers are little-endian base 128, the high bit says that more follow.
+//!
+//! From cluster version 14, [`Extensions`] may follow. Tables store and checksum the bytes as they arrived, so
+//! a field that this build skips causes no divergence.
 
 mod peering;
 
 use std::net::IpAddr;
 
+use types::extensions::Extensions;
 use types::{
     Direction, Endpoint, Epoch, FlowKey, Giid, Hop, NodeId, Protocol, SessionChange, SessionId,
     SessionRecord, TcpState,
@@ -161,7 +165,7 @@ pub(super) fn read(id: SessionId, body: &[u8], names: &mut Names) -> Option<Sess
         LIVE => SessionChange::Put(read_live(id, (epoch, version), &mut reader, names)?),
         _ => return None,
     };
-    reader.is_empty().then_some(change)
+    Extensions::parse(reader.rest()).map(|_| change)
 }
 
 fn read_live(
@@ -309,4 +313,25 @@ const fn state_of(number: u8) -> Option<TcpState> {
         7 => TcpState::Reset,
         _ => return None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unknown_extensions_are_skipped() {
+        let id = SessionId(7);
+        let change = SessionChange::Remove {
+            id,
+            epoch: Epoch(3),
+            version: 2,
+        };
+        let mut body = Vec::new();
+        write(&change, &mut body);
+        types::extensions::put(&mut body, 200, b"later");
+        assert_eq!(read(id, &body, &mut Names::default()), Some(change));
+        body.pop();
+        assert_eq!(read(id, &body, &mut Names::default()), None);
+    }
 }

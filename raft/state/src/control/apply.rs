@@ -53,6 +53,10 @@ impl ControlState {
                 incarnation: *incarnation,
                 under: self.under(),
             }),
+            ControlCommand::RaiseClusterVersion(version) => {
+                self.cluster_version = self.cluster_version.max(*version);
+                ControlOutcome::Nothing
+            }
             ControlCommand::Stripped => ControlOutcome::Nothing,
             ControlCommand::KeepCandidate { name, candidate } => {
                 self.keep_candidate(name, candidate)

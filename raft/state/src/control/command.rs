@@ -7,7 +7,7 @@ use core::fmt;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
-use types::{Epoch, Name, NodeId, Revision};
+use types::{ClusterVersion, Epoch, Name, NodeId, Revision};
 
 use super::aftermath::Aftermath;
 use super::candidate::Candidate;
@@ -131,6 +131,8 @@ pub enum ControlCommand {
         /// Which of the two.
         confirmed: bool,
     },
+    /// Raise the cluster version. Every member must support it: a build of version 13 cannot decode this command.
+    RaiseClusterVersion(ClusterVersion),
 }
 
 impl ControlCommand {
@@ -154,6 +156,7 @@ impl ControlCommand {
             | Self::Remark(_)
             | Self::EndTrial { .. }
             | Self::Maintain { .. }
+            | Self::RaiseClusterVersion(_)
             | Self::KeepSurvival(_) => 0,
         }
     }
@@ -161,7 +164,7 @@ impl ControlCommand {
     /// Leaves what a witness may hold: it has to know which state group to vote in, and no more.
     pub fn strip(&mut self) {
         match self {
-            Self::FormState { .. } | Self::Stripped => {}
+            Self::FormState { .. } | Self::RaiseClusterVersion(_) | Self::Stripped => {}
             Self::Members(command) if command.is_for_witnesses() => {}
             Self::SetConfig { .. }
             | Self::SetConfigAlone { .. }
@@ -211,6 +214,7 @@ impl fmt::Display for ControlCommand {
                 ..
             } => write!(f, "node {founder} forms state generation {generation}"),
             Self::Stripped => f.write_str("stripped"),
+            Self::RaiseClusterVersion(version) => write!(f, "raise cluster version to {version}"),
             Self::KeepCandidate { name, .. } => write!(f, "keep candidate {name}"),
             Self::DropCandidate { name } => write!(f, "drop candidate {name}"),
             Self::Survived(survival) => {

@@ -8,6 +8,28 @@ use super::lineage::ControlLineage;
 use super::state::{ConfigRecord, ControlState};
 use super::survival::{Survival, Survivals};
 
+/// The claims that give `node` the NAT port blocks back that it was granted in `lost`.
+///
+/// Grants follow a fixed order, so they yield the same blocks. A block that `winner` gave to another node stays there.
+pub fn port_claims_of(
+    lost: &ControlState,
+    node: NodeId,
+    winner: &ControlState,
+) -> Vec<ControlCommand> {
+    let claim = |address: &std::net::IpAddr| {
+        let taken = winner.port_blocks().get(address);
+        let mut missing = lost.granted(node, *address);
+        missing.retain(|block| taken.is_none_or(|taken| !taken.contains_key(block)));
+        Some(ControlCommand::ClaimPortBlocks {
+            node,
+            address: *address,
+            held: winner.granted(node, *address).len().try_into().ok()?,
+            count: missing.len().try_into().ok().filter(|count| *count > 0)?,
+        })
+    };
+    lost.port_blocks().keys().filter_map(claim).collect()
+}
+
 /// The commands that hand every configuration of `lost` over that `winner` may not have: those of its
 /// history, the `earlier` ones that this had forgotten, and those that it kept itself for lineages that lost before.
 ///

@@ -251,7 +251,8 @@ impl Members {
     }
 
     /// What a witness may hold: it has to know whom to hear, but not who is invited.
-    pub(super) fn stripped(&self) -> Self {
+    #[must_use]
+    pub fn stripped(&self) -> Self {
         Self {
             tokens: BTreeMap::new(),
             ..self.clone()

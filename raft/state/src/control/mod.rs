@@ -26,7 +26,7 @@ pub use aftermath::{Aftermath, Aftermaths, LostSessions};
 pub use candidate::{Candidate, Candidates};
 pub use command::{ControlCommand, ControlOutcome};
 pub use convergence::{Convergence, Convergences};
-pub use divergence::{candidates_of, survivals_of};
+pub use divergence::{candidates_of, port_claims_of, survivals_of};
 pub use drill::{DrillOutcome, DrillReport, DrillReports};
 pub use forgotten::forgotten;
 pub use history::History;

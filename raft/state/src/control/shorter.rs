@@ -1,4 +1,4 @@
-//! The control group's state as versions 3 to 8 wrote it: without the parts that came later.
+//! The control group's state as versions 3 to 9 wrote it: without the parts that came later.
 
 use super::state::ControlState;
 use crate::snapshot::SnapshotError;
@@ -16,6 +16,7 @@ pub(super) fn decode(version: u8, content: &[u8]) -> Option<Result<ControlState,
         6 => &[NOTHING; 4],
         7 => &[NOTHING; 2],
         8 => &[NOTHING],
+        9 => &[],
         _ => return None,
     };
     let whole = [content, missing].concat();

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
-use types::{Epoch, Name, NodeId, Revision};
+use types::extensions::{self, Extensions};
+use types::{ClusterVersion, Epoch, Name, NodeId, Revision};
 
 use super::aftermath::Aftermaths;
 use super::candidate::Candidates;
@@ -98,11 +99,19 @@ pub struct ControlState {
     pub(super) aftermaths: Sealed<Aftermaths>,
     pub(super) convergences: Sealed<Convergences>,
     pub(super) remarks: Sealed<Remarks>,
+    // The fields from here on are extensions.
+    #[serde(skip)]
+    pub(super) cluster_version: ClusterVersion,
 }
 
 impl ControlState {
     /// Longest configuration text: it must fit into one message between members.
     pub const MAX_CONFIG_BYTES: usize = types::MAX_CONFIGURATION_BYTES;
+
+    /// The version whose formats members write.
+    pub const fn cluster_version(&self) -> ClusterVersion {
+        self.cluster_version
+    }
 
     /// The running configuration; `None` before the first commit.
     pub fn config(&self) -> Option<&ConfigRecord> {
@@ -233,6 +242,7 @@ impl ControlState {
         Self {
             lineage: self.lineage,
             members: self.members.stripped(),
+            cluster_version: self.cluster_version,
             ..Self::default()
         }
     }
@@ -255,12 +265,13 @@ impl ControlState {
             aftermaths,
             convergences,
             remarks,
+            cluster_version,
         } = self;
         let blocks = port_blocks.iter();
         let blocks: Vec<_> = blocks
             .map(|(address, blocks)| (address, blocks.digest()))
             .collect();
-        Checksum::of(&(
+        let base = Checksum::of(&(
             history.digest(),
             roles,
             blocks,
@@ -275,12 +286,44 @@ impl ControlState {
             aftermaths.digest(),
             convergences.digest(),
             remarks.digest(),
-        ))
+        ));
+        // At version 13 the result must equal that of a member without extensions.
+        if *cluster_version == ClusterVersion::V13 {
+            base
+        } else {
+            Checksum::of(&(base.0, cluster_version))
+        }
     }
 }
 
+/// Extension tag of the cluster version, a big-endian `u32`.
+const CLUSTER_VERSION: u8 = 1;
+
 impl Versioned for ControlState {
-    const VERSION: u8 = 9;
+    const VERSION: u8 = 10;
+
+    fn format_version(&self) -> u8 {
+        if self.cluster_version == ClusterVersion::V13 {
+            9
+        } else {
+            Self::VERSION
+        }
+    }
+
+    fn write_extensions(&self, out: &mut Vec<u8>) {
+        if self.cluster_version >= ClusterVersion::V14 {
+            extensions::put(out, CLUSTER_VERSION, &self.cluster_version.0.to_be_bytes());
+        }
+    }
+
+    fn read_extensions(&mut self, extensions: Extensions<'_>) -> Result<(), SnapshotError> {
+        self.cluster_version = extensions
+            .get(CLUSTER_VERSION)
+            .and_then(|bytes| Some(ClusterVersion(u32::from_be_bytes(bytes.try_into().ok()?))))
+            .filter(|version| *version >= ClusterVersion::V14)
+            .ok_or(SnapshotError::Inconsistent("no valid cluster version"))?;
+        Ok(())
+    }
 
     fn convert(version: u8, content: &[u8]) -> Option<Result<Self, SnapshotError>> {
         match version {

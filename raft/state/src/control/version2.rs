@@ -74,6 +74,7 @@ pub(super) fn decode(content: &[u8]) -> Result<ControlState, SnapshotError> {
         aftermaths: Sealed::default(),
         convergences: Sealed::default(),
         remarks: Sealed::default(),
+        cluster_version: types::ClusterVersion::V13,
     })
 }
 

@@ -23,8 +23,12 @@ fn commit(index: u64) -> Entry<ControlGroup> {
 /// A store with so many commits in its log, and its log.
 fn log(commits: u64) -> (MemoryStore, Log<ControlGroup>) {
     let mut store = MemoryStore::default();
-    let entries =
-        (0..commits).map(|index| Change::Put(Key::Entry(index), encode(&commit(index)).unwrap()));
+    let entries = (0..commits).map(|index| {
+        Change::Put(
+            Key::Entry(index),
+            encode_entry::<ControlGroup>(&commit(index)).unwrap(),
+        )
+    });
     store.write(&entries.collect::<Vec<_>>()).unwrap();
     let log = Recovered::<ControlGroup>::read(&store).unwrap().log;
     (store, log)

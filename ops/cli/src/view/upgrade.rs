@@ -1,0 +1,28 @@
+//! `tandem cluster upgrade …`.
+
+use proto::ops::{UpgradeMember, UpgradeReply};
+
+use crate::render::Table;
+use crate::view::{Look, View};
+
+impl View for UpgradeReply {
+    fn body(&self, look: Look) -> String {
+        let titles = ["Member", "Kind", "Software", "Supported versions"];
+        let table = Table::with_rows(titles, self.members.iter().map(row)).render(look.rows);
+        let next = match &self.next_step {
+            Some(step) => format!("Next step towards version {}: {step}.", self.target_version),
+            None => "No upgrade is in progress.".to_owned(),
+        };
+        format!("Cluster version {}\n{table}{next}\n", self.cluster_version)
+    }
+}
+
+fn row(member: &UpgradeMember) -> [String; 4] {
+    let versions = match member.oldest_version.zip(member.newest_version) {
+        Some((oldest, newest)) if oldest == newest => newest.to_string(),
+        Some((oldest, newest)) => format!("{oldest} to {newest}"),
+        None => "no answer".to_owned(),
+    };
+    let software = member.software.as_deref().unwrap_or("-").to_owned();
+    [member.name.clone(), member.kind.clone(), software, versions]
+}

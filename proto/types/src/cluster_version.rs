@@ -1,0 +1,33 @@
+//! The cluster version, which selects the formats that members send and store.
+
+use core::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// A set of wire and disk formats. `docs/protocol/formats.md` lists the versions.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
+pub struct ClusterVersion(pub u32);
+
+impl ClusterVersion {
+    /// The formats of the first release.
+    pub const V13: Self = Self(13);
+    /// Adds the committed cluster version, and [extensions](crate::extensions).
+    pub const V14: Self = Self(14);
+    /// The oldest version that this build supports.
+    pub const OLDEST: Self = Self::V13;
+    /// The newest version that this build supports.
+    pub const NEWEST: Self = Self::V14;
+}
+
+/// The version of a cluster that has committed none.
+impl Default for ClusterVersion {
+    fn default() -> Self {
+        Self::V13
+    }
+}
+
+impl fmt::Display for ClusterVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}

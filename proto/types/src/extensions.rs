@@ -1,0 +1,95 @@
+//! Tagged fields after the fixed part of a record.
+//!
+//! ```text
+//! tag (1 byte) | length (LEB128, at most 4 bytes) | value | tag | length | value | …
+//! ```
+//! Tags start at 1 and ascend. Each record type numbers its own, and a reader skips those it does not know.
+
+/// Bits of the length in each of its bytes; the remaining bit says that another byte follows.
+const BITS: usize = 7;
+const MORE: u8 = 1 << BITS;
+const MAX_LENGTH_BYTES: usize = 4;
+
+/// Appends one field. The caller writes tags in ascending order and keeps values below 256 MiB.
+pub fn put(out: &mut Vec<u8>, tag: u8, value: &[u8]) {
+    out.push(tag);
+    let mut length = value.len();
+    loop {
+        let [low, ..] = length.to_le_bytes();
+        length >>= BITS;
+        if length == 0 {
+            out.push(low);
+            break;
+        }
+        out.push(low | MORE);
+    }
+    out.extend_from_slice(value);
+}
+
+/// A well-formed list of fields, which may be empty.
+#[derive(Clone, Copy, Debug)]
+pub struct Extensions<'a>(&'a [u8]);
+
+impl<'a> Extensions<'a> {
+    /// Checks all of `bytes`. `None` if a field is truncated or out of order.
+    pub fn parse(bytes: &'a [u8]) -> Option<Self> {
+        let (mut rest, mut previous) = (bytes, 0);
+        while !rest.is_empty() {
+            (previous, _) = take(&mut rest).filter(|(tag, _)| *tag > previous)?;
+        }
+        Some(Self(bytes))
+    }
+
+    /// The value of the field with this tag.
+    pub fn get(self, tag: u8) -> Option<&'a [u8]> {
+        let mut rest = self.0;
+        core::iter::from_fn(|| take(&mut rest))
+            .find_map(|(found, value)| (found == tag).then_some(value))
+    }
+}
+
+fn take<'a>(rest: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
+    let tag = *rest.split_off_first()?;
+    let mut length = 0;
+    for position in 0..MAX_LENGTH_BYTES {
+        let byte = *rest.split_off_first()?;
+        length |= usize::from(byte & !MORE) << (position * BITS);
+        if byte & MORE == 0 {
+            return Some((tag, rest.split_off(..length)?));
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::{btree_map, vec};
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn fields_round_trip_and_truncation_is_refused(fields in btree_map(1..=u8::MAX, vec(any::<u8>(), 0..300), 1..5)) {
+            let mut bytes = Vec::new();
+            for (tag, value) in &fields {
+                put(&mut bytes, *tag, value);
+            }
+            let parsed = Extensions::parse(&bytes).unwrap();
+            for tag in 0..=u8::MAX {
+                prop_assert_eq!(parsed.get(tag), fields.get(&tag).map(Vec::as_slice));
+            }
+            prop_assert!(Extensions::parse(&bytes[..bytes.len() - 1]).is_none());
+        }
+    }
+
+    #[test]
+    fn zero_repeated_and_descending_tags_are_refused() {
+        for bytes in [&[0, 0][..], &[1, 0, 1, 0], &[2, 0, 1, 0]] {
+            assert!(Extensions::parse(bytes).is_none(), "{bytes:?}");
+        }
+    }
+}

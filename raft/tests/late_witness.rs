@@ -1,0 +1,38 @@
+//! A witness that first starts when a node that it has never heard of leads.
+
+use raft::MemberKind;
+
+use crate::machines::{A, found, join};
+use crate::support::eventually;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_witness_joins_under_a_leader_that_came_after_it() {
+    let mut a = found("west", "a");
+    a.start().await;
+    a.listed().await;
+    let mut w = join(&a.invite(MemberKind::Witness).await, "w")
+        .await
+        .unwrap();
+    let mut b = join(&a.invite(MemberKind::Node).await, "b").await.unwrap();
+    b.start().await;
+    let votes = |machine: &crate::machines::Machine| machine.cluster().control.has_caught_up();
+    eventually("b votes", || votes(&b)).await;
+
+    // Forcing quorum on b makes it the leader of both groups.
+    a.stop().await;
+    let control = &b.cluster().control;
+    eventually("there is no quorum", || {
+        control.status().health == raft::Health::NoQuorum
+    })
+    .await;
+    let reason = raft_state::SurvivalReason::Operator;
+    let lineage = control.survive(reason, "uid 0".to_owned()).await.unwrap();
+    a.start().await;
+    eventually("a follows b", || {
+        a.cluster().control.lineage().lineage == Some(lineage) && votes(&a)
+    })
+    .await;
+
+    w.start().await;
+    w.voters_are(&[A, w.id, b.id]).await;
+}
