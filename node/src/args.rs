@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 
+use crate::machine;
+
 /// Two Linux machines, one gateway: a session-smart router that survives its own death.
 #[derive(Debug, Parser)]
 #[command(name = "tandem", version, propagate_version = true, args_conflicts_with_subcommands = true, after_help = EXAMPLES)]
@@ -99,6 +101,16 @@ pub(crate) enum Command {
     /// Build a cluster, let machines in, let them go.
     #[command(subcommand)]
     Cluster(cli::ClusterCommand),
+    /// Save this node's configuration, secrets and identity in one file.
+    #[command(
+        after_help = "The file holds private keys and is not encrypted.\n\nExamples:\n  tandem backup /root/west.backup"
+    )]
+    Backup(machine::backup::BackupArgs),
+    /// Rebuild a lost cluster from a backup. Run it on each empty machine.
+    #[command(
+        after_help = "While any node of the cluster still runs, use 'tandem cluster replace' instead.\n\nExamples:\n  tandem restore west.backup --node a\n  tandem restore west.backup --node b"
+    )]
+    Restore(machine::restore::RestoreArgs),
     /// Check a configuration file, or a node.toml, without touching anything.
     Validate(cli::ValidateArgs),
 }

@@ -96,6 +96,8 @@ fn main() -> ExitCode {
         Command::Request(command) => client(cli::run_request(command)),
         Command::Configure(command) => client(cli::run_configure(command)),
         Command::Cluster(command) => machine::run(command),
+        Command::Backup(args) => machine::backup::run(&args),
+        Command::Restore(args) => machine::restore::run(&args),
         Command::Validate(args) => cli::run_validate(&args, machine::inspect),
     }
 }

@@ -4,6 +4,8 @@
 #![expect(clippy::expect_used, reason = "a test may fail where it stands")]
 #![expect(unreachable_pub, reason = "the bodies are public for the targets")]
 
+#[path = "../fuzz/src/backup.rs"]
+mod backup;
 #[path = "../fuzz/src/hellos.rs"]
 mod hellos;
 #[path = "../fuzz/src/input.rs"]
@@ -52,4 +54,9 @@ fn reports_hold_their_claims_on_changed_seeds() {
 #[test]
 fn questions_of_who_would_give_way_hold_their_claims_on_changed_seeds() {
     mutation::on_changed_seeds("yields", 300, yields::run);
+}
+
+#[test]
+fn the_backup_parser_survives_changed_seeds() {
+    mutation::on_changed_seeds("backup", 2_000, backup::run);
 }

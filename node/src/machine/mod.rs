@@ -3,10 +3,12 @@
 //! `tandem cluster init` and `join` make `node.toml` and the folder `identity` beside it; a running
 //! member keeps the list of members in `node.toml` as the cluster has agreed on it.
 
+pub(crate) mod backup;
 mod init;
 mod inspect;
 mod join;
 mod node_toml;
+pub(crate) mod restore;
 mod seeds;
 
 use std::collections::BTreeSet;

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use super::Running;
 
 /// Its name in the data directory.
-const NAME: &str = "running.conf";
+pub(crate) const NAME: &str = "running.conf";
 /// Between two attempts at a file that cannot be written.
 const RETRY: Duration = Duration::from_secs(30);
 

@@ -78,9 +78,29 @@ fn check(file: &Path, inspect: Inspect) -> Result<(bool, Problems), Failure> {
             Err(problems) => problems,
         })
     } else {
-        config::examine(&config::secrets::pretend(&configuration_in(file)?)).1
+        check_configuration(&configuration_in(file)?)
     };
     Ok((problems.errors() == 0, problems))
+}
+
+fn check_configuration(text: &str) -> Problems {
+    let completed = config::secrets::pretend(text);
+    let (valid, problems) = config::examine(&completed);
+    if valid.is_none() || !text.contains(config::secrets::HIDDEN) || config::check(text).is_ok() {
+        return problems;
+    }
+    let mut listed = problems.into_listed();
+    listed.push(Problem {
+        severity: Severity::Warning,
+        at: None,
+        path: "authority".to_owned(),
+        value: None,
+        reason:
+            "its secrets are hidden, so it can be committed only to the cluster that it came from"
+                .to_owned(),
+        next_step: "use `tandem backup` to save a configuration with its secrets".to_owned(),
+    });
+    listed.into()
 }
 
 /// A node.toml is right only together with the configuration that it names.

@@ -9,6 +9,7 @@
 //! No sockets and no clock here: time comes as seconds of Unix time. Only [`files`] touches a disk.
 
 mod authority;
+pub mod backup;
 mod certificate;
 mod credentials;
 mod digest;

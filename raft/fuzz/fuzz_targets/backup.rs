@@ -1,0 +1,5 @@
+//! See `src/backup.rs`.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| raft_fuzz::backup::run(data));
