@@ -15,6 +15,7 @@ pub mod memory;
 pub mod packages;
 pub mod pair;
 pub mod partition;
+pub mod release;
 pub mod reply;
 pub mod routes;
 pub mod show;

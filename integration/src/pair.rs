@@ -125,6 +125,11 @@ impl Pair {
         Ok((pair, Side::A))
     }
 
+    /// From now on, members start and commands run with `program`.
+    pub fn use_program(&mut self, program: &str) {
+        self.program = program.into();
+    }
+
     /// A member's directory.
     pub fn home(&self, member: Member) -> PathBuf {
         self.directory.join(member.name())

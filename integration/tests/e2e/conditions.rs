@@ -23,7 +23,7 @@ use crate::TANDEM;
 pub(crate) const CASES: &[Case] = &[
     case!(the_role_leaves_a_router_whose_program_stands_still),
     case!(who_preempts_waits_for_its_sessions),
-    case!(the_role_leaves_a_node_without_its_uplink_and_stops_flapping),
+    case!(the_role_leaves_a_node_without_its_uplink_and_stops_flapping).slow(),
 ];
 
 fn preempting(site: &str) -> String {

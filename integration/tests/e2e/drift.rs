@@ -23,10 +23,10 @@ use crate::TANDEM;
 
 pub(crate) const CASES: &[Case] = &[
     case!(what_an_active_node_could_not_tell_is_told_again),
-    case!(what_only_a_standby_knows_is_removed),
-    case!(a_standby_whose_memory_was_wrong_begins_anew),
-    case!(an_active_node_whose_memory_was_wrong_gives_the_role_away),
-    case!(a_wrong_memory_is_found_while_sessions_begin_all_the_time),
+    case!(what_only_a_standby_knows_is_removed).slow(),
+    case!(a_standby_whose_memory_was_wrong_begins_anew).slow(),
+    case!(an_active_node_whose_memory_was_wrong_gives_the_role_away).slow(),
+    case!(a_wrong_memory_is_found_while_sessions_begin_all_the_time).slow(),
 ];
 
 /// Ports of the server's echo.

@@ -9,7 +9,9 @@ use serde_json::Value;
 
 use crate::TANDEM;
 
-pub(crate) const CASES: &[Case] = &[case!(three_dead_leaders_lose_nothing_that_was_acknowledged)];
+pub(crate) const CASES: &[Case] = &[case!(three_dead_leaders_lose_nothing_that_was_acknowledged)
+    .slow()
+    .exclusive()];
 
 fn three_dead_leaders_lose_nothing_that_was_acknowledged(_: &Sandbox) -> Result<()> {
     let output = sandbox::nested(TANDEM)

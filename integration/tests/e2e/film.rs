@@ -11,7 +11,7 @@ use crate::TANDEM;
 use crate::support::Load;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(connections_that_the_standby_never_heard_of_are_counted_as_lost),
+    case!(connections_that_the_standby_never_heard_of_are_counted_as_lost).slow(),
     case!(a_switchover_is_told_by_the_clocks_of_both_nodes),
 ];
 

@@ -20,9 +20,9 @@ use crate::support::Load;
 
 pub(crate) const CASES: &[Case] = &[
     case!(a_frozen_node_goes_on_by_an_operators_word_and_says_whose),
-    case!(a_frozen_node_has_ports_for_new_sessions),
-    case!(who_gave_way_to_a_node_that_died_goes_on_with_what_it_had),
-    case!(after_a_power_cut_that_cost_a_store_both_nodes_say_what_to_do),
+    case!(a_frozen_node_has_ports_for_new_sessions).slow(),
+    case!(who_gave_way_to_a_node_that_died_goes_on_with_what_it_had).slow(),
+    case!(after_a_power_cut_that_cost_a_store_both_nodes_say_what_to_do).slow(),
 ];
 
 /// Of the one that wins by their number.

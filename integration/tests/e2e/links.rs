@@ -25,9 +25,15 @@ use crate::support::Load;
 pub(crate) const CASES: &[Case] = &[
     case!(the_loss_of_either_link_is_shown_and_not_felt),
     case!(a_link_comes_back_on_a_device_that_was_made_again),
-    case!(three_of_four_links_fail_one_after_the_other_and_are_not_missed),
-    case!(operators_at_both_nodes_do_not_feel_the_loss_of_a_link),
-    case!(operators_do_not_feel_it_however_slow_advertisements_are),
+    case!(three_of_four_links_fail_one_after_the_other_and_are_not_missed)
+        .slow()
+        .exclusive(),
+    case!(operators_at_both_nodes_do_not_feel_the_loss_of_a_link)
+        .slow()
+        .exclusive(),
+    case!(operators_do_not_feel_it_however_slow_advertisements_are)
+        .slow()
+        .exclusive(),
 ];
 
 /// An operator's patience with one commit, on a machine that is busy with other tests. How long it takes on a quiet one says

@@ -1,6 +1,7 @@
 //! End-to-end tests of the `tandem` binary in network namespaces. They need no root and no packages.
 
 mod addresses;
+mod backup;
 mod conditions;
 mod configure;
 mod devices;
@@ -14,8 +15,10 @@ mod follower;
 mod forwarding;
 mod freeze;
 mod garbage;
+mod golden;
 mod groups;
 mod icmp_errors;
+mod interface;
 mod links;
 mod management;
 mod members;
@@ -32,6 +35,7 @@ mod survivor;
 mod svr;
 mod switchover;
 mod tracking;
+mod upgrade;
 
 use std::process::ExitCode;
 
@@ -41,6 +45,7 @@ const TANDEM: &str = env!("CARGO_BIN_EXE_tandem");
 
 const SUITES: &[Suite] = &[
     ("addresses", addresses::CASES),
+    ("backup", backup::CASES),
     ("conditions", conditions::CASES),
     ("configure", configure::CASES),
     ("devices", devices::CASES),
@@ -54,8 +59,10 @@ const SUITES: &[Suite] = &[
     ("forwarding", forwarding::CASES),
     ("freeze", freeze::CASES),
     ("garbage", garbage::CASES),
+    ("golden", golden::CASES),
     ("groups", groups::CASES),
     ("icmp_errors", icmp_errors::CASES),
+    ("interface", interface::CASES),
     ("links", links::CASES),
     ("management", management::CASES),
     ("members", members::CASES),
@@ -71,6 +78,7 @@ const SUITES: &[Suite] = &[
     ("svr", svr::CASES),
     ("switchover", switchover::CASES),
     ("tracking", tracking::CASES),
+    ("upgrade", upgrade::CASES),
 ];
 
 fn main() -> ExitCode {

@@ -17,13 +17,13 @@ use crate::TANDEM;
 
 pub(crate) const CASES: &[Case] = &[
     case!(monitoring::the_seed_s_examples_give_the_seed_s_shapes),
-    case!(load::real_load_raises_one_alarm_for_both_nodes_and_calm_clears_it),
+    case!(load::real_load_raises_one_alarm_for_both_nodes_and_calm_clears_it).slow(),
     case!(load::what_a_session_carries_is_told_of_it_and_of_everybody_with_a_part_in_it),
-    case!(load::ports_that_run_out_are_alarmed_and_it_is_told_whose_they_are),
+    case!(load::ports_that_run_out_are_alarmed_and_it_is_told_whose_they_are).slow(),
     case!(monitoring::history_and_events_outlive_their_node_and_are_whole_when_it_is_back),
     case!(commits::of_two_operators_one_wins_and_the_other_loses_nothing),
     case!(commits::what_is_not_confirmed_is_rolled_back_by_whichever_node_is_left),
-    case!(commits::a_node_that_is_killed_among_200_commits_has_all_or_none_of_each),
+    case!(commits::a_node_that_is_killed_among_200_commits_has_all_or_none_of_each).slow(),
     case!(commits::users_and_keys_may_what_their_roles_say_and_no_secret_comes_out),
 ];
 

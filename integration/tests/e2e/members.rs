@@ -21,7 +21,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_lost_node_is_removed_only_after_somebody_has_said_who_goes_on),
     case!(a_removed_node_is_forgotten_and_another_takes_its_place_while_the_first_runs_on),
     case!(a_newcomer_that_lacks_a_device_votes_and_says_what_it_lacks),
-    case!(the_active_node_is_on_record_whoever_wins),
+    case!(the_active_node_is_on_record_whoever_wins).slow(),
 ];
 
 /// A network device that no machine has.

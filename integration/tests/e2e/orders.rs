@@ -34,9 +34,8 @@ mod raw;
 
 use crate::TANDEM;
 
-pub(crate) const CASES: &[Case] = &[case!(
-    orders_that_make_no_sense_are_refused_and_change_nothing
-)];
+pub(crate) const CASES: &[Case] =
+    &[case!(orders_that_make_no_sense_are_refused_and_change_nothing).slow()];
 
 /// The longest that a node may be in maintenance, and that a token may be good for.
 const WEEK_MS: u64 = 7 * 86_400_000;
@@ -160,7 +159,7 @@ fn method_reads(method: &MethodDescriptor, message: &[u8]) -> bool {
 /// Orders that make sense by chance, which a node would rightly follow.
 fn is_to_be_obeyed(method: &str, message: &[u8]) -> bool {
     match method {
-        "Rotate" => <()>::decode(message).is_ok(),
+        "Rotate" | "FinalizeUpgrade" => <()>::decode(message).is_ok(),
         "Drill" => DrillRequest::decode(message).is_ok(),
         "Switchover" => SwitchoverRequest::decode(message).is_ok_and(|order| !order.dry_run),
         "Maintain" => MaintenanceRequest::decode(message)

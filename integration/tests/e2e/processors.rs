@@ -15,7 +15,7 @@ use crate::TANDEM;
 use crate::support::Load;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(sessions_of_three_processors_survive_both_ways),
+    case!(sessions_of_three_processors_survive_both_ways).slow(),
     case!(the_number_of_processors_changes_while_connections_go_on),
 ];
 

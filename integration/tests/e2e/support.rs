@@ -108,3 +108,12 @@ impl Load {
         self.tcp.iter().map(|tcp| tcp.report().opened).sum()
     }
 }
+
+/// Settings for [`Pair::configure`] that add a user with a secret.
+pub(crate) const USER: &[&str] = &[
+    "access-management role reading capability config-read",
+    "access-management user reader role reading",
+    "access-management api-key reader user reader",
+    "access-management api-key reader scope config-read",
+    "access-management api-key reader key-hash sha256:36b25be79ab228d4616570f70a8298442d5a6b0b8a018d5324989f475ac43887",
+];

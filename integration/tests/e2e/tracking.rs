@@ -27,10 +27,10 @@ pub(crate) const CASES: &[Case] = &[
     case!(the_role_leaves_a_link_that_leads_nowhere),
     case!(a_neighbour_that_speaks_bfd_is_judged_by_it),
     case!(the_role_leaves_a_provider_that_leads_nowhere),
-    case!(a_standby_that_is_cut_off_elsewhere_gets_nothing),
-    case!(a_forced_switchover_holds_whatever_is_lost_there),
+    case!(a_standby_that_is_cut_off_elsewhere_gets_nothing).slow(),
+    case!(a_forced_switchover_holds_whatever_is_lost_there).slow(),
     case!(the_better_node_gets_the_role_back_when_it_is_ready),
-    case!(a_neighbour_that_is_gone_moves_nothing),
+    case!(a_neighbour_that_is_gone_moves_nothing).slow(),
     case!(a_service_is_reached_while_it_accepts_connections),
     case!(the_role_leaves_a_node_whose_page_is_not_served),
 ];

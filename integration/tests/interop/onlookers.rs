@@ -11,7 +11,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use hasty::Hasty;
-use integration::{Pair, api, packages, wait};
+use integration::{Pair, api, packages, release, wait};
 use lab::cluster::Member;
 use lab::harness::Case;
 use lab::sandbox::Sandbox;
@@ -21,16 +21,21 @@ use nix::sys::signal::Signal;
 use crate::TANDEM;
 
 pub(crate) const CASES: &[Case] = &[
+    Case::new("a_collector_gets_one_trace_of_both_nodes", |it| {
+        run(it, "collector")
+    }),
     Case::new(
         "rest_is_what_its_description_says_and_lets_each_role_do_its_own",
         |it| run(it, "rest"),
     ),
     Case::new("websocket_conforms_on_one_node", |it| {
         run_with(it, "conformance", Arbiter::Alone)
-    }),
+    })
+    .slow(),
     Case::new("websocket_conforms_on_a_node_of_a_pair", |it| {
         run(it, "conformance")
-    }),
+    })
+    .slow(),
     Case::new("websocket_conforms_across_nodes", |it| run(it, "cluster")),
     Case::new(
         "websocket_loses_nothing_when_nodes_are_killed_under_load",
@@ -38,29 +43,21 @@ pub(crate) const CASES: &[Case] = &[
     ),
     Case::new("websocket_streams_outlive_their_owner", |it| {
         run(it, "streams")
-    }),
+    })
+    .slow(),
     Case::new("websocket_sessions_go_by_no_wall_clock", |it| {
         run(it, "clocks")
-    }),
-    Case::new("websocket_outlasts_bad_clients", |it| run(it, "abuse")),
+    })
+    .slow(),
+    Case::new("websocket_outlasts_bad_clients", |it| run(it, "abuse")).slow(),
     Case::new("the_page_shows_each_view_and_outlives_its_node", |it| {
         run(it, "page")
     }),
-    Case::new("a_collector_gets_one_trace_of_both_nodes", |it| {
-        run(it, "collector")
-    }),
     Case::new("websocket_sessions_pass_between_versions", |it| {
-        previous()?;
         run(it, "skew")
     })
     .slow(),
 ];
-
-fn previous() -> Result<String> {
-    std::env::var("TANDEM_PREVIOUS").context(
-        "TANDEM_PREVIOUS must name the binary of the last release; '.ci/run slow' builds it",
-    )
-}
 
 fn program() -> String {
     std::env::var("TANDEM_PROGRAM").unwrap_or(TANDEM.to_owned())
@@ -85,7 +82,7 @@ fn run_with(sandbox: &Sandbox, script: &str, arbiter: Arbiter) -> Result<()> {
         .filter(|line| !line.starts_with('#'))
         .map(str::to_owned)
         .collect();
-    let (mut pair, mut hasty) = (api::start_with(sandbox, &program(), arbiter, &lines)?, None);
+    let (mut pair, mut hasty) = (start(sandbox, script, arbiter, &lines)?, None);
     let listener = UnixListener::bind(pair.directory().join("orders"))?;
     listener.set_nonblocking(true)?;
     let mut command = Command::new(python);
@@ -113,6 +110,19 @@ fn run_with(sandbox: &Sandbox, script: &str, arbiter: Arbiter) -> Result<()> {
     pair.check_running()
 }
 
+fn start(sandbox: &Sandbox, script: &str, arbiter: Arbiter, lines: &[String]) -> Result<Pair> {
+    if script != "skew" {
+        return api::start_with(sandbox, &program(), arbiter, lines);
+    }
+    // The release can take part only in a cluster that is still at its version.
+    let mut pair = api::start_with(sandbox, &release::program()?, arbiter, lines)?;
+    pair.use_program(&program());
+    pair.terminate(Member::Node(Side::A))?;
+    pair.start(Member::Node(Side::A))?;
+    pair.ready()?;
+    Ok(pair)
+}
+
 fn follow(pair: &mut Pair, hasty: &mut Option<Hasty>, order: &str) -> Result<String> {
     let (verb, name) = order
         .split_once(' ')
@@ -126,7 +136,7 @@ fn follow(pair: &mut Pair, hasty: &mut Option<Hasty>, order: &str) -> Result<Str
         ("pid", _) => return Ok(pair.process_id(member)?.to_string()),
         ("start", _) => pair.start(member)?,
         ("start-adrift", _) => pair.start_by(member, adrift(&pair.home(member))?)?,
-        ("start-previous", _) => pair.start_by(member, Command::new(previous()?))?,
+        ("start-previous", _) => pair.start_by(member, Command::new(release::program()?))?,
         ("hasten", Member::Witness) => {
             *hasty = Some(Hasty::start(pair.host(member), pair.directory())?);
         }

@@ -47,6 +47,7 @@ pub struct Passage {
 
 impl Passage {
     /// What has been added to `earlier`.
+    #[must_use]
     pub const fn since(self, earlier: Self) -> Self {
         Self {
             passed: self.passed - earlier.passed,

@@ -1,0 +1,177 @@
+//! `tandem backup` on a running node, and `tandem restore` on empty machines.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::{Command, Output};
+
+use anyhow::{Context as _, Result, ensure};
+use integration::{Pair, wait};
+use lab::cluster::Member;
+use lab::harness::{Case, case};
+use lab::sandbox::Sandbox;
+use lab::topology::Side;
+use lab::topology::pair_witness::WITNESS;
+use serde_json::Value;
+use types::ClusterVersion;
+
+use crate::TANDEM;
+use crate::golden::contents;
+use crate::support::{Load, USER};
+
+pub(crate) const CASES: &[Case] = &[case!(a_cluster_is_rebuilt_from_one_backup)];
+
+fn a_cluster_is_rebuilt_from_one_backup(sandbox: &Sandbox) -> Result<()> {
+    let mut pair = Pair::founded(sandbox, TANDEM)?;
+    pair.second_joins()?;
+    add_witness(&mut pair)?;
+    pair.has_cluster_version(ClusterVersion::NEWEST)?;
+    pair.configure(Side::B, USER)?;
+    let (file, source) = (
+        pair.directory().join("backup"),
+        pair.home(Member::Node(Side::B)),
+    );
+    let output = pair
+        .client(&["backup"])
+        .arg(&file)
+        .arg("--config")
+        .arg(source.join("node.toml"))
+        .output()?;
+    ensure!(
+        String::from_utf8_lossy(&output.stdout).contains("revision 2"),
+        "{output:?}"
+    );
+    ensure!(file.metadata()?.permissions().mode() & 0o777 == 0o600);
+    let kept = |home: &Path| {
+        [
+            "data/running.conf",
+            "identity/ca-key.pem",
+            "identity/heartbeat.key",
+        ]
+        .map(|name| fs::read(home.join(name)).ok())
+    };
+    let before = kept(&source);
+    shown_text_is_no_backup(&pair)?;
+
+    erase_and_restore(&mut pair, &file)?;
+    for member in Member::ALL {
+        pair.start(member)?;
+    }
+    let active = pair.ready()?;
+    ensure!(pair.members(active)? == ["a", "b", "witness"]);
+    for side in Side::BOTH {
+        pair.verdict(side, "protected")?;
+        ensure!(kept(&pair.home(Member::Node(side))) == before);
+    }
+    let load = Load::start(&pair, 5)?;
+    pair.copied(load.sessions())?;
+    pair.fail(active)?;
+    load.everything_goes_on()?;
+    load.stop_unharmed()
+}
+
+fn erase_and_restore(pair: &mut Pair, file: &Path) -> Result<()> {
+    refused(
+        &restore(pair, file, Member::Witness)?,
+        "needs an empty machine",
+    )?;
+    for member in Member::ALL {
+        pair.kill(member)?;
+        fs::remove_dir_all(pair.home(member))?;
+    }
+    let (truncated, bytes) = (pair.directory().join("truncated"), fs::read(file)?);
+    fs::write(&truncated, bytes.split_at(bytes.len() / 2).0)?;
+    refused(
+        &restore(pair, &truncated, Member::Node(Side::B))?,
+        "truncated",
+    )?;
+    ensure!(
+        !pair.home(Member::Node(Side::B)).exists(),
+        "a refused restore has written something"
+    );
+
+    for member in Member::ALL {
+        let output = restore(pair, file, member)?;
+        ensure!(output.status.success(), "{output:?}");
+        // The lab's machines share one file system, so each needs its own socket path.
+        let node_toml = pair.home(member).join("node.toml");
+        let socket = format!("/{}/tandem.sock", member.name());
+        fs::write(
+            &node_toml,
+            fs::read_to_string(&node_toml)?.replace("/b/tandem.sock", &socket),
+        )?;
+    }
+    let on_witness = contents(&pair.home(Member::Witness))?;
+    ensure!(
+        on_witness.len() == 3,
+        "the witness has {:?}",
+        on_witness.keys()
+    );
+    Ok(())
+}
+
+fn shown_text_is_no_backup(pair: &Pair) -> Result<()> {
+    let file = pair.directory().join("shown.conf");
+    fs::write(&file, pair.runs(Side::B)?)?;
+    let output = pair.client(&["validate"]).arg(file).output()?;
+    ensure!(
+        output.status.success()
+            && String::from_utf8_lossy(&output.stdout).contains("secrets are hidden"),
+        "{output:?}"
+    );
+    Ok(())
+}
+
+fn add_witness(pair: &mut Pair) -> Result<()> {
+    let reply: Value = pair
+        .tell(
+            Side::A,
+            &["cluster", "token", "--kind", "witness", "--json"],
+        )?
+        .text
+        .parse()?;
+    let token = reply
+        .get("token")
+        .and_then(Value::as_str)
+        .context("no token")?;
+    let mut join = pair.client(&[
+        "cluster",
+        "join",
+        "--token",
+        token,
+        "--address",
+        &format!("{WITNESS}:7400"),
+    ]);
+    as_member(&mut join, pair, Member::Witness);
+    let output = pair.host(Member::Witness).run(move || join.output())??;
+    ensure!(output.status.success(), "{output:?}");
+    pair.start(Member::Witness)?;
+    let node_toml = pair.home(Member::Node(Side::B)).join("node.toml");
+    wait::until_true("node b to list the witness", || {
+        Ok(fs::read_to_string(&node_toml)?.contains("witness"))
+    })?;
+    pair.ready().map(drop)
+}
+
+fn as_member(command: &mut Command, pair: &Pair, member: Member) {
+    let home = pair.home(member);
+    command
+        .args(["--node", member.name(), "--directory"])
+        .arg(&home)
+        .arg("--data-directory")
+        .arg(home.join("data"));
+}
+
+fn restore(pair: &Pair, file: &Path, member: Member) -> Result<Output> {
+    let mut command = pair.client(&["restore"]);
+    as_member(command.arg(file), pair, member);
+    Ok(command.output()?)
+}
+
+fn refused(output: &Output, reason: &str) -> Result<()> {
+    ensure!(
+        output.status.code() == Some(1) && String::from_utf8_lossy(&output.stderr).contains(reason),
+        "{output:?}"
+    );
+    Ok(())
+}

@@ -1,0 +1,210 @@
+//! Data directories that the released binary has written: sled on node a, redb on node b, events and metrics.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use integration::{Files, Pair, release, wait};
+use lab::cluster::Member;
+use lab::harness::{Case, case};
+use lab::sandbox::Sandbox;
+use lab::topology::{Arbiter, Side};
+use serde_json::Value;
+use types::ClusterVersion;
+use types::retention::Tier;
+
+use crate::TANDEM;
+use crate::support::USER;
+use crate::upgrade::{FINALIZE, cold_start};
+
+pub(crate) const CASES: &[Case] = &[
+    case!(data_of_the_first_release_opens_and_is_upgraded),
+    case!(newly_recorded_data_of_the_release_opens).slow(),
+];
+
+const A: Member = Member::Node(Side::A);
+const B: Member = Member::Node(Side::B);
+
+/// Short intervals, so that a long-tier segment is completed and converted to TMS2 within seconds.
+const RETENTION: &[&str] = &[
+    "router pair system metrics retention short interval 1s",
+    "router pair system metrics retention short duration 1m",
+    "router pair system metrics retention intermediate interval 2s",
+    "router pair system metrics retention intermediate duration 2m",
+    "router pair system metrics retention long interval 4s",
+    "router pair system metrics retention long duration 4m",
+    "metrics-profile links metric /stats/interface/up",
+    "router pair system metrics profile links retention long",
+];
+
+/// Start, end, number of samples and sum of each point, by tier and series.
+type Metrics = BTreeMap<String, Vec<(u64, u64, u32, String)>>;
+
+fn data_of_the_first_release_opens_and_is_upgraded(sandbox: &Sandbox) -> Result<()> {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../integration/tests/released");
+    open(sandbox, &folder.join("data-3e872bf7.tar.gz"))
+}
+
+/// `TANDEM_GOLDEN_OUTPUT` names a file in which to keep the archive.
+fn newly_recorded_data_of_the_release_opens(sandbox: &Sandbox) -> Result<()> {
+    let archive = std::env::var_os("TANDEM_GOLDEN_OUTPUT")
+        .map_or_else(|| sandbox.directory().join("data.tar.gz"), PathBuf::from);
+    record(sandbox, &archive)?;
+    open(sandbox, &archive)
+}
+
+fn open(sandbox: &Sandbox, archive: &Path) -> Result<()> {
+    let mut pair = prepare(sandbox, TANDEM)?;
+    tar(&pair, "-xzf", archive, &["--no-same-owner"])?;
+    let (records, expected): (Vec<Value>, Metrics) =
+        serde_json::from_slice(&fs::read(pair.directory().join("expected.json"))?)?;
+    // A running node would expire the samples.
+    ensure!(metrics(&pair) == expected, "the metrics differ");
+
+    pair.start(A)?;
+    pair.active(Side::A)?;
+    pair.tell(Side::A, FINALIZE)?
+        .is(1, &["member b, which does not answer"])?;
+    pair.start(B)?;
+    pair.ready()?;
+    pair.has_records(&records)?;
+    pair.has_cluster_version(ClusterVersion::V13)?;
+    pair.tell(Side::B, FINALIZE)?
+        .did("No upgrade is in progress")?;
+    cold_start(&mut pair, Arbiter::Freeze, &records)?;
+    a_newer_store_is_left_untouched(&mut pair)
+}
+
+fn a_newer_store_is_left_untouched(pair: &mut Pair) -> Result<()> {
+    for member in [A, B] {
+        pair.kill(member)?;
+        let data = pair.home(member).join("data");
+        let marker = data.join("control/cluster-version");
+        ensure!(fs::read_to_string(&marker)? == format!("{}\n", ClusterVersion::NEWEST));
+        fs::write(marker, "99\n")?;
+        let before = contents(&data)?;
+        pair.start(member)?;
+        ensure!(pair.wait_for_end(member)?.code() == Some(1));
+        let message = pair.last_words(member, 1);
+        let both = format!(
+            "version 99, and the newest that this build supports is {}",
+            ClusterVersion::NEWEST
+        );
+        ensure!(message.contains(&both), "{message}");
+        ensure!(contents(&data)? == before, "the data directory has changed");
+    }
+    Ok(())
+}
+
+fn record(sandbox: &Sandbox, archive: &Path) -> Result<()> {
+    let mut pair = prepare(sandbox, &release::program()?)?;
+    pair.start(A)?;
+    pair.start(B)?;
+    pair.ready()?;
+    pair.configure(Side::A, RETENTION)?;
+    // Forcing quorum writes a snapshot, which node b receives when it returns. Log entries follow it.
+    pair.kill(B)?;
+    wait::until_true("forced quorum", || {
+        Ok(pair
+            .tell(Side::A, &["request", "cluster", "survive", "--force"])?
+            .exit
+            == Some(0))
+    })?;
+    pair.start(B)?;
+    let active = pair.ready()?;
+    pair.configure(active, USER)?;
+    pair.verdict(active, "protected")?;
+    pair.tell(active, &["request", "ha", "switchover"])?
+        .is(0, &[])?;
+    wait::until_true("both kinds of metrics file", || {
+        let files = contents(&pair.home(A).join("data/metrics/a"))?;
+        Ok([b"TMS1", b"TMS2"]
+            .iter()
+            .all(|magic| files.values().any(|it| it.starts_with(*magic))))
+    })?;
+    let records = pair.stored_records(Side::A)?;
+    pair.has_records(&records)?;
+    pair.terminate(B)?;
+    pair.terminate(A)?;
+    fs::write(
+        pair.directory().join("expected.json"),
+        serde_json::to_vec(&(records, metrics(&pair)))?,
+    )?;
+    // The nodes must write running.conf again from their stores.
+    tar(
+        &pair,
+        "-czf",
+        archive,
+        &[
+            "--exclude=reserve",
+            "--exclude=running.conf",
+            "a/data",
+            "b/data",
+            "expected.json",
+        ],
+    )
+}
+
+fn prepare(sandbox: &Sandbox, program: &str) -> Result<Pair> {
+    let edit =
+        |_: &str, text: &str| text.replace("node = \"b\"\n", "node = \"b\"\nstore = \"redb\"\n");
+    Pair::prepare(
+        sandbox,
+        program,
+        Files {
+            arbiter: Arbiter::Freeze,
+            edit: &edit,
+            ..Files::default()
+        },
+    )
+}
+
+fn metrics(pair: &Pair) -> Metrics {
+    let store = archive::Store::open(&pair.home(A).join("data/metrics/a"));
+    let mut all = Metrics::new();
+    for (number, tier) in Tier::ALL.into_iter().enumerate() {
+        for series in store.series() {
+            let points = store.history(series, 0..u64::MAX, tier).0.into_iter();
+            let points = points.map(|it| {
+                (
+                    it.time.start,
+                    it.time.end,
+                    it.bucket.count,
+                    it.bucket.sum.to_string(),
+                )
+            });
+            all.insert(
+                format!("{number} {} {}", series.metric, series.labels.join(" ")),
+                points.collect(),
+            );
+        }
+    }
+    all
+}
+
+fn tar(pair: &Pair, mode: &str, archive: &Path, arguments: &[&str]) -> Result<()> {
+    let status = Command::new("tar")
+        .current_dir(pair.directory())
+        .arg(mode)
+        .arg(archive)
+        .args(arguments)
+        .status()?;
+    ensure!(status.success(), "tar: {status}");
+    Ok(())
+}
+
+/// All files below `folder`.
+pub(crate) fn contents(folder: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
+    let mut files = BTreeMap::new();
+    for entry in folder.read_dir()? {
+        let path = entry?.path();
+        if path.is_dir() {
+            files.extend(contents(&path)?);
+        } else if path.is_file() {
+            files.insert(path.clone(), fs::read(path)?);
+        }
+    }
+    Ok(files)
+}

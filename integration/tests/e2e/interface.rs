@@ -1,0 +1,155 @@
+//! The public interface of the first release. Items may be added, and none may disappear or change.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+use config::schema::{self, Item};
+use lab::harness::{Case, case};
+use lab::sandbox::Sandbox;
+use prost_reflect::{DescriptorPool, Kind};
+use serde_json::Value;
+
+use crate::TANDEM;
+use crate::golden::contents;
+
+pub(crate) const CASES: &[Case] = &[case!(every_released_item_still_exists)];
+
+type Items = BTreeSet<String>;
+
+/// `TANDEM_INTERFACE_OUTPUT` names a file for the current interface, to record it at a release.
+fn every_released_item_still_exists(_: &Sandbox) -> Result<()> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let mut items = Items::new();
+    commands("tandem", &mut items)?;
+    api(&mut items)?;
+    names(&root, &mut items)?;
+    if let Some(file) = std::env::var_os("TANDEM_INTERFACE_OUTPUT") {
+        std::fs::write(
+            file,
+            items.iter().flat_map(|it| [it, "\n"]).collect::<String>(),
+        )?;
+    }
+    let released =
+        std::fs::read_to_string(root.join("integration/tests/released/interface-3e872bf7.txt"))?;
+    let mut missing: Vec<_> = released.lines().filter(|it| !items.contains(*it)).collect();
+    // The help text does not list hidden aliases, but the parser accepts them.
+    missing.retain(|item| {
+        item.strip_prefix("command ")
+            .is_none_or(|line| help(&line.replace("VALUE", "1")).is_err())
+    });
+    ensure!(
+        missing.is_empty(),
+        "removed or changed:\n{}",
+        missing.join("\n")
+    );
+    Ok(())
+}
+
+fn help(line: &str) -> Result<String> {
+    let output = Command::new(TANDEM)
+        .args(line.split(' ').skip(1))
+        .arg("-h")
+        .output()?;
+    ensure!(output.status.success(), "{line}: {output:?}");
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+fn commands(line: &str, items: &mut Items) -> Result<()> {
+    items.insert(format!("command {line}"));
+    for section in help(line)?.split("\n\n") {
+        let rows = section
+            .lines()
+            .skip(1)
+            .filter(|row| !row.starts_with("       "));
+        for term in rows.filter_map(|row| row.trim().split("  ").next()) {
+            if section.starts_with("Commands:") && term != "help" {
+                commands(&format!("{line} {term}"), items)?;
+            } else if section.starts_with("Options:")
+                && !term.starts_with("-h,")
+                && !term.starts_with("-V,")
+            {
+                let value = if term.contains('<') { " VALUE" } else { "" };
+                let flags = term.split([' ', ',']).filter(|it| it.starts_with('-'));
+                items.extend(flags.map(|flag| format!("command {line} {flag}{value}")));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// gRPC methods, REST routes, and message fields, whose names are the JSON keys.
+fn api(items: &mut Items) -> Result<()> {
+    let pool = DescriptorPool::decode(proto::DESCRIPTORS)?;
+    for service in pool.services() {
+        items.extend(service.methods().map(|it| {
+            format!(
+                "rpc {} {} {}",
+                it.full_name(),
+                it.input().name(),
+                it.output().name()
+            )
+        }));
+    }
+    for message in pool.all_messages() {
+        for field in message.fields() {
+            let kind: Kind = field.kind();
+            let list = if field.is_list() { "repeated " } else { "" };
+            items.insert(format!(
+                "field {} {} {list}{kind:?}",
+                field.full_name(),
+                field.number()
+            ));
+        }
+    }
+    let paths = ops::web::openapi().get("paths").and_then(Value::as_object);
+    for (path, methods) in paths.context("no paths")? {
+        let methods = methods.as_object().into_iter().flatten();
+        items.extend(methods.map(|(method, _)| format!("route {method} {path}")));
+    }
+    items.insert(format!("websocket protocol {}", recovery::PROTOCOL));
+    items.extend(recovery::Channel::ALL.map(|it| format!("websocket channel {}", it.as_str())));
+    Ok(())
+}
+
+fn names(root: &Path, items: &mut Items) -> Result<()> {
+    for place in schema::walk() {
+        items.insert(format!("setting {}", place.path));
+        if let Item::Leaf(leaf) = place.item {
+            items.extend(
+                leaf.default_value()
+                    .map(|it| format!("default {} = {it}", place.path)),
+            );
+        }
+    }
+    items.extend(types::stat::Metric::all().map(|it| format!("metric {}", it.id())));
+    items.extend(
+        types::DropReason::ALL
+            .iter()
+            .map(|it| format!("drop-reason {it}")),
+    );
+    items.extend(
+        alarms::CATALOG
+            .iter()
+            .map(|it| format!("alarm {}", it.kind)),
+    );
+    // The telemetry tests compare this catalogue with what the exporter sends.
+    let catalogue = std::fs::read_to_string(root.join("ops/telemetry/catalogue.txt"))?;
+    let exported = catalogue
+        .lines()
+        .filter(|it| !it.starts_with('#'))
+        .filter_map(|it| it.split_whitespace().next());
+    items.extend(exported.map(|name| format!("otlp {name}")));
+    for folder in ["forwarding", "node", "ops/src", "raft/src", "vrrp"] {
+        for bytes in contents(&root.join(folder))?.values() {
+            let text = String::from_utf8_lossy(bytes);
+            let events = text
+                .split("event = \"")
+                .skip(1)
+                .filter_map(|rest| rest.split('"').next());
+            items.extend(events.map(|name| format!("log-event {name}")));
+        }
+    }
+    Ok(())
+}

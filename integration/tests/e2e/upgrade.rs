@@ -1,0 +1,199 @@
+//! Rolling upgrades from the binary of the last release, under translated TCP and UDP traffic.
+
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use integration::{Files, Pair, release, wait};
+use lab::cluster::Member;
+use lab::harness::Case;
+use lab::sandbox::Sandbox;
+use lab::topology::pair_witness::SERVER;
+use lab::topology::{Arbiter, Side};
+use lab::traffic::{UdpProbe, unix_nanos};
+use serde_json::Value;
+use types::ClusterVersion;
+
+use crate::TANDEM;
+use crate::support::{ECHO, Load, USER};
+
+pub(crate) const CASES: &[Case] = &[
+    Case::new("with_a_witness", |it| rolling_upgrade(it, Arbiter::Witness))
+        .slow()
+        .exclusive(),
+    Case::new("without_a_witness", |it| {
+        rolling_upgrade(it, Arbiter::Freeze)
+    })
+    .slow()
+    .exclusive(),
+    Case::new("node_a_is_killed_during_finalization", |it| {
+        killed(it, Member::Node(Side::A))
+    })
+    .slow(),
+    Case::new("node_b_is_killed_during_finalization", |it| {
+        killed(it, Member::Node(Side::B))
+    })
+    .slow(),
+    Case::new("the_witness_is_killed_during_finalization", |it| {
+        killed(it, Member::Witness)
+    })
+    .slow(),
+];
+
+pub(crate) const FINALIZE: &[&str] = &["cluster", "upgrade", "finalize"];
+
+fn rolling_upgrade(sandbox: &Sandbox, arbiter: Arbiter) -> Result<()> {
+    let (mut pair, first, mut load) = released_pair(sandbox, arbiter)?;
+    let second = first.other();
+    let probe = UdpProbe::start(
+        &pair.network.client,
+        (SERVER, ECHO).into(),
+        Duration::from_millis(1),
+    )?;
+    let samples = wait::until("metric samples", || Ok(Some(metric_samples(&pair, first)?)))?;
+
+    install(&mut pair, Member::Node(second), TANDEM, &mut load)?;
+    pair.tell(second, FINALIZE)?
+        .is(1, &[&format!("upgrade member {}", first.name())])?;
+    switch_over(&mut pair, first, &mut load)?;
+    pair.configure(second, &["tenant mixed-builds"])?;
+
+    // Roll back, onto the store that the new build has written.
+    switch_over(&mut pair, second, &mut load)?;
+    install(
+        &mut pair,
+        Member::Node(second),
+        &release::program()?,
+        &mut load,
+    )?;
+    switch_over(&mut pair, first, &mut load)?;
+    let records = pair.stored_records(second)?;
+
+    install(&mut pair, Member::Node(first), TANDEM, &mut load)?;
+    switch_over(&mut pair, second, &mut load)?;
+    install(&mut pair, Member::Node(second), TANDEM, &mut load)?;
+    if arbiter == Arbiter::Witness {
+        pair.tell(first, FINALIZE)?
+            .is(1, &["upgrade member witness"])?;
+        install(&mut pair, Member::Witness, TANDEM, &mut load)?;
+    }
+    pair.has_cluster_version(ClusterVersion::V13)?;
+    pair.tell(first, FINALIZE)?
+        .did("No upgrade is in progress")?;
+    switch_over(&mut pair, first, &mut load)?;
+
+    let end = unix_nanos();
+    load.everything_goes_on()?;
+    let report = probe.stop().window(0, end);
+    println!("{} of {} probe packets lost", report.lost, report.sent);
+    load.stop_unharmed()?;
+
+    cold_start(&mut pair, arbiter, &records)?;
+    let after = metric_samples(&pair, first)?;
+    ensure!(
+        samples.iter().all(|it| after.contains(it)),
+        "{samples:?} became {after:?}"
+    );
+    Ok(())
+}
+
+/// Kills `victim` when the first member begins to store the new version.
+fn killed(sandbox: &Sandbox, victim: Member) -> Result<()> {
+    let (mut pair, active, mut load) = released_pair(sandbox, Arbiter::Witness)?;
+    let records = pair.stored_records(active)?;
+    for member in Member::ALL {
+        install(&mut pair, member, TANDEM, &mut load)?;
+    }
+    let mut command = pair.client(FINALIZE);
+    let mut client = command
+        .arg("--socket")
+        .arg(pair.socket(Side::A))
+        .stdout(Stdio::null())
+        .spawn()?;
+    let markers = Member::ALL.map(|it| pair.home(it).join("data/control/cluster-version"));
+    let deadline = wait::now() + wait::PATIENCE;
+    while !markers.iter().any(|it| it.exists()) {
+        ensure!(wait::now() < deadline, "finalization did not begin");
+        std::thread::sleep(Duration::from_micros(50));
+    }
+    pair.kill(victim)?;
+    client.wait()?;
+    load.everything_goes_on()?;
+    pair.start(victim)?;
+    let active = pair.ready()?;
+    pair.tell(active, FINALIZE)?
+        .did("No upgrade is in progress")?;
+    load.everything_goes_on()?;
+    load.stop_unharmed()?;
+    cold_start(&mut pair, Arbiter::Witness, &records)
+}
+
+fn released_pair(sandbox: &Sandbox, arbiter: Arbiter) -> Result<(Pair, Side, Load)> {
+    let (mut pair, active) = Pair::start_all(
+        sandbox,
+        &release::program()?,
+        Files {
+            arbiter,
+            ..Files::default()
+        },
+    )?;
+    pair.configure(active, USER)?;
+    pair.use_program(TANDEM);
+    let load = Load::start(&pair, 20)?;
+    pair.copied(load.sessions())?;
+    Ok((pair, active, load))
+}
+
+/// Restarts `member` with another binary.
+fn install(pair: &mut Pair, member: Member, program: &str, load: &mut Load) -> Result<()> {
+    pair.terminate(member)?;
+    pair.start_by(member, Command::new(program))?;
+    wait::until_true("the member to listen", || {
+        Ok(member != Member::Witness || pair.last_words(member, 1).contains("witness votes"))
+    })?;
+    settle(pair, load)
+}
+
+fn switch_over(pair: &mut Pair, active: Side, load: &mut Load) -> Result<()> {
+    pair.tell(active, &["request", "ha", "switchover"])?
+        .is(0, &[])?;
+    settle(pair, load)
+}
+
+/// Waits for a protected pair, and checks that old connections work and new ones replicate.
+fn settle(pair: &mut Pair, load: &mut Load) -> Result<()> {
+    pair.ready()?;
+    load.open(pair, 2)?;
+    pair.copied(load.sessions())?;
+    for side in Side::BOTH {
+        pair.verdict(side, "protected")?;
+    }
+    load.everything_goes_on()
+}
+
+/// Kills all members of a finalized cluster, starts them, and checks what they have stored.
+pub(crate) fn cold_start(pair: &mut Pair, arbiter: Arbiter, records: &[Value]) -> Result<()> {
+    for member in arbiter.members() {
+        pair.kill(*member)?;
+    }
+    for member in arbiter.members() {
+        pair.start(*member)?;
+    }
+    pair.ready()?;
+    pair.kept_its_stores()?;
+    pair.has_cluster_version(ClusterVersion::NEWEST)?;
+    pair.has_records(records)
+}
+
+fn metric_samples(pair: &Pair, side: Side) -> Result<Vec<Value>> {
+    let view = format!(
+        "stats ha node active --since 10m --points 2000 --node {}",
+        side.name()
+    );
+    let series = pair.list(side, &view, "series")?;
+    let points = series.first().and_then(|it| it.get("points")?.as_array());
+    points
+        .filter(|it| !it.is_empty())
+        .cloned()
+        .context("no samples")
+}
