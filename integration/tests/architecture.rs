@@ -280,6 +280,31 @@ fn unsafe_code_lives_only_where_the_architecture_says() {
     );
 }
 
+/// With `autotests = false`, cargo silently skips a file that nothing declares.
+#[test]
+fn every_test_file_is_built() {
+    let read = |path: PathBuf| std::fs::read_to_string(path).unwrap_or_default();
+    let tests = folders().into_values().map(|folder| folder.join("tests"));
+    let suites = ["e2e", "interop"].map(|name| root().join("integration/tests").join(name));
+    for folder in tests.chain(suites).filter(|it| it.join("main.rs").exists()) {
+        let (main, manifest) = (
+            read(folder.join("main.rs")),
+            read(folder.join("../Cargo.toml")),
+        );
+        for entry in folder.read_dir().unwrap() {
+            let file = entry.unwrap().file_name().into_string().unwrap();
+            if let Some(name) = file.strip_suffix(".rs").filter(|name| *name != "main") {
+                assert!(
+                    main.contains(&format!("mod {name};"))
+                        || manifest.contains(&format!("name = \"{name}\"")),
+                    "declare {file} in {}/main.rs",
+                    folder.display()
+                );
+            }
+        }
+    }
+}
+
 fn is_ours(name: &str) -> bool {
     name == COMPOSITION || ARROWS.iter().any(|(known, _)| *known == name)
 }
