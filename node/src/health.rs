@@ -205,6 +205,7 @@ impl Watchman {
             state: self.group(&state, lag),
             peer_tells: drift.peer_tells(peer.as_ref(), state.generation, now),
             active_is_mute: pair::is_mute(&statuses, peer.as_ref(), &state),
+            start_hold: start_hold(&statuses, now),
             interfaces_down: self.interfaces_down(&statuses),
             lacks_room: storage.trouble(now),
             agreed,
@@ -344,6 +345,11 @@ impl Memory {
             tracing::info!(event = "verdict", verdict = %now, %before, checks, "the pair");
         }
     }
+}
+
+fn start_hold(statuses: &[Arc<vrrp::GroupStatus>], now: Instant) -> Duration {
+    let left = statuses.iter().map(|it| it.ready_at.saturating_since(now));
+    left.max().unwrap_or_default()
 }
 
 #[cfg(test)]

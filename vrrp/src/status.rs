@@ -62,6 +62,8 @@ pub struct GroupStatus {
     pub state: GroupState,
     /// It plays dead, see [`Handle::play_dead`](crate::Handle::play_dead).
     pub is_silent: bool,
+    /// When the hold time after startup is over, and a heartbeat has told the peer.
+    pub ready_at: Instant,
     /// The highest epoch known; while Active, ours.
     pub epoch: Epoch,
     /// Election weight as configured.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use integration::{Files, Pair, release, wait};
 use lab::cluster::Member;
-use lab::harness::Case;
+use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::SERVER;
 use lab::topology::{Arbiter, Side};
@@ -18,6 +18,7 @@ use crate::TANDEM;
 use crate::support::{ECHO, Load, USER};
 
 pub(crate) const CASES: &[Case] = &[
+    case!(a_restarted_standby_takes_over_as_soon_as_the_pair_is_protected),
     Case::new("with_a_witness", |it| rolling_upgrade(it, Arbiter::Witness))
         .slow()
         .exclusive(),
@@ -42,6 +43,27 @@ pub(crate) const CASES: &[Case] = &[
 
 pub(crate) const FINALIZE: &[&str] = &["cluster", "upgrade", "finalize"];
 
+/// At the default advertisement interval, the hold time after startup outlasts the session sync.
+fn a_restarted_standby_takes_over_as_soon_as_the_pair_is_protected(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(
+        sandbox,
+        TANDEM,
+        Files {
+            advertisement_ms: 1_000,
+            ..Files::default()
+        },
+    )?;
+    let standby = active.other();
+    pair.terminate(Member::Node(standby))?;
+    pair.start(Member::Node(standby))?;
+    pair.verdict(standby, "protected")?;
+    pair.verdict(active, "protected")?;
+    pair.tell(active, &["request", "ha", "switchover"])?
+        .did("is active")
+}
+
 fn rolling_upgrade(sandbox: &Sandbox, arbiter: Arbiter) -> Result<()> {
     let (mut pair, first, mut load) = released_pair(sandbox, arbiter)?;
     let second = first.other();
@@ -52,6 +74,7 @@ fn rolling_upgrade(sandbox: &Sandbox, arbiter: Arbiter) -> Result<()> {
     )?;
     let samples = wait::until("metric samples", || Ok(Some(metric_samples(&pair, first)?)))?;
 
+    pair.tell(first, FINALIZE)?.is(1, &["older build"])?;
     install(&mut pair, Member::Node(second), TANDEM, &mut load)?;
     pair.tell(second, FINALIZE)?
         .is(1, &[&format!("upgrade member {}", first.name())])?;

@@ -102,6 +102,8 @@ pub struct Facts {
     pub peer_tells: bool,
     /// The other node forwards, by its heartbeats, and its part in agreement, where its sessions come from, is silent.
     pub active_is_mute: bool,
+    /// What is left of the VRRP hold time after startup.
+    pub start_hold: Duration,
     /// Interfaces of the redundancy group that are down.
     pub interfaces_down: Vec<Name>,
     /// Why the store cannot write now, if so.
@@ -166,6 +168,8 @@ pub enum Reason {
         /// Programmed sessions.
         programmed: u64,
     },
+    /// The node has just started, and does not take over until its hold time ends.
+    StartHold,
 }
 
 impl fmt::Display for Reason {
@@ -178,6 +182,7 @@ impl fmt::Display for Reason {
                     "configuration {committed} is committed, {running} is running"
                 )
             }
+Self::StartHold => f.write_str("the VRRP hold time after startup has not ended"),
             Self::PeerSilent => f.write_str("the peer is silent on every HA link"),
             Self::GroupStopped { group, why } => write!(
                 f,
@@ -272,6 +277,9 @@ fn reasons(facts: &Facts) -> Vec<Reason> {
         reasons.push(Reason::StateBehind { lag_ms });
     }
     let stands_by = facts.active.is_none() || facts.groups_elsewhere > 0;
+    if facts.active.is_none() && !facts.start_hold.is_zero() {
+        reasons.push(Reason::StartHold);
+    }
     if stands_by && facts.peer_tells {
         reasons.push(Reason::ToldAgain);
     }
@@ -293,6 +301,7 @@ fn role(facts: &Facts, reasons: &[Reason]) -> NodeRole {
         Reason::NoConfiguration
         | Reason::ConfigurationBehind { .. }
         | Reason::PeerSilent
+        | Reason::StartHold
         | Reason::GroupStopped { .. }
         | Reason::NoLeader { .. }
         | Reason::SessionsUnheard

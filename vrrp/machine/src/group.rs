@@ -173,6 +173,11 @@ impl Group {
             .map(|member| (member.id, &member.router))
     }
 
+    /// The end of the hold time after startup, before which this node does not take over.
+    pub const fn start_hold_ends(&self) -> Instant {
+        self.ready_at
+    }
+
     /// What our heartbeats say; `hears_us` is the link's own knowledge of the other direction.
     pub fn claim(&self, hears_us: bool, now: Instant) -> PeerClaim {
         let (state, epoch, parting) = match self.role {

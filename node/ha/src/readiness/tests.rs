@@ -18,6 +18,7 @@ fn standby() -> Facts {
         state: HEALTHY,
         peer_tells: false,
         active_is_mute: false,
+        start_hold: Duration::ZERO,
         interfaces_down: Vec::new(),
         lacks_room: None,
         agreed: TableProof {
