@@ -52,8 +52,13 @@ async fn save(args: &BackupArgs) -> Result<Made> {
         "a witness holds no configuration; run 'tandem backup' on a node"
     );
     let file = args.file.display();
+    let is_empty = args
+        .file
+        .metadata()
+        .ok()
+        .is_none_or(|it| it.is_file() && it.len() == 0);
     ensure!(
-        !args.file.exists() || read(&args.file).is_ok(),
+        is_empty || read(&args.file).is_ok(),
         "{file} exists and is not a valid backup; choose another name"
     );
 
@@ -61,13 +66,13 @@ async fn save(args: &BackupArgs) -> Result<Made> {
     let mut content = keys(&bootstrap)?;
     content.insert(NODE_TOML.to_owned(), files::read(&args.config)?);
     content.insert(CONFIGURATION.to_owned(), configuration);
-    files::replace(&args.file, &backup::encode(&content), Readers::Owner)?;
+    files::replace(&args.file, &backup::encode(&content), Readers::Owner)
+        .map_err(|error| error.source)
+        .with_context(|| format!("cannot write {file}"))?;
 
     let which = match revision {
         Some(revision) => format!("configuration revision {revision}"),
-        None => {
-            "the configuration that this node last ran (the node did not confirm it)".to_owned()
-        }
+        None => "the configuration that this node last ran (the node does not answer)".to_owned(),
     };
     Ok(Made {
         text: format!(

@@ -235,7 +235,7 @@ fn write(
     for path in state.iter().chain(foreign.map(|(path, _)| path)) {
         ensure!(
             !path.exists(),
-            "{} exists; restore needs an empty machine, and nothing was written",
+            "{} exists; restore needs an empty machine: move node.toml, identity and the data directory away. Nothing was written",
             path.display()
         );
     }

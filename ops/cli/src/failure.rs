@@ -196,6 +196,13 @@ impl Failure {
                 path: path.to_owned(),
                 reason: status.message().to_owned(),
             },
+            None if status.code() == tonic::Code::Unimplemented && status.message().is_empty() => {
+                Self::Unable {
+                    path: path.to_owned(),
+                    reason: "it runs an older build without this command; ask an upgraded node"
+                        .to_owned(),
+                }
+            }
             None => Self::Unable {
                 path: path.to_owned(),
                 reason: status.message().to_owned(),

@@ -11,7 +11,10 @@ impl View for UpgradeReply {
         let table = Table::with_rows(titles, self.members.iter().map(row)).render(look.rows);
         let next = match &self.next_step {
             Some(step) => format!("Next step towards version {}: {step}.", self.target_version),
-            None => "No upgrade is in progress.".to_owned(),
+            None => format!(
+                "Version {} is finalized. No upgrade is in progress.",
+                self.cluster_version
+            ),
         };
         format!("Cluster version {}\n{table}{next}\n", self.cluster_version)
     }
