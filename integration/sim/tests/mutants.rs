@@ -16,9 +16,13 @@ const THREADS: usize = 2;
 
 /// Some seed shows the mistake, in some topology.
 fn caught(mutant: Mutant) {
+    search(mutant, &Topology::ALL, SEEDS);
+}
+
+fn search(mutant: Mutant, topologies: &[Topology], count: u64) {
     let is_caught = AtomicBool::new(false);
     let look = |seed| {
-        for topology in Topology::ALL {
+        for &topology in topologies {
             let run = sim::run(topology, seed, Trace::default());
             if let Err(violation) = run.outcome {
                 println!("{mutant:?}: seed {seed} of {topology}: {violation}");
@@ -28,11 +32,11 @@ fn caught(mutant: Mutant) {
         }
     };
     thread::scope(|scope| {
-        for first in (1..=SEEDS).take(THREADS) {
+        for first in (1..=count).take(THREADS) {
             let (look, is_caught) = (&look, &is_caught);
             scope.spawn(move || {
                 choose(Some(mutant));
-                let mut seeds = (first..=SEEDS).step_by(THREADS);
+                let mut seeds = (first..=count).step_by(THREADS);
                 while !is_caught.load(Ordering::Relaxed)
                     && let Some(seed) = seeds.next()
                 {
@@ -43,19 +47,19 @@ fn caught(mutant: Mutant) {
     });
     assert!(
         is_caught.into_inner(),
-        "{mutant:?} was not caught within {SEEDS} seeds"
+        "{mutant:?} was not caught within {count} seeds"
     );
 }
 
-/// The same where the first seed that shows it is far: it is looked at first, and if the code has changed so much that it shows nothing
-/// any more, all are.
+/// For a rare bug: tries the seed that last showed it. If the code has changed that history, searches the same
+/// topology and prints the seed to record.
 fn caught_by((topology, seed): (Topology, u64), mutant: Mutant) {
     choose(Some(mutant));
     let known = sim::run(topology, seed, Trace::default());
     choose(None);
     if known.outcome.is_ok() {
         println!("{mutant:?}: seed {seed} of {topology} does not show it any more");
-        caught(mutant);
+        search(mutant, &[topology], 5 * SEEDS);
     }
 }
 

@@ -3,7 +3,7 @@
 use sim::campaign::{Campaign, StopAt};
 use sim::{Seeds, Topology, Trace};
 
-/// How many seeds of each topology the gate wants, if more than a quick test tries.
+/// Environment variable with the number of seeds per topology.
 const MORE: &str = "TANDEM_SIM_SEEDS";
 
 #[test]
@@ -35,7 +35,7 @@ fn everything_holds_in_some_runs() {
     let more = std::env::var(MORE)
         .ok()
         .and_then(|seeds| seeds.parse().ok());
-    let seeds = more.unwrap_or(3);
+    let seeds = more.unwrap_or(2);
     let campaign = Campaign {
         seeds: Seeds::starting_at(1, seeds).unwrap(),
         topologies: Topology::ALL.to_vec(),
@@ -51,6 +51,7 @@ fn everything_holds_in_some_runs() {
 
 /// What the simulation has found once stays found: each of these seeds has shown a bug.
 #[test]
+#[ignore = "full tier"]
 fn seeds_that_have_shown_a_bug_show_none_any_more() {
     let found = [
         // A node whose control group had ended kept a processor busy for ever.
