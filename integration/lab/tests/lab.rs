@@ -35,7 +35,8 @@ const CASES: &[Case] = &[
     Case::new(
         "a_cut_of_fifty_milliseconds_costs_the_probe_that_time",
         a_short_cut_costs_the_probe_that_time,
-    ),
+    )
+    .exclusive(),
     case!(every_kind_of_cut_stops_and_restore_heals),
     case!(a_lost_carrier_is_seen_at_once),
     case!(a_wire_joins_two_hosts),

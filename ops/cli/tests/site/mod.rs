@@ -1,5 +1,7 @@
 //! The sample node behind a socket, and the command that asks it.
 
+#![expect(clippy::unwrap_used, reason = "a failed setup fails the test")]
+
 use std::path::Path;
 use std::time::Duration;
 
