@@ -101,6 +101,12 @@ pub enum BenchCommand {
 
 /// Runs a laboratory command; to be called before the process starts any thread.
 pub fn run(command: &LabCommand) -> ExitCode {
+    let is_optimised = env!("TANDEM_OPT_LEVEL") == "3";
+    if matches!(command, LabCommand::Bench(_)) && !is_optimised && lab::sandbox::is_outside() {
+        eprintln!(
+            "note: this build is not fully optimised; measure with 'cargo run --profile dist'"
+        );
+    }
     match command {
         LabCommand::Bench(BenchCommand::Api(args)) => fast_path::api::run(args),
         LabCommand::Bench(BenchCommand::Churn(args)) => churn::run(args),

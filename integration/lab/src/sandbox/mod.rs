@@ -128,6 +128,11 @@ pub fn enter() -> Result<Place, EnterError> {
     }
 }
 
+/// Whether this is the process that the user started, and not a copy made by [`enter`].
+pub fn is_outside() -> bool {
+    std::env::var_os(STAGE).is_none()
+}
+
 /// A command for a `program` that calls [`enter`]: it gets a new sandbox even if the caller is in one.
 pub fn nested(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
