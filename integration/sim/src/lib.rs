@@ -35,4 +35,4 @@ pub use shrink::{Shrunk, shrink};
 pub use topology::{Topology, UnknownTopology};
 pub use trace::Trace;
 pub use workload::{Opened, Request, RequestId, Told};
-pub use world::{Run, Violation, run, run_plain};
+pub use world::{Run, Violation, run, run_plain, run_with};

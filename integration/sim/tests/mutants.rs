@@ -7,7 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use raft::seam::{Mutant, choose};
-use sim::{Topology, Trace};
+use sim::fault::Fault;
+use sim::{Millis, Topology, Trace};
+use types::NodeId;
 
 /// How many seeds are tried.
 const SEEDS: u64 = 500;
@@ -157,7 +159,28 @@ fn a_denied_commit_that_a_node_goes_on_with_is_caught() {
 #[test]
 #[ignore = "full tier"]
 fn an_older_disk_that_is_believed_is_caught() {
-    caught_by((Topology::PairSurvivor, 386), Mutant::OlderDiskBelieved);
+    // Random faults rarely restore a disk from the time when its node was the only voter.
+    let (node, peer, down) = (NodeId(1), NodeId(2), Millis(200));
+    let faults = [
+        (Millis(1_500), Fault::Crash(peer, Millis(6_000))),
+        (Millis(7_400), Fault::Copy(node)),
+        (Millis(9_000), Fault::Stop(node, down)),
+        (
+            Millis(11_000),
+            Fault::PutBack {
+                node,
+                down,
+                then: None,
+            },
+        ),
+    ];
+    let run = |seed| sim::run_with(Topology::PairSurvivor, seed, &faults).outcome;
+    choose(Some(Mutant::OlderDiskBelieved));
+    let found = (1..=20).find_map(|seed| Some((seed, run(seed).err()?)));
+    choose(None);
+    let (seed, violation) = found.expect("no seed shows the bug");
+    println!("seed {seed}: {violation}");
+    assert_eq!(run(seed), Ok(()), "the faults alone break an invariant");
 }
 
 #[test]

@@ -37,8 +37,8 @@ use crate::workload::{Request, RequestId, Told, Workload};
 
 use ambush::Ambush;
 use exchange::Exchange;
-pub use run::{Run, run, run_plain};
-pub(crate) use run::{faults_of, run_with};
+pub(crate) use run::faults_of;
+pub use run::{Run, run, run_plain, run_with};
 
 /// Runs with busy operators, in a thousand, where a node may go on alone beside others who commit.
 const BUSY: u64 = 250;

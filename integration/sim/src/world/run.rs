@@ -57,8 +57,8 @@ pub(crate) fn faults_of(topology: Topology, seed: u64) -> Vec<(Millis, Fault)> {
     world.plan.into()
 }
 
-/// Runs that world with these instead.
-pub(crate) fn run_with(topology: Topology, seed: u64, faults: &[(Millis, Fault)]) -> Run {
+/// Runs the world of `seed` with `faults` instead of the planned ones.
+pub fn run_with(topology: Topology, seed: u64, faults: &[(Millis, Fault)]) -> Run {
     let mut world = World::new(topology, seed, Trace::default(), false);
     world.plan = faults.to_vec().into();
     live(world)
