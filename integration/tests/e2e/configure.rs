@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::TANDEM;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(a_commit_runs_on_both_nodes_and_a_restart_does_not_bring_the_old_one_back),
+    case!(a_commit_runs_on_both_nodes_and_a_restart_does_not_bring_the_old_one_back).slow(),
     case!(what_is_stale_wrong_or_about_others_changes_nothing),
     case!(whoever_works_on_the_router_says_so_and_both_nodes_call_it_maintenance),
     case!(without_a_leader_nothing_is_changed_and_without_a_quorum_nobody_knows).slow(),

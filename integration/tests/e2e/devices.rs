@@ -23,7 +23,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(an_interface_moves_to_another_device_while_it_runs),
     case!(a_node_goes_on_as_before_until_it_has_the_device).slow(),
     case!(a_virtual_address_is_added_while_it_runs),
-    case!(what_a_machine_has_against_the_configuration_is_said),
+    case!(what_a_machine_has_against_the_configuration_is_said).slow(),
 ];
 
 const CONNECTIONS: u32 = 20;

@@ -21,11 +21,11 @@ use crate::support::Load;
 pub(crate) const CASES: &[Case] = &[
     case!(no_session_dies_with_a_node_nor_with_its_peer_after_its_return),
     case!(a_lost_lan_link_moves_everything_at_once),
-    case!(a_link_that_both_have_lost_moves_the_role_to_who_gets_it_back),
+    case!(a_link_that_both_have_lost_moves_the_role_to_who_gets_it_back).slow(),
     case!(a_dead_daemon_with_living_links_resets_no_connection),
     case!(a_planned_stop_hands_over),
-    case!(nobody_moves_when_the_nodes_lose_sight_of_each_other_beside_the_lan),
-    case!(a_node_whose_control_group_has_ended_takes_over_and_stays),
+    case!(nobody_moves_when_the_nodes_lose_sight_of_each_other_beside_the_lan).slow(),
+    case!(a_node_whose_control_group_has_ended_takes_over_and_stays).slow(),
 ];
 
 /// Connections of each case.

@@ -20,7 +20,7 @@ use crate::support::Load;
 
 pub(crate) const CASES: &[Case] = &[
     case!(garbage_at_every_door_is_counted_and_changes_nothing),
-    case!(a_flood_of_idle_connections_costs_neither_descriptors_nor_readiness),
+    case!(a_flood_of_idle_connections_costs_neither_descriptors_nor_readiness).slow(),
 ];
 
 fn garbage_at_every_door_is_counted_and_changes_nothing(sandbox: &Sandbox) -> Result<()> {

@@ -22,12 +22,14 @@ use crate::support::{ECHO, Load};
 pub(crate) const CASES: &[Case] = &[
     case!(either_node_goes_on_with_the_sessions_of_both),
     case!(an_upload_moves_to_its_node_and_outlives_it).slow(),
-    case!(groups_move_one_by_one_and_nothing_is_lost),
+    case!(groups_move_one_by_one_and_nothing_is_lost)
+        .slow()
+        .exclusive(),
     case!(groups_come_together_when_the_fabric_is_lost).slow(),
-    case!(answers_leave_by_the_other_node_when_the_owner_has_no_link),
+    case!(answers_leave_by_the_other_node_when_the_owner_has_no_link).slow(),
     case!(answers_avoid_a_link_that_leads_nowhere).slow(),
     case!(a_group_is_not_given_to_a_node_that_is_cut_off_from_it).slow(),
-    case!(a_node_without_a_link_to_the_first_group_follows_it_too),
+    case!(a_node_without_a_link_to_the_first_group_follows_it_too).slow(),
 ];
 
 const CONNECTIONS: u32 = 30;

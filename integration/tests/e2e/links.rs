@@ -24,7 +24,7 @@ use crate::support::Load;
 
 pub(crate) const CASES: &[Case] = &[
     case!(the_loss_of_either_link_is_shown_and_not_felt),
-    case!(a_link_comes_back_on_a_device_that_was_made_again),
+    case!(a_link_comes_back_on_a_device_that_was_made_again).slow(),
     case!(three_of_four_links_fail_one_after_the_other_and_are_not_missed)
         .slow()
         .exclusive(),

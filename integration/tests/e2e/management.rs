@@ -16,7 +16,7 @@ use serde_json::Value;
 use crate::TANDEM;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(monitoring::the_seed_s_examples_give_the_seed_s_shapes),
+    case!(monitoring::the_seed_s_examples_give_the_seed_s_shapes).slow(),
     case!(load::real_load_raises_one_alarm_for_both_nodes_and_calm_clears_it).slow(),
     case!(load::what_a_session_carries_is_told_of_it_and_of_everybody_with_a_part_in_it),
     case!(load::ports_that_run_out_are_alarmed_and_it_is_told_whose_they_are).slow(),

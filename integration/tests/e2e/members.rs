@@ -18,9 +18,9 @@ use serde_json::Value;
 use crate::TANDEM;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(a_lost_node_is_removed_only_after_somebody_has_said_who_goes_on),
-    case!(a_removed_node_is_forgotten_and_another_takes_its_place_while_the_first_runs_on),
-    case!(a_newcomer_that_lacks_a_device_votes_and_says_what_it_lacks),
+    case!(a_lost_node_is_removed_only_after_somebody_has_said_who_goes_on).slow(),
+    case!(a_removed_node_is_forgotten_and_another_takes_its_place_while_the_first_runs_on).slow(),
+    case!(a_newcomer_that_lacks_a_device_votes_and_says_what_it_lacks).slow(),
     case!(the_active_node_is_on_record_whoever_wins).slow(),
 ];
 

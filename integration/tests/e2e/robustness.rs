@@ -18,9 +18,9 @@ use crate::TANDEM;
 use crate::support::Load;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(kills_while_the_cluster_forms_leave_one_configuration),
+    case!(kills_while_the_cluster_forms_leave_one_configuration).slow(),
     case!(kills_at_any_moment_under_traffic_lose_no_configuration).slow(),
-    case!(a_torn_store_is_named_put_aside_and_filled_again_by_the_others),
+    case!(a_torn_store_is_named_put_aside_and_filled_again_by_the_others).slow(),
     case!(a_full_disk_is_named_and_the_peer_goes_on).slow(),
     case!(an_active_node_outlives_its_full_disk),
 ];

@@ -22,7 +22,7 @@ const ROUTER: &str = "config authority router pair";
 pub(crate) const CASES: &[Case] = &[
     case!(what_was_learnt_serves_the_other_node_until_the_hold_time_is_over),
     case!(a_malformed_frame_ends_the_connection_and_no_route),
-    case!(a_survivor_tells_its_routes_to_the_next_generation),
+    case!(a_survivor_tells_its_routes_to_the_next_generation).slow(),
     case!(static_routes_follow_their_gateways),
 ];
 

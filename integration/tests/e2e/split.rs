@@ -20,8 +20,8 @@ use crate::TANDEM;
 use crate::support::Load;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(connections_of_a_silent_split_survive_its_end_whoever_wins),
-    case!(who_is_cut_off_does_not_keep_the_role),
+    case!(connections_of_a_silent_split_survive_its_end_whoever_wins).slow(),
+    case!(who_is_cut_off_does_not_keep_the_role).slow(),
     case!(the_role_leaves_a_switch_that_leads_nowhere).slow(),
     case!(of_a_split_lan_the_tracked_half_has_the_gateway).slow(),
     case!(a_standby_that_misses_advertisements_gets_nothing).slow(),

@@ -24,7 +24,7 @@ use crate::support::Load;
 pub(crate) const CASES: &[Case] = &[
     case!(the_node_that_is_left_goes_on_and_the_other_one_joins_it),
     case!(a_node_that_reaches_nobody_waits_and_follows_the_survivor).slow(),
-    case!(of_two_survivors_one_wins_and_what_the_other_committed_is_kept),
+    case!(of_two_survivors_one_wins_and_what_the_other_committed_is_kept).slow(),
     case!(nobody_goes_on_alone_while_the_lan_still_carries_a_sign_of_the_other).slow(),
     case!(a_standby_of_ipv6_alone_is_asked_too).slow(),
     case!(nobody_goes_on_alone_beside_a_witness).slow(),

@@ -17,9 +17,9 @@ const RECOVERY: &str = "session-recovery";
 
 pub(crate) const CASES: &[Case] = &[
     case!(everything_arrives_and_a_takeover_needs_no_recovery),
-    case!(downloads_outlive_the_hubs_state),
+    case!(downloads_outlive_the_hubs_state).slow(),
     case!(without_recovery_they_do_not).slow(),
-    case!(the_second_of_two_routers_gets_them_from_the_hub),
+    case!(the_second_of_two_routers_gets_them_from_the_hub).slow(),
     case!(downloads_leave_a_path_that_fails),
     case!(duplicated_datagrams_lose_nothing_with_their_path),
     case!(operators_hear_of_a_peer_that_loses_sessions_or_knows_no_check).slow(),

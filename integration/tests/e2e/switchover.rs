@@ -19,15 +19,19 @@ use crate::TANDEM;
 use crate::support::{ECHO, Load};
 
 pub(crate) const CASES: &[Case] = &[
-    case!(packets_pass_while_the_role_moves_on_request),
-    case!(packets_pass_while_a_node_stops),
-    case!(a_drill_brings_the_role_back),
-    case!(who_plays_dead_is_replaced_and_nothing_is_lost).slow(),
-    case!(who_feigns_a_lost_link_is_replaced_and_the_report_is_kept).slow(),
+    case!(packets_pass_while_the_role_moves_on_request).exclusive(),
+    case!(packets_pass_while_a_node_stops).slow().exclusive(),
+    case!(a_drill_brings_the_role_back).slow().exclusive(),
+    case!(who_plays_dead_is_replaced_and_nothing_is_lost)
+        .exclusive()
+        .slow(),
+    case!(who_feigns_a_lost_link_is_replaced_and_the_report_is_kept)
+        .exclusive()
+        .slow(),
     case!(a_drill_that_costs_packets_is_aborted_and_alarmed),
-    case!(a_drill_without_traffic_fails_where_the_other_node_is_not_heard),
-    case!(maintenance_keeps_the_role_away_but_not_from_the_last_node),
-    case!(a_role_is_forced_upon_a_node_without_a_link),
+    case!(a_drill_without_traffic_fails_where_the_other_node_is_not_heard).slow(),
+    case!(maintenance_keeps_the_role_away_but_not_from_the_last_node).exclusive(),
+    case!(a_role_is_forced_upon_a_node_without_a_link).slow(),
 ];
 
 /// The traffic of a test is as uneven as the machine that makes it.

@@ -26,7 +26,7 @@ use crate::support::Load;
 pub(crate) const CASES: &[Case] = &[
     case!(the_role_leaves_a_link_that_leads_nowhere),
     case!(a_neighbour_that_speaks_bfd_is_judged_by_it),
-    case!(the_role_leaves_a_provider_that_leads_nowhere),
+    case!(the_role_leaves_a_provider_that_leads_nowhere).slow(),
     case!(a_standby_that_is_cut_off_elsewhere_gets_nothing).slow(),
     case!(a_forced_switchover_holds_whatever_is_lost_there).slow(),
     case!(the_better_node_gets_the_role_back_when_it_is_ready),

@@ -18,7 +18,7 @@ use crate::TANDEM;
 use crate::support::{ECHO, Load, USER};
 
 pub(crate) const CASES: &[Case] = &[
-    case!(a_restarted_standby_takes_over_as_soon_as_the_pair_is_protected),
+    case!(a_restarted_standby_takes_over_as_soon_as_the_pair_is_protected).slow(),
     Case::new("with_a_witness", |it| rolling_upgrade(it, Arbiter::Witness))
         .slow()
         .exclusive(),

@@ -39,11 +39,11 @@ pub(crate) const CASES: &[Case] = &[
     }),
     case!(no_packet_is_lost_with_any_daemon).slow(),
     case!(a_neighbour_without_graceful_restart_is_named).slow(),
-    case!(commits::a_commit_changes_policy_and_the_sessions_go_on),
+    case!(commits::a_commit_changes_policy_and_the_sessions_go_on).slow(),
     case!(commits::graceful_restart_holds_when_it_is_committed_later).slow(),
     case!(commits::protocols_that_are_taken_away_say_so).slow(),
     case!(both::each_node_has_its_own_sessions_where_both_are_preferred).slow(),
-    case!(both::the_provider_follows_the_role_from_one_router_to_the_other),
+    case!(both::the_provider_follows_the_role_from_one_router_to_the_other).slow(),
 ];
 
 const BGP: &str = "

@@ -20,10 +20,10 @@ use crate::TANDEM;
 const SIGNED: &str = "frame contains 4c:48:db:c6:dd:f6:67:0c";
 
 pub(crate) const CASES: &[Case] = &[
-    case!(only_first_packets_have_metadata),
+    case!(only_first_packets_have_metadata).slow(),
     case!(downloads_outlive_a_takeover_and_the_hubs_state),
     case!(hellos_show_that_a_nat_has_forgotten_downloads),
-    case!(health_checks_show_it_of_a_nat_that_keeps_ports),
+    case!(health_checks_show_it_of_a_nat_that_keeps_ports).slow(),
 ];
 
 fn start(sandbox: &Sandbox) -> Result<Peers> {
