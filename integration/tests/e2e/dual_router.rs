@@ -19,8 +19,12 @@ use crate::TANDEM;
 
 pub(crate) const CASES: &[Case] = &[
     case!(allow_takes_a_connection_up_whatever_its_window),
-    case!(bfd_is_quicker_than_advertisements_and_no_stall_fools_it).slow(),
-    case!(one_of_two_hands_over_when_it_stops_and_the_last_one_is_not_worked_on).slow(),
+    case!(bfd_is_quicker_than_advertisements_and_no_stall_fools_it)
+        .exclusive()
+        .slow(),
+    case!(one_of_two_hands_over_when_it_stops_and_the_last_one_is_not_worked_on)
+        .exclusive()
+        .slow(),
     case!(reset_ends_it_at_once),
     case!(block_says_nothing_and_counts),
 ];

@@ -26,7 +26,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(of_a_split_lan_the_tracked_half_has_the_gateway).slow(),
     case!(a_standby_that_misses_advertisements_gets_nothing).slow(),
     case!(bfd_between_the_nodes_tells_a_dead_one_from_a_split_lan),
-    case!(probes_settle_what_advertisements_cannot),
+    case!(probes_settle_what_advertisements_cannot).exclusive(),
 ];
 
 /// Connections of each load.

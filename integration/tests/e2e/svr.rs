@@ -21,7 +21,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(without_recovery_they_do_not).slow(),
     case!(the_second_of_two_routers_gets_them_from_the_hub).slow(),
     case!(downloads_leave_a_path_that_fails),
-    case!(duplicated_datagrams_lose_nothing_with_their_path),
+    case!(duplicated_datagrams_lose_nothing_with_their_path).exclusive(),
     case!(operators_hear_of_a_peer_that_loses_sessions_or_knows_no_check).slow(),
 ];
 

@@ -52,7 +52,8 @@ pub(crate) const CASES: &[Case] = &[
     Case::new("websocket_outlasts_bad_clients", |it| run(it, "abuse")).slow(),
     Case::new("the_page_shows_each_view_and_outlives_its_node", |it| {
         run(it, "page")
-    }),
+    })
+    .exclusive(),
     Case::new("websocket_sessions_pass_between_versions", |it| {
         run(it, "skew")
     })

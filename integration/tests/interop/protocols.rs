@@ -25,25 +25,37 @@ use crate::TANDEM;
 pub(crate) const CASES: &[Case] = &[
     Case::new("frr_never_withdraws_our_prefix_in_a_takeover", |sandbox| {
         takeover(sandbox, Make::Frr)
-    }),
+    })
+    .exclusive(),
     Case::new("bird_never_withdraws_our_prefix_in_a_takeover", |sandbox| {
         takeover(sandbox, Make::Bird)
     })
+    .exclusive()
     .slow(),
     Case::new("ospf_with_frr_is_held_through_a_takeover", |sandbox| {
         ospf(sandbox, Make::Frr)
     })
+    .exclusive()
     .slow(),
     Case::new("ospf_with_bird_is_held_through_a_takeover", |sandbox| {
         ospf(sandbox, Make::Bird)
-    }),
-    case!(no_packet_is_lost_with_any_daemon).slow(),
+    })
+    .exclusive(),
+    case!(no_packet_is_lost_with_any_daemon).exclusive().slow(),
     case!(a_neighbour_without_graceful_restart_is_named).slow(),
-    case!(commits::a_commit_changes_policy_and_the_sessions_go_on).slow(),
-    case!(commits::graceful_restart_holds_when_it_is_committed_later).slow(),
-    case!(commits::protocols_that_are_taken_away_say_so).slow(),
+    case!(commits::a_commit_changes_policy_and_the_sessions_go_on)
+        .exclusive()
+        .slow(),
+    case!(commits::graceful_restart_holds_when_it_is_committed_later)
+        .exclusive()
+        .slow(),
+    case!(commits::protocols_that_are_taken_away_say_so)
+        .exclusive()
+        .slow(),
     case!(both::each_node_has_its_own_sessions_where_both_are_preferred).slow(),
-    case!(both::the_provider_follows_the_role_from_one_router_to_the_other).slow(),
+    case!(both::the_provider_follows_the_role_from_one_router_to_the_other)
+        .exclusive()
+        .slow(),
 ];
 
 const BGP: &str = "
