@@ -25,8 +25,8 @@ pub(crate) const CASES: &[Case] = &[
     case!(the_role_leaves_a_switch_that_leads_nowhere).slow(),
     case!(of_a_split_lan_the_tracked_half_has_the_gateway).slow(),
     case!(a_standby_that_misses_advertisements_gets_nothing).slow(),
-    case!(bfd_between_the_nodes_tells_a_dead_one_from_a_split_lan),
-    case!(probes_settle_what_advertisements_cannot).exclusive(),
+    case!(bfd_between_the_nodes_tells_a_dead_one_from_a_split_lan).exclusive(),
+    case!(probes_settle_what_advertisements_cannot),
 ];
 
 /// Connections of each load.
