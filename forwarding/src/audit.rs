@@ -222,11 +222,11 @@ impl Shard {
             if let Some(record) = record
                 && let Some(outside) = record.source_nat()
             {
-                let (protocol, inside) = (record.context().protocol, record.context().src);
+                let key = record.context();
                 let mut nat = self.env.shared.nat.lock();
-                let reserved = nat.reserve(protocol, inside, outside, now);
+                let reserved = nat.reserve_flow(&key, outside, now);
                 if let nat::Reserved::Conflict { holder } = reserved {
-                    tracing::warn!(%inside, %outside, %holder, "two inside endpoints claim one port");
+                    tracing::warn!(inside = %key.src, %outside, %holder, "two inside endpoints claim one port");
                 }
             }
         }

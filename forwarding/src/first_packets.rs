@@ -20,8 +20,9 @@ const ROOM: usize = 16_384;
 /// By then its sender has sent a first packet again (RFC 6298 §2.1).
 pub(crate) const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Who a first packet is from; `None` is the global tenant.
-type Tenant = Option<Name>;
+/// Selects a queue: the tenant (`None` is the global one), and whether the host is [heavy](session::Table::is_heavy).
+/// Heavy hosts queue apart, so that a flood does not delay the other hosts of its tenant.
+type Tenant = (Option<Name>, bool);
 
 /// First packets by tenant.
 #[derive(Debug, Default)]
@@ -35,20 +36,20 @@ pub(crate) struct FirstPackets {
 impl FirstPackets {
     /// Whether there is room for another one of `tenant`: for anybody's while there is some, then for whoever has less
     /// than an equal share of it. So there are never twice as many as there is room for.
-    pub(crate) fn has_room(&self, tenant: Option<&Name>) -> bool {
+    pub(crate) fn has_room(&self, tenant: Option<&Name>, is_heavy: bool) -> bool {
         if self.waiting < ROOM {
             return true;
         }
         let Some(tenants) = NonZero::new(self.turns.len()) else {
             return true;
         };
-        let of_tenant = self.tenants.get(&tenant.cloned());
+        let of_tenant = self.tenants.get(&(tenant.cloned(), is_heavy));
         of_tenant.map_or(0, VecDeque::len) < ROOM / tenants
     }
 
     /// Lets `parcel` wait behind others of its tenant.
-    pub(crate) fn push(&mut self, tenant: Option<&Name>, parcel: OwnedParcel) {
-        let tenant = tenant.cloned();
+    pub(crate) fn push(&mut self, tenant: Option<&Name>, is_heavy: bool, parcel: OwnedParcel) {
+        let tenant = (tenant.cloned(), is_heavy);
         let queue = self.tenants.entry(tenant.clone()).or_default();
         if queue.is_empty() {
             self.turns.push_back(tenant);
@@ -116,11 +117,11 @@ mod tests {
         let [guests, staff] = ["guests", "staff"].map(Name::from);
         let mut queue = FirstPackets::default();
         for mark in 0..4 {
-            queue.push(Some(&guests), parcel(mark));
+            queue.push(Some(&guests), false, parcel(mark));
         }
-        queue.push(Some(&staff), parcel(10));
-        queue.push(None, parcel(20));
-        queue.push(Some(&staff), parcel(11));
+        queue.push(Some(&staff), false, parcel(10));
+        queue.push(None, false, parcel(20));
+        queue.push(Some(&staff), false, parcel(11));
         assert_eq!(marks(&mut queue), [0, 10, 20, 1, 11, 2, 3]);
         assert!(queue.is_empty() && queue.tenants.is_empty());
     }
@@ -131,16 +132,16 @@ mod tests {
         let mut queue = FirstPackets::default();
         let fill = |queue: &mut FirstPackets, tenant: &Name| {
             let mut taken = 0;
-            while queue.has_room(Some(tenant)) {
-                queue.push(Some(tenant), parcel(0));
+            while queue.has_room(Some(tenant), false) {
+                queue.push(Some(tenant), false, parcel(0));
                 taken += 1;
             }
             taken
         };
         assert_eq!(fill(&mut queue, &flood), ROOM);
-        assert!(queue.has_room(Some(&staff)), "it has nothing yet");
+        assert!(queue.has_room(Some(&staff), false), "it has nothing yet");
         assert_eq!(fill(&mut queue, &staff), ROOM / 2);
-        assert!(queue.has_room(None));
+        assert!(queue.has_room(None, false));
         assert!(queue.len() < 2 * ROOM);
     }
 }

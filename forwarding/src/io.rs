@@ -184,6 +184,7 @@ impl WorkerIo {
             let missed = entry.port.missed();
             entry.counters.rx_drops.add(missed);
             self.counters.missed.add(missed);
+            self.counters.drops.add(DropReason::ReceiveOverrun, missed);
         }
     }
 
@@ -267,6 +268,10 @@ impl Outbox for WorkerIo {
     fn tell_neighbors(&mut self, event: neighbor::Event) {
         // Refused when the actor is busy, and counted there: the next packet tells it again.
         let _told_again = self.neighbors.offer(Message::Event(event));
+    }
+
+    fn membership_queried(&mut self, interface: Giid) {
+        let _reported_periodically = self.neighbors.offer(Message::MembershipQuery(interface));
     }
 
     fn wake_all(&mut self) {

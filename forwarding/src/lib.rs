@@ -84,7 +84,7 @@ pub use pipeline::Outcome;
 pub use plan::{InterfacePlan, Plan, Vlans};
 pub use port::PortKind;
 pub use reconfigure::ReconfigureError;
-pub use routing::{Routing, Speaker};
+pub use routing::{NextHops, Routing, Speaker};
 pub use start::{start, start_on};
 pub use status::{
     Counts, DropCount, InterfaceRole, InterfaceStatus, MAX_NEIGHBORS, PORTS_OF_AN_ADDRESS,

@@ -20,7 +20,7 @@ const VOLUMES: usize = 64;
 /// A line of the list of sessions.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Listed {
-    /// The session.
+    /// The session. The timeouts of a closing connection are those that apply on this node.
     pub record: SessionRecord,
     /// What this node has forwarded of it lately, in bits a second of both directions.
     pub bandwidth: u64,
@@ -72,6 +72,12 @@ impl Handle {
         Ok(shares)
     }
 
+    /// The configured size of the session table.
+    #[must_use]
+    pub fn max_sessions(&self) -> u64 {
+        self.0.live.load().topology.plan.limits.max_sessions as u64
+    }
+
     /// For each address that sessions are translated to: the ports that they have, in its busiest protocol.
     pub fn ports_in_use(&self) -> Vec<(IpAddr, u32)> {
         self.0.shared.nat.lock().busiest().collect()
@@ -109,8 +115,15 @@ impl Shard {
         let until = from.saturating_add(PLACES).min(table.places());
         let slots = (from..until).filter_map(|place| table.at(place));
         let listed = |slot| {
+            let session = table.get(slot)?;
+            let mut record = session.record();
+            let timeout = session.idle_timeout_under(table.limits());
+            if timeout < record.idle_timeout() {
+                record.timeout_ms = u32::try_from(timeout.as_millis()).ok()?;
+                record.initial_timeout_ms = record.timeout_ms;
+            }
             Some(Listed {
-                record: table.get(slot)?.record(),
+                record,
                 bandwidth: table.bandwidth(slot),
             })
         };

@@ -36,6 +36,7 @@ words! {
         Tcp "tcp" "TCP.",
         Udp "udp" "UDP.",
         Icmp "icmp" "Echoes, of either family.",
+        Other "other" "Protocols without ports.",
     }
 }
 
@@ -48,6 +49,7 @@ words! {
         Policy "policy" "It would not be opened like this any more.",
         Replaced "replaced" "The peer has begun another one in its place.",
         Failover "failover" "The other node had given its port to another one.",
+        Evicted "evicted" "A new session needed its slot or its port.",
     }
 }
 
@@ -61,12 +63,13 @@ words! {
 }
 
 impl Transport {
-    /// No other protocols have sessions.
+    /// The class of `protocol`.
     pub const fn of(protocol: Protocol) -> Self {
         match protocol {
             Protocol::TCP => Self::Tcp,
             Protocol::UDP => Self::Udp,
-            _ => Self::Icmp,
+            Protocol::ICMP | Protocol::ICMPV6 => Self::Icmp,
+            _ => Self::Other,
         }
     }
 }

@@ -75,7 +75,8 @@ impl Shard {
             return;
         }
         let before = std::mem::replace(&mut self.env.routing, Arc::clone(&routing));
-        if before.fib.checksum() == routing.fib.checksum() {
+        if before.fib.checksum() == routing.fib.checksum() && before.next_hops == routing.next_hops
+        {
             return;
         }
         let Some(modifying) = &mut self.state.modifying else {
@@ -141,7 +142,7 @@ impl Shard {
             .map(|slot| pipeline.modify(slot))
         {
             None | Some(Fate::Stays) => Duration::ZERO,
-            Some(Fate::Moves(_) | Fate::Ends) => PACE,
+            Some(Fate::Moves(_) | Fate::Ends | Fate::Aborted) => PACE,
             Some(Fate::Rewired) => REWIRING_PACE,
         };
         let pause: Duration = (next..until).map(pause).sum();

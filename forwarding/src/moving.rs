@@ -39,10 +39,11 @@ impl Shard {
             return;
         }
         self.state.shards = shards;
-        let limit = share(self.env.topology.plan.max_sessions, shards);
+        let limit = share(self.env.topology.plan.limits.max_sessions, shards);
         let epochs = PerGroup(self.env.parts.0.map(Part::epoch));
         let table = self.state.table.begin_anew(limit, epochs, self.env.now);
         self.state.former = Some(Former { table, next: 0 });
+        self.apply_limits();
         // Some of the sessions to come may not have followed the plan where they were.
         self.modify_all();
         // Their flows may be others' now.

@@ -22,9 +22,22 @@ impl Orphans {
 
     /// Whether this is the first that is heard of it, in either direction.
     pub(crate) fn is_new(&mut self, key: &FlowKey) -> bool {
-        let mark = self.hasher.hash_one(key) ^ self.hasher.hash_one(key.reversed());
-        let place = usize::try_from(mark % REMEMBERED as u64).unwrap_or_default();
+        let (place, mark) = self.locate(key);
         let seen = self.seen.get_mut(place);
         seen.is_some_and(|seen| core::mem::replace(seen, mark) != mark)
+    }
+
+    /// Whether [`Orphans::is_new`] has seen this connection lately.
+    pub(crate) fn contains(&self, key: &FlowKey) -> bool {
+        let (place, mark) = self.locate(key);
+        self.seen.get(place) == Some(&mark)
+    }
+
+    fn locate(&self, key: &FlowKey) -> (usize, u64) {
+        let mark = self.hasher.hash_one(key) ^ self.hasher.hash_one(key.reversed());
+        (
+            usize::try_from(mark % REMEMBERED as u64).unwrap_or_default(),
+            mark,
+        )
     }
 }

@@ -97,6 +97,9 @@ pub trait Outbox {
     /// the next packet.
     fn tell_neighbors(&mut self, event: neighbor::Event);
 
+    /// An IGMP or MLD query has arrived on `interface`.
+    fn membership_queried(&mut self, interface: Giid);
+
     /// Something has been published that other shards must not sleep through.
     fn wake_all(&mut self);
 

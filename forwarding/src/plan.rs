@@ -30,8 +30,8 @@ pub struct Plan {
     pub fib: Arc<fib::Fib>,
     /// The routers to which sessions go between waypoints.
     pub peers: Arc<svr::Plan>,
-    /// Sessions that the node holds at most, over all processors.
-    pub max_sessions: usize,
+    /// Limits of the session table, over all processors.
+    pub limits: types::SessionLimits,
 }
 
 /// Whether frames with VLAN tags reach the devices.

@@ -113,6 +113,8 @@ pub fn accepted_macs(plan: &InterfacePlan) -> Vec<MacAddr> {
         .into_iter()
         .chain(plan.virtual_mac_v6)
         .collect();
+    // IGMP queries go to 224.0.0.1.
+    macs.push(MacAddr([0x01, 0x00, 0x5e, 0, 0, 1]));
     // AllSPFRouters and AllDRouters (RFC 2328 §A.1, RFC 5340 §A.1), whether the routing stack runs here now or after a takeover.
     for group in [5, 6] {
         macs.push(MacAddr([0x01, 0x00, 0x5e, 0, 0, group]));
@@ -159,6 +161,7 @@ mod tests {
             macs,
             [
                 "00:00:5e:00:01:07",
+                "01:00:5e:00:00:01",
                 "01:00:5e:00:00:05",
                 "01:00:5e:00:00:06",
                 "33:33:00:00:00:01",

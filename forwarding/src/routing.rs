@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use fib::Fib;
-use types::{FlowKey, Giid, Protocol};
+use types::{FlowKey, Giid, Hop, Protocol};
 use wire::{IpPacket, Payload};
 
 use crate::handle::Handle;
@@ -21,6 +21,80 @@ pub struct Routing {
     pub fib: Fib,
     /// `None` while the routing stack does not run here.
     pub speaker: Option<Arc<Speaker>>,
+    /// Which next hops are usable.
+    pub next_hops: Arc<NextHops>,
+}
+
+impl Routing {
+    /// The next hop of the flow `key` towards `destination`, on an interface that `suits`.
+    ///
+    /// A dead next hop yields to a live one of the same prefix, never to a shorter prefix: traffic for a private network must
+    /// not follow the default route.
+    pub fn hop(
+        &self,
+        configured: &Fib,
+        destination: IpAddr,
+        key: &FlowKey,
+        suits: impl Fn(Giid) -> bool,
+    ) -> Option<Hop> {
+        let path = configured.path_with(&self.fib, destination)?;
+        let is_usable = |hop: Hop| suits(hop.interface) && self.next_hops.is_live(hop);
+        let backup = || {
+            let backup = self
+                .next_hops
+                .live_routes
+                .lookup_with(&self.fib, destination)?;
+            let primary = configured.lookup_with(&self.fib, destination)?;
+            let is_down = !path.target().hops().is_empty()
+                && path
+                    .hop_where(destination, key, |hop| self.next_hops.is_live(hop))
+                    .is_none();
+            backup
+                .path
+                .hop_where(destination, key, is_usable)
+                .filter(|_| is_down && backup.prefix == primary.prefix)
+        };
+        path.hop_where(destination, key, is_usable)
+            .or_else(backup)
+            .or_else(|| path.hop(destination, key, &suits))
+    }
+}
+
+/// The state of next hops, from links, neighbour probes and tracked addresses.
+#[derive(Clone, Debug, Default)]
+pub struct NextHops {
+    /// The gateways that the neighbour actor probes; see [`Handle::silent_gateways`].
+    pub probed: BTreeSet<Hop>,
+    /// Gateways that do not answer or lead nowhere.
+    pub dead: BTreeSet<Hop>,
+    /// Interfaces without a link.
+    pub links_down: BTreeSet<Giid>,
+    /// The configured routes whose next hops are live.
+    pub live_routes: Fib,
+}
+
+impl NextHops {
+    /// Whether no failure of `hop` is known.
+    #[must_use]
+    pub fn is_live(&self, hop: Hop) -> bool {
+        !self.links_down.contains(&hop.interface) && !self.dead.contains(&hop)
+    }
+}
+
+impl PartialEq for NextHops {
+    fn eq(&self, other: &Self) -> bool {
+        (
+            &self.probed,
+            &self.dead,
+            &self.links_down,
+            self.live_routes.checksum(),
+        ) == (
+            &other.probed,
+            &other.dead,
+            &other.links_down,
+            other.live_routes.checksum(),
+        )
+    }
 }
 
 /// What reaches the routing stack. Nothing else does, whoever asks.
@@ -65,6 +139,12 @@ impl Handle {
             worker.peer.waker.wake();
         }
         before
+    }
+
+    /// Those of [`NextHops::probed`] that have stopped answering ARP or neighbour solicitations.
+    #[must_use]
+    pub fn silent_gateways(&self) -> BTreeSet<Hop> {
+        self.0.shared.silent_gateways.lock().clone()
     }
 
     /// The routes in force: those of the plan, and those of the moment.

@@ -74,6 +74,8 @@ pub(crate) struct State {
     pub(crate) is_crowded: bool,
     pub(crate) ids: SessionIds,
     pub(crate) orphans: Orphans,
+    /// TCP connections that this shard ended because their uplink failed.
+    pub(crate) aborted: Orphans,
     pub(crate) limiter: Limiter,
     pub(crate) svr: Attendance,
     /// Where frames of our own are built.
@@ -113,7 +115,7 @@ impl Shard {
         let salt = plan.seed ^ (index.0 as u64).rotate_left(32);
         let hasher = |number| RandomState::with_seeds(salt, number, plan.seed, number ^ 0x5eed);
         let state = State {
-            table: Table::new(share(plan.max_sessions, shards), hasher(1)).warmed_up(),
+            table: Table::new(share(plan.limits.max_sessions, shards), hasher(1)).warmed_up(),
             shards,
             modifying: None,
             replanned_at: None,
@@ -127,6 +129,7 @@ impl Shard {
             is_crowded: false,
             ids: SessionIds::new(plan.node, shared.count_shard(), plan.seed),
             orphans: Orphans::new(hasher(3)),
+            aborted: Orphans::new(hasher(4)),
             limiter: Limiter::new(ICMP_INTERVAL, ICMP_BURST),
             svr: Attendance::new(plan.node, salt),
             scratch: Vec::with_capacity(2048),
@@ -151,7 +154,19 @@ impl Shard {
             now: Instant::START,
             unix_ms: 0,
         };
-        Self { env, state }
+        let mut new = Self { env, state };
+        new.apply_limits();
+        new
+    }
+
+    /// Gives the table this shard's part of the node's limits.
+    pub(crate) fn apply_limits(&mut self) {
+        let (limits, shards) = (self.env.topology.plan.limits, self.state.shards);
+        self.state.table.set_limits(types::SessionLimits {
+            max_sessions: share(limits.max_sessions, shards),
+            max_per_host: limits.max_per_host.map(|limit| share(limit, shards)),
+            ..limits
+        });
     }
 
     /// Begins a batch: takes over the role and the neighbours as they are now. Becoming active costs
@@ -241,6 +256,7 @@ impl Shard {
                 *port = now.port_of(&old, *port);
             }
         }
+        self.apply_limits();
         self.modify_all();
     }
 

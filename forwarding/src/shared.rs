@@ -45,6 +45,8 @@ pub struct Shared {
     pub(crate) twins: ArcSwap<BTreeMap<Giid, ToTwin>>,
     /// See [`Handle::reached_from_there`](crate::Handle::reached_from_there).
     pub reached_from_there: Mutex<Vec<Giid>>,
+    /// Probed gateways that do not answer.
+    pub(crate) silent_gateways: Mutex<std::collections::BTreeSet<types::Hop>>,
     /// Buffers for frames between workers.
     pub pool: BufferPool,
     /// Who else says that it has our addresses.
@@ -83,6 +85,7 @@ impl Shared {
             reached_from_there: Mutex::default(),
             pool: BufferPool::default(),
             claims: Mutex::default(),
+            silent_gateways: Mutex::default(),
             first_packet: PerGroup::default(),
             coverage: PerGroup::from_fn(|_| AtomicU8::new(code(Coverage::default()))),
             fast_path: OnceLock::new(),
@@ -164,8 +167,7 @@ impl Shared {
             let mut nat = self.nat.lock();
             for record in gone.iter() {
                 if let Some(outside) = record.source_nat() {
-                    let context = record.context();
-                    nat.release(context.protocol, context.src, outside, now);
+                    nat.release_flow(&record.context(), outside, now);
                 }
             }
         }

@@ -112,7 +112,12 @@ impl Steering {
 
     /// Who is behind the destination of `key`, an outside endpoint.
     pub fn inside_of(&self, key: &FlowKey) -> Option<Endpoint> {
-        self.directory.load().inside_of(key.protocol, key.dst)
+        self.directory.load().inside_of_reply(key)
+    }
+
+    /// Whether any inside endpoint is mapped to the destination of `key`.
+    pub fn is_mapped(&self, key: &FlowKey) -> bool {
+        self.directory.load().is_mapped(key.protocol, key.dst)
     }
 
     /// The home of a datagram's fragments, which say nothing of ports.

@@ -52,10 +52,7 @@ impl Shard {
                     None
                 }
             };
-            let mapping = added.and_then(|session| {
-                let (inside, outside) = session.mapping()?;
-                Some((session.context().protocol, inside, outside))
-            });
+            let mapping = added.and_then(|session| Some((session.context(), session.mapping()?.1)));
             if self.state.gone.is_empty() && mapping.is_none() {
                 continue;
             }
@@ -63,14 +60,13 @@ impl Shard {
             let nat = nat.get_or_insert_with(|| self.env.shared.nat.lock());
             for record in self.state.gone.drain(..) {
                 if let Some(outside) = record.source_nat() {
-                    let context = record.context();
-                    nat.release(context.protocol, context.src, outside, now);
+                    nat.release_flow(&record.context(), outside, now);
                 }
             }
-            if let Some((protocol, inside, outside)) = mapping {
-                let reserved = nat.reserve(protocol, inside, outside, now);
+            if let Some((key, outside)) = mapping {
+                let reserved = nat.reserve_flow(&key, outside, now);
                 if let nat::Reserved::Conflict { holder } = reserved {
-                    tracing::warn!(%inside, %outside, %holder, "two inside endpoints claim one port");
+                    tracing::warn!(inside = %key.src, %outside, %holder, "two inside endpoints claim one port");
                 }
             }
         }

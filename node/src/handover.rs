@@ -111,6 +111,9 @@ pub(crate) fn would_lose_something(failed: &Failed) -> bool {
         | Check::Storage
         | Check::Candidates
         | Check::Drill
+        | Check::NatPorts
+        | Check::SessionTable
+        | Check::NextHop
         | Check::Clocks => false,
     }
 }

@@ -7,6 +7,7 @@ mod drill;
 mod groups;
 mod pair;
 mod storage;
+mod traffic;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -95,6 +96,7 @@ pub(crate) struct Watchman {
 /// What the watchman remembers from one look to the next.
 #[derive(Debug, Default)]
 struct Memory {
+    drops: traffic::RecentDrops,
     /// When the tables were last seen equal.
     equal_at: Option<Instant>,
     /// An entry of the state group that waits to be applied, and when it was seen first.

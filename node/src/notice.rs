@@ -3,7 +3,13 @@
 use ha::report::Report;
 use raft_state::Versioned;
 use serde::{Deserialize, Serialize};
+use types::extensions::{self, Extensions};
 use types::{Instant, NodeId};
+
+/// Extension tags.
+const NAT_EXHAUSTED: u8 = 1;
+const TABLE_FULL: u8 = 2;
+const NO_NEXT_HOP: u8 = 3;
 
 /// The status that a node sends to its peer. Add fields as extensions of [`Versioned`], which every build skips
 /// if it does not know them; a peer ignores a status with another version byte.
@@ -12,6 +18,30 @@ pub(crate) struct Notice(pub(crate) Report);
 
 impl Versioned for Notice {
     const VERSION: u8 = 11;
+
+    fn write_extensions(&self, out: &mut Vec<u8>) {
+        let faults = &self.0.facts.traffic;
+        if faults.nat_exhausted {
+            extensions::put(out, NAT_EXHAUSTED, &[]);
+        }
+        if faults.table_full {
+            extensions::put(out, TABLE_FULL, &[]);
+        }
+        if let Some(names) = &faults.no_next_hop {
+            extensions::put(out, NO_NEXT_HOP, names.as_bytes());
+        }
+    }
+
+    fn read_extensions(&mut self, fields: Extensions<'_>) -> Result<(), raft_state::SnapshotError> {
+        self.0.facts.traffic = ha::verdict::TrafficFaults {
+            nat_exhausted: fields.get(NAT_EXHAUSTED).is_some(),
+            table_full: fields.get(TABLE_FULL).is_some(),
+            no_next_hop: fields
+                .get(NO_NEXT_HOP)
+                .map(|it| String::from_utf8_lossy(it).into_owned()),
+        };
+        Ok(())
+    }
 }
 
 /// Tells the other node.

@@ -11,6 +11,7 @@
 
 pub(crate) mod film;
 mod here;
+mod next_hops;
 mod replica;
 mod updates;
 mod view;
@@ -74,6 +75,7 @@ pub(crate) struct Router {
     around: Surroundings,
     intent: Arc<Intent>,
     dependent: Vec<DependentRoute>,
+    next_hops: next_hops::Monitor,
     /// `None` while the stack is not this node's to run.
     here: Option<Here>,
     /// What the other node has learnt.
@@ -93,6 +95,7 @@ impl Router {
             around,
             intent: Arc::default(),
             dependent: Vec::new(),
+            next_hops: next_hops::Monitor::default(),
             here: None,
             copy: Fib::default(),
             taken_over: BTreeSet::new(),
@@ -140,7 +143,12 @@ impl Router {
                 self.look().await;
                 looked_at = clock.now();
                 let is_idle = self.intent.protocols.is_none() && self.dependent.is_empty();
-                self.look_at = looked_at + if is_idle { IDLE } else { LOOK };
+                self.look_at = looked_at
+                    + match (is_idle, self.next_hops.is_idle()) {
+                        (true, true) => IDLE,
+                        (true, false) => next_hops::POLL,
+                        (false, _) => LOOK,
+                    };
             }
         }
     }
@@ -149,6 +157,8 @@ impl Router {
         let site = &self.around.site;
         if let Ok((router, node)) = plan::locate(&running.valid, &site.router, &site.node) {
             self.intent = Arc::new(Intent::of(router, node));
+            self.next_hops
+                .configure(&self.intent, running.valid.authority(), router, &node.name);
         }
     }
 
@@ -215,6 +225,7 @@ impl Router {
             self.take_leave().await;
         }
         self.track();
+        self.next_hops.poll(&self.around);
         self.place();
         self.publish();
         let stands_by = !self.has_role();
@@ -306,9 +317,13 @@ impl Router {
             is_news
         });
         let mut view = View::of(self, learnt);
+        view.unreachable = self.next_hops.unreachable(&view.routing, &self.dependent);
         let before = self.around.view.borrow().routing.clone();
         let is_new = before.fib.checksum() != view.routing.fib.checksum();
-        if !is_new && before.speaker == view.routing.speaker {
+        if !is_new
+            && before.speaker == view.routing.speaker
+            && before.next_hops == view.routing.next_hops
+        {
             view.routing = before;
         } else {
             self.retired

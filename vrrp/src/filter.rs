@@ -9,6 +9,10 @@ use wire::bfd::Hops;
 use wire::ethernet::{self, EtherType};
 use wire::{ndp, presence};
 
+const JUMP_IF_EQUAL: u16 = 0x15;
+const JUMP_IF_SET: u16 = 0x45;
+const RETURN: u16 = 0x06;
+
 /// How much of a frame a condition looks at: the opcodes of classic BPF's loads.
 #[derive(Clone, Copy)]
 enum Load {
@@ -148,10 +152,8 @@ impl Filter {
     }
 
     /// Classic BPF that passes frames on which all conditions hold.
-    pub(crate) fn program(&self) -> Vec<SockFilter> {
-        const JUMP_IF_EQUAL: u16 = 0x15;
-        const RETURN: u16 = 0x06;
-        let mut program = Vec::new();
+    pub(crate) fn program(&self, ifindex: u32, mac: types::MacAddr) -> Vec<SockFilter> {
+        let mut program = Vec::from(own_vlan_only(ifindex, mac));
         let conditions = self.conditions.iter();
         for (condition, left) in conditions.zip((1..=self.conditions.len()).rev()) {
             let at = u32::try_from(ethernet::HEADER_LEN).unwrap_or(u32::MAX) + condition.at;
@@ -164,4 +166,27 @@ impl Filter {
         program.push(SockFilter::new(RETURN, 0, 0, 0));
         program
     }
+}
+
+/// Refuses frames of other VLANs, whose tag the kernel has already removed.
+///
+/// Those of a VLAN device have its index. The rest are marked `PACKET_OTHERHOST`, although they are addressed to a group or to
+/// this device. Unicast to a virtual MAC address always has that mark, and passes.
+fn own_vlan_only(ifindex: u32, mac: types::MacAddr) -> [SockFilter; 9] {
+    const SKF_AD_PKTTYPE: u32 = 0xffff_f000 + 4;
+    const SKF_AD_IFINDEX: u32 = 0xffff_f000 + 8;
+    const PACKET_OTHERHOST: u32 = 3;
+    let [_, _, tail @ ..] = mac.0;
+    let load = |size: Load, at| SockFilter::new(size as u16, 0, 0, at);
+    [
+        load(Load::Word, SKF_AD_IFINDEX),
+        SockFilter::new(JUMP_IF_EQUAL, 0, 6, ifindex),
+        load(Load::Word, SKF_AD_PKTTYPE),
+        SockFilter::new(JUMP_IF_EQUAL, 0, 5, PACKET_OTHERHOST),
+        load(Load::Byte, 0),
+        SockFilter::new(JUMP_IF_SET, 2, 0, 1),
+        load(Load::Word, 2),
+        SockFilter::new(JUMP_IF_EQUAL, 0, 1, u32::from_be_bytes(tail)),
+        SockFilter::new(RETURN, 0, 0, 0),
+    ]
 }

@@ -68,8 +68,10 @@ pub struct Received {
     pub advert: Advert,
     /// How its checksum was taken.
     pub checksum: ChecksumForm,
-    /// Whether its address list is ours; a different one is heard all the same.
+    /// Whether its address list is ours; one that only overlaps is obeyed too.
     pub same_addresses: bool,
+    /// It has none of our addresses: another virtual router uses the same VRID.
+    pub is_foreign: bool,
 }
 
 /// The sending and receiving side of one virtual router.
@@ -149,16 +151,14 @@ impl Framer {
             ttl: ip.ttl,
         };
         let read = vrrp::parse_v4(carrier, message, |vrid| vrid == self.vrid)?;
-        let same_addresses = match &self.addresses {
-            Addresses::V4 { addresses, .. } => same_set(addresses, &read.addresses),
-            Addresses::V6 { .. } => false,
+        let comparison = match &self.addresses {
+            Addresses::V4 { addresses, .. } => (
+                same_set(addresses, &read.addresses),
+                !read.addresses.iter().any(|it| addresses.contains(it)),
+            ),
+            Addresses::V6 { .. } => (false, true),
         };
-        self.received(
-            read.header,
-            ip.src.into(),
-            read.checksum_form,
-            same_addresses,
-        )
+        self.received(read.header, ip.src.into(), read.checksum_form, comparison)
     }
 
     /// Who speaks VRRPv2 in a frame for this very virtual router: it has the same MAC address, and neither side obeys the other.
@@ -186,16 +186,22 @@ impl Framer {
             ttl: ip.hop_limit,
         };
         let read = vrrp::parse_v6(carrier, message, |vrid| vrid == self.vrid)?;
-        let same_addresses = match &self.addresses {
-            Addresses::V6 { addresses } => same_set(addresses, &read.addresses),
-            Addresses::V4 { .. } => false,
+        let comparison = match &self.addresses {
+            Addresses::V6 { addresses } => (
+                same_set(addresses, &read.addresses),
+                self.is_foreign_v6(addresses, &read.addresses),
+            ),
+            Addresses::V4 { .. } => (false, true),
         };
-        self.received(
-            read.header,
-            ip.src.into(),
-            read.checksum_form,
-            same_addresses,
-        )
+        self.received(read.header, ip.src.into(), read.checksum_form, comparison)
+    }
+
+    /// The link-local address that follows from the VRID counts only where a list has no other address.
+    fn is_foreign_v6(&self, ours: &[Ipv6Addr], theirs: &[Ipv6Addr]) -> bool {
+        let counts = |ip| {
+            ip != crate::plan::virtual_link_local(self.vrid) || ours.len().min(theirs.len()) == 1
+        };
+        !theirs.iter().any(|ip| counts(*ip) && ours.contains(ip))
     }
 
     fn received(
@@ -203,7 +209,7 @@ impl Framer {
         header: Header,
         source: IpAddr,
         checksum: ChecksumForm,
-        same_addresses: bool,
+        (same_addresses, is_foreign): (bool, bool),
     ) -> Result<Received, Invalid> {
         if source == self.source {
             return Err(Invalid::Own);
@@ -218,6 +224,7 @@ impl Framer {
             },
             checksum,
             same_addresses,
+            is_foreign,
         })
     }
 

@@ -57,6 +57,7 @@ struct Figures {
     heard_from: Option<IpAddr>,
     heard_at: Option<Instant>,
     older_router: Option<OlderRouter>,
+    foreign_router: Option<(IpAddr, Instant)>,
     state: Option<StateName>,
     last_change: Option<Instant>,
     warned_at: Option<Instant>,
@@ -173,6 +174,18 @@ impl Member {
         };
         let frame = buffer.get(..length).unwrap_or(&[]);
         match self.framer.parse(frame) {
+            Ok(received) if received.is_foreign => {
+                let Advert {
+                    source, interval, ..
+                } = received.advert;
+                self.figures.other_addresses += 1;
+                self.figures.foreign_router = Some((source, now + interval.duration() * 4));
+                self.warn(
+                    now,
+                    "it has our VRID but none of our addresses, and is ignored",
+                );
+                Next::Invalid
+            }
             Ok(received) => {
                 self.figures.adverts_received += 1;
                 self.figures.other_addresses += u64::from(!received.same_addresses);
@@ -341,6 +354,7 @@ impl Member {
             announcements_sent: figures.announcements_sent,
             heard_at: figures.heard_at,
             older_router: figures.older_router,
+            foreign_router: figures.foreign_router,
             last_change: figures.last_change,
         }
     }

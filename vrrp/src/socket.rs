@@ -50,7 +50,7 @@ impl FramePort {
     /// The receiver is bound last, so that nothing comes in unfiltered.
     pub(crate) fn open(device: Device, filter: &Filter) -> io::Result<Self> {
         let receiver = packet_socket()?;
-        receiver.attach_filter(&filter.program())?;
+        receiver.attach_filter(&filter.program(device.index, device.mac))?;
         ignore_outgoing(&receiver)?;
         receiver.bind(&link_address(device.index, filter.ether_type.0))?;
         let sender = packet_socket()?;

@@ -244,6 +244,8 @@ pub struct MemberStatus {
     pub heard_at: Option<Instant>,
     /// Who was last heard to speak VRRPv2 for the same virtual router.
     pub older_router: Option<OlderRouter>,
+    /// The last router with this VRID but none of its addresses, and until when it counts as present.
+    pub foreign_router: Option<(IpAddr, Instant)>,
     /// How often it became Active.
     pub became_active: u64,
     /// How often its state has changed in each way.

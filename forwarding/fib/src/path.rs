@@ -177,8 +177,22 @@ impl Path {
         key: &FlowKey,
         suit: impl Fn(Giid) -> bool,
     ) -> Option<Hop> {
+        self.hop_where(destination, key, |hop| suit(hop.interface))
+    }
+
+    /// [`Path::hop`] with a condition on the neighbour as well as the interface.
+    pub fn hop_where(
+        &self,
+        destination: IpAddr,
+        key: &FlowKey,
+        suit: impl Fn(Hop) -> bool,
+    ) -> Option<Hop> {
+        let resolved = |hop: &NextHop| Hop {
+            interface: hop.interface,
+            neighbor: hop.gateway.unwrap_or(destination),
+        };
         let hops = self.target.hops();
-        let mut suitable = hops.iter().filter(|hop| suit(hop.interface));
+        let mut suitable = hops.iter().filter(|hop| suit(resolved(hop)));
         let chosen = if hops.len() == 1 {
             suitable.next()
         } else {
@@ -188,10 +202,7 @@ impl Path {
             let best = lots.min_by(|(one, _), (other, _)| one.total_cmp(other));
             best.map(|(_, hop)| hop)
         };
-        chosen.map(|hop| Hop {
-            interface: hop.interface,
-            neighbor: hop.gateway.unwrap_or(destination),
-        })
+        chosen.map(resolved)
     }
 }
 

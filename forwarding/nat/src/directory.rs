@@ -8,9 +8,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::atomic::{AtomicU64, Ordering, fence};
 use std::sync::{Arc, OnceLock};
 
-use types::{Endpoint, Protocol};
+use types::{Endpoint, FlowKey, Protocol};
 
 use crate::block::Block;
+use crate::shared::SharedFlows;
 use crate::space::SpaceKind;
 
 /// From outside endpoint to inside endpoint, read without a lock by any thread.
@@ -41,6 +42,22 @@ impl Directory {
     }
 
     #[inline]
+    /// The inside endpoint for a packet that arrives from outside with the key `reply`.
+    #[must_use]
+    pub fn inside_of_reply(&self, reply: &FlowKey) -> Option<Endpoint> {
+        let shared = self.find(reply.dst.ip)?.shared.inside_of(reply);
+        shared.or_else(|| self.inside_of(reply.protocol, reply.dst))
+    }
+
+    /// Whether any inside endpoint is mapped to `outside`.
+    #[must_use]
+    pub fn is_mapped(&self, protocol: Protocol, outside: Endpoint) -> bool {
+        self.inside_of(protocol, outside).is_some()
+            || self
+                .find(outside.ip)
+                .is_some_and(|it| it.shared.uses_port(protocol, outside.port))
+    }
+
     fn find(&self, address: IpAddr) -> Option<&AddressDirectory> {
         let at = self
             .addresses
@@ -57,13 +74,15 @@ type Cells = OnceLock<Box<[Cell]>>;
 #[derive(Debug)]
 pub(crate) struct AddressDirectory {
     blocks: Box<[Cells]>,
+    pub(crate) shared: SharedFlows,
 }
 
 impl AddressDirectory {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(hasher: &ahash::RandomState) -> Self {
         let blocks = SpaceKind::COUNT * Block::COUNT as usize;
         Self {
             blocks: (0..blocks).map(|_| OnceLock::new()).collect(),
+            shared: SharedFlows::new(hasher),
         }
     }
 

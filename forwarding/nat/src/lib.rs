@@ -15,6 +15,7 @@ mod directory;
 mod insides;
 mod nat;
 mod random;
+mod shared;
 mod space;
 
 pub use block::Block;

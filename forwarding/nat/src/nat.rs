@@ -1,5 +1,7 @@
 //! All mappings of a node.
 
+mod flows;
+
 use core::time::Duration;
 use std::collections::VecDeque;
 use std::net::IpAddr;
@@ -10,6 +12,7 @@ use types::{DropReason, Endpoint, Instant, Protocol};
 use crate::block::Block;
 use crate::directory::{AddressDirectory, Directory};
 use crate::random::Random;
+use crate::shared::SharedPorts;
 use crate::space::{Reserved, Space, SpaceKind};
 
 /// Ports that may fall free within one call, so that no session's setup pays for thousands.
@@ -25,8 +28,7 @@ pub struct Settings {
     /// How long a mapping keeps its port after its last session has ended, so that no other inside is
     /// taken for it.
     ///
-    /// This comes on top of what the session table does: it holds a closed TCP connection for four
-    /// minutes (RFC 5382 REQ-5), so here some seconds for packets that are still under way are enough.
+    /// This comes on top of what the session table does: it holds a closed TCP connection for minutes, so here some seconds for packets that are still under way are enough.
     pub linger: Duration,
     /// Free ports of an address, in its scarcest protocol, below which more blocks are wanted.
     pub low_water: u32,
@@ -68,6 +70,7 @@ struct Address {
     ip: IpAddr,
     spaces: [Space; SpaceKind::COUNT],
     directory: Arc<AddressDirectory>,
+    shared_ports: SharedPorts,
     /// It needs blocks, and that has been told since the last grant.
     told_low: bool,
 }
@@ -298,7 +301,8 @@ impl Address {
         Self {
             ip,
             spaces: SpaceKind::ALL.map(|_| Space::new(random.hasher())),
-            directory: Arc::new(AddressDirectory::new()),
+            directory: Arc::new(AddressDirectory::new(&random.hasher())),
+            shared_ports: SharedPorts::new(&random.hasher()),
             told_low: false,
         }
     }

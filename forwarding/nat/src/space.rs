@@ -7,7 +7,7 @@ mod kind;
 use core::time::Duration;
 use std::collections::{HashMap, VecDeque};
 
-use types::{Endpoint, Instant};
+use types::{Endpoint, FlowKey, Instant};
 
 use crate::bitmap::Parity;
 use crate::block::Block;
@@ -102,6 +102,36 @@ impl Space {
         self.in_use
     }
 
+    pub(crate) fn has_sessions_of(&self, inside: Endpoint) -> bool {
+        self.port_of(inside)
+            .is_some_and(|port| self.is_in_use(port))
+    }
+
+    /// A random port of a granted block, free or not.
+    pub(crate) fn any_granted(&self, random: &mut Random) -> Option<u16> {
+        let offset = u16::try_from(random.below(Block::PORTS.into())).ok()?;
+        Some(self.grants.any(random)?.first_port() + offset)
+    }
+
+    pub(crate) fn add_destination(&mut self, port: u16, destination: Endpoint) {
+        let bit = self.filter_bit(port, destination);
+        if let Some(holder) = self.holders.get_mut(port) {
+            holder.destinations |= bit;
+        }
+    }
+
+    /// Whether another inside endpoint holds `port` and may have a session with the destination of `key`.
+    pub(crate) fn may_collide(&self, port: u16, key: &FlowKey) -> bool {
+        self.holders.get(port).is_some_and(|it| {
+            it.inside != key.src && it.destinations & self.filter_bit(port, key.dst) != 0
+        })
+    }
+
+    /// The port is hashed too, so that two destinations do not collide on every port.
+    fn filter_bit(&self, port: u16, destination: Endpoint) -> u64 {
+        1 << (self.spare.hasher().hash_one((port, destination)) >> 58)
+    }
+
     /// The port that `inside` holds already, with one more session on it.
     pub(crate) fn join(&mut self, inside: Endpoint) -> Option<u16> {
         let port = self.port_of(inside)?;
@@ -188,6 +218,7 @@ impl Space {
         }
         self.in_use -= 1;
         holder.idle_since = now;
+        holder.destinations = 0;
         if !holder.queued {
             holder.queued = true;
             self.lingering.push_back((now + linger, port));
@@ -291,6 +322,7 @@ impl Space {
         let holder = Holder {
             inside,
             sessions: 1,
+            destinations: 0,
             idle_since: Instant::START,
             queued,
         };

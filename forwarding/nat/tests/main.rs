@@ -2,3 +2,4 @@
 
 mod properties;
 mod rfc4787;
+mod sharing;

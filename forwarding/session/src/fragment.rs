@@ -11,6 +11,9 @@ use std::net::IpAddr;
 
 use types::{FlowKey, Instant, Protocol};
 
+/// The fragments of a datagram normally arrive within this time.
+const BURST: Duration = Duration::from_millis(20);
+
 /// What all fragments of one datagram have in common (RFC 791 §3.2, RFC 8200 §4.5).
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct FragmentKey {
@@ -107,7 +110,7 @@ impl Fragments {
             flow: Some(flow),
             deadline,
         };
-        let full = self.datagrams.len() >= self.limits.datagrams;
+        let full = !self.make_room(&key, now);
         match self.datagrams.entry(key) {
             Entry::Occupied(mut datagram) => match datagram.insert(known).flow {
                 None => First::Awaited,
@@ -128,7 +131,7 @@ impl Fragments {
             self.overlaps += 1;
             return Later::Overlap;
         }
-        let full = self.datagrams.len() >= self.limits.datagrams;
+        let full = !self.make_room(&key, now);
         match self.datagrams.entry(key) {
             Entry::Occupied(datagram) => datagram.get().flow.map_or(Later::Wait, Later::Known),
             Entry::Vacant(_) if full => Later::Full,
@@ -142,6 +145,23 @@ impl Fragments {
                 Later::Wait
             }
         }
+    }
+
+    /// Whether `key` fits. A full tracker drops its oldest datagram whose first fragment passed at least [`BURST`] ago.
+    fn make_room(&mut self, key: &FragmentKey, now: Instant) -> bool {
+        const SEARCHED: usize = 64;
+        if self.datagrams.len() < self.limits.datagrams || self.datagrams.contains_key(key) {
+            return true;
+        }
+        let is_done =
+            |it: &Datagram| it.flow.is_some() && it.deadline + BURST <= now + self.limits.lifetime;
+        let oldest = self
+            .deadlines
+            .iter()
+            .take(SEARCHED)
+            .position(|(_, key)| self.datagrams.get(key).is_some_and(is_done));
+        let removed = oldest.and_then(|index| self.deadlines.remove(index));
+        removed.is_some_and(|(_, key)| self.datagrams.remove(&key).is_some())
     }
 
     /// Forgets what is too old. `abandoned` is called for each datagram whose fragments waited in vain:

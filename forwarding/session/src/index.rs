@@ -1,7 +1,7 @@
 //! From the hash of a key to a place, without storing the key again.
 //!
-//! Open addressing with linear probing, sized once for the table's limit: it never rehashes, so no
-//! packet waits for that. An entry is 8 bytes: 32 bits of the hash, which spare nearly all wrong
+//! Open addressing with linear probing, sized for the table's limit: it rehashes only when a commit raises
+//! that. An entry is 8 bytes: 32 bits of the hash, which spare nearly all wrong
 //! comparisons, and the place.
 
 /// Entries in a page of memory, or in a part of one.
@@ -22,6 +22,19 @@ impl Index {
         Self {
             entries: vec![0; size],
             mask: u32::try_from(size - 1).unwrap_or(u32::MAX),
+        }
+    }
+
+    /// Makes room for `limit` entries. The index never shrinks.
+    pub(crate) fn reserve(&mut self, limit: usize) {
+        if Self::size(limit) <= self.entries.len() {
+            return;
+        }
+        for entry in core::mem::replace(self, Self::new(limit)).entries {
+            if let Some(place) = place(entry) {
+                // The upper half of an entry is that of its hash.
+                self.insert(entry, place);
+            }
         }
     }
 

@@ -18,7 +18,7 @@ pub use fragment::{FragmentKey, FragmentLimits, Fragments};
 pub use id::SessionIds;
 pub use policy::{Ingress, Policy, PolicyInput, Route, Verdict};
 pub use table::{
-    Held, Hit, Installed, NewSession, Repair, Repaired, Session, Share, Slot, Stamp, Table,
-    Touched, Traffic,
+    Held, Hit, Installed, NewSession, Repair, Repaired, Session, Share, Shortage, Slot, Stamp,
+    Table, Touched, Traffic,
 };
 pub use tcp_state::Segment;

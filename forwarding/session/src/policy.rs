@@ -24,6 +24,12 @@ pub use input::{
 use services::{Service, Services};
 use tenants::Tenants;
 
+/// Timeouts of protocols without ports: ten minutes as in Linux, but less while a mapping is held without any reply.
+const PORTLESS: Timeouts = Timeouts {
+    initial_ms: 30_000,
+    established_ms: 600_000,
+};
+
 /// Where a first packet came in.
 #[derive(Clone, Copy, Debug)]
 pub struct Ingress<'a> {
@@ -139,7 +145,8 @@ impl Policy {
         by_type.unwrap_or(match protocol {
             Protocol::TCP => self.defaults.tcp,
             Protocol::UDP => self.defaults.udp,
-            Protocol(_) => self.defaults.icmp,
+            Protocol::ICMP | Protocol::ICMPV6 => self.defaults.icmp,
+            Protocol(_) => PORTLESS,
         })
     }
 }

@@ -16,10 +16,12 @@ mod changes;
 mod ending;
 mod flows;
 mod graves;
+mod hosts;
 mod install;
 mod moving;
 mod offer;
 mod peered;
+mod pressure;
 mod session;
 mod survey;
 mod tally;
@@ -28,7 +30,8 @@ mod tenure;
 mod warmth;
 
 use types::{
-    Digest, Direction, DropReason, Epoch, FlowKey, Instant, NodeId, PerGroup, SessionId, Volume,
+    Digest, Direction, DropReason, Epoch, FlowKey, Instant, NodeId, PerGroup, SessionId,
+    SessionLimits, Volume,
 };
 
 use crate::expiry::Wheel;
@@ -40,6 +43,7 @@ pub use audit::{Held, Repair, Repaired};
 pub use install::Installed;
 pub use moving::Moving;
 pub use peered::Peered;
+pub use pressure::Shortage;
 pub use session::{Hops, NewSession, Session};
 pub use survey::Traffic;
 pub use tally::Share;
@@ -102,7 +106,9 @@ pub struct Table {
     changes: Changes,
     graves: Graves,
     hasher: ahash::RandomState,
-    limit: usize,
+    limits: SessionLimits,
+    hosts: hosts::HostCounts,
+    scans: pressure::Scans,
     tenures: PerGroup<Tenure>,
     digest: Digest,
     tally: Tally,
@@ -127,8 +133,10 @@ impl Table {
             graves: Graves::new(hasher.clone()),
             tally: Tally::new(hasher.clone()),
             survey: Survey::new(),
+            hosts: hosts::HostCounts::new(hasher.clone()),
+            scans: pressure::Scans::default(),
             hasher,
-            limit,
+            limits: SessionLimits::of_size(limit),
             tenures: PerGroup::default(),
             digest: Digest::default(),
             untaught: Vec::new(),
@@ -176,7 +184,7 @@ impl Table {
 
     /// Opens a session. The packet that opens it is counted by a [`Table::touch`] afterwards.
     pub fn open(&mut self, new: NewSession, now: Instant) -> Result<Slot, DropReason> {
-        if self.sessions.len() >= self.limit {
+        if self.sessions.len() >= self.limits.max_sessions {
             return Err(DropReason::SessionTableFull);
         }
         let (reverse, id) = (self.hash_key(&new.reverse), self.hash_id(new.id));
@@ -217,7 +225,7 @@ impl Table {
         if !session.is_settled() {
             taught::unteach(session, &mut self.untaught);
         }
-        let deadline = now + session.idle_timeout();
+        let deadline = now + session.idle_timeout_under(&self.limits);
         self.changes.mark(hit.slot.0);
         // The new state's timeout may be the shorter one, which no timer of the old one would see.
         self.wheel.arm(hit.slot.0, deadline, now);
@@ -261,9 +269,27 @@ impl Table {
         self.len() == 0
     }
 
+    /// The limits that apply.
+    #[must_use]
+    pub const fn limits(&self) -> &SessionLimits {
+        &self.limits
+    }
+
+    /// Applies new limits and ends no session. A larger size may rebuild the indexes, which pauses this table's packets.
+    pub fn set_limits(&mut self, limits: SessionLimits) {
+        let max_sessions = limits.max_sessions.min(MOST_SESSIONS);
+        self.keys.reserve(max_sessions * 2);
+        self.ids.reserve(max_sessions);
+        self.changes.reserve(max_sessions);
+        self.limits = SessionLimits {
+            max_sessions,
+            ..limits
+        };
+    }
+
     /// How many sessions fit.
     pub const fn limit(&self) -> usize {
-        self.limit
+        self.limits.max_sessions
     }
 
     /// Equal on two nodes that hold the same replicated sessions in the same versions. Sessions that were
@@ -278,9 +304,10 @@ impl Table {
             self.hash_key(&session.key(Direction::Reverse)),
         );
         let id = self.hash_id(session.id());
-        let deadline = now + session.idle_timeout();
+        let deadline = now + session.idle_timeout_under(&self.limits);
         self.digest.add(session.id(), session.fingerprint());
         self.tally.add(&session);
+        self.hosts.add(session.context().src.ip, 1);
         let place = self.sessions.insert(session);
         self.keys.insert(forward, pack(place, Direction::Forward));
         self.keys.insert(reverse, pack(place, Direction::Reverse));

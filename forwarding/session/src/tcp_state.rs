@@ -1,17 +1,16 @@
-//! RFC 9293's connection, followed from the middle: what both sides' flags say about it.
-//!
-//! A middle box sees segments, not acknowledged sequence numbers, so it keeps the merged state of
-//! [`TcpState`] and errs on the side of keeping a session.
+//! The TCP state machine of RFC 7857 §2, which follows flags and checks no sequence numbers.
 //!
 //! ```text
-//!            SYN ─►                ◄─ SYN(+ACK)            ACK
-//!  (nothing) ─────► SynSent ─────────────► SynReceived ─────────► Established
-//!                      ▲                                              │ FIN of one side
+//!            SYN ─►                ◄─ SYN(+ACK)            ACK                 RST
+//!  (nothing) ─────► SynSent ─────────────► SynReceived ─────────► Established ◄────► Reset
+//!                      ▲                                              │ FIN     data
 //!                 SYN ─►                                              ▼
 //!                   TimeWait ◄───────── Closing ◄──────────────── FinWait(side)
-//!                               ACK               FIN of the other
-//!  RST leads to Reset from everywhere; a SYN of the opener leads from there to SynSent.
+//!                            ACK or RST           FIN of the other
 //! ```
+//!
+//! The hosts ignore a RST outside the window (RFC 5961), so further traffic revives the session. Once both FINs have passed,
+//! only a SYN of the initiator does. The state is replicated, and needs nothing else after a takeover.
 
 use types::{Direction, TcpState};
 
@@ -67,84 +66,22 @@ pub const fn opening(segment: Segment) -> TcpState {
 
 /// The state after `segment` went by in `direction`.
 pub const fn next(state: TcpState, direction: Direction, segment: Segment) -> TcpState {
-    match segment {
-        Segment::Rst => TcpState::Reset,
-        Segment::Syn => after_syn(state, direction),
-        Segment::SynAck => after_syn_ack(state, direction),
-        Segment::Ack => after_ack(state),
-        Segment::Fin => after_fin(state, direction),
-    }
-}
+    use Direction::{Forward, Reverse};
+    use Segment::{Ack, Fin, Rst, Syn, SynAck};
+    use TcpState::{Closing, Established, FinWait, Reset, SynReceived, SynSent, TimeWait};
 
-/// A SYN of the opener begins a new connection on the old five-tuple once the old one is over (RFC
-/// 9293 §3.6.1, RFC 6191). Within a live connection it is a retransmission or forged, and the receiver
-/// answers it with a challenge ACK (RFC 5961 §4): nothing changes. A SYN of the other side is a
-/// simultaneous open (RFC 9293 §3.5, RFC 5382 REQ-2); after the end it may not reopen from outside
-/// what was opened from inside.
-const fn after_syn(state: TcpState, direction: Direction) -> TcpState {
-    match (state, direction) {
-        (TcpState::SynSent, Direction::Reverse) => TcpState::SynReceived,
-        (TcpState::TimeWait | TcpState::Reset | TcpState::Closing, Direction::Forward) => {
-            TcpState::SynSent
-        }
-        (
-            TcpState::SynSent
-            | TcpState::SynReceived
-            | TcpState::Established
-            | TcpState::FinWait(_)
-            | TcpState::Closing
-            | TcpState::TimeWait
-            | TcpState::Reset,
-            Direction::Forward | Direction::Reverse,
-        ) => state,
-    }
-}
-
-const fn after_syn_ack(state: TcpState, direction: Direction) -> TcpState {
-    match (state, direction) {
-        (TcpState::SynSent, Direction::Reverse) => TcpState::SynReceived,
-        // The opener's SYN-ACK belongs to a simultaneous open; the other's one is a retransmission.
-        (
-            TcpState::SynSent
-            | TcpState::SynReceived
-            | TcpState::Established
-            | TcpState::FinWait(_)
-            | TcpState::Closing
-            | TcpState::TimeWait
-            | TcpState::Reset,
-            Direction::Forward | Direction::Reverse,
-        ) => state,
-    }
-}
-
-/// An ACK of either side completes the handshake: the opener's is the third segment, and the other side
-/// only sends one after it (or after a simultaneous open, where no third segment exists). After both
-/// FINs any ACK counts as the last one; whether it is makes no difference to any timeout.
-const fn after_ack(state: TcpState) -> TcpState {
-    match state {
-        TcpState::SynReceived | TcpState::Established => TcpState::Established,
-        TcpState::Closing | TcpState::TimeWait => TcpState::TimeWait,
-        // Before the answer to a SYN an ACK can only be a stray of an older connection.
-        TcpState::SynSent => TcpState::SynSent,
-        TcpState::FinWait(side) => TcpState::FinWait(side),
-        TcpState::Reset => TcpState::Reset,
-    }
-}
-
-/// A FIN is retransmitted until it is acknowledged, so each further one of the same side says nothing.
-const fn after_fin(state: TcpState, direction: Direction) -> TcpState {
-    match (state, direction) {
-        (TcpState::SynReceived | TcpState::Established, side) => TcpState::FinWait(side),
-        (TcpState::FinWait(Direction::Forward), Direction::Reverse)
-        | (TcpState::FinWait(Direction::Reverse), Direction::Forward) => TcpState::Closing,
-        (
-            TcpState::SynSent
-            | TcpState::FinWait(_)
-            | TcpState::Closing
-            | TcpState::TimeWait
-            | TcpState::Reset,
-            Direction::Forward | Direction::Reverse,
-        ) => state,
+    match (state, direction, segment) {
+        (Closing | TimeWait, _, Ack | Rst) => TimeWait,
+        (_, _, Rst) => Reset,
+        // The initiator may reuse the five-tuple (RFC 6191). Within a connection, a SYN changes nothing (RFC 5961 §4).
+        (Closing | TimeWait | Reset, Forward, Syn) => SynSent,
+        // A SYN in return is a simultaneous open (RFC 5382 REQ-2).
+        (SynSent, Reverse, Syn | SynAck) | (Reset, Reverse, SynAck) => SynReceived,
+        // In `SynSent`, the SYN-ACK took another path, or passed the other node just before a takeover.
+        (SynReceived | Reset, _, Ack) | (SynSent, Forward, Ack) => Established,
+        (SynReceived | Established | Reset, _, Fin) | (SynSent, Forward, Fin) => FinWait(direction),
+        (FinWait(Forward), Reverse, Fin) | (FinWait(Reverse), Forward, Fin) => Closing,
+        _ => state,
     }
 }
 

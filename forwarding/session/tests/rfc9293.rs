@@ -17,7 +17,7 @@ use types::{Direction, TcpState};
 #[rustfmt::skip]
 const TABLE: [(TcpState, [TcpState; 5], [TcpState; 5]); 8] = [
     (SynSent,
-        [SynSent, SynSent, SynSent, SynSent, Reset],
+        [SynSent, SynSent, Established, FinWait(Forward), Reset],
         [SynReceived, SynReceived, SynSent, SynSent, Reset]),
     (SynReceived,
         [SynReceived, SynReceived, Established, FinWait(Forward), Reset],
@@ -32,14 +32,14 @@ const TABLE: [(TcpState, [TcpState; 5], [TcpState; 5]); 8] = [
         [FinWait(Reverse), FinWait(Reverse), FinWait(Reverse), Closing, Reset],
         [FinWait(Reverse), FinWait(Reverse), FinWait(Reverse), FinWait(Reverse), Reset]),
     (Closing,
-        [SynSent, Closing, TimeWait, Closing, Reset],
-        [Closing, Closing, TimeWait, Closing, Reset]),
+        [SynSent, Closing, TimeWait, Closing, TimeWait],
+        [Closing, Closing, TimeWait, Closing, TimeWait]),
     (TimeWait,
-        [SynSent, TimeWait, TimeWait, TimeWait, Reset],
-        [TimeWait, TimeWait, TimeWait, TimeWait, Reset]),
+        [SynSent, TimeWait, TimeWait, TimeWait, TimeWait],
+        [TimeWait, TimeWait, TimeWait, TimeWait, TimeWait]),
     (Reset,
-        [SynSent, Reset, Reset, Reset, Reset],
-        [Reset, Reset, Reset, Reset, Reset]),
+        [SynSent, Reset, Established, FinWait(Forward), Reset],
+        [Reset, SynReceived, Established, FinWait(Reverse), Reset]),
 ];
 
 #[test]

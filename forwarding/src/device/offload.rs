@@ -10,6 +10,8 @@ use super::features;
 pub(super) enum Feature {
     /// Generic receive offload, in software.
     Gro,
+    /// Generic receive offload, in the card or hypervisor.
+    HardwareGro,
     /// Large receive offload, in the card; what it merges cannot be taken apart again.
     Lro,
     /// Taking the VLAN's tag off: the fast path would take a frame of another network for one of ours.
@@ -20,8 +22,9 @@ pub(super) enum Feature {
 
 impl Feature {
     /// All of them.
-    pub(super) const ALL: [Self; 4] = [
+    pub(super) const ALL: [Self; 5] = [
         Self::Gro,
+        Self::HardwareGro,
         Self::Lro,
         Self::VlanStripping,
         Self::ServiceTagStripping,
@@ -39,6 +42,7 @@ const SERVICE_TAG_STRIPPING: &str = "rx-vlan-stag-hw-parse";
 pub(super) fn switch_off(device: &str, feature: Feature) -> io::Result<()> {
     match feature {
         Feature::Gro => value(device, ETHTOOL_SGRO, 0).map(drop),
+        Feature::HardwareGro => features::switch_off(device, "rx-gro-hw"),
         Feature::Lro => clear(device, FLAG_LRO),
         Feature::VlanStripping => clear(device, FLAG_VLAN_STRIPPING),
         Feature::ServiceTagStripping => features::switch_off(device, SERVICE_TAG_STRIPPING),

@@ -18,9 +18,11 @@ use ahash::HashMap;
 use ipnet::IpNet;
 use neighbor::{Action, Neighbors};
 use runtime::{Clock, Mailbox, Outlet, Shutdown};
-use types::{Gates, Instant, InterfaceAddress, MacAddr, NeighborRecord};
+use types::{Gates, Giid, Hop, Instant, InterfaceAddress, MacAddr, NeighborRecord};
 use wire::{arp, build, ndp};
 
+use super::gateway_probes::GatewayProbes;
+use super::membership::Reports;
 use crate::command::Command;
 use crate::event::Event;
 use crate::fabric::Use;
@@ -42,6 +44,8 @@ const USE_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) enum Message {
     /// By a worker.
     Event(neighbor::Event),
+    /// An IGMP or MLD query has arrived on this interface.
+    MembershipQuery(Giid),
     /// By the cluster.
     Learn(Vec<NeighborRecord>),
     /// A new plan.
@@ -80,6 +84,8 @@ pub(crate) struct NeighborActor {
 pub(crate) struct Progress {
     changed: bool,
     scan_at: Instant,
+    probes: GatewayProbes,
+    reports: Reports,
     scratch: Vec<u8>,
     /// Learned while active and not yet taken by the node.
     unsent: HashMap<NeighborKey, NeighborRecord>,
@@ -115,6 +121,9 @@ impl NeighborActor {
         self.mark_used(now);
         self.feed(neighbor::Event::Tick, Source::Ourselves, now);
         self.publish();
+        for (interface, sender) in self.topology.interfaces.iter().zip(&mut self.senders) {
+            self.state.reports.send_due(interface, sender.as_mut(), now);
+        }
         for sender in &mut self.senders {
             // What the device refused is asked again by the machine's own timer.
             let _counted_nowhere = sender.flush();
@@ -129,6 +138,7 @@ impl NeighborActor {
             .next_deadline()
             .into_iter()
             .chain(retry)
+            .chain(self.state.reports.next_deadline())
             .chain([self.state.scan_at])
             .min()
             .unwrap_or(self.state.scan_at)
@@ -136,7 +146,22 @@ impl NeighborActor {
 
     fn obey(&mut self, message: Message, now: Instant) {
         match message {
-            Message::Event(event) => self.feed(event, Source::Ourselves, now),
+            Message::Event(event) => {
+                if let neighbor::Event::Heard {
+                    interface,
+                    ip,
+                    kind: neighbor::Heard::Reply | neighbor::Heard::ReplyWithoutOverride,
+                    ..
+                } = event
+                {
+                    self.state.probes.answered(Hop {
+                        interface,
+                        neighbor: ip,
+                    });
+                }
+                self.feed(event, Source::Ourselves, now);
+            }
+            Message::MembershipQuery(interface) => self.state.reports.queried(interface),
             Message::Learn(records) => {
                 // The other node has this one for a neighbour.
                 let is_other = |record: &NeighborRecord| self.topology.own(record.ip).is_none();
@@ -150,6 +175,7 @@ impl NeighborActor {
                 self.topology = topology;
                 if let Some(senders) = senders {
                     self.senders = senders;
+                    self.state.reports = Reports::default();
                 }
                 self.learn_subnets();
             }
@@ -190,6 +216,7 @@ impl NeighborActor {
             return;
         }
         self.state.scan_at = now + USE_INTERVAL;
+        self.probe_gateways(now);
         let map = self.shared.neighbors.load_full();
         let shared = Arc::clone(&self.shared);
         let fast_path = shared.fast_path();
@@ -200,6 +227,40 @@ impl NeighborActor {
                 self.feed(event, Source::Ourselves, now);
             }
         }
+    }
+
+    /// Probes each gateway that this node has an address to ask from: by unicast while it answers.
+    fn probe_gateways(&mut self, now: Instant) {
+        let routing = self.shared.routing.load_full();
+        let can_ask = |hop: &Hop| {
+            let interface = self.topology.by_giid(hop.interface);
+            let identity = interface.and_then(|it| self.identity(it, hop.neighbor));
+            identity.is_some_and(|(ip, _)| self.topology.own(ip).is_some())
+        };
+        let probed: Vec<_> = routing
+            .next_hops
+            .probed
+            .iter()
+            .copied()
+            .filter(can_ask)
+            .collect();
+        for &hop in &probed {
+            let (interface, ip) = (hop.interface, hop.neighbor);
+            let known = self.machine.lookup(interface, ip);
+            if known.is_none() {
+                // Creates the entry that stores the reply.
+                self.feed(
+                    neighbor::Event::Needed { interface, ip },
+                    Source::Ourselves,
+                    now,
+                );
+            }
+            self.solicit(
+                NeighborKey { interface, ip },
+                known.filter(|_| self.state.probes.is_answering(hop)),
+            );
+        }
+        *self.shared.silent_gateways.lock() = self.state.probes.sent(&probed);
     }
 
     fn publish(&mut self) {

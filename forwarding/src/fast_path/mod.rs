@@ -91,7 +91,13 @@ impl FastPath {
         (gates, fabric): (&Gates, &Fabric),
         clock: Clock,
     ) -> Result<Self, LoadError> {
-        let flows = topology.plan.max_sessions.saturating_mul(DIRECTIONS);
+        // The maps cannot grow, so they leave room for a commit that raises a small limit.
+        let flows = topology
+            .plan
+            .limits
+            .max_sessions
+            .max(1 << 20)
+            .saturating_mul(DIRECTIONS);
         let flows = u32::try_from(flows).unwrap_or(u32::MAX).max(1);
         let (program, control, next_hops) = Program::load(flows)?;
         let fast_path = Self {

@@ -4,18 +4,17 @@
 //! by policy is silent, as firewalls are; a missing route is told by ICMP. While there is more to do than a session
 //! processor keeps up with, whatever policy allows waits for its turn.
 
-use std::net::IpAddr;
-
 use session::Segment;
-use session::policy::{Ingress, Route, TransportEnforcement, Verdict};
+use session::policy::{Route, TransportEnforcement, Verdict};
 use session::table::{Hit, Hops, NewSession, Slot};
 use types::{
-    Coverage, Direction, DropReason, End, Endpoint, FlowKey, GroupId, Hop, Name, Peering, Protocol,
+    Coverage, Direction, DropReason, End, Endpoint, FlowKey, GroupId, Name, Peering, Protocol,
 };
 use wire::Payload;
 use wire::build;
 use wire::icmp::Cause;
 
+use super::decision::{SessionDecision, SessionPath};
 use super::ingress::check_martian;
 use super::{Packet, Pipeline};
 use crate::lives::{Setup, Transport};
@@ -24,6 +23,7 @@ use crate::plan::Interface;
 
 /// How a session's packets arrive and leave.
 pub(super) struct Wiring {
+    pub(super) ingress: types::Giid,
     pub(super) forward: FlowKey,
     pub(super) reverse: FlowKey,
     pub(super) hops: Hops,
@@ -40,34 +40,45 @@ impl<O: Outbox> Pipeline<'_, O> {
         segment: Option<Segment>,
     ) -> Result<Option<Hit>, DropReason> {
         let env = self.env;
-        check_opener(packet)?;
         check_martian(&packet.ip)?;
         if env.topology.own(key.src.ip).is_some() {
             return Err(DropReason::MartianSource);
         }
-        let verdict = env
-            .topology
-            .plan
-            .policy
-            .classify(&ingress(interface), key)?;
+        let decision = env.decide(interface, key);
+        let is_one_armed = decision.as_ref().is_ok_and(SessionDecision::is_one_armed);
+        check_opener(packet, is_one_armed)?;
+        let SessionDecision {
+            verdict,
+            group,
+            path,
+        } = decision?;
         // The peer may know the connection, and judges it if it does not.
         let asks_peer = matches!(verdict.route, Route::Peers(_)) && env.peers.recovers();
-        if !asks_peer {
-            self.check_mid_flow(interface, (packet, key), segment, &verdict)?;
+        if !asks_peer && !is_one_armed {
+            self.check_mid_flow(interface, (packet, key), segment, (&verdict, group))?;
         }
         if self.state.is_crowded && packet.stage != Stage::Hairpin {
             self.let_wait(packet, key, verdict.tenant)?;
             return Ok(None);
         }
         let wiring = if let Route::Peers(preference) = verdict.route {
+            if key.protocol.is_portless() {
+                return Err(DropReason::UnsupportedProtocol);
+            }
+            self.check_limits(key)?;
             self.wire_to_peer(interface, key, preference)?
         } else {
-            let hops = self.hops(interface, packet, key, &verdict)?;
-            let source = match self.external(&verdict, hops.forward)? {
+            if matches!(path, Err(DropReason::NoRoute)) {
+                self.tell_sender(packet, Cause::NoRoute);
+            }
+            let SessionPath { hops, external } = path?;
+            self.check_limits(key)?;
+            let source = match external {
                 Some(external) => self.map_source(key, external)?,
                 None => key.src,
             };
             Wiring {
+                ingress: interface.plan.giid,
                 forward: *key,
                 reverse: answers(key, source),
                 hops,
@@ -96,10 +107,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         let context = wiring.peering.as_deref().map(|it| it.context);
         let protocol = context.unwrap_or(wiring.forward).protocol;
         let new = NewSession {
-            id: self.state.ids.make(self.group_of(wiring.hops.forward)),
+            id: self.state.ids.make(self.env.group_of(wiring.hops.forward)),
             forward: wiring.forward,
             reverse: wiring.reverse,
-            ingress: wiring.hops.reverse.interface,
+            ingress: wiring.ingress,
             forward_hop: wiring.hops.forward,
             reverse_hop: wiring.hops.reverse,
             service: verdict.service.clone(),
@@ -137,11 +148,12 @@ impl<O: Outbox> Pipeline<'_, O> {
         key: &FlowKey,
         tenant: Option<&Name>,
     ) -> Result<(), DropReason> {
-        if !self.state.first_packets.has_room(tenant) {
+        let is_heavy = self.state.table.is_heavy(key.src.ip);
+        if !self.state.first_packets.has_room(tenant, is_heavy) {
             return Err(DropReason::QueueFull);
         }
         let parcel = self.set_aside(packet, key);
-        self.state.first_packets.push(tenant, parcel);
+        self.state.first_packets.push(tenant, is_heavy, parcel);
         Ok(())
     }
 
@@ -162,14 +174,16 @@ impl<O: Outbox> Pipeline<'_, O> {
         interface: &Interface,
         (packet, key): (&Packet<'_>, &FlowKey),
         segment: Option<Segment>,
-        verdict: &Verdict<'_>,
+        (verdict, group): (&Verdict<'_>, Option<GroupId>),
     ) -> Result<(), DropReason> {
         if matches!(segment, None | Some(Segment::Syn)) {
             return Ok(());
         }
-        // Whoever has given the role away does not know what began at the next active node.
-        let way_out = self.forward_hop(verdict, key);
-        let group = way_out.map_or(interface.plan.group, |hop| self.group_of(hop));
+        if self.state.aborted.contains(key) {
+            return self.reset_sender(interface, packet);
+        }
+        // A node that has released the role does not know the sessions of the next active node.
+        let group = group.unwrap_or(interface.plan.group);
         let coverage = if self.env.parts[group].has_role() && !self.awaits_peers() {
             self.env.shared.coverage(group)
         } else {
@@ -189,129 +203,45 @@ impl<O: Outbox> Pipeline<'_, O> {
                 Coverage::Complete | Coverage::CatchingUp | Coverage::Severed,
             ) => Err(DropReason::MidFlowTcp),
             (TransportEnforcement::Reset, Coverage::Complete) => {
-                if build::tcp_reset(&mut self.state.scratch, &packet.ip) {
-                    self.send_own(interface);
-                }
-                Err(DropReason::MidFlowTcp)
+                self.reset_sender(interface, packet)
             }
         }
     }
 
-    /// How the session of `key`, whose packets come in by `interface`, would leave if it began now, and the address that
-    /// would hide its source from the outside; `None` if it may be, and a route is missing there or back.
-    pub(super) fn decide(
-        &self,
-        interface: &Interface,
-        key: &FlowKey,
-    ) -> Result<Option<(Hops, Option<IpAddr>)>, DropReason> {
-        let verdict = self
-            .env
-            .topology
-            .plan
-            .policy
-            .classify(&ingress(interface), key)?;
-        let forward = self.forward_hop(&verdict, key);
-        let hops = forward.and_then(|forward| self.both_ways(interface, key, forward).ok());
-        let whole = |hops: Hops| Ok((hops, self.external(&verdict, hops.forward)?));
-        hops.map(whole).transpose()
-    }
-
-    /// The group that a session of `key` would be of; `None` if there would be no session.
-    pub(super) fn group_for(&self, interface: &Interface, key: &FlowKey) -> Option<GroupId> {
-        let verdict = self
-            .env
-            .topology
-            .plan
-            .policy
-            .classify(&ingress(interface), key);
-        let forward = self.forward_hop(&verdict.ok()?, key)?;
-        Some(self.group_of(forward))
-    }
-
-    /// The group of sessions that leave by `forward`.
-    fn group_of(&self, forward: Hop) -> GroupId {
-        let egress = self.env.topology.by_giid(forward.interface);
-        egress.map_or(GroupId::First, |egress| egress.plan.group)
-    }
-
-    /// Where both directions leave; the sender is told if there is no route.
-    fn hops(
+    fn reset_sender(
         &mut self,
         interface: &Interface,
         packet: &Packet<'_>,
-        key: &FlowKey,
-        verdict: &Verdict<'_>,
-    ) -> Result<Hops, DropReason> {
-        let Some(forward) = self.forward_hop(verdict, key) else {
-            self.tell_sender(packet, Cause::NoRoute);
-            return Err(DropReason::NoRoute);
+    ) -> Result<(), DropReason> {
+        if build::tcp_reset(&mut self.state.scratch, &packet.ip) {
+            self.send_own(interface);
+        }
+        Err(DropReason::MidFlowTcp)
+    }
+
+    /// Routes an ICMP error about a flow that bypassed the router, between two hosts behind one interface.
+    pub(super) fn pass_one_armed(
+        &mut self,
+        interface: &Interface,
+        packet: &mut Packet<'_>,
+    ) -> Result<super::Outcome, DropReason> {
+        let (env, ip) = (self.env, packet.ip);
+        let key = FlowKey {
+            src: Endpoint::new(ip.src, 0),
+            dst: Endpoint::new(ip.dst, 0),
+            protocol: ip.protocol,
         };
-        self.both_ways(interface, key, forward)
-    }
-
-    fn both_ways(
-        &self,
-        interface: &Interface,
-        key: &FlowKey,
-        forward: Hop,
-    ) -> Result<Hops, DropReason> {
-        if self.env.topology.is_broadcast(forward.neighbor) {
-            return Err(DropReason::Multicast);
-        }
-        // What would leave where it came from has lost its way: its sender has the shorter one.
-        if forward.interface == interface.plan.giid {
-            return Err(DropReason::NoRoute);
-        }
-        let reverse = self.reverse_hop(interface, key)?;
-        Ok(Hops { forward, reverse })
-    }
-
-    /// The address behind which the source hides on its way out, if it does.
-    pub(super) fn external(
-        &self,
-        verdict: &Verdict<'_>,
-        hop: Hop,
-    ) -> Result<Option<IpAddr>, DropReason> {
-        let egress = self.env.topology.by_giid(hop.interface);
-        let egress = egress.ok_or(DropReason::NoRoute)?;
-        if !(verdict.source_nat && egress.plan.source_nat) {
-            return Ok(None);
-        }
-        let address = egress.source_for(hop.neighbor);
-        address
-            .map(|address| Some(address.ip))
-            .ok_or(DropReason::NatExhausted)
-    }
-
-    /// The service-route's first next hop on an interface of ours, else what the FIB says.
-    pub(super) fn forward_hop(&self, verdict: &Verdict<'_>, key: &FlowKey) -> Option<Hop> {
-        let topology = &self.env.topology;
-        match verdict.route {
-            Route::Hops(hops) => hops
-                .iter()
-                .find(|hop| topology.by_giid(hop.interface).is_some())
-                .map(|hop| Hop {
-                    interface: hop.interface,
-                    neighbor: hop.neighbor(key.dst.ip),
-                }),
-            Route::Learned => {
-                let is_ours = |interface| topology.by_giid(interface).is_some();
-                self.env.route(key.dst.ip, key, is_ours)
-            }
-            Route::Peers(_) => None,
-        }
-    }
-
-    /// The way back must leave where the packet came in: else its source is forged, or our routes are
-    /// asymmetric in a way that no session survives.
-    pub(super) fn reverse_hop(
-        &self,
-        interface: &Interface,
-        key: &FlowKey,
-    ) -> Result<Hop, DropReason> {
-        let is_ingress = |giid| giid == interface.plan.giid;
-        let hop = self.env.route(key.src.ip, key, is_ingress);
-        hop.ok_or(DropReason::MartianSource)
+        let is_transit = [ip.src, ip.dst]
+            .iter()
+            .all(|it| env.topology.own(*it).is_none())
+            && check_martian(&ip).is_ok();
+        let decision = env
+            .decide(interface, &key)
+            .ok()
+            .filter(|it| is_transit && it.is_one_armed());
+        let path = decision.ok_or(DropReason::UnsolicitedIcmp)?.path?;
+        let way = self.way(packet, path.hops.forward, ip.dst)?;
+        self.send(packet, way)
     }
 }
 
@@ -324,24 +254,21 @@ pub(super) const fn answers(key: &FlowKey, source: Endpoint) -> FlowKey {
     }
 }
 
-/// An interface as policy knows it.
-pub(super) const fn ingress(interface: &Interface) -> Ingress<'_> {
-    Ingress {
-        interface: interface.plan.giid,
-        tenant: interface.plan.tenant.as_ref(),
-    }
-}
-
 /// What can open a session: not a fragment that says nothing of ports, nor an answer to a ping that
 /// nobody sent.
-fn check_opener(packet: &Packet<'_>) -> Result<(), DropReason> {
+fn check_opener(packet: &Packet<'_>, is_one_armed: bool) -> Result<(), DropReason> {
     match packet.ip.payload {
-        Payload::Tcp { .. } | Payload::Udp { .. } | Payload::Echo { request: true, .. } => Ok(()),
+        Payload::Tcp { .. }
+        | Payload::Udp { .. }
+        | Payload::Echo { request: true, .. }
+        | Payload::Other => Ok(()),
+        // The request went to the host directly.
+        Payload::Echo { .. } if is_one_armed => Ok(()),
         Payload::LaterFragment => Err(DropReason::FragmentWithoutFirst),
         Payload::Echo { request: false, .. }
         | Payload::IcmpError(_)
         | Payload::Ndp(_)
         | Payload::OtherIcmp => Err(DropReason::UnsolicitedIcmp),
-        Payload::Vrrp | Payload::Other => Err(DropReason::UnsupportedProtocol),
+        Payload::Vrrp => Err(DropReason::UnsupportedProtocol),
     }
 }

@@ -27,7 +27,11 @@ impl<O: Outbox> Pipeline<'_, O> {
     pub(super) fn begins_elsewhere(&self, interface: &Interface, key: &FlowKey) -> bool {
         let parts = &self.env.parts;
         let is_elsewhere = |group: GroupId| !parts[group].forwards();
-        parts.stands_by() && self.group_for(interface, key).is_some_and(is_elsewhere)
+        parts.stands_by()
+            && self
+                .env
+                .decide(interface, key)
+                .is_ok_and(|it| it.group.is_some_and(is_elsewhere))
     }
 
     /// Whether the other node has got this packet first.

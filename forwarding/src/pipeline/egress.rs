@@ -88,6 +88,24 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         if arrived != leaving {
             rewrite::translate(packet.frame, &packet.ip, leaving.src, leaving.dst)?;
+            let is_fragmented = packet.ip.fragment.is_some()
+                || matches!(
+                    way,
+                    Way::Out {
+                        size: Size::Fragments,
+                        ..
+                    }
+                );
+            if let IpAddr::V4(inside) = arrived.src.ip
+                && is_fragmented
+                && leaving.src.ip != inside
+            {
+                rewrite::offset_identification(
+                    packet.frame,
+                    &packet.ip,
+                    identification_offset(inside),
+                )?;
+            }
         }
         if let Offload::Segments(segments) = packet.offload {
             seed_checksum(
@@ -258,6 +276,13 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
         }
     }
+}
+
+/// Keeps equal identifications of different inside hosts apart after translation (RFC 6864 §5.3.1). The offset is unique
+/// within a /16, and the same for all fragments and on both nodes.
+const fn identification_offset(inside: std::net::Ipv4Addr) -> u16 {
+    let [a, b, c, d] = inside.octets();
+    u16::from_be_bytes([a ^ c, b ^ d]).wrapping_mul(0x9e37)
 }
 
 /// Compares with what the link carries. Of a large frame its segments count, not itself.

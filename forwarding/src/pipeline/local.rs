@@ -46,7 +46,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             | Payload::IcmpError(_)
             | Payload::OtherIcmp
             | Payload::Ndp(_) => Err(DropReason::UnsolicitedIcmp),
-            Payload::Tcp { .. } | Payload::Udp { .. } | Payload::LaterFragment
+            Payload::Tcp { .. } | Payload::Udp { .. } | Payload::LaterFragment | Payload::Other
                 if own.translated =>
             {
                 Err(DropReason::UnsolicitedInbound)

@@ -18,9 +18,11 @@
 //! A stage returns what became of the packet, or the reason for its end: nothing leaves without one
 //! of the two, and every reason is counted, in one place.
 
+mod admission;
 mod arp_nd;
 mod classify;
 mod cross;
+mod decision;
 mod egress;
 mod icmp_errors;
 mod ingress;
@@ -118,23 +120,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         match stage {
             Stage::Spoken => self.speak(interface, &mut packet),
-            Stage::Arrived if self.is_for_the_stack(interface, &packet.ip) => {
-                self.punt(interface, &mut packet)
-            }
-            Stage::Arrived => {
-                self.check_ingress(interface, &packet.ip)?;
-                match packet.ip.payload {
-                    Payload::Ndp(message) => Ok(self.ndp(interface, &packet.ip, message)),
-                    Payload::Vrrp => Ok(Outcome::Consumed),
-                    Payload::Tcp { .. }
-                    | Payload::Udp { .. }
-                    | Payload::Echo { .. }
-                    | Payload::IcmpError(_)
-                    | Payload::OtherIcmp
-                    | Payload::LaterFragment
-                    | Payload::Other => self.unicast(interface, &mut packet),
-                }
-            }
+            Stage::Arrived => self.arrived(interface, &mut packet),
             Stage::Fragment => self.fragment(interface, &mut packet),
             Stage::Flow(key) => self.follow(interface, &mut packet, &key),
             // Should it have to wait, it may belong elsewhere when it goes on.
@@ -150,6 +136,32 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
     }
 
+    /// A packet as it comes from the link.
+    fn arrived(
+        &mut self,
+        interface: &Interface,
+        packet: &mut Packet<'_>,
+    ) -> Result<Outcome, DropReason> {
+        if self.is_for_the_stack(interface, &packet.ip) {
+            return self.punt(interface, packet);
+        }
+        let is_group = packet.ip.dst_mac.is_group();
+        if is_group && wire::membership::is_query(packet.frame, &packet.ip) {
+            self.out.membership_queried(interface.plan.giid);
+            return Ok(Outcome::Consumed);
+        }
+        self.check_ingress(interface, &packet.ip)?;
+        if let Payload::Ndp(message) = packet.ip.payload {
+            return Ok(self.ndp(interface, &packet.ip, message));
+        }
+        if matches!(packet.ip.payload, Payload::Vrrp)
+            && (is_group || self.env.topology.own(packet.ip.dst).is_some())
+        {
+            return Ok(Outcome::Consumed);
+        }
+        self.unicast(interface, packet)
+    }
+
     /// A packet to one receiver: what standby answers is its own, everything else goes to its shard.
     fn unicast(
         &mut self,
@@ -162,17 +174,12 @@ impl<O: Outbox> Pipeline<'_, O> {
         if packet.ip.fragment.is_some() {
             return self.fragment(interface, packet);
         }
-        match packet.ip.payload {
-            Payload::IcmpError(error) => self.icmp_error(interface, packet, &error.embedded.key),
-            Payload::Tcp { .. } | Payload::Udp { .. } | Payload::Echo { .. } => {
-                let key = packet.ip.flow_key().ok_or(DropReason::Malformed)?;
-                self.follow(interface, packet, &key)
-            }
-            Payload::Ndp(_)
-            | Payload::OtherIcmp
-            | Payload::Vrrp
-            | Payload::LaterFragment
-            | Payload::Other => self.without_session(interface, packet),
+        if let Payload::IcmpError(error) = packet.ip.payload {
+            return self.icmp_error(interface, packet, &error.embedded.key);
+        }
+        match packet.ip.flow_key() {
+            Some(key) => self.follow(interface, packet, &key),
+            None => self.without_session(interface, packet),
         }
     }
 

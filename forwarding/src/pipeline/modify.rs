@@ -1,15 +1,15 @@
-//! A known session under a changed plan: what was decided when it began is decided again.
+//! Revalidates a session after a change of policy, routes or next-hop state.
 //!
-//! - *It may not be any more*: it ends, and its next packet hears what a first one would.
-//! - *It has no route*: its packets end, and it waits. Routes come back, and a connection outlives minutes without them.
-//! - *Another way, and the outside knows it by the same address*: it goes on there.
-//! - *Another address*: whoever is outside would not know it again. So it stays where it is, like a guest who finishes
-//!   his meal in a room that takes no new ones, until that way is gone or its next hop does not answer.
+//! - *Policy refuses it*: it ends.
+//! - *It has no route*: its packets are dropped, and it waits for one.
+//! - *Another next hop with the same source address*: it moves.
+//! - *Another source NAT address*: the remote host would not recognize it, so it stays while its next hop is live. Then it
+//!   ends: the next UDP packet opens a new session, and TCP is reset.
 
 use std::net::IpAddr;
 
 use session::table::{Hops, Session, Slot};
-use types::{Direction, Hop};
+use types::{Direction, Hop, TcpState};
 
 use super::{Packet, Pipeline};
 use crate::lives::{Ending, Modification};
@@ -25,6 +25,8 @@ pub(crate) enum Fate {
     Moves(Hops),
     /// It has been given other waypoints.
     Rewired,
+    /// Its uplink is dead, and the live one has another source address.
+    Aborted,
     /// It would not be opened like this any more.
     Ends,
 }
@@ -50,6 +52,10 @@ impl<O: Outbox> Pipeline<'_, O> {
                 self.state.table.reroute(slot, hops, self.env.now);
                 Modification::Route
             }
+            Fate::Aborted => {
+                self.abort(slot);
+                Modification::Policy
+            }
             Fate::Ends => {
                 self.end(slot, Ending::Policy);
                 Modification::Policy
@@ -64,14 +70,19 @@ impl<O: Outbox> Pipeline<'_, O> {
         let Some(interface) = topology.by_giid(session.arrives_at(Direction::Forward)) else {
             return Fate::Ends;
         };
-        let Ok(wanted) = self.decide(interface, &session.key(Direction::Forward)) else {
+        let Ok(decision) = self.env.decide(interface, &session.key(Direction::Forward)) else {
             return Fate::Ends;
         };
         let now = session.hops();
+        let is_live = |hop| self.env.routing.next_hops.is_live(hop);
+        let wanted = decision.path.ok().map(|it| (it.hops, it.external));
         let hops = match wanted {
             Some((wanted, external)) if external == hidden_by(session) => wanted,
             Some(_) | None if !self.is_open(now.forward, hidden_by(session)) => return Fate::Ends,
-            Some(_) if now.forward.is_closed() => return Fate::Ends,
+            Some(_) if now.forward.is_closed() => return Fate::Aborted,
+            Some((wanted, _)) if is_live(wanted.forward) && !is_live(now.forward) => {
+                return Fate::Aborted;
+            }
             Some((wanted, _)) => Hops {
                 forward: now.forward,
                 ..wanted
@@ -121,14 +132,59 @@ impl<O: Outbox> Pipeline<'_, O> {
             return false;
         }
         let ingress = self.env.topology.interface(packet.ingress);
-        let wanted = ingress.and_then(|ingress| self.decide(ingress, &key).ok()?);
-        let leaves = wanted.is_some_and(|(hops, _)| !is_dead(hops.forward));
+        let wanted = ingress.and_then(|ingress| self.env.decide(ingress, &key).ok()?.path.ok());
+        let leaves = wanted.is_some_and(|it| !is_dead(it.hops.forward));
         if let Some(hit) = known.filter(|_| leaves) {
             self.end(hit.slot, Ending::Policy);
             self.env.counters.modify(Modification::Policy);
             self.state.unteach(self.out);
         }
         leaves
+    }
+
+    /// Ends a session and resets its TCP connection at the initiator.
+    ///
+    /// A valid RST needs a sequence number, which sessions do not track. So the initiator gets a SYN, replies with a challenge
+    /// ACK (RFC 5961 §4), and that ACK is answered with the RST.
+    fn abort(&mut self, slot: Slot) {
+        let env = self.env;
+        // Leaves the fast path now. The removal of an ended session is batched, and the ACK could come first.
+        if let Some(hops) = self.state.table.get(slot).map(Session::hops) {
+            self.state.table.reroute(
+                slot,
+                Hops {
+                    forward: hops.forward.closed(),
+                    ..hops
+                },
+                env.now,
+            );
+            self.state.unteach(self.out);
+        }
+        if let Some(session) = self.state.table.get(slot)
+            && matches!(
+                session.tcp_state(),
+                Some(TcpState::Established | TcpState::FinWait(_))
+            )
+        {
+            let (key, back) = (
+                session.key(Direction::Forward),
+                session.hop(Direction::Reverse),
+            );
+            self.state.aborted.is_new(&key);
+            let neighbor = env.neighbors.get(&NeighborKey {
+                interface: back.interface,
+                ip: back.neighbor,
+            });
+            if let Some((neighbor, interface)) = neighbor.zip(env.topology.by_giid(back.interface))
+            {
+                let from = (interface.forwarding_mac(key.dst.ip), key.dst.ip);
+                let (to, ports) = ((neighbor.mac(), key.src.ip), (key.dst.port, key.src.port));
+                if wire::build::tcp_syn(&mut self.state.scratch, from, to, ports, 0).is_some() {
+                    self.send_own(interface);
+                }
+            }
+        }
+        self.end(slot, Ending::Policy);
     }
 
     pub(super) fn end(&mut self, slot: Slot, why: Ending) {

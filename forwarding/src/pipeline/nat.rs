@@ -22,18 +22,32 @@ impl<O: Outbox> Pipeline<'_, O> {
         external: IpAddr,
     ) -> Result<Endpoint, DropReason> {
         let mut nat = self.env.shared.nat.lock();
-        let mapping = nat.map(key.protocol, key.src, external, self.env.now);
+        let mapping = nat.map_flow(key, external, self.env.now);
         let wants_blocks = nat.take_low_water();
         drop(nat);
         self.state.low_blocks.extend(wants_blocks);
-        Ok(mapping?.outside)
+        if mapping != Err(DropReason::NatExhausted) {
+            return mapping;
+        }
+        let evicted = self
+            .evict(key, session::Shortage::Ports(external))
+            .ok_or(DropReason::NatExhausted)?;
+        // Under one lock, so that no other shard takes the port in between.
+        let (mut nat, outside) = (self.env.shared.nat.lock(), evicted.reverse.dst);
+        nat.release_flow(&evicted.context(), outside, self.env.now);
+        match nat.reserve_flow(key, outside, self.env.now) {
+            nat::Reserved::Fresh | nat::Reserved::Shared => Ok(outside),
+            nat::Reserved::Conflict { .. } | nat::Reserved::Foreign => {
+                Err(DropReason::NatExhausted)
+            }
+        }
     }
 
     /// Gives a mapping back whose session was not opened.
     pub(super) fn unmap_source(&mut self, key: &FlowKey, outside: Endpoint) {
         if outside != key.src {
             let mut nat = self.env.shared.nat.lock();
-            nat.release(key.protocol, key.src, outside, self.env.now);
+            nat.release_flow(key, outside, self.env.now);
         }
     }
 
@@ -58,12 +72,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         error: &IcmpError,
         key: &FlowKey,
     ) -> Result<Outcome, DropReason> {
-        let hit = self
-            .state
-            .table
-            .lookup(key)
-            .ok_or(DropReason::UnsolicitedIcmp)?;
-        self.check_side(hit, interface.plan.giid)?;
+        let Some(hit) = self.state.table.lookup(key) else {
+            return self.pass_one_armed(interface, packet);
+        };
+        self.check_side(hit, interface)?;
         if self.is_foreign(hit) {
             return self.cross(interface, packet);
         }

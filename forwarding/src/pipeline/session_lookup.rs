@@ -2,7 +2,7 @@
 
 use session::Segment;
 use session::table::Hit;
-use types::{DropReason, FlowKey, Giid, Protocol};
+use types::{DropReason, FlowKey, Protocol};
 use wire::{IpPacket, Payload};
 
 use super::{Fate, Outcome, Packet, Pipeline};
@@ -30,7 +30,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         let hit = match known {
             Some(hit) => {
-                self.check_side(hit, interface.plan.giid)?;
+                self.check_side(hit, interface)?;
                 if self.is_foreign(hit) {
                     return self.cross(interface, packet);
                 }
@@ -77,23 +77,25 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn has_inside(&self, interface: &Interface, key: &FlowKey) -> bool {
         !interface.plan.source_nat
             && matches!(key.protocol, Protocol::TCP | Protocol::UDP)
-            && self.env.shared.steering.inside_of(key).is_some()
+            && self.env.shared.steering.is_mapped(key)
     }
 
-    /// A session's packets come from where it was opened, or to where it was opened: whoever sends
-    /// them from elsewhere has forged his address.
-    pub(super) fn check_side(&self, hit: Hit, ingress: Giid) -> Result<(), DropReason> {
+    /// Refuses a packet of a session on another interface than expected, unless it passes the reverse path check there.
+    pub(super) fn check_side(&self, hit: Hit, interface: &Interface) -> Result<(), DropReason> {
         let session = self
             .state
             .table
             .get(hit.slot)
             .ok_or(DropReason::MartianSource)?;
-        let expected = session.arrives_at(hit.direction);
-        if expected == ingress {
-            Ok(())
-        } else {
-            Err(DropReason::MartianSource)
+        if session.arrives_at(hit.direction) == interface.plan.giid {
+            return Ok(());
         }
+        if session.peered().is_some() {
+            return Err(DropReason::MartianSource);
+        }
+        self.env
+            .return_hop(interface, &session.key(hit.direction))
+            .map(drop)
     }
 }
 

@@ -29,9 +29,16 @@ impl<O: Outbox> Pipeline<'_, O> {
         self.state.unteach(self.out);
         if let Some(session) = self.state.table.get(hit.slot) {
             let hop = session.hop(hit.direction);
+            let ingress = session.arrives_at(hit.direction);
+            // On an asymmetric path, this packet has the MAC address of another interface.
+            let expected = self
+                .env
+                .topology
+                .by_giid(ingress)
+                .filter(|it| it.port != packet.ingress);
             self.out.teach(&Shortcut {
-                ingress: session.arrives_at(hit.direction),
-                mac: packet.ip.dst_mac,
+                ingress,
+                mac: expected.map_or(packet.ip.dst_mac, |it| it.forwarding_mac(packet.ip.dst)),
                 arrives: session.key(hit.direction),
                 leaves: session.outgoing(hit.direction),
                 waypoint: waypoint(session, hit.direction),

@@ -82,12 +82,11 @@ impl RxBatch {
     /// header becomes an empty frame, which parsing refuses.
     pub(super) fn filled(&mut self, received: usize) {
         let start = self.frames.len() * STRIDE;
-        let header = self
+        let slot = self
             .storage
-            .get(start..)
-            .and_then(|slot| slot.first_chunk::<{ VnetHeader::LEN }>());
-        if let Some(header) = header {
-            let offload = VnetHeader::from_bytes(*header).offload();
+            .get_mut(start..start + received.max(VnetHeader::LEN));
+        if let Some((header, frame)) = slot.and_then(|slot| slot.split_first_chunk_mut()) {
+            let offload = VnetHeader::from_bytes(*header).finish_inner_checksum(frame);
             self.frames
                 .push((received.saturating_sub(VnetHeader::LEN), offload));
         }

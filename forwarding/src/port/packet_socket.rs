@@ -39,6 +39,7 @@ pub struct Fanout {
 pub(super) struct PacketSocket {
     fd: OwnedFd,
     ifindex: c_int,
+    bypasses_qdisc: bool,
 }
 
 impl PacketSocket {
@@ -49,6 +50,7 @@ impl PacketSocket {
         let socket = Self {
             fd: socket.into(),
             ifindex: c_int::try_from(ifindex).map_err(io::Error::other)?,
+            bypasses_qdisc: true,
         };
         socket.set(libc::SOL_PACKET, libc::PACKET_VNET_HDR, &1_i32)?;
         socket.set(libc::SOL_PACKET, libc::PACKET_IGNORE_OUTGOING, &1_i32)?;
@@ -62,6 +64,18 @@ impl PacketSocket {
         socket.set_buffer(libc::SO_RCVBUFFORCE, libc::SO_RCVBUF, RECEIVE_BUFFER)?;
         socket.set_buffer(libc::SO_SNDBUFFORCE, libc::SO_SNDBUF, SEND_BUFFER)?;
         Ok(socket)
+    }
+
+    /// Prepares to send a frame with this `offload`.
+    ///
+    /// With `PACKET_QDISC_BYPASS` the kernel drops a frame that the device cannot segment. The first large frame turns the
+    /// bypass off for good, so that small frames do not overtake large ones.
+    pub(super) fn prepare_for(&mut self, offload: super::Offload) {
+        if self.bypasses_qdisc && matches!(offload, super::Offload::Segments(_)) {
+            self.bypasses_qdisc = self
+                .set(libc::SOL_PACKET, libc::PACKET_QDISC_BYPASS, &0_i32)
+                .is_err();
+        }
     }
 
     /// Binds to the device: for every frame, or to send only.
@@ -162,6 +176,7 @@ impl PacketSocket {
         Ok(Self {
             fd: self.fd.try_clone()?,
             ifindex: self.ifindex,
+            bypasses_qdisc: self.bypasses_qdisc,
         })
     }
 

@@ -99,6 +99,7 @@ impl Port for PnetPort {
         if self.queue.is_full_for(frame) {
             self.transmit();
         }
+        self.socket.prepare_for(offload);
         self.queue.push(frame, offload);
     }
 

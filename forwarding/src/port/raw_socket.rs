@@ -80,6 +80,7 @@ impl Port for RawSocket {
         if self.queue.is_full_for(frame) {
             self.transmit();
         }
+        self.socket.prepare_for(offload);
         self.queue.push(frame, offload);
     }
 

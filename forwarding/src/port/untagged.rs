@@ -1,10 +1,14 @@
 //! Frames of other networks stay out of packet sockets.
 
-/// A program for the socket that lets only frames without a VLAN tag in. The kernel has taken the tag off by then, and
+/// A program for the socket that admits untagged and priority-tagged (VLAN 0) frames. The kernel has taken the tag off by then, and
 /// what belongs to another network would look like ours.
-pub(super) const UNTAGGED_ONLY: [libc::sock_filter; 4] = [
+pub(super) const UNTAGGED_ONLY: [libc::sock_filter; 7] = [
     // The word at SKF_AD_OFF + SKF_AD_VLAN_TAG_PRESENT, which stands for "there was a tag".
     instruction(LOAD_WORD, 0, 0xffff_f000 + 48),
+    instruction(IF_EQUAL, 4, 0),
+    // SKF_AD_VLAN_TAG, without the priority bits.
+    instruction(LOAD_WORD, 0, 0xffff_f000 + 44),
+    instruction(AND, 0, 0xfff),
     instruction(IF_EQUAL, 1, 0),
     instruction(RETURN, 0, 0),
     instruction(RETURN, 0, u32::MAX),
@@ -14,6 +18,8 @@ pub(super) const UNTAGGED_ONLY: [libc::sock_filter; 4] = [
 const LOAD_WORD: u16 = 0x20;
 const IF_EQUAL: u16 = 0x15;
 const RETURN: u16 = 0x06;
+/// `BPF_ALU | BPF_AND | BPF_K`.
+const AND: u16 = 0x54;
 
 /// `skip`: instructions to leave out when a comparison holds.
 const fn instruction(code: u16, skip: u8, k: u32) -> libc::sock_filter {

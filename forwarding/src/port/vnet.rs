@@ -122,6 +122,29 @@ impl VnetHeader {
         }
     }
 
+    /// Completes a missing checksum inside a tunnel, which the pipeline would not find. Returns what is left to do.
+    pub(super) fn finish_inner_checksum(self, frame: &mut [u8]) -> Offload {
+        let (offload, start) = (self.offload(), usize::from(self.checksum_start));
+        let outer = if frame.get(12..14) == Some(&[0x08, 0]) {
+            14 + 20
+        } else {
+            14 + 40
+        };
+        if offload != Offload::ChecksumMissing || start <= outer {
+            return offload;
+        }
+        let message = frame.get_mut(start..).unwrap_or_default();
+        let checksum = wire::checksum::Sum::new().bytes(message).checksum();
+        let Some(field) = message
+            .get_mut(usize::from(self.checksum_offset)..)
+            .and_then(|it| it.first_chunk_mut())
+        else {
+            return offload;
+        };
+        *field = if checksum == 0 { 0xffff } else { checksum }.to_be_bytes();
+        Offload::None
+    }
+
     /// The header for a frame that leaves: only large frames leave the kernel something to do.
     pub const fn for_transmit(offload: Offload) -> Self {
         match offload {

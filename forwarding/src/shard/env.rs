@@ -51,9 +51,8 @@ impl Env {
         key: &FlowKey,
         suits: impl Fn(Giid) -> bool,
     ) -> Option<Hop> {
-        let configured = &self.topology.plan.fib;
-        let path = configured.path_with(&self.routing.fib, destination)?;
-        path.hop(destination, key, suits)
+        self.routing
+            .hop(&self.topology.plan.fib, destination, key, suits)
     }
 
     /// This node's part on `interface`.

@@ -82,7 +82,7 @@ fn who_has_waited_too_long_will_send_again() {
 #[test]
 fn a_tenant_that_floods_waits_behind_itself() {
     let mut plan = plan(NodeId(1), 1);
-    plan.max_sessions = 100_000;
+    plan.limits.max_sessions = 100_000;
     for (interface, tenant) in plan.interfaces.iter_mut().zip(["flood", "none", "staff"]) {
         interface.tenant = Some(Name::from(tenant));
     }

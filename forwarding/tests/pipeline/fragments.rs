@@ -23,7 +23,11 @@ fn fragments() -> [Vec<u8>; 3] {
 
 /// The same as they leave.
 fn translated(external: u16) -> [Vec<u8>; 3] {
-    let build = Build::new(WAN_VIRTUAL, SERVER_MAC, EXTERNAL, SERVER).ttl(63);
+    // The client's identification plus its offset.
+    let build = Build {
+        id: 0x5023,
+        ..Build::new(WAN_VIRTUAL, SERVER_MAC, EXTERNAL, SERVER).ttl(63)
+    };
     let datagram = build.datagram(external, 53, &[9; 100]);
     [
         build.clone().fragment(0, true).ip(17, &datagram[..40]),

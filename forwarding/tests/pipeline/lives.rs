@@ -38,7 +38,7 @@ fn each_session_ends_for_one_reason() {
     bench.advance(Duration::from_hours(3));
     while bench.shards[0].expire(&mut bench.out) {}
     let lives = &bench.counters[0].lives;
-    assert_eq!(Ending::ALL.map(|it| lives.ended(it)), [1, 1, 1, 0, 0, 0]);
+    assert_eq!(Ending::ALL.map(|it| lives.ended(it)), [1, 1, 1, 0, 0, 0, 0]);
     assert_eq!(lives.spans().sum, Duration::from_hours(9));
 }
 

@@ -9,6 +9,8 @@
 )]
 
 mod apart;
+mod asymmetric;
+mod capacity;
 mod first_packets;
 mod fragments;
 mod listing;
@@ -17,7 +19,9 @@ mod local;
 mod modify;
 mod moving;
 mod nat;
+mod next_hops;
 mod path;
+mod portless;
 mod routing;
 mod steering;
 mod support;

@@ -240,9 +240,9 @@ fn addresses_that_cannot_be_are_refused() {
 }
 
 #[test]
-fn protocols_without_ports_are_not_carried() {
+fn transit_vrrp_and_unsolicited_replies_are_not_carried() {
     let mut bench = Bench::active();
-    let frame = from_client(DMZ_HOST).ip(47, &[0; 16]);
+    let frame = from_client(DMZ_HOST).ip(112, &[0; 16]);
     assert_eq!(
         bench.receive(LAN, frame),
         Err(DropReason::UnsupportedProtocol)

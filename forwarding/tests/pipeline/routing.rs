@@ -113,6 +113,7 @@ fn speaking() -> Bench {
         ..Speaker::default()
     };
     bench.shared.routing.store(Arc::new(Routing {
+        next_hops: Arc::default(),
         fib: Fib::default(),
         speaker: Some(Arc::new(speaker)),
     }));
@@ -137,10 +138,11 @@ fn learn(bench: &mut Bench, prefixes: &[&str]) {
         let target = Target::hop(Giid(2), SERVER.parse().ok());
         fib.offer(prefix.parse().unwrap(), Path::new(Origin::Bgp, 20, target));
     }
-    bench
-        .shared
-        .routing
-        .store(Arc::new(Routing { fib, speaker: None }));
+    bench.shared.routing.store(Arc::new(Routing {
+        next_hops: Arc::default(),
+        fib,
+        speaker: None,
+    }));
     bench.begin();
     bench.sent();
 }

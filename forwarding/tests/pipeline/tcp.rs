@@ -120,3 +120,40 @@ fn a_connection_without_a_session_counts_once_and_not_while_that_may_come() {
         2
     );
 }
+
+/// RFC 7857 §2.2.
+#[test]
+fn data_revives_a_session_after_a_stray_reset_and_a_takeover() {
+    for strays in [&[RST][..], &[RST, SYN]] {
+        let mut first = Bench::active();
+        let outside = first.handshake(40_000);
+        for flags in strays {
+            first.pass(
+                LAN,
+                from_client(SERVER).tcp((40_000, 443), *flags, 9_999_999, 0, b""),
+            );
+        }
+        let mut second = first.fail_over();
+        for bench in [&mut first, &mut second] {
+            assert_eq!(bench.sessions_after(200), 1);
+            bench.pass(WAN, from_server().tcp((443, outside), ACK, 10, 2, b"data"));
+            assert_eq!(bench.sessions_after(1_800), 1);
+        }
+    }
+}
+
+#[test]
+fn a_takeover_during_the_handshake_leaves_an_established_session() {
+    let mut first = Bench::active();
+    let syn = first.pass(LAN, from_client(SERVER).tcp((40_000, 443), SYN, 1, 0, b""));
+    let mut second = first.fail_over();
+    second.pass(
+        LAN,
+        from_client(SERVER).tcp((40_000, 443), ACK, 2, 10, b"x"),
+    );
+    second.pass(
+        WAN,
+        from_server().tcp((443, source_port(&syn)), ACK, 10, 3, b""),
+    );
+    assert_eq!(second.sessions_after(1_800), 1);
+}

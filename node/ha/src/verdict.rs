@@ -19,8 +19,8 @@ mod routing;
 pub use checks::DISK_LOW_PERCENT;
 pub(crate) use checks::WITNESS_SILENT;
 pub use facts::{
-    LinkFacts, Maintenance, NodeFacts, PairFacts, PeerFacts, Quorum, StorageFacts, Untried,
-    WitnessFacts,
+    LinkFacts, Maintenance, NodeFacts, PairFacts, PeerFacts, Quorum, StorageFacts, TrafficFaults,
+    Untried, WitnessFacts,
 };
 pub use groups::GroupFacts;
 pub use routing::RoutingLack;
@@ -113,15 +113,22 @@ pub enum Check {
     Clocks,
     /// The routing stack runs where it should and has converged, and the standby has what it has learnt.
     Routing,
+    /// No new session was refused lately for lack of a NAT port.
+    NatPorts,
+    /// No new session was refused lately because the table was full.
+    SessionTable,
+    /// Every service and static route has a live next hop.
+    NextHop,
 }
 
 impl Check {
     /// In their order.
     #[rustfmt::skip]
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 25] = [
         Self::Maintenance, Self::Roles, Self::Quorum, Self::Groups, Self::Peer, Self::Standby, Self::HaLinks, Self::Witness,
         Self::Interfaces, Self::Devices, Self::Neighbors, Self::Conditions, Self::Addresses, Self::Configuration, Self::Replication, Self::Refusals,
         Self::Drift, Self::Storage, Self::Candidates, Self::Drill, Self::Clocks, Self::Routing,
+        Self::NatPorts, Self::SessionTable, Self::NextHop,
     ];
 
     /// The word that commands print.
@@ -149,6 +156,9 @@ impl Check {
             Self::Drill => "drill",
             Self::Clocks => "clocks",
             Self::Routing => "routing",
+            Self::NatPorts => "nat-ports",
+            Self::SessionTable => "session-table",
+            Self::NextHop => "next-hop",
         }
     }
 }

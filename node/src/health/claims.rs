@@ -32,6 +32,7 @@ impl Watchman {
     ) -> (Vec<String>, Vec<String>) {
         let mut contested = self.contested(statuses, memory, now);
         contested.extend(older_routers(statuses, now));
+        contested.extend(foreign_routers(statuses, now));
         (contested, self.kernel_addresses.borrow().clone())
     }
 
@@ -124,6 +125,20 @@ fn older_routers(statuses: &[Arc<GroupStatus>], now: Instant) -> Vec<String> {
              to version 3",
             older.address, member.vrid, member.device, older.priority
         )
+    });
+    found.collect()
+}
+
+/// Routers that use one of our VRIDs for other addresses.
+fn foreign_routers(statuses: &[Arc<GroupStatus>], now: Instant) -> Vec<String> {
+    let members = statuses.iter().flat_map(|status| &status.members);
+    let found = members.filter_map(|member| {
+        let (source, _) = member.foreign_router.filter(|(_, until)| now < *until)?;
+        Some(format!(
+            "router {source} uses VRID {} on {} for other addresses; it is ignored, but may have the same virtual MAC address, so \
+             change one of the VRIDs",
+            member.vrid, member.device
+        ))
     });
     found.collect()
 }

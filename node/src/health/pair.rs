@@ -90,6 +90,7 @@ impl Watchman {
                 .map(|(since_look, ago)| since_look + ago),
             storage,
             keeps_candidates: self.cluster.control.lineage().no_room,
+            traffic: self.traffic_faults(&mut memory.drops, now),
             routing: self.routing.borrow().lacks.clone(),
         }
     }

@@ -2,7 +2,6 @@
 
 use super::Desk;
 use super::stats::exact;
-use crate::plan::forwarding::MAX_SESSIONS;
 
 /// One such thing.
 pub(crate) struct Table {
@@ -30,7 +29,7 @@ impl Desk {
             table(
                 "sessions",
                 self.data_plane.counts().sessions,
-                MAX_SESSIONS as u64,
+                self.data_plane.max_sessions(),
             ),
             table("neighbors", neighbors, forwarding::MAX_NEIGHBORS as u64),
         ];

@@ -261,7 +261,13 @@ impl Found<'_> {
 
     /// Both nodes have the same in them.
     fn tables(&mut self) {
-        for table in self.desk.tables() {
+        // NAT ports are shared once all are in use; `nat-ports` reports a real shortage.
+        for table in self
+            .desk
+            .tables()
+            .iter()
+            .filter(|it| !it.name.starts_with("source-nat/"))
+        {
             let reading = Reading::of(table.percent(), TABLES.0, TABLES.1);
             if reading != Reading::Low {
                 let (name, used, limit) = (&table.name, table.used, table.limit);

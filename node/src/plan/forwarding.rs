@@ -14,8 +14,6 @@ use types::{GroupId, InterfaceAddress, NodeId};
 use super::redundancy::Grouping;
 use super::{peers, policy, routes};
 
-/// Sessions that a node holds at most; at some 300 bytes each this is half a gigabyte.
-pub(crate) const MAX_SESSIONS: usize = 1 << 20;
 /// `automatic` never starts more session processors than this (ssr-model section 5.1).
 const MAX_AUTOMATIC: usize = 16;
 /// Cores that `automatic` leaves to the heartbeat thread, consensus and the operators.
@@ -61,7 +59,7 @@ pub(crate) fn compile(
         policy: Arc::new(policy::compile(authority, router, node)),
         fib: Arc::new(computed.fib),
         peers: Arc::new(peers::compile(authority, router, node)),
-        max_sessions: MAX_SESSIONS,
+        limits: router.session_limits,
     };
     (plan, computed.unresolved)
 }

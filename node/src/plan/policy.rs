@@ -22,7 +22,7 @@ pub(super) fn compile(authority: &Authority, router: &Router, node: &Node) -> se
             .iter()
             .map(|tenant| self::tenant(tenant, node))
             .collect(),
-        session_types: session_types(&authority.session_types),
+        session_types: with_dns(session_types(&authority.session_types), router.dns_timeout),
         default_timeouts: default_timeouts(&authority.session_types),
     })
 }
@@ -119,6 +119,7 @@ fn transports(from: &Transport) -> Vec<to::Transport> {
         TransportProtocol::Tcp => Protocol::TCP,
         TransportProtocol::Udp => Protocol::UDP,
         TransportProtocol::Icmp => Protocol::ICMP,
+        TransportProtocol::Other(number) => Protocol(number),
     };
     if from.ports.is_empty() {
         return vec![to::Transport::all_ports(protocol)];
@@ -141,6 +142,29 @@ fn session_types(from: &SessionTypes) -> Vec<to::SessionTypeInput> {
             timeouts: timeouts(kind.timeouts),
         })
         .collect()
+}
+
+/// Adds the router's `dns-timeout`, unless a configured session-type covers DNS.
+fn with_dns(mut types: Vec<to::SessionTypeInput>, timeout: Duration) -> Vec<to::SessionTypeInput> {
+    const DNS: u16 = 53;
+    if !types
+        .iter()
+        .flat_map(|it| &it.transports)
+        .any(|it| it.covers(Protocol::UDP, DNS))
+    {
+        types.push(to::SessionTypeInput {
+            name: "dns".into(),
+            transports: vec![to::Transport {
+                protocol: Protocol::UDP,
+                ports: DNS..=DNS,
+            }],
+            timeouts: to::Timeouts {
+                initial_ms: millis(timeout),
+                established_ms: millis(timeout),
+            },
+        });
+    }
+    types
 }
 
 fn default_timeouts(from: &SessionTypes) -> to::DefaultTimeouts {

@@ -1,6 +1,6 @@
 //! What the routing actor shows of itself: to the data plane, to the watchman and to operators.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +34,8 @@ pub(crate) struct View {
     pub(crate) stack: Option<StackView>,
     pub(crate) sweeps: Vec<Swept>,
     pub(crate) lacks: Vec<RoutingLack>,
+    /// Services and routes without a live next hop.
+    pub(crate) unreachable: BTreeSet<String>,
     /// The node has sessions that no other one would go on with.
     pub(crate) speaks_for_itself: bool,
     /// With the role it would have routes, as far as it can know.
@@ -105,7 +107,9 @@ impl View {
             routing: Routing {
                 fib: moment.fib,
                 speaker: here.and_then(Here::speaker),
+                next_hops: Arc::clone(&router.next_hops.state),
             },
+            unreachable: BTreeSet::new(),
             stack,
             sweeps: router.sweeps.iter().cloned().collect(),
             lacks,

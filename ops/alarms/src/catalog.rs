@@ -121,9 +121,9 @@ pub static CATALOG: &[Definition] = &[
     },
     Definition {
         kind: "table-full", category: Category::Platform, severity: Severity::Major, seconds: (1, 5),
-        cause: "More than 90 % of the session table, of the neighbour table, or of the ports of an address for source NAT are in use; it clears at 80 %.",
+        cause: "More than 90 % of the session table or the neighbour table is in use; it clears at 80 %.",
         impact: "When all are, new sessions are refused, or new hosts not found.",
-        next_step: "'tandem show stats aggregate-session by-tenant' and 'by-service' say whose the sessions are; shorten their timeouts, or give a nat-pool more addresses.",
+        next_step: "'tandem show stats aggregate-session by-tenant' and 'by-service' say whose the sessions are; shorten their timeouts, or raise max-sessions.",
     },
     Definition {
         kind: "version", category: Category::Asset, severity: Severity::Critical, seconds: (5, 0),
@@ -315,6 +315,24 @@ pub static CATALOG: &[Definition] = &[
         kind: "routing", category: Category::Redundancy, severity: Severity::Major, seconds: (10, 5),
         cause: "The routing stack does not run or has not converged, or the standby lacks its routes.",
         impact: "Routes may be missing, now or after a takeover.",
+        next_step: "'tandem show ha' says what to do.",
+    },
+    Definition {
+        kind: "nat-ports", category: Category::Platform, severity: Severity::Critical, seconds: (1, 2),
+        cause: "A new session found no source NAT port for its destination in the last 10 s.",
+        impact: "New sessions to that destination are refused, those of the busiest hosts first.",
+        next_step: "'tandem show ha' says what to do.",
+    },
+    Definition {
+        kind: "session-table", category: Category::Platform, severity: Severity::Critical, seconds: (1, 2),
+        cause: "A new session found the session table full in the last 10 s.",
+        impact: "New sessions are refused, those of the busiest hosts first.",
+        next_step: "'tandem show ha' says what to do.",
+    },
+    Definition {
+        kind: "next-hop", category: Category::Interface, severity: Severity::Critical, seconds: (1, 2),
+        cause: "Every next hop of a service or static route has lost its link or fails its probes.",
+        impact: "Traffic to these destinations is probably lost.",
         next_step: "'tandem show ha' says what to do.",
     },
 ];

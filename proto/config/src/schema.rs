@@ -27,6 +27,7 @@ pub mod peer;
 pub mod policy;
 pub mod router;
 pub mod routing;
+pub mod sessions;
 
 pub use kind::{Fault, Kind};
 

@@ -13,10 +13,12 @@ impl ClusterVersion {
     pub const V13: Self = Self(13);
     /// Adds the committed cluster version, and [extensions](crate::extensions).
     pub const V14: Self = Self(14);
+    /// Adds the settings `sessions` and `ip-protocol`.
+    pub const V15: Self = Self(15);
     /// The oldest version that this build supports.
     pub const OLDEST: Self = Self::V13;
     /// The newest version that this build supports.
-    pub const NEWEST: Self = Self::V14;
+    pub const NEWEST: Self = Self::V15;
 }
 
 /// The version of a cluster that has committed none.

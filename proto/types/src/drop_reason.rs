@@ -51,10 +51,10 @@ drop_reasons! {
     UnknownEtherType "unknown-ethertype" "Neither IPv4, IPv6 nor ARP.",
     Malformed "malformed" "A header is truncated, contradicts itself or has a wrong length.",
     BadChecksum "bad-checksum" "The checksum of an IPv4 header, an ICMP error or a neighbour discovery message is wrong.",
-    MartianSource "martian-source" "The source address can never be a sender (multicast, loopback, our own).",
+    MartianSource "martian-source" "The source is multicast, loopback or one of the router's addresses, or it fails the reverse path check.",
     MartianDestination "martian-destination" "The destination address is never routed (loopback, link-local, unspecified).",
     Multicast "multicast" "Multicast or broadcast that no actor here listens to.",
-    UnsupportedProtocol "unsupported-protocol" "An IP protocol that sessions do not carry (not TCP, UDP, ICMP).",
+    UnsupportedProtocol "unsupported-protocol" "Transit VRRP, or a protocol other than TCP, UDP and ICMP that is addressed to the router or routed to a peer.",
     UnsupportedExtension "unsupported-extension" "An IPv6 extension header that a router must not pass, or a source route.",
     NoService "no-service" "No service covers the destination address and port.",
     AccessDenied "access-denied" "The service's access policy does not admit the tenant.",
@@ -66,7 +66,7 @@ drop_reasons! {
     InvalidTcp "invalid-tcp" "TCP flags that no connection sends together.",
     UnsolicitedIcmp "unsolicited-icmp" "An ICMP error or reply that belongs to no session.",
     UnsolicitedInbound "unsolicited-inbound" "Traffic to a translated address that no session expects.",
-    NatExhausted "nat-exhausted" "No free port is left in this node's blocks of the address.",
+    NatExhausted "nat-exhausted" "Every port of the source NAT address is in use for this destination.",
     SessionTableFull "session-table-full" "The session table has reached its limit.",
     NeighborPending "neighbor-pending" "Too many packets already wait for this neighbour's MAC address.",
     NeighborUnreachable "neighbor-unreachable" "The next hop did not answer ARP or neighbour solicitation.",
@@ -86,6 +86,11 @@ drop_reasons! {
     MetadataForged "metadata-forged" "Metadata with a wrong signature: another key, or clocks more than two seconds apart.",
     MetadataStale "metadata-stale" "Signed metadata that has come before, is outdated, or was written for another session.",
     WaypointConflict "waypoint-conflict" "A peer's session has the addresses and ports of another one, or no waypoint is free (max-way-points).",
+    HostLimit "host-limit" "The source address has reached max-sessions-per-host.",
+    NatConflict "nat-conflict" "Another host already uses this portless protocol with the same destination through source NAT.",
+    NatNoAddress "nat-no-address" "The egress interface has source-nat but no address of the packet's family.",
+    RelayDenied "relay-denied" "The packet came from an uplink and its route leads back to an uplink.",
+    ReceiveOverrun "receive-overrun" "The kernel dropped the frame because the receive queue of a session processor was full.",
 }
 
 impl fmt::Display for DropReason {
@@ -107,8 +112,14 @@ impl Default for DropCounters {
 impl DropCounters {
     /// One more packet ended for `reason`.
     pub fn count(&self, reason: DropReason) {
+        self.add(reason, 1);
+    }
+
+    /// Counts several packets at once.
+    #[inline]
+    pub fn add(&self, reason: DropReason, packets: u64) {
         if let Some(counter) = self.0.get(reason as usize) {
-            counter.fetch_add(1, Ordering::Relaxed);
+            counter.fetch_add(packets, Ordering::Relaxed);
         }
     }
 

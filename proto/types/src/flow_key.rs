@@ -24,6 +24,12 @@ impl Protocol {
     /// VRRP (RFC 9568).
     pub const VRRP: Self = Self(112);
 
+    /// Whether sessions of this protocol are identified by their addresses alone, as for ESP and GRE.
+    #[must_use]
+    pub const fn is_portless(self) -> bool {
+        !matches!(self, Self::TCP | Self::UDP | Self::ICMP | Self::ICMPV6)
+    }
+
     /// Whether it is ICMP of either version.
     pub const fn is_icmp(self) -> bool {
         matches!(self, Self::ICMP | Self::ICMPV6)
@@ -77,7 +83,7 @@ pub struct FlowKey {
     pub src: Endpoint,
     /// Where the packet goes.
     pub dst: Endpoint,
-    /// TCP, UDP, ICMP, ICMPv6.
+    /// The IP protocol. Both ports are zero if it [has none](Protocol::is_portless).
     pub protocol: Protocol,
 }
 

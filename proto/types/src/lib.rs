@@ -24,6 +24,7 @@ mod probe;
 pub mod retention;
 pub mod role;
 pub mod session;
+pub mod session_limits;
 pub mod stat;
 pub mod time;
 
@@ -43,4 +44,5 @@ pub use peering::{End, Peering};
 pub use probe::Probe;
 pub use role::{Coverage, EpochGate, GateCopy, Part, Parting, PeerState};
 pub use session::{Direction, Hop, IdleTimeouts, SessionChange, SessionRecord, TcpState, Volume};
+pub use session_limits::SessionLimits;
 pub use time::Instant;

@@ -172,8 +172,8 @@ impl IdleTimeouts {
     /// forged one must not tear a hole into a connection that goes on.
     pub const TRANSITORY_IDLE: Duration = Duration::from_mins(4);
 
-    /// How long a session in this state may be idle. What opens or closes has the shorter of the
-    /// protocol's time and the operator's.
+    /// The idle timeout in this state. A half-closed connection counts as established (RFC 7857 §2).
+    #[must_use]
     pub fn of(self, tcp: Option<TcpState>, is_established: bool) -> Duration {
         let initial = Duration::from_millis(u64::from(self.initial_ms));
         if !is_established {
@@ -181,11 +181,12 @@ impl IdleTimeouts {
         }
         let established = Duration::from_millis(u64::from(self.established_ms));
         match tcp {
-            None | Some(TcpState::Established) => established,
-            Some(TcpState::SynSent | TcpState::SynReceived) => initial,
-            Some(
-                TcpState::FinWait(_) | TcpState::Closing | TcpState::TimeWait | TcpState::Reset,
-            ) => established.min(Self::TRANSITORY_IDLE),
+            None | Some(TcpState::Established | TcpState::FinWait(_)) => established,
+            Some(TcpState::SynReceived) => initial,
+            // An established session is in `SynSent` after a RST and a SYN, which may both be stray.
+            Some(TcpState::SynSent | TcpState::Closing | TcpState::TimeWait | TcpState::Reset) => {
+                established.min(Self::TRANSITORY_IDLE)
+            }
         }
     }
 }

@@ -22,6 +22,7 @@ pub mod heartbeat;
 pub mod icmp;
 pub mod ipv4;
 pub mod ipv6;
+pub mod membership;
 pub mod ndp;
 pub mod packet;
 pub mod presence;

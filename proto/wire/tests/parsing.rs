@@ -289,9 +289,8 @@ fn an_error_with_a_wrong_checksum_is_dropped() {
 fn errors_about_packets_without_a_flow_belong_to_no_session() {
     let mut later = ip(v4(1), v4(2), 17, 64, 0, &UDP);
     later[7] = 3;
-    let gre = ip(v4(1), v4(2), 47, 64, 0, &[0; 8]);
     let error = ip(v4(1), v4(2), 1, 64, 0, &[3, 1, 0, 0, 0, 0, 0, 0]);
-    for quoted in [later, gre, error] {
+    for quoted in [later, error] {
         let payload = parse_ip(&error_frame(v4(9), v4(1), &quoted))
             .unwrap()
             .payload;
@@ -302,7 +301,9 @@ fn errors_about_packets_without_a_flow_belong_to_no_session() {
     let payload = parse_ip(&error_frame(v6(9), v6(1), &short))
         .unwrap()
         .payload;
-    assert_eq!(payload, Payload::OtherIcmp);
+    assert!(
+        matches!(payload, Payload::IcmpError(error) if error.embedded.key.protocol.is_portless())
+    );
     let cut_off = ip(v4(1), v4(2), 17, 64, 0, &UDP);
     let frame = error_frame(v4(9), v4(1), &cut_off[..27]);
     assert_eq!(parse(&frame), Err(DropReason::Malformed));

@@ -95,6 +95,7 @@ fn report(how: u8, input: &mut Input<'_>) -> Report {
 
 fn facts(name: &str, role: NodeRole) -> NodeFacts {
     NodeFacts {
+        traffic: ha::verdict::TrafficFaults::default(),
         name: name.to_owned(),
         role,
         active: (role == NodeRole::Active).then_some(Epoch(0x101)),

@@ -40,6 +40,13 @@ impl Grants {
         }
     }
 
+    /// A granted block, each with the same probability.
+    pub(super) fn any(&self, random: &mut Random) -> Option<Block> {
+        let skipped = random.below(self.granted.count_ones().max(1));
+        let rest = (0..skipped).fold(self.granted, |rest, _| rest & (rest - 1));
+        Block::new(u16::try_from(rest.trailing_zeros()).ok()?)
+    }
+
     /// A block with a free port of that parity; where the search begins is random.
     pub(super) fn choose(&self, parity: Parity, random: &mut Random) -> Option<Block> {
         let open = match parity {

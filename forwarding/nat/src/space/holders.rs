@@ -10,6 +10,8 @@ use crate::block::Block;
 pub(super) struct Holder {
     pub(super) inside: Endpoint,
     pub(super) sessions: u32,
+    /// A Bloom filter of the destinations of its sessions.
+    pub(super) destinations: u64,
     /// When the last session ended; the port falls free some time later.
     pub(super) idle_since: Instant,
     /// Whether it stands in the queue of lingering ports.

@@ -52,7 +52,7 @@ pub enum Scope {
 /// A protocol with a range of destination ports.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Transport {
-    /// TCP, UDP or ICMP; ICMP covers ICMPv6 too.
+    /// The IP protocol; ICMP covers ICMPv6 too.
     pub protocol: Protocol,
     /// Destination ports; ignored for ICMP.
     pub ports: RangeInclusive<u16>,
@@ -185,7 +185,7 @@ pub struct DefaultTimeouts {
     pub tcp: Timeouts,
     /// UDP.
     pub udp: Timeouts,
-    /// ICMP, ICMPv6 and everything else.
+    /// ICMP and ICMPv6.
     pub icmp: Timeouts,
 }
 

@@ -52,6 +52,10 @@ impl Changes {
         }
     }
 
+    pub(super) fn reserve(&mut self, limit: usize) {
+        self.limit = self.limit.max(limit);
+    }
+
     /// The session at this place has something to tell.
     #[inline]
     pub(super) fn mark(&mut self, place: u32) {

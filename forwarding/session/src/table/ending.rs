@@ -36,7 +36,7 @@ impl Table {
             let tenure = self.tenure(session.id());
             let since = if tenure.is_running { tenure.since } else { now };
             let last = session.last_seen().max(since);
-            let timeout = session.idle_timeout();
+            let timeout = session.idle_timeout_under(&self.limits);
             let deadline = if last + timeout <= now && session.taught.is_any() {
                 seen(session).unwrap_or_default().max(last) + timeout
             } else {
@@ -65,6 +65,7 @@ impl Table {
         let session = self.sessions.remove(place)?;
         self.digest.remove(session.id(), session.fingerprint());
         self.tally.remove(&session);
+        self.hosts.add(session.context().src.ip, -1);
         for direction in [Direction::Forward, Direction::Reverse] {
             let key = self.hash_key(&session.key(direction));
             self.keys.remove(key, pack(place, direction));

@@ -110,7 +110,7 @@ impl Table {
             self.moves_in += u64::from(ended.is_some() && record.is_offer());
             gone.extend(ended);
         }
-        if self.sessions.len() >= self.limit {
+        if self.sessions.len() >= self.limits.max_sessions {
             return Installed::Full;
         }
         let slot = self.insert(Session::replicated(record.clone(), now), now);
@@ -188,7 +188,7 @@ impl Table {
         }
         self.digest.remove(record.id, old);
         self.digest.add(record.id, session.fingerprint());
-        let deadline = now + session.idle_timeout();
+        let deadline = now + session.idle_timeout_under(&self.limits);
         self.wheel.arm(slot.0, deadline, now);
         if self.owns(record.id) {
             self.changes.mark(slot.0);

@@ -87,7 +87,7 @@ impl Table {
             mark,
         } = moving;
         // Flows never spread evenly, and what is known shall stay: the index has room for more than the limit.
-        if self.sessions.len() >= self.limit + self.limit / 8 {
+        if self.sessions.len() >= self.limits.max_sessions + self.limits.max_sessions / 8 {
             super::taught::unteach(&mut session, &mut self.untaught);
             let record = session.record();
             self.bury(&record);
@@ -105,7 +105,7 @@ impl Table {
             }
         }
         let since = self.tenure(session.id()).since;
-        let deadline = session.last_seen().max(since) + session.idle_timeout();
+        let deadline = session.last_seen().max(since) + session.idle_timeout_under(&self.limits);
         let slot = self.insert(session, now);
         self.survey.put(slot.0, mark);
         self.wheel.arm(slot.0, deadline, now);

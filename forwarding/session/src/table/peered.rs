@@ -87,7 +87,8 @@ impl Table {
     pub fn presume_established(&mut self, slot: Slot, now: Instant) {
         if let Some(session) = self.sessions.get_mut(slot.0) {
             session.established = true;
-            self.wheel.arm(slot.0, now + session.idle_timeout(), now);
+            self.wheel
+                .arm(slot.0, now + session.idle_timeout_under(&self.limits), now);
         }
     }
 

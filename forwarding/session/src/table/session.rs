@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use types::{
     Direction, Endpoint, Epoch, FlowKey, Giid, Hop, IdleTimeouts, Instant, Name, NodeId, Peering,
-    SessionId, SessionRecord, TcpState, Volume,
+    SessionId, SessionLimits, SessionRecord, TcpState, Volume,
 };
 
 use super::Stamp;
@@ -193,7 +193,8 @@ impl Session {
             return false;
         }
         match self.tcp {
-            None => true,
+            // The fast path does not read portless protocols.
+            None => !self.key(Direction::Forward).protocol.is_portless(),
             Some(TcpState::Established) => self.established,
             Some(
                 TcpState::SynSent
@@ -293,32 +294,73 @@ impl Session {
         }
     }
 
-    /// Follows the connection. Without TCP the first packet back establishes a session (ssr-model
-    /// §6.3); with it the handshake does, or, for a connection older than its session, the first segment
-    /// back.
+    /// Updates the state. A session becomes established by a TCP handshake, or else by its first reverse packet. One that
+    /// leaves by its ingress interface does not wait for that, because replies may bypass the router.
     #[inline]
     pub(super) fn follow(&mut self, direction: Direction, segment: Option<Segment>) {
-        let back = matches!(direction, Direction::Reverse);
+        let is_answered = matches!(direction, Direction::Reverse) || self.is_one_armed();
         match (self.tcp, segment) {
+            // The RST and the SYN that led here were stray.
+            (Some(TcpState::SynSent), Some(Segment::Ack)) if self.established => {
+                self.tcp = Some(TcpState::Established);
+            }
             (Some(state), Some(segment)) => {
                 let next = tcp_state::next(state, direction, segment);
                 self.tcp = Some(next);
                 self.established = match next {
-                    TcpState::SynSent | TcpState::SynReceived => false,
+                    TcpState::SynSent => {
+                        self.established && matches!(state, TcpState::Reset | TcpState::SynSent)
+                    }
+                    TcpState::SynReceived => false,
                     TcpState::Reset => self.established,
                     TcpState::Established
                     | TcpState::FinWait(_)
                     | TcpState::Closing
                     | TcpState::TimeWait => {
-                        let shook_hands = matches!(state, TcpState::SynReceived);
-                        self.established || shook_hands || back
+                        self.established || is_answered || state == TcpState::SynReceived
                     }
                 };
             }
-            (None, _) => self.established |= back,
-            // A TCP packet without readable flags (a later fragment) says nothing about its state.
+            (None, _) => self.established |= is_answered,
+            // A later fragment has no flags.
             (Some(_), None) => {}
         }
+    }
+
+    /// Whether it leaves by the interface on which it arrives.
+    fn is_one_armed(&self) -> bool {
+        self.ingress == self.forward_interface && self.peered.is_none()
+    }
+
+    /// The state of its TCP connection; `None` for other protocols.
+    #[must_use]
+    pub const fn tcp_state(&self) -> Option<TcpState> {
+        self.tcp
+    }
+
+    /// Whether its TCP connection has ended, as far as the router can see.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.tcp.is_some_and(tcp_state::is_over)
+    }
+
+    /// [`Session::idle_timeout`], shortened by the router's timeouts for closing connections.
+    #[must_use]
+    pub fn idle_timeout_under(&self, limits: &SessionLimits) -> Duration {
+        let limit = match self.tcp {
+            Some(TcpState::TimeWait) => limits.tcp_time_wait,
+            Some(TcpState::Closing | TcpState::Reset) => limits.tcp_closing,
+            // The second FIN may bypass the router.
+            Some(TcpState::FinWait(_)) if self.is_one_armed() => limits.tcp_closing,
+            Some(
+                TcpState::SynSent
+                | TcpState::SynReceived
+                | TcpState::Established
+                | TcpState::FinWait(_),
+            )
+            | None => Duration::MAX,
+        };
+        self.idle_timeout().min(limit)
     }
 
     pub(super) fn set_hops(&mut self, Hops { forward, reverse }: Hops, now: Instant) {

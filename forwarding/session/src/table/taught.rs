@@ -84,7 +84,13 @@ impl Table {
         let known = session.taught.of(hit.direction) == mark(generation);
         let again = packets.is_power_of_two() || packets.is_multiple_of(AGAIN);
         let due = packets >= FIRST && (!known || again);
-        let teaches = due && session.is_settled();
+        // Most half-closed connections end at once. One that goes on returns to the fast path.
+        let is_half_closed = matches!(
+            session.progress(),
+            (Some(types::TcpState::FinWait(_)), true)
+        );
+        let goes_on = is_half_closed && packets.is_multiple_of(AGAIN) && session.is_plain();
+        let teaches = due && (session.is_settled() || goes_on);
         if teaches {
             renew(session, hit.direction, generation, &mut self.untaught);
         }

@@ -15,7 +15,8 @@ use super::word::Word;
 use crate::lives::Ending;
 use crate::outbox::Outbox;
 use crate::peers::Count;
-use crate::pipeline::classify::{Wiring, answers, ingress};
+use crate::pipeline::classify::{Wiring, answers};
+use crate::pipeline::decision::ingress;
 use crate::pipeline::ingress::check_addresses;
 use crate::pipeline::session_lookup::segment;
 use crate::pipeline::{Packet, Pipeline};
@@ -205,7 +206,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             tenant: tenant.as_ref(),
         };
         let verdict = self.admit(word, &from, &context)?;
-        let forward = self.forward_hop(&verdict, &context);
+        let forward = self.env.forward_hop(&verdict, &context);
         let forward = forward.filter(|hop| !env.topology.is_broadcast(hop.neighbor));
         let forward = forward.ok_or(DropReason::NoRoute)?;
         if self.state.is_crowded && !word.is_beside() {
@@ -213,7 +214,8 @@ impl<O: Outbox> Pipeline<'_, O> {
                 .let_wait(packet, &word.key, verdict.tenant)
                 .map(|()| None);
         }
-        let source = self.source_of(word, &context, self.external(&verdict, forward)?)?;
+        self.check_limits(&context)?;
+        let source = self.source_of(word, &context, self.env.external(&verdict, forward)?)?;
         let reverse = answers(&context, source);
         let first = first_segment(word, packet, &context)?;
         let has_been = self.state.table.lookup(&reverse).is_some_and(|hit| {
@@ -223,13 +225,19 @@ impl<O: Outbox> Pipeline<'_, O> {
         let may = if has_been || word.vouches() {
             Ok(())
         } else {
-            self.check_mid_flow(interface, (packet, &word.key), first, &verdict)
+            self.check_mid_flow(
+                interface,
+                (packet, &word.key),
+                first,
+                (&verdict, Some(env.group_of(forward))),
+            )
         };
         if let Err(reason) = may.and_then(|()| self.take_place(&reverse, word, &told)) {
             self.unmap_source(&context, source);
             return Err(reason);
         }
         let wiring = Wiring {
+            ingress: told.hop.interface,
             forward: told.view.arriving(context.protocol),
             reverse,
             hops: Hops {
@@ -255,6 +263,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         self.take_place(&context, word, &told)?;
         let wiring = Wiring {
+            ingress: reverse.interface,
             forward: context,
             reverse: told.view.arriving(context.protocol),
             hops: Hops {
@@ -301,8 +310,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         if let Some(former) = word.attributes.translated.filter(|it| it.ip == external) {
             let mut nat = self.env.shared.nat.lock();
-            let reserved = nat.reserve(context.protocol, context.src, former, self.env.now);
-            if matches!(reserved, nat::Reserved::Fresh | nat::Reserved::Shared) {
+            if nat.map_flow_to(context, former, self.env.now) {
                 return Ok(former);
             }
         }

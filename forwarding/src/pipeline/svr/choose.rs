@@ -11,7 +11,8 @@ use wire::svr::Numbers;
 
 use crate::outbox::Outbox;
 use crate::peers::{Count, KnownPath};
-use crate::pipeline::classify::{Wiring, ingress};
+use crate::pipeline::classify::Wiring;
+use crate::pipeline::decision::ingress;
 use crate::pipeline::modify::hidden_by;
 use crate::pipeline::{Fate, Pipeline};
 use crate::plan::Interface;
@@ -25,7 +26,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         key: &FlowKey,
         preference: &Preference,
     ) -> Result<Wiring, DropReason> {
-        let reverse = self.reverse_hop(interface, key)?;
+        let reverse = self.env.reverse_hop(interface, key)?;
         let Some(path) = self.best_path(preference, key, |it| self.has_room(it)) else {
             let full = self.best_path(preference, key, |_| true);
             return Err(full.map_or(DropReason::PeerDown, |_| DropReason::WaypointConflict));
@@ -41,6 +42,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             second: self.choose_second(preference, key, path),
         };
         Ok(Wiring {
+            ingress: interface.plan.giid,
             forward: *key,
             reverse: view.arriving(key.protocol),
             hops: Hops { forward, reverse },
@@ -79,6 +81,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             return None;
         };
         let reverse = self
+            .env
             .reverse_hop(home, &context)
             .unwrap_or(now.reverse.closed());
         let present = self.path_of(slot);
@@ -132,8 +135,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             .policy
             .classify(&from, &context)
             .ok()?;
-        let forward = match self.forward_hop(&verdict, &context) {
-            Some(hop) if self.external(&verdict, hop).ok()? == hidden_by(session) => hop,
+        let forward = match self.env.forward_hop(&verdict, &context) {
+            Some(hop) if self.env.external(&verdict, hop).ok()? == hidden_by(session) => hop,
             Some(_) => return None,
             None => now.forward.closed(),
         };

@@ -57,7 +57,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         key: &FlowKey,
         hit: Hit,
     ) -> Option<Result<Outcome, DropReason>> {
-        self.check_side(hit, interface.plan.giid).ok()?;
+        self.check_side(hit, interface).ok()?;
         if self.state.table.get(hit.slot)?.goes_to_peer(hit.direction) {
             return None;
         }

@@ -302,3 +302,69 @@ pub(crate) fn from_server() -> Build {
 pub(crate) fn source_port(frame: &[u8]) -> u16 {
     u16::from_be_bytes([frame[34], frame[35]])
 }
+
+impl Bench {
+    /// An active node with the usual plan, changed by `edit`.
+    pub(crate) fn edited(workers: usize, edit: impl FnOnce(&mut Plan)) -> Self {
+        let mut plan = plan(NodeId(1), workers);
+        edit(&mut plan);
+        let mut bench = Self::with(plan);
+        bench.open(EPOCH);
+        bench
+            .shared
+            .cover(types::GroupId::First, types::Coverage::Complete);
+        bench
+    }
+
+    /// The other node, active with this one's sessions and neighbours. Call it once.
+    pub(crate) fn fail_over(&mut self) -> Self {
+        let mut next = Self::with(Plan {
+            node: NodeId(2),
+            ..self.topology.plan.clone()
+        });
+        next.shared
+            .neighbors
+            .store(self.shared.neighbors.load_full());
+        for change in self.changes() {
+            if let SessionChange::Put(record) = &change {
+                let owner = next
+                    .shared
+                    .steering
+                    .shard(&record.context(), forwarding::steering::Arrival::Inside);
+                next.shards[owner.0].install(&[change], &mut next.out);
+            }
+        }
+        next.open(Epoch(0x202));
+        next
+    }
+
+    /// Asserts that `frame` is forwarded, and returns it as it left.
+    #[track_caller]
+    pub(crate) fn pass(&mut self, port: PortIndex, frame: Vec<u8>) -> Vec<u8> {
+        assert_eq!(self.receive(port, frame), Ok(Outcome::Sent));
+        self.only_sent().1
+    }
+
+    /// Opens a TCP connection from the client to port 443 of the server; returns the translated port.
+    pub(crate) fn handshake(&mut self, port: u16) -> u16 {
+        let outside =
+            source_port(&self.pass(LAN, from_client(SERVER).tcp((port, 443), 0x02, 1, 0, b"")));
+        self.pass(WAN, from_server().tcp((443, outside), 0x12, 9, 2, b""));
+        self.pass(LAN, from_client(SERVER).tcp((port, 443), 0x10, 2, 10, b""));
+        outside
+    }
+
+    /// Lets `seconds` pass, and returns the number of sessions that are left.
+    pub(crate) fn sessions_after(&mut self, seconds: u64) -> usize {
+        self.advance(Duration::from_secs(seconds));
+        for shard in &mut self.shards {
+            while shard.expire(&mut self.out) {}
+        }
+        self.sessions()
+    }
+}
+
+/// A packet of a second LAN host to the server.
+pub(crate) fn from_other_client() -> Build {
+    Build::new(CLIENT_MAC, LAN_VIRTUAL, "192.0.2.10", SERVER)
+}

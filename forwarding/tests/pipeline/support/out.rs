@@ -88,6 +88,8 @@ impl Outbox for FakeOut {
         self.told.push(event);
     }
 
+    fn membership_queried(&mut self, _interface: Giid) {}
+
     fn wake_all(&mut self) {}
 
     fn claimed(&mut self, claim: Claim) {

@@ -30,7 +30,7 @@ pub(crate) fn plan_with(node: NodeId, workers: usize, enforcement: TransportEnfo
         policy: Arc::new(policy(enforcement)),
         fib: Arc::new(routes(&[])),
         peers: Arc::default(),
-        max_sessions: 1000,
+        limits: types::SessionLimits::of_size(1000),
     }
 }
 

@@ -199,7 +199,7 @@ fn plan(node: u8, workers: usize, addresses: [&[&str]; 3], route: &Route, admitt
             ..PolicyInput::default()
         })),
         fib: Arc::new(fib),
-        max_sessions: 20_000,
+        limits: types::SessionLimits::of_size(20_000),
         ..plan
     }
 }

@@ -135,6 +135,13 @@ impl Node {
         self.until("a frame", || {
             waits();
             frames = wire.take();
+            // IGMP and MLD reports.
+            frames.retain(|frame| {
+                !matches!(
+                    (frame[12], frame[20], frame[23]),
+                    (0x08, _, 2) | (0x86, 0, _)
+                )
+            });
             frames.retain(|frame| match still_there(frame) {
                 Some(answer) => !wire.send(answer),
                 None => true,

@@ -78,7 +78,7 @@ pub(super) fn plan(node: NodeId, seed: u64, workers: usize) -> Plan {
         policy: Arc::new(session::Policy::new(policy())),
         fib: Arc::new(routes()),
         peers: Arc::default(),
-        max_sessions: usize::try_from(MOST_SESSIONS).unwrap_or(usize::MAX),
+        limits: types::SessionLimits::of_size(usize::try_from(MOST_SESSIONS).unwrap_or(usize::MAX)),
     }
 }
 

@@ -22,6 +22,11 @@ pub const DISK_LOW_PERCENT: u8 = 5;
 
 pub(super) fn failed(facts: &PairFacts) -> Vec<Failed> {
     let mut failed = Vec::new();
+    let reports = facts.peer.iter().filter_map(|peer| peer.report.as_ref());
+    let nodes: Vec<_> = core::iter::once(&facts.here).chain(reports).collect();
+    for facts in &nodes {
+        node::traffic(facts, &mut failed);
+    }
     failed.extend(facts.maintenance.iter().map(maintenance));
     of_each_group(facts, &mut failed, roles);
     quorum(facts, &mut failed);
@@ -55,8 +60,7 @@ pub(super) fn failed(facts: &PairFacts) -> Vec<Failed> {
     candidates(facts, &mut failed);
     failed.extend(facts.untried.as_ref().map(untried));
     failed.extend(facts.failed_drills.iter().map(failed_drill));
-    let reports = facts.peer.iter().filter_map(|peer| peer.report.as_ref());
-    let nodes: Vec<_> = core::iter::once(&facts.here).chain(reports).collect();
+
     node::stopped(&nodes, &mut failed);
     of_each_group(facts, &mut failed, lent);
     for facts in &nodes {

@@ -81,6 +81,20 @@ pub struct NodeFacts {
     pub keeps_candidates: bool,
     /// What its routing lacks.
     pub routing: Vec<RoutingLack>,
+    /// Sent as extensions of the status message.
+    #[serde(skip)]
+    pub traffic: TrafficFaults,
+}
+
+/// Faults that make a node drop traffic which policy allows.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct TrafficFaults {
+    /// New sessions find no source NAT port.
+    pub nat_exhausted: bool,
+    /// New sessions find no room in the table.
+    pub table_full: bool,
+    /// The services and routes without a live next hop.
+    pub no_next_hop: Option<String>,
 }
 
 /// The disk under a node's store.

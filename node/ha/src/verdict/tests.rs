@@ -13,6 +13,7 @@ const EPOCH: Epoch = Epoch(0x101);
 
 fn node(name: &str, role: NodeRole) -> NodeFacts {
     NodeFacts {
+        traffic: super::TrafficFaults::default(),
         name: name.to_owned(),
         role,
         active: (role == NodeRole::Active).then_some(EPOCH),

@@ -6,7 +6,6 @@ use types::Durations;
 
 use super::ERROR;
 use crate::operator::{Desk, PROCESS, exact};
-use crate::plan::forwarding::MAX_SESSIONS;
 
 const TRANSPORT: &str = "network.transport";
 
@@ -32,7 +31,7 @@ impl Desk {
 
     pub(super) fn of_sessions(&self) -> Vec<Measure> {
         let counts = self.data_plane.counts();
-        let (used, limit) = (counts.sessions, MAX_SESSIONS as u64);
+        let (used, limit) = (counts.sessions, self.data_plane.max_sessions());
         let share = exact(used) / exact(limit);
         let mut all = vec![
             kinds::SESSION_TABLE_USAGE.of(&[], used),

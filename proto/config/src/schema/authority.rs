@@ -96,7 +96,24 @@ pub static TRANSPORT: Branch = Branch {
     keys: &[&PROTOCOL],
     items: &[Item::Branch(&PORT_RANGE)],
     since: ClusterVersion::V13,
-    help: "A protocol with its ports; a service without any takes all traffic to its addresses.",
+    help: "A protocol with its ports; a service with no transport and no ip-protocol takes all traffic to its addresses.",
+};
+
+/// Key of an ip-protocol.
+pub static PROTOCOL_NUMBER: Leaf = Leaf::new(
+    "number",
+    Kind::number(1, 254),
+    "The IP protocol number, such as 47 for GRE or 50 for ESP.",
+)
+.disturbs(Disturbs::Flow);
+
+/// A protocol without ports.
+pub static IP_PROTOCOL: Branch = Branch {
+    name: "ip-protocol",
+    keys: &[&PROTOCOL_NUMBER],
+    items: &[],
+    since: ClusterVersion::V15,
+    help: "An IP protocol other than TCP, UDP and ICMP.",
 };
 
 /// How long established sessions stay.
@@ -125,6 +142,7 @@ pub static SESSION_TYPE: Branch = Branch {
         Item::Leaf(&TIMEOUT),
         Item::Leaf(&INITIAL_TIMEOUT),
         Item::Branch(&TRANSPORT),
+        Item::Branch(&IP_PROTOCOL),
     ],
     since: ClusterVersion::V13,
     help: "Idle timeouts for the transports it lists, instead of the protocol's own.",
@@ -209,6 +227,7 @@ pub static SERVICE: Branch = Branch {
         Item::Leaf(&SCOPE),
         Item::Leaf(&SERVICE_ADDRESS),
         Item::Branch(&TRANSPORT),
+        Item::Branch(&IP_PROTOCOL),
         Item::Branch(&ACCESS_POLICY),
         Item::Leaf(&SERVICE_SOURCE_NAT),
         Item::Leaf(&SERVICE_POLICY_REF),

@@ -297,7 +297,7 @@ pub static NEXT_HOP: Branch = Branch {
     keys: &[&HOP_NODE, &HOP_INTERFACE],
     items: &[Item::Leaf(&GATEWAY_IP)],
     since: ClusterVersion::V13,
-    help: "Deliver through a network-interface; of a shared one, name both halves.",
+    help: "Deliver through a network-interface; of a shared one, name both halves. New sessions use the first live next-hop.",
 };
 
 /// How a service is delivered.
@@ -331,6 +331,7 @@ pub static ROUTER: Branch = Branch {
         Item::Leaf(&PEERING_NAME),
         Item::Branch(&REDUNDANCY_GROUP),
         Item::Branch(&SERVICE_ROUTE),
+        Item::Branch(&super::sessions::SESSIONS),
         Item::Branch(&ROUTING),
         Item::Branch(&HA),
         Item::Branch(&THRESHOLD_PROFILE),

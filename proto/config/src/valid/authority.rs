@@ -103,6 +103,8 @@ pub enum TransportProtocol {
     Udp,
     /// ICMP and, for IPv6 destinations, ICMPv6.
     Icmp,
+    /// A protocol without ports, by its number.
+    Other(u8),
 }
 
 /// Ports from `first` to `last`, both included; never empty.

@@ -23,6 +23,10 @@ pub struct Router {
     pub adjacencies: Vec<Adjacency>,
     /// Somebody works on it.
     pub maintenance_mode: bool,
+    /// Limits of the session table.
+    pub session_limits: types::SessionLimits,
+    /// Idle timeout of DNS over UDP.
+    pub dns_timeout: core::time::Duration,
     /// What shares fate; at most one in this release, and every shared device-interface is in it.
     pub redundancy_groups: Vec<RedundancyGroup>,
     /// How services are delivered; those of disabled services are left out.

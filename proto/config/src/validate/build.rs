@@ -10,6 +10,7 @@ mod monitoring;
 mod peer;
 mod router;
 mod routing;
+mod sessions;
 
 use super::view;
 use crate::candidate::Block;

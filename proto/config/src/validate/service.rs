@@ -7,9 +7,9 @@ use ipnet::IpNet;
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::authority::{
-    ACCESS_POLICY, END_PORT, PERMISSION, PORT_RANGE, PROTOCOL, SCOPE, SERVICE, SERVICE_ADDRESS,
-    SERVICE_ENABLED, SERVICE_POLICY, SERVICE_POLICY_REF, SESSION_TYPE, SOURCE, START_PORT, TENANT,
-    TRANSPORT,
+    ACCESS_POLICY, END_PORT, IP_PROTOCOL, PERMISSION, PORT_RANGE, PROTOCOL, PROTOCOL_NUMBER, SCOPE,
+    SERVICE, SERVICE_ADDRESS, SERVICE_ENABLED, SERVICE_POLICY, SERVICE_POLICY_REF, SESSION_TYPE,
+    SOURCE, START_PORT, TENANT, TRANSPORT,
 };
 use crate::valid::{Permission, Scope, Source, TransportProtocol};
 
@@ -43,7 +43,7 @@ pub(super) fn check(authority: &Block, findings: &mut Findings) {
     check_service_claims(authority, findings);
     for kind in authority.blocks(&SESSION_TYPE) {
         check_transports(kind, findings);
-        if kind.block(&TRANSPORT).is_none() {
+        if names_no_protocol(kind) {
             findings.error(kind.complain(
                 "it has no transport, so it covers nothing",
                 "add a transport such as tcp, with or without port-range",
@@ -53,7 +53,25 @@ pub(super) fn check(authority: &Block, findings: &mut Findings) {
     check_type_claims(authority, findings);
 }
 
+fn names_no_protocol(block: &Block) -> bool {
+    block.block(&TRANSPORT).is_none() && block.block(&IP_PROTOCOL).is_none()
+}
+
 fn check_transports(block: &Block, findings: &mut Findings) {
+    for entry in block.blocks(&IP_PROTOCOL) {
+        let (problem, fix) = match entry.peek::<u8>(&PROTOCOL_NUMBER) {
+            Some(1 | 58) => ("this number is ICMP", "use 'transport icmp'"),
+            Some(6) => ("this number is TCP", "use 'transport tcp'"),
+            Some(17) => ("this number is UDP", "use 'transport udp'"),
+            Some(43 | 44 | 60) => (
+                "this number is an IPv6 extension header",
+                "name the protocol that follows it",
+            ),
+            Some(112) => ("VRRP is never forwarded", "remove the entry"),
+            Some(_) | None => continue,
+        };
+        findings.error(entry.complain(problem, fix));
+    }
     for transport in block.blocks(&TRANSPORT) {
         let icmp = transport.peek(&PROTOCOL) == Some(TransportProtocol::Icmp);
         for range in transport.blocks(&PORT_RANGE) {
@@ -123,7 +141,11 @@ fn claims(block: &Block) -> Vec<Option<Claim>> {
             }
         }
     }
-    if block.block(&TRANSPORT).is_none() {
+    let numbers = block
+        .blocks(&IP_PROTOCOL)
+        .filter_map(|it| it.peek(&PROTOCOL_NUMBER));
+    claims.extend(numbers.map(|it| Some((TransportProtocol::Other(it), 0, u16::MAX))));
+    if names_no_protocol(block) {
         claims.push(None);
     }
     claims

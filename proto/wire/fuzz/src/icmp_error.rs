@@ -64,6 +64,9 @@ fn parse_error(frame: &[u8]) -> Option<(IpPacket, IcmpError)> {
 }
 
 fn expected(error: &IcmpError, mut key: FlowKey) -> FlowKey {
+    if key.protocol.is_portless() {
+        (key.src.port, key.dst.port) = (0, 0);
+    }
     match error.embedded.echo_request {
         Some(true) => key.dst = Endpoint::new(key.dst.ip, 0),
         Some(false) => key.src = Endpoint::new(key.src.ip, 0),

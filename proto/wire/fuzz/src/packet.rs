@@ -28,6 +28,7 @@ pub fn run(data: &[u8]) {
     assert!(layout.l3 < layout.l4 && layout.l4 <= layout.end && layout.end <= frame.len());
     answers(&frame, &packet);
     as_page(&frame, &packet);
+    assert!(!wire::membership::is_query(&frame, &packet) || packet.ttl == 1);
     let Some(src) = endpoint(&mut tail, packet.src) else {
         return;
     };
@@ -54,7 +55,8 @@ pub fn run(data: &[u8]) {
     if packet.fragment.is_none() {
         assert_intact(&frame);
         rewrite::translate(&mut frame, &translated, old.src, old.dst).unwrap();
-        assert_eq!(frame, original);
+        // A checksum that was not computed here may come back as the other zero.
+        assert!(frame == original || packet.protocol == Protocol(33));
     }
     if rewrite::decrement_ttl(&mut frame, &packet).is_ok() {
         assert!(parse(&frame).is_ok());
@@ -70,6 +72,9 @@ pub fn run(data: &[u8]) {
 
 /// An echo's key has the identifier in one place alone.
 fn expected(packet: &IpPacket, mut key: FlowKey) -> FlowKey {
+    if key.protocol.is_portless() {
+        (key.src.port, key.dst.port) = (0, 0);
+    }
     if let Payload::Echo { request, .. } = packet.payload {
         if request {
             key.dst.port = 0;
@@ -116,6 +121,7 @@ fn assert_intact(frame: &[u8]) {
     };
     let message = packet.l4(frame);
     let message = match packet.payload {
+        Payload::Other => return,
         Payload::Udp { .. } if message[6..8] == [0, 0] => return,
         Payload::Udp { payload_len, .. } => &message[..8 + usize::from(payload_len)],
         _ => message,

@@ -30,8 +30,8 @@ pub use ndp::{
     neighbor_advertisement, neighbor_solicitation, neighbor_solicitation_to, unsolicited_na,
 };
 pub use remake::{Remade, Segment, remake};
-pub use tcp::tcp_reset;
-pub(crate) use tcp::{tcp_request, tcp_syn};
+pub(crate) use tcp::tcp_request;
+pub use tcp::{tcp_reset, tcp_syn};
 pub use vrrp::{TooManyAddresses, vrrp_advertisement_v4, vrrp_advertisement_v6, vrrp_unicast};
 
 /// TTL of what we originate (RFC 1812 §5.3.1's recommendation for hosts, as everybody uses it).

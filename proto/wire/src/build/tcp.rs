@@ -86,7 +86,7 @@ const fn back_to(packet: &IpPacket) -> Envelope {
 
 /// Writes what asks `to` for a connection, whose MAC address may be that of the way to it. `None` when the addresses are of two
 /// families.
-pub(crate) fn tcp_syn(
+pub fn tcp_syn(
     out: &mut Vec<u8>,
     from: (MacAddr, IpAddr),
     to: (MacAddr, IpAddr),

@@ -150,6 +150,7 @@ impl IpPacket {
                 src_port, dst_port, ..
             } => (src_port, dst_port),
             Payload::Echo { request, id } => echo_ports(request, id),
+            Payload::Other if self.protocol.is_portless() => (0, 0),
             Payload::IcmpError(_)
             | Payload::Ndp(_)
             | Payload::OtherIcmp

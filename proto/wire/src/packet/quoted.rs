@@ -11,7 +11,7 @@ use crate::bytes::{array, be16, byte};
 use crate::{icmp, ipv4, ipv6};
 
 /// Reads a quoted IPv4 packet that begins at `l3` of its frame. `None` when it has no flow key:
-/// a later fragment, another protocol.
+/// a later fragment, or ICMP other than echo.
 pub(super) fn parse_v4(quotation: &[u8], l3: usize) -> Result<Option<Embedded>, DropReason> {
     let header = ipv4::Header::parse_quoted(quotation).ok_or(DropReason::Malformed)?;
     if header.fragment_offset > 0 {
@@ -65,7 +65,18 @@ fn embedded(
     transport: &[u8],
     layout: Layout,
 ) -> Result<Option<Embedded>, DropReason> {
-    // Other protocols may have fewer bytes than the ports need, and nobody looks at them.
+    if protocol.is_portless() {
+        let key = FlowKey {
+            src: Endpoint::new(src, 0),
+            dst: Endpoint::new(dst, 0),
+            protocol,
+        };
+        return Ok(Some(Embedded {
+            key,
+            layout,
+            echo_request: None,
+        }));
+    }
     if !carries_sessions(protocol, src) {
         return Ok(None);
     }

@@ -40,6 +40,7 @@ pub fn translate_icmp_error(
             let id = if request { src.port } else { dst.port };
             quoted_echo(quoted, inner, id, change)?;
         }
+        None if inner.key.protocol.is_portless() => {}
         None => quoted_ports(quoted, inner, (src.port, dst.port), change)?,
     }
     let (src, dst) = outer;

@@ -20,6 +20,10 @@ pub use icmp_error::translate_icmp_error;
 pub use mss::clamp_mss;
 pub(crate) use network::set_ttl as set_ttl_v4;
 
+/// Their checksums cover the addresses and have the offset of UDP's (RFC 4340 §9.1, RFC 3828 §3.1).
+const DCCP: Protocol = Protocol(33);
+const UDP_LITE: Protocol = Protocol(136);
+
 /// Why a frame was not rewritten.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum RewriteError {
@@ -44,13 +48,13 @@ impl From<RewriteError> for DropReason {
     }
 }
 
-/// Gives the packet new endpoints: TCP, UDP, echo, and the addresses alone of later fragments.
+/// Gives the packet new endpoints: TCP, UDP, echo, and the addresses alone of later fragments and portless protocols.
 ///
 /// An echo has one identifier: a request takes it from `new_src`, a reply from `new_dst`, as flow
 /// keys have them.
 ///
 /// # Errors
-/// `Payload` for an ICMP error (see [`translate_icmp_error`]) and whatever has no ports.
+/// `Payload` for an ICMP error (see [`translate_icmp_error`]) and packets without a flow key.
 #[inline]
 pub fn translate(
     frame: &mut [u8],
@@ -80,6 +84,16 @@ pub fn translate(
                 .and_then(|message| icmp::change_checksum(message, change))
                 .ok_or(RewriteError::Frame)
         }
+        Payload::Other if packet.protocol.is_portless() => {
+            let change = network::addresses(frame, packet.layout.l3, new_src.ip, new_dst.ip)?;
+            let at = l4 + udp::CHECKSUM;
+            match packet.protocol {
+                _ if at + 2 > packet.layout.end => Ok(()),
+                DCCP => update(frame, at, |sum| change.apply(sum)),
+                UDP_LITE => update(frame, at, |sum| change.apply_udp(sum)),
+                _ => Ok(()),
+            }
+        }
         Payload::LaterFragment => {
             network::addresses(frame, packet.layout.l3, new_src.ip, new_dst.ip).map(|_| ())
         }
@@ -89,6 +103,31 @@ pub fn translate(
         | Payload::Vrrp
         | Payload::Other => Err(RewriteError::Payload),
     }
+}
+
+/// Adds `offset` to the identification of an IPv4 packet.
+///
+/// # Errors
+///
+/// `Family` for IPv6, `Frame` when the frame is not the packet's.
+pub fn offset_identification(
+    frame: &mut [u8],
+    packet: &IpPacket,
+    offset: u16,
+) -> Result<(), RewriteError> {
+    const IDENTIFICATION: usize = 4;
+    if packet.src.is_ipv6() {
+        return Err(RewriteError::Family);
+    }
+    let l3 = packet.layout.l3;
+    let old = be16(frame, l3 + IDENTIFICATION).ok_or(RewriteError::Frame)?;
+    let change = word(
+        frame,
+        l3 + IDENTIFICATION,
+        old.wrapping_add(offset),
+        Change::none(),
+    )?;
+    update(frame, l3 + ipv4::at::CHECKSUM, |sum| change.apply(sum))
 }
 
 /// Counts the TTL or hop limit down.

@@ -58,8 +58,8 @@ fn tcp_ages_by_its_state() {
             (forward, Syn, none, 10),
             (reverse, SynAck, none, 10),
             (forward, Ack, established, 1900),
-            (reverse, Fin, none, 240),
-            (forward, Ack, none, 240),
+            (reverse, Fin, none, 1900),
+            (forward, Ack, none, 1900),
             (forward, Fin, none, 240),
             (reverse, Ack, closed, 240),
             (forward, Syn, none, 10),
@@ -71,7 +71,7 @@ fn tcp_ages_by_its_state() {
             (reverse, SynAck, none, 10),
             (forward, Ack, established, 1900),
             (reverse, Rst, closed, 240),
-            (forward, Ack, none, 240),
+            (forward, Ack, none, 1900),
         ],
     ] {
         let mut table = active();

@@ -9,6 +9,31 @@ use crate::verdict::{Check, Failed, NodeFacts, Outdated, PeerFacts, Quorum, Rout
 /// Wall clocks that differ by more are not both right; members tell theirs in whole seconds.
 const CLOCKS_APART: Duration = Duration::from_secs(5);
 
+/// Faults that drop traffic now.
+pub(super) fn traffic(node: &NodeFacts, failed: &mut Vec<Failed>) {
+    if let Some(names) = &node.traffic.no_next_hop {
+        failed.push(node.lacks(
+            Check::NextHop,
+            &format!("no live next hop for {names}"),
+            "check the uplink and its gateway with 'tandem show interfaces' and 'tandem show redundancy-groups'",
+        ));
+    }
+    if node.traffic.nat_exhausted {
+        failed.push(node.lacks(
+            Check::NatPorts,
+            "new sessions are refused because the source NAT ports for their destination are exhausted",
+            "find the source with 'tandem show sessions'; set max-sessions-per-host or a shorter timeout",
+        ));
+    }
+    if node.traffic.table_full {
+        failed.push(node.lacks(
+            Check::SessionTable,
+            "new sessions are refused because the session table is full",
+            "find the source with 'tandem show sessions'; raise max-sessions or set max-sessions-per-host",
+        ));
+    }
+}
+
 pub(super) fn each_node(node: &NodeFacts, failed: &mut Vec<Failed>) {
     for interface in &node.interfaces_down {
         failed.push(node.lacks(

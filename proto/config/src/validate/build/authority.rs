@@ -6,16 +6,17 @@ use super::{access, monitoring, peer};
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::authority::{
-    ACCESS_POLICY, AUTHORITY_NAME, END_PORT, INITIAL_TIMEOUT, MEMBER_ADDRESS, MEMBER_NEIGHBORHOOD,
-    NAME, PERMISSION, PORT_RANGE, PROTOCOL, SCOPE, SERVICE, SERVICE_ADDRESS, SERVICE_ENABLED,
-    SERVICE_POLICY, SERVICE_POLICY_REF, SERVICE_SOURCE_NAT, SESSION_TYPE, SOURCE, START_PORT,
-    TENANT, TENANT_MEMBER, TENANT_NAME, TIMEOUT, TRANSPORT, TRANSPORT_STATE_ENFORCEMENT,
+    ACCESS_POLICY, AUTHORITY_NAME, END_PORT, INITIAL_TIMEOUT, IP_PROTOCOL, MEMBER_ADDRESS,
+    MEMBER_NEIGHBORHOOD, NAME, PERMISSION, PORT_RANGE, PROTOCOL, PROTOCOL_NUMBER, SCOPE, SERVICE,
+    SERVICE_ADDRESS, SERVICE_ENABLED, SERVICE_POLICY, SERVICE_POLICY_REF, SERVICE_SOURCE_NAT,
+    SESSION_TYPE, SOURCE, START_PORT, TENANT, TENANT_MEMBER, TENANT_NAME, TIMEOUT, TRANSPORT,
+    TRANSPORT_STATE_ENFORCEMENT,
 };
 use crate::schema::peer::SECURITY;
 use crate::schema::{ICMP_TIMEOUTS, ProtocolTimeouts, TCP_TIMEOUTS, UDP_TIMEOUTS};
 use crate::valid::{
     AccessPolicy, Authority, PortRange, Service, ServicePolicy, SessionType, SessionTypes, Tenant,
-    TenantMember, Timeouts, Transport, TransportStateEnforcement,
+    TenantMember, Timeouts, Transport, TransportProtocol, TransportStateEnforcement,
 };
 use crate::value::Value;
 
@@ -94,7 +95,7 @@ fn service(block: &Block, policies: &[ServicePolicy]) -> Result<Service, Problem
         name: block.get(&NAME)?,
         scope: block.get(&SCOPE)?,
         addresses: block.all(&SERVICE_ADDRESS)?,
-        transports: each(block.blocks(&TRANSPORT), transport)?,
+        transports: transports(block)?,
         access: each(block.blocks(&ACCESS_POLICY), access)?,
         source_nat: block.get(&SERVICE_SOURCE_NAT)?,
         transport_state_enforcement: enforcement
@@ -106,6 +107,17 @@ fn service(block: &Block, policies: &[ServicePolicy]) -> Result<Service, Problem
 /// What a service-policy says that nobody changed.
 fn default_enforcement() -> Option<TransportStateEnforcement> {
     Value::read(TRANSPORT_STATE_ENFORCEMENT.default_value()?)
+}
+
+fn transports(block: &Block) -> Result<Vec<Transport>, Problem> {
+    let mut all = each(block.blocks(&TRANSPORT), transport)?;
+    for entry in block.blocks(&IP_PROTOCOL) {
+        all.push(Transport {
+            protocol: TransportProtocol::Other(entry.get(&PROTOCOL_NUMBER)?),
+            ports: Vec::new(),
+        });
+    }
+    Ok(all)
 }
 
 fn transport(block: &Block) -> Result<Transport, Problem> {
@@ -127,7 +139,7 @@ fn session_type(block: &Block) -> Result<SessionType, Problem> {
             idle: Duration::from_millis(block.get(&TIMEOUT)?),
             initial: Duration::from_millis(block.get(&INITIAL_TIMEOUT)?),
         },
-        transports: each(block.blocks(&TRANSPORT), transport)?,
+        transports: transports(block)?,
     })
 }
 

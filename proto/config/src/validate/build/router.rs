@@ -59,6 +59,8 @@ pub(super) fn router<'a>(
         peering_name: crate::validate::peer::name(view).into(),
         adjacencies: peer::adjacencies(all, view)?,
         maintenance_mode: block.get(&MAINTENANCE_MODE)?,
+        session_limits: super::sessions::limits(block)?,
+        dns_timeout: super::sessions::dns_timeout(block)?,
         redundancy_groups: each(block.blocks(&REDUNDANCY_GROUP), group)?,
         service_routes: each(routes, |route| service_route(view, route))?,
         static_routes: each(static_routes, |route| static_route(view, route))?,

@@ -1,0 +1,141 @@
+//! Mappings that are unique only together with their remote endpoint: shared ports (RFC 7857 §3) and portless protocols.
+
+#![expect(
+    clippy::disallowed_types,
+    reason = "steering reads a map that changes with every session, too often to publish copies"
+)]
+
+use std::collections::HashMap;
+use std::sync::RwLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use ahash::RandomState;
+use types::{Endpoint, FlowKey, Protocol};
+
+/// Each stripe has its own lock and grows separately, so that a rehash delays packets only briefly.
+const STRIPES: usize = 64;
+
+/// The shared mappings of one external address, by the key with which replies arrive. Readers take no lock while it is empty.
+#[derive(Debug)]
+pub(crate) struct SharedFlows {
+    len: AtomicUsize,
+    stripes: Box<[RwLock<Stripe>]>,
+}
+
+#[derive(Debug)]
+struct Stripe {
+    /// The inside endpoint and its reference count: a session that replaces another is mapped before that one is released.
+    flows: HashMap<FlowKey, (Endpoint, u32), RandomState>,
+    /// Flows per outside port.
+    ports: HashMap<(Protocol, u16), u32, RandomState>,
+}
+
+impl SharedFlows {
+    pub(crate) fn new(hasher: &RandomState) -> Self {
+        let stripe = |_| {
+            RwLock::new(Stripe {
+                flows: HashMap::with_hasher(hasher.clone()),
+                ports: HashMap::with_hasher(hasher.clone()),
+            })
+        };
+        Self {
+            len: AtomicUsize::new(0),
+            stripes: (0..STRIPES).map(stripe).collect(),
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.len.load(Ordering::Acquire) == 0
+    }
+
+    pub(crate) fn inside_of(&self, reply: &FlowKey) -> Option<Endpoint> {
+        let stripe = self.stripe(reply.dst.port).filter(|_| !self.is_empty())?;
+        stripe
+            .read()
+            .ok()?
+            .flows
+            .get(reply)
+            .map(|(inside, _)| *inside)
+    }
+
+    pub(crate) fn uses_port(&self, protocol: Protocol, port: u16) -> bool {
+        self.stripe(port)
+            .and_then(|it| it.read().ok())
+            .is_some_and(|it| it.ports.contains_key(&(protocol, port)))
+    }
+
+    /// Adds a reference. The caller has checked that no other inside endpoint has `reply`.
+    pub(crate) fn insert(&self, reply: FlowKey, inside: Endpoint) {
+        if let Some(mut stripe) = self.stripe(reply.dst.port).and_then(|it| it.write().ok()) {
+            stripe.flows.entry(reply).or_insert((inside, 0)).1 += 1;
+            *stripe
+                .ports
+                .entry((reply.protocol, reply.dst.port))
+                .or_default() += 1;
+            self.len.fetch_add(1, Ordering::Release);
+        }
+    }
+
+    /// Removes a reference; `None` if `inside` has none.
+    pub(crate) fn remove(&self, reply: &FlowKey, inside: Endpoint) -> Option<()> {
+        let mut stripe = self
+            .stripe(reply.dst.port)
+            .filter(|_| !self.is_empty())?
+            .write()
+            .ok()?;
+        let (_, references) = stripe.flows.get_mut(reply).filter(|it| it.0 == inside)?;
+        *references -= 1;
+        if *references == 0 {
+            stripe.flows.remove(reply);
+        }
+        let port = (reply.protocol, reply.dst.port);
+        let flows = stripe.ports.get_mut(&port)?;
+        *flows -= 1;
+        if *flows == 0 {
+            stripe.ports.remove(&port);
+        }
+        self.len.fetch_sub(1, Ordering::Release);
+        Some(())
+    }
+
+    fn stripe(&self, port: u16) -> Option<&RwLock<Stripe>> {
+        self.stripes.get(usize::from(port) % STRIPES)
+    }
+}
+
+/// The shared port of each inside endpoint, so that its next session gets the same one (RFC 4787 REQ-1).
+#[derive(Debug)]
+pub(crate) struct SharedPorts(Box<[PortStripe]>);
+
+/// The port, and the number of sessions that use it.
+type PortStripe = HashMap<(Protocol, Endpoint), (u16, u32), RandomState>;
+
+impl SharedPorts {
+    pub(crate) fn new(hasher: &RandomState) -> Self {
+        Self(vec![HashMap::with_hasher(hasher.clone()); STRIPES].into())
+    }
+
+    pub(crate) fn get(&self, key: &FlowKey) -> Option<u16> {
+        let stripe = self.0.get(usize::from(key.src.port) % STRIPES)?;
+        stripe.get(&(key.protocol, key.src)).map(|(port, _)| *port)
+    }
+
+    /// Records a session. An endpoint that already has another port keeps that one.
+    pub(crate) fn insert(&mut self, key: &FlowKey, port: u16) {
+        if let Some(stripe) = self.0.get_mut(usize::from(key.src.port) % STRIPES) {
+            let (known, sessions) = stripe.entry((key.protocol, key.src)).or_insert((port, 0));
+            *sessions += u32::from(*known == port);
+        }
+    }
+
+    pub(crate) fn remove(&mut self, key: &FlowKey, port: u16) {
+        if let Some(stripe) = self.0.get_mut(usize::from(key.src.port) % STRIPES)
+            && let Some((known, sessions)) = stripe.get_mut(&(key.protocol, key.src))
+        {
+            *sessions -= u32::from(*known == port);
+            if *sessions == 0 {
+                stripe.remove(&(key.protocol, key.src));
+            }
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Shared ports under seeded churn, on the active node and on its standby.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use nat::{Block, Nat, Reserved, Settings};
+use types::digest::mix;
+use types::{Endpoint, FlowKey, Instant, Protocol};
+
+#[test]
+fn every_reply_finds_its_own_inside_and_nothing_leaks() {
+    let external = IpAddr::from([203, 0, 113, 1]);
+    let mut nodes = [1, 2].map(|seed| Nat::new(Settings::with_seed(seed), &[external]));
+    for nat in &mut nodes {
+        nat.grant(external, Block::new(0).unwrap());
+    }
+    let (mut live, mut now) = (BTreeMap::new(), Instant::START);
+    for step in 0..60_000 {
+        now += Duration::from_millis(10);
+        let [host, port, server, ..] = mix(step).to_be_bytes();
+        let key = FlowKey {
+            src: Endpoint::new([192, 0, 2, host % 4].into(), 40_000 + u16::from(port)),
+            dst: Endpoint::new([203, 0, 113, 10 + server % 3].into(), 53),
+            protocol: Protocol::UDP,
+        };
+        if let Some(outside) = live.remove(&key) {
+            for nat in &mut nodes {
+                let reply = FlowKey {
+                    dst: outside,
+                    ..key.reversed()
+                };
+                assert_eq!(
+                    nat.directory().inside_of_reply(&reply),
+                    Some(key.src),
+                    "step {step}"
+                );
+                nat.release_flow(&key, outside, now);
+            }
+        } else if let Ok(outside) = nodes[0].map_flow(&key, external, now) {
+            assert!(matches!(
+                nodes[1].reserve_flow(&key, outside, now),
+                Reserved::Fresh | Reserved::Shared
+            ));
+            live.insert(key, outside);
+        }
+        if step % 10_000 == 0 {
+            nodes.swap(0, 1);
+        }
+    }
+    assert!(live.len() > 2 * usize::from(Block::PORTS), "{}", live.len());
+    for nat in &mut nodes {
+        for (key, outside) in &live {
+            nat.release_flow(key, *outside, now);
+        }
+        assert_eq!(nat.ports_in_use(), 0);
+        for outside in live.values() {
+            let lingers = nat.inside_of(Protocol::UDP, *outside).is_some();
+            assert_eq!(nat.directory().is_mapped(Protocol::UDP, *outside), lingers);
+        }
+    }
+}

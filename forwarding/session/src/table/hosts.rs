@@ -1,0 +1,41 @@
+//! Sessions per source address, in a count-min sketch, so that forged addresses take no memory.
+
+use std::net::IpAddr;
+
+#[derive(Debug)]
+pub(super) struct HostCounts {
+    counters: Box<[u32]>,
+    hasher: ahash::RandomState,
+}
+
+impl HostCounts {
+    pub(super) fn new(hasher: ahash::RandomState) -> Self {
+        Self {
+            counters: vec![0; 1 << u16::BITS].into(),
+            hasher,
+        }
+    }
+
+    pub(super) fn add(&mut self, host: IpAddr, sessions: i32) {
+        for index in self.indexes(host) {
+            if let Some(counter) = self.counters.get_mut(index) {
+                *counter = counter.saturating_add_signed(sessions);
+            }
+        }
+    }
+
+    /// Never too low; too high only if both counters of `host` are shared with other hosts.
+    pub(super) fn get(&self, host: IpAddr) -> usize {
+        let counts = self
+            .indexes(host)
+            .into_iter()
+            .filter_map(|it| self.counters.get(it));
+        counts.min().map_or(0, |count| *count as usize)
+    }
+
+    /// One even and one odd index.
+    fn indexes(&self, host: IpAddr) -> [usize; 2] {
+        let [a, b, c, d, ..] = self.hasher.hash_one(host).to_be_bytes();
+        [[a, b & !1], [c, d | 1]].map(|it| u16::from_be_bytes(it).into())
+    }
+}

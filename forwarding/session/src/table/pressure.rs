@@ -1,0 +1,133 @@
+//! Chooses a session to evict when a new one finds no room or no port.
+//!
+//! Any host may replace a closed TCP connection (RFC 7857 §3). A host with few sessions may also replace one that was never
+//! answered, or one of a host with many: so a flood costs only its sender. A cursor circles over the table, which finds old
+//! sessions first and needs no state after a takeover.
+
+use core::time::Duration;
+use std::net::IpAddr;
+
+use types::{Direction, FlowKey, Instant};
+
+use super::{Session, Slot, Table};
+
+/// A host with this many sessions in one table is heavy; in a small table, with an eighth of it.
+const HEAVY: usize = 2_048;
+/// Slots in one search, and the pause after one that failed.
+const SCAN: u32 = 32_768;
+const BACKOFF: Duration = Duration::from_millis(10);
+/// Slots that are still searched for a better victim after an open TCP connection.
+const LOOKAHEAD: u32 = 256;
+/// The time after which a reply is no longer expected.
+const UNANSWERED: Duration = Duration::from_secs(3);
+
+/// What a new session lacks.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Shortage {
+    /// A slot in the table.
+    Table,
+    /// A slot within the limit of its source address.
+    Host,
+    /// A port of this address that is unused for its destination.
+    Ports(IpAddr),
+}
+
+/// Searches for different victims keep separate cursors, so that a flood neither moves nor pauses those of other hosts.
+#[derive(Debug, Default)]
+pub(super) struct Scans(Box<[[Scan; 2]; 16]>);
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Scan {
+    next: u32,
+    paused_until: Instant,
+}
+
+impl Table {
+    /// Whether `host` has so many sessions that others go first under pressure.
+    #[must_use]
+    pub fn is_heavy(&self, host: IpAddr) -> bool {
+        self.hosts.get(host) >= HEAVY.min(self.limit() / 8)
+    }
+
+    /// The limit that a new session of `host` would exceed.
+    #[must_use]
+    pub fn shortage(&self, host: IpAddr) -> Option<Shortage> {
+        if self
+            .limits
+            .max_per_host
+            .is_some_and(|limit| self.hosts.get(host) >= limit)
+        {
+            return Some(Shortage::Host);
+        }
+        (self.len() >= self.limit()).then_some(Shortage::Table)
+    }
+
+    /// The session to end so that one with `key` can open.
+    pub fn victim(&mut self, key: &FlowKey, shortage: Shortage, now: Instant) -> Option<Slot> {
+        let is_favoured = shortage != Shortage::Host && !self.is_heavy(key.src.ip);
+        let mut scan = *self.scan(key, shortage, is_favoured)?;
+        if now < scan.paused_until {
+            return None;
+        }
+        // After the size was lowered, one eviction makes no room.
+        let may_preempt = is_favoured && self.len() <= self.limit();
+        let (mut left, mut found) = (SCAN.min(self.places()), None);
+        while left > 0 {
+            let slot = Slot(scan.next % self.places());
+            (scan.next, left) = (slot.0 + 1, left - 1);
+            let Some(session) = self.get(slot) else {
+                continue;
+            };
+            let is_closed = session.is_closed();
+            if !((is_closed || may_preempt)
+                && self.owns(session.id())
+                && relieves(session, key, shortage))
+            {
+                continue;
+            }
+            if is_closed || is_unanswered(session, now) || self.is_heavy(session.context().src.ip) {
+                found = Some(slot);
+                if is_closed || !matches!(session.progress(), (Some(_), true)) {
+                    break;
+                }
+                left = left.min(LOOKAHEAD);
+            }
+        }
+        if found.is_none() {
+            scan.paused_until = now + BACKOFF;
+        }
+        *self.scan(key, shortage, is_favoured)? = scan;
+        found
+    }
+
+    fn scan(&mut self, key: &FlowKey, shortage: Shortage, is_favoured: bool) -> Option<&mut Scan> {
+        let [hash, ..] = match shortage {
+            Shortage::Table => 0,
+            Shortage::Host => self.hasher.hash_one(key.src.ip),
+            Shortage::Ports(_) => self.hasher.hash_one((key.dst, key.protocol)),
+        }
+        .to_be_bytes();
+        let index = usize::from(hash) % self.scans.0.len();
+        self.scans
+            .0
+            .get_mut(index)?
+            .get_mut(usize::from(is_favoured))
+    }
+}
+
+/// Whether the end of `session` frees what a new one with `key` lacks.
+fn relieves(session: &Session, key: &FlowKey, shortage: Shortage) -> bool {
+    match shortage {
+        Shortage::Table => true,
+        Shortage::Host => session.context().src.ip == key.src.ip,
+        Shortage::Ports(external) => {
+            let reply = session.key(Direction::Reverse);
+            (reply.src, reply.dst.ip, reply.protocol) == (key.dst, external, key.protocol)
+                && session.mapping().is_some()
+        }
+    }
+}
+
+fn is_unanswered(session: &Session, now: Instant) -> bool {
+    !session.established && !session.taught.is_any() && session.last_seen() + UNANSWERED <= now
+}

@@ -1,0 +1,43 @@
+//! Makes room for a new session when a limit is reached. [`session::Table::victim`] chooses what to evict.
+
+use session::Shortage;
+use types::{DropReason, FlowKey, SessionRecord};
+
+use super::Pipeline;
+use crate::lives::Ending;
+use crate::outbox::Outbox;
+
+impl<O: Outbox> Pipeline<'_, O> {
+    /// Checks the size of the table and the limit of the source address.
+    pub(super) fn check_limits(&mut self, key: &FlowKey) -> Result<(), DropReason> {
+        let Some(shortage) = self.state.table.shortage(key.src.ip) else {
+            return Ok(());
+        };
+        match (self.evict(key, shortage), shortage) {
+            (Some(record), _) => {
+                self.state.gone.push(record);
+                self.env.shared.release(&mut self.state.gone, self.env.now);
+                Ok(())
+            }
+            (None, Shortage::Host) => Err(DropReason::HostLimit),
+            (None, Shortage::Table | Shortage::Ports(_)) => Err(DropReason::SessionTableFull),
+        }
+    }
+
+    /// Ends one session in favour of `key`, and returns its record. The caller releases its mapping.
+    pub(super) fn evict(&mut self, key: &FlowKey, shortage: Shortage) -> Option<SessionRecord> {
+        let slot = self.state.table.victim(key, shortage, self.env.now)?;
+        let is_closed = self.state.table.get(slot)?.is_closed();
+        let record = self.state.table.remove(slot)?;
+        let why = if is_closed {
+            Ending::of_expired(&record)
+        } else {
+            Ending::Evicted
+        };
+        self.env
+            .counters
+            .lives
+            .close(&record, why, self.env.unix_ms);
+        Some(record)
+    }
+}

@@ -1,0 +1,123 @@
+//! Port sharing, eviction and limits. The bench has 512 NAT ports.
+
+use std::time::Duration;
+
+use types::DropReason;
+
+use crate::support::{
+    Bench, LAN, SERVER, WAN, from_client, from_other_client, from_server, source_port,
+};
+
+fn send(bench: &mut Bench, from: u16, to: u16) -> u16 {
+    source_port(&bench.pass(LAN, from_client(SERVER).udp(from, to, b"x")))
+}
+
+fn open_and_close(bench: &mut Bench, port: u16) {
+    let outside = bench.handshake(port);
+    bench.pass(WAN, from_server().tcp((443, outside), 0x11, 10, 2, b""));
+    bench.pass(LAN, from_client(SERVER).tcp((port, 443), 0x11, 2, 11, b""));
+    bench.pass(WAN, from_server().tcp((443, outside), 0x10, 11, 3, b""));
+}
+
+#[test]
+fn ports_are_shared_between_destinations_on_every_shard_and_after_a_takeover() {
+    let mut first = Bench::edited(4, |plan| plan.limits.max_sessions = 10_000);
+    let flows: Vec<_> = (10_000..14_000)
+        .map(|port| (port, send(&mut first, port, 1 + port % 20)))
+        .collect();
+    let mut second = first.fail_over();
+    for bench in [&mut first, &mut second] {
+        for (inside, outside) in &flows {
+            let reply = bench.pass(WAN, from_server().udp(1 + inside % 20, *outside, b"y"));
+            assert_eq!(reply[36..38], inside.to_be_bytes());
+        }
+    }
+}
+
+/// UDP hole punching needs RFC 4787 REQ-1.
+#[test]
+fn a_shared_port_is_the_same_for_every_destination() {
+    let mut bench = Bench::active();
+    for port in 10_000..10_512 {
+        send(&mut bench, port, 53);
+    }
+    let stable = (20_000..20_050)
+        .filter(|port| send(&mut bench, *port, 3478) == send(&mut bench, *port, *port));
+    // The filter of the port's holder has a false positive for one destination in 64.
+    assert!(stable.count() >= 46);
+}
+
+#[test]
+fn closed_connections_make_room_and_open_ones_stay() {
+    for (max_sessions, max_per_host) in [(1_000, None), (100, None), (1_000, Some(100))] {
+        let mut bench = Bench::edited(1, |plan| {
+            plan.limits.max_sessions = max_sessions;
+            plan.limits.max_per_host = max_per_host;
+        });
+        let open = bench.handshake(9_000);
+        for port in 10_000..13_000 {
+            open_and_close(&mut bench, port);
+        }
+        let data = bench.pass(WAN, from_server().tcp((443, open), 0x10, 10, 2, b"data"));
+        assert_eq!(data[36..38], 9_000_u16.to_be_bytes());
+    }
+}
+
+#[test]
+fn a_flooding_host_is_refused_and_another_is_not() {
+    for (max_sessions, max_per_host, reason) in [
+        (1_000, None, DropReason::NatExhausted),
+        (400, None, DropReason::SessionTableFull),
+        (1_000, Some(100), DropReason::HostLimit),
+    ] {
+        let mut bench = Bench::edited(1, |plan| {
+            plan.limits.max_sessions = max_sessions;
+            plan.limits.max_per_host = max_per_host;
+        });
+        for port in 10_000..11_000 {
+            let result = bench.receive(LAN, from_client(SERVER).udp(port, 53, b"x"));
+            bench.sent();
+            if port >= 10_960 {
+                assert_eq!(result, Err(reason));
+                bench.pass(LAN, from_other_client().udp(port, 53, b"x"));
+            }
+        }
+    }
+}
+
+#[test]
+fn the_table_grows_and_shrinks_without_losing_sessions() {
+    let mut bench = Bench::edited(1, |plan| plan.limits.max_sessions = 10);
+    let outside = send(&mut bench, 9_000, 53);
+    for max_sessions in [500, 10] {
+        let mut plan = bench.topology.plan.clone();
+        plan.limits.max_sessions = max_sessions;
+        bench.reconfigure(plan);
+        for port in 10_000..10_499 {
+            send(&mut bench, port, 53);
+        }
+        assert_eq!(send(&mut bench, 9_000, 53), outside);
+        let another = from_client(SERVER).udp(20_000, 53, b"x");
+        assert_eq!(
+            bench.receive(LAN, another),
+            Err(DropReason::SessionTableFull)
+        );
+    }
+}
+
+#[test]
+fn closed_and_reset_connections_have_their_own_timeouts() {
+    let mut bench = Bench::edited(1, |plan| {
+        plan.limits.tcp_time_wait = Duration::from_secs(5);
+        plan.limits.tcp_closing = Duration::from_secs(20);
+    });
+    open_and_close(&mut bench, 10_000);
+    for (port, flags) in [(10_001, 0x04), (10_002, 0x11)] {
+        bench.handshake(port);
+        bench.pass(LAN, from_client(SERVER).tcp((port, 443), flags, 2, 10, b""));
+    }
+    assert_eq!(
+        [4, 2, 15, 1_000].map(|it| bench.sessions_after(it)),
+        [3, 2, 1, 1]
+    );
+}

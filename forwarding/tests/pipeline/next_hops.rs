@@ -1,0 +1,35 @@
+//! Routes and sessions when a next hop dies.
+
+use std::sync::Arc;
+
+use forwarding::{NextHops, Routing};
+use types::{Giid, Hop};
+
+use crate::support::plan::routes;
+use crate::support::{Bench, DMZ_HOST, DMZ_MAC, LAN, SERVER, SERVER_MAC, from_client};
+
+#[test]
+fn a_dead_next_hop_yields_only_to_a_route_of_the_same_prefix() {
+    for (backup, expected) in [("198.18.0.0/16", DMZ_MAC), ("0.0.0.0/0", SERVER_MAC)] {
+        let mut bench = Bench::edited(1, |plan| {
+            plan.fib = Arc::new(routes(&[("198.18.0.0/16", 2, SERVER)]));
+        });
+        let frame = from_client("198.18.0.9").udp(40_000, 5060, b"x");
+        assert_eq!(bench.pass(LAN, frame.clone())[..6], SERVER_MAC.0);
+        let next_hops = Arc::new(NextHops {
+            dead: [Hop {
+                interface: Giid(2),
+                neighbor: SERVER.parse().unwrap(),
+            }]
+            .into(),
+            live_routes: routes(&[(backup, 3, DMZ_HOST)]),
+            ..NextHops::default()
+        });
+        bench.shared.routing.store(Arc::new(Routing {
+            next_hops,
+            ..Routing::default()
+        }));
+        bench.begin();
+        assert_eq!(bench.pass(LAN, frame)[..6], expected.0);
+    }
+}

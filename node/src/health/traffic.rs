@@ -1,0 +1,46 @@
+//! Finds the faults that make this node drop traffic which policy allows.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ha::verdict::TrafficFaults;
+use types::{DropReason, Instant};
+
+use super::Watchman;
+
+/// A shortage is reported for this long after its last drop.
+const RECENT: Duration = Duration::from_secs(10);
+/// Services and routes that are named in one message.
+const NAMED: usize = 5;
+
+/// Each drop counter, and when it last rose.
+#[derive(Debug, Default)]
+pub(super) struct RecentDrops(BTreeMap<DropReason, (u64, Option<Instant>)>);
+
+impl Watchman {
+    pub(super) fn traffic_faults(&self, recent: &mut RecentDrops, now: Instant) -> TrafficFaults {
+        let drops = self.data_plane.drops();
+        let mut is_rising = |reason| {
+            let count = drops
+                .iter()
+                .find(|it| it.reason == reason)
+                .map_or(0, |it| it.count);
+            let last = recent.0.entry(reason).or_default();
+            if count > last.0 {
+                *last = (count, Some(now));
+            }
+            last.1.is_some_and(|at| now - at < RECENT)
+        };
+        let routing = self.routing.borrow();
+        let forwards = self.roles.is_active() || self.roles.first().is_none();
+        let mut names: Vec<_> = routing.unreachable.iter().take(NAMED).cloned().collect();
+        if routing.unreachable.len() > NAMED {
+            names.push(format!("and {} more", routing.unreachable.len() - NAMED));
+        }
+        TrafficFaults {
+            nat_exhausted: is_rising(DropReason::NatExhausted),
+            table_full: is_rising(DropReason::SessionTableFull),
+            no_next_hop: (forwards && !names.is_empty()).then(|| names.join(", ")),
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! Multicast membership reports for the router's own groups.
+//!
+//! Reports use IGMP version 2 (RFC 2236) and MLD version 1 (RFC 2710), which queriers of the later versions must accept too.
+
+use std::net::{Ipv4Addr, Ipv6Addr};
+
+use types::{MacAddr, Protocol};
+
+use crate::checksum::Sum;
+use crate::ethernet::{self, EtherType};
+use crate::{IpPacket, ipv6};
+
+const IGMP: Protocol = Protocol(2);
+const IGMP_QUERY: u8 = 0x11;
+const IGMP_REPORT: u8 = 0x16;
+const MLD_QUERY: u8 = 130;
+const MLD_REPORT: u8 = 131;
+const HOP_BY_HOP: Protocol = Protocol(0);
+
+/// Whether `packet`, parsed from `frame`, is an IGMP or MLD query of any version.
+#[must_use]
+pub fn is_query(frame: &[u8], packet: &IpPacket) -> bool {
+    let kind = (packet.protocol, packet.l4(frame).first());
+    packet.ttl == 1
+        && matches!(
+            kind,
+            (IGMP, Some(&IGMP_QUERY)) | (Protocol::ICMPV6, Some(&MLD_QUERY))
+        )
+}
+
+/// Writes an IGMP report for `group`. `source` may be 0.0.0.0 (RFC 4541 §2.1.1).
+pub fn igmp_report(out: &mut Vec<u8>, mac: MacAddr, source: Ipv4Addr, group: Ipv4Addr) {
+    const ROUTER_ALERT: [u8; 4] = [0x94, 4, 0, 0];
+    out.clear();
+    ethernet::Header {
+        dst: MacAddr::multicast_v4(group),
+        src: mac,
+        ether_type: EtherType::IPV4,
+    }
+    .write(out);
+    // Six header words, 32 bytes in all, DF, TTL 1.
+    let header = [0x46, 0xc0, 0, 32, 0, 0, 0x40, 0, 1, IGMP.0];
+    let rest = [source.octets(), group.octets(), ROUTER_ALERT];
+    append_with_checksum(out, Sum::new(), &header, rest.as_flattened());
+    append_with_checksum(out, Sum::new(), &[IGMP_REPORT, 0], &group.octets());
+}
+
+/// Writes an MLD report for `group`, from the link-local address of `mac`.
+pub fn mld_report(out: &mut Vec<u8>, mac: MacAddr, group: Ipv6Addr) {
+    const ROUTER_ALERT: [u8; 8] = [Protocol::ICMPV6.0, 0, 5, 2, 0, 0, 1, 0];
+    const LENGTH: u16 = 24;
+    let src = mac.link_local();
+    out.clear();
+    ethernet::Header {
+        dst: MacAddr::multicast_v6(group),
+        src: mac,
+        ether_type: EtherType::IPV6,
+    }
+    .write(out);
+    ipv6::Outgoing {
+        traffic_class: 0,
+        hop_limit: 1,
+        protocol: HOP_BY_HOP,
+        src,
+        dst: group,
+    }
+    .write(8 + LENGTH, out);
+    out.extend_from_slice(&ROUTER_ALERT);
+    let pseudo = Sum::new().pseudo_v6((src, group), Protocol::ICMPV6, LENGTH.into());
+    let body = [[0; 4].as_slice(), &group.octets()].concat();
+    append_with_checksum(out, pseudo, &[MLD_REPORT, 0], &body);
+}
+
+fn append_with_checksum(out: &mut Vec<u8>, start: Sum, before: &[u8], after: &[u8]) {
+    out.extend_from_slice(before);
+    out.extend_from_slice(&start.bytes(before).bytes(after).checksum().to_be_bytes());
+    out.extend_from_slice(after);
+}
