@@ -3,6 +3,7 @@
 //! `.ci/run packages tools` installs them; `cargo test --workspace --test interop` runs the tests.
 
 mod frr;
+mod gateway;
 mod observe;
 mod onlookers;
 mod peers;
@@ -34,6 +35,10 @@ const SUITES: &[Suite] = &[
     ("protocols", protocols::CASES),
     ("svr_peers", svr_peers::CASES),
     ("peers", peers::CASES),
+    ("differential", gateway::differential::CASES),
+    ("capacity", gateway::capacity::CASES),
+    ("uplinks", gateway::uplinks::CASES),
+    ("link_layer", gateway::link_layer::CASES),
     ("frr", frr::CASES),
     ("observe", observe::CASES),
 ];

@@ -1,0 +1,48 @@
+//! The ordinary traffic of a site, between Linux hosts.
+
+pub(crate) mod capacity;
+pub(crate) mod differential;
+pub(crate) mod link_layer;
+pub(crate) mod uplinks;
+
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Result, ensure};
+use integration::reply::word;
+use integration::{Pair, packages, wait};
+use lab::host::Host;
+use lab::topology::Side;
+
+/// Runs a command line in `host`, without a shell, and returns its output.
+fn run(host: &Host, line: &str) -> Result<String> {
+    let mut words = line.split_whitespace();
+    let mut command = Command::new(packages::program(words.next().context("empty command")?)?);
+    command.args(words).stdout(Stdio::piped());
+    let output = host.spawn(command)?.wait_with_output()?;
+    ensure!(output.status.success(), "'{line}' failed");
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+/// Waits until both nodes list `check` first in `show ha` and have its alarm.
+fn reports(pair: &Pair, check: &str) -> Result<()> {
+    for side in Side::BOTH {
+        wait::until_true(check, || {
+            let checks = pair.list(side, "ha", "checks")?;
+            ensure!(
+                checks.first().is_some_and(|it| word(it, "name") == check),
+                "{checks:?}"
+            );
+            Ok(true)
+        })?;
+        pair.alarmed(side, check)?;
+    }
+    Ok(())
+}
+
+/// A member's file, with `fast-path` set if it is the `node.toml` of a node.
+fn with_fast_path(mode: &str, name: &str, text: &str) -> String {
+    if name == "node.toml" && text.contains("configuration =") {
+        return format!("fast-path = \"{mode}\"\n{text}");
+    }
+    text.to_owned()
+}

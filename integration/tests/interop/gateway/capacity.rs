@@ -1,0 +1,194 @@
+//! Many short sessions behind one address: an office, and a host that floods.
+
+use std::io::{Read as _, Write as _};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::{Files, Pair, wait};
+use lab::cluster::Member;
+use lab::harness::{Case, case};
+use lab::host::Change;
+use lab::sandbox::Sandbox;
+use lab::topology::Side;
+use lab::topology::pair_witness::{CLIENT, net};
+use socket2::{Domain, Socket, Type};
+
+use super::reports;
+use crate::TANDEM;
+
+pub(crate) const CASES: &[Case] = &[
+    case!(a_flooding_host_starves_no_other).exclusive(),
+    case!(an_office_opens_more_sessions_than_there_are_ports)
+        .slow()
+        .exclusive(),
+];
+
+/// TCP connections per second, and as many DNS queries.
+const RATE: u32 = 2_000;
+const THREADS: u32 = 16;
+
+/// The client and the server of request `number`: one of 100 and one of 20.
+fn ends(number: u32) -> (Ipv4Addr, Ipv4Addr) {
+    let after = |first: [u8; 4], offset| Ipv4Addr::from_bits(u32::from_be_bytes(first) + offset);
+    (
+        after([192, 0, 2, 101], number % 100),
+        after([203, 0, 113, 100], number / 100 % 20),
+    )
+}
+
+/// A pair between 100 clients and 20 web and DNS servers. The servers end with the test's process.
+fn office(sandbox: &Sandbox, program: &str) -> Result<(Pair, Side)> {
+    let files = Files {
+        advertisement_ms: 250,
+        ..Files::default()
+    };
+    let (pair, active) = Pair::start_all(sandbox, program, files)?;
+    let network = &pair.network;
+    network.take_redirected()?;
+    let clients: Vec<_> = (0..100)
+        .map(|it| Change::Address("lan0", net(ends(it).0, 24)))
+        .collect();
+    network.client.apply(&clients)?;
+    for (_, address) in (0..20).map(|it| ends(it * 100)) {
+        network
+            .server
+            .apply(&[Change::Address("wan0", net(address, 24))])?;
+        let web = network.server.run(|| TcpListener::bind((address, 80)))??;
+        thread::spawn(move || {
+            web.incoming()
+                .try_for_each(|stream| stream?.write_all(b"ok"))
+        });
+        let dns = network.server.run(|| UdpSocket::bind((address, 53)))??;
+        thread::spawn(move || -> std::io::Result<()> {
+            loop {
+                let mut query = [0; 4];
+                let (length, client) = dns.recv_from(&mut query)?;
+                if length == query.len() {
+                    dns.send_to(&query, client)?;
+                }
+            }
+        });
+    }
+    Ok((pair, active))
+}
+
+/// One DNS query and one TCP connection. Returns how often the query was repeated, as a resolver would after a loss.
+fn request(number: u32) -> Result<u32> {
+    let (client, server) = ends(number);
+    let (resolver, mut answer) = (UdpSocket::bind((client, 0))?, [0; 4]);
+    resolver.set_read_timeout(Some(Duration::from_secs(1)))?;
+    let repeated = (0..5).find(|_| {
+        resolver
+            .send_to(&number.to_be_bytes(), (server, 53))
+            .is_ok()
+            && resolver.recv(&mut answer).is_ok()
+    });
+    ensure!(
+        repeated.is_some() && answer == number.to_be_bytes(),
+        "query {number} got {answer:?}"
+    );
+    let mut socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
+    socket.bind(&SocketAddr::from((client, 0)).into())?;
+    socket.connect_timeout(&SocketAddr::from((server, 80)).into(), wait::PATIENCE)?;
+    socket.set_read_timeout(Some(wait::PATIENCE))?;
+    let mut page = Vec::new();
+    socket
+        .read_to_end(&mut page)
+        .with_context(|| format!("connection {number}"))?;
+    ensure!(page == b"ok", "connection {number} got {page:?}");
+    Ok(repeated.unwrap_or_default())
+}
+
+fn join<T>(thread: thread::ScopedJoinHandle<'_, T>) -> T {
+    thread
+        .join()
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+fn a_flooding_host_starves_no_other(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = office(sandbox, TANDEM)?;
+    pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
+    pair.configure(active, &["router pair sessions max-sessions 10000"])?;
+    let (client, is_over, begun) = (&pair.network.client, AtomicBool::new(false), wait::now());
+    let epoch = integration::reply::word(&pair.show(active, "ha")?, "epoch");
+    let flood = || -> Result<()> {
+        for _ in (0..10_000_000)
+            .take_while(|_| !is_over.load(Relaxed) && wait::now() < begun + wait::PATIENCE)
+        {
+            UdpSocket::bind((CLIENT, 0))?.send_to(b"x", (ends(0).1, 53))?;
+        }
+        Ok(())
+    };
+    thread::scope(|scope| {
+        let flooder = scope.spawn(|| client.run(flood));
+        let result = reports(&pair, "session-table")
+            .and_then(|()| client.run(|| (0..20).try_for_each(|it| request(it).map(drop)))?);
+        ensure!(!flooder.is_finished(), "the flood ended early: {result:?}");
+        is_over.store(true, Relaxed);
+        join(flooder)??;
+        result
+    })?;
+    ensure!(
+        integration::reply::word(&pair.show(active, "ha")?, "epoch") == epoch,
+        "the role moved"
+    );
+    Ok(())
+}
+
+/// `TANDEM_SOAK_SECONDS` and `TANDEM_SOAK_PROGRAM` turn this into a soak test of an optimized build.
+fn an_office_opens_more_sessions_than_there_are_ports(sandbox: &Sandbox) -> Result<()> {
+    let seconds: u32 = std::env::var("TANDEM_SOAK_SECONDS").map_or(Ok(40), |it| it.parse())?;
+    let (pair, active) = office(
+        sandbox,
+        &std::env::var("TANDEM_SOAK_PROGRAM").unwrap_or(TANDEM.into()),
+    )?;
+    let (next, repeated, begun) = (AtomicU32::new(0), AtomicU32::new(0), wait::now());
+    let sleep_until = |time: Duration| thread::sleep((begun + time).saturating_sub(wait::now()));
+    let client = || -> Result<()> {
+        for number in std::iter::repeat_with(|| next.fetch_add(1, Relaxed))
+            .take_while(|it| *it < seconds * RATE)
+        {
+            sleep_until(Duration::from_secs(number.into()) / RATE);
+            repeated.fetch_add(request(number)?, Relaxed);
+        }
+        Ok(())
+    };
+    thread::scope(|scope| {
+        let clients: Vec<_> = (0..THREADS)
+            .map(|_| scope.spawn(|| pair.network.client.run(client)))
+            .collect();
+        for step in 1..=20 {
+            sleep_until(Duration::from_secs(seconds.into()) * step / 20);
+            if step == 10 {
+                pair.tell(active, &["request", "ha", "switchover"])?
+                    .is(0, &[])?;
+            }
+            let [a, b] = Side::BOTH.map(|side| resident(&pair, side));
+            let (time, sessions) = (seconds * step / 20, pair.ha(active)?.sessions);
+            eprintln!(
+                "{time} s: {next:?} requests, {repeated:?} queries repeated, {sessions} sessions, {} and {}",
+                a?, b?
+            );
+        }
+        clients.into_iter().try_for_each(|client| join(client)?)
+    })?;
+    pair.active(active.other())?;
+    for side in Side::BOTH {
+        for reason in ["nat-exhausted", "session-table-full"] {
+            ensure!(pair.dropped(side, reason)? == 0, "{reason}");
+        }
+    }
+    Ok(())
+}
+
+fn resident(pair: &Pair, side: Side) -> Result<String> {
+    let status = std::fs::read_to_string(format!(
+        "/proc/{}/status",
+        pair.process_id(Member::Node(side))?
+    ))?;
+    let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    Ok(resident.context("VmRSS")?.trim().to_owned())
+}

@@ -1,0 +1,220 @@
+//! Sends the same seeded scenarios through Linux with conntrack and through Tandem, and compares what arrives.
+//!
+//! The hosts use raw sockets, so their kernels fragment and reassemble but never reply. All flows advance together, one packet
+//! per round. Translated ports are the router's choice; only their consistency is compared.
+
+mod flow;
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::{Files, Pair, wait};
+use lab::harness::Case;
+use lab::sandbox::Sandbox;
+use lab::topology::{PairWitness, Side};
+use socket2::{Domain, SockRef, Socket, Type};
+
+use self::flow::{Flow, HOSTS, Packet, ROUNDS, address, is_inside};
+use super::{run, with_fast_path};
+use crate::TANDEM;
+
+pub(crate) const CASES: &[Case] = &[
+    Case::new("with_the_fast_path", |sandbox| compare(sandbox, "auto", 1)).exclusive(),
+    Case::new("without_the_fast_path", |sandbox| {
+        compare(sandbox, "off", 2)
+    })
+    .exclusive(),
+    Case::new("more_seeds", |sandbox| {
+        (3..9)
+            .zip(["auto", "off"].repeat(3))
+            .try_for_each(|(seed, mode)| compare(sandbox, mode, seed))
+    })
+    .slow()
+    .exclusive(),
+];
+
+const FLOWS: u8 = 100;
+/// The time in which nothing more may arrive.
+const QUIET: Duration = Duration::from_millis(60);
+
+fn compare(sandbox: &Sandbox, fast_path: &str, seed: u64) -> Result<()> {
+    let linux = linux_router()?;
+    let mut reference = Hosts::new(&linux, seed)?;
+    let edit = |name: &str, text: &str| {
+        let mut text = with_fast_path(fast_path, name, text);
+        for node in ["a", "b"].into_iter().filter(|_| name == "site.conf") {
+            for setting in ["mode manual", "count 3"] {
+                text.extend([
+                    "config authority router pair node ",
+                    node,
+                    " session-processor-",
+                    setting,
+                    "\n",
+                ]);
+            }
+        }
+        text
+    };
+    let (mut pair, active) = Pair::start_all(
+        sandbox,
+        TANDEM,
+        Files {
+            edit: &edit,
+            ..Files::default()
+        },
+    )?;
+    pair.network.take_redirected()?;
+    let mut hosts = Hosts::new(&pair.network, seed)?;
+    for round in 0..ROUNDS {
+        if round == ROUNDS / 2 {
+            pair.copied((FLOWS / 2).into())?;
+            pair.fail(active)?;
+            pair.active(active.other())?;
+        }
+        // Every flow opens with a packet that passes, and half of the later ones pass at least.
+        let least = usize::from(if round < 2 { FLOWS } else { FLOWS / 2 });
+        let expected = reference.round(round, least)?;
+        ensure!(
+            expected.len() >= least,
+            "round {round}: Linux delivered only {expected:#?}"
+        );
+        let arrived = hosts.round(round, expected.len())?;
+        let missing: Vec<_> = expected.iter().filter(|it| !arrived.contains(it)).collect();
+        let extra: Vec<_> = arrived.iter().filter(|it| !expected.contains(it)).collect();
+        ensure!(
+            arrived == expected,
+            "seed {seed}, round {round}: only Linux delivers {missing:#?}, only Tandem {extra:#?}"
+        );
+    }
+    Ok(())
+}
+
+/// The lab network with node a as a Linux router that has the policy of the lab's configuration.
+fn linux_router() -> Result<PairWitness> {
+    let network = PairWitness::build()?;
+    let router = &network.node(Side::A).host;
+    for setting in [
+        "ipv6.conf.all.disable_ipv6",
+        "ipv4.icmp_ratemask",
+        "ipv6.icmp.ratelimit",
+    ] {
+        router.set(setting, "0")?;
+    }
+    router.forward()?;
+    for line in [
+        "ip address add 192.0.2.1/24 dev lan0",
+        "ip address add 2001:db8:1::1/64 dev lan0",
+        "ip address add 203.0.113.1/24 dev wan0",
+        "ip address add 2001:db8:2::1/64 dev wan0",
+        "nft table inet site { chain out { type nat hook postrouting priority 100; meta nfproto ipv4 oif wan0 masquerade; }; \
+         chain through { type filter hook forward priority 0; policy drop; ct state established,related accept; \
+         iif lan0 ct state new accept; }; chain in { type filter hook input priority 0; meta nfproto ipv4 drop; }; }",
+    ] {
+        run(router, line)?;
+    }
+    Ok(network)
+}
+
+/// The clients and servers of one network.
+struct Hosts {
+    flows: Vec<Flow>,
+    /// Raw sockets, by address and protocol.
+    sockets: BTreeMap<(IpAddr, u8), UdpSocket>,
+}
+
+impl Hosts {
+    fn new(network: &PairWitness, seed: u64) -> Result<Self> {
+        for (host, device, inside) in [
+            (&network.client, "lan0", true),
+            (&network.server, "wan0", false),
+        ] {
+            run(
+                host,
+                "nft table inet mute { chain out { type filter hook output priority 0; policy drop; mark 1 accept; \
+                       icmpv6 type 135-136 accept; }; }",
+            )?;
+            for number in 0..=HOSTS {
+                for (is_v6, length) in [(false, 24), (true, 64)] {
+                    run(
+                        host,
+                        &format!(
+                            "ip address add {}/{length} dev {device}",
+                            address(inside, is_v6, number)
+                        ),
+                    )?;
+                }
+            }
+        }
+        let flows: Vec<_> = (0..FLOWS).map(|number| Flow::new(seed, number)).collect();
+        let mut sockets = BTreeMap::new();
+        for (ip, protocol) in flows
+            .iter()
+            .flat_map(Flow::sockets)
+            .collect::<std::collections::BTreeSet<_>>()
+        {
+            let (host, local) = (
+                if is_inside(ip) {
+                    &network.client
+                } else {
+                    &network.server
+                },
+                SocketAddr::new(ip, 0),
+            );
+            let socket = host.run(|| {
+                Socket::new(
+                    Domain::for_address(local),
+                    Type::RAW,
+                    Some(i32::from(protocol).into()),
+                )
+            })??;
+            socket.bind(&local.into())?;
+            socket.set_mark(1)?;
+            socket.set_nonblocking(true)?;
+            sockets.insert((ip, protocol), socket.into());
+        }
+        Ok(Self { flows, sockets })
+    }
+
+    /// Sends one packet of each flow. Describes what arrives, after waiting for `least` packets.
+    fn round(&mut self, round: u8, least: usize) -> Result<Vec<String>> {
+        for flow in &mut self.flows {
+            let packet = flow.packet(round);
+            let socket = self
+                .sockets
+                .get(&(packet.src, packet.protocol))
+                .context("socket")?;
+            match packet.src {
+                IpAddr::V4(_) => socket.set_ttl(packet.ttl.into())?,
+                IpAddr::V6(_) => SockRef::from(socket).set_unicast_hops_v6(packet.ttl.into())?,
+            }
+            socket.send_to(&packet.message, (packet.dst, 0))?;
+        }
+        let (mut arrived, mut heard_at, mut buffer) = (Vec::new(), wait::now(), vec![0; 65_536]);
+        while wait::now()
+            < heard_at
+                + if arrived.len() < least {
+                    QUIET * 50
+                } else {
+                    QUIET
+                }
+        {
+            std::thread::sleep(QUIET / 6);
+            for (&(dst, protocol), socket) in &self.sockets {
+                while let Ok((length, source)) = socket.recv_from(&mut buffer) {
+                    let packet = Packet::received(
+                        source.ip(),
+                        dst,
+                        protocol,
+                        buffer.get(..length).unwrap_or_default(),
+                    );
+                    arrived.extend(flow::describe(&mut self.flows, packet));
+                    heard_at = wait::now();
+                }
+            }
+        }
+        arrived.sort();
+        Ok(arrived)
+    }
+}

@@ -1,0 +1,180 @@
+//! Snooping switches, VLAN tags, foreign VRRP routers, offloads, and two subnets on one link.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::sockets::{bulk, frames_at, tcp_pair, there_and_back, udp};
+use integration::{Files, Pair, wait};
+use lab::harness::{Case, case};
+use lab::host::Host;
+use lab::link::Plug;
+use lab::sandbox::Sandbox;
+use lab::topology::Side;
+use lab::topology::pair_witness::{CLIENT, CLIENT_V6, LAN_GATEWAY, SERVER, SERVER_V6, WAN_ADDRESS};
+use types::{MacAddr, Vrid};
+use wire::vrrp::{ChecksumForm, Header};
+
+use super::{reports, run};
+use crate::TANDEM;
+
+pub(crate) const CASES: &[Case] = &[
+    case!(the_gateway_resolves_behind_a_snooping_switch),
+    case!(foreign_vrrp_routers_do_not_take_the_role),
+    case!(large_frames_leave_by_a_device_without_tso),
+    case!(two_subnets_of_one_interface_reach_each_other),
+];
+
+fn forwards(pair: &Pair, client: IpAddr, server: IpAddr, seen: IpAddr) -> Result<()> {
+    let (client, server) = (
+        udp(&pair.network.client, client)?,
+        udp(&pair.network.server, server)?,
+    );
+    there_and_back(&client, &server, 100, seen).map(drop)
+}
+
+fn the_gateway_resolves_behind_a_snooping_switch(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let switch = pair.network.switch.host();
+    switch.set("ipv6.conf.lan.disable_ipv6", "0")?;
+    // Memberships expire after 3 s, so only answers to queries keep them.
+    run(
+        switch,
+        "ip link set lan type bridge mcast_query_response_interval 100 mcast_query_interval 100 \
+                 mcast_startup_query_interval 100 mcast_membership_interval 300 mcast_mld_version 2",
+    )?;
+    run(
+        switch,
+        "ip link set lan type bridge mcast_snooping 1 mcast_querier 1",
+    )?;
+    let has_joined = || {
+        let groups = run(switch, "bridge mdb show dev lan")?;
+        ensure!(
+            groups.matches("grp ff02::1:ff00:1 ").count() == 2,
+            "{groups}"
+        );
+        ensure!(groups.matches("grp ff02::12 ").count() == 2, "{groups}");
+        Ok(())
+    };
+    wait::until("both nodes to join", || has_joined().map(Some))?;
+    wait::throughout(Duration::from_secs(4), has_joined)?;
+    pair.verdict(active, "protected")?;
+    pair.fail(active)?;
+    pair.active(active.other())?;
+    run(&pair.network.client, "ip neigh flush all")?;
+    forwards(&pair, CLIENT_V6.into(), SERVER_V6.into(), CLIENT_V6.into())
+}
+
+fn tagged(mut frame: Vec<u8>, tag: u16) -> Vec<u8> {
+    frame.splice(12..12, [0x8100, tag].into_iter().flat_map(u16::to_be_bytes));
+    frame
+}
+
+fn foreign_vrrp_routers_do_not_take_the_role(sandbox: &Sandbox) -> Result<()> {
+    const PRIORITY_ONLY: u16 = 0xa000;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let mut link = frames_at(&pair.network.client, "lan0")?;
+    let station = wire::arp::Station {
+        mac: MacAddr([2, 0, 0, 0, 0, 0x77]),
+        ip: Ipv4Addr::new(192, 0, 2, 77),
+    };
+    let vrid = Vrid::new(10).context("VRID")?;
+    let header = Header {
+        vrid,
+        priority: 200,
+        max_advertise_interval: 400,
+    };
+    let mut frame = Vec::new();
+    for (tag, address) in [
+        (20, LAN_GATEWAY),
+        (PRIORITY_ONLY, Ipv4Addr::new(198, 51, 100, 1)),
+    ] {
+        pair.verdict(active, "protected")?;
+        wire::build::vrrp_advertisement_v4(
+            &mut frame,
+            station.ip,
+            header,
+            &[address],
+            ChecksumForm::PseudoHeader,
+        )?;
+        wire::rewrite::set_source_mac(&mut frame, station.mac);
+        link.send_to(&tagged(frame.clone(), tag), None)
+            .transpose()?;
+        pair.nobody_moves(active, Duration::from_secs(1))?;
+        forwards(&pair, CLIENT.into(), SERVER.into(), WAN_ADDRESS.into())?;
+    }
+    reports(&pair, "addresses")?;
+
+    // The data plane takes a priority-tagged frame as untagged too.
+    wire::build::arp_request(&mut frame, station, LAN_GATEWAY);
+    link.send_to(&tagged(frame, PRIORITY_ONLY), None)
+        .transpose()?;
+    wait::until_true("the sender to be learned", || {
+        Ok(pair.show(active, "arp")?.to_string().contains("192.0.2.77"))
+    })
+}
+
+fn large_frames_leave_by_a_device_without_tso(sandbox: &Sandbox) -> Result<()> {
+    let edit = |name: &str, text: &str| super::with_fast_path("off", name, text);
+    let (pair, active) = Pair::start_all(
+        sandbox,
+        TANDEM,
+        Files {
+            edit: &edit,
+            ..Files::default()
+        },
+    )?;
+    run(&pair.network.client, "ethtool -K lan0 tx on tso on gso on")?;
+    run(&pair.network.server, "ethtool -K wan0 tx on tso on gso on")?;
+    for address in [SERVER.into(), SERVER_V6.into()] {
+        let (mut client, mut server, _) = tcp_pair(&pair.network, address)?;
+        bulk(&mut client, &mut server)?;
+        ensure!(pair.dropped(active, "egress-full")? == 0);
+    }
+    Ok(())
+}
+
+fn two_subnets_of_one_interface_reach_each_other(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let mut lines = Vec::new();
+    for side in Side::BOTH {
+        let path = format!(
+            "router pair node {} device-interface lan network-interface lan address 198.51.100.1",
+            side.name()
+        );
+        lines.push(format!("{path} prefix-length 24"));
+        lines.push(format!(
+            "{path} utility-ip-address 198.51.100.{}",
+            side.number() + 1
+        ));
+    }
+    pair.configure(
+        active,
+        &lines.iter().map(String::as_str).collect::<Vec<_>>(),
+    )?;
+    pair.network.take_redirected()?;
+    let other = Host::new("other")?;
+    pair.network
+        .switch
+        .connect(&other, Plug::new("lan", "lan0"))?;
+    run(&other, "ip address add 198.51.100.10/24 dev lan0")?;
+    run(&other, "ip route add default via 198.51.100.1")?;
+    let listener = integration::sockets::listener(&other, [198, 51, 100, 10].into())?;
+    let mut client = integration::sockets::connect(&pair.network.client, listener.local_addr()?)?;
+    let (mut server, source) = listener.accept()?;
+    ensure!(source.ip() == CLIENT, "{source}");
+    bulk(&mut client, &mut server)?;
+
+    // A WAN host reaches neither subnet, nor another WAN host.
+    let outside = udp(&pair.network.server, SERVER.into())?;
+    for target in ["192.0.2.100", "198.51.100.10", "203.0.113.99"] {
+        run(
+            &pair.network.server,
+            &format!("ip route add {target} via {WAN_ADDRESS}"),
+        )?;
+        outside.send_to(b"x", (target, 9))?;
+    }
+    wait::until_true("three refusals", || {
+        Ok(pair.dropped(active, "access-denied")? == 3)
+    })
+}
