@@ -4,73 +4,46 @@
 //! blocks), `state` lives in memory (sessions, neighbours). The consensus library stays behind
 //! [`Cluster`]; sled behind `store`, tonic behind `network::grpc`, and both can be exchanged: see [`seam`].
 
-mod assembly;
-mod changes;
 mod cluster;
-mod config;
-mod consult;
-mod contradiction;
-mod dismissed;
-mod effort;
-mod engine;
-mod enrolment;
+mod consensus;
 mod error;
-mod generation;
 mod group;
-mod issuer;
-mod keeper;
-mod leaving;
-mod lineage;
-mod local;
-mod lost;
-mod member_id;
-mod members;
+mod handle;
 mod membership;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod network;
-mod newcomer;
-mod notice;
-mod odds;
-mod pending;
+mod peers;
 mod plan;
-mod probe;
-mod propose;
-mod publisher;
-mod roster;
-mod routes;
+mod protocol;
+mod recovery;
+mod replication;
 pub mod seam;
-mod seat;
-mod signer;
-mod standstill;
-mod start;
-mod status;
+mod server;
+mod startup;
 mod store;
-mod stranger;
-mod tls_files;
-mod told;
-mod trail;
-mod upgrade;
-mod version;
 
-pub use changes::{Changes, Committed};
-pub use cluster::{Cluster, Control, StateGroup};
-pub use consult::{Consultation, Counsel};
-pub use dismissed::Dismissed;
-pub use effort::Effort;
-pub use error::{ProposeError, PublishRefused, StartError};
+pub use cluster::Cluster;
+pub use consensus::health::Health;
+pub use consensus::status::{GroupStatus, MemberRole, MemberStatus};
+pub use error::{ProposeError, PublishRefused, StartError, StoreError, Unsupported};
 pub use group::GroupName;
-pub use keeper::RenewError;
-pub use lineage::{LineageView, SurviveError};
-pub use members::{Invitation, MembersError, Membership, OpenToken};
-pub use newcomer::{JoinError, Joined, join};
+pub use handle::upgrade::{Build, FinalizeError, MemberBuild, UpgradeStatus};
+pub use handle::{Control, StateGroup};
+pub use membership::admin::{Invitation, MembersError, Membership, OpenToken};
+pub use membership::join::client::{JoinError, Joined, join};
+pub use membership::join::validate::check_address;
+pub use membership::maintenance::RenewError;
+pub use network::peer_rpc::Counsel;
+pub use peers::removal::Dismissed;
+pub use peers::roster::View;
+pub use peers::rpc_handler::Consultation;
+pub use peers::stats::Effort;
 pub use plan::{
     Applicant, ClusterPlan, GroupTiming, HasPlace, Issuing, Limits, Listen, Member, MemberKind,
-    Pace, Timing, TlsFiles,
+    Pace, StoreKind, Timing, TlsFiles,
 };
-pub use roster::View;
-pub use start::{check_identity, damaged_stores, start};
-pub use status::{GroupStatus, Health, MemberRole, MemberStatus};
-pub use store::{Headroom, NoRoom, StorageHealth, StoreError, StoreKind, Unsupported};
-pub use stranger::check_address;
-pub use upgrade::{Build, FinalizeError, MemberBuild, UpgradeStatus};
+pub use recovery::lineage::{LineageView, SurviveError};
+pub use replication::changes::{Changes, Committed};
+pub use startup::start::{check_identity, damaged_stores, start};
+pub use store::{Headroom, NoRoom, StorageHealth};

@@ -1,5 +1,6 @@
 //! What the transport, the stores and the timers need to know before they start.
 
+use std::fmt;
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,7 +9,6 @@ pub use types::MemberKind;
 use types::{Edition, Name, NodeId};
 
 use crate::group::GroupName;
-use crate::store::StoreKind;
 
 /// Who takes part, where they are reached, and what is kept where.
 #[derive(Debug)]
@@ -224,5 +224,24 @@ impl Default for Limits {
             unshared: 64 << 20,
             unread: 1_024,
         }
+    }
+}
+
+/// Which library keeps the durable group's data.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub enum StoreKind {
+    /// sled: an append-only log of pages.
+    #[default]
+    Sled,
+    /// redb: one file of copy-on-write pages.
+    Redb,
+}
+
+impl fmt::Display for StoreKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Sled => "sled",
+            Self::Redb => "redb",
+        })
     }
 }

@@ -6,16 +6,16 @@
 //! wants to become a member asks an [`Issuer`].
 //! Everything between these is the product's own code.
 
-pub use crate::assembly::{Surroundings, start_in};
-pub use crate::engine::seed;
-pub use crate::issuer::Issuer;
-pub use crate::leaving::{free_blocks, let_go};
-pub use crate::network::{
-    Failure, Lane, Replies, Server, Streaming, Transport, entries_in_words, progress_in_words,
-};
-pub use crate::probe::{Content, Place, Probe, View};
+pub use crate::group::async_runtime::seed;
+pub use crate::group::probe::{Content, Place, Probe, View};
+pub use crate::membership::join::issuer::Issuer;
+pub use crate::membership::leaving::{free_blocks, let_go};
+pub use crate::protocol::describe::{entries_in_words, progress_in_words};
+pub use crate::protocol::transport::{Failure, Lane, Replies, Streaming, Transport};
+pub use crate::protocol::version::PROTOCOL;
+pub use crate::server::Server;
+pub use crate::startup::assembly::{Surroundings, start_in};
 pub use crate::store::{Change, Headroom, Key, KvStore, kept_aside};
-pub use crate::version::PROTOCOL;
 
 #[cfg(feature = "mutants")]
 pub use crate::mutants::{Mutant, choose};

@@ -12,7 +12,7 @@ use raft_state::yielding::Question;
 use raft_state::{ControlLineage, Incarnation, Standing};
 use types::{Name, NodeId};
 
-use crate::bad::{Absurdity, FOLLOWER, LEADER, Stage, absurdity, cases, damage};
+use crate::bad::{Absurdity, FOLLOWER, LEADER, Stage, cases, damage, invalid_rpc};
 use crate::memory::mirror::{self, Append, Candidacy, Entry, LeaderId, LogId, Payload};
 use crate::memory::{A, B, W};
 

@@ -4,9 +4,9 @@ use raft::{Health, MemberRole, StoreKind};
 use raft_state::{ControlLineage, SurvivalReason};
 use types::Revision;
 
+use crate::force_quorum::{commit, survive, text};
 use crate::support::backup::Backup;
 use crate::support::{A, B, Lab, STORES, W, eventually, next_second, put};
-use crate::survivor::{commit, survive, text};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn everybody_may_restart_and_the_configuration_is_there() {

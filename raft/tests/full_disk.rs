@@ -11,7 +11,7 @@ use raft_state::{ControlCommand, ControlOutcome, SurvivalReason};
 use runtime::Clock;
 use types::{NodeId, Revision};
 
-use crate::room::{Cast, Room};
+use crate::disk_fixture::{Cast, Room};
 
 /// For a commit when nothing is in its way.
 const SOON: Duration = Duration::from_millis(500);

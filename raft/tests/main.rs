@@ -11,31 +11,31 @@
 )]
 
 mod bad;
+mod disk_fixture;
 mod machines;
 mod memory;
-mod room;
 mod support;
 
-mod admission;
 mod bad_input;
 mod cluster;
-mod cut_off;
 mod disks;
-mod entrance;
 mod far_witness;
+mod force_quorum;
+mod force_quorum_twice;
 mod full_disk;
 mod fuzz_bodies;
+mod join_validation;
 mod late_witness;
-mod left_behind;
 mod membership;
-mod older_witness;
-mod put_back;
+mod partition;
 mod replacement;
+mod request_limits;
+mod restored_sole_voter;
+mod restored_store;
+mod restored_witness;
+mod retried_commit;
 mod snapshot;
-mod survived_twice;
-mod survivor;
-mod time_alone;
 mod transport;
 mod two_lineages;
-mod two_tries;
+mod witness_ahead;
 mod witness_traffic;

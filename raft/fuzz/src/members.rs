@@ -8,7 +8,7 @@ use proto::raft::{JoinRequest, RenewRequest};
 use types::NodeId;
 
 use super::input::Input;
-use crate::bad::hall::{Hall, NAME};
+use crate::bad::join_fixture::{Hall, NAME};
 
 thread_local! {
     /// Made once: who was taken in may ask again.

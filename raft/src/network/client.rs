@@ -8,14 +8,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use types::NodeId;
 
-use super::transport::{Failure, Lane, Peers};
-use super::turn::Turn;
-use super::{run, seal};
+use super::witness_order::Turn;
 use crate::group::{Group, GroupName, MemberId};
-use crate::local::Local;
+use crate::peers::local::Local;
 use crate::plan::{GroupTiming, MemberKind};
+use crate::protocol::transport::{Failure, Lane, Peers};
+use crate::protocol::{checksum, entry_run, version};
 use crate::store::{decode, encode};
-use crate::version;
 
 /// Makes the clients of one running instance.
 pub(crate) struct Clients {
@@ -94,7 +93,7 @@ impl Client {
     }
 
     pub(super) fn request(&self, kind: Kind, payload: Vec<u8>) -> Request {
-        self.request_in(kind, run::WHOLE, payload)
+        self.request_in(kind, entry_run::WHOLE, payload)
     }
 
     pub(super) fn request_in(&self, kind: Kind, form: u32, payload: Vec<u8>) -> Request {
@@ -103,7 +102,7 @@ impl Client {
             header: Some(self.header.clone()),
             kind,
             form,
-            digest: Some(seal::of_question(&self.header, (kind, form), &payload)),
+            digest: Some(checksum::of_question(&self.header, (kind, form), &payload)),
             payload: payload.into(),
         }
     }
@@ -119,6 +118,6 @@ impl Client {
         let payload = encode(question).map_err(|error| Failure::Unsent(error.to_string()))?;
         let request = self.request(kind, payload);
         let reply = self.peers.call(self.to()?, lane, request, patience).await?;
-        decode(seal::open(&reply)?).map_err(|error| Failure::Broken(error.to_string()))
+        decode(checksum::open(&reply)?).map_err(|error| Failure::Broken(error.to_string()))
     }
 }

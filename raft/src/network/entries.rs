@@ -5,11 +5,11 @@ use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use openraft::{EntryPayload, OptionalSend};
 use proto::raft::{Kind, Request};
 
-use super::believed::Sent;
 use super::client::Client;
-use super::transport::Failure;
-use super::{run, seal};
 use crate::group::{Group, LogId, Types, position};
+use crate::protocol::transport::Failure;
+use crate::protocol::validate_response::Sent;
+use crate::protocol::{checksum, entry_run};
 use crate::store::{decode, encode};
 
 /// Heartbeats for which the witness waits for the other node.
@@ -79,12 +79,12 @@ impl Client {
         }
         let sent = Sent::<G>::of(&rpc);
         let run = if self.strip {
-            run::pack::<G>(&rpc)
+            entry_run::pack::<G>(&rpc)
         } else {
             None
         };
         let request = match run {
-            Some(run) => self.request_in(Kind::Append, run::RUN, run),
+            Some(run) => self.request_in(Kind::Append, entry_run::RUN, run),
             // What cannot be encoded is sent as nothing, and refused by the peer.
             None => self.request(Kind::Append, encode(&rpc).unwrap_or_default()),
         };
@@ -97,7 +97,7 @@ impl Client {
         sent: &Sent<G>,
         reply: &proto::raft::Reply,
     ) -> Result<StreamAppendResult<Types<G>>, Failure> {
-        let answer = decode(seal::open(reply)?);
+        let answer = decode(checksum::open(reply)?);
         let answer = sent.streamed(answer.map_err(|error| Failure::Broken(error.to_string()))?)?;
         if let Ok(matching) = &answer {
             self.acknowledged();

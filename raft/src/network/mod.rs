@@ -1,43 +1,20 @@
-//! Members talking to members about both groups.
-//!
-//! ```text
-//!   consensus ──► Client (who is meant, which lane) ──► Transport ── grpc ──► wire
-//!   wire ── grpc ──► Server ── cluster, group, member, generation right? ──► consensus of that group
-//! ```
-//! Whoever is addressed wrongly says so and does nothing: after a restart a node is another member, and
-//! must not answer for its earlier life. Only `grpc` knows what carries the messages.
+//! x
 
-mod acknowledged;
-mod answer;
-mod believed;
 mod client;
-mod consensus;
-mod discovery;
 mod entries;
-mod gap;
 pub(crate) mod grpc;
-mod handover;
-mod legible;
-mod line;
-mod questions;
-mod run;
-mod seal;
-mod server;
-mod sieve;
+mod heartbeat_stream;
+mod log_gap;
+pub(crate) mod peer_rpc;
+mod raft_network;
+pub(crate) mod requests;
 mod snapshot;
-mod transport;
-mod turn;
+pub(crate) mod tls_files;
+mod witness_order;
 
-pub(crate) use acknowledged::Acknowledged;
 pub(crate) use client::Clients;
-pub use legible::{entries_in_words, progress_in_words};
-pub(crate) use questions::{
-    Asked, JoinReply, ProposeReply, hello, join, keep_in_touch, known_lives, may_yield, propose_to,
+pub(crate) use requests::{
+    Asked, JoinReply, ProposeReply, hello, join, known_lives, may_yield, propose_to,
     speaks_of_control,
 };
-pub use server::Server;
-pub(crate) use server::propose_here;
-pub(crate) use snapshot::Partials;
-pub(crate) use transport::Peers;
-pub use transport::{Failure, Lane, Replies, Streaming, Transport};
-pub(crate) use turn::Turn;
+pub(crate) use witness_order::Turn;

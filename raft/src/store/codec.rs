@@ -19,7 +19,7 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error)),
         Some((version, _)) => Err(io::Error::new(
             io::ErrorKind::InvalidData,
-            super::Unsupported {
+            crate::error::Unsupported {
                 format: "record",
                 found: (*version).into(),
                 supported: VERSION.into(),

@@ -18,7 +18,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::files::{beside, close_to_others, create_folder, remove_folder, sync_name};
-use super::keyspace::StoreError;
+use crate::error::StoreError;
 
 /// Keeps every other process away from the store as long as it lives.
 #[derive(Debug)]

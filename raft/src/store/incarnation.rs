@@ -9,8 +9,8 @@ use std::path::Path;
 
 use raft_state::Incarnation;
 
-use super::files;
-use super::number::{self, Number};
+use super::number::Number;
+use super::{files, number};
 
 const FILE: &str = "incarnation";
 

@@ -137,8 +137,9 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
     use std::time::Duration;
 
-    use super::super::keyspace::{Key, StoreError};
     use super::*;
+    use crate::error::StoreError;
+    use crate::store::keyspace::Key;
 
     /// Counts what was written since the last sync.
     #[derive(Clone, Default)]

@@ -3,67 +3,10 @@
 //! One tree a group, with the kind in the first byte of the key: then one batch is one atomic write,
 //! whatever it touches.
 
-use std::path::PathBuf;
-
 use raft_state::ControlLineage;
 
 use super::codec::decode;
-use super::engine::StoreKind;
-
-/// Why the store did not do what it was asked. Once it has failed to write for any other reason than a
-/// full disk, it writes no more.
-#[derive(Debug, thiserror::Error)]
-pub enum StoreError {
-    /// The disk has no room left. Nothing was written.
-    #[error("no room for the store {path}: {free_bytes} bytes are free, {needed_bytes} are needed")]
-    NoSpace {
-        /// The store.
-        path: PathBuf,
-        /// What is left.
-        free_bytes: u64,
-        /// What must be left.
-        needed_bytes: u64,
-    },
-    /// Another library than the chosen one has written it. Nothing was touched.
-    #[error(
-        "the store {path} was written by {found}, and {wanted} was chosen: choose {found}, or move \
-         the store away and let the other members fill a new one"
-    )]
-    OtherKind {
-        /// The store.
-        path: PathBuf,
-        /// The library that has written it.
-        found: StoreKind,
-        /// The one that was to open it.
-        wanted: StoreKind,
-    },
-    /// The store can be opened but its content is damaged, or it has forgotten what it had confirmed.
-    #[error("the store {path} is damaged: {reason}")]
-    Damaged {
-        /// The store.
-        path: PathBuf,
-        /// What is wrong.
-        reason: String,
-    },
-    /// A newer build has written the store.
-    #[error("the store has {0}; its content is unchanged. Start the newer build again")]
-    Unsupported(super::Unsupported),
-    /// Another process has the store open.
-    #[error("{path} is in use by another process: stop that one first")]
-    InUse {
-        /// The store.
-        path: PathBuf,
-    },
-    /// The operating system refused.
-    #[error("the store {path} cannot be used: it has to be a folder that this process can write")]
-    Io {
-        /// The store.
-        path: PathBuf,
-        /// What it says.
-        #[source]
-        source: std::io::Error,
-    },
-}
+use crate::error::StoreError;
 
 /// Place of a value. Numbers are big-endian, so that the order of keys is the order of entries.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]

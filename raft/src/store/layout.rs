@@ -11,7 +11,8 @@ use raft_state::Versioned as _;
 use serde::{Deserialize, Serialize};
 
 use super::codec::{decode, encode};
-use crate::group::{self, ControlGroup, Group};
+use crate::group;
+use crate::group::{ControlGroup, Group};
 
 // Both groups use the same types for these.
 type RaftLogId = group::LogId<ControlGroup>;

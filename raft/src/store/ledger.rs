@@ -10,7 +10,7 @@ use raft_state::Checksum;
 
 use super::engine::{Raw, Record};
 use super::keyspace::{Change, Key};
-use super::version::Unsupported;
+use crate::error::Unsupported;
 
 /// Key of the head; no other key begins like it.
 const HEAD: &[u8] = b"#head";

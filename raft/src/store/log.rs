@@ -18,21 +18,22 @@ use parking_lot::RwLock;
 
 use super::codec::encode;
 use super::journal::Journal;
-use super::kept::{Keeping, Kept};
 use super::keyspace::{Change, Key};
 use super::layout::{encode_entry, encode_log_id, encode_vote};
-use crate::config::MAX_MESSAGE;
-use crate::group::{Entry, Group, LogId, Position, SnapshotMeta, Types, Vote, position};
+use super::sync_position::{Keeping, Kept};
+use crate::group::{
+    Entry, Group, LogId, MAX_MESSAGE, Position, SnapshotMeta, Types, Vote, position,
+};
 
 mod recovered;
-mod turn;
+mod transition;
 mod unshared;
 
 pub(crate) use super::layout::encode_snapshot;
 pub(crate) use recovered::Recovered;
 use recovered::read;
-pub use turn::kept_aside;
-pub(crate) use turn::{Aside, Held, note_aside};
+pub use transition::kept_aside;
+pub(crate) use transition::{Aside, Held, note_aside};
 use unshared::Unshared;
 
 /// Bytes of entries in one message: a quarter of what the transport takes, which others use meanwhile.

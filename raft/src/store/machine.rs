@@ -13,8 +13,8 @@ use tokio::sync::watch;
 use super::journal::Journal;
 use super::keyspace::{Change, Key};
 use super::log::{StoredSnapshot, encode_snapshot};
+use crate::group::probe::GroupProbe;
 use crate::group::{Group, LogId, SnapshotMeta, StoredMembership, Types};
-use crate::probe::GroupProbe;
 
 /// Hears of every change, in order, on the consensus's own thread: it must not wait.
 pub(crate) trait Observer<G: Group>: Send + Sync + 'static {
@@ -310,3 +310,6 @@ async fn keep<G: Group>(
     let bytes = encode_snapshot::<G>(meta, state)?;
     journal.write(vec![Change::Put(Key::Snapshot, bytes)]).await
 }
+
+/// A running group.
+pub(crate) type Consensus<G> = openraft::Raft<Types<G>, Machine<G>>;

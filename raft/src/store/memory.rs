@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::keyspace::{Change, Key, KvStore, StoreError};
+use super::keyspace::{Change, Key, KvStore};
+use crate::error::StoreError;
 
 /// A map. Clones share it, so that a test can open it again.
 #[derive(Clone, Debug, Default)]

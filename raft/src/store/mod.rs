@@ -9,17 +9,16 @@
 //!             MemoryStore (tests)
 //! ```
 
-mod blame;
+mod classify_error;
 mod codec;
-mod doubt;
 mod engine;
 mod files;
 mod folder;
 mod health;
 mod incarnation;
 mod journal;
-mod kept;
 mod keyspace;
+mod latest_lineage;
 mod layout;
 mod ledger;
 mod log;
@@ -28,32 +27,31 @@ mod machine;
 mod memory;
 mod number;
 mod on_disk;
-mod reached;
 mod recovery;
 mod reserve;
+mod suspected_rollback;
+mod sync_position;
 #[cfg(test)]
 mod tests;
 mod version;
 mod watermark;
 
 pub(crate) use codec::{decode, encode};
-pub(crate) use doubt::Doubt;
-pub use engine::StoreKind;
 pub(crate) use folder::occupy;
 pub use health::{NoRoom, StorageHealth};
 pub(crate) use incarnation::{last_incarnation, next_incarnation, note_incarnation};
 pub(crate) use journal::Journal;
-#[cfg(test)]
-pub(crate) use kept::Keeping;
-pub(crate) use kept::Kept;
-pub use keyspace::{Change, Headroom, Key, KvStore, StoreError};
+pub use keyspace::{Change, Headroom, Key, KvStore};
 pub use log::kept_aside;
 pub(crate) use log::{Aside, Held, LogStore, Recovered, note_aside};
-pub(crate) use machine::{Applied, Machine, Observer, SharedSnapshot};
+pub(crate) use machine::{Applied, Consensus, Machine, Observer, SharedSnapshot};
 #[cfg(test)]
 pub(crate) use memory::MemoryStore;
 pub(crate) use on_disk::DiskStore;
 pub(crate) use recovery::{damaged_beside, is_beside, open_or_replace, put_away_if_older};
 pub(crate) use reserve::{make_room, put_by};
-pub use version::Unsupported;
+pub(crate) use suspected_rollback::Doubt;
+#[cfg(test)]
+pub(crate) use sync_position::Keeping;
+pub(crate) use sync_position::Kept;
 pub(crate) use version::check_marker;

@@ -12,17 +12,18 @@ use std::path::{Path, PathBuf};
 use raft_state::ControlLineage;
 use types::ClusterVersion;
 
-use super::blame::{damaged, gone, guarded, io_error};
-use super::engine::{Engine, EngineError, Raw, StoreKind};
-use super::files;
-use super::folder::{self, Lock};
+use super::classify_error::{damaged, gone, guarded, io_error};
+use super::engine::{Engine, EngineError, Raw};
+use super::folder::Lock;
 use super::incarnation::{last_incarnation, note_incarnation};
-use super::keyspace::{Change, Headroom, Key, KvStore, StoreError};
-use super::ledger::{self, Ledger};
-use super::reached::Reached;
+use super::keyspace::{Change, Headroom, Key, KvStore};
+use super::latest_lineage::Reached;
+use super::ledger::Ledger;
 use super::reserve::{START_BYTES, START_WRITE_BYTES};
-use super::version;
 use super::watermark::Watermark;
+use super::{files, folder, ledger, version};
+use crate::error::StoreError;
+use crate::plan::StoreKind;
 
 /// Free space that must be left beside a write: the engines need room to move what they hold.
 const RESERVE_BYTES: u64 = 16 << 20;

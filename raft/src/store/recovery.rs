@@ -5,16 +5,15 @@ use std::path::{Path, PathBuf};
 
 use raft_state::Incarnation;
 
-use super::blame::io_error;
-use super::doubt::Doubt;
-use super::engine::StoreKind;
+use super::classify_error::io_error;
 use super::files;
 use super::incarnation::last_incarnation;
-use super::keyspace::StoreError;
 use super::log::Recovered;
 use super::on_disk::DiskStore;
-use crate::error::StartError;
+use super::suspected_rollback::Doubt;
+use crate::error::{StartError, StoreError};
 use crate::group::ControlGroup;
+use crate::plan::StoreKind;
 
 /// Why a store was moved aside, and the end of its name.
 const DAMAGED: &str = "damaged";

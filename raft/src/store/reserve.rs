@@ -13,7 +13,7 @@ use std::io;
 use std::path::Path;
 
 use super::files;
-use super::keyspace::StoreError;
+use crate::error::StoreError;
 
 const FILE: &str = "reserve";
 /// Free space without which a store is not even opened: a full disk would look like damage.

@@ -10,22 +10,14 @@ use openraft::EntryPayload;
 use raft_state::{ControlCommand, SnapshotError};
 use types::ClusterVersion;
 
-use super::blame::io_error;
-use super::keyspace::{Change, Key, StoreError};
-use super::layout;
-use super::number::{self, Number};
+use super::classify_error::io_error;
+use super::keyspace::{Change, Key};
+use super::number::Number;
+use super::{layout, number};
+use crate::error::{StoreError, Unsupported};
 use crate::group::ControlGroup;
 
 const MARKER: &str = "cluster-version";
-
-/// A format version that this build does not know.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
-#[error("{format} version {found}, and the newest that this build supports is {supported}")]
-pub struct Unsupported {
-    pub(super) format: &'static str,
-    pub(super) found: u64,
-    pub(super) supported: u64,
-}
 
 impl Unsupported {
     /// The version that caused a decoding error, if a version did.
@@ -102,7 +94,8 @@ mod tests {
     use raft_state::Incarnation;
 
     use super::*;
-    use crate::store::{DiskStore, KvStore as _, StoreKind, is_beside, open_or_replace};
+    use crate::plan::StoreKind;
+    use crate::store::{DiskStore, KvStore as _, is_beside, open_or_replace};
 
     /// Entry 0, which raises the cluster version to 99.
     const RAISE: &[u8] = &[1, 1, 1, 0, 1, 19, 99];

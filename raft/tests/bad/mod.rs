@@ -6,11 +6,11 @@
     reason = "each file of tests is a crate of its own and uses a part"
 )]
 
-mod absurdity;
 mod cases;
 mod damage;
-pub(crate) mod hall;
-mod parcels;
+mod invalid_rpc;
+pub(crate) mod join_fixture;
+mod snapshots;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -23,9 +23,9 @@ use raft_state::{Checksum, ControlCommand, ControlOutcome, Incarnation};
 use tokio::runtime::Runtime;
 use types::{NeighborRecord, NodeId, Revision};
 
-pub(crate) use absurdity::{Absurdity, absurdity};
 pub(crate) use cases::cases;
 pub(crate) use damage::{Damage, damage};
+pub(crate) use invalid_rpc::{Absurdity, absurdity};
 
 use crate::memory::mirror::{self, Ballot, Candidacy, LeaderId, LogId, Vote};
 use crate::memory::{A, B, Carried, Trio, W, eventually, virtual_time};

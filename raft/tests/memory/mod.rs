@@ -11,8 +11,8 @@
 )]
 
 pub(crate) mod mirror;
-mod post;
-mod shelf;
+mod store;
+mod transport;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,8 +27,8 @@ use raft_state::Incarnation;
 use runtime::{Clock, Subsystem};
 use types::{Name, NodeId};
 
-pub(crate) use post::{Carried, Cut, Wires};
-pub(crate) use shelf::Shelf;
+pub(crate) use store::Shelf;
+pub(crate) use transport::{Carried, Cut, Wires};
 
 pub(crate) const A: NodeId = NodeId(1);
 pub(crate) const B: NodeId = NodeId(2);

@@ -10,10 +10,10 @@
     reason = "each file of tests is a crate of its own and uses a part"
 )]
 
-mod agreement;
 pub(crate) mod backup;
+mod cable;
 mod commands;
-mod cut;
+mod convergence;
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -76,7 +76,7 @@ pub(crate) struct Lab {
     /// What members that start from now on keep their data with.
     store: StoreKind,
     /// Ways to members that can be cut, if this lab has any.
-    cables: BTreeMap<NodeId, cut::Cable>,
+    cables: BTreeMap<NodeId, cable::Cable>,
 }
 
 impl Lab {
@@ -152,18 +152,18 @@ impl Lab {
     /// The members reach each other by cables that can be cut.
     pub(crate) async fn on_cables(mut self) -> Self {
         for member in &self.members {
-            let cable = cut::Cable::to(member.addresses[0]).await;
+            let cable = cable::Cable::to(member.addresses[0]).await;
             self.cables.insert(member.id, cable);
         }
         self
     }
 
     pub(crate) fn cut(&self) {
-        self.cables.values().for_each(cut::Cable::cut);
+        self.cables.values().for_each(cable::Cable::cut);
     }
 
     pub(crate) fn mend(&self) {
-        self.cables.values().for_each(cut::Cable::mend);
+        self.cables.values().for_each(cable::Cable::mend);
     }
 
     /// The members as everybody sees them: through the cables where there are some.

@@ -1,14 +1,14 @@
 //! What goes wrong in a run, and when.
 
 mod plan;
-mod trap;
+mod scenario;
 
 use core::fmt;
 
 use types::NodeId;
 
 pub use plan::Plan;
-pub(crate) use trap::{ELECTION, REIGN, laid_until};
+pub(crate) use scenario::{ELECTION, REIGN, laid_until};
 
 use crate::clock::Millis;
 

@@ -2,7 +2,7 @@
 
 use types::NodeId;
 
-use super::{Fault, NetworkFault, SiteFault, trap};
+use super::{Fault, NetworkFault, SiteFault, scenario};
 use crate::clock::Millis;
 use crate::random::Random;
 use crate::topology::Topology;
@@ -67,13 +67,13 @@ impl Plan {
             }
         }
         if order.happens(TRAPS)
-            && let Some((trap, until)) = trap::draw(topology, trapped, &mut order)
+            && let Some((trap, until)) = scenario::draw(topology, trapped, &mut order)
         {
             plan.calm_at = plan.calm_at.max(until);
             plan.faults.push((trapped, trap));
         }
         if tails.happens(TAILS)
-            && let Some((trap, until)) = trap::draw_tail(topology, trapped, &mut tails)
+            && let Some((trap, until)) = scenario::draw_tail(topology, trapped, &mut tails)
         {
             plan.calm_at = plan.calm_at.max(until);
             plan.faults.push((trapped, trap));

@@ -1,7 +1,7 @@
 //! Each invariant rejects a history that breaks it, made by hand.
 
 mod commits;
-mod ends;
+mod final_state;
 mod lineages;
 mod owners;
 

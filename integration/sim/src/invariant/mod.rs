@@ -3,20 +3,20 @@
 //! Invariants see what an onlooker sees: what members apply, what nodes ask and are told, what is
 //! carried to whom, and how everybody is in the end. They share nothing with the code that they judge.
 
-mod blind_witness;
-mod equal_in_the_end;
-mod honest_answers;
+mod convergence;
+mod forced_quorums_recorded;
 mod keeps_running;
-mod known_survivals;
 mod linearizable;
 mod log_matching;
 mod no_lost_commit;
 mod no_lost_session;
 mod no_port_twice;
-mod nothing_forgotten;
+mod no_session_rollback;
+mod no_witness_payload;
 mod one_generation;
 mod one_lineage;
 mod one_owner;
+mod rejections_are_final;
 
 use raft::seam::{Content, Place};
 use raft::{LineageView, MemberKind};
@@ -169,16 +169,16 @@ pub trait Invariant: std::fmt::Debug {
 /// All that must hold in runs of `topology`.
 pub fn all(topology: Topology) -> Vec<Box<dyn Invariant>> {
     let mut all: Vec<Box<dyn Invariant>> = vec![
-        Box::<blind_witness::BlindWitness>::default(),
-        Box::<equal_in_the_end::EqualInTheEnd>::default(),
-        Box::<honest_answers::HonestAnswers>::default(),
+        Box::<no_witness_payload::BlindWitness>::default(),
+        Box::<convergence::EqualInTheEnd>::default(),
+        Box::<rejections_are_final::HonestAnswers>::default(),
         Box::<keeps_running::KeepsRunning>::default(),
-        Box::<known_survivals::KnownSurvivals>::default(),
+        Box::<forced_quorums_recorded::KnownSurvivals>::default(),
         Box::<log_matching::LogMatching>::default(),
         Box::<no_lost_commit::NoLostCommit>::default(),
         Box::<no_lost_session::NoLostSession>::default(),
         Box::<no_port_twice::NoPortTwice>::default(),
-        Box::<nothing_forgotten::NothingForgotten>::default(),
+        Box::<no_session_rollback::NothingForgotten>::default(),
         Box::<one_generation::OneGeneration>::default(),
         Box::<one_lineage::OneLineage>::default(),
         Box::<one_owner::OneOwner>::default(),

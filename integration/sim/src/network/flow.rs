@@ -23,8 +23,8 @@ use proto::raft::{Reply, Request};
 use raft::seam::{Failure, Replies, Server, progress_in_words};
 use tokio::time::{Sleep, sleep};
 
-use super::letter::{Body, Letter, read, summary};
-use super::post::{Outbox, SILENCE};
+use super::message::{Body, Letter, read, summary};
+use super::transport::{Outbox, SILENCE};
 
 /// Questions, or replies, that one end has not taken yet.
 const UNTAKEN: usize = 1_024;

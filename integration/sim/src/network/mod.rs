@@ -4,8 +4,8 @@
 //! message takes a random time, so that messages overtake each other; it may be lost or come twice.
 
 mod flow;
-mod letter;
-mod post;
+mod message;
+mod transport;
 
 use std::collections::BTreeMap;
 
@@ -13,8 +13,8 @@ use raft::MemberKind;
 use types::NodeId;
 
 pub(crate) use flow::{Inflows, Part};
-pub(crate) use letter::{Body, Letter, Question, digest};
-pub(crate) use post::{Outbox, Post};
+pub(crate) use message::{Body, Letter, Question, digest};
+pub(crate) use transport::{Outbox, Post};
 
 use crate::clock::Millis;
 use crate::random::Random;

@@ -8,13 +8,13 @@
 //! A step is shorter than anything that members wait for, and the order of everything in it is fixed:
 //! one seed is one history.
 
-mod ambush;
-mod exchange;
+mod inject;
 mod power;
+mod replacement;
 mod requests;
 mod run;
-mod strike;
 mod traffic;
+mod triggered_crash;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -35,10 +35,10 @@ use crate::topology::Topology;
 use crate::trace::Trace;
 use crate::workload::{Request, RequestId, Told, Workload};
 
-use ambush::Ambush;
-use exchange::Exchange;
+use replacement::Exchange;
 pub(crate) use run::faults_of;
 pub use run::{Run, run, run_plain, run_with};
+use triggered_crash::Ambush;
 
 /// Runs with busy operators, in a thousand, where a node may go on alone beside others who commit.
 const BUSY: u64 = 250;

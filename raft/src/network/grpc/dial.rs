@@ -17,13 +17,13 @@ use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 use types::NodeId;
 
+use super::cancellable::Until;
+use super::link_failure::dies;
 use super::peer::{CONNECTION_WINDOW, STREAM_WINDOW};
 use super::tls::{Tls, shown_by_server};
-use super::until::Until;
-use super::way::dies;
-use crate::local::Local;
+use crate::network::tls_files;
+use crate::peers::local::Local;
 use crate::plan::{Member, MemberKind};
-use crate::tls_files;
 
 /// A connection that is not up by then is tried at the next address.
 const CONNECT: Duration = Duration::from_millis(150);
@@ -175,7 +175,7 @@ fn note_refusal(local: &Local, member: NodeId, error: &(dyn Error + 'static)) {
 }
 
 /// The words of TLS in a failed connection, the same each time for the same reason.
-pub(super) fn refusal(error: &(dyn Error + 'static)) -> Option<String> {
+pub(crate) fn refusal(error: &(dyn Error + 'static)) -> Option<String> {
     let mut cause = Some(error);
     while let Some(error) = cause {
         let wrapped = error
@@ -241,7 +241,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::local::tests::pair_with_witness;
+    use crate::peers::local::tests::pair_with_witness;
 
     /// How long the kernel waits before it gives up is all that ends a connection on a way that has gone silent, while
     /// there are no heartbeats.

@@ -1,22 +1,12 @@
-//! The messages by gRPC: connections with failover on one side, a service on the other.
+//! x
 
-mod dial;
-mod door;
-mod entrance;
-mod listen;
-mod peer;
-mod service;
-mod sockets;
-mod status;
-mod tls;
+pub(crate) mod cancellable;
+pub(crate) mod dial;
+mod link_failure;
+pub(crate) mod peer;
+pub(crate) mod status;
+pub(crate) mod tls;
 mod transport;
-mod until;
-mod visit;
-mod way;
-mod whole;
 
-pub(crate) use listen::serve;
-pub(crate) use service::Service;
-pub(crate) use sockets::{adopt, bind};
 pub(crate) use tls::Tls;
 pub(crate) use transport::{Grpc, ask_to_join};

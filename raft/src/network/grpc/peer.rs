@@ -16,13 +16,13 @@ use types::Instant;
 
 use super::dial::dial;
 use super::tls::Tls;
-use crate::config::MAX_MESSAGE;
-use crate::local::Local;
-use crate::network::transport::Lane;
+use crate::group::MAX_MESSAGE;
+use crate::peers::local::Local;
 use crate::plan::Member;
+use crate::protocol::transport::Lane;
 
-pub(super) const STREAM_WINDOW: u32 = 4 << 20;
-pub(super) const CONNECTION_WINDOW: u32 = 8 << 20;
+pub(crate) const STREAM_WINDOW: u32 = 4 << 20;
+pub(crate) const CONNECTION_WINDOW: u32 = 8 << 20;
 /// Requests in a row that may go unanswered before the next address is tried. One alone says that the
 /// peer is busy, and a new connection would make it busier.
 const MISSES: u32 = 4;
@@ -177,7 +177,7 @@ mod tests {
     use types::{Name, NodeId};
 
     use super::*;
-    use crate::local::tests::pair_with_witness;
+    use crate::peers::local::tests::pair_with_witness;
     use crate::plan::MemberKind;
 
     #[tokio::test]

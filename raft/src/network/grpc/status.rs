@@ -2,10 +2,10 @@
 
 use tonic::{Code, Status};
 
-use crate::network::transport::Failure;
+use crate::protocol::transport::Failure;
 
 /// For the one who asked.
-pub(super) fn told(failure: Failure) -> Status {
+pub(crate) fn told(failure: Failure) -> Status {
     match failure {
         Failure::Refused(reason) => Status::failed_precondition(reason),
         Failure::Invalid(reason) => Status::invalid_argument(reason),
@@ -17,7 +17,7 @@ pub(super) fn told(failure: Failure) -> Status {
 }
 
 /// From the one who was asked, or from the way to it.
-pub(super) fn heard(status: &Status) -> Failure {
+pub(crate) fn heard(status: &Status) -> Failure {
     let reason = status.message().to_owned();
     match status.code() {
         Code::Unavailable => Failure::Unsent(reason),

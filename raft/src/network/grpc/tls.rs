@@ -16,11 +16,10 @@ use rustls::server::ParsedCertificate;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use types::Name;
 
-use crate::enrolment::record_of;
 use crate::error::StartError;
-use crate::network::transport::Failure;
+use crate::peers::roster::View;
 use crate::plan::{Member, TlsFiles};
-use crate::roster::View;
+use crate::protocol::transport::Failure;
 
 /// The credentials in use. Clones share them: a renewal reaches everybody.
 #[derive(Clone, Debug)]
@@ -73,7 +72,7 @@ impl Tls {
     }
 
     /// How often it was renewed.
-    pub(super) fn number(&self) -> u64 {
+    pub(crate) fn number(&self) -> u64 {
         self.0.number.load(Ordering::Acquire)
     }
 
@@ -84,17 +83,17 @@ impl Tls {
     }
 
     /// For one connection that another member makes.
-    pub(super) fn acceptor(&self) -> TlsAcceptor {
+    pub(crate) fn acceptor(&self) -> TlsAcceptor {
         TlsAcceptor::from(self.current().server())
     }
 
     /// For one connection to another member.
-    pub(super) fn connector(&self) -> TlsConnector {
+    pub(crate) fn connector(&self) -> TlsConnector {
         TlsConnector::from(self.current().client())
     }
 
     /// The name that the certificate of the member `name` must carry.
-    pub(super) fn server_name(&self, name: &Name) -> Option<ServerName<'static>> {
+    pub(crate) fn server_name(&self, name: &Name) -> Option<ServerName<'static>> {
         let text = match &self.0.cluster {
             Some(cluster) => Subject {
                 cluster: cluster.clone(),
@@ -107,7 +106,7 @@ impl Tls {
     }
 
     /// Whether `member` may show `shown`, as the members have agreed.
-    pub(super) fn check_member(
+    pub(crate) fn check_member(
         &self,
         view: &View,
         member: &Member,
@@ -132,7 +131,7 @@ impl Tls {
 }
 
 /// Whether the agreed list knows `member` by that certificate.
-pub(super) fn judged(
+pub(crate) fn judged(
     view: &View,
     member: &Member,
     shown: CertificateRecord,
@@ -174,12 +173,12 @@ pub(crate) fn read(files: &TlsFiles) -> Result<Credentials, StartError> {
 }
 
 /// The certificate that came with a connection.
-pub(super) fn shown<T>(request: &tonic::Request<T>) -> Option<CertificateDer<'static>> {
+pub(crate) fn shown<T>(request: &tonic::Request<T>) -> Option<CertificateDer<'static>> {
     request.peer_certs()?.first().cloned()
 }
 
 /// The same, out of a handshake that has just ended.
-pub(super) fn shown_by_server(
+pub(crate) fn shown_by_server(
     stream: &tokio_rustls::client::TlsStream<tokio::net::TcpStream>,
 ) -> Option<CertificateDer<'static>> {
     let (_, session) = stream.get_ref();
@@ -187,4 +186,12 @@ pub(super) fn shown_by_server(
     Certificate::from_der(first.clone().into_owned())
         .ok()
         .map(|certificate| certificate.der().clone())
+}
+
+/// What the list keeps of a certificate.
+pub(crate) fn record_of(certificate: &Certificate) -> CertificateRecord {
+    CertificateRecord {
+        fingerprint: certificate.fingerprint(),
+        until_unix_s: certificate.validity().until,
+    }
 }

@@ -27,8 +27,8 @@ use super::dial::dial_once;
 use super::peer::{Connected, Peer};
 use super::status::heard;
 use super::tls::Tls;
-use crate::local::Local;
-use crate::network::transport::{Failure, Lane, Replies, Streaming, Transport};
+use crate::peers::local::Local;
+use crate::protocol::transport::{Failure, Lane, Replies, Streaming, Transport};
 
 /// For a node to sign a certificate: it has to agree with the others first.
 const SIGNING: Duration = Duration::from_secs(5);

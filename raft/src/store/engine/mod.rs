@@ -6,12 +6,14 @@
 mod redb_file;
 mod sled_folder;
 
-use std::fmt::{self, Debug};
+use std::fmt::Debug;
 use std::io;
 use std::path::Path;
 
 use redb_file::RedbEngine;
 use sled_folder::SledEngine;
+
+use crate::plan::StoreKind;
 
 /// One change of the engine's content: a new value, or none.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -67,25 +69,6 @@ pub(super) trait Engine: Debug + Send {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError>;
     /// Everything, by ascending key.
     fn scan(&self) -> Result<Vec<Record>, EngineError>;
-}
-
-/// Which library keeps the durable group's data.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum StoreKind {
-    /// sled: an append-only log of pages.
-    #[default]
-    Sled,
-    /// redb: one file of copy-on-write pages.
-    Redb,
-}
-
-impl fmt::Display for StoreKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Sled => "sled",
-            Self::Redb => "redb",
-        })
-    }
 }
 
 impl StoreKind {

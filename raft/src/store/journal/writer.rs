@@ -38,9 +38,10 @@ use runtime::{Clock, Shutdown};
 use tokio::sync::{mpsc, watch};
 use types::Instant;
 
-use super::super::health::{NoRoom, StorageHealth};
-use super::super::keyspace::{Change, KvStore, StoreError};
 use super::{Job, JobBox};
+use crate::error::StoreError;
+use crate::store::health::{NoRoom, StorageHealth};
+use crate::store::keyspace::{Change, KvStore};
 
 /// Jobs that share one flush. A flush takes milliseconds, so that more hardly ever wait.
 const GROUP: usize = 256;

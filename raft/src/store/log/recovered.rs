@@ -8,11 +8,12 @@ use raft_state::{ControlLineage, Incarnation};
 
 use super::unshared::Unshared;
 use super::{Aside, Log, StoredSnapshot};
+use crate::error::{StoreError, Unsupported};
 use crate::group::{Group, LogId};
 use crate::store::codec::{decode, encode};
-use crate::store::keyspace::{Change, Key, KvStore, StoreError};
+use crate::store::keyspace::{Change, Key, KvStore};
 use crate::store::layout;
-use crate::store::version::{Unsupported, check_record};
+use crate::store::version::check_record;
 
 /// What a durable store held when it was opened.
 #[derive(Debug)]

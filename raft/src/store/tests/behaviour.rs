@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::{Dice, KINDS, folder};
-use crate::store::keyspace::{Change, Key, KvStore, StoreError};
-use crate::store::{DiskStore, MemoryStore, StoreKind};
+use crate::error::StoreError;
+use crate::plan::StoreKind;
+use crate::store::keyspace::{Change, Key, KvStore};
+use crate::store::{DiskStore, MemoryStore};
 
 /// A place where a store is, and stays when the store is closed.
 enum Place {

@@ -8,9 +8,10 @@ use runtime::{Clock, Subsystem};
 
 use super::folder;
 use crate::group::{ControlGroup, Group, MemoryGroup, Types};
+use crate::plan::StoreKind;
 use crate::store::keyspace::KvStore;
 use crate::store::{
-    Applied, DiskStore, Journal, LogStore, Machine, MemoryStore, Observer, Recovered, StoreKind,
+    Applied, DiskStore, Journal, LogStore, Machine, MemoryStore, Observer, Recovered,
 };
 
 /// Hears everything and does nothing.

@@ -6,10 +6,11 @@ use std::path::{Path, PathBuf};
 use raft_state::Incarnation;
 
 use super::{Dice, KINDS, blank, copy, folder, listing};
-use crate::StartError;
-use crate::store::keyspace::{KvStore, StoreError};
+use crate::error::{StartError, StoreError};
+use crate::plan::StoreKind;
+use crate::store::DiskStore;
+use crate::store::keyspace::KvStore;
 use crate::store::recovery::open_or_replace;
-use crate::store::{DiskStore, StoreKind};
 
 const LIFE: Incarnation = Incarnation(7);
 /// Places in each file for each kind of damage, or somewhat fewer.

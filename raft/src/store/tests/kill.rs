@@ -8,8 +8,9 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use super::{Dice, KINDS, folder};
+use crate::plan::StoreKind;
+use crate::store::DiskStore;
 use crate::store::keyspace::{Change, Key, KvStore};
-use crate::store::{DiskStore, StoreKind};
 
 /// Tells the process that it is the one to be killed, and where its store is.
 const PLACE: &str = "TANDEM_TEST_STORE";

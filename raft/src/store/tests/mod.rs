@@ -3,11 +3,11 @@
 mod behaviour;
 mod consensus;
 mod damage;
+mod full_disk;
 mod kill;
 mod power_cut;
 mod rebuild;
 mod recovered;
-mod room;
 mod shadow;
 mod waiting;
 mod watermark;
@@ -17,9 +17,10 @@ use std::path::{Path, PathBuf};
 use openraft::entry::RaftEntry;
 use openraft::vote::RaftLeaderIdExt;
 
+use super::encode;
 use super::keyspace::{Change, Key};
-use super::{StoreKind, encode};
 use crate::group::{ControlGroup, Entry};
+use crate::plan::StoreKind;
 
 /// Both libraries.
 const KINDS: [StoreKind; 2] = [StoreKind::Sled, StoreKind::Redb];

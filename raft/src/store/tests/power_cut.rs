@@ -6,8 +6,9 @@ use std::rc::Rc;
 
 use super::shadow::{Loss, Shadow};
 use super::{Dice, KINDS, folder};
+use crate::plan::StoreKind;
+use crate::store::DiskStore;
 use crate::store::keyspace::{Change, Key, KvStore};
-use crate::store::{DiskStore, StoreKind};
 
 /// What a disk held after a power cut, and what had been confirmed by then.
 struct Cut {

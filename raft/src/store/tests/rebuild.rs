@@ -3,9 +3,11 @@
 use std::path::Path;
 
 use super::{KINDS, copy, folder, put};
+use crate::error::StoreError;
+use crate::plan::StoreKind;
+use crate::store::DiskStore;
 use crate::store::files::bytes_in;
-use crate::store::keyspace::{Change, Key, KvStore, StoreError};
-use crate::store::{DiskStore, StoreKind};
+use crate::store::keyspace::{Change, Key, KvStore};
 
 const LIVE: usize = 50;
 
@@ -100,7 +102,9 @@ fn a_store_of_the_other_library_is_refused_by_both_names_and_left_as_it_is() {
             let refused = crate::store::open_or_replace(&path, wanted, life, alone);
             assert!(matches!(
                 refused,
-                Err(crate::StartError::Store(StoreError::OtherKind { .. }))
+                Err(crate::error::StartError::Store(
+                    StoreError::OtherKind { .. }
+                ))
             ));
         }
         let store = DiskStore::open(&path, written).unwrap();

@@ -1,8 +1,9 @@
 //! What is read when a store is opened must be something that a consensus can have written.
 
 use super::blank;
+use crate::error::StoreError;
 use crate::group::ControlGroup;
-use crate::store::keyspace::{KvStore, StoreError};
+use crate::store::keyspace::KvStore;
 use crate::store::{MemoryStore, Recovered};
 
 #[test]

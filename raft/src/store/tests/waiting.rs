@@ -14,8 +14,10 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::{KINDS, folder, put};
-use crate::store::keyspace::{Change, Headroom, Key, KvStore, StoreError};
-use crate::store::{DiskStore, Journal, MemoryStore, StorageHealth, StoreKind};
+use crate::error::StoreError;
+use crate::plan::StoreKind;
+use crate::store::keyspace::{Change, Headroom, Key, KvStore};
+use crate::store::{DiskStore, Journal, MemoryStore, StorageHealth};
 
 /// Longer than anything here takes; time is the test's own and costs nothing.
 const PATIENCE: Duration = Duration::from_hours(1);

@@ -4,8 +4,10 @@
 use std::path::Path;
 
 use super::{KINDS, copy, folder, put};
-use crate::store::keyspace::{Change, Key, KvStore, StoreError};
-use crate::store::{DiskStore, StoreKind};
+use crate::error::StoreError;
+use crate::plan::StoreKind;
+use crate::store::DiskStore;
+use crate::store::keyspace::{Change, Key, KvStore};
 
 /// A store in `live` with one confirmed write, and a copy of it in `older`; then a second write.
 fn two_writes(folder: &Path, kind: StoreKind) -> DiskStore {

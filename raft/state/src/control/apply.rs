@@ -4,15 +4,15 @@ use std::net::IpAddr;
 
 use types::{Epoch, Name, NodeId, Revision};
 
-use super::aftermath::Aftermath;
 use super::candidate::{Candidate, Kept};
 use super::command::{ControlCommand, ControlOutcome};
 use super::convergence::Convergence;
+use super::failover_impact::Aftermath;
+use super::forced_quorum::Survival;
 use super::lineage::ControlLineage;
 use super::remark::{Remark, Trial};
 use super::role_change::RoleChange;
 use super::state::{ConfigRecord, ControlState, Lineage, Role};
-use super::survival::Survival;
 use crate::port_block;
 
 impl ControlState {

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use types::{Name, NodeId};
 
+use super::hashed::Sealed;
 use super::lineage::ControlLineage;
-use super::sealed::Sealed;
 use super::state::ConfigRecord;
 use crate::checksum::Checksum;
 

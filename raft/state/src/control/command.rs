@@ -9,16 +9,16 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 use types::{ClusterVersion, Epoch, Name, NodeId, Revision};
 
-use super::aftermath::Aftermath;
 use super::candidate::Candidate;
 use super::convergence::Convergence;
 use super::drill::DrillReport;
+use super::failover_impact::Aftermath;
+use super::forced_quorum::Survival;
 use super::maintenance::Maintenance;
 use super::members::{MembersCommand, MembersOutcome};
 use super::remark::{Remark, Trial};
 use super::role_change::RoleChange;
 use super::state::{Lineage, Role};
-use super::survival::Survival;
 use crate::cluster::Incarnation;
 use crate::snapshot::Versioned;
 

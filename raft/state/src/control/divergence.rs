@@ -4,9 +4,9 @@ use types::{Name, NodeId, Revision};
 
 use super::candidate::Candidate;
 use super::command::ControlCommand;
+use super::forced_quorum::{Survival, Survivals};
 use super::lineage::ControlLineage;
 use super::state::{ConfigRecord, ControlState};
-use super::survival::{Survival, Survivals};
 
 /// The claims that give `node` the NAT port blocks back that it was granted in `lost`.
 ///

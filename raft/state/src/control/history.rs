@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 use types::Revision;
 
-use super::sealed::Sealed;
+use super::hashed::Sealed;
 use super::state::ConfigRecord;
 use crate::checksum::Checksum;
 

@@ -1,34 +1,36 @@
 //! The durable group: what must survive everything (configuration, roles, port blocks).
 
-mod aftermath;
 mod apply;
 mod candidate;
 mod command;
 mod convergence;
 mod divergence;
 mod drill;
-mod forgotten;
+mod evicted;
+mod failover_impact;
+mod forced_quorum;
+mod hashed;
 mod history;
 mod lineage;
 mod maintenance;
 mod members;
 mod remark;
 mod role_change;
-mod sealed;
-mod shorter;
 mod state;
-mod survival;
 mod version1;
 mod version2;
+mod versions3to9;
 pub mod yielding;
 
-pub use aftermath::{Aftermath, Aftermaths, LostSessions};
 pub use candidate::{Candidate, Candidates};
 pub use command::{ControlCommand, ControlOutcome};
 pub use convergence::{Convergence, Convergences};
 pub use divergence::{candidates_of, port_claims_of, survivals_of};
 pub use drill::{DrillOutcome, DrillReport, DrillReports};
-pub use forgotten::forgotten;
+pub use evicted::forgotten;
+pub use failover_impact::{Aftermath, Aftermaths, LostSessions};
+pub use forced_quorum::{Survival, SurvivalReason, Survivals};
+pub use hashed::Sealed;
 pub use history::History;
 pub use lineage::{ControlLineage, Standing};
 pub use maintenance::{Maintenance, Maintenances};
@@ -39,6 +41,4 @@ pub use members::{
 };
 pub use remark::{Remark, Remarks, Trial};
 pub use role_change::{RoleChange, RoleChanges, TakeoverPhases};
-pub use sealed::Sealed;
 pub use state::{ConfigRecord, ControlState, Lineage, PortBlocks, Role};
-pub use survival::{Survival, SurvivalReason, Survivals};

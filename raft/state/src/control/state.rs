@@ -7,18 +7,18 @@ use serde::{Deserialize, Serialize};
 use types::extensions::{self, Extensions};
 use types::{ClusterVersion, Epoch, Name, NodeId, Revision};
 
-use super::aftermath::Aftermaths;
 use super::candidate::Candidates;
 use super::convergence::Convergences;
 use super::drill::DrillReports;
+use super::failover_impact::Aftermaths;
+use super::forced_quorum::Survivals;
+use super::hashed::Sealed;
 use super::history::History;
 use super::maintenance::Maintenances;
 use super::members::Members;
 use super::remark::{Remarks, Trial};
 use super::role_change::RoleChanges;
-use super::sealed::Sealed;
-use super::survival::Survivals;
-use super::{shorter, version1, version2};
+use super::{version1, version2, versions3to9};
 use crate::checksum::Checksum;
 use crate::cluster::Incarnation;
 use crate::snapshot::{SnapshotError, Versioned};
@@ -329,7 +329,7 @@ impl Versioned for ControlState {
         match version {
             version1::VERSION => Some(version1::decode(content)),
             version2::VERSION => Some(version2::decode(content)),
-            _ => shorter::decode(version, content),
+            _ => versions3to9::decode(version, content),
         }
     }
 }

@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 use types::Name;
 
 use super::candidate::Candidates;
+use super::forced_quorum::Survivals;
+use super::hashed::Sealed;
 use super::history::History;
 use super::maintenance::Maintenances;
 use super::members::Members;
-use super::sealed::Sealed;
 use super::state::{ConfigRecord, ControlState, PortBlocks, Role};
-use super::survival::Survivals;
 use super::version2::Foundation;
 use crate::snapshot::SnapshotError;
 

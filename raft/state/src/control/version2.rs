@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 use types::{Name, NodeId};
 
 use super::candidate::Candidates;
+use super::forced_quorum::Survivals;
+use super::hashed::Sealed;
 use super::history::History;
 use super::maintenance::Maintenances;
 use super::members::Members;
-use super::sealed::Sealed;
 use super::state::{ControlState, Lineage, PortBlocks, Role};
-use super::survival::Survivals;
 use crate::cluster::Incarnation;
 use crate::snapshot::SnapshotError;
 

@@ -19,7 +19,7 @@
 //! while the group leads, so that it never falls, not even over a restart; `ask` numbers are never used
 //! again; and after [`Action::Yield`] nothing answers in the old lineage's name.
 
-mod words;
+mod messages;
 
 use core::time::Duration;
 
@@ -27,7 +27,7 @@ use types::{Instant, Name};
 
 use super::lineage::{ControlLineage, Standing};
 
-pub use words::{Action, Answer, Event, Question};
+pub use messages::{Action, Answer, Event, Question};
 
 /// Between two questions while no answer comes.
 const ASK_AGAIN: Duration = Duration::from_millis(300);

@@ -1,7 +1,7 @@
 //! What a log keeps behind its beginning, and for how long.
 
-use super::super::{LogStore, Recovered};
 use super::*;
+use crate::store::log::{LogStore, Recovered};
 use crate::store::{KvStore, MemoryStore};
 
 fn id(index: u64) -> LogId<ControlGroup> {

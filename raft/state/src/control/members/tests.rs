@@ -6,7 +6,7 @@ use super::*;
 use crate::control::{ControlCommand, ControlOutcome, ControlState};
 
 mod certificates;
-mod dismissals;
+mod removals;
 mod tokens;
 
 const A: NodeId = NodeId(1);

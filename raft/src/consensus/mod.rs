@@ -1,0 +1,11 @@
+//! x
+
+mod commit_stall;
+mod config;
+pub(crate) mod health;
+pub(crate) mod instance;
+mod log_conflict;
+pub(crate) mod propose;
+pub(crate) mod slot;
+pub(crate) mod status;
+pub(crate) mod voters;

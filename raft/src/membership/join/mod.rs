@@ -1,0 +1,5 @@
+//! x
+
+pub(crate) mod client;
+pub(crate) mod issuer;
+pub(crate) mod validate;

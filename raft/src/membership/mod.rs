@@ -1,0 +1,8 @@
+//! x
+
+pub(crate) mod admin;
+pub(crate) mod join;
+pub(crate) mod leaving;
+pub(crate) mod maintenance;
+pub(crate) mod signer;
+mod update;

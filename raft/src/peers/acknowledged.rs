@@ -1,0 +1,35 @@
+//! The time of each follower's last acknowledgement, for the group status.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use types::Instant;
+
+use crate::group::GroupName;
+
+/// Above this many entries, some belong to earlier incarnations of a member.
+const MAX_ENTRIES: usize = 16;
+/// Age at which an entry is evicted from a full table.
+const MAX_AGE: Duration = Duration::from_secs(2);
+
+/// The last acknowledgement by group and Raft member ID.
+#[derive(Debug, Default)]
+pub(crate) struct Acknowledged(Mutex<BTreeMap<(GroupName, u64), Instant>>);
+
+impl Acknowledged {
+    /// Records that `follower` acknowledged an append request.
+    pub(crate) fn record(&self, follower: (GroupName, u64), now: Instant) {
+        let mut times = self.0.lock();
+        if times.len() > MAX_ENTRIES {
+            times.retain(|_, time| now.saturating_since(*time) < MAX_AGE);
+        }
+        times.insert(follower, now);
+    }
+
+    /// The time since the last acknowledgement of `follower`.
+    pub(crate) fn ago(&self, follower: (GroupName, u64), now: Instant) -> Option<Duration> {
+        let time = self.0.lock().get(&follower).copied()?;
+        Some(now.saturating_since(time))
+    }
+}

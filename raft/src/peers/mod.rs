@@ -1,0 +1,12 @@
+//! x
+
+pub(crate) mod acknowledged;
+pub(crate) mod join_stall;
+pub(crate) mod local;
+pub(crate) mod peer_status;
+mod rejection;
+pub(crate) mod removal;
+pub(crate) mod roster;
+pub(crate) mod rpc_handler;
+pub(crate) mod stats;
+pub(crate) mod status_message;

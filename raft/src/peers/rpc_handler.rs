@@ -1,0 +1,51 @@
+//! Questions of one node to the other one beside agreement: they need no quorum, and may go unanswered.
+//!
+//! They have the members' certificates and a connection of their own, so that no vote or entry waits behind one. What is asked is nobody's business here.
+
+use std::sync::OnceLock;
+
+use bytes::Bytes;
+use runtime::Outlet;
+use tokio::sync::oneshot;
+
+use crate::protocol::transport::Failure;
+
+/// What every version has said of a question that it has read and left.
+const IGNORED: &str = "it gave no answer";
+
+impl Failure {
+    /// Whether the other node has got the question and says that it has no answer, as it does to one of a later version. Of what
+    /// has failed on the way this is never so.
+    pub fn is_ignored(&self) -> bool {
+        matches!(self, Self::Broken(why) if why.ends_with(IGNORED))
+    }
+}
+
+/// A question of the other node.
+#[derive(Debug)]
+pub struct Consultation {
+    /// What it asks.
+    pub question: Bytes,
+    /// Dropped, it tells the other node that there is no answer.
+    pub answer: oneshot::Sender<Bytes>,
+}
+
+/// Who answers, once somebody does.
+#[derive(Debug, Default)]
+pub(crate) struct Counsellor(pub(crate) OnceLock<Outlet<Consultation>>);
+
+impl Counsellor {
+    pub(crate) async fn answer(&self, question: Bytes) -> Result<Bytes, Failure> {
+        let refused = |why: &str| Failure::Refused(why.to_owned());
+        let outlet = self
+            .0
+            .get()
+            .ok_or_else(|| refused("it does not run a configuration yet"))?;
+        let (answer, answered) = oneshot::channel();
+        let offered = outlet.offer(Consultation { question, answer });
+        offered.map_err(|_| refused("it has too many questions, or is stopping"))?;
+        answered
+            .await
+            .map_err(|_| Failure::Broken(IGNORED.to_owned()))
+    }
+}

@@ -1,0 +1,240 @@
+//! A member that holds nothing of what its cluster has agreed on: who could still give it that, and what operators are
+//! told when nobody can.
+
+use std::time::Duration;
+
+use proto::raft::HelloReply;
+use raft_state::ControlLineage;
+use types::{Instant, NodeId};
+
+use crate::peers::local::Local;
+
+/// Between two times that operators are told.
+const OUTCRY: Duration = Duration::from_mins(1);
+
+/// Who could give this member, which holds nothing, what was agreed on.
+#[derive(Debug, Eq, PartialEq)]
+enum Hope {
+    /// Somebody who takes part, or nothing was ever agreed on.
+    Given,
+    /// Perhaps these nodes, which do not answer.
+    Silent(Vec<NodeId>),
+    /// Nobody: every other node holds nothing either. A witness only remembers that there was something.
+    None,
+    /// The same, and this node has kept something of a lineage that lost.
+    Kept,
+    /// The others, who hold what was agreed on before this node went on without them.
+    Earlier(ControlLineage),
+    /// The others, if one of them led: perhaps they lack what was agreed on without them, and a witness that knows of it gives
+    /// them no vote.
+    Leaderless,
+}
+
+fn hope(local: &Local, answers: &[HelloReply]) -> Hope {
+    let of = |node: NodeId| {
+        let mut answers = answers.iter();
+        answers.find(|answer| answer.node == u32::from(node.0))
+    };
+    let was_something = local.had_content || answers.iter().any(|answer| answer.control_formed);
+    let holds = |node| of(node).filter(|answer| answer.control_formed);
+    if !was_something {
+        return Hope::Given;
+    }
+    let held: Vec<_> = local.other_nodes().filter_map(holds).collect();
+    if !held.is_empty() {
+        let lineages = held.iter().map(|answer| answer.control_lineage);
+        let newest = lineages.filter_map(ControlLineage::from_wire).max();
+        if let Some(earlier) = newest.filter(|newest| local.has_been_beyond(*newest)) {
+            return Hope::Earlier(earlier);
+        }
+        let leads = |answer: &&HelloReply| answer.control_committed.is_some();
+        return if held.iter().any(leads) {
+            Hope::Given
+        } else {
+            Hope::Leaderless
+        };
+    }
+    let silent: Vec<_> = local
+        .other_nodes()
+        .filter(|node| of(*node).is_none())
+        .collect();
+    if silent.is_empty() {
+        Hope::None
+    } else {
+        Hope::Silent(silent)
+    }
+}
+
+/// Tells operators of a member that holds nothing, once a minute, who is missing or that everything is lost.
+pub(crate) struct Outcry {
+    /// This node has kept aside what it held before.
+    keeps: bool,
+    not_before: Instant,
+    /// Nobody is missing who may still be starting.
+    missing_from: Instant,
+}
+
+impl Outcry {
+    pub(crate) fn new(local: &Local, keeps: bool) -> Self {
+        let now = local.clock.now();
+        Self {
+            keeps,
+            not_before: now,
+            missing_from: now + OUTCRY,
+        }
+    }
+
+    /// These are the latest `answers` to a member that holds nothing. Returns what it lacks, if that is more than time.
+    pub(crate) fn hear(&mut self, local: &Local, answers: &[HelloReply]) -> Option<String> {
+        let now = local.clock.now();
+        let mut hope = hope(local, answers);
+        if self.keeps && matches!(hope, Hope::None | Hope::Earlier(_)) {
+            hope = Hope::Kept;
+        }
+        let is_young = now < self.missing_from;
+        // It may be about to be elected.
+        if hope == Hope::Leaderless && is_young {
+            return None;
+        }
+        let lacks = hope.lacks(|node| local.name_of(node))?;
+        let may_be_starting = matches!(hope, Hope::Silent(_)) && is_young;
+        if now >= self.not_before && !may_be_starting {
+            tracing::error!("{lacks}");
+            self.not_before = now + OUTCRY;
+        }
+        Some(lacks)
+    }
+}
+
+impl Hope {
+    /// What is lacking, and what an operator can do about it.
+    fn lacks(&self, name_of: impl Fn(NodeId) -> String) -> Option<String> {
+        match self {
+            Self::Given => None,
+            Self::Silent(silent) => {
+                let names: Vec<_> = silent.iter().map(|node| name_of(*node)).collect();
+                Some(format!(
+                    "this member holds nothing of what its cluster has agreed on, and waits for a node that may, {}: start \
+                     it, or see 'When nobody has the store any more' in docs/operate/cluster.md",
+                    names.join(" or ")
+                ))
+            }
+            Self::Earlier(lineage) => Some(format!(
+                "this node's store is lost, and what the other one holds ({lineage}) lacks what was agreed on here: \
+                 put a backup or 'control.damaged' back, or give it up (docs/operate/cluster.md, 'When nobody has the store \
+                 any more')"
+            )),
+            Self::Leaderless => Some(
+                "this member holds nothing, and of the nodes that hold something none leads: they may lack what was agreed on \
+                 while they were away. Put a backup or 'control.damaged' back here, or give that up with 'tandem request \
+                 cluster survive --force' on one of them (docs/operate/cluster.md, 'When nobody has the store any more')"
+                    .to_owned(),
+            ),
+            Self::Kept => Some(
+                "no other node holds what was agreed on here last, and this one has kept that aside: 'tandem request cluster \
+                 survive --force' here goes on with it"
+                    .to_owned(),
+            ),
+            Self::None => Some(
+                "no node holds any more what this cluster had agreed on, and nothing begins without it. This one has kept \
+                 nothing aside; see first whether the other one says that it has. Else put a backup of the data directories \
+                 or 'control.damaged' back, or make a new cluster (docs/operate/cluster.md, 'When nobody has the store any \
+                 more')"
+                    .to_owned(),
+            ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use types::Edition;
+
+    use super::*;
+    use crate::peers::local::tests::pair_with_witness;
+    use crate::peers::roster::Roster;
+
+    const A: NodeId = NodeId(1);
+    const B: NodeId = NodeId(2);
+    const W: NodeId = NodeId(3);
+
+    fn answer((node, control_formed): (NodeId, bool)) -> HelloReply {
+        HelloReply {
+            node: node.0.into(),
+            control_formed,
+            control_committed: control_formed.then_some(7),
+            ..HelloReply::default()
+        }
+    }
+
+    fn hope_of(had_content: bool, answers: &[(NodeId, bool)]) -> Hope {
+        let mut local = pair_with_witness(A);
+        local.had_content = had_content;
+        let answers: Vec<_> = answers.iter().copied().map(answer).collect();
+        hope(&local, &answers)
+    }
+
+    #[test]
+    fn a_first_start_waits_for_nobody_who_could_restore_it() {
+        assert_eq!(hope_of(false, &[]), Hope::Given);
+        assert_eq!(hope_of(false, &[(B, false), (W, false)]), Hope::Given);
+    }
+
+    #[test]
+    fn another_node_gives_everything_and_a_witness_nothing() {
+        assert_eq!(hope_of(true, &[(B, true), (W, true)]), Hope::Given);
+        assert_eq!(hope_of(false, &[(B, false), (W, true)]), Hope::None);
+        assert_eq!(hope_of(true, &[(B, false)]), Hope::None);
+    }
+
+    #[test]
+    fn whoever_holds_something_gives_nothing_while_nobody_leads() {
+        let local = pair_with_witness(A);
+        let answers = [HelloReply {
+            control_committed: None,
+            ..answer((B, true))
+        }];
+        assert_eq!(hope(&local, &answers), Hope::Leaderless);
+        let mut outcry = Outcry::new(&local, false);
+        assert_eq!(outcry.hear(&local, &answers), None, "it may be elected yet");
+        outcry.missing_from = Instant::START;
+        let lacks = outcry.hear(&local, &answers).unwrap();
+        assert!(lacks.contains("none leads"), "{lacks}");
+    }
+
+    #[test]
+    fn what_is_older_than_the_list_of_members_is_no_help() {
+        let mut local = pair_with_witness(A);
+        local.had_content = true;
+        let members = local.roster.now().members().to_vec();
+        let lineage = ControlLineage::first(B);
+        let others = [HelloReply {
+            control_lineage: lineage.wire(),
+            ..answer((B, true))
+        }];
+        for (generation, expected) in [(1, Hope::Given), (2, Hope::Earlier(lineage))] {
+            let edition = Edition {
+                generation,
+                index: 7,
+            };
+            local.roster = Roster::new(members.clone(), edition);
+            assert_eq!(hope(&local, &others), expected, "{edition}");
+        }
+    }
+
+    #[test]
+    fn what_was_kept_aside_is_named_before_a_new_cluster_is() {
+        let mut local = pair_with_witness(A);
+        local.had_content = true;
+        let others = [answer((B, false)), answer((W, false))];
+        let lacks = |keeps| Outcry::new(&local, keeps).hear(&local, &others).unwrap();
+        assert!(lacks(true).contains("survive --force' here"));
+        assert!(lacks(false).contains("see first whether the other one"));
+    }
+
+    #[test]
+    fn a_node_that_does_not_answer_may_have_it() {
+        assert_eq!(hope_of(true, &[(W, true)]), Hope::Silent(vec![B]));
+        assert_eq!(hope_of(false, &[(W, true)]), Hope::Silent(vec![B]));
+    }
+}

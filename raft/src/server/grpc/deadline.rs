@@ -1,0 +1,79 @@
+//! How long somebody may stay who is no member.
+//!
+//! Newcomers have to be heard, and machines that were removed are told so: both need seconds. Whoever stayed longer would
+//! hold a place that the next newcomer needs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use identity::Certificate;
+use raft_state::CertificateRecord;
+use rustls::pki_types::CertificateDer;
+
+use crate::network::grpc::tls::record_of;
+use crate::peers::local::Local;
+
+/// Longer than a newcomer waits for its answer.
+const VISIT: Duration = Duration::from_secs(15);
+
+/// The other end of a connection, by what it has shown.
+pub(super) struct Visitor {
+    local: Arc<Local>,
+    shown: Option<CertificateRecord>,
+}
+
+impl Visitor {
+    pub(super) fn new(local: Arc<Local>, shown: Option<&CertificateDer<'_>>) -> Self {
+        let read = shown.and_then(|shown| Certificate::from_der(shown.clone().into_owned()).ok());
+        Self {
+            local,
+            shown: read.as_ref().map(record_of),
+        }
+    }
+
+    /// Whether it is a member, as far as certificates tell.
+    pub(super) fn is_known(&self) -> bool {
+        let view = self.local.roster.now();
+        self.shown.is_some_and(|shown| view.knows(shown))
+    }
+
+    /// Ready when it has been here for too long, or is a member no more. A newcomer may have become one meanwhile.
+    pub(super) async fn overstays(self) {
+        let mut roster = self.local.roster.watch();
+        tokio::time::sleep(VISIT).await;
+        while self.is_known() {
+            if roster.changed().await.is_err() {
+                // Nobody is let go any more.
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use types::{Fingerprint, NodeId};
+
+    use super::*;
+    use crate::peers::local::tests::pair_with_witness;
+
+    #[tokio::test(start_paused = true)]
+    async fn who_shows_nothing_has_to_go_in_the_end() {
+        let local = Arc::new(pair_with_witness(NodeId(1)));
+        let visitor = Visitor::new(local, None);
+        let stay = tokio::time::timeout(VISIT * 2, visitor.overstays());
+        assert!(stay.await.is_ok());
+
+        // As long as there is no list, every certificate of the authority is known.
+        let member = Visitor {
+            local: Arc::new(pair_with_witness(NodeId(1))),
+            shown: Some(CertificateRecord {
+                fingerprint: Fingerprint([7; 32]),
+                until_unix_s: 9,
+            }),
+        };
+        assert!(member.is_known());
+        let stay = tokio::time::timeout(VISIT * 2, member.overstays());
+        assert!(stay.await.is_err(), "a member may stay");
+    }
+}

@@ -1,0 +1,13 @@
+//! x
+
+mod buffered_body;
+mod connection_limits;
+mod deadline;
+mod listen;
+mod request_limits;
+mod service;
+mod sockets;
+
+pub(crate) use listen::serve;
+pub(crate) use service::Service;
+pub(crate) use sockets::{adopt, bind};

@@ -1,0 +1,4 @@
+//! x
+
+pub(crate) mod assembly;
+pub(crate) mod start;

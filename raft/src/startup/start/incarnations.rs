@@ -1,0 +1,83 @@
+//! Which lives of this member's number there were, and what is unsettled about the store that one of them has left.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_state::Incarnation;
+
+use super::{Secured, control_store, unusable};
+use crate::consensus::voters::QUESTION;
+use crate::error::StartError;
+use crate::network::grpc::Grpc;
+use crate::network::known_lives;
+use crate::peers::local::Local;
+use crate::plan::ClusterPlan;
+use crate::protocol::transport::Peers;
+use crate::store::{Doubt, last_incarnation, next_incarnation};
+
+/// For the others to tell a machine with a new disk which lives its number has had; later starts remember.
+const FIRST_QUESTION: Duration = Duration::from_secs(2);
+
+/// What this start knows of the lives of its number.
+pub(super) struct Lives {
+    /// The newest of those that have begun before, by this disk and by the other nodes.
+    pub(super) last: Option<Incarnation>,
+    /// The newest that other nodes have heard in a group.
+    pub(super) in_force: Option<Incarnation>,
+    pub(super) begins: Incarnation,
+    /// No other node could say whether there were more.
+    pub(super) silence: bool,
+}
+
+/// Asks the disk and the others which lives there were.
+pub(super) async fn lives(
+    plan: &ClusterPlan,
+    unborn: &Arc<Local>,
+    secured: Option<&Secured>,
+) -> Result<Lives, StartError> {
+    let unusable = |source| unusable(plan, source);
+    let noted = last_incarnation(&plan.data_dir).map_err(unusable)?;
+    let used = last_incarnation(&control_store(plan)).map_err(unusable)?;
+    let patience = noted.map_or(FIRST_QUESTION, |_| QUESTION);
+    let peers: Peers = Arc::new(Grpc::new(unborn, secured.map(|secured| &secured.tls)));
+    let told = known_lives(unborn, &peers, patience).await;
+    let now = unborn.clock.unix_millis() / 1_000;
+    let skip = rand::random();
+    let begins = next_incarnation(noted.max(used), now, told.newest, skip).map_err(unusable)?;
+    Ok(Lives {
+        last: noted.max(told.in_force),
+        in_force: told.in_force,
+        begins,
+        silence: told.silence,
+    })
+}
+
+/// What is unsettled about the store that is there, and was perhaps before this start; noted until it is settled. Two that
+/// agree need each other's votes: there it is of no account.
+pub(super) fn doubt(plan: &ClusterPlan, local: &Local) -> std::io::Result<Option<Doubt>> {
+    let store = control_store(plan);
+    let Some(before) = local
+        .follows
+        .filter(|_| local.silence && plan.members.len() > 2)
+    else {
+        Doubt::forget(&store)?;
+        return Ok(None);
+    };
+    let since = local.incarnation;
+    let earlier = Doubt::of(&store)?;
+    let doubt = earlier.unwrap_or(Doubt { before, since });
+    if earlier.is_none() {
+        doubt.note(&store)?;
+    }
+    Ok(Some(doubt))
+}
+
+/// Forgets what was unsettled, as soon as it is not.
+pub(super) async fn settle(local: Arc<Local>, store: PathBuf) {
+    local.settled().await;
+    local.gives_up_nothing().await;
+    if let Err(error) = Doubt::forget(&store) {
+        tracing::warn!(%error, "that the store is the newest is asked again at the next start");
+    }
+}
