@@ -5,6 +5,9 @@
 
 use std::time::Duration;
 
+use x509_parser::certificate::X509CertificateParser;
+use x509_parser::nom::Parser;
+
 /// When a certificate is valid, in seconds of Unix time.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Validity {
@@ -27,97 +30,17 @@ impl Validity {
         Duration::from_secs(self.until.saturating_sub(now))
     }
 
-    /// Out of a whole certificate.
-    pub(crate) fn read(certificate: &[u8]) -> Option<Self> {
-        let (SEQUENCE, certificate, _) = element(certificate)? else {
-            return None;
-        };
-        let (SEQUENCE, mut fields, _) = element(certificate)? else {
-            return None;
-        };
-        if let (VERSION, _, rest) = element(fields)? {
-            fields = rest;
-        }
-        // Serial number, signature algorithm, issuer.
-        for _ in 0..3 {
-            fields = element(fields)?.2;
-        }
-        let (SEQUENCE, dates, _) = element(fields)? else {
-            return None;
-        };
-        let (tag, from, rest) = element(dates)?;
-        let from = seconds(tag, from)?;
-        let (tag, until, _) = element(rest)?;
+    /// Reads the validity of a DER certificate; `None` if it is malformed or has a date before 1970.
+    pub(crate) fn read(der: &[u8]) -> Option<Self> {
+        // Peers supply certificates, so parse no more than is needed.
+        let mut parser = X509CertificateParser::new().with_deep_parse_extensions(false);
+        let (_, certificate) = parser.parse(der).ok()?;
+        let validity = certificate.validity();
         Some(Self {
-            from,
-            until: seconds(tag, until)?,
+            from: validity.not_before.timestamp().try_into().ok()?,
+            until: validity.not_after.timestamp().try_into().ok()?,
         })
     }
-}
-
-const SEQUENCE: u8 = 0x30;
-const VERSION: u8 = 0xa0;
-const UTC_TIME: u8 = 0x17;
-const GENERALIZED_TIME: u8 = 0x18;
-
-/// The first element of `bytes`: its tag, its content, what follows it.
-fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
-    let (tag, rest) = bytes.split_first()?;
-    let (first, rest) = rest.split_first()?;
-    let (length, rest) = if *first < 0x80 {
-        (usize::from(*first), rest)
-    } else {
-        let (digits, rest) = rest.split_at_checked(usize::from(first & 0x7f))?;
-        if digits.is_empty() || digits.len() > 4 {
-            return None;
-        }
-        let length = digits
-            .iter()
-            .fold(0_usize, |sum, digit| sum << 8 | usize::from(*digit));
-        (length, rest)
-    };
-    let (content, rest) = rest.split_at_checked(length)?;
-    Some((*tag, content, rest))
-}
-
-/// Seconds of Unix time of a date in one of the two forms (RFC 5280 §4.1.2.5), both in UTC.
-fn seconds(tag: u8, text: &[u8]) -> Option<u64> {
-    let text = std::str::from_utf8(text).ok()?.strip_suffix('Z')?;
-    if !text.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
-    let (year, rest) = match tag {
-        UTC_TIME => {
-            let (year, rest) = text.split_at_checked(2)?;
-            let year: u64 = year.parse().ok()?;
-            (if year < 50 { 2000 + year } else { 1900 + year }, rest)
-        }
-        GENERALIZED_TIME => {
-            let (year, rest) = text.split_at_checked(4)?;
-            (year.parse().ok()?, rest)
-        }
-        _ => return None,
-    };
-    let pair = |place: usize| rest.get(place..place + 2)?.parse::<u64>().ok();
-    if rest.len() != 10 {
-        return None;
-    }
-    let days = days_since_1970(year, pair(0)?, pair(2)?)?;
-    Some(((days * 24 + pair(4)?) * 60 + pair(6)?) * 60 + pair(8)?)
-}
-
-/// Days from 1970-01-01 to a date of the Gregorian calendar.
-fn days_since_1970(year: u64, month: u64, day: u64) -> Option<u64> {
-    if !(1970..10_000).contains(&year) || !(1..=12).contains(&month) || !(1..=31).contains(&day) {
-        return None;
-    }
-    // Years begin in March here, so that the leap day is a year's last.
-    let year = if month <= 2 { year - 1 } else { year };
-    let month = (month + 9) % 12;
-    let leap_days = year / 4 - year / 100 + year / 400;
-    let days = year * 365 + leap_days + (month * 306 + 5) / 10 + day - 1;
-    // Days before 1970-01-01 in the same count; in January of 1970 the year is 1969.
-    days.checked_sub(719_468)
 }
 
 #[cfg(test)]
@@ -128,21 +51,34 @@ mod tests {
 
     #[test]
     fn dates_in_both_forms_are_seconds_of_unix_time() {
-        for (tag, text, expected) in [
-            (UTC_TIME, "700101000000Z", Some(0)),
-            (UTC_TIME, "700301000001Z", Some(59 * 86_400 + 1)),
-            (UTC_TIME, "240229235959Z", Some(1_709_251_199)),
-            (UTC_TIME, "491231235959Z", Some(2_524_607_999)),
-            (GENERALIZED_TIME, "20500101000000Z", Some(2_524_608_000)),
-            (UTC_TIME, "261121133000Z", Some(1_795_267_800)),
-            (UTC_TIME, "261321133000Z", None),
-            (UTC_TIME, "2611211330Z", None),
-            (UTC_TIME, "26112113300Z0", None),
-            (GENERALIZED_TIME, "19691231235959Z", None),
-            (0x16, "700101000000Z", None),
+        let key = rcgen::KeyPair::generate().unwrap();
+        // Years before 2050 are encoded as UTCTime, later ones as GeneralizedTime.
+        for ((year, month, day), seconds, expected) in [
+            ((1970, 1, 1), 0, Some(0)),
+            ((1970, 3, 1), 1, Some(59 * 86_400 + 1)),
+            ((2024, 2, 29), 86_399, Some(1_709_251_199)),
+            ((2049, 12, 31), 86_399, Some(2_524_607_999)),
+            ((2050, 1, 1), 0, Some(2_524_608_000)),
+            ((1969, 12, 31), 86_399, None),
         ] {
-            assert_eq!(seconds(tag, text.as_bytes()), expected, "{text}");
+            let mut params = rcgen::CertificateParams::default();
+            params.not_before = rcgen::date_time_ymd(year, month, day) + Duration::from_secs(seconds);
+            params.not_after = params.not_before + Duration::from_secs(1);
+            let certificate = params.self_signed(&key).unwrap();
+            let expected = expected.map(|from| Validity { from, until: from + 1 });
+            assert_eq!(Validity::read(certificate.der()), expected, "{year}");
         }
+    }
+
+    #[test]
+    fn an_invalid_month_is_rejected() {
+        let key = rcgen::KeyPair::generate().unwrap();
+        let mut params = rcgen::CertificateParams::default();
+        params.not_before = rcgen::date_time_ymd(2026, 11, 21);
+        let mut der = params.self_signed(&key).unwrap().der().to_vec();
+        let date = der.windows(6).position(|it| it == b"261121").unwrap();
+        der[date + 3] = b'3';
+        assert_eq!(Validity::read(&der), None);
     }
 
     #[test]
