@@ -16,7 +16,7 @@ pub enum StartError {
     #[error("node {0} is not among the members of the cluster")]
     NotAMember(NodeId),
     /// Two members share a number.
-    #[error("two members have the number {0}")]
+    #[error("two members have the ID {0}")]
     DuplicateMember(NodeId),
     /// The data directory cannot be used.
     #[error(
@@ -31,8 +31,8 @@ pub enum StartError {
     },
     /// The durable store cannot be opened, and there is nobody to get its content from.
     #[error(
-        "the store {path} cannot be read and no other member could restore it: put a backup of the data directory \
-         back, or make a new cluster (docs/operate/cluster.md, 'When nobody has the store any more')"
+        "the store {path} cannot be read and no other member can restore it: restore the data \
+         directory from a backup, or create a new cluster (see docs/operate/cluster.md)"
     )]
     OnlyStoreDamaged {
         /// The store.
@@ -87,7 +87,7 @@ pub enum StartError {
         source: identity::CredentialsError,
     },
     /// The authority's files do not fit.
-    #[error("the authority's key {path} cannot be used: {reason}")]
+    #[error("the CA key {path} cannot be used: {reason}")]
     Authority {
         /// The key.
         path: PathBuf,
@@ -127,7 +127,7 @@ pub enum ProposeError {
         waited: Duration,
     },
     /// Two nodes went on apart, and this one may have to give way: nothing was proposed.
-    #[error("the {group} group takes nothing until it is settled which of two survivors gives way")]
+    #[error("the {group} group is frozen: both nodes forced quorum, and neither has stepped down yet")]
     Frozen {
         /// Which group.
         group: GroupName,
@@ -155,7 +155,7 @@ impl ProposeError {
 
 /// Too many changes wait already: the cluster has had no leader for too long, or is too slow.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
-#[error("{refused} changes were refused: {pending} wait to be agreed on")]
+#[error("{refused} changes were refused: {pending} are waiting to be committed")]
 pub struct PublishRefused {
     /// How many of those that were handed over.
     pub refused: usize,
@@ -179,8 +179,8 @@ pub enum StoreError {
     },
     /// Another library than the chosen one has written it. Nothing was touched.
     #[error(
-        "the store {path} was written by {found}, and {wanted} was chosen: choose {found}, or move \
-         the store away and let the other members fill a new one"
+        "the store {path} was written by {found}, but {wanted} is configured: choose {found}, \
+         or move the store away so that the other members restore it"
     )]
     OtherKind {
         /// The store.
@@ -208,7 +208,7 @@ pub enum StoreError {
         path: PathBuf,
     },
     /// The operating system refused.
-    #[error("the store {path} cannot be used: it has to be a folder that this process can write")]
+    #[error("the store {path} cannot be used: it must be a directory that this process can write")]
     Io {
         /// The store.
         path: PathBuf,

@@ -197,9 +197,9 @@ fn nobody_follows_a_witness_or_a_leap_into_another_lineage() {
         ..next
     };
     for (from, lineage, reason) in [
-        (W, next, "a witness stands for nothing"),
-        (W, far, "a witness stands for nothing"),
-        (FOLLOWER, far, "begun anew so often"),
+        (W, next, "a witness cannot send a yield request"),
+        (W, far, "a witness cannot send a yield request"),
+        (FOLLOWER, far, "implausibly high"),
     ] {
         let refusal = stage.refuses(LEADER, &giving_way(&stage, from, lineage));
         assert!(refusal.to_string().contains(reason), "{refusal}");
@@ -223,7 +223,7 @@ fn a_stream_is_of_the_sender_that_began_it() {
     let [Ok(()), Err(refusal)] = replies.as_slice() else {
         panic!("{replies:?}");
     };
-    assert!(refusal.to_string().contains("one sender"), "{refusal}");
+    assert!(refusal.to_string().contains("sender or group changed"), "{refusal}");
     assert_eq!(stage.look(FOLLOWER), stage.before[&FOLLOWER]);
     stage.goes_on();
 }
@@ -326,7 +326,7 @@ fn of_two_words_at_once_the_second_does_not_contradict_the_first() {
     let [first, second] = stage.ask_both(FOLLOWER, &new, &old);
     first.unwrap();
     let refusal = second.unwrap_err().to_string();
-    assert!(refusal.contains("contradicts"), "{refusal}");
+    assert!(refusal.contains("conflict with the committed entry"), "{refusal}");
     let after = stage.look(FOLLOWER).state;
     assert_eq!(after.health, raft::Health::Ok);
     assert_eq!(after.last.map(|last| last.leader.term), Some(term + 1));
@@ -349,7 +349,7 @@ fn a_snapshot_that_has_come_to_contradict_is_refused_in_the_end() {
     let [sent, asked] = stage.interrupted_snapshot(FOLLOWER, (&first, &chunks), &three);
     asked.unwrap();
     let refusal = sent.unwrap_err().to_string();
-    assert!(refusal.contains("contradicts"), "{refusal}");
+    assert!(refusal.contains("conflict with the committed entry"), "{refusal}");
     let after = stage.look(FOLLOWER).state;
     assert_eq!(after.health, raft::Health::Ok);
     assert_eq!(after.applied, look.applied + 3);

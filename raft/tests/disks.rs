@@ -158,7 +158,7 @@ async fn a_node_refuses_to_start_on_a_store_of_the_other_library() {
     };
     let text = refused.to_string();
     assert!(
-        text.contains("written by sled, and redb was chosen"),
+        text.contains("written by sled, but redb is configured"),
         "{text}"
     );
     lab.keep_in(StoreKind::Sled);
@@ -238,7 +238,7 @@ async fn joins_only_by_an_order(lab: &Lab, alone: ControlLineage) -> ControlLine
     let (a, b) = (lab.cluster(A).clone(), lab.cluster(B).clone());
     eventually("A to say why it waits", || {
         let why = a.control.awaits();
-        why.is_some_and(|why| why.contains("lacks what was agreed on here"))
+        why.is_some_and(|why| why.contains("lacks commits made here"))
     })
     .await;
     eventually("B to hear of it", || b.control.is_outdone()).await;

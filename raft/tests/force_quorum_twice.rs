@@ -46,7 +46,7 @@ async fn one_is_left(lab: &Lab, lineage: ControlLineage, (runs, kept): (&str, &s
             let control = &lab.cluster(*member).control;
             // Whoever gives way is on its way to the others, and needs nobody for that.
             let awaits = control.awaits().unwrap_or_default();
-            assert!(!awaits.contains("survive"), "{member}: {awaits}");
+            assert!(!awaits.contains("force-quorum"), "{member}: {awaits}");
             let view = control.lineage();
             view.lineage == Some(lineage) && view.aside == 0
         })

@@ -133,7 +133,7 @@ impl Wrong {
         Some(match self {
             Self::Cluster(text) => {
                 question.cluster_id.clone_from(text);
-                "the token is of cluster"
+                "the token is for cluster"
             }
             Self::Version => {
                 question.protocol = 0;
@@ -141,7 +141,7 @@ impl Wrong {
             }
             Self::SecretOfLength(length) => {
                 question.secret = vec![9; *length].into();
-                "which no token's has"
+                "the secret has an invalid length"
             }
             Self::UnknownSecret(secret) => {
                 question.secret = secret.clone().into();
@@ -170,17 +170,17 @@ impl Wrong {
             }
             Self::AnothersKey => {
                 question.public_key = hall.renewal.public_key.clone();
-                "was not made by the owner of the key"
+                "signature does not match the key"
             }
             Self::Signature(at, bits) => {
                 let mut signature = question.signature.to_vec();
                 *at.get_mut(&mut signature) ^= bits;
                 question.signature = signature.into();
-                "was not made by the owner of the key"
+                "signature does not match the key"
             }
             Self::SignatureOfLength(length) => {
                 question.signature = vec![0x30; *length].into();
-                "was not made by the owner of the key"
+                "signature does not match the key"
             }
             Self::Addresses(count) => {
                 let number = |at| u16::try_from(at).unwrap();
@@ -190,11 +190,11 @@ impl Wrong {
             Self::Address(text) if text.parse::<std::net::SocketAddr>().is_ok() => return None,
             Self::Address(text) => {
                 question.addresses.push(text.clone());
-                "is no address and port"
+                "is not an address and port"
             }
             Self::MembersAddress => {
                 question.addresses = vec![place(2)];
-                "member 2 is reached at"
+                "member 2 already uses the address"
             }
             Self::Twice => {
                 question.addresses = vec![place(9); 2];
@@ -202,7 +202,7 @@ impl Wrong {
             }
             Self::Software(text) => {
                 question.software = format!("{text} ");
-                "no version of software"
+                "not a valid software version"
             }
         })
     }
@@ -235,7 +235,7 @@ fn a_token_that_was_used_moves_nobody() {
     };
     assert!(again(vec![]).contains("not 0"));
     assert!(again((10..30).map(place).collect()).contains("not 20"));
-    assert!(again(vec![place(1)]).contains("member 1 is reached"));
+    assert!(again(vec![place(1)]).contains("member 1 already uses"));
     hall.join(hall.earlier.clone()).unwrap();
 }
 
@@ -250,20 +250,20 @@ fn a_certificate_is_for_the_member_that_asks() {
     for (id, question, reason) in [
         (B, asks(&|q| q.cluster_id.push('x')), "another cluster"),
         (B, asks(&|q| q.cluster_id.clear()), "another cluster"),
-        (A, asks(&|_| {}), "was not made by the owner"),
+        (A, asks(&|_| {}), "signature does not match"),
         (NodeId(9), asks(&|_| {}), "not a member"),
         (NodeId(0), asks(&|_| {}), "not a member"),
         (B, asks(&|q| q.public_key = vec![4; 64].into()), "64 bytes"),
         (
             B,
             asks(&|q| q.public_key = vec![4; 65].into()),
-            "was not made",
+            "signature does not match",
         ),
-        (B, asks(&|q| q.signature = vec![].into()), "was not made"),
+        (B, asks(&|q| q.signature = vec![].into()), "signature does not match"),
         (
             B,
             asks(&|q| q.public_key = signed("node-2").public_key.into()),
-            "was not made",
+            "signature does not match",
         ),
     ] {
         let said = hall.refuses_renewal(id, &question).to_string();

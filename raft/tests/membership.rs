@@ -100,14 +100,14 @@ async fn a_newcomer_talks_to_the_cluster_of_its_token_alone() {
         ..token.clone()
     };
     let reason = refused(&wrong_print).await;
-    assert!(reason.contains("another authority"), "{reason}");
+    assert!(reason.contains("not from the CA in the token"), "{reason}");
     // Names are the same there, the authority is not.
     let astray = Token {
         addresses: vec![other.address],
         ..token.clone()
     };
     let reason = refused(&astray).await;
-    assert!(reason.contains("another authority"), "{reason}");
+    assert!(reason.contains("not from the CA in the token"), "{reason}");
     let wrong_cluster = Token {
         cluster: Label::new("east").unwrap(),
         ..token.clone()
@@ -255,7 +255,7 @@ async fn what_cannot_be_a_member_costs_no_token() {
     let refused = ask("nobody", "127.0.0.1:9", &key).await.unwrap_err();
     assert!(refused.contains("there is no node nobody"), "{refused}");
     let refused = ask("w", "0.0.0.0:9", &key).await.unwrap_err();
-    assert!(refused.contains("none that others can reach"), "{refused}");
+    assert!(refused.contains("is a wildcard address"), "{refused}");
     assert_eq!(a.membership().records().len(), 1);
     assert_eq!(a.membership().open_tokens().len(), 1);
 
@@ -286,7 +286,7 @@ async fn a_node_is_taken_in_with_the_key_of_the_heartbeats_or_not_at_all() {
     std::fs::remove_file(&key).unwrap();
     let missing = refused().await;
     assert!(
-        missing.contains("heartbeat.key on a cannot be read") && missing.contains("still good"),
+        missing.contains("heartbeat.key on a cannot be read") && missing.contains("still valid"),
         "{missing}"
     );
     assert_eq!(a.membership().records().len(), 1);
@@ -322,7 +322,7 @@ async fn a_renewal_that_could_not_be_kept_asks_for_no_certificate() {
         let refused = b.membership().renew().await.unwrap_err();
         let refused = refused.source().unwrap().to_string();
         assert!(
-            refused.contains("member.pem.new") && refused.contains("the old one goes on"),
+            refused.contains("member.pem.new") && refused.contains("the old one stays in use"),
             "{refused}"
         );
     }

@@ -218,7 +218,7 @@ async fn a_member_that_took_the_quorum_away_is_removed_by_who_goes_on_alone() {
     b.stop().await;
     let stuck = a.membership().remove("b", "uid 0").await.unwrap_err();
     let stuck = stuck.to_string();
-    assert!(stuck.contains("request cluster survive"), "{stuck}");
+    assert!(stuck.contains("request cluster force-quorum"), "{stuck}");
     let by = "uid 0".to_owned();
     let alone = a
         .cluster()

@@ -184,13 +184,13 @@ async fn one_whose_life_is_of_the_past_as_well_says_so_and_a_restart_mends_it() 
 
     eventually("B knows that it is of the past", || {
         matches!(lab.cluster(B).control.status().health, Health::Stopped(why)
-            if why.contains("knows a later life of this member"))
+            if why.contains("knows a later incarnation of this member"))
     })
     .await;
     let control = lab.cluster(B).control.clone();
     let alone = control.survive(SurvivalReason::Operator, "uid 0".to_owned());
     let refused = alone.await.unwrap_err();
-    assert!(refused.to_string().contains("a later life"), "{refused}");
+    assert!(refused.to_string().contains("a later incarnation"), "{refused}");
     lab.stop(B).await;
     lab.start(B).await;
     whole_again(&lab, 1).await;

@@ -44,7 +44,7 @@ fn it_votes_when_another_node_knows_of_nothing_newer() {
         assert!(
             refused
                 .to_string()
-                .contains("whether its disk is the newest"),
+                .contains("verified that its store is current"),
             "{refused}"
         );
 

@@ -6,7 +6,7 @@ use crate::record::{Commit, Moment, Read};
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum Violation {
     /// Two clients know one revision by two texts: one of them was lost, or was never there.
-    #[error("revision {revision} is two texts: {:016x} and {:016x}", digests[0], digests[1])]
+    #[error("revision {revision} has two different texts: {:016x} and {:016x}", digests[0], digests[1])]
     TwoTexts {
         /// The revision.
         revision: u64,
@@ -14,7 +14,7 @@ pub enum Violation {
         digests: [u64; 2],
     },
     /// Somebody was told of a revision, and in the end it is not there.
-    #[error("revision {revision} was told of and is lost: node {node} ends with {ends_with}")]
+    #[error("acknowledged revision {revision} is lost: node {node} ends with {ends_with}")]
     Lost {
         /// The newest that anybody was told of.
         revision: u64,
@@ -25,8 +25,8 @@ pub enum Violation {
     },
     /// No order of the commits explains their answers.
     #[error(
-        "no order explains the answers: after {explained} of {of}, with {revision} the newest, \
-         nothing explains {commit:?}"
+        "history is not linearizable: after {explained} of {of} calls, at revision \
+         {revision}, no order explains {commit:?}"
     )]
     Inexplicable {
         /// Most answers that an order explains.
@@ -39,13 +39,13 @@ pub enum Violation {
         commit: Option<Commit>,
     },
     /// A node ran what nobody had proposed.
-    #[error("nobody has proposed what was read: {read:?}")]
+    #[error("read returned a value that was never proposed: {read:?}")]
     Invented {
         /// The read.
         read: Read,
     },
     /// A node ran something before it was proposed.
-    #[error("it was proposed at {asked:?}, and read before: {read:?}")]
+    #[error("value was read before its proposal at {asked:?}: {read:?}")]
     Ahead {
         /// The read.
         read: Read,
@@ -53,7 +53,7 @@ pub enum Violation {
         asked: Moment,
     },
     /// A node went back.
-    #[error("a node went back: {before:?}, and then {read:?}")]
+    #[error("reads on one node are not monotonic: {before:?}, then {read:?}")]
     WentBack {
         /// The earlier read.
         before: Read,

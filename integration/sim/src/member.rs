@@ -91,7 +91,7 @@ pub(crate) struct Member {
 
 impl fmt::Debug for Member {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Member {} in life {}", self.id, self.lives)
+        write!(f, "Member {} in incarnation {}", self.id, self.lives)
     }
 }
 

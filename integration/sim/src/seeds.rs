@@ -10,8 +10,8 @@ pub struct Seeds {
 /// Why a range of seeds was refused.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error(
-    "{count} seeds from {first} on end beyond the last seed that there is, {last}: begin at {highest} \
-     at the latest, or try fewer",
+    "{count} seeds from {first} exceed the last seed, {last}: start at {highest} or lower, or \
+     use fewer seeds",
     last = u64::MAX,
     highest = u64::MAX - count.saturating_sub(1)
 )]
@@ -68,8 +68,8 @@ mod tests {
         let refused = Seeds::starting_at(u64::MAX - 1, 3).unwrap_err();
         assert_eq!(
             refused.to_string(),
-            "3 seeds from 18446744073709551614 on end beyond the last seed that there is, \
-             18446744073709551615: begin at 18446744073709551613 at the latest, or try fewer"
+            "3 seeds from 18446744073709551614 exceed the last seed, \
+             18446744073709551615: start at 18446744073709551613 or lower, or use fewer seeds"
         );
     }
 }

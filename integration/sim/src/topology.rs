@@ -23,7 +23,7 @@ pub enum Topology {
 
 /// A word that names no topology.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
-#[error("{0} is no topology: pair-witness, pair, pair-survivor, witness-survivor and exchange are")]
+#[error("unknown topology {0}: use pair-witness, pair, pair-survivor, witness-survivor or exchange")]
 pub struct UnknownTopology(String);
 
 impl Topology {

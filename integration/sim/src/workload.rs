@@ -104,7 +104,7 @@ impl Opened {
     pub fn lacking_at(&self, node: NodeId, state: &ClusterState) -> Option<String> {
         let what = match state.session(self.id) {
             None if !self.ended => "is not known",
-            Some(_) if self.ended => "has ended and lives",
+            Some(_) if self.ended => "was deleted but still exists",
             Some(known) if known.version != self.version => "is known in another version",
             None | Some(_) => return None,
         };

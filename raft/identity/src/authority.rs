@@ -31,22 +31,22 @@ pub struct Authority {
 #[derive(Debug, thiserror::Error)]
 pub enum AuthorityError {
     /// The library or the system's randomness failed.
-    #[error("no certificate can be made")]
+    #[error("cannot create the certificate")]
     Make(#[from] rcgen::Error),
     /// What was made or read is none.
-    #[error("the authority's certificate cannot be read")]
+    #[error("cannot read the CA certificate")]
     Certificate(#[from] NotACertificate),
     /// The key's text is no key.
-    #[error("the authority's key cannot be read")]
+    #[error("cannot read the CA key")]
     Key(#[source] rcgen::Error),
     /// Key and certificate belong to different authorities.
-    #[error("the authority's key does not belong to its certificate {0}")]
+    #[error("the CA key does not belong to the CA certificate {0}")]
     Mismatch(Fingerprint),
     /// The request is not in order.
-    #[error("the request for a certificate is refused")]
+    #[error("invalid certificate request")]
     Request(#[from] RequestError),
     /// A date beyond what a certificate can carry.
-    #[error("the date {0} s of Unix time cannot stand in a certificate")]
+    #[error("Unix time {0} is out of range for a certificate")]
     Date(u64),
 }
 

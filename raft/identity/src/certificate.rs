@@ -18,7 +18,7 @@ pub struct Certificate {
 
 /// Bytes or text that are no certificate.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
-#[error("this is no certificate")]
+#[error("not a valid certificate")]
 pub struct NotACertificate;
 
 impl Certificate {

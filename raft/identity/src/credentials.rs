@@ -32,16 +32,16 @@ pub struct Credentials {
 #[derive(Debug, thiserror::Error)]
 pub enum CredentialsError {
     /// No certificate in the text.
-    #[error("there is no certificate for {0} that can be read")]
+    #[error("no readable certificate for {0}")]
     NoCertificate(&'static str),
     /// No key in the text.
-    #[error("there is no private key that can be read")]
+    #[error("no readable private key")]
     NoKey,
     /// Key and certificate do not fit, or TLS cannot use them.
     #[error("the certificate cannot be used with its key")]
     Unusable(#[source] rustls::Error),
     /// The authority's certificate is of no use.
-    #[error("the authority's certificate cannot be used: {0}")]
+    #[error("the CA certificate cannot be used: {0}")]
     Authority(String),
 }
 

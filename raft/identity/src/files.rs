@@ -41,7 +41,7 @@ pub fn make_folder(folder: &Path) -> Result<(), FileError> {
         .recursive(true)
         .mode(SECRET_FOLDER)
         .create(folder)
-        .map_err(failed("make the folder", folder))
+        .map_err(failed("create the directory", folder))
 }
 
 /// Puts `content` into `path`. A reader sees the whole old file or the whole new one, also after a
@@ -60,7 +60,7 @@ pub fn replace(path: &Path, content: &str, readers: Readers) -> Result<(), FileE
     };
     File::open(folder)
         .and_then(|folder| folder.sync_all())
-        .map_err(failed("make durable", folder))
+        .map_err(failed("sync", folder))
 }
 
 /// Tries whether `bytes` could be put into `path`, without touching it: whoever asks others for something that must
@@ -104,7 +104,7 @@ pub fn bytes(path: &Path) -> io::Result<Vec<u8>> {
         return Err(io::ErrorKind::IsADirectory.into());
     }
     if !found.is_file() {
-        return Err(io::Error::other("it is a pipe or a device, and no file"));
+        return Err(io::Error::other("it is a pipe or a device, not a regular file"));
     }
     if found.len() > MOST_BYTES {
         return Err(io::ErrorKind::FileTooLarge.into());
@@ -157,7 +157,7 @@ mod tests {
         let why = |path: &Path| bytes(path).unwrap_err();
         assert_eq!(why(folder.path()).kind(), io::ErrorKind::IsADirectory);
         let device = Path::new("/dev/zero");
-        assert!(why(device).to_string().contains("no file"));
+        assert!(why(device).to_string().contains("not a regular file"));
         let large = folder.path().join("large");
         File::create(&large)
             .unwrap()

@@ -46,8 +46,8 @@ struct PinnedAuthority {
 /// The other side belongs to another cluster, or is in between.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the certificate there is of another authority than the token names: \
-     is this another cluster, or somebody in between?"
+    "the server's certificate is not from the CA in the token: the server belongs to another \
+     cluster, or the connection is intercepted"
 )]
 struct AnotherAuthority;
 

@@ -23,10 +23,10 @@ pub struct MemberKey(pub(crate) KeyPair);
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
     /// The system has no randomness.
-    #[error("no key can be made")]
+    #[error("cannot generate a key")]
     Generate(#[source] rcgen::Error),
     /// The text is no key, or none of the kind that is used here.
-    #[error("this is no private key of the kind ECDSA P-256 in PEM")]
+    #[error("not an ECDSA P-256 private key in PEM format")]
     Unreadable(#[source] rcgen::Error),
     /// It cannot sign.
     #[error("the key cannot sign")]
@@ -80,10 +80,10 @@ pub struct Request {
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum RequestError {
     /// It is no key.
-    #[error("the public key has {0} bytes, which is no point of P-256")]
+    #[error("the public key ({0} bytes) is not a P-256 point")]
     NotAKey(usize),
     /// Made without the private key, or for another name.
-    #[error("the request was not made by the owner of the key for this name in this cluster")]
+    #[error("the request signature does not match the key, member name and cluster")]
     NotSigned,
 }
 

@@ -28,8 +28,8 @@ pub enum LabelError {
     },
     /// A character that has no place there.
     #[error(
-        "{character:?} in the name {name:?} cannot stand in a certificate: \
-         use lower-case letters, digits, '-' and '_'"
+        "{character:?} in the name {name:?} is not allowed in a certificate: use lower-case \
+         letters, digits, '-' and '_'"
     )]
     Character {
         /// The name.

@@ -80,25 +80,25 @@ pub struct Token {
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum TokenError {
     /// It does not begin like one.
-    #[error("this is no join token: one begins with {PREFIX}{VERSION}")]
+    #[error("not a join token: a token begins with {PREFIX}{VERSION}")]
     NotAToken,
     /// It begins like one of a newer version.
     #[error(
-        "this token is of version {found}, and version {VERSION} is known here: \
-         install the version that the cluster runs"
+        "the token has version {found}, but this build supports version {VERSION}: install \
+         the version that the cluster runs"
     )]
     Version {
         /// What it says.
         found: String,
     },
     /// Longer than any.
-    #[error("this is no join token: it has {characters} characters")]
+    #[error("not a join token: it has {characters} characters")]
     TooLong {
         /// How many.
         characters: usize,
     },
     /// A character that no token has.
-    #[error("character {place} of the token, {character:?}, is in no token: copy it again")]
+    #[error("character {place} of the token, {character:?}, is invalid: copy it again")]
     Character {
         /// Counted from 1, white space aside.
         place: usize,
@@ -109,7 +109,7 @@ pub enum TokenError {
     #[error("the token is not complete or has a typing error: copy it again")]
     Checksum,
     /// It was made of something else.
-    #[error("the token's content is not one: {0}")]
+    #[error("invalid token content: {0}")]
     Content(&'static str),
 }
 
@@ -118,7 +118,7 @@ impl Token {
     pub fn to_text(&self) -> Result<String, TokenError> {
         self.checked()?;
         let mut bytes =
-            postcard::to_allocvec(self).map_err(|_| TokenError::Content("it cannot be written"))?;
+            postcard::to_allocvec(self).map_err(|_| TokenError::Content("it cannot be encoded"))?;
         let checksum = fingerprint(&bytes);
         bytes.extend(checksum.0.iter().take(CHECKSUM_BYTES));
         let text = BASE32_NOPAD.encode(&bytes).to_ascii_lowercase();
@@ -165,8 +165,8 @@ impl Token {
         }
         match postcard::take_from_bytes::<Self>(content) {
             Ok((token, [])) => token.checked(),
-            Ok((_, [_, ..])) => Err(TokenError::Content("something follows it")),
-            Err(_) => Err(TokenError::Content("it is of another form")),
+            Ok((_, [_, ..])) => Err(TokenError::Content("it has trailing data")),
+            Err(_) => Err(TokenError::Content("it has an unknown format")),
         }
     }
 

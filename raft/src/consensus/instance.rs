@@ -20,11 +20,11 @@ use crate::peers::local::Local;
 use crate::store::{Consensus, LogStore, Machine};
 
 /// See [`Contradiction`].
-const CONTRADICTED: &str = "another member leads with something else than what was agreed on here: one of the disks is an \
-                            older one. It is not followed, and nothing is agreed on until an operator says which one is \
-                            right. Next: on the node that is to be right, 'tandem request cluster survive --force', again \
-                            after some seconds if it is refused, and with the witness stopped if that one has a quorum with \
-                            it; what only the other one has is kept as a candidate";
+const CONTRADICTED: &str = "the leader's log conflicts with entries committed here: one of the stores was restored from \
+ a backup. This member rejects the leader, and commits stop until an operator chooses a side. \
+ Next: run 'tandem request cluster force-quorum --force' on the node with the correct data. \
+ If it is refused, retry after some seconds; stop the witness if it gives that node a quorum. \
+ Configurations that only the other node has are kept as candidates";
 
 /// A running instance.
 #[derive(Clone)]

@@ -18,8 +18,8 @@ use crate::peers::local::Local;
 use super::instance::Running;
 
 /// Of a witness, for the nodes; its own log says more.
-const LEFT_BEHIND: &str = "it remembers entries that whoever leads does not have, because an older disk was put back; where both \
-                           nodes follow that leader, remove it and let it join again";
+const LEFT_BEHIND: &str = "it has log entries that the leader lacks, because a store was restored from a backup; if \
+ both nodes follow that leader, remove it and let it join again";
 
 /// The place of one group.
 pub(crate) struct Seat<G: Group> {

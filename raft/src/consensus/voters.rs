@@ -38,7 +38,7 @@ pub(crate) async fn admit<G: Group>(
         return JoinReply::NotLeader;
     }
     if !local.roster.now().welcomes(newcomer.node) {
-        tracing::debug!(group = %G::NAME, node = %newcomer.node, "not taken in: it is no member");
+        tracing::debug!(group = %G::NAME, node = %newcomer.node, "group join refused: not a member");
         return JoinReply::NotYet;
     }
     let (Ok(_turn), Some(_entered)) = (seat.admission.try_lock(), running.gate.enter()) else {
@@ -70,7 +70,7 @@ pub(crate) async fn admit<G: Group>(
     let voters = with_newcomer(voters.into_iter(), newcomer);
     match tokio::time::timeout(CATCH_UP, raft.change_membership(voters, false)).await {
         Ok(Ok(_)) => {
-            tracing::info!(group = %G::NAME, node = %newcomer.node, "a member was taken in");
+            tracing::info!(group = %G::NAME, node = %newcomer.node, "member promoted to voter");
             JoinReply::Member
         }
         Ok(Err(_)) | Err(_) => JoinReply::NotYet,
@@ -137,8 +137,8 @@ async fn make_learner<G: Group>(running: &Running<G>, newcomer: MemberId) -> Opt
 /// Of a machine that lost its disk, whose clock is behind, and whom nobody told when it started.
 fn later_life(later: Incarnation, newcomer: MemberId) -> String {
     format!(
-        "it started as life {} of its number, and life {later} was here before: start it again, with the \
-         way to this member open, and it asks for its number",
+        "it started as incarnation {}, but incarnation {later} is already known: restart it \
+         while it can reach this member, so that it gets a new incarnation number",
         newcomer.incarnation
     )
 }

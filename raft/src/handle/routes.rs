@@ -62,7 +62,7 @@ impl StateGroup {
         };
         let command = StateCommand::Routes(Arc::new(changes));
         if let Err(error) = self.proposer.propose(&command).await {
-            tracing::debug!(%error, "routes are compared and proposed again");
+            tracing::debug!(%error, "retrying route replication");
             tokio::time::sleep(LOOK).await;
             return false;
         }

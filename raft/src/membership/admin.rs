@@ -33,10 +33,10 @@ pub struct Membership {
 #[derive(Debug, thiserror::Error)]
 pub enum MembersError {
     /// Only nodes of clusters that were made by `init` can.
-    #[error("this member cannot make members: its node.toml names no authority-key")]
+    #[error("this member cannot add members: its node.toml names no authority-key")]
     CannotSign,
     /// The system has no randomness.
-    #[error("the system has no randomness for a token")]
+    #[error("cannot create a token: the system random number generator failed")]
     NoRandomness,
     /// Nobody of this name.
     #[error("there is no member {name}: the members are {known}")]
@@ -55,7 +55,7 @@ pub enum MembersError {
         id: String,
     },
     /// A member does not remove itself.
-    #[error("{0} is this member: give this order on another node")]
+    #[error("{0} is the local node; run this command on another node")]
     Itself(Name),
     /// The cluster says no.
     #[error("{0}")]
@@ -65,10 +65,11 @@ pub enum MembersError {
     Unknown(String),
     /// It is being removed, but the groups cannot agree on it.
     #[error(
-        "{name} is leaving, and still there after {} s, because the others have no quorum without it. That stands: start \
-         those that are off ('tandem cluster status'), and it goes by itself. One that is lost for good has to leave as \
-         well: 'tandem cluster remove' with its name, or where nothing is agreed on any more 'tandem request cluster \
-         survive' on the node that stays",
+        "{name} is still leaving after {} s, because the other members have no quorum without \
+         it. Start the members that are down ('tandem cluster status') and the removal \
+         completes automatically. Remove a permanently lost member too, with 'tandem cluster \
+         remove'; if there is no quorum, run 'tandem request cluster force-quorum' on the \
+         remaining node",
         waited.as_secs()
     )]
     StillThere {

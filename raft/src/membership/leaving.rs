@@ -47,7 +47,7 @@ pub async fn let_go(control: &Control, state: &StateGroup) {
             Ok(_) => {
                 tracing::info!(node = %record.id, name = %record.name, "a member was removed");
             }
-            Err(failure) => tracing::debug!(%failure, "a member is not removed yet"),
+            Err(failure) => tracing::debug!(%failure, "cannot remove the member yet"),
         }
     }
 }
@@ -61,8 +61,8 @@ pub async fn free_blocks(control: &Control) {
     for node in control.state().removed_with_port_blocks() {
         let command = ControlCommand::ReleasePortBlocks { node };
         match control.propose(command).await {
-            Ok(_) => tracing::info!(%node, "the port blocks of a removed node are free again"),
-            Err(error) => tracing::debug!(%node, %error, "its port blocks are not free yet"),
+            Ok(_) => tracing::info!(%node, "released the port blocks of a removed node"),
+            Err(error) => tracing::debug!(%node, %error, "cannot release the port blocks yet"),
         }
     }
 }
@@ -143,12 +143,12 @@ async fn take_out<G: Group>(local: &Local, seat: &Seat<G>, node: NodeId) -> bool
             .collect();
         if there.len() * 2 <= others.len() {
             // Half way out, the vote would be missing, and nobody could be taken in for it.
-            tracing::debug!(group = %G::NAME, %node, "not let go yet: the others have no quorum without it");
+            tracing::debug!(group = %G::NAME, %node, "removal deferred: the other members have no quorum without it");
             return false;
         }
         if !there.iter().any(|id| could_lead(local, **id)) {
             // Such as the one that joined a moment ago and does not vote yet: a witness would be left alone, for good.
-            tracing::debug!(group = %G::NAME, %node, "not let go yet: no other node votes");
+            tracing::debug!(group = %G::NAME, %node, "removal deferred: no other node is a voter");
             return false;
         }
         ChangeMembers::ReplaceAllVoters(others)
@@ -158,9 +158,9 @@ async fn take_out<G: Group>(local: &Local, seat: &Seat<G>, node: NodeId) -> bool
     };
     let change = running.raft.change_membership(change, false);
     match tokio::time::timeout(CHANGE, change).await {
-        Ok(Ok(_)) => tracing::info!(group = %G::NAME, %node, "a member was let go"),
-        Ok(Err(error)) => tracing::debug!(group = %G::NAME, %node, %error, "not let go yet"),
-        Err(_) => tracing::debug!(group = %G::NAME, %node, "not let go yet: no quorum"),
+        Ok(Ok(_)) => tracing::info!(group = %G::NAME, %node, "member removed from the Raft group"),
+        Ok(Err(error)) => tracing::debug!(group = %G::NAME, %node, %error, "removal deferred"),
+        Err(_) => tracing::debug!(group = %G::NAME, %node, "removal deferred: no quorum"),
     }
     false
 }

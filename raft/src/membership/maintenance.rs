@@ -39,16 +39,16 @@ pub enum RenewError {
     #[error("no node signed the new certificate: {0}")]
     Unsigned(String),
     /// The certificates were made by hand.
-    #[error("this member's certificate was not made by the cluster: renew it where it came from")]
+    #[error("this member's certificate was not issued by the cluster: renew it with its issuer")]
     ByHand,
     /// Certificate and key could not be replaced as one.
-    #[error("certificate and key lie in two files and cannot be replaced as one")]
+    #[error("the certificate and key are in separate files and cannot be replaced atomically")]
     TwoFiles,
     /// No key.
-    #[error("no key could be made")]
+    #[error("cannot generate a key")]
     Key(#[from] identity::KeyError),
     /// The file could not be written; the old one goes on.
-    #[error("the new certificate could not be kept, and the old one goes on: {0}: {source}", source = .0.source)]
+    #[error("cannot save the new certificate; the old one stays in use: {0}: {source}", source = .0.source)]
     File(#[from] files::FileError),
     /// What was signed cannot be used.
     #[error("the new certificate cannot be used")]
@@ -185,7 +185,7 @@ impl Keeper {
             .members()
             .iter()
             .filter(|member| member.kind == MemberKind::Node);
-        let mut last = Failure::Unsent("there is no node to ask".to_owned());
+        let mut last = Failure::Unsent("no node is available".to_owned());
         for node in nodes {
             match self.peers.renew(node.id, request).await {
                 Ok(certificate) => return Ok(certificate),
@@ -226,12 +226,12 @@ impl Keeper {
         };
         let records = view.members().iter().map(record).collect();
         if let Err(failure) = propose(&self.control, MembersCommand::BeginList { records }).await {
-            tracing::debug!(%failure, "the list of members is not begun yet");
+            tracing::debug!(%failure, "cannot initialize the member list yet");
             return;
         }
         tracing::info!(
             members = view.members().len(),
-            "the list of members is begun"
+            "member list initialized"
         );
     }
 }

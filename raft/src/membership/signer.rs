@@ -47,7 +47,7 @@ impl Signer {
         let certificate = certificates
             .ok()
             .and_then(|all| all.into_iter().next())
-            .ok_or_else(|| unusable("there is no certificate of the authority".to_owned()))?;
+            .ok_or_else(|| unusable("the CA certificate is missing".to_owned()))?;
         let authority = Authority::from_pem(cluster, certificate, &read(&authority_key)?)
             .map_err(|error| unusable(error.to_string()))?;
         Ok(Some(Self {

@@ -9,9 +9,9 @@ use crate::handle::Control;
 use crate::protocol::transport::Failure;
 
 /// What to do about members that do not answer.
-const NO_QUORUM: &str = "'tandem show cluster' says who is silent: start that member again, or remove it first if it is \
-                         lost for good; where that leaves no quorum, 'tandem request cluster survive' on the node \
-                         that stays, then this once more";
+const NO_QUORUM: &str = "Find the unreachable member with 'tandem show cluster' and start it, or remove it first if \
+ it is permanently lost. If that leaves no quorum, run 'tandem request cluster force-quorum' \
+ on the remaining node and retry";
 
 /// Writes a member down.
 pub(crate) async fn set_member(
@@ -53,7 +53,7 @@ pub(crate) async fn propose(
             Err(Failure::Refused(error.to_string()))
         }
         Err(error @ ProposeError::Unknown { .. }) => Err(Failure::Late(format!(
-            "{error}; with a quorum it is done after all. {NO_QUORUM}"
+            "{error}; the change may still commit when quorum returns. {NO_QUORUM}"
         ))),
     }
 }

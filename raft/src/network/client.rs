@@ -69,7 +69,7 @@ pub(super) struct Client {
 impl Client {
     pub(super) fn to(&self) -> Result<NodeId, Failure> {
         self.to
-            .ok_or_else(|| Failure::Unsent("no member has this number".to_owned()))
+            .ok_or_else(|| Failure::Unsent("unknown member ID".to_owned()))
     }
 
     /// Whether the member has been heard just now.

@@ -48,7 +48,7 @@ impl Gap {
     /// The answers to those requests; at a gap the consensus hears that there is no way on from there.
     pub(super) fn ends<G: Group>(self, answers: Results<'_, G>) -> Results<'_, G> {
         let end = futures::stream::once(async move {
-            let gone = Failure::Broken("the log was shortened meanwhile".to_owned());
+            let gone = Failure::Broken("the log entries were purged".to_owned());
             let found = self.0.load(Ordering::Relaxed);
             found.then(|| Err(unreachable::<G>(&gone).into()))
         });

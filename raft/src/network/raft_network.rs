@@ -172,7 +172,7 @@ impl<G: Group> GroupClient<G> {
         let results = replies.map(move |reply| {
             let read = |reply: proto::raft::Reply| {
                 let sent = unanswered.lock().pop_front();
-                let unasked = || Failure::Broken("an answer that nobody asked for".to_owned());
+                let unasked = || Failure::Broken("unsolicited response".to_owned());
                 receiver.answer(&sent.ok_or_else(unasked)?, &reply)
             };
             reply
@@ -267,7 +267,7 @@ impl<G: Group> RaftNetworkV2<Types<G>> for GroupClient<G> {
         } else if !self.client.is_there() {
             // The consensus asks again and again for as long as a node is away, and packing takes a processor from
             // the only one that forwards.
-            let away = Failure::Unsent("the node is not heard".to_owned());
+            let away = Failure::Unsent("the node is unreachable".to_owned());
             return Err(unreachable::<G>(&away).into());
         }
         let client = self.client.clone();

@@ -168,10 +168,10 @@ pub(crate) async fn known_lives(local: &Local, peers: &Peers, patience: Duration
     }
 }
 
-const REMOVED_SAYS_WITNESS: &str = "the witness says that this machine was removed or replaced, and a node has to say so: this \
-     machine takes no part until it reaches one";
+const REMOVED_SAYS_WITNESS: &str = "the witness reports that this machine was removed or replaced; it stays out of the cluster \
+ until it reaches a node that can confirm this";
 
-const OUT_OF_REACH: &str = "it names a control group that began far later than any that is known here: nobody follows it there";
+const OUT_OF_REACH: &str = "it reports a cluster generation too far ahead of any known here; ignoring it";
 
 pub(crate) async fn hello_to(
     members: impl Iterator<Item = NodeId>,

@@ -25,8 +25,9 @@ pub(crate) fn check(files: &TlsFiles, me: &Name) -> Result<(), StartError> {
     let authority = || "copy it from another member: it is the same on each of them".to_owned();
     let own = || {
         format!(
-            "put back a copy; without one, 'tandem cluster replace {me}' on another member makes a token for \
-             this machine's new start (a file that was made by hand is made anew)"
+            "restore it from a copy; without one, run 'tandem cluster replace {me}' on \
+             another member and join again with the token (an externally issued file must be \
+             reissued)"
         )
     };
     let authorities = certificates(&files.ca, authority)?;
@@ -36,14 +37,14 @@ pub(crate) fn check(files: &TlsFiles, me: &Name) -> Result<(), StartError> {
         .map_err(|_| damaged(&files.key, "there is no private key in it", own()))?;
     let ders: Vec<_> = chain.iter().map(|one| one.der().clone()).collect();
     CertifiedKey::from_der(ders, key, &default_provider())
-        .map_err(|error| damaged(&files.key, &format!("its key is of no use: {error}"), own()))?;
+        .map_err(|error| damaged(&files.key, &format!("its key is unusable: {error}"), own()))?;
     let roots =
         roots(&authorities).map_err(|error| damaged(&files.ca, &error.to_string(), authority()))?;
     if signed(&chain, roots) {
         return Ok(());
     }
     let reason = format!(
-        "its certificate is not signed by the authority in {}",
+        "its certificate is not signed by the CA in {}",
         files.ca.display()
     );
     Err(damaged(&files.cert, &reason, own()))

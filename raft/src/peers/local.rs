@@ -300,7 +300,7 @@ impl Local {
     /// `node` and this member do not talk, and why.
     pub(crate) fn at_odds(&self, node: NodeId, reason: &str) {
         if self.odds.lock().note(node, reason, self.clock.now()) {
-            tracing::error!(%node, reason, "a member and this one do not talk to each other");
+            tracing::error!(%node, reason, "communication with a member is rejected");
         }
     }
 
@@ -364,8 +364,8 @@ impl Local {
             return Ok(());
         };
         Err(format!(
-            "the clocks of {} and {} are more than an hour apart, and what is signed by a wrong one is good for nothing: set that \
-             one right, then ask again",
+            "the clocks of {} and {} are more than an hour apart, which would make the \
+             certificate invalid: correct the clock and retry",
             self.me.name,
             self.name_of(*other)
         ))

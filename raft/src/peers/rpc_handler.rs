@@ -43,7 +43,7 @@ impl Counsellor {
             .ok_or_else(|| refused("it does not run a configuration yet"))?;
         let (answer, answered) = oneshot::channel();
         let offered = outlet.offer(Consultation { question, answer });
-        offered.map_err(|_| refused("it has too many questions, or is stopping"))?;
+        offered.map_err(|_| refused("it has too many pending requests, or is stopping"))?;
         answered
             .await
             .map_err(|_| Failure::Broken(IGNORED.to_owned()))

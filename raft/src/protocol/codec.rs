@@ -39,6 +39,6 @@ pub(crate) fn entries<G: Group>(
         entry_run::RUN => {
             entry_run::unpack::<G>(&message.payload).map_err(|error| bad(error.to_string()))
         }
-        _ => Err(bad("no such form")),
+        _ => Err(bad("unknown entry encoding")),
     }
 }

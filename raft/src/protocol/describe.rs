@@ -26,7 +26,7 @@ fn request<G: Group>(message: &Request) -> Result<String, Failure> {
     let place = |at: Option<_>| at.map_or_else(|| "the beginning".to_owned(), |at| format!("{at}"));
     let count = request.entries.len();
     let (after, agreed) = (place(request.prev_log_id), place(request.leader_commit));
-    Ok(format!("{count} after {after}, agreed up to {agreed}"))
+    Ok(format!("{count} after {after}, committed up to {agreed}"))
 }
 
 /// What `reply` says of the entries of one question on a stream.

@@ -60,11 +60,11 @@ impl<G: Group> Announced<G> {
             decode(&first.description).map_err(|error| Failure::Invalid(error.to_string()))?;
         let total = first
             .total_bytes
-            .ok_or_else(|| bad("the snapshot does not say how large it is"))?;
+            .ok_or_else(|| bad("the snapshot has no announced size"))?;
         let most = largest(G::NAME, listener);
         if total > most {
             return Err(Failure::Invalid(format!(
-                "a snapshot of {total} bytes: more than {most} are not taken"
+                "a snapshot of {total} bytes exceeds the limit of {most}"
             )));
         }
         let is_witness = match listener {
@@ -188,7 +188,7 @@ impl Partials {
         let partial = Partial::of(&mut slot, parcel, position)?;
         let more = u64::try_from(chunk.data.len()).unwrap_or(u64::MAX);
         if position.saturating_add(more) > parcel.total {
-            return Err(bad("a snapshot that is larger than it said"));
+            return Err(bad("the snapshot exceeds its announced size"));
         }
         partial.data.extend_from_slice(&chunk.data);
         partial.touched = now;
@@ -225,7 +225,7 @@ impl Partial {
     ) -> Result<&'a mut Self, Failure> {
         slot.as_mut()
             .filter(|partial| partial.of == *parcel && partial.position() == position)
-            .ok_or_else(|| Failure::Broken("what came before is not here: ask again".to_owned()))
+            .ok_or_else(|| Failure::Broken("earlier snapshot chunks are missing: query the offset again".to_owned()))
     }
 }
 

@@ -27,31 +27,31 @@ const MEMBERS: usize = 64;
 pub(crate) enum Absurd {
     #[error("the vote is not the sender's")]
     AnothersVote,
-    #[error("a witness neither leads nor stands for election")]
+    #[error("a witness cannot be a leader or candidate")]
     WitnessLeads,
-    #[error("who speaks as the leader has not won its vote")]
+    #[error("the leader's vote is not committed")]
     NotElected,
-    #[error("who asks for votes has won already")]
+    #[error("the candidate's vote is already committed")]
     ElectedAlready,
-    #[error("term {found} is out of reach from term {known}")]
+    #[error("term {found} is too far ahead of term {known}")]
     TermLeaps { found: u64, known: u64 },
-    #[error("index {0} is beyond every log")]
+    #[error("log index {0} is out of range")]
     IndexLeaps(u64),
-    #[error("something is said to be from a later leader than the one who sends it")]
+    #[error("a log ID is from a later leader than the sender")]
     FromTheFuture,
-    #[error("entries do not follow each other")]
+    #[error("entries are not consecutive")]
     OutOfOrder,
-    #[error("it contradicts what is agreed on at index {0}")]
+    #[error("conflict with the committed entry at index {0}")]
     Contradicts(u64),
-    #[error("a membership without a quorum")]
+    #[error("membership entry has no valid quorum")]
     NoQuorum,
-    #[error("a membership of somebody who is no member's life")]
+    #[error("membership entry contains an invalid member ID")]
     NobodysLife,
-    #[error("content that was taken out for witnesses, for a node")]
+    #[error("a node received content that was stripped for a witness")]
     Stripped,
-    #[error("a witness has nothing to propose")]
+    #[error("a witness cannot propose")]
     WitnessProposes,
-    #[error("a member speaks for itself alone")]
+    #[error("a member may send this request only for itself")]
     AnothersWords,
 }
 

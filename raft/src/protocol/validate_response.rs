@@ -79,7 +79,7 @@ pub(crate) fn believe<G: Group>(higher: &mut Vote<G>, mine: &Vote<G>) -> Result<
 }
 
 fn misfit() -> Failure {
-    Failure::Broken("the answer does not fit the question".to_owned())
+    Failure::Broken("the response does not match the request".to_owned())
 }
 
 #[cfg(test)]

@@ -42,7 +42,7 @@ pub(crate) async fn take_part(
             }
         } else if founding && !running.is_formed() && may_found(local, answers.len()) {
             let founded = found(&running).await;
-            tracing::info!(founded, "founding the control group");
+            tracing::info!(founded, "bootstrapping the control group");
             if founded {
                 set_initial_version(control, &answers).await;
             }
@@ -80,29 +80,32 @@ pub(crate) fn awaited(local: &Local, answers: &[HelloReply]) -> String {
     let (left, inside): (Vec<_>, Vec<_>) = inside.partition(|answer| has_left(answer));
     if let ([there, ..], []) = (left.as_slice(), inside.as_slice()) {
         return format!(
-            "this member has left what {} takes part in, for a survivor that is silent now: start that one, or say with \
-             'tandem request cluster survive' there that it is not to be waited for",
+            "this member left the cluster generation of {} for a node that forced quorum and \
+             is now unreachable: start that node, or run 'tandem request cluster \
+             force-quorum' on the reachable node",
             there.name
         );
     }
     let inside: Vec<_> = inside.iter().map(|answer| answer.name.as_str()).collect();
     if !inside.is_empty() {
         return format!(
-            "waiting to be taken in by {}: that takes seconds, if there is a quorum without this member; 'tandem show ha' \
-             there says whether there is",
+            "waiting to be added by {}: this takes seconds if there is a quorum without this \
+             member; check with 'tandem show ha' there",
             inside.join(" and ")
         );
     }
     match local.founder().filter(|_| !local.had_content) {
         Some(founder) if founder == local.me.id => {
-            "there is no cluster yet: this member founds it as soon as most members answer"
+            "there is no cluster yet: this member bootstraps it once a majority of members \
+             answers"
                 .to_owned()
         }
         Some(founder) => format!(
-            "there is no cluster yet: waiting for {}, which founds it; the others cannot",
+            "there is no cluster yet: waiting for {}, the only member that can bootstrap it",
             local.name_of(founder)
         ),
-        None => "nobody who answers takes part in a cluster, and nobody here may found one: waiting for a member that does"
+        None => "no reachable member is in a cluster or may bootstrap one: waiting for a member of \
+         the existing cluster"
             .to_owned(),
     }
 }
@@ -137,25 +140,25 @@ mod tests {
             control_lineage: lineage.wire(),
             ..HelloReply::default()
         };
-        assert!(awaited(&a, std::slice::from_ref(&there)).contains("to be taken in by b"));
+        assert!(awaited(&a, std::slice::from_ref(&there)).contains("to be added by b"));
         a.leaves(lineage);
-        assert!(awaited(&a, &[there]).contains("has left what b takes part in"));
+        assert!(awaited(&a, &[there]).contains("left the cluster generation of b"));
     }
 
     #[test]
     fn who_waits_for_a_cluster_says_for_whom() {
         let [mut a, b] = [NodeId(1), NodeId(2)].map(pair_with_witness);
         let founder = a.name_of(a.me.id);
-        let for_founder = format!("waiting for {founder}, which founds it");
+        let for_founder = format!("waiting for {founder}, the only member that can bootstrap it");
         assert!(awaited(&b, &[]).contains(&for_founder));
-        assert!(awaited(&a, &[]).contains("this member founds it"));
+        assert!(awaited(&a, &[]).contains("this member bootstraps it"));
         a.had_content = true;
-        assert!(awaited(&a, &[]).contains("nobody here may found one"));
+        assert!(awaited(&a, &[]).contains("or may bootstrap one"));
         let inside = HelloReply {
             control_formed: true,
             name: "b".to_owned(),
             ..HelloReply::default()
         };
-        assert!(awaited(&a, &[inside]).contains("taken in by b:"));
+        assert!(awaited(&a, &[inside]).contains("added by b:"));
     }
 }

@@ -114,32 +114,33 @@ impl Hope {
             Self::Silent(silent) => {
                 let names: Vec<_> = silent.iter().map(|node| name_of(*node)).collect();
                 Some(format!(
-                    "this member holds nothing of what its cluster has agreed on, and waits for a node that may, {}: start \
-                     it, or see 'When nobody has the store any more' in docs/operate/cluster.md",
+                    "this member has no cluster data and is waiting for a node that may have \
+                     it, {}: start that node, or see docs/operate/cluster.md",
                     names.join(" or ")
                 ))
             }
             Self::Earlier(lineage) => Some(format!(
-                "this node's store is lost, and what the other one holds ({lineage}) lacks what was agreed on here: \
-                 put a backup or 'control.damaged' back, or give it up (docs/operate/cluster.md, 'When nobody has the store \
-                 any more')"
+                "this node's store is lost, and the other node's data ({lineage}) lacks \
+                 commits made here: restore a backup or 'control.damaged', or discard those \
+                 commits (see docs/operate/cluster.md)"
             )),
             Self::Leaderless => Some(
-                "this member holds nothing, and of the nodes that hold something none leads: they may lack what was agreed on \
-                 while they were away. Put a backup or 'control.damaged' back here, or give that up with 'tandem request \
-                 cluster survive --force' on one of them (docs/operate/cluster.md, 'When nobody has the store any more')"
+                "this member has no cluster data, and no node with data is the leader: they \
+                 may lack commits made while they were down. Restore a backup or \
+                 'control.damaged' here, or discard those commits with 'tandem request \
+                 cluster force-quorum --force' on one of them (see docs/operate/cluster.md)"
                     .to_owned(),
             ),
             Self::Kept => Some(
-                "no other node holds what was agreed on here last, and this one has kept that aside: 'tandem request cluster \
-                 survive --force' here goes on with it"
+                "the latest commits exist only in this node's quarantine: run 'tandem request \
+                 cluster force-quorum --force' here to continue with them"
                     .to_owned(),
             ),
             Self::None => Some(
-                "no node holds any more what this cluster had agreed on, and nothing begins without it. This one has kept \
-                 nothing aside; see first whether the other one says that it has. Else put a backup of the data directories \
-                 or 'control.damaged' back, or make a new cluster (docs/operate/cluster.md, 'When nobody has the store any \
-                 more')"
+                "no node has the cluster's committed data, and the cluster cannot start \
+                 without it. This node has no quarantined data; check whether the other node \
+                 reports any. Otherwise restore the data directories from a backup or \
+                 'control.damaged', or create a new cluster (see docs/operate/cluster.md)"
                     .to_owned(),
             ),
         }
@@ -199,7 +200,7 @@ mod tests {
         assert_eq!(outcry.hear(&local, &answers), None, "it may be elected yet");
         outcry.missing_from = Instant::START;
         let lacks = outcry.hear(&local, &answers).unwrap();
-        assert!(lacks.contains("none leads"), "{lacks}");
+        assert!(lacks.contains("no node with data is the leader"), "{lacks}");
     }
 
     #[test]
@@ -228,8 +229,8 @@ mod tests {
         local.had_content = true;
         let others = [answer((B, false)), answer((W, false))];
         let lacks = |keeps| Outcry::new(&local, keeps).hear(&local, &others).unwrap();
-        assert!(lacks(true).contains("survive --force' here"));
-        assert!(lacks(false).contains("see first whether the other one"));
+        assert!(lacks(true).contains("force-quorum --force' here"));
+        assert!(lacks(false).contains("check whether the other node"));
     }
 
     #[test]

@@ -70,7 +70,7 @@ impl Generations {
                 End::Succeeded => lacking_since = self.now(),
                 End::Failed(_) if self.state.seat.stopped().is_some() => return,
                 End::Failed(reason) => {
-                    tracing::error!(%reason, "the state group ended here");
+                    tracing::error!(%reason, "the state group stopped on this member");
                     self.state.seat.stop(reason);
                     return;
                 }
@@ -104,7 +104,7 @@ impl Generations {
             tracing::info!(
                 generation = lineage.generation,
                 founding,
-                "state group founded"
+                "state group bootstrapped"
             );
         }
         let mut told = false;
@@ -151,7 +151,7 @@ impl Generations {
         self.state.seat.set(None);
         self.carry(&log, carried);
         if running.raft.shutdown().await.is_err() {
-            tracing::warn!("the state group's old generation did not end in order");
+            tracing::warn!("the previous state group generation did not shut down cleanly");
         }
         end
     }
@@ -296,7 +296,7 @@ impl Generations {
             tracing::info!(
                 changes = missing.len(),
                 neighbors = neighbors.len(),
-                "telling the new generation what the old one knew"
+                "republishing state to the new generation"
             );
         }
         self.pending.put_back(missing, neighbors);
@@ -369,7 +369,7 @@ impl Generations {
         };
         // Whether it worked is seen in what the control group agreed on.
         if let Err(error) = self.control.propose(&command).await {
-            tracing::debug!(%error, "no new generation of the state group yet");
+            tracing::debug!(%error, "cannot start a new state group generation yet");
         }
     }
 }

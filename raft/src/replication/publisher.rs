@@ -91,7 +91,7 @@ impl Publisher {
 
     async fn propose(&self, command: &StateCommand) {
         while let Err(error) = self.proposer.propose(command).await {
-            tracing::debug!(%error, "a batch is proposed again");
+            tracing::debug!(%error, "retrying a batch");
             if !error.is_retryable() {
                 tokio::time::sleep(REST).await;
             }
@@ -127,7 +127,7 @@ impl Publisher {
             tracing::info!(
                 sequence = batch.sequence,
                 generation,
-                "telling the new generation what the old one took with it"
+                "republishing unapplied batches to the new generation"
             );
             let (sessions, neighbors) = content(&batch);
             self.pending.put_back(sessions, neighbors);

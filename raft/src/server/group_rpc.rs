@@ -68,7 +68,7 @@ impl Server {
                 reply(&answer)
             }
             Kind::Vote | Kind::PreVote => self.vote(&running, ears, message).await,
-            Kind::TransferLeader if self.local.is_witness() => Err(wrong("a witness never leads")),
+            Kind::TransferLeader if self.local.is_witness() => Err(wrong("a witness cannot be the leader")),
             Kind::TransferLeader => {
                 let sieved = sieved(
                     &running,
@@ -86,7 +86,7 @@ impl Server {
                 ears.proposal::<G>(&command)?;
                 reply(&propose_here(&self.local, &running, command).await)
             }
-            Kind::Join | Kind::Yield | Kind::Unspecified => Err(bad("no such question")),
+            Kind::Join | Kind::Yield | Kind::Unspecified => Err(bad("unknown request type")),
         }
     }
 
@@ -100,7 +100,7 @@ impl Server {
     ) -> Result<Reply, Failure> {
         if G::NAME == GroupName::Control && !self.local.settles(QUESTION).await {
             return Err(wrong(
-                "this member has not heard yet whether its disk is the newest",
+                "this member has not yet verified that its store is current",
             ));
         }
         let question = question(&message.payload)?;

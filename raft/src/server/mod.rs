@@ -104,23 +104,23 @@ impl Server {
         let sender = view.get(source.node);
         // Who follows others has nothing to give way with, and may stand where its certificate is easy to steal.
         if self.local.kind_of(source.node) == MemberKind::Witness {
-            return Err(bad("a witness stands for nothing"));
+            return Err(bad("a witness cannot send a yield request"));
         }
         if self
             .local
             .is_out_of_reach(question.standing.lineage.generation, source.node)
         {
-            return Err(bad("no cluster has begun anew so often"));
+            return Err(bad("the cluster generation is implausibly high"));
         }
         let generation = message.header.as_ref().map(|header| header.generation);
         if sender.is_none_or(|sender| sender.name != question.standing.name)
             || generation != Some(question.standing.lineage.wire())
         {
-            return Err(bad("a member speaks for itself alone"));
+            return Err(bad("a member may send this request only for itself"));
         }
         let (answer, answered) = oneshot::channel();
         let asked = Asked { question, answer };
-        let busy = |_| wrong("another question is being settled");
+        let busy = |_| wrong("another yield request is in progress");
         self.questions.try_send(asked).map_err(busy)?;
         codec::reply(&settled(answered).await?)
     }
@@ -140,7 +140,7 @@ impl Server {
             if message.header.as_ref() == Some(&of_first) {
                 return Ok(message);
             }
-            Err(bad("a stream is of one sender, to one group"))
+            Err(bad("the sender or group changed within a stream"))
         });
         let rest = rest.boxed();
         Ok(match group {
@@ -172,7 +172,7 @@ impl Server {
     /// How this member is.
     pub fn hello(&self, question: &HelloRequest) -> Result<HelloReply, Failure> {
         if question.cluster_id != self.local.cluster_id {
-            return Err(wrong("this is another cluster"));
+            return Err(wrong("the request is for another cluster"));
         }
         if question.node != u32::from(self.local.me.id.0) {
             return Err(wrong(format!("this is node {}", self.local.me.id)));
@@ -296,7 +296,7 @@ impl Server {
     fn group(&self, header: Option<&Header>) -> Result<(GroupName, MemberId), Failure> {
         let header = header.ok_or_else(|| bad("no header"))?;
         if header.cluster_id != self.local.cluster_id {
-            return Err(wrong("this is another cluster"));
+            return Err(wrong("the request is for another cluster"));
         }
         self.local
             .check_protocol(header.protocol)
@@ -323,7 +323,7 @@ impl Server {
             )));
         }
         if header.target != running.id.to_u64() {
-            return Err(wrong("this is another member, or another life of it"));
+            return Err(wrong("the request is for another member or incarnation"));
         }
         Ok(running)
     }
@@ -338,8 +338,8 @@ fn newest(lives: impl Iterator<Item = Incarnation>) -> u32 {
 async fn settled(answered: oneshot::Receiver<Answer>) -> Result<Answer, Failure> {
     match tokio::time::timeout(TOUCH, answered).await {
         Ok(Ok(answer)) => Ok(answer),
-        Ok(Err(_dropped)) => Err(wrong("this member has nothing to say to that")),
-        Err(_late) => Err(wrong("this member is between two lineages")),
+        Ok(Err(_dropped)) => Err(wrong("this member cannot decide the yield request")),
+        Err(_late) => Err(wrong("this member is changing cluster generation")),
     }
 }
 

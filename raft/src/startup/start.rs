@@ -90,7 +90,7 @@ pub async fn start(
     if local.had_content && recovered.is_blank() && lives.last.is_some() {
         tracing::warn!(
             store = %control_store(&plan).display(),
-            "the store is empty and was not always: this member gets what was agreed on from the others"
+            "the store has lost its data; restoring it from the other members"
         );
     }
     put_by(&plan.data_dir);
@@ -237,7 +237,7 @@ async fn run(
             end = inner.first_end() => match end {
                 Some(end) => {
                     if let Err(panic) = end.outcome {
-                        tracing::error!(part = end.name, %panic, "a part of agreement broke");
+                        tracing::error!(part = end.name, %panic, "a consensus task failed");
                         break;
                     }
                 }
@@ -306,7 +306,8 @@ fn keep(secured: Secured, peers: Grpc, cluster: &Cluster, inner: &mut Subsystem)
         let error: &(dyn std::error::Error + 'static) = &error;
         tracing::error!(
             error,
-            "this node can neither invite nor take in members, nor sign certificates that are renewed: put back a copy of the key"
+            "this node cannot create tokens, add members or sign renewed certificates: \
+             restore the CA key from a copy"
         );
         None
     });

@@ -23,7 +23,7 @@ pub(super) fn guarded<T>(
         Ok(Err(EngineError::Io(source))) => Err(io_error(path, source)),
         Err(panic) => Err(damaged(
             path,
-            format!("its files contradict each other: {}", words(panic.as_ref())),
+            format!("its files are inconsistent: {}", words(panic.as_ref())),
         )),
     }
 }
@@ -38,7 +38,7 @@ fn words(panic: &(dyn Any + Send)) -> &str {
 
 /// What is said of an engine that was closed.
 pub(super) fn gone() -> EngineError {
-    EngineError::Io(io::Error::other("it was closed to be built anew"))
+    EngineError::Io(io::Error::other("it was closed for a rebuild"))
 }
 
 pub(super) fn damaged(path: &Path, reason: String) -> StoreError {

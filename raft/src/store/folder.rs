@@ -69,7 +69,7 @@ pub(crate) fn occupy(data_dir: &Path) -> Result<Lock, StoreError> {
     };
     let lock = lock(&data_dir.join("process")).map_err(unusable)?;
     if let Err(error) = close_to_others(data_dir) {
-        tracing::warn!(%error, folder = %data_dir.display(), "others on this machine may read the configuration");
+        tracing::warn!(%error, folder = %data_dir.display(), "other users on this machine may be able to read the configuration");
     }
     lock.ok_or_else(|| StoreError::InUse {
         path: data_dir.to_owned(),

@@ -48,7 +48,7 @@ pub(crate) fn next_incarnation(
     let counted = last
         .map_or(0, |last| last.0)
         .checked_add(1)
-        .ok_or_else(|| io::Error::other("its lives are used up: remove this member and join anew"))?
+        .ok_or_else(|| io::Error::other("incarnation numbers are exhausted: remove this member and join again"))?
         .saturating_add(skip);
     Ok(Incarnation(told.map_or(counted, |told| told.max(counted))))
 }
@@ -71,7 +71,8 @@ pub(crate) fn last_incarnation(folder: &Path) -> io::Result<Option<Incarnation>>
     if life.is_none() {
         tracing::warn!(
             path = %path.display(),
-            "damaged: which lives this number has had is asked of the other members and of the clock"
+            "the incarnation file is damaged; deriving the number from the other members and \
+             the clock"
         );
     }
     Ok(life)
@@ -145,6 +146,6 @@ mod tests {
             assert_eq!(after(last).unwrap(), Incarnation(last + 1));
         }
         let refused = after(u32::MAX).unwrap_err().to_string();
-        assert!(refused.contains("join anew"), "{refused}");
+        assert!(refused.contains("join again"), "{refused}");
     }
 }

@@ -31,7 +31,8 @@ impl Reached {
             Number::Damaged => {
                 tracing::warn!(
                     file = %file.display(),
-                    "the latest lineage of this member cannot be read: if its store is lost as well, it may join an earlier one"
+                    "cannot read this member's latest cluster generation: if its store is \
+                     also lost, it may join an earlier one"
                 );
                 None
             }

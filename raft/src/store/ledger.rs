@@ -79,9 +79,9 @@ impl Ledger {
                 ledger.insert(key.clone(), sum, value.len());
             }
         }
-        let head = head.ok_or("it lacks the record that describes the others")?;
+        let head = head.ok_or("its head record is missing")?;
         if head.sum != ledger.head.sum {
-            return Err("records are missing or are not of the same time".to_owned());
+            return Err("records are missing or stale".to_owned());
         }
         ledger.head = head;
         Ok(ledger)
@@ -178,11 +178,11 @@ fn read_head(value: &[u8]) -> Result<Head, String> {
         Some((&FORMAT, head)) => head
             .try_into()
             .map(Head::from_bytes)
-            .map_err(|_| "the record that describes the others has another length".to_owned()),
+            .map_err(|_| "its head record has the wrong length".to_owned()),
         Some((format, _)) => Err(format!(
             "it has format {format}, this version knows format {FORMAT}"
         )),
-        None => Err("the record that describes the others is empty".to_owned()),
+        None => Err("its head record is empty".to_owned()),
     }
 }
 
@@ -257,7 +257,7 @@ mod tests {
         ));
         for wrong in [&lost, &old, &more] {
             let reason = Ledger::read(wrong).unwrap_err();
-            assert_eq!(reason, "records are missing or are not of the same time");
+            assert_eq!(reason, "records are missing or stale");
         }
         let mut moved = sound.clone();
         moved[1].1.clone_from(&sound[2].1);
@@ -275,7 +275,7 @@ mod tests {
         assert_eq!(reason, "it has format 9, this version knows format 2");
         assert_eq!(unsupported(&records).unwrap().format, "ledger");
         let reason = Ledger::read(&records[1..]).unwrap_err();
-        assert_eq!(reason, "it lacks the record that describes the others");
+        assert_eq!(reason, "its head record is missing");
         assert!(Ledger::read(&[]).is_err());
     }
 }

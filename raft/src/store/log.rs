@@ -85,7 +85,7 @@ pub(crate) type StoredSnapshot<G> = (SnapshotMeta<G>, <G as Group>::State);
 /// The last guard before something that was agreed on is lost.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "entries from {from} on were to be removed, and those up to {agreed} are agreed on: nothing was changed"
+    "refusing to truncate the log from index {from}: entries up to {agreed} are committed"
 )]
 struct Agreed {
     from: u64,

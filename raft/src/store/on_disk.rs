@@ -114,7 +114,7 @@ impl DiskStore {
         match store.rebuild_if_wasteful() {
             // It is as good as before, only large.
             Err(error) if store.engine.is_some() => {
-                tracing::warn!(%error, "the store could not be built anew");
+                tracing::warn!(%error, "cannot rebuild the store");
                 Ok(store)
             }
             result => result.map(|_| store),
@@ -300,7 +300,7 @@ impl KvStore for DiskStore {
                 bytes_before = bytes,
                 bytes_after = left,
                 given_back = bytes.saturating_sub(left),
-                "the store was built anew"
+                "the store was rebuilt"
             );
         }
         Ok(wasteful)
@@ -367,7 +367,7 @@ fn build(path: &Path, kind: StoreKind, content: &[Raw], ledger: &Ledger) -> Resu
     if Ledger::read(&records).as_ref() != Ok(ledger) {
         return Err(damaged(
             &site,
-            "it does not hold what was copied".to_owned(),
+            "the rebuilt store differs from the original".to_owned(),
         ));
     }
     Watermark::create(&site, ledger.head()).map_err(io)?;

@@ -40,7 +40,7 @@ pub(crate) fn open_or_replace(
             tracing::error!(
                 %error,
                 kept = %kept.display(),
-                "the store was moved aside; this node joins the cluster again as a new member"
+                "the store was quarantined; this node joins the cluster again as a new member"
             );
             Ok(open(path, kind, incarnation)?)
         }
@@ -88,8 +88,9 @@ pub(crate) fn put_away_if_older(
             store = %path.display(),
             last_used_by_life = life.0,
             last_life = last.0,
-            "an older store was put back: what was agreed on since comes from the other node, or is lost if there \
-             is none; a witness that knows of it gives no vote until 'tandem request cluster survive'"
+            "an older store was restored: later commits come from the other node, or are lost \
+             if there is none; a witness that knows of them does not vote until 'tandem \
+             request cluster force-quorum'"
         );
         return Ok(used);
     }
@@ -99,7 +100,8 @@ pub(crate) fn put_away_if_older(
         last_used_by_life = life.0,
         last_life = last.0,
         kept = %kept.display(),
-        "an older store was put back and is not believed; this node joins the cluster again as a new member"
+        "an older store was restored and is quarantined; this node joins the cluster again as \
+         a new member"
     );
     Ok(None)
 }

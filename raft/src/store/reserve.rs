@@ -46,8 +46,8 @@ fn make_room_for(data_dir: &Path, needed_bytes: u64) -> Result<(), StoreError> {
             path = %reserve.display(),
             free_bytes = found,
             needed_bytes,
-            "the disk of the data directory is full: what was put by for this start was given up. Until \
-             there is room this member forwards, but writes nothing down and does not vote"
+            "the disk of the data directory is full: the startup reserve was released. Until \
+             space is freed, this member forwards but does not write or vote"
         ),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(unusable(error)),
@@ -70,7 +70,7 @@ pub(crate) fn put_by(data_dir: &Path) {
         tracing::warn!(
             path = %path.display(),
             %error,
-            "no room can be put by: on a full disk this member would not start"
+            "cannot reserve disk space: this member would not start on a full disk"
         );
     }
 }

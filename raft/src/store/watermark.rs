@@ -85,7 +85,7 @@ impl Watermark {
         };
         let places = (read(&file, 0)?, read(&file, 1)?);
         let (confirmed, next) = match places {
-            (None, None) => return Err(wrong("cannot be read: both its places are damaged")),
+            (None, None) => return Err(wrong("cannot be read: both slots are damaged")),
             (Some(first), None) => (first, 1),
             (Some(first), Some(second)) if first.writes > second.writes => (first, 1),
             (Some(_) | None, Some(second)) => (second, 0),
@@ -95,8 +95,8 @@ impl Watermark {
                 path = %path.display(),
                 place = next,
                 confirmed = confirmed.writes,
-                "one of the watermark's two places is damaged, as a power cut may leave it: the store is \
-                 judged by the other one, and the damaged one is written anew"
+                "one of the watermark's two slots is damaged, possibly by a power loss; using \
+                 the other slot and rewriting the damaged one"
             );
         }
         Ok(Self {
@@ -129,12 +129,12 @@ impl Watermark {
     pub(super) fn check(&self, head: Head) -> Result<(), String> {
         if head.writes < self.confirmed.writes {
             return Err(format!(
-                "it remembers {} of {} confirmed writes",
+                "it contains {} of {} confirmed writes",
                 head.writes, self.confirmed.writes
             ));
         }
         if head.writes == self.confirmed.writes && head.sum != self.confirmed.sum {
-            return Err("it holds something else than what was confirmed".to_owned());
+            return Err("its content differs from the confirmed writes".to_owned());
         }
         Ok(())
     }

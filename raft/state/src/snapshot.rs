@@ -11,10 +11,10 @@ use types::extensions::Extensions;
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum SnapshotError {
     /// There is not even a version.
-    #[error("there are no bytes")]
+    #[error("the input is empty")]
     Empty,
     /// Written by another version of the software.
-    #[error("version {found} is not known here, version {known} is")]
+    #[error("version {found} is not supported; this build supports version {known}")]
     Version {
         /// What the bytes say.
         found: u8,
@@ -25,7 +25,7 @@ pub enum SnapshotError {
     #[error("the content cannot be decoded")]
     Damaged(#[source] postcard::Error),
     /// The bytes decode to something that never was a state.
-    #[error("the content contradicts itself: {0}")]
+    #[error("the content is inconsistent: {0}")]
     Inconsistent(&'static str),
 }
 

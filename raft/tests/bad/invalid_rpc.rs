@@ -243,7 +243,7 @@ impl Stage {
         let (speech, reason) = match absurdity {
             Absurdity::ProposesNothing => {
                 let payload = bytes(&Command::stripped(group).encode());
-                return Some((sealed(&header, Kind::Propose, payload), "for witnesses"));
+                return Some((sealed(&header, Kind::Propose, payload), "stripped for a witness"));
             }
             Absurdity::WitnessProposes => {
                 let drop = ControlCommand::DropCandidate {
@@ -251,7 +251,7 @@ impl Stage {
                 };
                 let payload = bytes(&Command::Control(drop).encode());
                 let request = sealed(&header, Kind::Propose, payload);
-                return (group == 1).then_some((request, "nothing to propose"));
+                return (group == 1).then_some((request, "cannot propose"));
             }
             Absurdity::AnothersWords(node, life) => {
                 let batch = Batch {
@@ -263,11 +263,11 @@ impl Stage {
                 };
                 let payload = bytes(&Command::State(batch.into()).encode());
                 let request = sealed(&header, Kind::Propose, payload);
-                return (group == 2).then_some((request, "for itself alone"));
+                return (group == 2).then_some((request, "only for itself"));
             }
             Absurdity::JoinsForAnother(life) => {
                 let payload = bytes(&(*life, victim.0));
-                return Some((sealed(&header, Kind::Join, payload), "for itself alone"));
+                return Some((sealed(&header, Kind::Join, payload), "only for itself"));
             }
             other => honest.spoil(other, group),
         };
@@ -284,7 +284,7 @@ impl Stage {
     }
 }
 
-const WITNESS: &str = "a witness neither leads";
+const WITNESS: &str = "a witness cannot be a leader or candidate";
 
 impl Honest {
     /// Changes one thing. Returns in what, and what is said to it.
@@ -292,7 +292,7 @@ impl Honest {
         match *absurdity {
             Absurdity::TermLeaps(speech, term) => {
                 self.vote(speech).leader.term = term;
-                (speech, "out of reach")
+                (speech, "too far ahead")
             }
             Absurdity::AnothersVote(speech, node) => {
                 self.vote(speech).leader.node = node;
@@ -303,15 +303,15 @@ impl Honest {
                 let vote = self.vote(speech);
                 vote.committed = !vote.committed;
                 let said = if vote.committed {
-                    "won already"
+                    "vote is already committed"
                 } else {
-                    "has not won"
+                    "vote is not committed"
                 };
                 (speech, said)
             }
             Absurdity::IndexLeaps(place, index) => {
                 self.log_id(place).index = index;
-                (speech_of(place), "beyond every log")
+                (speech_of(place), "is out of range")
             }
             Absurdity::FromTheFuture(place, more) => {
                 let term = self.append.vote.leader.term + more;
@@ -320,18 +320,18 @@ impl Honest {
             }
             Absurdity::Hole(gap) => {
                 self.log_id(Place::Entry).index += gap;
-                (Speech::Leads, "do not follow")
+                (Speech::Leads, "not consecutive")
             }
             Absurdity::BackInTime => {
                 self.log_id(Place::Entry).leader = LeaderId { term: 0, node: 0 };
-                (Speech::Leads, "do not follow")
+                (Speech::Leads, "not consecutive")
             }
             Absurdity::Contradicts(place) => {
                 let agreed = self.append.previous.unwrap().index;
                 let at = self.log_id(place);
                 at.index = agreed;
                 at.leader = LeaderId { term: 0, node: 0 };
-                (Speech::Leads, "contradicts")
+                (Speech::Leads, "conflict with the committed entry")
             }
             Absurdity::NoQuorum(which) => {
                 let (voters, nobody) = (BTreeSet::from([1 << 32 | 1]), BTreeSet::new());
@@ -343,20 +343,20 @@ impl Honest {
                     _ => vec![voters.clone(), voters.clone(), voters],
                 };
                 self.propose(configs, &[]);
-                (Speech::Leads, "without a quorum")
+                (Speech::Leads, "no valid quorum")
             }
             Absurdity::NobodysLife(life) => {
                 self.propose(vec![BTreeSet::from([life])], &[life]);
-                (Speech::Leads, "no member's life")
+                (Speech::Leads, "invalid member ID")
             }
             Absurdity::Stripped => {
                 self.log_id(Place::Entry);
                 self.append.entries[0].payload = Payload::Normal(Command::stripped(group));
-                (Speech::Leads, "for witnesses")
+                (Speech::Leads, "stripped for a witness")
             }
             Absurdity::TransferToNobody(to) => {
                 self.transfer.to = to;
-                (Speech::HandsOver, "no member's life")
+                (Speech::HandsOver, "invalid member ID")
             }
             Absurdity::None
             | Absurdity::ProposesNothing

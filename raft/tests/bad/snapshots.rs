@@ -134,13 +134,13 @@ impl Stage {
         let mut bare = damaged.clone();
         bare.digest = None;
         vec![
-            (wrong(&|d| d.vote.leader.term = u64::MAX), "out of reach"),
+            (wrong(&|d| d.vote.leader.term = u64::MAX), "too far ahead"),
             (wrong(&|d| d.vote.leader.node += 1), "not the sender's"),
-            (wrong(&|d| d.vote.committed = false), "has not won"),
-            (wrong(&|d| d.last = None), "do not follow"),
+            (wrong(&|d| d.vote.committed = false), "vote is not committed"),
+            (wrong(&|d| d.last = None), "not consecutive"),
             (
                 wrong(&|d| d.last.as_mut().unwrap().index = 1 << 60),
-                "beyond every log",
+                "is out of range",
             ),
             (
                 wrong(&|d| d.last.as_mut().unwrap().leader.term += 9),
@@ -148,30 +148,30 @@ impl Stage {
             ),
             (
                 wrong(&|d| d.last.as_mut().unwrap().leader = elsewhere),
-                "contradicts",
+                "conflict with the committed entry",
             ),
             (
                 wrong(&|d| d.membership_at.as_mut().unwrap().index += 1),
-                "do not follow",
+                "not consecutive",
             ),
-            (wrong(&|d| d.membership.configs.clear()), "without a quorum"),
+            (wrong(&|d| d.membership.configs.clear()), "no valid quorum"),
             (
                 wrong(&|d| d.membership.configs[0].clear()),
-                "without a quorum",
+                "no valid quorum",
             ),
-            (wrong(&|d| d.membership.nodes.clear()), "without a quorum"),
+            (wrong(&|d| d.membership.nodes.clear()), "no valid quorum"),
             (
                 wrong(&|d| d.membership.nodes.extend([(u64::MAX, ())])),
-                "no member's life",
+                "invalid member ID",
             ),
-            (label(&|first| first.total_bytes = None), "how large"),
+            (label(&|first| first.total_bytes = None), "no announced size"),
             (
                 label(&|first| first.total_bytes = Some(1 << 40)),
-                "are not taken",
+                "exceeds the limit",
             ),
             (
                 label(&|first| first.total_bytes = Some(u64::MAX)),
-                "are not taken",
+                "exceeds the limit",
             ),
             (
                 label(&|first| first.stripped = !first.stripped),

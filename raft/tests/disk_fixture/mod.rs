@@ -134,7 +134,7 @@ async fn within<T>(
     answer: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
     let answered = tokio::time::timeout(patience, answer).await;
-    answered.unwrap_or_else(|_| Err(Failure::Late(format!("nothing within {patience:?}"))))
+    answered.unwrap_or_else(|_| Err(Failure::Late(format!("no answer within {patience:?}"))))
 }
 
 impl Transport for Wire {

@@ -148,7 +148,7 @@ struct Post {
 
 impl fmt::Debug for Post {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Post of node {}", self.me)
+        write!(f, "Transport of node {}", self.me)
     }
 }
 
@@ -207,7 +207,7 @@ impl Post {
         });
         match tokio::time::timeout(patience, answered).await {
             Ok(Ok(answer)) => answer,
-            Ok(Err(_)) | Err(_) => Err(Failure::Late(format!("nothing within {patience:?}"))),
+            Ok(Err(_)) | Err(_) => Err(Failure::Late(format!("no answer within {patience:?}"))),
         }
     }
 }

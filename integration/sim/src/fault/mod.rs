@@ -183,9 +183,9 @@ impl fmt::Display for NetworkFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Isolate(node) => write!(f, "node {node} is isolated"),
-            Self::Part(one, other) => write!(f, "nodes {one} and {other} are parted"),
-            Self::Deafen { from, to } => write!(f, "node {to} does not hear node {from}"),
-            Self::PartAll => f.write_str("nobody hears anybody"),
+            Self::Part(one, other) => write!(f, "nodes {one} and {other} are partitioned"),
+            Self::Deafen { from, to } => write!(f, "messages from node {from} to node {to} are dropped"),
+            Self::PartAll => f.write_str("all members are partitioned"),
             Self::Lose(permille) => write!(f, "{permille} of 1000 messages are lost"),
             Self::LoseOneWay { from, to, permille } => {
                 write!(
@@ -194,8 +194,8 @@ impl fmt::Display for NetworkFault {
                 )
             }
             Self::Delay(most) => write!(f, "messages take up to {} ms", most.0),
-            Self::Duplicate(permille) => write!(f, "{permille} of 1000 messages come twice"),
-            Self::Mend => f.write_str("the network is mended"),
+            Self::Duplicate(permille) => write!(f, "{permille} of 1000 messages are duplicated"),
+            Self::Mend => f.write_str("the network is repaired"),
         }
     }
 }
@@ -203,10 +203,10 @@ impl fmt::Display for NetworkFault {
 impl fmt::Display for SiteFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Split => f.write_str("the nodes hear each other nowhere"),
-            Self::CutLan => f.write_str("no advertisement is heard"),
-            Self::Offside(node) => write!(f, "no anchor answers node {node}"),
-            Self::Mend => f.write_str("advertisements are heard and anchors answer"),
+            Self::Split => f.write_str("all links between the nodes are down"),
+            Self::CutLan => f.write_str("advertisements are dropped"),
+            Self::Offside(node) => write!(f, "node {node} reaches no tie-breaker"),
+            Self::Mend => f.write_str("advertisements and tie-breakers are restored"),
         }
     }
 }
@@ -229,7 +229,7 @@ impl fmt::Display for Fault {
             }
             Self::Copy(node) => write!(f, "the disk of node {node} is copied"),
             Self::PutBack { node, down, .. } => {
-                write!(f, "node {node} gets its older disk within {} ms", down.0)
+                write!(f, "node {node} is restored from backup within {} ms", down.0)
             }
             Self::LoseVote { .. } => f.write_str("the witness will lose a vote"),
             Self::LoseEntries { after, .. } => {
@@ -238,20 +238,20 @@ impl fmt::Display for Fault {
             Self::LoseAnswers { deaf } => {
                 write!(
                     f,
-                    "the leader will not be heard for {} ms, and then cut off",
+                    "the leader's messages will be dropped for {} ms before it is isolated",
                     deaf.0
                 )
             }
-            Self::PowerCut(_) => f.write_str("everybody loses power"),
+            Self::PowerCut(_) => f.write_str("all members lose power"),
             Self::Stall(node, time) => write!(f, "node {node} stalls for {} ms", time.0),
             Self::Jump(node, time) => write!(f, "the clock of node {node} jumps {} ms", time.0),
             Self::SlowDisk(node, most) => {
                 write!(f, "the disk of node {node} takes up to {} ms", most.0)
             }
             Self::FullDisk(node) => write!(f, "the disk of node {node} is full"),
-            Self::MendDisk(node) => write!(f, "the disk of node {node} is mended"),
+            Self::MendDisk(node) => write!(f, "the disk of node {node} is repaired"),
             Self::Site(fault) => fault.fmt(f),
-            Self::Order(node) => write!(f, "node {node} is ordered to go on alone"),
+            Self::Order(node) => write!(f, "node {node} is requested to force quorum"),
         }
     }
 }

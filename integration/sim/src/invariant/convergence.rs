@@ -13,7 +13,7 @@ fn differ(one: &Final, other: &Final) -> Option<&'static str> {
     if one.state.checksum() != other.state.checksum() {
         return Some("the sessions");
     }
-    (one.leaders != other.leaders).then_some("who leads")
+    (one.leaders != other.leaders).then_some("the leader")
 }
 
 impl Invariant for EqualInTheEnd {

@@ -32,7 +32,7 @@ impl KnownSurvivals {
             let mut unknown = self.seen.difference(&known);
             if let Some(lineage) = unknown.find(|lineage| is_here(lineage.founder)) {
                 return Err(format!(
-                    "node {} does not know that node {} went on alone in {lineage}",
+                    "node {} does not know that node {} forced quorum in {lineage}",
                     node.id, lineage.founder
                 ));
             }

@@ -99,7 +99,7 @@ impl Invariant for Linearizable {
         }
         if let ControlOutcome::ConfigStale { current, .. } = outcome {
             if current == base {
-                return Err(format!("request {} met its own base", request.id));
+                return Err(format!("request {} conflicted with its own base", request.id));
             }
             self.met.entry(current.0).or_default().push(operation);
         }

@@ -161,7 +161,7 @@ impl Invariant for NoLostCommit {
                 ..
             } => {
                 let ControlCommand::SetConfig { text, .. } = &request.command else {
-                    return Err(format!("request {} was no commit", request.id));
+                    return Err(format!("request {} was not a commit", request.id));
                 };
                 self.acknowledged(text, *revision, request.id)
             }
@@ -171,8 +171,9 @@ impl Invariant for NoLostCommit {
                     for (text, (revision, request)) in &self.acknowledged {
                         if !self.is_kept(node, text) && !waits(end, text) {
                             return Err(format!(
-                                "request {request} was acknowledged as revision {revision}; node {} has \
-                                 it neither in its history nor as a candidate, and nobody has it to hand over",
+                                "request {request} was acknowledged as revision {revision}; \
+                                 node {} has it neither in its history nor as a candidate, \
+                                 and no node has it in quarantine",
                                 node.id
                             ));
                         }

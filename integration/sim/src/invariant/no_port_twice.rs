@@ -62,7 +62,7 @@ impl NoPortTwice {
             let other = before.filter(|before| *before != node && !self.removed.contains(before));
             if let Some(other) = other.filter(|_| self.owners.len() <= 1) {
                 return Err(format!(
-                    "nodes {other} and {node} were both told that block {block} of {address} is their own"
+                    "nodes {other} and {node} were both granted block {block} of {address}"
                 ));
             }
         }
@@ -75,7 +75,8 @@ impl NoPortTwice {
             return Ok(());
         }
         Err(format!(
-            "node {node} was told that blocks {blocks:?} of {address} are its own, which holds in no lineage"
+            "node {node} was granted blocks {blocks:?} of {address}, which is recorded in no \
+             lineage"
         ))
     }
 
@@ -88,7 +89,8 @@ impl NoPortTwice {
             .find(|(block, told)| owner(block) != Some(**told) && !self.removed.contains(*told));
         match lost.filter(|_| self.owners.len() <= 1) {
             Some(((address, block), told)) => Err(format!(
-                "node {told} was told that block {block} of {address} is its own, which node {} does not know",
+                "node {told} was granted block {block} of {address}, which node {} does not \
+                 know",
                 node.id
             )),
             None => Ok(()),

@@ -40,7 +40,7 @@ impl Invariant for OneGeneration {
                 }
                 let (one, other) = (known.founder, lineage.founder);
                 Err(format!(
-                    "generation {} was founded by node {one} and by node {other}",
+                    "generation {} was bootstrapped by node {one} and by node {other}",
                     lineage.generation
                 ))
             }
@@ -48,7 +48,7 @@ impl Invariant for OneGeneration {
                 if place.group == GroupName::State && !self.numbers.contains(&place.generation) =>
             {
                 Err(format!(
-                    "member {member} takes part in generation {}, which nobody decided",
+                    "member {member} is in generation {}, which was never committed",
                     place.generation
                 ))
             }

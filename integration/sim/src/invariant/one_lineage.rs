@@ -25,7 +25,7 @@ impl Invariant for OneLineage {
         match observation {
             Observation::Applied { member, place, .. } if place.group == GroupName::Control => {
                 let Some(lineage) = ControlLineage::from_wire(place.generation) else {
-                    return Err(format!("{} is no lineage", place.generation));
+                    return Err(format!("{} is not a valid lineage", place.generation));
                 };
                 let highest = self.highest.entry(*member).or_default();
                 *highest = lineage.generation.max(*highest);

@@ -109,7 +109,7 @@ impl OneOwner {
                 let has = node.control.roles().get(group).map(|role| role.epoch);
                 if has < Some(*told) {
                     return Err(format!(
-                        "epoch {told} of {group} was told of, and node {} ends with {has:?}",
+                        "epoch {told} of {group} was granted, but node {} ends with {has:?}",
                         node.id
                     ));
                 }

@@ -22,7 +22,7 @@ impl Invariant for HonestAnswers {
 
     fn see(&mut self, observation: &Observation<'_>) -> Result<(), String> {
         let lie = |request: &RequestId, text: &str| {
-            Err(format!("request {request} was denied and runs: \"{text}\""))
+            Err(format!("request {request} was denied but took effect: \"{text}\""))
         };
         match observation {
             Observation::Applied {

@@ -196,7 +196,7 @@ impl Outflow {
                         None => questions = None,
                     },
                     () = elapsed(&mut silence) => {
-                        let failure = Failure::Broken("the connection is silent".to_owned());
+                        let failure = Failure::Broken("the connection timed out".to_owned());
                         return Some((Err(failure), None));
                     }
                 }

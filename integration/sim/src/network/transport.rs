@@ -83,7 +83,7 @@ pub(crate) struct Post {
 
 impl fmt::Debug for Post {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Post of node {}", self.me)
+        write!(f, "Transport of node {}", self.me)
     }
 }
 
@@ -94,7 +94,7 @@ impl Post {
             return answer;
         }
         self.outbox.lock().waiting.remove(&ticket);
-        Err(Failure::Late(format!("nothing within {patience:?}")))
+        Err(Failure::Late(format!("no answer within {patience:?}")))
     }
 
     /// Asks `to` to listen to a stream.
@@ -177,7 +177,7 @@ impl Streaming for Post {
                 Ok(Some(Ok(_listens))) => Ok(flow.run(questions)),
                 Ok(Some(Err(failure))) => Err(failure),
                 Ok(None) => Err(Failure::Broken("the stream has ended".to_owned())),
-                Err(_late) => Err(Failure::Late(format!("nothing within {patience:?}"))),
+                Err(_late) => Err(Failure::Late(format!("no answer within {patience:?}"))),
             }
         })
     }

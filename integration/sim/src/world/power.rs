@@ -86,7 +86,7 @@ impl World {
         if self.habits.topology.decides_alone() && self.older.iter().any(|older| *older != node) {
             // An older disk is noticed by those who have run since: see `docs/operate/cluster.md`.
             self.trace
-                .note(|| format!("node {node} goes on: it remembers who comes back"));
+                .note(|| format!("node {node} keeps running to detect the restored member"));
             return;
         }
         self.ambush.remove(&node);
@@ -134,7 +134,7 @@ impl World {
             if life.stalled_until.is_some_and(|until| until <= now) {
                 life.wake(now);
                 let id = member.id;
-                self.trace.note(|| format!("node {id} goes on"));
+                self.trace.note(|| format!("node {id} resumes"));
             }
         }
         Ok(())
@@ -152,7 +152,7 @@ impl World {
         let (kind, started) = (member.kind, member.start(&habits, heard, now, &outbox));
         let lives = member.lives;
         self.trace
-            .note(|| format!("node {node} begins its life {lives}"));
+            .note(|| format!("node {node} starts incarnation {lives}"));
         started.map_err(|error| self.violation("keeps_running", error.to_string()))?;
         if kind == MemberKind::Node {
             let pause = self.workload.pause();

@@ -83,11 +83,11 @@ impl World {
             self.step()?;
         }
         self.calm_down();
-        self.recovered_in = self.wait("everybody is well", RECOVERY, Self::is_well)?;
+        self.recovered_in = self.wait("all members are healthy", RECOVERY, Self::is_well)?;
         for node in self.nodes() {
             self.commit_on(node)?;
         }
-        self.wait("everybody is well at the end", RECOVERY, Self::is_well)?;
+        self.wait("all members are healthy at the end", RECOVERY, Self::is_well)?;
         let end = self.end();
         self.observe(&Observation::Ended(&end))
     }
@@ -196,7 +196,7 @@ impl World {
             return Err(format!("request {} is not answered", request.id));
         }
         if let Some(exchange) = self.exchange.as_ref().filter(|it| !it.is_done()) {
-            return Err(format!("members are being exchanged: {exchange:?}"));
+            return Err(format!("members are being replaced: {exchange:?}"));
         }
         let mut sums = Vec::new();
         let living = self.living();
@@ -210,7 +210,7 @@ impl World {
                 }
                 let lineage = cluster.control.lineage();
                 if lineage.frozen || (lineage.aside > 0 && !lineage.no_room) {
-                    return Err(format!("node {} is still giving way", member.id));
+                    return Err(format!("node {} is still stepping down", member.id));
                 }
                 let groups = [cluster.control.status(), cluster.state.status()];
                 groups

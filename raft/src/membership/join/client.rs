@@ -56,7 +56,7 @@ pub enum JoinError {
         wanted: Label,
     },
     /// No key.
-    #[error("no key could be made")]
+    #[error("cannot generate a key")]
     Key(#[from] identity::KeyError),
     /// TLS cannot be set up.
     #[error("TLS cannot be set up")]
@@ -149,7 +149,7 @@ fn accept(
     reply: JoinReply,
 ) -> Result<Joined, String> {
     if fingerprint(&reply.authority) != token.authority {
-        return Err("it names another authority than the token".to_owned());
+        return Err("its CA does not match the token".to_owned());
     }
     let certificate =
         |der: &[u8]| Certificate::from_der(der.to_vec()).map_err(|error| error.to_string());
@@ -201,13 +201,13 @@ fn member(from: JoinedMember) -> Result<Member, String> {
 
 fn edition(text: &str) -> Result<Edition, String> {
     let read = text.parse();
-    read.map_err(|_| "it does not say of which list its members are".to_owned())
+    read.map_err(|_| "it has no membership version".to_owned())
 }
 
 fn number(id: u32) -> Result<NodeId, String> {
     match u8::try_from(id) {
         Ok(id) if id != 0 => Ok(NodeId(id)),
-        Ok(_) | Err(_) => Err(format!("{id} is no member's number")),
+        Ok(_) | Err(_) => Err(format!("{id} is not a valid member ID")),
     }
 }
 
@@ -215,5 +215,5 @@ fn kind(word: &str) -> Result<MemberKind, String> {
     [MemberKind::Node, MemberKind::Witness]
         .into_iter()
         .find(|kind| kind.word() == word)
-        .ok_or_else(|| format!("{word:?} is no kind of member"))
+        .ok_or_else(|| format!("{word:?} is not a valid member kind"))
 }

@@ -83,8 +83,8 @@ impl Issuer {
         match tokio::time::timeout(BEGINNING, begun).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(Failure::Late(
-                "this node is not in the list of members yet: ask again when 'tandem show cluster' \
-                 names a leader"
+                "this node is not in the member list yet: retry when 'tandem show cluster' \
+                 shows a leader"
                     .to_owned(),
             )),
         }
@@ -139,7 +139,7 @@ impl Issuer {
         self.agree(record, mode).await?;
         // Not before: whoever was there may stay after all.
         let heartbeat_key = self.key_for((id, kind), stranger.token)?;
-        tracing::info!(node = %id, name = %stranger.name, %kind, "a newcomer has become a member");
+        tracing::info!(node = %id, name = %stranger.name, %kind, "member joined the cluster");
         Ok(self.welcome((id, kind), &certificate, heartbeat_key))
     }
 
@@ -178,7 +178,7 @@ impl Issuer {
     fn note_refusal(&self, failure: &Failure) {
         let times = self.turned_away.fetch_add(1, Ordering::Relaxed) + 1;
         if times.is_power_of_two() {
-            tracing::warn!(times, %failure, "a newcomer was turned away");
+            tracing::warn!(times, %failure, "join request rejected");
         }
     }
 
@@ -189,7 +189,7 @@ impl Issuer {
         question: RenewRequest,
     ) -> Result<RenewReply, Failure> {
         if question.cluster_id != self.control.local.cluster_id {
-            return Err(refused("this is another cluster".to_owned()));
+            return Err(refused("the request is for another cluster".to_owned()));
         }
         let request = Request {
             public_key: question.public_key.to_vec(),
@@ -197,7 +197,7 @@ impl Issuer {
         };
         let is_its_own = |shown| self.control.state().members().is_shown_by(id, shown);
         if !shown.is_none_or(is_its_own) {
-            return Err(refused(format!("another machine is node {id} now")));
+            return Err(refused(format!("node {id} was replaced by another machine")));
         }
         let certificate = self.certify((id, shown), &request).await?;
         Ok(RenewReply {
@@ -264,7 +264,7 @@ impl Issuer {
         let id = verdict(&state).map_err(|refusal| refused(refusal.to_string()))?;
         let record = state.members().get(id);
         if record.is_some_and(|record| record.standing == MemberStanding::Leaving) {
-            let reason = format!("member {id} is being removed: wait for that");
+            let reason = format!("member {id} is being removed: retry when that is complete");
             return Err(refused(reason));
         }
         let mut tokens = state.members().tokens();
@@ -327,7 +327,7 @@ impl Issuer {
         match tokio::time::timeout(ARRIVAL, arrived).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(Failure::Late(
-                "it is agreed on, but not known here yet: ask again".to_owned(),
+                "the change is committed but not yet applied on this node: retry".to_owned(),
             )),
         }
     }

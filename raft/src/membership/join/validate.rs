@@ -29,7 +29,7 @@ const REPEATED_CHARACTERS: usize = 40;
 /// Why a question to be taken in is not passed on.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub(crate) enum Unwelcome {
-    #[error("this is cluster {ours}, and the token is of cluster {theirs}")]
+    #[error("this is cluster {ours}, but the token is for cluster {theirs}")]
     OtherCluster { ours: String, theirs: Quoted },
     #[error(transparent)]
     TooOld(#[from] TooOld),
@@ -37,17 +37,17 @@ pub(crate) enum Unwelcome {
     LongName(usize),
     #[error(transparent)]
     Name(#[from] LabelError),
-    #[error("the secret has {0} bytes, which no token's has")]
+    #[error("the secret has an invalid length of {0} bytes")]
     Secret(usize),
     #[error("a member has 1 to {MAX_MEMBER_ADDRESSES} addresses, not {0}")]
     Addresses(usize),
-    #[error("{0} is no address and port")]
+    #[error("{0} is not an address and port")]
     NotAnAddress(Quoted),
-    #[error("nobody can be reached at {0}: it {1}")]
+    #[error("{0} is not a usable member address: it {1}")]
     NoPlace(SocketAddr, &'static str),
     #[error("{0} is named twice")]
     Twice(SocketAddr),
-    #[error("{0} is no version of software")]
+    #[error("{0} is not a valid software version")]
     Software(Quoted),
 }
 
@@ -174,11 +174,11 @@ fn addresses(texts: &[String]) -> Result<Vec<SocketAddr>, Unwelcome> {
 pub fn check_address(address: SocketAddr) -> Result<(), &'static str> {
     let ip = address.ip().to_canonical();
     if address.port() == 0 {
-        Err("has port 0, on which nobody is reached")
+        Err("has port 0")
     } else if ip.is_unspecified() {
-        Err("is every address of a machine and none that others can reach")
+        Err("is a wildcard address, which other members cannot reach")
     } else if ip.is_multicast() || ip == IpAddr::V4(Ipv4Addr::BROADCAST) {
-        Err("is of many machines")
+        Err("is a multicast or broadcast address")
     } else {
         Ok(())
     }
@@ -231,19 +231,19 @@ mod tests {
             (said(|q| q.name = "A".to_owned()), "'A'"),
             (said(|q| q.name.clear()), "0 characters"),
             (said(|q| q.secret = vec![7; 19].into()), "19 bytes"),
-            (said(|q| q.software = "x".repeat(65)), "no version"),
-            (said(|q| q.software = "\u{1b}[2J".to_owned()), "no version"),
+            (said(|q| q.software = "x".repeat(65)), "not a valid software version"),
+            (said(|q| q.software = "\u{1b}[2J".to_owned()), "not a valid software version"),
             (places(&[]), "not 0"),
             (places(&["192.0.2.1:1"; 9]), "not 9"),
-            (places(&["192.0.2.1"]), "no address and port"),
+            (places(&["192.0.2.1"]), "not an address and port"),
             (places(&["192.0.2.1:1", "192.0.2.1:1"]), "named twice"),
-            (places(&["0.0.0.0:1"]), "nobody can be reached"),
-            (places(&["192.0.2.1:0"]), "nobody can be reached"),
-            (places(&["224.0.0.18:1"]), "nobody can be reached"),
-            (places(&["255.255.255.255:1"]), "nobody can be reached"),
-            (places(&["[::]:1"]), "nobody can be reached"),
-            (places(&["[::ffff:0.0.0.0]:1"]), "nobody can be reached"),
-            (places(&["[ff02::1]:1"]), "nobody can be reached"),
+            (places(&["0.0.0.0:1"]), "not a usable member address"),
+            (places(&["192.0.2.1:0"]), "not a usable member address"),
+            (places(&["224.0.0.18:1"]), "not a usable member address"),
+            (places(&["255.255.255.255:1"]), "not a usable member address"),
+            (places(&["[::]:1"]), "not a usable member address"),
+            (places(&["[::ffff:0.0.0.0]:1"]), "not a usable member address"),
+            (places(&["[ff02::1]:1"]), "not a usable member address"),
         ];
         for (failure, reason) in cases {
             assert!(failure.to_string().contains(reason), "{failure}: {reason}");

@@ -156,7 +156,7 @@ async fn secured(
 ) -> io::Result<TlsStream<TcpStream>> {
     let name = tls
         .server_name(&member.name)
-        .ok_or_else(|| io::Error::other("the member's name is no name for a certificate"))?;
+        .ok_or_else(|| io::Error::other("the member name is not valid in a certificate"))?;
     let stream = reach(local, address, member.addresses.len()).await?;
     let connected = tls.connector().connect(name, stream).await;
     let stream = connected?;
@@ -193,25 +193,26 @@ fn words(refused: &rustls::Error) -> String {
     if let rustls::Error::InvalidCertificate(reason) = refused
         && let Some(what) = tls_files::about_dates(reason)
     {
-        return format!("{what}: see whether the clocks of both machines are right");
+        return format!("{what}: check the clocks of both machines");
     }
     if let rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer) = refused {
-        return "its certificate is of another cluster's authority: see the addresses of its [[member]] in node.toml, or let \
-                this machine join that cluster with a token"
+        return "its certificate is from another cluster's CA: check the addresses of its [[member]] \
+         in node.toml, or join this machine to that cluster with a token"
             .to_owned();
     }
     if let rustls::Error::AlertReceived(AlertDescription::CertificateExpired) = refused {
-        return "it takes this member's certificate for one of another time: see whether the clocks of both machines \
-                are right"
+        return "it rejects this member's certificate as expired or not yet valid: check the clocks \
+         of both machines"
             .to_owned();
     }
     if let rustls::Error::AlertReceived(alert) = refused {
         return format!(
-            "it refuses this member's certificate ({alert:?}): one of the two is of another cluster, or was replaced"
+            "it refuses this member's certificate ({alert:?}): one of the two members belongs \
+             to another cluster or was replaced"
         );
     }
     if let rustls::Error::InvalidMessage(_) = refused {
-        return "it does not speak TLS: is it a member with insecure-lab?".to_owned();
+        return "it does not use TLS: check whether it is configured with insecure-lab".to_owned();
     }
     format!("its certificate is refused: {}", identity::explain(refused))
 }

@@ -24,7 +24,7 @@ pub(super) fn dies(
             // Nobody watches them any more.
             std::future::pending::<()>().await;
         }
-        tracing::info!(event = "dead-way", %address, "a connection moves to another HA link");
+        tracing::info!(event = "dead-way", %address, "moving a connection to another HA link");
     }
 }
 

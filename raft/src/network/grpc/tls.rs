@@ -51,7 +51,8 @@ impl Tls {
         Err(StartError::TlsFileDamaged {
             path: files.cert.clone(),
             reason: format!("its certificate is not for member {name} of cluster {cluster}"),
-            next: "see 'cluster' and 'node' (or 'name') in node.toml: the others would turn this member away"
+            next: "check 'cluster' and 'node' (or 'name') in node.toml: the other members would \
+             reject this certificate"
                 .to_owned(),
         })
     }
@@ -121,11 +122,11 @@ impl Tls {
         judged(view, member, record)?;
         let expected = self
             .server_name(name)
-            .ok_or_else(|| refused("is no name for a certificate"))?;
+            .ok_or_else(|| refused("is not a valid certificate name"))?;
         let parsed = ParsedCertificate::try_from(shown)
             .map_err(|_| refused("the certificate cannot be read"))?;
         rustls::client::verify_server_name(&parsed, &expected)
-            .map_err(|_| refused("the certificate is another member's"))?;
+            .map_err(|_| refused("the certificate belongs to another member"))?;
         Ok(record)
     }
 }

@@ -111,7 +111,7 @@ impl Instance {
     /// has held is here. That takes as long as a write `has_to_wait` for the disk.
     pub(super) async fn end(self, has_to_wait: impl Fn() -> bool) -> Result<Held, String> {
         if self.running.raft.shutdown().await.is_err() {
-            return Err("the consensus did not end in order".to_owned());
+            return Err("the Raft instance did not shut down cleanly".to_owned());
         }
         // The machine may still be about to write a snapshot.
         while tokio::time::timeout(PATIENCE, self.machine.closed())
@@ -119,7 +119,7 @@ impl Instance {
             .is_err()
         {
             if !has_to_wait() {
-                return Err("the consensus did not let go of its state".to_owned());
+                return Err("the Raft instance did not release its state".to_owned());
             }
         }
         let snapshot = self.snapshot.lock().clone();

@@ -59,8 +59,8 @@ pub(super) async fn hand_over(
             tracing::error!(
                 count,
                 bytes,
-                "no room for a configuration of a lineage that lost: it and those behind it stay on this node until \
-                 candidates are dropped"
+                "the candidate list is full: configurations of a superseded cluster \
+                 generation stay quarantined on this node until candidates are dropped"
             );
             return HandedOver::NoRoom(aside);
         }
@@ -116,7 +116,7 @@ async fn proposed(control: &Proposer<ControlGroup>, command: &ControlCommand) ->
         match control.propose(command).await {
             Ok(outcome) => return outcome,
             Err(error) => {
-                tracing::debug!(%error, "candidates wait");
+                tracing::debug!(%error, "candidate handover deferred");
                 tokio::time::sleep(RETRY).await;
             }
         }

@@ -22,19 +22,19 @@ pub(crate) struct Asked {
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum SurviveError {
     /// There is a quorum: nothing is missing.
-    #[error("the control group has a quorum: there is nothing to survive")]
+    #[error("cannot force quorum: the control group has a quorum already")]
     HasQuorum,
     /// This node hears a leader and has no vote yet, so it cannot know whether there is a quorum.
     #[error(
-        "this node is not taken in yet, and what it holds is another's: give the order on the node that is a voter \
-         ('tandem show cluster')"
+        "cannot force quorum: this node is still a learner; run the command on the node that \
+         is a voter ('tandem show cluster')"
     )]
     NotTakenIn,
     /// This node has never taken part in agreement, so it has nothing to go on with.
-    #[error("this node has not taken part in the cluster yet: it has nothing to go on with")]
+    #[error("cannot force quorum: this node has not joined the cluster yet and has no data")]
     Empty,
     /// A witness holds no content.
-    #[error("this member is a witness: it has nothing to go on with")]
+    #[error("cannot force quorum: this member is a witness and has no data")]
     Witness,
     /// The group has ended here.
     #[error("the control group has stopped here: {0}")]

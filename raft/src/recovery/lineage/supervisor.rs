@@ -17,13 +17,12 @@ use crate::recovery::data_loss::Outcry;
 use crate::store::{Aside, Change, Held, Journal, Key, Recovered, StorageHealth};
 
 /// What an operator reads of a machine with a double, or of one whose number came too late.
-const OUTLIVED: &str = "the other node knows a later life of this member: this is an older disk, or another machine \
-                        runs with this member's certificate. Stop that one, if there is one; then start this \
-                        member again";
+const OUTLIVED: &str = "the other node knows a later incarnation of this member: the store was restored from a \
+ backup, or another machine uses this member's certificate. Stop any such machine, then \
+ restart this member";
 
-const OLDER_STORE: &str = "the store is an older one: there was a later life of this member. What others had to agree \
-                           to, they have; what it agreed on with itself is kept aside. It joins the cluster again \
-                           as a new member";
+const OLDER_STORE: &str = "the store is outdated: this member had a later incarnation. Commits that it made as sole \
+ voter are quarantined; other members have the rest. Rejoining the cluster as a new member";
 
 /// What reaches the keeper.
 pub(crate) struct Channels {
@@ -49,7 +48,7 @@ impl Keeper {
     pub(crate) async fn run(self, recovered: Recovered<ControlGroup>, mut channels: Channels) {
         let reason = self.reign_after_reign(recovered, &mut channels).await;
         if self.control.seat.stopped().is_none() {
-            tracing::error!(%reason, "the control group ended here");
+            tracing::error!(%reason, "the control group stopped on this member");
             self.control.seat.stop(reason.clone());
         }
         while let Some(order) = channels.orders.recv().await {
@@ -174,7 +173,7 @@ impl Keeper {
                 Err(error) => Err(error),
             };
             if let Err(error) = written {
-                tracing::warn!(%error, "what was handed over could not be noted");
+                tracing::warn!(%error, "cannot record the candidate handover");
             }
         }
     }
@@ -206,7 +205,7 @@ impl Keeper {
                 (lineage, alone || instance.running.has_quorum_alone())
             }
             End::Yield(to) => {
-                tracing::warn!(from = %lineage, %to, "gives way; what only this node has is kept aside");
+                tracing::warn!(from = %lineage, %to, "stepping down; data that only this node has is quarantined");
                 (to, true)
             }
             // Something may have come in at the last moment: then it is kept like anything else.
@@ -244,7 +243,7 @@ impl Keeper {
         let held = self.end(instance).await?;
         let held = match aside.pop_if(|last| !counts && last.state().is_some()) {
             Some(last) => {
-                let unreadable = "what this node has kept aside cannot be read";
+                let unreadable = "cannot read this node's quarantined data";
                 held.taken_back(&last).ok_or(unreadable)?
             }
             None => held,
@@ -269,12 +268,12 @@ impl Keeper {
                     lineage = %survival.lineage,
                     reason = %survival.reason,
                     by = survival.by,
-                    "this node goes on alone"
+                    "quorum forced; this node is the sole voter"
                 );
                 Ok((recovered, Some(order.done)))
             }
             // Refused before, because whoever was never part of a group has not formed one.
-            Ok(None) => Err("there was nothing to go on with".to_owned()),
+            Ok(None) => Err("no data to force quorum with".to_owned()),
             Err(error) => Err(error.to_string()),
         }
     }

@@ -334,7 +334,8 @@ impl<'a> Reign<'a> {
         tracing::warn!(
             %told,
             %last,
-            "the list of members in node.toml is of a later time than the cluster, which was put back: it counts no more"
+            "ignoring the member list in node.toml: it is newer than the restored cluster \
+             state"
         );
         roster.enter(generation);
         let agreed = Arc::clone(&self.keeper.publisher.states.borrow());
@@ -349,7 +350,8 @@ impl<'a> Reign<'a> {
             match action {
                 Action::Close => {
                     tracing::warn!(
-                        "another node went on, too, and stands higher: nothing is committed here"
+                        "another node also forced quorum and takes precedence; commits are \
+                         frozen on this node"
                     );
                     let gate = self.running.gate.clone();
                     work.push(Box::pin(

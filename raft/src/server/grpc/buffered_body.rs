@@ -69,7 +69,7 @@ where
             }
             let next = Pin::new(&mut self.inner).poll_frame(context);
             if next.is_pending() && self.is_late(context) {
-                let late = Status::deadline_exceeded("the question did not come in time");
+                let late = Status::deadline_exceeded("timed out reading the request");
                 return Poll::Ready(Some(Err(late)));
             }
             match ready!(next) {
@@ -170,7 +170,7 @@ impl Pieces {
         let length = usize::try_from(u32::from_be_bytes(*length)).unwrap_or(usize::MAX);
         if length > self.most {
             return Err(Status::out_of_range(format!(
-                "a message of {length} bytes: more than {} are not taken",
+                "a message of {length} bytes exceeds the limit of {}",
                 self.most
             )));
         }

@@ -85,7 +85,7 @@ impl Door {
                     }
                 }
                 Err(error) => {
-                    self.note_refusal(&format!("the kernel gives no connection: {error}"));
+                    self.note_refusal(&format!("cannot accept a connection: {error}"));
                     tokio::time::sleep(REST).await;
                 }
             }
@@ -102,7 +102,7 @@ impl Door {
         if !is_welcome {
             let all = inside.seats.len();
             drop(inside);
-            self.note_refusal(&format!("{from} has {own} connections, all have {all}"));
+            self.note_refusal(&format!("{from} has {own} of {all} open connections"));
             return None;
         }
         let taken = Arc::new(Notify::new());
@@ -128,7 +128,8 @@ impl Door {
             tracing::warn!(
                 refused,
                 why,
-                "more connections to the members' port than it takes from one address, or from strangers: they are refused"
+                "refusing connections to the cluster port: the limit per address or for \
+                 unauthenticated clients is reached"
             );
         }
     }
@@ -217,7 +218,7 @@ impl Place {
         }
         drop(inside);
         if !may_stay {
-            let why = format!("{from} shows a member's certificate, as too many do elsewhere");
+            let why = format!("{from} presents a member certificate that too many other connections use");
             self.door.note_refusal(&why);
         }
         may_stay

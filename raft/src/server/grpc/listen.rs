@@ -161,6 +161,6 @@ where
         .add_service(admission)
         .serve_with_incoming(incoming);
     if let Err(error) = serving.await {
-        tracing::error!(%error, "members cannot reach this one any more");
+        tracing::error!(%error, "the cluster listener failed; other members cannot reach this one");
     }
 }

@@ -144,7 +144,7 @@ where
     ) -> BoxFuture<'static, Result<Response<Body>, S::Error>> {
         let Ok(place) = Arc::clone(&self.watchman.newcomers).try_acquire_owned() else {
             return refused(&Status::resource_exhausted(
-                "too many ask to join at a time: ask again",
+                "too many concurrent join requests: retry",
             ));
         };
         let answer = self.inner.call(request.map(|body| {

@@ -115,7 +115,7 @@ impl Service {
     fn issuer(&self) -> Result<&Issuer, Status> {
         self.issuer.as_deref().ok_or_else(|| {
             let name = &self.server.local.me.name;
-            Status::unimplemented(format!("{name} cannot make members: ask another node"))
+            Status::unimplemented(format!("{name} cannot add members: use another node"))
         })
     }
 }
@@ -182,7 +182,7 @@ impl Peering for Service {
         let is_other_node = sender.kind == MemberKind::Node && sender.id != local.me.id;
         if !is_other_node || request.get_ref().cluster_id != local.cluster_id {
             return Err(Status::permission_denied(
-                "only the other node of this cluster may ask",
+                "only the other node of this cluster may send this request",
             ));
         }
         let answer = local.counsellor.answer(request.into_inner().question).await;

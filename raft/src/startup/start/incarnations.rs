@@ -78,6 +78,6 @@ pub(super) async fn settle(local: Arc<Local>, store: PathBuf) {
     local.settled().await;
     local.gives_up_nothing().await;
     if let Err(error) = Doubt::forget(&store) {
-        tracing::warn!(%error, "that the store is the newest is asked again at the next start");
+        tracing::warn!(%error, "cannot record that the store is current; it will be verified again at the next start");
     }
 }

@@ -35,7 +35,7 @@ pub(super) enum EngineError {
     #[error("its files are open elsewhere")]
     InUse,
     /// The operating system refused.
-    #[error("the operating system refused")]
+    #[error("I/O error")]
     Io(#[source] io::Error),
 }
 

@@ -143,7 +143,7 @@ fn from_redb(error: impl Into<redb::Error>) -> EngineError {
     let of_another_format = matches!(error, redb::Error::UpgradeRequired(_))
         || matches!(&error, redb::Error::Corrupted(reason) if reason.contains("file format version"));
     if of_another_format {
-        return EngineError::Damaged("its first page is not what was written there".to_owned());
+        return EngineError::Damaged("its first page is corrupt".to_owned());
     }
     // All others say what in the file makes no sense.
     EngineError::Damaged(error.to_string())

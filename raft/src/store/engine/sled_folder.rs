@@ -152,7 +152,7 @@ fn numbered(key: &[u8], number: u16) -> Vec<u8> {
 
 fn split(key: &[u8]) -> Result<(Vec<u8>, u16), EngineError> {
     let Some((key, number)) = key.split_last_chunk::<NUMBER_BYTES>() else {
-        return Err(EngineError::Damaged(format!("the key {key:?} is none")));
+        return Err(EngineError::Damaged(format!("invalid key {key:?}")));
     };
     Ok((key.to_vec(), u16::from_be_bytes(*number)))
 }
@@ -175,17 +175,17 @@ fn from_sled(error: sled::Error) -> EngineError {
         // It is what sled says of settings that it cannot read: that another version of it wrote them. No
         // other has ever been used here, so they were overwritten.
         sled::Error::Unsupported(_) => {
-            EngineError::Damaged("its settings are not what was written there".to_owned())
+            EngineError::Damaged("its settings are corrupt".to_owned())
         }
         sled::Error::Corruption { .. } => {
-            EngineError::Damaged("its content is not what was written there".to_owned())
+            EngineError::Damaged("its content is corrupt".to_owned())
         }
         sled::Error::CollectionNotFound(_) => {
             EngineError::Damaged("a part of its content is missing".to_owned())
         }
         // sled calls it a mistake of its own; neither is a disk's.
         sled::Error::ReportableBug(reason) => {
-            EngineError::Damaged(format!("its files contradict each other: {reason}"))
+            EngineError::Damaged(format!("its files are inconsistent: {reason}"))
         }
     }
 }

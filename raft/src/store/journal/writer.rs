@@ -148,7 +148,7 @@ impl<S: KvStore> Writer<S> {
             Some(text) => Err(text.clone()),
             None => self.keep(&mut jobs).await.map_err(|error| {
                 let text = describe(&error);
-                tracing::error!(error = %text, "the store takes no more writes");
+                tracing::error!(error = %text, "the store failed and accepts no more writes");
                 self.broken = Some(text.clone());
                 text
             }),
@@ -179,7 +179,7 @@ impl<S: KvStore> Writer<S> {
         if let Err(error) = synced {
             // Nobody knows what the disk holds after this.
             let text = describe(&error);
-            tracing::error!(error = %text, "the store takes no more writes");
+            tracing::error!(error = %text, "the store failed and accepts no more writes");
             self.broken = Some(text);
         }
     }
@@ -223,7 +223,7 @@ impl<S: KvStore> Writer<S> {
         self.show_full(since, &full);
         tracing::error!(
             event = "storage-full", error = %full,
-            "the control group waits for room on the disk; packets go on"
+            "the control group is waiting for disk space; forwarding continues"
         );
         self.tidy();
         loop {
@@ -242,7 +242,7 @@ impl<S: KvStore> Writer<S> {
                         tracing::info!(
                             event = "storage-has-room",
                             waited_s,
-                            "there is room on the disk again: the control group goes on"
+                            "disk space is available again; the control group resumes"
                         );
                     }
                     return result;
@@ -268,7 +268,7 @@ impl<S: KvStore> Writer<S> {
         self.untidy = false;
         self.tidied_at = self.clock.now();
         if let Err(error) = self.store.rebuild_if_wasteful() {
-            tracing::warn!(error = %describe(&error), "the store could not be built anew");
+            tracing::warn!(error = %describe(&error), "cannot rebuild the store");
         }
     }
 
@@ -278,7 +278,7 @@ impl<S: KvStore> Writer<S> {
         let room = self
             .store
             .headroom()
-            .inspect_err(|error| tracing::debug!(%error, "how full the disk is cannot be told"))
+            .inspect_err(|error| tracing::debug!(%error, "cannot determine free disk space"))
             .ok();
         self.health.send_modify(|health| {
             health.room = room;

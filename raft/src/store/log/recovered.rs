@@ -71,7 +71,7 @@ impl<G: Group> Recovered<G> {
             .as_ref()
             .and_then(|(meta, _)| meta.last_log_id.as_ref());
         if covered.map(LogId::<G>::index) < log.purged.as_ref().map(LogId::<G>::index) {
-            return Err(store.damaged("entries were removed that no snapshot holds".to_owned()));
+            return Err(store.damaged("purged entries are not covered by a snapshot".to_owned()));
         }
         Ok(Self {
             log,
@@ -90,7 +90,7 @@ impl<G: Group> Recovered<G> {
         let mut recovered = Self::read(store)?;
         if recovered.founded.is_none() {
             if !recovered.is_blank() {
-                return Err(store.damaged("it does not say whose it is".to_owned()));
+                return Err(store.damaged("its owner record is missing".to_owned()));
             }
             let founded = encode(&incarnation).map_err(|error| store.damaged(error.to_string()))?;
             store.write(&[Change::Put(Key::Founded, founded)])?;

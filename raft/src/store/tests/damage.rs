@@ -198,7 +198,7 @@ fn settings_of_sled_that_were_overwritten_are_called_damaged() {
         let text = source.to_string();
         says_that_the_content_is_damaged(&text, "settings");
         assert!(
-            text.contains("its settings are not what was written there"),
+            text.contains("its settings are corrupt"),
             "{text}"
         );
     }
@@ -251,7 +251,7 @@ fn alone_a_damaged_store_is_left_as_it_is_and_the_next_step_is_named() {
 
         let text = error.to_string();
         assert!(
-            text.contains("put a backup of the data directory back, or make a new cluster"),
+            text.contains("restore the data directory from a backup, or create a new cluster"),
             "{text}"
         );
         assert!(path.join("watermark").exists());

@@ -90,8 +90,8 @@ fn a_store_of_the_other_library_is_refused_by_both_names_and_left_as_it_is() {
             assert_eq!(
                 error.to_string(),
                 format!(
-                    "the store {} was written by {written}, and {wanted} was chosen: choose {written}, \
-                     or move the store away and let the other members fill a new one",
+                    "the store {} was written by {written}, but {wanted} is configured: choose {written}, \
+                     or move the store away so that the other members restore it",
                     path.display()
                 )
             );

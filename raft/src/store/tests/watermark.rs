@@ -84,7 +84,7 @@ type Damage = (fn(&Path), &'static str);
 
 #[test]
 fn a_store_without_a_watermark_that_can_be_read_is_damaged_and_the_file_is_named() {
-    const BOTH: &str = "cannot be read: both its places are damaged";
+    const BOTH: &str = "cannot be read: both slots are damaged";
     let damages: [Damage; 5] = [
         (|path| std::fs::remove_file(path).unwrap(), "is missing"),
         (|path| std::fs::write(path, []).unwrap(), BOTH),
@@ -131,7 +131,7 @@ fn a_flipped_byte_never_lets_a_store_pass_that_forgot_what_it_had_when_it_was_op
             flip(&older.join("watermark"), &[place]);
             let error = DiskStore::open(&older, kind).unwrap_err().to_string();
             assert!(
-                error.ends_with("it remembers 1 of 2 confirmed writes"),
+                error.ends_with("it contains 1 of 2 confirmed writes"),
                 "{error}"
             );
 
@@ -162,7 +162,7 @@ fn a_vote_is_confirmed_where_no_power_cut_reaches() {
             std::fs::write(older.join("watermark"), &sound).unwrap();
             flip(&older.join("watermark"), &[place]);
             let error = DiskStore::open(&older, kind).unwrap_err().to_string();
-            assert!(error.contains("it remembers 1 of "), "{error}");
+            assert!(error.contains("it contains 1 of "), "{error}");
         }
     }
 }

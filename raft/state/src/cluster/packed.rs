@@ -176,7 +176,7 @@ impl<'de> Deserialize<'de> for Packed {
 
             fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<Packed, E> {
                 Packed::checked(bytes.to_vec())
-                    .ok_or_else(|| E::custom("a change of a session cannot be read"))
+                    .ok_or_else(|| E::custom("cannot decode a session change"))
             }
         }
         deserializer.deserialize_bytes(Bytes)

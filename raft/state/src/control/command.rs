@@ -220,27 +220,27 @@ impl fmt::Display for ControlCommand {
             Self::Survived(survival) => {
                 write!(
                     f,
-                    "lineage {} began by {}",
+                    "cluster generation {} started by {}",
                     survival.lineage, survival.reason
                 )
             }
             Self::Members(command) => command.fmt(f),
             Self::RecordRoleChange(RoleChange { node, epoch, .. }) => {
-                write!(f, "record what node {node} saw of epoch {epoch}")
+                write!(f, "record the role change of node {node} in epoch {epoch}")
             }
             Self::RecordDrill(report) => write!(f, "record a drill of node {}", report.tried),
-            Self::RecordAftermath(told) => write!(f, "record what came of epoch {}", told.epoch),
-            Self::RecordConvergence(told) => write!(f, "record that {} is back", told.protocol),
+            Self::RecordAftermath(told) => write!(f, "record the failover impact of epoch {}", told.epoch),
+            Self::RecordConvergence(told) => write!(f, "record that {} has converged", told.protocol),
             Self::Remark(remark) => write!(f, "remark on configuration {}", remark.revision),
             Self::EndTrial { revision, .. } => {
-                write!(f, "end the trial of configuration {revision}")
+                write!(f, "end the confirmation period of configuration {revision}")
             }
             Self::Maintain { node, work } => {
                 let change = if work.is_some() { "begins" } else { "ends" };
                 write!(f, "maintenance of node {node} {change}")
             }
             Self::KeepSurvival(Survival { lineage, .. }) => {
-                write!(f, "lineage {lineage} gave way")
+                write!(f, "cluster generation {lineage} stepped down")
             }
         }
     }
@@ -342,7 +342,7 @@ impl fmt::Display for ControlOutcome {
         match self {
             Self::ConfigSet { revision } => write!(f, "configuration {revision}"),
             Self::ConfigStale { current, .. } => write!(f, "stale: configuration is {current}"),
-            Self::ConfigTooLarge { bytes } => write!(f, "{bytes} bytes are too many"),
+            Self::ConfigTooLarge { bytes } => write!(f, "{bytes} bytes exceed the size limit"),
             Self::RoleTaken => f.write_str("role taken"),
             Self::RoleRefused { current } => write!(f, "refused: epoch is {}", current.epoch),
             Self::PortBlocks { address, blocks } => {
@@ -360,22 +360,23 @@ impl fmt::Display for ControlOutcome {
             Self::CandidatesFull { count, bytes } => {
                 write!(
                     f,
-                    "refused: {count} candidates of {bytes} bytes leave no room"
+                    "refused: the candidate list is full ({count} candidates, {bytes} bytes)"
                 )
             }
             Self::CandidateDropped => f.write_str("candidate dropped"),
             Self::CandidateUnknown { name } => write!(f, "there is no candidate {name}"),
-            Self::SurvivalRecorded => f.write_str("survival recorded"),
+            Self::SurvivalRecorded => f.write_str("forced quorum recorded"),
             Self::Members(outcome) => outcome.fmt(f),
             Self::RoleChangeRecorded => f.write_str("role change recorded"),
             Self::DrillRecorded => f.write_str("drill recorded"),
             Self::Remarked => f.write_str("remarked"),
             Self::Trial(trial) => write!(f, "trial: {trial:?}"),
-            Self::MaintenanceKnown => f.write_str("maintenance known"),
+            Self::MaintenanceKnown => f.write_str("maintenance recorded"),
             Self::HistoryFull { count } => write!(
                 f,
-                "refused: {count} configurations that were committed while the other node was away are kept until it has \
-                 them, and there is no room for more; bring that node back, or remove it with 'tandem cluster remove'"
+                "refused: {count} configurations are waiting to be replicated to the other \
+                 node, and no more can be retained; bring that node back, or remove it with \
+                 'tandem cluster remove'"
             ),
         }
     }

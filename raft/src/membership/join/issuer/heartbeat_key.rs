@@ -35,8 +35,8 @@ impl HeartbeatKey {
     pub(super) fn read(&self, me: &Name) -> Result<String, Failure> {
         let lacking = |what: &str| {
             refused(format!(
-                "{what}, and a node needs the key of the heartbeats: put it back on {me}, or ask with a token of \
-                 another node; the token is still good"
+                "{what}, and a joining node needs the heartbeat key: restore it on {me}, or \
+                 use a token from another node; the token is still valid"
             ))
         };
         let Some(path) = &self.file else {
@@ -75,12 +75,12 @@ impl HeartbeatKey {
             match files::read(&path) {
                 Ok(text) if text == key => {}
                 Ok(text) if text == present => {
-                    tracing::warn!(%error, "the key of the heartbeats stays as it is: the newcomer gets the one that was there");
+                    tracing::warn!(%error, "heartbeat key not rotated; the joining node gets the existing key");
                     return Ok(present);
                 }
                 Ok(_) | Err(_) => {
                     return Err(Failure::Late(format!(
-                        "{me} could not write its key of the heartbeats ({error}): ask again"
+                        "{me} cannot write its heartbeat key ({error}): retry"
                     )));
                 }
             }

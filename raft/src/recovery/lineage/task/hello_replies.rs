@@ -92,7 +92,7 @@ impl<'a> Reign<'a> {
     fn outlasts(&self, member: MemberId, answer: &HelloReply) -> Option<Order> {
         self.met.contains(&member).then(|| Order {
             reason: SurvivalReason::Evidence,
-            by: format!("{}, which came back with nothing", answer.name),
+            by: format!("{}, which restarted with an empty store", answer.name),
             // Nobody waits for it.
             done: oneshot::channel().0,
         })

@@ -112,12 +112,12 @@ impl fmt::Display for MembersCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::AddToken { kind, .. } => write!(f, "add a token for a {kind}"),
-            Self::RedeemToken { newcomer, .. } => write!(f, "{} comes with a token", newcomer.name),
+            Self::RedeemToken { newcomer, .. } => write!(f, "{} redeems a token", newcomer.name),
             Self::SetMember { record, .. } => write!(f, "set member {} {}", record.id, record.name),
             Self::Retire { id } => write!(f, "retire member {id}"),
             Self::RemoveMember { id } => write!(f, "remove member {id}"),
-            Self::Dismiss { id, by, .. } => write!(f, "dismiss member {id} for {by}"),
-            Self::BeginList { records } => write!(f, "begin a list of {} members", records.len()),
+            Self::Dismiss { id, by, .. } => write!(f, "replace member {id} with {by}"),
+            Self::BeginList { records } => write!(f, "initialize a list of {} members", records.len()),
             Self::RevokeTokens { hashes } => write!(f, "revoke {} tokens", hashes.len()),
         }
     }
@@ -166,7 +166,8 @@ pub enum MembersOutcome {
 pub enum TokenRefusal {
     /// Nobody gave it out, or long ago.
     #[error(
-        "the cluster does not know this token: it is of another cluster, revoked, or long expired"
+        "the cluster does not know this token: it is for another cluster, revoked, or long \
+         expired"
     )]
     Unknown,
     /// Too late.
@@ -177,15 +178,16 @@ pub enum TokenRefusal {
     },
     /// Somebody was quicker.
     #[error(
-        "the token was used already, by {name}: if that was not you, remove it and ask for a new token; who came in as a node has \
-         this cluster's keys by now, and only a new cluster keeps it out"
+        "the token was used already, by {name}: if that was not you, remove that member and \
+         create a new token. If it joined as a node, it has the cluster's keys, and only a \
+         new cluster locks it out"
     )]
     Used {
         /// By whom.
         name: Name,
     },
     /// A name is one member's.
-    #[error("member {id} has the name {name} already: choose another, or let it be replaced")]
+    #[error("member {id} has the name {name} already: choose another name, or replace that member")]
     NameTaken {
         /// The name.
         name: Name,
@@ -201,7 +203,7 @@ pub enum TokenRefusal {
         wanted: Name,
     },
     /// An address is one member's.
-    #[error("member {id} is reached at {address} already")]
+    #[error("member {id} already uses the address {address}")]
     AddressTaken {
         /// The address.
         address: SocketAddr,
@@ -231,7 +233,7 @@ pub enum TokenRefusal {
         limit: u8,
     },
     /// Numbers are never used twice, and all are used.
-    #[error("all 255 member numbers have been used")]
+    #[error("all 255 member IDs have been used")]
     NoNumber,
     /// Too many are open.
     #[error("{count} tokens are open: wait until some have expired")]
@@ -246,15 +248,16 @@ impl fmt::Display for MembersOutcome {
         match self {
             Self::TokenAdded => f.write_str("token added"),
             Self::TokensRevoked { hashes } => write!(f, "{} tokens revoked", hashes.len()),
-            Self::Redeemed { id, .. } => write!(f, "the newcomer is member {id}"),
+            Self::Redeemed { id, .. } => write!(f, "joined as member {id}"),
             Self::TokenRefused(refusal) => write!(f, "refused: {refusal}"),
             Self::MemberSet => f.write_str("member set"),
-            Self::NameTaken { id } => write!(f, "refused: the name is member {id}'s"),
+            Self::NameTaken { id } => write!(f, "refused: member {id} has this name"),
             Self::Retiring => f.write_str("member is leaving"),
             Self::Removed => f.write_str("member removed"),
             Self::NotAMember => f.write_str("there is no such member"),
             Self::LastNode => f.write_str(
-                "the other node is being removed, or there is none: nobody would forward. Let another machine join first",
+                "cannot remove the last forwarding node: the other node is being removed, or \
+                 there is none. Join another node first",
             ),
         }
     }
