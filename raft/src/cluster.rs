@@ -1,8 +1,8 @@
-//! x
+//! The set of handles that startup returns.
 
 use crate::handle::{Control, StateGroup};
 use crate::membership::admin::Membership;
-use crate::network::peer_rpc::Counsel;
+use crate::network::peer_rpc::PeerRpc;
 
 /// Both groups of this member. Cheap to clone.
 #[derive(Clone)]
@@ -14,7 +14,7 @@ pub struct Cluster {
     /// Who is a member, on a cluster whose members show certificates.
     pub membership: Option<Membership>,
     /// Questions beside agreement, where members have real connections.
-    pub counsel: Option<Counsel>,
+    pub counsel: Option<PeerRpc>,
 }
 
 impl Cluster {

@@ -1,4 +1,4 @@
-//! What can go wrong, for whoever has to do something about it.
+//! Errors of startup, proposals, publishing and the store.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use types::NodeId;
 use crate::group::GroupName;
 use crate::plan::StoreKind;
 
-/// Why agreement could not be started.
+/// The reason why the Raft groups did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The plan does not list this process among the members.
@@ -127,7 +127,9 @@ pub enum ProposeError {
         waited: Duration,
     },
     /// Two nodes went on apart, and this one may have to give way: nothing was proposed.
-    #[error("the {group} group is frozen: both nodes forced quorum, and neither has stepped down yet")]
+    #[error(
+        "the {group} group is frozen: both nodes forced quorum, and neither has stepped down yet"
+    )]
     Frozen {
         /// Which group.
         group: GroupName,

@@ -1,8 +1,31 @@
-//! Agreement: what every node must believe.
+//! Raft consensus for the cluster.
 //!
-//! Two groups in one process over one transport: `control` is durable (configuration, roles, port
-//! blocks), `state` lives in memory (sessions, neighbours). The consensus library stays behind
-//! [`Cluster`]; sled behind `store`, tonic behind `network::grpc`, and both can be exchanged: see [`seam`].
+//! Two groups share one process and one transport. The *control* group is durable (configuration,
+//! roles, port blocks). The *state* group is in memory (sessions, neighbours). [`Cluster`] hides
+//! openraft, and [`seam`] lets tests replace the store and the transport.
+//!
+//! An *incarnation* is one run of a member's process. A *lineage* is the control group since its
+//! bootstrap or its last forced quorum; messages call it the cluster generation.
+//!
+//! A module imports only from modules listed above it:
+//!
+//! ```text
+//!   group         openraft types of both groups
+//!   plan, error   startup parameters, errors
+//!   store         log, state machine, disk
+//!   protocol      message encoding and validation
+//!   peers         local knowledge of each member
+//!   network       outgoing RPCs
+//!   consensus     running instances, proposals, voters
+//!   replication   session changes, in and out
+//!   recovery      bootstrap, forced quorum, generations
+//!   handle        the node's handles to both groups
+//!   membership    join, removal, certificates
+//!   server        incoming RPCs
+//!   cluster       all handles together
+//!   startup       threads and wiring
+//!   seam          entry points for tests
+//! ```
 
 mod cluster;
 mod consensus;
@@ -34,7 +57,7 @@ pub use membership::admin::{Invitation, MembersError, Membership, OpenToken};
 pub use membership::join::client::{JoinError, Joined, join};
 pub use membership::join::validate::check_address;
 pub use membership::maintenance::RenewError;
-pub use network::peer_rpc::Counsel;
+pub use network::peer_rpc::PeerRpc;
 pub use peers::removal::Dismissed;
 pub use peers::roster::View;
 pub use peers::rpc_handler::Consultation;

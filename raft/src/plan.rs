@@ -1,4 +1,4 @@
-//! What the transport, the stores and the timers need to know before they start.
+//! Startup parameters: members, listeners, TLS files, store, timers and limits.
 
 use std::fmt;
 use std::net::{SocketAddr, TcpListener};
@@ -10,7 +10,7 @@ use types::{Edition, Name, NodeId};
 
 use crate::group::GroupName;
 
-/// Who takes part, where they are reached, and what is kept where.
+/// The members, addresses, storage and timers to start with.
 #[derive(Debug)]
 pub struct ClusterPlan {
     /// Two clusters that share a wire never hear each other.
@@ -86,7 +86,7 @@ pub struct Issuing {
     pub has_place: HasPlace,
 }
 
-/// What node.toml says of the timers, the same on every member; 0 for nothing.
+/// The timer settings from node.toml, equal on all members; 0 means unset.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Pace {
     /// How long the farthest member takes to answer.
@@ -95,11 +95,11 @@ pub struct Pace {
     pub election_timeout_ms: u32,
 }
 
-/// Whether the configuration in force, of which only its reader knows anything, has a place for a newcomer;
-/// if not, why, and what to do.
+/// Checks that the running configuration allows a joining member. The error gives the reason and
+/// remedy.
 pub type HasPlace = fn(&Applicant<'_>) -> Result<(), String>;
 
-/// Somebody with a good token.
+/// A joining machine with a valid token.
 #[derive(Clone, Copy, Debug)]
 pub struct Applicant<'a> {
     /// The name that it will have.

@@ -1,20 +1,19 @@
-//! Where the product ends and its surroundings begin: for whoever runs members without a machine.
+//! Entry points for running members without sockets or disks, in tests and the simulator.
 //!
-//! A member is started by [`start_in`] on the current tokio runtime. Its messages go through a
-//! [`Transport`], what others send is answered by its [`Server`], its writes go to a [`KvStore`], its
-//! time is tokio's, its random numbers follow from [`seed`], and a [`Probe`] sees what it applies. Whoever
-//! wants to become a member asks an [`Issuer`].
-//! Everything between these is the product's own code.
+//! [`start_in`] starts a member on the current tokio runtime and uses its clock. The member sends
+//! through a [`Transport`], receives through its [`Server`] and writes to a [`KvStore`]. [`seed`]
+//! fixes its random numbers, a [`Probe`] observes what it applies, and an [`Issuer`] handles joins.
+//! All code in between is production code.
 
 pub use crate::group::async_runtime::seed;
 pub use crate::group::probe::{Content, Place, Probe, View};
 pub use crate::membership::join::issuer::Issuer;
-pub use crate::membership::leaving::{free_blocks, let_go};
-pub use crate::protocol::describe::{entries_in_words, progress_in_words};
+pub use crate::membership::leaving::{free_blocks, remove_leaving};
+pub use crate::protocol::describe::{describe_entries, describe_progress};
 pub use crate::protocol::transport::{Failure, Lane, Replies, Streaming, Transport};
 pub use crate::protocol::version::PROTOCOL;
 pub use crate::server::Server;
-pub use crate::startup::assembly::{Surroundings, start_in};
+pub use crate::startup::assembly::{Environment, start_in};
 pub use crate::store::{Change, Headroom, Key, KvStore, kept_aside};
 
 #[cfg(feature = "mutants")]

@@ -1,7 +1,8 @@
-//! Whatever reaches a member: it is answered or refused, and nothing that was agreed on changes.
+//! Invalid input is answered or rejected, and never changes committed state.
 //!
-//! A damaged message is refused whoever sent it. A whole one that no honest member can have sent is
-//! refused by the rule that it breaks. What is left to a true member is in `sieve`'s first lines.
+//! A corrupted message is rejected from any sender. An intact but invalid one is rejected by the
+//! rule that it breaks. `protocol::validate_request` describes what an authenticated member can
+//! still do.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -12,13 +13,13 @@ use raft_state::yielding::Question;
 use raft_state::{ControlLineage, Incarnation, Standing};
 use types::{Name, NodeId};
 
-use crate::bad::{Absurdity, FOLLOWER, LEADER, Stage, cases, damage, invalid_rpc};
+use crate::bad::{FOLLOWER, LEADER, RpcDefect, RpcFixture, absurdity, cases, damage};
 use crate::memory::mirror::{self, Append, Candidacy, Entry, LeaderId, LogId, Payload};
 use crate::memory::{A, B, W};
 
 #[test]
 fn bytes_that_are_no_message_change_nothing() {
-    let stage = Stage::new();
+    let stage = RpcFixture::new();
     let input = (0..6_usize, 0..8_i32, vec(any::<u8>(), 0..300));
     cases(60)
         .run(&input, |(seed, kind, noise)| {
@@ -42,7 +43,7 @@ fn bytes_that_are_no_message_change_nothing() {
 
 #[test]
 fn damaged_messages_of_true_members_are_refused() {
-    let stage = Stage::new();
+    let stage = RpcFixture::new();
     let letters = stage.letters();
     assert!(letters.len() > 10, "{} messages", letters.len());
     cases(400)
@@ -64,7 +65,7 @@ fn damaged_messages_of_true_members_are_refused() {
 
 #[test]
 fn whole_messages_that_no_honest_member_sends_are_refused_by_name() {
-    let stage = Stage::new();
+    let stage = RpcFixture::new();
     cases(120)
         .run(&absurdity(), |absurdity| {
             for victim in [FOLLOWER, W] {
@@ -88,7 +89,7 @@ fn whole_messages_that_no_honest_member_sends_are_refused_by_name() {
 /// A term may rise as far as elections can have made it, and no further.
 #[test]
 fn a_higher_vote_of_a_true_member_raises_the_term_and_nothing_else() {
-    let stage = Stage::new();
+    let stage = RpcFixture::new();
     let before = stage.look(W);
     let header = stage.header_between(FOLLOWER, W, 2);
     let current = stage.vote(W, 2);
@@ -114,7 +115,7 @@ fn a_higher_vote_of_a_true_member_raises_the_term_and_nothing_else() {
 
 #[test]
 fn strangers_and_strays_are_turned_away() {
-    let stage = Stage::new();
+    let stage = RpcFixture::new();
     let right = stage.header(FOLLOWER, 0);
     let wrong = |change: fn(&mut Header)| {
         let mut header = right.clone();
@@ -171,7 +172,7 @@ fn strangers_and_strays_are_turned_away() {
 }
 
 /// A question whether `from` may give way, of somebody who is said to be in `lineage`.
-fn giving_way(stage: &Stage, from: NodeId, lineage: ControlLineage) -> Request {
+fn giving_way(stage: &RpcFixture, from: NodeId, lineage: ControlLineage) -> Request {
     let mut header = stage.header_between(from, LEADER, 1);
     header.generation = lineage.wire();
     let question = Question {
@@ -188,7 +189,7 @@ fn giving_way(stage: &Stage, from: NodeId, lineage: ControlLineage) -> Request {
 /// Whoever believed them would leave a group that works for one that nobody holds.
 #[test]
 fn nobody_follows_a_witness_or_a_leap_into_another_lineage() {
-    let stage = Stage::new();
+    let stage = RpcFixture::new();
     let own = stage.header_between(FOLLOWER, LEADER, 1).generation;
     let own = ControlLineage::from_wire(own).unwrap();
     let next = own.next(FOLLOWER, Incarnation(7));
@@ -209,7 +210,7 @@ fn nobody_follows_a_witness_or_a_leap_into_another_lineage() {
 
 #[test]
 fn a_stream_is_of_the_sender_that_began_it() {
-    let stage = Stage::new();
+    let stage = RpcFixture::new();
     let letters = stage.letters();
     let is_true = |(to, letter): &&(NodeId, Request)| {
         *to == FOLLOWER
@@ -223,14 +224,17 @@ fn a_stream_is_of_the_sender_that_began_it() {
     let [Ok(()), Err(refusal)] = replies.as_slice() else {
         panic!("{replies:?}");
     };
-    assert!(refusal.to_string().contains("sender or group changed"), "{refusal}");
+    assert!(
+        refusal.to_string().contains("sender or group changed"),
+        "{refusal}"
+    );
     assert_eq!(stage.look(FOLLOWER), stage.before[&FOLLOWER]);
     stage.goes_on();
 }
 
 #[test]
 fn absurd_snapshots_are_refused_before_anything_of_them_is_kept() {
-    let stage = Stage::new();
+    let stage = RpcFixture::new();
     for victim in [FOLLOWER, W] {
         for group in [1, 2] {
             for (spoiled, reason) in stage.absurd_snapshots(victim, group) {
@@ -248,7 +252,7 @@ fn absurd_snapshots_are_refused_before_anything_of_them_is_kept() {
 
 #[test]
 fn chunks_that_do_not_belong_there_are_refused() {
-    let stage = Stage::new();
+    let stage = RpcFixture::new();
     let (first, data) = stage.old_snapshot(FOLLOWER, 2);
     let half = data.len() / 2;
     let at = u64::try_from(half).unwrap();
@@ -288,7 +292,7 @@ fn chunks_that_do_not_belong_there_are_refused() {
 
 /// What `leader` says of the entries behind the victim's last one: the terms in which they were proposed.
 /// All of them are agreed on, it says.
-fn newly_elected(stage: &Stage, victim: NodeId, terms: &[u64]) -> Request {
+fn newly_elected(stage: &RpcFixture, victim: NodeId, terms: &[u64]) -> Request {
     let header = stage.header_between(LEADER, victim, 2);
     let look = &stage.before[&victim].state;
     let mut vote = look.vote;
@@ -320,13 +324,16 @@ fn newly_elected(stage: &Stage, victim: NodeId, terms: &[u64]) -> Request {
 /// Each of the two can be said, but not both: the second one is compared with what the first one made.
 #[test]
 fn of_two_words_at_once_the_second_does_not_contradict_the_first() {
-    let stage = Stage::new();
+    let stage = RpcFixture::new();
     let term = stage.before[&FOLLOWER].state.vote.leader.term;
     let [new, old] = [term + 1, term].map(|term| newly_elected(&stage, FOLLOWER, &[term]));
     let [first, second] = stage.ask_both(FOLLOWER, &new, &old);
     first.unwrap();
     let refusal = second.unwrap_err().to_string();
-    assert!(refusal.contains("conflict with the committed entry"), "{refusal}");
+    assert!(
+        refusal.contains("conflict with the committed entry"),
+        "{refusal}"
+    );
     let after = stage.look(FOLLOWER).state;
     assert_eq!(after.health, raft::Health::Ok);
     assert_eq!(after.last.map(|last| last.leader.term), Some(term + 1));
@@ -335,7 +342,7 @@ fn of_two_words_at_once_the_second_does_not_contradict_the_first() {
 /// A snapshot takes its time to arrive, and is compared with what there is when it is complete.
 #[test]
 fn a_snapshot_that_has_come_to_contradict_is_refused_in_the_end() {
-    let stage = Stage::new();
+    let stage = RpcFixture::new();
     let look = stage.before[&FOLLOWER].state.clone();
     let term = look.vote.leader.term;
     let (first, data) = stage.spoilt_snapshot(FOLLOWER, 2, |description| {
@@ -349,7 +356,10 @@ fn a_snapshot_that_has_come_to_contradict_is_refused_in_the_end() {
     let [sent, asked] = stage.interrupted_snapshot(FOLLOWER, (&first, &chunks), &three);
     asked.unwrap();
     let refusal = sent.unwrap_err().to_string();
-    assert!(refusal.contains("conflict with the committed entry"), "{refusal}");
+    assert!(
+        refusal.contains("conflict with the committed entry"),
+        "{refusal}"
+    );
     let after = stage.look(FOLLOWER).state;
     assert_eq!(after.health, raft::Health::Ok);
     assert_eq!(after.applied, look.applied + 3);
@@ -358,14 +368,14 @@ fn a_snapshot_that_has_come_to_contradict_is_refused_in_the_end() {
 /// The product's own bytes and the test's are the same: else all of the above would prove nothing.
 #[test]
 fn what_a_test_makes_up_is_what_members_send() {
-    let stage = Stage::new();
+    let stage = RpcFixture::new();
     for (_, letter) in stage.letters() {
         let header = letter.header.clone().unwrap();
         let payload = letter.payload.to_vec();
         let made = mirror::sealed_in(&header, letter.kind(), letter.form, payload);
         assert_eq!(made, letter);
     }
-    let honest = Absurdity::None;
+    let honest = RpcDefect::None;
     for victim in [FOLLOWER, W] {
         for group in [1, 2] {
             let (request, _) = stage.made_up(victim, group, &honest).unwrap();

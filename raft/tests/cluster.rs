@@ -1,4 +1,4 @@
-//! Whole clusters in one process, over real sockets: forming, failing, coming back.
+//! Cluster formation, failure and recovery in one process, over real sockets.
 
 use std::io::Write;
 use std::time::Duration;

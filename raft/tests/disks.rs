@@ -1,4 +1,4 @@
-//! What becomes of a cluster when disks are replaced, damaged, or kept by another library.
+//! Cluster behaviour when a store is replaced, damaged or written by another engine.
 
 use raft::{Health, MemberRole, StoreKind};
 use raft_state::{ControlLineage, SurvivalReason};

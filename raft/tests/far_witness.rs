@@ -1,4 +1,4 @@
-//! A witness that answers after a tenth of a second: it is a member like any other.
+//! A witness with 100 ms of latency works as a normal member.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Two nodes without a witness: one goes on alone, both do, and they meet again.
+//! In a pair without a witness, one or both nodes force quorum and then reconnect.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! A backup is put back, and the node goes on alone from there, as it did once before: two lineages of one
-//! generation and one founder.
+//! A node forces quorum again after a restore, creating two lineages with the same generation and
+//! founder.
 
 use raft_state::ControlLineage;
 

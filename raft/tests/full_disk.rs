@@ -1,7 +1,6 @@
-//! Members whose disk is full: they hold up nobody who can do without them, and go on by themselves.
+//! A member with a full disk does not block a quorum of the others, and resumes automatically.
 //!
-//! Members run on one thread whose time is the test's own, on disks that are maps and a network that is a
-//! function call.
+//! Members run on one thread with simulated time, disks and network.
 
 use std::time::Duration;
 
@@ -11,7 +10,7 @@ use raft_state::{ControlCommand, ControlOutcome, SurvivalReason};
 use runtime::Clock;
 use types::{NodeId, Revision};
 
-use crate::disk_fixture::{Cast, Room};
+use crate::disk_fixture::{DiskFixture, Topology};
 
 /// For a commit when nothing is in its way.
 const SOON: Duration = Duration::from_millis(500);
@@ -21,7 +20,7 @@ const ELECTION: Duration = Duration::from_millis(2_500);
 const LONG: Duration = Duration::from_secs(20);
 
 /// A configuration on top of what the node knows, and the revision that it became.
-async fn commit(room: &Room, node: NodeId) -> Result<Revision, ProposeError> {
+async fn commit(room: &DiskFixture, node: NodeId) -> Result<Revision, ProposeError> {
     let control = &room.cluster(node).control;
     let command = ControlCommand::SetConfig {
         base: control.state().revision(),
@@ -37,7 +36,7 @@ async fn commit(room: &Room, node: NodeId) -> Result<Revision, ProposeError> {
 }
 
 /// Commits that nothing holds up, each above all that were acknowledged before.
-async fn commits(room: &Room, node: NodeId, count: u64) {
+async fn commits(room: &DiskFixture, node: NodeId, count: u64) {
     for _ in 0..count {
         let newest = room.newest_revision();
         room.eventually("the node knows what there is", || {
@@ -52,7 +51,7 @@ async fn commits(room: &Room, node: NodeId, count: u64) {
 
 #[tokio::test(start_paused = true)]
 async fn a_follower_with_a_full_disk_holds_up_nobody_and_catches_up() {
-    let room = Room::of(Cast::PairWitness, 1).await;
+    let room = DiskFixture::of(Topology::PairWitness, 1).await;
     let (leader, full) = room.leader_and_other().await;
     commits(&room, full, 3).await;
     room.fill(full);
@@ -100,7 +99,7 @@ async fn a_follower_with_a_full_disk_holds_up_nobody_and_catches_up() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_with_a_full_disk_leads_as_long_as_it_can_and_then_another_does() {
-    let room = Room::of(Cast::PairWitness, 2).await;
+    let room = DiskFixture::of(Topology::PairWitness, 2).await;
     let (full, other) = room.leader_and_other().await;
     room.fill(full);
     commits(&room, full, 50).await;
@@ -150,7 +149,7 @@ async fn a_leader_with_a_full_disk_leads_as_long_as_it_can_and_then_another_does
 
 #[tokio::test(start_paused = true)]
 async fn no_vote_is_given_that_is_not_on_the_disk() {
-    let mut room = Room::of(Cast::PairWitness, 3).await;
+    let mut room = DiskFixture::of(Topology::PairWitness, 3).await;
     let (leader, full) = room.leader_and_other().await;
     commits(&room, full, 5).await;
     let before = room.on_disk(full, Key::Vote);
@@ -159,7 +158,7 @@ async fn no_vote_is_given_that_is_not_on_the_disk() {
 
     // Alone with the witness, its own vote is the one that is missing.
     room.eventually("the leader is given up", || {
-        let ids = [full, Room::WITNESS];
+        let ids = [full, DiskFixture::WITNESS];
         let leaders = ids.map(|id| room.cluster(id).control.status().leader);
         leaders == [None, None]
     })
@@ -168,7 +167,7 @@ async fn no_vote_is_given_that_is_not_on_the_disk() {
         tokio::time::sleep(LONG / 20).await;
         let status = room.cluster(full).control.status();
         assert_eq!(status.leader, None);
-        let witness = room.cluster(Room::WITNESS).control.status();
+        let witness = room.cluster(DiskFixture::WITNESS).control.status();
         assert_eq!(witness.leader, None);
     }
     assert_eq!(room.on_disk(full, Key::Vote), before);
@@ -190,15 +189,15 @@ async fn no_vote_is_given_that_is_not_on_the_disk() {
 
 #[tokio::test(start_paused = true)]
 async fn a_witness_with_a_full_disk_is_missed_only_when_its_vote_is() {
-    let mut room = Room::of(Cast::PairWitness, 4).await;
+    let mut room = DiskFixture::of(Topology::PairWitness, 4).await;
     let (leader, other) = room.leader_and_other().await;
-    room.fill(Room::WITNESS);
+    room.fill(DiskFixture::WITNESS);
     commits(&room, leader, 5).await;
     commits(&room, other, 5).await;
     room.crash(leader);
     tokio::time::sleep(LONG).await;
     assert_eq!(room.cluster(other).control.status().leader, None);
-    room.empty(Room::WITNESS);
+    room.empty(DiskFixture::WITNESS);
     room.eventually("the other node leads", || {
         room.cluster(other).control.status().leader == Some(other)
     })
@@ -210,7 +209,7 @@ async fn a_witness_with_a_full_disk_is_missed_only_when_its_vote_is() {
 #[tokio::test(start_paused = true)]
 async fn two_nodes_without_a_witness_wait_for_each_others_disk_and_for_nothing_else() {
     for leads in [true, false] {
-        let room = Room::of(Cast::Pair, 5).await;
+        let room = DiskFixture::of(Topology::Pair, 5).await;
         let (leader, other) = room.leader_and_other().await;
         let full = if leads { leader } else { other };
         commits(&room, leader, 3).await;
@@ -246,7 +245,7 @@ async fn two_nodes_without_a_witness_wait_for_each_others_disk_and_for_nothing_e
 
 #[tokio::test(start_paused = true)]
 async fn nobody_goes_on_alone_with_a_full_disk() {
-    let mut room = Room::of(Cast::Pair, 6).await;
+    let mut room = DiskFixture::of(Topology::Pair, 6).await;
     let (leader, full) = room.leader_and_other().await;
     commits(&room, leader, 3).await;
     room.fill(full);
@@ -276,7 +275,7 @@ async fn nobody_goes_on_alone_with_a_full_disk() {
 /// long back.
 #[tokio::test(start_paused = true)]
 async fn nobody_goes_on_alone_with_room_for_less_than_everything() {
-    let mut room = Room::of(Cast::Pair, 7).await;
+    let mut room = DiskFixture::of(Topology::Pair, 7).await;
     let (leader, full) = room.leader_and_other().await;
     commits(&room, leader, 3).await;
     room.crash(leader);
@@ -300,7 +299,7 @@ async fn what_a_leader_led_to_and_never_held_is_kept_for_it() {
         log: 8,
         ..Limits::default()
     };
-    let mut room = Room::with(Cast::PairWitness, limits, 8).await;
+    let mut room = DiskFixture::with(Topology::PairWitness, limits, 8).await;
     let (full, other) = room.leader_and_other().await;
     commits(&room, full, 3).await;
     tokio::time::sleep(LONG).await;
@@ -319,7 +318,7 @@ async fn what_a_leader_led_to_and_never_held_is_kept_for_it() {
     commits(&room, other, 100).await;
 
     room.crash(other);
-    room.crash(Room::WITNESS);
+    room.crash(DiskFixture::WITNESS);
     room.restart(full).await;
     let control = &room.cluster(full).control;
     room.eventually("it can be told to go on alone", || {

@@ -1,8 +1,8 @@
-//! What ten thousand hostile messages leave of a member's memory: as much as it had, and what a few of
-//! them need while they are read.
+//! A member's memory stays bounded under 10,000 hostile messages: its baseline plus a few messages
+//! in progress.
 //!
-//! Most of them say that they are as long as a message may be and send no more than that; some are. Both a
-//! node and a witness have to bear it, each in a process of its own.
+//! Most messages announce the maximum length and send nothing more; some have that length. A node
+//! and a witness are each tested in a separate process.
 
 #![expect(
     clippy::unwrap_used,

@@ -1,5 +1,5 @@
-//! Whoever asks to be taken in, or for a certificate, without the right to it: refused by name, and
-//! nothing changes; the token is as good as before.
+//! Invalid join and certificate requests are rejected with a reason, change nothing and leave the
+//! token valid.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -8,13 +8,13 @@ use prost::Message;
 use proto::raft::{JoinRequest, RenewRequest};
 use types::NodeId;
 
-use crate::bad::join_fixture::{Hall, NAME, place, signed};
+use crate::bad::join_fixture::{JoinFixture, NAME, place, signed};
 use crate::bad::{Damage, cases, damage};
 use crate::memory::{A, B};
 
 #[test]
 fn bytes_that_are_no_question_change_nothing() {
-    let mut hall = Hall::new();
+    let mut hall = JoinFixture::new();
     cases(300)
         .run(&vec(any::<u8>(), 0..400), |noise| {
             if let Ok(question) = JoinRequest::decode(&*noise) {
@@ -33,7 +33,7 @@ fn bytes_that_are_no_question_change_nothing() {
 /// may say as it likes. A good token serves whoever has it: with another's signed key it is a true question too.
 #[test]
 fn damaged_questions_are_refused() {
-    let mut hall = Hall::new();
+    let mut hall = JoinFixture::new();
     let is_true = |question: &JoinRequest| {
         let (honest, earlier) = (&hall.honest, &hall.earlier);
         let by = |who: &JoinRequest| {
@@ -129,7 +129,7 @@ fn wrong() -> impl Strategy<Value = Wrong> {
 impl Wrong {
     /// Changes one thing, and says what must be said to it; `None` if it is not wrong after all.
     #[expect(clippy::too_many_lines, reason = "a table is as long as it is")]
-    fn done_to(&self, question: &mut JoinRequest, hall: &Hall) -> Option<&'static str> {
+    fn done_to(&self, question: &mut JoinRequest, hall: &JoinFixture) -> Option<&'static str> {
         Some(match self {
             Self::Cluster(text) => {
                 question.cluster_id.clone_from(text);
@@ -210,7 +210,7 @@ impl Wrong {
 
 #[test]
 fn whoever_has_no_right_to_it_is_refused_by_name() {
-    let mut hall = Hall::new();
+    let mut hall = JoinFixture::new();
     cases(400)
         .run(&wrong(), |wrong| {
             let mut question = hall.honest.clone();
@@ -227,7 +227,7 @@ fn whoever_has_no_right_to_it_is_refused_by_name() {
 /// Who was taken in and asks again gets its answer again, but can neither leave nor spread.
 #[test]
 fn a_token_that_was_used_moves_nobody() {
-    let hall = Hall::new();
+    let hall = JoinFixture::new();
     let again = |addresses: Vec<String>| {
         let mut question = hall.earlier.clone();
         question.addresses = addresses;
@@ -241,7 +241,7 @@ fn a_token_that_was_used_moves_nobody() {
 
 #[test]
 fn a_certificate_is_for_the_member_that_asks() {
-    let mut hall = Hall::new();
+    let mut hall = JoinFixture::new();
     let asks = |change: &dyn Fn(&mut RenewRequest)| {
         let mut question = hall.renewal.clone();
         change(&mut question);
@@ -259,7 +259,11 @@ fn a_certificate_is_for_the_member_that_asks() {
             asks(&|q| q.public_key = vec![4; 65].into()),
             "signature does not match",
         ),
-        (B, asks(&|q| q.signature = vec![].into()), "signature does not match"),
+        (
+            B,
+            asks(&|q| q.signature = vec![].into()),
+            "signature does not match",
+        ),
         (
             B,
             asks(&|q| q.public_key = signed("node-2").public_key.into()),

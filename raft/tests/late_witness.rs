@@ -1,4 +1,4 @@
-//! A witness that first starts when a node that it has never heard of leads.
+//! A witness first starts while a node unknown to it is the leader.
 
 use raft::MemberKind;
 

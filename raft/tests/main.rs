@@ -1,7 +1,7 @@
-//! Whole members in one program: with their consensus, stores and network, on loopback or in memory.
+//! Integration tests of complete members, on loopback or in memory.
 //!
-//! One crate for all of them, because the consensus takes a minute to compile. What must be a process of its own, to be
-//! measured or attacked, is beside it.
+//! They share one executable because openraft takes a minute to compile. Tests that need their own
+//! process are separate targets.
 
 #![expect(
     clippy::indexing_slicing,

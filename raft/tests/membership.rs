@@ -1,5 +1,4 @@
-//! Machines become members with tokens and are known by their certificates; on loopback,
-//! with TLS on every connection.
+//! Joining with tokens and authentication by certificate, on loopback with TLS.
 
 use std::error::Error as _;
 use std::sync::Arc;

@@ -1,18 +1,17 @@
-//! A member that was out of reach for a while comes back to what went on well without it.
+//! A partitioned member rejoins a cluster that continued without it.
 //!
-//! Members run on one thread whose time is the test's own, on disks that are maps and a network that is a
-//! function call.
+//! Members run on one thread with simulated time, disks and network.
 
 use std::time::Duration;
 
 use raft::Health;
 use types::{Giid, MacAddr, NeighborRecord, NodeId};
 
-use crate::disk_fixture::{Cast, Room};
+use crate::disk_fixture::{DiskFixture, Topology};
 use crate::support::{put, set_config};
 
 /// Generation of the state group, where it has a quorum.
-fn generation(room: &Room, node: NodeId) -> Option<u64> {
+fn generation(room: &DiskFixture, node: NodeId) -> Option<u64> {
     let status = room.cluster(node).state.status();
     (status.health == Health::Ok).then_some(status.generation)
 }
@@ -20,7 +19,7 @@ fn generation(room: &Room, node: NodeId) -> Option<u64> {
 #[tokio::test(start_paused = true)]
 async fn the_state_group_outlives_a_member_that_was_cut_off() {
     for number in 0..10 {
-        let mut room = Room::of(Cast::PairWitness, number).await;
+        let mut room = DiskFixture::of(Topology::PairWitness, number).await;
         let (leader, other) = room.leader_and_other().await;
         room.eventually("the state group", || generation(&room, leader).is_some())
             .await;
@@ -42,7 +41,7 @@ async fn the_state_group_outlives_a_member_that_was_cut_off() {
 /// It has enough votes with the witness and gets none: operators have to be told why.
 #[tokio::test(start_paused = true)]
 async fn who_lacks_what_was_agreed_on_knows_who_knows_of_it() {
-    let mut room = Room::of(Cast::PairWitness, 1).await;
+    let mut room = DiskFixture::of(Topology::PairWitness, 1).await;
     let (leader, other) = room.leader_and_other().await;
     room.crash(other);
     let control = room.cluster(leader).control.clone();
@@ -72,7 +71,7 @@ async fn who_lacks_what_was_agreed_on_knows_who_knows_of_it() {
 #[tokio::test(start_paused = true)]
 async fn the_state_group_of_a_pair_outlives_a_cut() {
     for number in 0..10 {
-        let mut room = Room::of(Cast::Pair, number).await;
+        let mut room = DiskFixture::of(Topology::Pair, number).await;
         let both = [NodeId(1), NodeId(2)];
         room.eventually("the state group", || {
             both.iter().all(|node| generation(&room, *node).is_some())
@@ -93,9 +92,9 @@ async fn the_state_group_of_a_pair_outlives_a_cut() {
 /// known after a takeover is asked for while packets wait.
 #[tokio::test(start_paused = true)]
 async fn a_new_generation_is_told_sessions_and_neighbors() {
-    let mut room = Room::of(Cast::Pair, 1).await;
+    let mut room = DiskFixture::of(Topology::Pair, 1).await;
     let [a, b] = [1, 2].map(NodeId);
-    let known = |room: &Room, node| {
+    let known = |room: &DiskFixture, node| {
         let state = room.cluster(node).state.state();
         (state.session_count(), state.neighbors().collect::<Vec<_>>())
     };

@@ -1,4 +1,4 @@
-//! Members are let go, and machines followed by others; on loopback, with TLS on every connection.
+//! Member removal and replacement, on loopback with TLS.
 
 use std::time::Duration;
 

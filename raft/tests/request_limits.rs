@@ -1,4 +1,4 @@
-//! What is turned away before anything of it is read: no certificate, too much, too slow, too many.
+//! Requests that are unauthenticated, too large, too slow or too many are rejected before decoding.
 
 use std::sync::Arc;
 use std::time::Duration;

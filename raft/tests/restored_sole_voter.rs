@@ -1,4 +1,4 @@
-//! A backup comes back of a time when its node went on alone, and its own vote was enough.
+//! A node is restored from a backup taken while it was the sole voter.
 
 use raft::Health;
 

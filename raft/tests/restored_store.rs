@@ -1,4 +1,4 @@
-//! An older disk comes back: a backup, a snapshot of the machine, a copy that runs beside it.
+//! A member starts from an outdated store: a backup, a machine snapshot or a running clone.
 
 use raft::{Health, StoreKind};
 use raft_state::{Incarnation, SurvivalReason};
@@ -190,7 +190,10 @@ async fn one_whose_life_is_of_the_past_as_well_says_so_and_a_restart_mends_it() 
     let control = lab.cluster(B).control.clone();
     let alone = control.survive(SurvivalReason::Operator, "uid 0".to_owned());
     let refused = alone.await.unwrap_err();
-    assert!(refused.to_string().contains("a later incarnation"), "{refused}");
+    assert!(
+        refused.to_string().contains("a later incarnation"),
+        "{refused}"
+    );
     lab.stop(B).await;
     lab.start(B).await;
     whole_again(&lab, 1).await;

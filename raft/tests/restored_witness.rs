@@ -1,5 +1,5 @@
-//! A witness whose disk may be an older one gives no vote before it has heard whether it is: what was voted for, or
-//! acknowledged, since would not be on it.
+//! A witness that may have been restored does not vote until that is resolved, because it may have
+//! lost votes and acknowledgements.
 
 use proto::raft::{Kind, Request};
 use raft::Health;

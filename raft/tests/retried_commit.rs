@@ -1,4 +1,4 @@
-//! A commit whose first try is in the log of a leader that nobody hears, and whose second one comes too late.
+//! A commit's first attempt is in an isolated leader's log, and its retry is stale.
 
 use std::pin::{Pin, pin};
 
@@ -6,7 +6,7 @@ use raft::ProposeError;
 use raft_state::{ControlCommand, ControlOutcome};
 use types::Revision;
 
-use crate::disk_fixture::{Cast, Room};
+use crate::disk_fixture::{DiskFixture, Topology};
 
 type Told = Result<ControlOutcome, ProposeError>;
 
@@ -33,7 +33,7 @@ async fn meanwhile<T>(
 
 /// What is told about a commit that another one was quicker than; the former leader is there again if it `returns`.
 async fn told(number: u64, returns: bool) -> Told {
-    let mut room = Room::of(Cast::PairWitness, number).await;
+    let mut room = DiskFixture::of(Topology::PairWitness, number).await;
     let (leader, other) = room.leader_and_other().await;
     let asker = room.cluster(other).clone();
     let base = room.revision(other);

@@ -1,4 +1,4 @@
-//! A member that was away gets a snapshot, on streams that break: nothing that arrived is sent again.
+//! A snapshot transfer resumes after broken streams without resending data.
 
 use proto::raft::SnapshotChunk;
 use raft::{Health, MemberRole};

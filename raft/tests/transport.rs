@@ -1,4 +1,4 @@
-//! Who may talk to whom: certificates, and members that are not what they say.
+//! Authentication of connections, including members that claim a false identity.
 
 use raft::TlsFiles;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};

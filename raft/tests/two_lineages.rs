@@ -1,4 +1,4 @@
-//! Both nodes went on alone, and the witness that returns hears both.
+//! Both nodes have forced quorum, and a returning witness reaches both.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A witness that remembers what no node has any more, because older disks came back.
+//! A witness has log entries that the nodes lost when they were restored from backups.
 
 use raft::Health;
 use types::NodeId;

@@ -1,5 +1,5 @@
-//! What goes to a witness beside a busy pair, counted message by message on virtual time: so few, and so
-//! small, that its links carry less than they may, whatever machine counts them.
+//! Counts the messages and bytes that a busy pair sends to its witness. Simulated time makes the
+//! result independent of the machine.
 
 use std::time::Duration;
 

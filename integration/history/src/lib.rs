@@ -1,14 +1,14 @@
-//! What clients asked of the configuration and what they were told, put to the proof afterwards.
+//! Checks a recorded history of configuration commits and reads for consistency.
 //!
 //! ```text
-//! asked ├─────── commit, base 4 ───────┤ told: 5        one order of all commits must explain every
-//!    asked ├── commit, base 4 ──┤ told: stale, 5          answer, each taking effect between question
-//!      asked ├── commit, base 5 ── … never told           and answer: `linearize`, over `register`
-//! asked ├─ read at a ─┤ 4   asked ├─ read at a ─┤ 5      no node goes back, none invents: `local_reads`
+//! call ├─────── commit, base 4 ───────┤ reply: 5      `linearize`, over `register`: one order of all
+//!   call ├── commit, base 4 ──┤ reply: stale, 5       commits must explain every reply
+//!     call ├── commit, base 5 ── … no reply
+//! call ├─ read at a ─┤ 4   call ├─ read at a ─┤ 5     `local_reads`: reads are valid and monotonic
 //! ```
 //!
-//! The checker believes nobody: it knows nothing of Raft, of nodes' logs or of who led, only what came
-//! out at the operators' end. It has no clock and no I/O, so whoever records a history can use it.
+//! The checker sees only client calls and replies, not Raft logs or leaders. It has no clock and no
+//! I/O, so any test that records a history can use it.
 
 mod linearize;
 mod local_reads;

@@ -1,8 +1,8 @@
-//! Is there one order of all calls that explains every answer? (Herlihy and Wing's linearizability.)
+//! Checks linearizability (Herlihy and Wing): one order of all calls must explain every reply.
 //!
-//! The search of Wing and Gong, with Lowe's memory: take any call that was asked before every other
-//! call's answer, let it take effect, go on from there; a point that was reached once is not searched
-//! again. A call without an answer may take effect at any time after it was asked, or never.
+//! The search is Wing and Gong's, with Lowe's memoization. It applies any call that began before
+//! every other call's reply, continues from there, and skips states already visited. A call without
+//! a reply may take effect at any time after it began, or never.
 
 use std::collections::BTreeSet;
 

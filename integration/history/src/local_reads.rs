@@ -1,6 +1,7 @@
-//! What nodes say of themselves. A node answers from what it has applied, so such a read may be late; what
-//! it may not be is ahead of everybody, of something that nobody proposed, or behind an earlier one of
-//! the same node in the same life.
+//! Checks reads that a node serves from its applied state.
+//!
+//! Such a read may be stale. It must not precede the proposal, return a value that was never
+//! proposed, or be older than an earlier read in the same incarnation of the node.
 
 use std::collections::BTreeMap;
 

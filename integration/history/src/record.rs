@@ -1,4 +1,4 @@
-//! A history, and the whole check of it.
+//! The recorded history and the entry point of the check.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,4 @@
-//! The register that the cluster claims to be: a number that each commit raises by one, if it is still
-//! what the commit was based on.
+//! The sequential model: a compare-and-set register whose revision each commit increments.
 
 use std::collections::BTreeMap;
 

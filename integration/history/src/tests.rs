@@ -1,4 +1,4 @@
-//! Histories that must be explained, and those that must be refused.
+//! Histories that the checker must accept or reject.
 
 use super::*;
 

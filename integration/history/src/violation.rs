@@ -1,4 +1,4 @@
-//! Why no register could have told a history.
+//! The consistency violations that the checker reports.
 
 use crate::record::{Commit, Moment, Read};
 

@@ -1,5 +1,5 @@
-//! The search against a naive one that tries every order of every choice, on histories small enough for
-//! that; and against histories that a true register has made.
+//! Compares the search with brute force on small histories, and runs it on histories of a correct
+//! register.
 
 #![expect(clippy::indexing_slicing, reason = "a test may fail where it stands")]
 

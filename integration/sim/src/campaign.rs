@@ -1,4 +1,4 @@
-//! Many seeds, on all processors.
+//! Runs many seeds in parallel on all processors.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,4 +1,5 @@
-//! The world's time: milliseconds since it began, the same for everybody but those whose clock jumps.
+//! Simulated time in milliseconds since the start of a run. Members share it unless a clock jump is
+//! injected.
 
 use core::fmt;
 use core::ops::{Add, AddAssign, Sub};

@@ -1,8 +1,7 @@
-//! A disk that keeps what was synced, forgets the rest in a crash, may be slow and may be full.
+//! A simulated disk that can be slow or full, and loses unsynced writes in a crash.
 //!
-//! A crash keeps some of the writes that were not synced, from the oldest on: that is what a store with
-//! a log may find on a disk. Each write is there whole or not at all, which is what such a store makes
-//! of a torn one.
+//! A crash keeps a prefix of the unsynced writes, and each write is atomic. A log-structured store
+//! behaves the same way after it discards a torn write.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -17,10 +16,10 @@ use crate::random::Random;
 
 /// The disk of one member; clones are the same disk, which outlives the member's lives.
 #[derive(Clone, Debug)]
-pub struct Disk(Arc<Mutex<Platter>>);
+pub struct Disk(Arc<Mutex<DiskContent>>);
 
 #[derive(Debug)]
-struct Platter {
+struct DiskContent {
     /// What is there after a crash, whatever happens.
     durable: BTreeMap<Key, Vec<u8>>,
     /// What a reader sees.
@@ -50,7 +49,7 @@ const LATENCY: (Millis, Millis) = (Millis(0), Millis(3));
 impl Disk {
     /// An empty disk.
     pub fn new(random: Random) -> Self {
-        Self(Arc::new(Mutex::new(Platter {
+        Self(Arc::new(Mutex::new(DiskContent {
             durable: BTreeMap::new(),
             seen: BTreeMap::new(),
             unsynced: VecDeque::new(),
@@ -187,7 +186,7 @@ pub(crate) fn contains(haystack: &[u8], needle: &[u8]) -> bool {
         .any(|window| window == needle)
 }
 
-impl Platter {
+impl DiskContent {
     fn clear(&mut self) {
         self.unsynced.clear();
         self.durable.clear();

@@ -1,16 +1,18 @@
-//! Whole clusters on one thread: virtual clock, virtual network, virtual disks, real agreement.
+//! Deterministic cluster simulator: the real consensus code on one thread, with simulated clock,
+//! network and disks.
 //!
 //! ```text
-//!   seed ─► world ─┬─ members   the product's own groups, each on a runtime whose time stands still
-//!                  ├─ network   delay, loss, duplicates, partitions; the product's own messages
-//!                  ├─ disks     keep what was synced, are slow, are full
-//!                  ├─ fault     what goes wrong when
-//!                  ├─ policy    may a node go on alone? the product's own, on simulated evidence
+//!   seed ─► world ─┬─ members   the Raft groups, each member on a paused runtime
+//!                  ├─ network   delay, loss, duplication, partitions
+//!                  ├─ disks     lost unsynced writes, latency, no space
+//!                  ├─ fault     the fault schedule
+//!                  ├─ policy    the forced-quorum policy, on simulated inputs
 //!                  ├─ workload  commits, roles, port blocks, sessions
-//!                  └─ invariant what must hold, one a file
+//!                  └─ invariant the checks
 //! ```
-//! One seed is one history, down to the byte: [`run`] with a kept [`Trace`] shows it again.
-//! [`campaign`] runs many seeds on all processors, and [`shrink()`] finds the faults that a failure takes.
+//!
+//! A seed determines a run exactly: [`run`] replays it with a [`Trace`]. [`campaign`] runs many
+//! seeds in parallel, and [`shrink()`] minimizes the faults of a failing run.
 
 pub mod campaign;
 pub mod clock;
@@ -34,5 +36,5 @@ pub use seeds::{BeyondLastSeed, Seeds};
 pub use shrink::{Shrunk, shrink};
 pub use topology::{Topology, UnknownTopology};
 pub use trace::Trace;
-pub use workload::{Opened, Request, RequestId, Told};
+pub use workload::{Opened, Request, RequestId, RequestOutcome};
 pub use world::{Run, Violation, run, run_plain, run_with};

@@ -1,7 +1,7 @@
-//! One member: a disk that stays, and lives that come and go.
+//! A simulated member: a persistent disk and a sequence of processes.
 //!
-//! A life is a tokio runtime of its own on the world's thread, whose time stands still unless the world
-//! moves it. Dropping it is what a power cut is; not moving it is a machine that hangs.
+//! Each process is a tokio runtime with paused time, on the simulator's thread. Dropping it
+//! simulates power loss; not advancing it simulates a hang.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use proto::raft::{HelloReply, HelloRequest};
 use raft::seam::{
-    Content, Place, Probe, Server, Surroundings, View, free_blocks, let_go, start_in,
+    Content, Environment, Place, Probe, Server, View, free_blocks, remove_leaving, start_in,
 };
 use raft::{Cluster, ClusterPlan, Limits, Listen, MemberKind, StartError, Timing};
 use raft_state::{ControlState, Incarnation};
@@ -19,11 +19,11 @@ use types::{Edition, Instant, NodeId};
 use crate::clock::{DAWN_UNIX_NS, Millis};
 use crate::disk::Disk;
 use crate::invariant::Sessions;
-use crate::network::{Body, Inflows, Letter, Outbox, Part, Post, Question};
+use crate::network::{Body, Envelope, Inflows, Outbox, Part, Question, SimTransport};
 use crate::topology::Topology;
 
 /// For everything to end that is asked to.
-const PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
+const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// A witness that answers so soon is as good as beside the nodes.
 pub(crate) const NEAR: Millis = Millis(20);
@@ -46,9 +46,9 @@ pub(crate) struct Heard {
     pub(crate) silence: bool,
 }
 
-/// What all members of a run have in common.
+/// The settings that all members of a run share.
 #[derive(Clone, Debug)]
-pub(crate) struct Habits {
+pub(crate) struct MemberSettings {
     pub(crate) topology: Topology,
     pub(crate) timing: Timing,
     pub(crate) limits: Limits,
@@ -84,7 +84,7 @@ pub(crate) struct Member {
     /// Kept as the cluster has agreed on it, while the member is in it.
     pub(crate) list: List,
     pub(crate) disk: Disk,
-    pub(crate) life: Option<Life>,
+    pub(crate) life: Option<Process>,
     /// How many lives there were, this one included.
     pub(crate) lives: u32,
 }
@@ -95,8 +95,8 @@ impl fmt::Debug for Member {
     }
 }
 
-/// A member between its start and its crash.
-pub(crate) struct Life {
+/// A member from its start until it stops.
+pub(crate) struct Process {
     pub(crate) cluster: Cluster,
     server: Server,
     clock: Clock,
@@ -107,7 +107,7 @@ pub(crate) struct Life {
     /// It is not moved until then.
     pub(crate) stalled_until: Option<Millis>,
     inflows: Inflows,
-    notebook: Arc<Notebook>,
+    notebook: Arc<Recorder>,
     // In this order: tasks go before what they use.
     runtime: tokio::runtime::Runtime,
     subsystem: Subsystem,
@@ -129,9 +129,9 @@ pub(crate) enum State {
 }
 
 #[derive(Debug, Default)]
-struct Notebook(Mutex<Vec<Seen>>);
+struct Recorder(Mutex<Vec<Seen>>);
 
-impl Probe for Notebook {
+impl Probe for Recorder {
     fn applied(&self, place: Place, content: Content, state: View<'_>) {
         let state = match state {
             View::Control(state) => State::Control(Box::new(state.clone())),
@@ -160,23 +160,23 @@ impl Member {
     /// Begins a new life with what is on the disk.
     pub(crate) fn start(
         &mut self,
-        habits: &Habits,
+        habits: &MemberSettings,
         heard: Heard,
         now: Millis,
         outbox: &Arc<Mutex<Outbox>>,
-    ) -> Result<(), BirthError> {
+    ) -> Result<(), BootError> {
         self.lives += 1;
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_time()
             .start_paused(true)
             .build()
-            .map_err(BirthError::Runtime)?;
-        let notebook = Arc::<Notebook>::default();
+            .map_err(BootError::Runtime)?;
+        let notebook = Arc::<Recorder>::default();
         let incarnation = Incarnation(self.lives * BETWEEN_LIVES);
         // What two lack the other one has, since both agree: except what one agreed on with itself.
         let believed = self.list.members.len() <= 2;
         let follows = self.disk.begin(incarnation, heard.in_force, believed);
-        let surroundings = Surroundings {
+        let surroundings = Environment {
             plan: self.plan(habits),
             incarnation,
             follows,
@@ -188,17 +188,17 @@ impl Member {
                 Clock::start_at(self.wall_clock(now))
             },
             store: self.disk.clone(),
-            transport: Arc::new(Post {
+            transport: Arc::new(SimTransport {
                 me: self.id,
                 outbox: Arc::clone(outbox),
                 streams: habits.streams,
             }),
-            probe: Some(Arc::<Notebook>::clone(&notebook) as Arc<dyn Probe>),
+            probe: Some(Arc::<Recorder>::clone(&notebook) as Arc<dyn Probe>),
         };
         let clock = surroundings.clock;
         let mut subsystem = Subsystem::default();
         let (cluster, server) = runtime.block_on(start_in(surroundings, &mut subsystem))?;
-        self.life = Some(Life {
+        self.life = Some(Process {
             cluster,
             server,
             clock,
@@ -219,7 +219,7 @@ impl Member {
             life.spawn(async move {
                 loop {
                     tokio::time::sleep(HOUSEKEEPING).await;
-                    let_go(&cluster.control, &cluster.state).await;
+                    remove_leaving(&cluster.control, &cluster.state).await;
                     free_blocks(&cluster.control).await;
                 }
             });
@@ -235,7 +235,7 @@ impl Member {
         DAWN_UNIX_NS + now.0 * 1_000_000 + wrong * TEN_MINUTES - 3 * TEN_MINUTES
     }
 
-    fn plan(&self, habits: &Habits) -> ClusterPlan {
+    fn plan(&self, habits: &MemberSettings) -> ClusterPlan {
         ClusterPlan {
             cluster_id: CLUSTER.to_owned(),
             me: self.id,
@@ -271,23 +271,23 @@ impl Member {
     /// Ends the life in order. Returns how many writes the disk has lost: none was promised to be there.
     pub(crate) fn stop(&mut self) -> usize {
         if let Some(life) = self.life.take() {
-            let Life {
+            let Process {
                 runtime, subsystem, ..
             } = life;
             // The member's own time goes on by itself until everything has ended.
-            runtime.block_on(subsystem.stop(PATIENCE));
+            runtime.block_on(subsystem.stop(TIMEOUT));
         }
         self.disk.crash()
     }
 
     /// The life, if there is one that is not stalled.
-    pub(crate) fn awake(&mut self) -> Option<&mut Life> {
+    pub(crate) fn awake(&mut self) -> Option<&mut Process> {
         let life = self.life.as_mut();
         life.filter(|life| life.stalled_until.is_none())
     }
 }
 
-impl Life {
+impl Process {
     /// Moves the member on by `step`.
     pub(crate) fn run(&mut self, step: Millis, now: Millis) {
         self.moved_at = now;
@@ -306,7 +306,7 @@ impl Life {
     pub(crate) fn deliver(
         &self,
         question: Question,
-        mut envelope: Letter,
+        mut envelope: Envelope,
         outbox: &Arc<Mutex<Outbox>>,
     ) {
         let (server, outbox) = (self.server.clone(), Arc::clone(outbox));
@@ -317,7 +317,7 @@ impl Life {
     }
 
     /// Hands a part of a stream over; replies go back through `outbox` in the given envelope.
-    pub(crate) fn flow(&mut self, part: Part, envelope: Letter, outbox: &Arc<Mutex<Outbox>>) {
+    pub(crate) fn flow(&mut self, part: Part, envelope: Envelope, outbox: &Arc<Mutex<Outbox>>) {
         let begun = self.inflows.arrived(part, envelope, &self.server, outbox);
         if let Some(begun) = begun {
             self.spawn(begun);
@@ -357,9 +357,9 @@ impl Life {
     }
 }
 
-/// Why a life did not begin.
+/// The reason why a member did not start.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum BirthError {
+pub(crate) enum BootError {
     #[error("no runtime")]
     Runtime(#[source] std::io::Error),
     #[error(transparent)]

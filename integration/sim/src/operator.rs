@@ -1,13 +1,11 @@
-//! What people and policies do about what they see: here a run's operator acts.
-//!
-//! Somebody starts a member again whose group has ended. Policies that let a node go on alone give their
-//! orders here, too.
+//! The simulated operator: restarts members whose group stopped, and issues the policy's
+//! forced-quorum requests.
 
 use raft::Health;
 use types::NodeId;
 
 use crate::clock::Millis;
-use crate::member::{Life, Member};
+use crate::member::{Member, Process};
 
 /// What the operator wants done.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -48,7 +46,7 @@ impl Operator {
 }
 
 /// Why a group has ended in this life, if one has.
-pub(crate) fn ended(life: &Life) -> Option<String> {
+pub(crate) fn ended(life: &Process) -> Option<String> {
     life.look(|cluster| {
         [cluster.control.status(), cluster.state.status()]
             .into_iter()

@@ -1,10 +1,9 @@
-//! What a node concludes when it is alone: the product's own policy, looking at a simulated site.
+//! Runs the real forced-quorum policy on simulated inputs.
 //!
 //! ```text
-//!   network: is the HA link open? ──┐
-//!   site: are adverts heard, do     ├──► ha::survivor::Survivor ──► go on alone
-//!         anchors answer?           │
-//!   member: is there a quorum? ─────┘
+//!   network: HA link state ──────────────┐
+//!   site: advertisements, tie-breakers ──┼──► ha::survivor ──► force quorum
+//!   member: quorum state ────────────────┘
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! Everything that chance decides in a run: a few streams, all from one seed.
+//! The random number streams of a run, all derived from one seed.
 
 /// A stream of random numbers (`SplitMix64`); the same seed gives the same stream for ever.
 #[derive(Clone, Debug)]

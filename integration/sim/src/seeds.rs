@@ -1,4 +1,4 @@
-//! The seeds of a campaign: consecutive numbers, each with a run of its own.
+//! The range of seeds of a campaign.
 
 /// Consecutive seeds that are all there.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

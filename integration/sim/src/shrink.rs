@@ -1,4 +1,4 @@
-//! Of the faults of a run that went wrong, those without which it does not.
+//! Reduces the faults of a failing run to those that the failure needs.
 
 use crate::clock::Millis;
 use crate::fault::Fault;

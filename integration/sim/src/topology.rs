@@ -1,4 +1,4 @@
-//! The shapes of cluster that are tried.
+//! The simulated cluster topologies.
 
 use core::fmt;
 use core::str::FromStr;
@@ -23,7 +23,9 @@ pub enum Topology {
 
 /// A word that names no topology.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
-#[error("unknown topology {0}: use pair-witness, pair, pair-survivor, witness-survivor or exchange")]
+#[error(
+    "unknown topology {0}: use pair-witness, pair, pair-survivor, witness-survivor or exchange"
+)]
 pub struct UnknownTopology(String);
 
 impl Topology {

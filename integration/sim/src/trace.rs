@@ -1,4 +1,4 @@
-//! What happened, line by line: for whoever looks into a failure, and to prove that a run repeats.
+//! The event log of a run, for debugging and for checking determinism.
 
 use crate::clock::Millis;
 

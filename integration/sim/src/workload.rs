@@ -1,4 +1,4 @@
-//! What nodes want of the cluster during a run, and what they were told.
+//! Generates the nodes' requests and records their outcomes.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -46,9 +46,9 @@ pub struct Request {
     pub command: ControlCommand,
 }
 
-/// What a node was told.
+/// The outcome that a node received.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum Told {
+pub enum RequestOutcome {
     /// This is what became of it.
     Outcome(ControlOutcome),
     /// It may still become something.
@@ -57,7 +57,7 @@ pub enum Told {
     Nothing,
 }
 
-impl From<Result<ControlOutcome, ProposeError>> for Told {
+impl From<Result<ControlOutcome, ProposeError>> for RequestOutcome {
     fn from(result: Result<ControlOutcome, ProposeError>) -> Self {
         match result {
             Ok(outcome) => Self::Outcome(outcome),
@@ -124,7 +124,7 @@ pub(crate) struct Workload {
     /// Sessions that were accepted for publication.
     pub(crate) opened: Vec<Opened>,
     /// Requests that were answered since somebody looked.
-    pub(crate) answered: Arc<Mutex<Vec<(RequestId, Told)>>>,
+    pub(crate) answered: Arc<Mutex<Vec<(RequestId, RequestOutcome)>>>,
 }
 
 impl Workload {

@@ -1,7 +1,7 @@
-//! Each mistake that somebody could make is caught: those that chance finds within 500 seeds of one topology or another, the
-//! rare ones by the seed that found them first.
+//! Checks that the simulator detects each planted bug, within 500 seeds of a topology or with a
+//! known seed for rare ones.
 //!
-//! They take minutes, so they belong to the full tier: `.ci/run mutants`.
+//! These tests take minutes and belong to the full tier: `.ci/run mutants`.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;

@@ -1,4 +1,4 @@
-//! Runs repeat, and some of each topology find nothing wrong.
+//! Checks that runs are deterministic, and that some seeds of each topology pass.
 
 use sim::campaign::{Campaign, StopAt};
 use sim::{Seeds, Topology, Trace};

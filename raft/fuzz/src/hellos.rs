@@ -1,5 +1,4 @@
-//! Greetings to a member that holds something: a true one, changed. Whatever is asked, nothing changes, and nobody
-//! but a member of this cluster learns anything.
+//! Fuzzes hello requests. None may change state or disclose information to a non-member.
 
 use std::cell::RefCell;
 
@@ -8,20 +7,20 @@ use proto::raft::HelloRequest;
 use raft::seam::{Failure, PROTOCOL};
 
 use super::input::Input;
-use crate::bad::Stage;
+use crate::bad::RpcFixture;
 use crate::memory::{A, B, W};
 
 /// Of one input.
 const MOST: usize = 6;
 
 thread_local! {
-    static STAGE: RefCell<Option<Stage>> = const { RefCell::new(None) };
+    static STAGE: RefCell<Option<RpcFixture>> = const { RefCell::new(None) };
 }
 
 /// One input.
 pub fn run(data: &[u8]) {
     STAGE.with_borrow_mut(|slot| {
-        let stage = slot.get_or_insert_with(Stage::new);
+        let stage = slot.get_or_insert_with(RpcFixture::new);
         let mut input = Input(data);
         for _ in 0..MOST {
             if input.is_empty() {
@@ -32,7 +31,7 @@ pub fn run(data: &[u8]) {
     });
 }
 
-fn greet(stage: &Stage, input: &mut Input<'_>) {
+fn greet(stage: &RpcFixture, input: &mut Input<'_>) {
     let how = input.byte();
     let members = [A, B, W];
     let to = members[usize::from(how & 3) % 3];

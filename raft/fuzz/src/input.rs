@@ -1,4 +1,4 @@
-//! The bytes of one input, taken from the front; what is missing is zero.
+//! Reads values from the front of a fuzz input, padded with zeros.
 
 /// What is left of an input.
 pub(crate) struct Input<'a>(pub(crate) &'a [u8]);

@@ -1,5 +1,5 @@
-//! Questions to become a member, or for a certificate: true ones, changed. Who is refused changes nothing;
-//! who is taken in has the secret, the key and the name.
+//! Fuzzes join and certificate requests. A rejected one changes nothing; an accepted one has the
+//! right secret, key and name.
 
 use std::cell::RefCell;
 
@@ -8,17 +8,17 @@ use proto::raft::{JoinRequest, RenewRequest};
 use types::NodeId;
 
 use super::input::Input;
-use crate::bad::join_fixture::{Hall, NAME};
+use crate::bad::join_fixture::{JoinFixture, NAME};
 
 thread_local! {
     /// Made once: who was taken in may ask again.
-    static HALL: RefCell<Option<Hall>> = const { RefCell::new(None) };
+    static HALL: RefCell<Option<JoinFixture>> = const { RefCell::new(None) };
 }
 
 /// One input.
 pub fn run(data: &[u8]) {
     HALL.with_borrow_mut(|slot| {
-        let hall = slot.get_or_insert_with(Hall::new);
+        let hall = slot.get_or_insert_with(JoinFixture::new);
         let mut input = Input(data);
         let how = input.byte();
         let changed = if how & 1 == 0 {
@@ -33,7 +33,7 @@ pub fn run(data: &[u8]) {
 }
 
 /// Whether somebody was taken in.
-fn joins(hall: &Hall, how: u8, input: &mut Input<'_>) -> bool {
+fn joins(hall: &JoinFixture, how: u8, input: &mut Input<'_>) -> bool {
     let base = if how & 2 == 0 {
         &hall.honest
     } else {
@@ -96,7 +96,7 @@ fn joins(hall: &Hall, how: u8, input: &mut Input<'_>) -> bool {
 }
 
 /// Whether a certificate was given.
-fn renews(hall: &Hall, how: u8, input: &mut Input<'_>) -> bool {
+fn renews(hall: &JoinFixture, how: u8, input: &mut Input<'_>) -> bool {
     let mut question = hall.renewal.clone();
     match input.byte() % 4 {
         0 => question.cluster_id = String::from_utf8_lossy(&input.bytes()).into_owned(),

@@ -1,5 +1,5 @@
-//! What one node tells the other of itself, as a node reads it: a true report, changed, or noise. What is
-//! understood is said again in the same bytes, and is judged like any other, whatever figures it holds.
+//! Fuzzes peer status messages. One that decodes must re-encode to the same bytes and be safe to
+//! evaluate.
 
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
-//! Questions to a member that holds something: recorded ones of true members, changed, sealed anew or not,
-//! alone or on a stream. A refused one changes nothing; one that is taken changes only what its sender may.
+//! Fuzzes recorded Raft RPCs, unary and streamed, with and without a valid checksum.
+//!
+//! A rejected RPC changes nothing. An accepted one changes only what its sender may change.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -10,12 +11,12 @@ use raft::seam::Failure;
 use types::NodeId;
 
 use super::input::Input;
-use crate::bad::{GroupLook, Look, Stage};
+use crate::bad::{Observed, ObservedGroup, RpcFixture};
 use crate::memory::{A, B, W, mirror};
 
 /// Of one input.
 const MOST: usize = 6;
-/// A term may rise so far at once; see `sieve`.
+/// A term may rise so far at once; see `protocol::validate_request`.
 const LEAP: u64 = 1 << 32;
 
 thread_local! {
@@ -24,13 +25,13 @@ thread_local! {
 }
 
 struct Play {
-    stage: Stage,
+    stage: RpcFixture,
     letters: Vec<(NodeId, Request)>,
 }
 
 impl Play {
     fn new() -> Self {
-        let stage = Stage::new();
+        let stage = RpcFixture::new();
         let letters = stage.letters();
         Self { stage, letters }
     }
@@ -153,7 +154,7 @@ fn is_of_witness(header: &Header) -> bool {
 }
 
 /// Whether a question that was taken may lead from `before` to `after`.
-fn may_follow(request: &Request, before: &Look, after: &Look) {
+fn may_follow(request: &Request, before: &Observed, after: &Observed) {
     let group = request.header.as_ref().unwrap().group;
     let (touched, other) = if group == 1 {
         (
@@ -180,7 +181,7 @@ fn may_follow(request: &Request, before: &Look, after: &Look) {
     );
     assert!(after.applied >= before.applied, "{request:?}: {after:?}");
     assert_eq!(after.generation, before.generation, "{request:?}");
-    let same = |of: fn(&GroupLook) -> String| of(before) == of(after);
+    let same = |of: fn(&ObservedGroup) -> String| of(before) == of(after);
     let agreed = same(|look| format!("{:?} {:?}", look.checksum, look.members));
     match request.kind() {
         // A leader's entries, a proposal, a newcomer: these are agreed on, and counted.

@@ -1,5 +1,5 @@
-//! Snapshots to a member that holds something: a true description and true pieces, changed and sealed anew
-//! or not. A refused one changes nothing, and of an old one that is taken nothing is kept either.
+//! Fuzzes snapshot transfers, with and without valid checksums. Rejected and obsolete snapshots
+//! change nothing.
 
 use std::cell::RefCell;
 
@@ -9,19 +9,19 @@ use raft::seam::Failure;
 use types::NodeId;
 
 use super::input::Input;
-use crate::bad::{FOLLOWER, Stage};
+use crate::bad::{FOLLOWER, RpcFixture};
 use crate::memory::W;
 use crate::memory::mirror::{chunk, labelled};
 
 thread_local! {
     /// Made once, and anew when a leader was allowed to change it.
-    static STAGE: RefCell<Option<Stage>> = const { RefCell::new(None) };
+    static STAGE: RefCell<Option<RpcFixture>> = const { RefCell::new(None) };
 }
 
 /// One input.
 pub fn run(data: &[u8]) {
     STAGE.with_borrow_mut(|slot| {
-        let stage = slot.get_or_insert_with(Stage::new);
+        let stage = slot.get_or_insert_with(RpcFixture::new);
         let mut input = Input(data);
         let how = input.byte();
         let victim = if how & 1 == 0 { FOLLOWER } else { W };
@@ -70,7 +70,7 @@ pub fn run(data: &[u8]) {
 }
 
 fn parcel(
-    stage: &Stage,
+    stage: &RpcFixture,
     (victim, group): (NodeId, u32),
     how: u8,
     input: &mut Input<'_>,

@@ -1,6 +1,7 @@
-//! The question "may I give way to you?" to a member that leads: a true one, changed, from a member or in the
-//! name of another. The one that is asked goes on as it was, unless it answers that the other one stands higher:
-//! that takes another lineage than its own, of a member that speaks for itself.
+//! Fuzzes yield requests to a leader, including forged senders.
+//!
+//! The leader is unaffected unless it replies that the sender ranks higher, which requires a
+//! genuine sender in another lineage.
 
 use std::cell::RefCell;
 
@@ -11,25 +12,25 @@ use raft_state::{ControlLineage, Standing};
 use types::Name;
 
 use super::input::Input;
-use crate::bad::{FOLLOWER, LEADER, Stage};
+use crate::bad::{FOLLOWER, LEADER, RpcFixture};
 use crate::memory::mirror;
 
 thread_local! {
     /// Made once, and anew when somebody stood higher.
-    static STAGE: RefCell<Option<Stage>> = const { RefCell::new(None) };
+    static STAGE: RefCell<Option<RpcFixture>> = const { RefCell::new(None) };
 }
 
 /// One input.
 pub fn run(data: &[u8]) {
     STAGE.with_borrow_mut(|slot| {
-        if ask(slot.get_or_insert_with(Stage::new), &mut Input(data)) {
+        if ask(slot.get_or_insert_with(RpcFixture::new), &mut Input(data)) {
             *slot = None;
         }
     });
 }
 
 /// Asks, and checks what became of it. Whether the one that was asked may give way now.
-fn ask(stage: &Stage, input: &mut Input<'_>) -> bool {
+fn ask(stage: &RpcFixture, input: &mut Input<'_>) -> bool {
     let how = input.byte();
     let mut header = stage.header_between(FOLLOWER, LEADER, 1);
     let mut question = Question {

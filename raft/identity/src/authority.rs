@@ -1,4 +1,5 @@
-//! The cluster's own certificate authority: made by `init`, held by every node, by no witness.
+//! The cluster's certificate authority (CA). `init` creates it; nodes hold its key, witnesses do
+//! not.
 
 use core::fmt;
 use core::time::Duration;

@@ -1,4 +1,4 @@
-//! One certificate: its bytes, its fingerprint, its dates, and whose it is.
+//! An X.509 certificate with its fingerprint, validity period and subject.
 
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;

@@ -1,7 +1,7 @@
-//! What a member shows and what it believes, as configurations of rustls.
+//! Builds rustls configurations from a member's certificate, key and trusted CA.
 //!
-//! Both are immutable: new credentials make new configurations, which new connections use, while old
-//! connections go on with the old ones.
+//! The configurations are immutable. After a renewal, new connections use new ones and existing
+//! connections keep the old.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! SHA-256 and the system's randomness: the only two things that everything here needs.
+//! SHA-256 and system random numbers.
 
 use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};

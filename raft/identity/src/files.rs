@@ -1,4 +1,4 @@
-//! Files that nobody else may read, replaced whole or not at all.
+//! Reads and atomically replaces files with restricted permissions.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -104,7 +104,9 @@ pub fn bytes(path: &Path) -> io::Result<Vec<u8>> {
         return Err(io::ErrorKind::IsADirectory.into());
     }
     if !found.is_file() {
-        return Err(io::Error::other("it is a pipe or a device, not a regular file"));
+        return Err(io::Error::other(
+            "it is a pipe or a device, not a regular file",
+        ));
     }
     if found.len() > MOST_BYTES {
         return Err(io::ErrorKind::FileTooLarge.into());

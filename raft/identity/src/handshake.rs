@@ -1,4 +1,4 @@
-//! The one handshake in which the other side's authority is not known yet, but its fingerprint is.
+//! TLS verification for joining, when the client knows only the fingerprint of the cluster's CA.
 
 use std::sync::Arc;
 

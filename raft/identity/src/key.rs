@@ -1,8 +1,8 @@
-//! A member's private key, and the request by which it asks for a certificate.
+//! A member's private key and its certificate request.
 //!
-//! The request is smaller than PKCS #10 on purpose: whoever has a token but no certificate yet may
-//! send one, so there is as little to parse as possible. It is a public key and a proof that the
-//! sender holds the private half, made for one name in one cluster.
+//! Clients without a certificate can send a request, so the format is smaller than PKCS #10 to
+//! minimize parsing. It holds a public key and a proof of possession, bound to one name in one
+//! cluster.
 
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData, SignatureAlgorithm, SigningKey};
 use ring::signature::{ECDSA_P256_SHA256_ASN1, UnparsedPublicKey};

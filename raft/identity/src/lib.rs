@@ -1,12 +1,14 @@
-//! Who is a member: the cluster's authority, members' certificates, and tokens to become one.
+//! Member identity: the cluster CA, member certificates and join tokens.
 //!
 //! ```text
 //!   Authority ──sign(Request, Subject)──► Certificate ─┐
 //!   MemberKey ──request(Subject)──► Request            ├─► Credentials ──► rustls configurations
 //!   MemberKey ─────────────────────────────────────────┘
-//!   Token: what a newcomer must know to trust the cluster, and to be trusted once
+//!   Token: authenticates the cluster to a joining member, and that member to the cluster once
 //! ```
-//! No sockets and no clock here: time comes as seconds of Unix time. Only [`files`] touches a disk.
+//!
+//! The crate has no sockets and no clock; callers pass Unix seconds. Only [`files`] accesses the
+//! disk.
 
 mod authority;
 pub mod backup;

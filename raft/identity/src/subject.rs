@@ -1,4 +1,4 @@
-//! Whom a certificate is for: a member of one cluster, by names that TLS can compare.
+//! Certificate subjects: member and cluster names in a form that TLS can verify.
 
 use core::fmt;
 

@@ -1,9 +1,8 @@
-//! The one-time token by which a machine becomes a member.
+//! The one-time join token.
 //!
-//! It carries all that the newcomer must know: where a member is reached, by which authority to know
-//! it, and a secret that the cluster takes once. It is text for a terminal: `tandem1`, then RFC 4648
-//! base32 in lower case, the last four bytes of which are a checksum over the others. The cluster
-//! keeps the secret's hash alone, so that nobody who reads its state can join with it.
+//! A token holds a member's addresses, the CA fingerprint and a single-use secret. Its text form is
+//! `tandem1` followed by lower-case RFC 4648 base32; the last four bytes are a checksum. The
+//! cluster stores only the secret's hash, so reading its state does not allow a join.
 
 use core::fmt;
 use std::net::SocketAddr;

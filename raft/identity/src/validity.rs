@@ -1,7 +1,5 @@
-//! From when until when a certificate is valid, read out of its DER.
-//!
-//! The only two fields that no library here tells: certificates are checked by rustls, which says
-//! "expired" but not when. RFC 5280 §4.1 fixes the way to them.
+//! The validity period of a certificate (RFC 5280 §4.1.2.5). rustls checks it but does not expose
+//! it.
 
 use std::time::Duration;
 
@@ -62,10 +60,14 @@ mod tests {
             ((1969, 12, 31), 86_399, None),
         ] {
             let mut params = rcgen::CertificateParams::default();
-            params.not_before = rcgen::date_time_ymd(year, month, day) + Duration::from_secs(seconds);
+            params.not_before =
+                rcgen::date_time_ymd(year, month, day) + Duration::from_secs(seconds);
             params.not_after = params.not_before + Duration::from_secs(1);
             let certificate = params.self_signed(&key).unwrap();
-            let expected = expected.map(|from| Validity { from, until: from + 1 });
+            let expected = expected.map(|from| Validity {
+                from,
+                until: from + 1,
+            });
             assert_eq!(Validity::read(certificate.der()), expected, "{year}");
         }
     }

@@ -1,8 +1,7 @@
-//! A leader that is obeyed and agrees on nothing, as it sees itself and as its followers see it.
+//! Detects a leader that is acknowledged but commits nothing, on the leader and on its followers.
 //!
-//! Heartbeats carry no entries: members that refuse a leader's entries, because what they have agreed on is
-//! something else, acknowledge its heartbeats all the same. What shows is that entries wait and none of them is
-//! agreed on any more.
+//! Heartbeats carry no entries, so members that reject conflicting entries still acknowledge them.
+//! The symptom is pending entries with a commit index that does not advance.
 
 use core::time::Duration;
 
@@ -11,14 +10,14 @@ use types::Instant;
 /// Longer than any disk or election takes that an operator need not hear of.
 const TOO_LONG: Duration = Duration::from_secs(5);
 
-/// Since when entries have been waiting while nothing was agreed on.
+/// Measures how long entries have been pending without a commit.
 #[derive(Debug, Default)]
-pub(crate) struct Standstill {
+pub(crate) struct CommitStall {
     applied: Option<u64>,
     since: Option<Instant>,
 }
 
-impl Standstill {
+impl CommitStall {
     /// Whether it lasts too long, with entries up to `last` and those up to `applied` agreed on. Asked now and
     /// then.
     pub(crate) fn lasts(&mut self, last: Option<u64>, applied: Option<u64>, now: Instant) -> bool {
@@ -40,7 +39,7 @@ mod tests {
 
     #[test]
     fn entries_that_wait_for_too_long_while_nothing_is_agreed_on() {
-        let mut standstill = Standstill::default();
+        let mut standstill = CommitStall::default();
         let mut lasts = |last, applied, second| {
             let now = Instant::START + Duration::from_secs(second);
             standstill.lasts(Some(last), Some(applied), now)

@@ -1,4 +1,4 @@
-//! Settings of the consensus library for each group.
+//! The openraft settings of each group.
 
 use std::time::Duration;
 

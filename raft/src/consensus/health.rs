@@ -1,4 +1,4 @@
-//! x
+//! The health of a group on this member.
 
 /// Whether a group runs on this member.
 #[derive(Clone, Debug, Eq, PartialEq)]

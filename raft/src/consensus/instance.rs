@@ -1,4 +1,4 @@
-//! One instance of the consensus, as long as it runs.
+//! One running openraft instance.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,15 +11,15 @@ use runtime::Clock;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock, RwLockReadGuard};
 use types::NodeId;
 
-use super::commit_stall::Standstill;
+use super::commit_stall::CommitStall;
 use super::config::config_of;
-use super::log_conflict::Contradiction;
+use super::log_conflict::LogConflict;
 use crate::group::{Group, LogId, MemberId, StoredMembership, Vote, voters_for_good};
 use crate::network::Clients;
 use crate::peers::local::Local;
 use crate::store::{Consensus, LogStore, Machine};
 
-/// See [`Contradiction`].
+/// See [`LogConflict`].
 const CONTRADICTED: &str = "the leader's log conflicts with entries committed here: one of the stores was restored from \
  a backup. This member rejects the leader, and commits stop until an operator chooses a side. \
  Next: run 'tandem request cluster force-quorum --force' on the node with the correct data. \
@@ -42,8 +42,8 @@ pub(crate) struct Running<G: Group> {
     pub(crate) began_with_content: bool,
     pub(crate) clock: Clock,
     /// Whether somebody leads with something else than what was agreed on here.
-    pub(crate) contradiction: Arc<Mutex<Contradiction<Vote<G>>>>,
-    pub(crate) standstill: Arc<Mutex<Standstill>>,
+    pub(crate) contradiction: Arc<Mutex<LogConflict<Vote<G>>>>,
+    pub(crate) standstill: Arc<Mutex<CommitStall>>,
 }
 
 /// Where proposals enter; whoever closes it waits until those that are under way have their answers.

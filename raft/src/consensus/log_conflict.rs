@@ -1,8 +1,8 @@
-//! A leader who has something else in its log than what was agreed on here.
+//! Detects a leader whose log conflicts with locally committed entries.
 //!
-//! That can only be if a member has forgotten what it had acknowledged, and heard of it from nobody: an older
-//! disk came back. What it sends is refused, as any bad message is. One such message says no more than that it
-//! was bad; from a leader who repeats it nothing can be agreed on here, however often it is heard.
+//! This happens only after an undetected restore from backup, when a member has lost entries that
+//! it acknowledged. Conflicting messages are rejected. A single one counts only as a bad message;
+//! if the leader repeats it, nothing from that leader can commit here.
 
 use core::time::Duration;
 
@@ -13,33 +13,33 @@ const MEANS_IT: Duration = Duration::from_secs(2);
 /// Leaders try again sooner than that.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// Who contradicted last, by which vote, and since when.
+/// The last leader whose log conflicted, with its vote and the start time.
 #[derive(Debug)]
-pub(crate) struct Contradiction<V> {
-    said: Option<Said<V>>,
+pub(crate) struct LogConflict<V> {
+    said: Option<Conflict<V>>,
 }
 
 #[derive(Debug)]
-struct Said<V> {
+struct Conflict<V> {
     vote: V,
     first: Instant,
     last: Instant,
 }
 
-impl<V> Default for Contradiction<V> {
+impl<V> Default for LogConflict<V> {
     fn default() -> Self {
         Self { said: None }
     }
 }
 
-impl<V: PartialEq> Contradiction<V> {
+impl<V: PartialEq> LogConflict<V> {
     /// The leader by `vote` has just contradicted. Returns whether that is news.
     pub(crate) fn note(&mut self, vote: V, now: Instant) -> bool {
         let known = self.said.take();
         let known = known.filter(|said| said.vote == vote);
         let is_news = known.is_none();
         let goes_on = known.filter(|said| now.saturating_since(said.last) < PAUSE);
-        self.said = Some(Said {
+        self.said = Some(Conflict {
             vote,
             first: goes_on.map_or(now, |said| said.first),
             last: now,
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn a_leader_that_repeats_it_means_it_until_it_stops() {
-        let mut contradiction = Contradiction::default();
+        let mut contradiction = LogConflict::default();
         assert!(!contradiction.lasts(&1, at(0)));
         for millis in (0..=2_000).step_by(200) {
             assert!(!contradiction.lasts(&1, at(millis)));
@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn single_bad_messages_mean_nothing() {
-        let mut contradiction = Contradiction::default();
+        let mut contradiction = LogConflict::default();
         assert!(contradiction.note(1, at(0)));
         assert!(!contradiction.note(1, at(5_000)), "it was said");
         assert!(!contradiction.lasts(&1, at(5_000)));

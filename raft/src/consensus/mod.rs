@@ -1,4 +1,4 @@
-//! x
+//! Runs the openraft instance of a group: proposals, voter changes and status.
 
 mod commit_stall;
 mod config;

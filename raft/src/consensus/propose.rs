@@ -1,4 +1,4 @@
-//! Getting something agreed on, whoever leads.
+//! Proposes a command locally or forwards it to the leader, with retries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,17 +10,17 @@ use types::Instant;
 
 use super::instance::Running;
 use super::propose::leader::propose_here;
-use super::slot::Seat;
+use super::slot::InstanceSlot;
 use crate::error::ProposeError;
 use crate::group::{Group, MemberId};
-use crate::network::{Asked, Clients, ProposeReply, Turn, propose_to};
+use crate::network::{Clients, ProposeReply, RpcOutcome, WitnessOrder, propose_to};
 use crate::peers::local::Local;
 use crate::protocol::transport::Peers;
 
 pub(crate) mod leader;
 mod retries;
 
-use retries::{Doubt, Told};
+use retries::{Conclusion, UnansweredAttempts};
 
 /// Proposals that may wait; beyond, whoever proposes waits, which is what an operator's API wants.
 const QUEUE: usize = 64;
@@ -34,7 +34,7 @@ const ATTEMPT: Duration = Duration::from_secs(1);
 pub(crate) struct Proposer<G: Group> {
     pub(crate) local: Arc<Local>,
     pub(crate) peers: Peers,
-    pub(crate) seat: Arc<Seat<G>>,
+    pub(crate) seat: Arc<InstanceSlot<G>>,
 }
 
 impl<G: Group> Clone for Proposer<G> {
@@ -85,7 +85,7 @@ impl<G: Group> Proposer<G> {
         begun: Instant,
     ) -> Result<G::Outcome, ProposeError> {
         let patience = self.local.timing.propose;
-        let mut doubt = Doubt::default();
+        let mut doubt = UnansweredAttempts::default();
         loop {
             let waited = self.local.clock.now() - begun;
             let unanswered = ProposeError::Unknown {
@@ -147,11 +147,11 @@ impl<G: Group> Proposer<G> {
     ///
     /// What the group's log says does so once neither node has anything in its own that an earlier leader put there and the
     /// group went on without: else a node that is cut off once more, and goes on alone, may do so with the first try.
-    async fn is_known(&self, told: Told, running: &Running<G>, until: Instant) -> bool {
+    async fn is_known(&self, told: Conclusion, running: &Running<G>, until: Instant) -> bool {
         match told {
-            Told::All => return true,
-            Told::WhatThisLogHas => {}
-            Told::Nothing => return false,
+            Conclusion::All => return true,
+            Conclusion::WhatThisLogHas => {}
+            Conclusion::Nothing => return false,
         }
         #[cfg(feature = "mutants")]
         if crate::mutants::is(crate::mutants::Mutant::TailsForgotten) {
@@ -191,15 +191,17 @@ impl<G: Group> Proposer<G> {
                 propose_here(&self.local, running, command.clone()),
             )
             .await
-            .map_or(Asked::Unknown, Asked::Answer)
+            .map_or(RpcOutcome::Unknown, RpcOutcome::Answer)
         } else {
             propose_to::<G>(&self.clients(running), leader, command, patience).await
         };
         match reply {
-            Asked::Answer(ProposeReply::Done(outcome)) => Attempt::Done(outcome),
-            Asked::Answer(ProposeReply::NotLeader(_)) | Asked::Refused => Attempt::Nothing,
-            Asked::Answer(ProposeReply::Unknown) | Asked::Unknown => Attempt::Unknown,
-            Asked::Answer(ProposeReply::Frozen) => Attempt::Frozen,
+            RpcOutcome::Answer(ProposeReply::Done(outcome)) => Attempt::Done(outcome),
+            RpcOutcome::Answer(ProposeReply::NotLeader(_)) | RpcOutcome::Refused => {
+                Attempt::Nothing
+            }
+            RpcOutcome::Answer(ProposeReply::Unknown) | RpcOutcome::Unknown => Attempt::Unknown,
+            RpcOutcome::Answer(ProposeReply::Frozen) => Attempt::Frozen,
         }
     }
 
@@ -211,28 +213,28 @@ impl<G: Group> Proposer<G> {
             id: running.id,
             generation: running.generation,
             // Whoever proposes, asks or joins sends no entries.
-            turn: Turn::new(None),
+            turn: WitnessOrder::new(None),
         }
     }
 }
 
-/// A command and whoever waits for its outcome.
-type Ticket<G> = (
+/// A command and the channel for its outcome.
+type Proposal<G> = (
     <G as Group>::Command,
     oneshot::Sender<Result<<G as Group>::Outcome, ProposeError>>,
 );
 
-/// Lets other runtimes propose: the work is done on the runtime of the groups.
-pub(crate) struct Counter<G: Group>(mpsc::Sender<Ticket<G>>);
+/// Passes proposals from other runtimes to the Raft runtime.
+pub(crate) struct ProposalQueue<G: Group>(mpsc::Sender<Proposal<G>>);
 
-impl<G: Group> Clone for Counter<G> {
+impl<G: Group> Clone for ProposalQueue<G> {
     fn clone(&self) -> Self {
         Self(self.0.clone())
     }
 }
 
-impl<G: Group> Counter<G> {
-    pub(crate) fn new() -> (Self, mpsc::Receiver<Ticket<G>>) {
+impl<G: Group> ProposalQueue<G> {
+    pub(crate) fn new() -> (Self, mpsc::Receiver<Proposal<G>>) {
         let (sender, receiver) = mpsc::channel(QUEUE);
         (Self(sender), receiver)
     }
@@ -255,10 +257,10 @@ impl<G: Group> Counter<G> {
     }
 }
 
-/// Serves a [`Counter`] until the end.
-pub(crate) async fn attend<G: Group>(
+/// Serves a [`ProposalQueue`] until the end.
+pub(crate) async fn serve_proposals<G: Group>(
     proposer: Proposer<G>,
-    mut tickets: mpsc::Receiver<Ticket<G>>,
+    mut tickets: mpsc::Receiver<Proposal<G>>,
     mut shutdown: Shutdown,
 ) {
     // Aborts what is under way when it is dropped; those who wait learn that this member goes.

@@ -1,7 +1,7 @@
-//! The place of one group in this process: the instance that runs now, and how it is.
+//! Holds the current Raft instance of a group, and its health.
 //!
-//! The state group's instance changes with every generation, and an instance may end for good when its
-//! disk does; everybody else looks here for the one to talk to.
+//! The state group's instance changes with each generation, and a disk failure can stop an instance
+//! permanently. Other modules look up the current one here.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -21,8 +21,8 @@ use super::instance::Running;
 const LEFT_BEHIND: &str = "it has log entries that the leader lacks, because a store was restored from a backup; if \
  both nodes follow that leader, remove it and let it join again";
 
-/// The place of one group.
-pub(crate) struct Seat<G: Group> {
+/// Holds the current instance of one group.
+pub(crate) struct InstanceSlot<G: Group> {
     current: watch::Sender<Option<Running<G>>>,
     stopped: watch::Sender<Option<String>>,
     /// When a leader was last heard, in nanoseconds of the node's clock; 0 for never.
@@ -33,7 +33,7 @@ pub(crate) struct Seat<G: Group> {
     pub(crate) admission: tokio::sync::Mutex<()>,
 }
 
-impl<G: Group> Default for Seat<G> {
+impl<G: Group> Default for InstanceSlot<G> {
     fn default() -> Self {
         Self {
             current: watch::Sender::new(None),
@@ -45,7 +45,7 @@ impl<G: Group> Default for Seat<G> {
     }
 }
 
-impl<G: Group> Seat<G> {
+impl<G: Group> InstanceSlot<G> {
     /// The instance that runs now.
     pub(crate) fn running(&self) -> Option<Running<G>> {
         self.current.borrow().clone()

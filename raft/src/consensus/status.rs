@@ -1,4 +1,4 @@
-//! How the groups are, for operators and for readiness.
+//! Group status for operators and readiness checks.
 
 mod role;
 
@@ -10,7 +10,7 @@ use raft_state::{Checksum, ControlLineage, Incarnation, Lineage};
 use types::{Name, NodeId};
 
 use super::health::Health;
-use super::slot::Seat;
+use super::slot::InstanceSlot;
 use crate::group::{Group, GroupName, MemberId, StoredMembership, voters_for_good};
 use crate::peers::local::Local;
 use crate::plan::{Member, MemberKind};
@@ -109,7 +109,7 @@ pub struct MemberStatus {
 
 /// Looks at one group.
 pub(crate) fn of<G: Group>(
-    seat: &Seat<G>,
+    seat: &InstanceSlot<G>,
     local: &Local,
     patience: Duration,
     checksum: Checksum,
@@ -246,7 +246,7 @@ fn member_of<G: Group>(member: &Member, local: &Local, known: &Known<G>) -> Memb
             .map(|(_, index)| *index),
         trouble: local.trouble_of(member.id),
         too_far: local.too_far(member.id),
-        odds: local.odds_with(member.id),
+        odds: local.rejection_of(member.id),
         apart: local.apart_from(member.id),
     }
 }

@@ -1,9 +1,9 @@
-//! Who takes part: founding, joining, and taking in whoever joins.
+//! Initializes a group, adds learners and promotes them to voters.
 //!
-//! A life of a node that has lost its log is a new member. The leader makes it a learner, waits until
-//! it has acknowledged what was there when it came, and then in one change makes it a voter and removes the
-//! node's earlier life: so a vote that was forgotten is never cast twice, the number of voters does not grow,
-//! and nobody votes who cannot be reached, such as a copy of a machine that runs beside it.
+//! A node that has lost its log rejoins under a new member ID. The leader adds it as a learner and
+//! waits for it to catch up. One membership change then promotes it and removes its previous
+//! incarnation. So a forgotten vote is never cast twice, the number of voters stays the same, and
+//! an unreachable member, such as a cloned machine, never becomes a voter.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use raft_state::Incarnation;
 
 use super::instance::Running;
 use super::propose::Proposer;
-use super::slot::Seat;
+use super::slot::InstanceSlot;
 use crate::group::{Group, LogId, MemberId, voters_for_good};
 use crate::network::{JoinReply, join};
 use crate::peers::local::Local;
@@ -24,12 +24,12 @@ const CATCH_UP: Duration = Duration::from_secs(2);
 /// For the leader to take a newcomer in: twice the above, and some time for the way.
 pub(crate) const ADMISSION: Duration = Duration::from_secs(6);
 /// For a question that takes no work.
-pub(crate) const QUESTION: Duration = Duration::from_millis(300);
+pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Takes `newcomer` in, if this member leads.
 pub(crate) async fn admit<G: Group>(
     local: &Local,
-    seat: &Seat<G>,
+    seat: &InstanceSlot<G>,
     running: &Running<G>,
     newcomer: MemberId,
 ) -> JoinReply {
@@ -47,7 +47,7 @@ pub(crate) async fn admit<G: Group>(
     if let Some(later) = running.lives(newcomer.node).into_iter().max()
         && later > newcomer.incarnation
     {
-        local.at_odds(newcomer.node, &later_life(later, newcomer));
+        local.note_rejection(newcomer.node, &later_life(later, newcomer));
         return JoinReply::LaterLife;
     }
     let id = newcomer.to_u64();
@@ -63,11 +63,11 @@ pub(crate) async fn admit<G: Group>(
         // A leader that is being removed takes nobody in.
         return JoinReply::NotYet;
     }
-    let learned = tokio::time::timeout(CATCH_UP, teach(running, newcomer)).await;
+    let learned = tokio::time::timeout(CATCH_UP, catch_up(running, newcomer)).await;
     if !matches!(learned, Ok(true)) {
         return JoinReply::NotYet;
     }
-    let voters = with_newcomer(voters.into_iter(), newcomer);
+    let voters = with_promoted(voters.into_iter(), newcomer);
     match tokio::time::timeout(CATCH_UP, raft.change_membership(voters, false)).await {
         Ok(Ok(_)) => {
             tracing::info!(group = %G::NAME, node = %newcomer.node, "member promoted to voter");
@@ -82,7 +82,7 @@ pub(crate) async fn admit<G: Group>(
 ///
 /// The consensus library could wait as well, but takes a learner for ready that is only a few thousand entries
 /// behind, even one that was never reached.
-async fn teach<G: Group>(running: &Running<G>, newcomer: MemberId) -> bool {
+async fn catch_up<G: Group>(running: &Running<G>, newcomer: MemberId) -> bool {
     let Some(due) = make_learner(running, newcomer).await else {
         return false;
     };
@@ -154,7 +154,7 @@ pub(crate) async fn ask_in<G: Group>(proposer: &Proposer<G>, running: &Running<G
 }
 
 /// The voters with `newcomer` in the place of its node's earlier life.
-fn with_newcomer(voters: impl Iterator<Item = u64>, newcomer: MemberId) -> BTreeSet<u64> {
+fn with_promoted(voters: impl Iterator<Item = u64>, newcomer: MemberId) -> BTreeSet<u64> {
     voters
         .filter(|voter| MemberId::from_u64(*voter).is_some_and(|id| id.node != newcomer.node))
         .chain([newcomer.to_u64()])
@@ -180,7 +180,7 @@ mod tests {
         };
         let voters = [id(1, 5), id(2, 7), id(3, 1)].map(MemberId::to_u64);
         assert_eq!(
-            with_newcomer(voters.into_iter(), id(1, 6)),
+            with_promoted(voters.into_iter(), id(1, 6)),
             BTreeSet::from([id(1, 6), id(2, 7), id(3, 1)].map(MemberId::to_u64))
         );
     }

@@ -1,4 +1,4 @@
-//! What the consensus knows a member by.
+//! The Raft node ID: a member's number and incarnation.
 
 use raft_state::Incarnation;
 use types::NodeId;

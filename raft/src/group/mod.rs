@@ -1,6 +1,7 @@
-//! The two groups as the consensus library sees them.
+//! The openraft type configuration of both groups.
 //!
-//! Everything below is written once, for any [`Group`]; what differs between the groups is here.
+//! The rest of the crate is generic over [`Group`]; this module holds the differences between the
+//! groups.
 
 pub(crate) mod async_runtime;
 mod member_id;
@@ -346,7 +347,7 @@ impl<G: Group> RaftTypeConfig for Types<G> {
     type Payload = openraft::EntryPayload<G::Command, u64, ()>;
     type Entry =
         openraft::Entry<<Self::LeaderId as openraft::vote::RaftLeaderId>::Committed, Self::Payload>;
-    type AsyncRuntime = crate::group::async_runtime::Engine;
+    type AsyncRuntime = crate::group::async_runtime::Runtime;
     type Responder<T>
         = openraft::impls::OneshotResponder<Self, T>
     where

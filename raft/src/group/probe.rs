@@ -1,4 +1,4 @@
-//! Looking on while a group applies its log: what a simulation checks its invariants with.
+//! A hook that observes applied entries, for the simulator's invariants.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Starting both groups, and the handles by which the rest of the node talks to them.
+//! The handles through which the node uses the control group and the state group.
 
 mod routes;
 pub(crate) mod upgrade;
@@ -18,8 +18,8 @@ use types::{
     Edition, Epoch, Instant, NeighborRecord, NodeId, SessionChange, SessionId, ShardDigest,
 };
 
-use crate::consensus::propose::{Counter, Proposer};
-use crate::consensus::slot::Seat;
+use crate::consensus::propose::{ProposalQueue, Proposer};
+use crate::consensus::slot::InstanceSlot;
 use crate::consensus::status;
 use crate::consensus::status::GroupStatus;
 use crate::error::{ProposeError, PublishRefused};
@@ -30,7 +30,7 @@ use crate::peers::roster::View;
 use crate::peers::stats::Effort;
 use crate::plan::Member;
 use crate::protocol::transport::Peers;
-use crate::recovery::lineage::{LineageView, Order, SurviveError};
+use crate::recovery::lineage::{ForceQuorum, LineageView, SurviveError};
 use crate::replication::changes::{Changes, Hub};
 use crate::replication::pending::Pending;
 use crate::store::StorageHealth;
@@ -40,10 +40,10 @@ use crate::store::StorageHealth;
 pub struct Control {
     pub(crate) local: Arc<Local>,
     pub(crate) peers: Peers,
-    pub(crate) seat: Arc<Seat<ControlGroup>>,
+    pub(crate) seat: Arc<InstanceSlot<ControlGroup>>,
     pub(crate) agreed: watch::Receiver<Arc<ControlState>>,
-    pub(crate) counter: Counter<ControlGroup>,
-    pub(crate) orders: mpsc::Sender<Order>,
+    pub(crate) counter: ProposalQueue<ControlGroup>,
+    pub(crate) orders: mpsc::Sender<ForceQuorum>,
     pub(crate) lineage: watch::Receiver<LineageView>,
     pub(crate) storage: watch::Receiver<StorageHealth>,
 }
@@ -81,7 +81,7 @@ impl Control {
         }
         let stopped = || SurviveError::Stopped("this member is shutting down".to_owned());
         let (done, answer) = oneshot::channel();
-        let order = Order { reason, by, done };
+        let order = ForceQuorum { reason, by, done };
         self.orders.send(order).await.map_err(|_| stopped())?;
         let lineage = answer.await.unwrap_or_else(|_| Err(stopped()))?;
         // Whoever gave the order may propose as soon as it is told. The election is one write.
@@ -189,7 +189,7 @@ impl Control {
 #[derive(Clone)]
 pub struct StateGroup {
     pub(crate) local: Arc<Local>,
-    pub(crate) seat: Arc<Seat<MemoryGroup>>,
+    pub(crate) seat: Arc<InstanceSlot<MemoryGroup>>,
     pub(crate) proposer: Proposer<MemoryGroup>,
     pub(crate) hub: Arc<Hub>,
     pub(crate) pending: Arc<Pending>,

@@ -1,4 +1,4 @@
-//! Keeps the agreed routes equal to those of this node, while it is the one that learns them.
+//! Replicates this node's routes to the state group while the node runs the routing protocols.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use super::StateGroup;
 /// Routes in one entry: some hundred kilobytes, and two milliseconds in which no session is applied.
 const ROUTES_AN_ENTRY: usize = 8_192;
 /// Between two comparisons while the table does not change: the agreed one may, as when a generation begins.
-const LOOK: Duration = Duration::from_millis(200);
+const COMPARE_INTERVAL: Duration = Duration::from_millis(200);
 /// Between two looks at whether what was answered is applied here, and how many there are.
-const GLANCE: Duration = Duration::from_millis(2);
-const GLANCES: usize = 100;
+const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(2);
+const APPLY_POLLS: usize = 100;
 
 impl StateGroup {
     /// What this member knows to be agreed on; a frozen clone, cheap.
@@ -38,7 +38,8 @@ impl StateGroup {
             // Prime to 256: every place comes first some time.
             turn = turn.wrapping_add(101);
             if !self.step_to(table, turn).await
-                && let Ok(Err(_gone)) = tokio::time::timeout(LOOK, wanted.changed()).await
+                && let Ok(Err(_gone)) =
+                    tokio::time::timeout(COMPARE_INTERVAL, wanted.changed()).await
             {
                 return;
             }
@@ -63,15 +64,15 @@ impl StateGroup {
         let command = StateCommand::Routes(Arc::new(changes));
         if let Err(error) = self.proposer.propose(&command).await {
             tracing::debug!(%error, "retrying route replication");
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(COMPARE_INTERVAL).await;
             return false;
         }
         // Or the same step would be taken again.
-        for _ in 0..GLANCES {
+        for _ in 0..APPLY_POLLS {
             if self.hub.agreed().ask(|state| mark(state.routes())) != before {
                 break;
             }
-            tokio::time::sleep(GLANCE).await;
+            tokio::time::sleep(APPLY_POLL_INTERVAL).await;
         }
         true
     }

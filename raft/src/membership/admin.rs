@@ -1,4 +1,4 @@
-//! What operators do about members: invite, let go, renew, look.
+//! Operator requests: create tokens, remove members, renew certificates and show membership.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ const REMOVAL: Duration = Duration::from_secs(15);
 /// A token names so many addresses at most.
 const ADDRESSES: usize = 8;
 
-/// Membership of a cluster whose members show certificates. Cheap to clone.
+/// The handle for membership requests from operators.
 #[derive(Clone)]
 pub struct Membership {
     pub(crate) control: Control,

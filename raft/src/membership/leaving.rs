@@ -1,7 +1,8 @@
-//! Letting members go who are leaving: out of both groups first, then off the list.
+//! Removes a leaving member: first from both groups, then from the member list.
 //!
-//! Whoever is off the list is nobody: were it still in a group, its vote would be missing there for good. So that it is
-//! out of a group counts only by the word of somebody who leads that one, or votes in it and follows closely.
+//! An unlisted member is rejected, so a group that still contained it would lose its vote
+//! permanently. Only the group's leader or an up-to-date voter can therefore confirm that the
+//! member has left a group.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use types::{MemberKind, NodeId};
 use super::update::propose;
 use crate::consensus::health::Health;
 use crate::consensus::instance::Running;
-use crate::consensus::slot::Seat;
+use crate::consensus::slot::InstanceSlot;
 use crate::group::{Group, MemberId, MemoryGroup, StoredMembership};
 use crate::handle::{Control, StateGroup};
 use crate::peers::local::Local;
@@ -22,7 +23,7 @@ use crate::peers::local::Local;
 const CHANGE: Duration = Duration::from_secs(2);
 
 /// Lets those go who are leaving, as far as the groups are led here.
-pub async fn let_go(control: &Control, state: &StateGroup) {
+pub async fn remove_leaving(control: &Control, state: &StateGroup) {
     let local = &control.local;
     let agreed = control.state();
     let control_group = control.seat.running();
@@ -68,13 +69,13 @@ pub async fn free_blocks(control: &Control) {
 }
 
 /// Whether a group is led here.
-fn leads<G: Group>(seat: &Seat<G>) -> bool {
+fn leads<G: Group>(seat: &InstanceSlot<G>) -> bool {
     let running = seat.running();
     running.is_some_and(|running| running.raft.is_leader())
 }
 
 /// Members of the state group that are on no list: whoever struck them off did not know better.
-fn strangers(seat: &Seat<MemoryGroup>, members: &Members) -> BTreeSet<NodeId> {
+fn strangers(seat: &InstanceSlot<MemoryGroup>, members: &Members) -> BTreeSet<NodeId> {
     let running = seat.running().filter(|_| !members.is_empty());
     let newest = running.map(|running| running.newest_membership());
     let ids = newest
@@ -86,7 +87,7 @@ fn strangers(seat: &Seat<MemoryGroup>, members: &Members) -> BTreeSet<NodeId> {
 }
 
 /// Whether what is agreed on in a group is known here as it is now.
-fn is_up_to_date<G: Group>(local: &Local, seat: &Seat<G>, running: &Running<G>) -> bool {
+fn is_up_to_date<G: Group>(local: &Local, seat: &InstanceSlot<G>, running: &Running<G>) -> bool {
     if running.raft.is_leader() {
         return true;
     }
@@ -110,7 +111,7 @@ fn could_lead(local: &Local, id: u64) -> bool {
 }
 
 /// Takes every life of `node` out of a group, if it is led here. Whether none is left in it.
-async fn take_out<G: Group>(local: &Local, seat: &Seat<G>, node: NodeId) -> bool {
+async fn take_out<G: Group>(local: &Local, seat: &InstanceSlot<G>, node: NodeId) -> bool {
     let Some(running) = seat.running() else {
         return false;
     };

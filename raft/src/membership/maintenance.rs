@@ -1,11 +1,10 @@
-//! What members do for their own membership: found the list, renew certificates, let others go.
+//! The periodic membership task, including certificate renewal. On each tick:
 //!
-//! ```text
-//!   every tick ─┬─ list empty, and this node can sign? ─► write down everybody whom the plan names
-//!               ├─ certificate past two thirds of its life? ─► a new one
-//!               ├─ somebody leaving, and this member leads? ─► out of the group; gone from both ─► removed
-//!               └─ somebody removed who had port blocks, and this member leads? ─► the blocks are free again
-//! ```
+//! - A node that can sign initializes an empty member list from the plan.
+//! - A member renews its certificate after two thirds of the validity period.
+//! - The leader takes leaving members out of its group, and off the list once they are out of both
+//!   groups.
+//! - The leader releases the port blocks of removed nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use types::{Instant, MemberKind};
 
 use super::join::issuer::Issuer;
-use super::leaving::{free_blocks, let_go};
+use super::leaving::{free_blocks, remove_leaving};
 use super::update::propose;
 use crate::handle::{Control, StateGroup};
 use crate::network::grpc::tls::record_of;
@@ -61,8 +60,8 @@ pub enum RenewError {
 /// Asks for a renewal, and says what became of it.
 pub(crate) type Renewal = oneshot::Sender<Result<Certificate, RenewError>>;
 
-/// Keeps this member a member.
-pub(crate) struct Keeper {
+/// Maintains the member list and renews this member's certificate.
+pub(crate) struct MembershipTask {
     pub(crate) control: Control,
     pub(crate) state: StateGroup,
     pub(crate) tls: Tls,
@@ -80,7 +79,7 @@ pub(crate) struct Signed {
     file: String,
 }
 
-impl Keeper {
+impl MembershipTask {
     /// Runs until the end.
     pub(crate) async fn run(mut self, mut shutdown: Shutdown) {
         let clock = self.control.local.clock;
@@ -98,7 +97,7 @@ impl Keeper {
             }
             let state = self.control.state();
             self.begin_list(&state).await;
-            let_go(&self.control, &self.state).await;
+            remove_leaving(&self.control, &self.state).await;
             free_blocks(&self.control).await;
             if self.is_due() && clock.now() >= not_before {
                 if let Err(error) = self.renew().await {
@@ -229,9 +228,6 @@ impl Keeper {
             tracing::debug!(%failure, "cannot initialize the member list yet");
             return;
         }
-        tracing::info!(
-            members = view.members().len(),
-            "member list initialized"
-        );
+        tracing::info!(members = view.members().len(), "member list initialized");
     }
 }

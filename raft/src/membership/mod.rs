@@ -1,4 +1,4 @@
-//! x
+//! Manages the member list: joins, removals and certificates.
 
 pub(crate) mod admin;
 pub(crate) mod join;

@@ -1,4 +1,4 @@
-//! What a node signs members' certificates with: the authority of its cluster, and what newcomers are told.
+//! Loads the CA that signs member certificates, and the settings given to joining members.
 
 use std::path::PathBuf;
 

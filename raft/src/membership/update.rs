@@ -1,4 +1,4 @@
-//! Changes of the list of members, for those who make members and for those who are one.
+//! Proposes changes to the member list.
 
 use raft_state::{
     Certificates, ControlCommand, ControlOutcome, MemberRecord, MembersCommand, MembersOutcome,

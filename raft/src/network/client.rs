@@ -1,4 +1,4 @@
-//! Requests to one member: who is meant, on which lane, for how long.
+//! Sends requests to one member, with header, channel and timeout.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use types::NodeId;
 
-use super::witness_order::Turn;
+use super::witness_order::WitnessOrder;
 use crate::group::{Group, GroupName, MemberId};
 use crate::peers::local::Local;
 use crate::plan::{GroupTiming, MemberKind};
@@ -23,7 +23,7 @@ pub(crate) struct Clients {
     pub(crate) id: MemberId,
     pub(crate) generation: u64,
     /// Who hears of an entry when.
-    pub(crate) turn: Turn,
+    pub(crate) turn: WitnessOrder,
 }
 
 impl Clients {
@@ -62,7 +62,7 @@ pub(super) struct Client {
     pub(super) to: Option<NodeId>,
     /// The target is a witness: it gets positions, not content.
     pub(super) strip: bool,
-    pub(super) turn: Turn,
+    pub(super) turn: WitnessOrder,
     pub(super) lane: Lane,
 }
 

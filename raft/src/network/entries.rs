@@ -1,4 +1,4 @@
-//! Entries on their way to one member: when they go, what a witness gets of them, what their answers say.
+//! Prepares entries for one member: delays and strips them for a witness, and decodes the replies.
 
 use futures::{Stream, StreamExt};
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
@@ -17,7 +17,7 @@ const LATE: u32 = 3;
 
 type Requests<G> = futures::stream::BoxStream<'static, AppendEntriesRequest<Types<G>>>;
 
-/// Holds back each request to a witness until the other node has its entries; see `turn`.
+/// Holds back each request to a witness until the other node has its entries; see `witness_order`.
 pub(super) fn witness_last<G: Group>(
     client: Client,
     input: impl Stream<Item = AppendEntriesRequest<Types<G>>> + OptionalSend + Unpin + 'static,

@@ -1,4 +1,4 @@
-//! One stream for many heartbeats: opening one costs more than what is said on it.
+//! Reuses one stream for Raft heartbeats, because opening a stream costs more than a heartbeat.
 
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use tokio::sync::mpsc;
 use super::client::Client;
 use crate::protocol::transport::{Failure, Replies};
 
-/// An open stream on which every question has had its answer.
-pub(super) struct Line {
+/// An open stream with no outstanding request.
+pub(super) struct HeartbeatStream {
     questions: mpsc::Sender<Request>,
     answers: Replies,
 }
@@ -30,7 +30,7 @@ pub(super) async fn open(
         .await
 }
 
-impl Line {
+impl HeartbeatStream {
     /// Asks `question` on `line`, or on a new one. The line comes back with the answer: whoever stops
     /// waiting leaves it, so that no answer is taken for that to a later question.
     pub(super) async fn ask(

@@ -1,8 +1,7 @@
-//! Entries that a leader no longer has when it is about to send them.
+//! Ends a replication stream whose next entries have been purged.
 //!
-//! Whoever falls far behind gets a snapshot, and the log is shortened meanwhile. The consensus library may still be
-//! sending entries from a place before that, finds none, and sends a message without any, again and again: it looks for
-//! something else to do only at the end of a stream. So there is one.
+//! openraft may still replicate from a purged index, find nothing and send empty messages
+//! indefinitely. It switches to a snapshot only when the stream ends.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,8 @@
-//! x
+//! Outgoing RPCs of both groups. Incoming ones are handled by `server`.
+//!
+//! ```text
+//!   openraft ──► Client (target, channel) ──► Transport ── grpc ──► wire
+//! ```
 
 mod client;
 mod entries;
@@ -14,7 +18,7 @@ mod witness_order;
 
 pub(crate) use client::Clients;
 pub(crate) use requests::{
-    Asked, JoinReply, ProposeReply, hello, join, known_lives, may_yield, propose_to,
+    JoinReply, ProposeReply, RpcOutcome, hello, join, known_lives, may_yield, propose_to,
     speaks_of_control,
 };
-pub(crate) use witness_order::Turn;
+pub(crate) use witness_order::WitnessOrder;

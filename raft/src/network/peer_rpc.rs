@@ -1,4 +1,7 @@
-//! x
+//! Node-to-node RPCs outside Raft. They need no quorum and may go unanswered.
+//!
+//! The payload is opaque here. They use the member certificates and a separate connection, so they
+//! never delay votes or entries.
 
 use std::time::Duration;
 
@@ -15,11 +18,11 @@ use crate::peers::rpc_handler::Consultation;
 /// Questions that wait to be taken; one more is refused, and who asked hears so.
 const BOUND: usize = 32;
 
-/// The way to ask, and to be asked. Cheap to clone.
+/// Sends and receives node-to-node RPCs. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Counsel(pub(crate) Grpc);
+pub struct PeerRpc(pub(crate) Grpc);
 
-impl Counsel {
+impl PeerRpc {
     /// Asks `node`. Cancelling leaves open whether it is heard.
     pub async fn ask(
         &self,
@@ -33,7 +36,7 @@ impl Counsel {
     /// The other node's questions from now on, for the first who calls; until then they are refused.
     pub fn listen(&self) -> Mailbox<Consultation> {
         let (outlet, questions) = mailbox(BOUND);
-        let _first = self.0.local().counsellor.0.set(outlet);
+        let _first = self.0.local().rpc_handler.0.set(outlet);
         questions
     }
 }

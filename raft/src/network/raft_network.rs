@@ -1,4 +1,4 @@
-//! The consensus library's network: its messages as requests to other members.
+//! Implements openraft's network traits.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -22,12 +22,12 @@ use serde::de::DeserializeOwned;
 
 use super::client::{Client, Clients};
 use super::entries::{strip, witness_last};
-use super::heartbeat_stream::{Line, open};
+use super::heartbeat_stream::{HeartbeatStream, open};
 use super::log_gap::watched;
-use super::snapshot::{Parcel, deliver};
+use super::snapshot::{SnapshotTransfer, deliver};
 use crate::group::{Group, GroupName, Types, Vote};
 use crate::protocol::transport::{Failure, Lane};
-use crate::protocol::validate_response::{Sent, believe};
+use crate::protocol::validate_response::{Sent, validate_response};
 
 /// After a stream that did not open. The consensus library rests between requests, and where none could
 /// be sent it would try again at once, for as long as the other host says that nobody is there.
@@ -52,7 +52,7 @@ pub(crate) struct GroupClient<G> {
     client: Client,
     /// The stream of earlier heartbeats; locked by nobody, since the library wants to share what it does
     /// not use at a time.
-    line: Mutex<Option<Line>>,
+    line: Mutex<Option<HeartbeatStream>>,
     group: std::marker::PhantomData<G>,
 }
 
@@ -100,7 +100,7 @@ impl<G: Group> GroupClient<G> {
         option: RPCOption,
     ) -> Result<VoteResponse<Types<G>>, RPCError<Types<G>>> {
         let mut answer: VoteResponse<Types<G>> = self.rpc(kind, &question, option).await?;
-        believe::<G>(&mut answer.vote, &question.vote)
+        validate_response::<G>(&mut answer.vote, &question.vote)
             .map_err(|failure| unreachable::<G>(&failure))?;
         let is_behind = !answer.vote_granted && answer.last_log_id > question.last_log_id;
         if G::NAME == GroupName::Control
@@ -139,7 +139,7 @@ impl<G: Group> GroupClient<G> {
         let line = self.line.get_mut().take();
         let client = &self.client;
         let (sent, request) = client.entries::<G>(rpc);
-        let asked = Line::ask(line, client, request, patience).await;
+        let asked = HeartbeatStream::ask(line, client, request, patience).await;
         let answered = asked.and_then(|(line, reply)| Ok((line, client.answer(&sent, &reply)?)));
         let (line, result) = answered.map_err(|failure| not_appended::<G>(client, &failure))?;
         *self.line.get_mut() = Some(line);
@@ -273,13 +273,13 @@ impl<G: Group> RaftNetworkV2<Types<G>> for GroupClient<G> {
         let client = self.client.clone();
         let send = async move {
             let header = client.header.clone();
-            let parcel = Parcel::pack::<G>(header, vote, snapshot, client.strip).await?;
+            let parcel = SnapshotTransfer::pack::<G>(header, vote, snapshot, client.strip).await?;
             let mut answer: SnapshotResponse<Types<G>> =
                 deliver(&client, &parcel, option.soft_ttl()).await?;
             if !client.strip {
                 client.local.efforts.of(G::NAME).snapshot_bytes = parcel.bytes();
             }
-            believe::<G>(&mut answer.vote, &vote).map(|()| answer)
+            validate_response::<G>(&mut answer.vote, &vote).map(|()| answer)
         };
         tokio::select! {
             biased;

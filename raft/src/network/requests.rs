@@ -1,4 +1,4 @@
-//! What members ask each other beside the consensus: to propose, to take part, how they are.
+//! Requests that are not part of Raft itself: forwarded proposals, join, hello and yield.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ use types::NodeId;
 
 use super::client::Clients;
 use crate::group::{ControlGroup, Group, MemberId};
-use crate::peers::local::{Local, Past};
-use crate::peers::status_message::Notice;
+use crate::peers::local::{Local, Outdated};
+use crate::peers::status_message::StatusMessage;
 use crate::plan::MemberKind;
 use crate::protocol::transport::{Failure, Lane, Peers};
 use crate::protocol::version;
 
 /// Between two signs of life, and for an answer to one.
-pub(crate) const TOUCH: Duration = Duration::from_millis(300);
+pub(crate) const HELLO_INTERVAL: Duration = Duration::from_millis(300);
 
 /// What the leader says to a proposal that another member passed on.
 #[derive(Debug, Deserialize, Serialize)]
@@ -47,9 +47,9 @@ pub(crate) enum JoinReply {
     LaterLife,
 }
 
-/// What became of a question that another member was asked.
+/// The outcome of a request to another member.
 #[derive(Debug)]
-pub(crate) enum Asked<T> {
+pub(crate) enum RpcOutcome<T> {
     /// It answered.
     Answer(T),
     /// It certainly did nothing.
@@ -58,7 +58,7 @@ pub(crate) enum Asked<T> {
     Unknown,
 }
 
-impl<T> Asked<T> {
+impl<T> RpcOutcome<T> {
     fn from_result(result: Result<T, Failure>) -> Self {
         match result {
             Ok(answer) => Self::Answer(answer),
@@ -77,12 +77,12 @@ pub(crate) async fn propose_to<G: Group>(
     leader: MemberId,
     command: &G::Command,
     patience: Duration,
-) -> Asked<ProposeReply<G::Outcome>> {
+) -> RpcOutcome<ProposeReply<G::Outcome>> {
     let client = clients.client::<G>(leader.to_u64(), Lane::Bulk);
     let Ok(command) = command.encode() else {
-        return Asked::Refused;
+        return RpcOutcome::Refused;
     };
-    Asked::from_result(
+    RpcOutcome::from_result(
         client
             .call(Kind::Propose, Lane::Bulk, &command, patience)
             .await,
@@ -120,7 +120,11 @@ pub(crate) async fn join<G: Group>(
             Ok(JoinReply::LaterLife) => {
                 // The control group's member may be an earlier life's, the state group's never is.
                 let of_now = member.incarnation == clients.local.incarnation;
-                let past = if of_now { Past::Life } else { Past::Store };
+                let past = if of_now {
+                    Outdated::Life
+                } else {
+                    Outdated::Store
+                };
                 clients.local.outlived(past);
             }
             Ok(JoinReply::NotLeader) | Err(_) => {}
@@ -139,8 +143,8 @@ pub(crate) async fn hello(local: &Local, peers: &Peers, patience: Duration) -> V
     hello_to(local.others(), local, peers, patience).await
 }
 
-/// What others know of the lives of a member's number.
-pub(crate) struct KnownLives {
+/// This member's incarnations as other members know them.
+pub(crate) struct KnownIncarnations {
     /// The newest.
     pub(crate) newest: Option<Incarnation>,
     /// The newest in force, by those who hold what this member would have forgotten.
@@ -151,7 +155,11 @@ pub(crate) struct KnownLives {
 
 /// What the others know of the lives of this member's number, as far as they answer within `patience`.
 /// Asked before this one's begins, so that none of them can be it.
-pub(crate) async fn known_lives(local: &Local, peers: &Peers, patience: Duration) -> KnownLives {
+pub(crate) async fn known_lives(
+    local: &Local,
+    peers: &Peers,
+    patience: Duration,
+) -> KnownIncarnations {
     let answers = hello(local, peers, patience).await;
     let is_node = |answer: &&HelloReply| {
         let node = u8::try_from(answer.node).map(NodeId);
@@ -161,7 +169,7 @@ pub(crate) async fn known_lives(local: &Local, peers: &Peers, patience: Duration
     let by_nodes = answers.iter().filter(is_node);
     // Who has nothing of the group cannot tell what was agreed on in it.
     let mut knowing = by_nodes.clone().filter(|answer| speaks_of_control(answer));
-    KnownLives {
+    KnownIncarnations {
         silence: knowing.next().is_none(),
         in_force: newest(by_nodes.map(|answer| answer.life_in_force).max()),
         newest: newest(answers.iter().map(|answer| answer.life).max()),
@@ -171,7 +179,8 @@ pub(crate) async fn known_lives(local: &Local, peers: &Peers, patience: Duration
 const REMOVED_SAYS_WITNESS: &str = "the witness reports that this machine was removed or replaced; it stays out of the cluster \
  until it reaches a node that can confirm this";
 
-const OUT_OF_REACH: &str = "it reports a cluster generation too far ahead of any known here; ignoring it";
+const OUT_OF_REACH: &str =
+    "it reports a cluster generation too far ahead of any known here; ignoring it";
 
 pub(crate) async fn hello_to(
     members: impl Iterator<Item = NodeId>,
@@ -198,7 +207,7 @@ pub(crate) async fn hello_to(
             Ok(answer) => answer,
             // Certificate, cluster or version: an operator has to do something about it.
             Err(Failure::Untrusted(reason) | Failure::Refused(reason)) => {
-                local.at_odds(node, &reason);
+                local.note_rejection(node, &reason);
                 return None;
             }
             Err(
@@ -206,25 +215,25 @@ pub(crate) async fn hello_to(
             ) => return None,
         };
         if let Err(old) = local.check_protocol(answer.protocol) {
-            local.at_odds(node, &old.to_string());
+            local.note_rejection(node, &old.to_string());
             return None;
         }
         let lineage = ControlLineage::from_wire(answer.control_lineage);
         if lineage.is_some_and(|lineage| local.is_out_of_reach(lineage.generation, node)) {
-            local.at_odds(node, OUT_OF_REACH);
+            local.note_rejection(node, OUT_OF_REACH);
             return None;
         }
         if let Some(how) = answer.dismissal {
             match local.kind_of(node) {
                 MemberKind::Node => local.dismiss(how.into()),
                 // It ends this machine for good, which is not for whoever holds a witness' certificate to decide.
-                MemberKind::Witness => local.at_odds(node, REMOVED_SAYS_WITNESS),
+                MemberKind::Witness => local.note_rejection(node, REMOVED_SAYS_WITNESS),
             }
             return None;
         }
         local.heard(node);
         if answer.notice_number != 0 {
-            let notice = Notice {
+            let notice = StatusMessage {
                 number: answer.notice_number,
                 content: answer.notice.clone(),
             };
@@ -252,7 +261,7 @@ pub(crate) async fn may_yield(
     let mut client = clients.client::<ControlGroup>(0, Lane::Urgent);
     client.to = Some(rival);
     client
-        .call(Kind::Yield, Lane::Urgent, question, TOUCH)
+        .call(Kind::Yield, Lane::Urgent, question, HELLO_INTERVAL)
         .await
         .ok()
 }

@@ -1,4 +1,16 @@
-//! The leader's end: one encoded snapshot, and the streams that carry it.
+//! Sends a snapshot in chunks, and resumes after a broken stream.
+//!
+//! ```text
+//!   leader                                   follower (`protocol::snapshot_buffer`)
+//!     ── query offset ─────────────────────►
+//!     ◄──── bytes held of this snapshot ────
+//!     ── metadata, chunk, chunk, ✂
+//!     ── query offset ─────────────────────►
+//!     ── metadata, remaining chunks ───────► decode, install
+//! ```
+//!
+//! openraft reads a new snapshot for each attempt, and the state group's differs each time. So one
+//! attempt opens as many streams as it needs, provided that each makes progress.
 
 use std::time::Duration;
 
@@ -25,20 +37,20 @@ const VAIN: u32 = 3;
 /// Between two of them.
 const PAUSE: Duration = Duration::from_millis(100);
 /// For the answer to how much has arrived.
-const QUESTION: Duration = Duration::from_secs(2);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 type CommittedLeader<G> = openraft::alias::CommittedLeaderIdOf<Types<G>>;
 type SnapshotOf<G> = Snapshot<CommittedLeader<G>, u64, (), <G as Group>::State>;
 
-/// A snapshot, packed.
+/// An encoded snapshot that is being sent.
 #[derive(Clone, Debug)]
-pub(super) struct Parcel {
+pub(super) struct SnapshotTransfer {
     /// The first message, but for where it begins and what it wants.
     label: SnapshotChunk,
     data: Bytes,
 }
 
-impl Parcel {
+impl SnapshotTransfer {
     /// Packs `snapshot`. Encoding a million sessions takes a while, so it has a thread for it.
     pub(super) async fn pack<G: Group>(
         header: Header,
@@ -117,7 +129,7 @@ impl Parcel {
     async fn arrived(&self, client: &Client) -> Result<u64, Failure> {
         let asked = client
             .peers
-            .snapshot(client.to()?, self.question(), QUESTION);
+            .snapshot(client.to()?, self.question(), QUERY_TIMEOUT);
         let position: u64 = match asked.await {
             Ok(reply) => read(&reply)?,
             // An older member, which takes the question for a snapshot that is not complete.
@@ -137,7 +149,7 @@ fn read<A: serde::de::DeserializeOwned>(reply: &Reply) -> Result<A, Failure> {
 /// leaves what has arrived with the member, for a while.
 pub(super) async fn deliver<A: serde::de::DeserializeOwned>(
     client: &Client,
-    parcel: &Parcel,
+    parcel: &SnapshotTransfer,
     patience: Duration,
 ) -> Result<A, Failure> {
     let (mut reached, mut vain) = (0, 0);

@@ -1,8 +1,8 @@
-//! A member's TLS files before they are used: which of them is damaged, and what to do about it.
+//! Checks a member's TLS files before use, and names the damaged one with a remedy.
 //!
-//! Nothing else would say so. The library reads what it can, and a member whose certificate was changed by a
-//! bad disk would start and be turned away by all others, who cannot say which file is to blame. So the
-//! signature that the others will check is checked here first. Dates are no damage and are left to them.
+//! Otherwise a member with a corrupted certificate would start and be rejected by peers that cannot
+//! tell which file is wrong. So the signature is verified locally first. Validity dates are left to
+//! the peers.
 
 use std::path::Path;
 use std::sync::Arc;

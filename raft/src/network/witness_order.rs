@@ -1,14 +1,14 @@
-//! The witness is told last.
+//! Delays entries to the witness until a node has them safely.
 //!
-//! A witness holds places of entries and no content, and its place counts all the same: nobody whose log
-//! is shorter gets its vote. An entry that only the leader and the witness have is therefore lost with
-//! the leader, and with it everybody's chance to lead. So an entry goes to the witness
+//! A witness stores log positions without payload, yet refuses to vote for a shorter log. If only
+//! the leader and the witness have an entry and the leader fails, no member can be elected. So the
+//! witness gets an entry:
 //!
-//! - when the other node has it, as long as that one is there and keeps up. A node that is being taken in
-//!   counts from the entry on that makes it a voter: before, it could not lead with what it has;
-//! - else when the leader has it on its disk, since a power cut would leave the witness alone with it.
-//!   Leader and witness go on alone then, knowingly: the leader's disk is all that there is. A leader that is being
-//!   removed cannot: who stays would be behind the witness for good.
+//! - after the other node has it, if that node is reachable and keeps up. A joining node counts
+//!   from the entry that makes it a voter, because it cannot lead before that;
+//! - otherwise after the leader has synced it, so that it survives a power loss. The leader's disk
+//!   is then the only copy. A leader that is being removed must not do this: the remaining node
+//!   would stay behind the witness permanently.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -18,15 +18,15 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::watch;
 
 use crate::group::{Group, Position, position, voters_for_good};
-use crate::store::{Consensus, Kept};
+use crate::store::{Consensus, SyncPosition};
 
-/// Whose turn it is to hear of an entry; one for each running instance of a group.
+/// Decides when an entry may go to the witness; one per running instance.
 #[derive(Clone, Debug)]
-pub(crate) struct Turn {
+pub(crate) struct WitnessOrder {
     reach: Arc<watch::Sender<Reach>>,
     voters: Arc<OnceLock<Voters>>,
     /// How far this instance's own log is on the disk, if it is on one.
-    kept: Option<Kept>,
+    kept: Option<SyncPosition>,
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -51,8 +51,8 @@ impl fmt::Debug for Voters {
     }
 }
 
-impl Turn {
-    pub(crate) fn new(kept: Option<Kept>) -> Self {
+impl WitnessOrder {
+    pub(crate) fn new(kept: Option<SyncPosition>) -> Self {
         Self {
             reach: Arc::new(watch::Sender::new(Reach::default())),
             voters: Arc::default(),
@@ -154,22 +154,22 @@ mod tests {
     use futures::FutureExt;
 
     use super::*;
-    use crate::store::Keeping;
+    use crate::store::SyncReporter;
 
-    const PATIENCE: Duration = Duration::from_millis(300);
+    const TIMEOUT: Duration = Duration::from_millis(300);
 
     /// The other node, a voter since the entry (1, 2).
     const NODE: u64 = 2;
 
-    fn turn(kept: Option<Kept>) -> Turn {
-        let turn = Turn::new(kept);
+    fn turn(kept: Option<SyncPosition>) -> WitnessOrder {
+        let turn = WitnessOrder::new(kept);
         turn.follow_voters(|id| (id == NODE).then_some((1, 2)), || true);
         turn
     }
 
-    async fn took(turn: &mut Turn, at: Position) -> Duration {
+    async fn took(turn: &mut WitnessOrder, at: Position) -> Duration {
         let clock = runtime::Clock::start_at(0);
-        turn.of_witness(at, PATIENCE).await;
+        turn.of_witness(at, TIMEOUT).await;
         clock.now() - types::Instant::START
     }
 
@@ -178,7 +178,7 @@ mod tests {
         let mut turn = turn(None);
         turn.holds(NODE, (1, 4));
         let mut witness = turn.clone();
-        let mut waiting = Box::pin(witness.of_witness((1, 5), PATIENCE));
+        let mut waiting = Box::pin(witness.of_witness((1, 5), TIMEOUT));
         assert!(waiting.as_mut().now_or_never().is_none());
         turn.holds(NODE, (1, 5));
         assert!(waiting.as_mut().now_or_never().is_some());
@@ -194,7 +194,7 @@ mod tests {
             "nobody is there"
         );
         turn.holds(NODE, (1, 4));
-        assert_eq!(took(&mut turn, (1, 5)).await, PATIENCE);
+        assert_eq!(took(&mut turn, (1, 5)).await, TIMEOUT);
         assert_eq!(took(&mut turn, (1, 9)).await, Duration::ZERO);
         turn.holds(NODE, (1, 8));
         assert_eq!(
@@ -203,7 +203,7 @@ mod tests {
             "it is still behind"
         );
         turn.holds(NODE, (1, 10));
-        assert_eq!(took(&mut turn, (1, 11)).await, PATIENCE);
+        assert_eq!(took(&mut turn, (1, 11)).await, TIMEOUT);
         turn.holds(NODE, (1, 11));
         turn.away();
         assert_eq!(took(&mut turn, (1, 12)).await, Duration::ZERO);
@@ -211,20 +211,20 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_leader_that_is_being_removed_does_not_go_on_with_the_witness() {
-        let mut turn = Turn::new(None);
+        let mut turn = WitnessOrder::new(None);
         turn.follow_voters(|id| (id == NODE).then_some((1, 2)), || false);
-        let told = turn.of_witness((1, 5), PATIENCE);
-        assert!(tokio::time::timeout(10 * PATIENCE, told).await.is_err());
+        let told = turn.of_witness((1, 5), TIMEOUT);
+        assert!(tokio::time::timeout(10 * TIMEOUT, told).await.is_err());
         turn.holds(NODE, (1, 5));
         assert_eq!(took(&mut turn, (1, 5)).await, Duration::ZERO);
     }
 
     #[tokio::test(start_paused = true)]
     async fn who_could_not_lead_with_an_entry_does_not_count_as_having_it() {
-        let keeping = Keeping::from((1, 0));
+        let keeping = SyncReporter::from((1, 0));
         let mut turn = turn(Some(keeping.watch()));
-        let waits = async |turn: &mut Turn, at| {
-            let told = tokio::time::timeout(10 * PATIENCE, turn.of_witness(at, PATIENCE));
+        let waits = async |turn: &mut WitnessOrder, at| {
+            let told = tokio::time::timeout(10 * TIMEOUT, turn.of_witness(at, TIMEOUT));
             told.await.is_err()
         };
         turn.holds(NODE, (1, 1));
@@ -237,9 +237,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn either_the_other_node_has_it_or_the_leaders_disk() {
-        let keeping = Keeping::from((1, 4));
+        let keeping = SyncReporter::from((1, 4));
         let mut turn = turn(Some(keeping.watch()));
-        let mut waiting = Box::pin(turn.of_witness((1, 5), PATIENCE));
+        let mut waiting = Box::pin(turn.of_witness((1, 5), TIMEOUT));
         assert!(
             waiting.as_mut().now_or_never().is_none(),
             "nobody would have it"

@@ -1,4 +1,4 @@
-//! What every part of this process knows about itself and the others.
+//! State about this member and its peers that all tasks share.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -14,26 +14,26 @@ use tokio::sync::watch;
 use types::{ClusterVersion, Instant, NodeId};
 
 use super::acknowledged::Acknowledged;
-use super::peer_status::{Part, Told};
-use super::rejection::Odds;
+use super::peer_status::{Participation, PeerStatus};
+use super::rejection::Rejections;
 use super::removal::Dismissed;
 use super::roster::Roster;
-use super::rpc_handler::Counsellor;
-use super::stats::Efforts;
-use super::status_message::Notices;
+use super::rpc_handler::RpcHandler;
+use super::stats::StatsByGroup;
+use super::status_message::StatusMessages;
 use crate::error::StartError;
 use crate::group::GroupName;
 use crate::group::probe::{GroupProbe, Probe};
 use crate::plan::{ClusterPlan, Limits, Member, MemberKind, Timing};
-use crate::protocol::snapshot_buffer::Partials;
+use crate::protocol::snapshot_buffer::SnapshotBuffers;
 use crate::protocol::version;
-use crate::store::Doubt;
+use crate::store::SuspectedRollback;
 
 mod generations;
 mod rollback;
 
-pub(crate) use generations::Been;
-pub(crate) use rollback::Past;
+pub(crate) use generations::ReachedLineage;
+pub(crate) use rollback::Outdated;
 
 /// A member that was not heard for longer is not there.
 const SILENT: Duration = Duration::from_secs(2);
@@ -62,19 +62,19 @@ pub(crate) struct Local {
     /// How long each member needs for an answer, in nanoseconds: what it usually is, not what it was once.
     takes: Box<[AtomicU64; 256]>,
     /// What each member told of itself.
-    told: Mutex<BTreeMap<NodeId, Told>>,
+    told: Mutex<BTreeMap<NodeId, PeerStatus>>,
     /// The life of each member that asked this machine last to be taken into the control group.
     asked_by: Mutex<BTreeMap<NodeId, Incarnation>>,
     /// The newest life of each other member that was in force while this process ran.
     in_force: Mutex<BTreeMap<NodeId, Incarnation>>,
-    odds: Mutex<Odds>,
-    pub(crate) notices: Notices,
+    rejections: Mutex<Rejections>,
+    pub(crate) notices: StatusMessages,
     /// Who answers the other node's questions beside agreement.
-    pub(crate) counsellor: Counsellor,
+    pub(crate) rpc_handler: RpcHandler,
     /// The life that used this disk's store last; `None` of a new store.
     pub(crate) follows: Option<Incarnation>,
     /// Earlier starts met the same silence as this one, or this one is the first.
-    pub(crate) doubt: Option<Doubt>,
+    pub(crate) doubt: Option<SuspectedRollback>,
     /// Another node may have gone on with what that life and later ones agreed on.
     pub(crate) trails: bool,
     /// No other node could say at the start whether this disk is the newest.
@@ -90,7 +90,7 @@ pub(crate) struct Local {
     /// This member has held something that was agreed on. If its store is empty now, or is emptied later, it does not
     /// begin without that.
     pub(crate) had_content: bool,
-    past: watch::Sender<Option<Past>>,
+    past: watch::Sender<Option<Outdated>>,
     /// The other node was asked whether it knows a life that this disk has not seen.
     heard_of_lives: watch::Sender<bool>,
     /// How this machine ceased to be a member.
@@ -104,8 +104,8 @@ pub(crate) struct Local {
     /// Who has acknowledged what this member says as a leader.
     pub(crate) acknowledged: Acknowledged,
     /// What has arrived of snapshots.
-    pub(crate) partials: Partials,
-    pub(crate) efforts: Efforts,
+    pub(crate) partials: SnapshotBuffers,
+    pub(crate) efforts: StatsByGroup,
 }
 
 impl Local {
@@ -143,9 +143,9 @@ impl Local {
             told: Mutex::default(),
             asked_by: Mutex::default(),
             in_force: Mutex::default(),
-            odds: Mutex::default(),
-            notices: Notices::default(),
-            counsellor: Counsellor::default(),
+            rejections: Mutex::default(),
+            notices: StatusMessages::default(),
+            rpc_handler: RpcHandler::default(),
             state_is_well: AtomicBool::new(false),
             follows: None,
             doubt: None,
@@ -162,8 +162,8 @@ impl Local {
             dead_ways: watch::Sender::default(),
             awaits: Mutex::default(),
             acknowledged: Acknowledged::default(),
-            partials: Partials::default(),
-            efforts: Efforts::default(),
+            partials: SnapshotBuffers::default(),
+            efforts: StatsByGroup::default(),
             roster: Roster::new(members, plan.edition),
             cluster_version: AtomicU32::new(ClusterVersion::OLDEST.0),
             timing: plan.timing,
@@ -298,16 +298,16 @@ impl Local {
     }
 
     /// `node` and this member do not talk, and why.
-    pub(crate) fn at_odds(&self, node: NodeId, reason: &str) {
-        if self.odds.lock().note(node, reason, self.clock.now()) {
+    pub(crate) fn note_rejection(&self, node: NodeId, reason: &str) {
+        if self.rejections.lock().note(node, reason, self.clock.now()) {
             tracing::error!(%node, reason, "communication with a member is rejected");
         }
     }
 
     /// Why `node` and this member do not talk now.
-    pub(crate) fn odds_with(&self, node: NodeId) -> Option<String> {
-        let odds = self.odds.lock();
-        odds.with(node, self.clock.now()).map(str::to_owned)
+    pub(crate) fn rejection_of(&self, node: NodeId) -> Option<String> {
+        let rejections = self.rejections.lock();
+        rejections.with(node, self.clock.now()).map(str::to_owned)
     }
 
     /// This machine is a member no more, which is for ever: the first word about it counts.
@@ -333,14 +333,14 @@ impl Local {
     pub(crate) fn told(&self, node: NodeId, answer: &HelloReply) {
         let mut known = self.told.lock();
         let now = (self.clock.now(), self.clock.unix_millis() / 1_000);
-        let told = Told::new(answer, known.get(&node), now);
+        let told = PeerStatus::new(answer, known.get(&node), now);
         known.insert(node, told);
     }
 
     /// Whether a later life of `node` than `voter` takes part in `group` by now: then that vote is nobody's, until
     /// the later one is taken in.
     pub(crate) fn is_outlived(&self, node: NodeId, group: GroupName, voter: Incarnation) -> bool {
-        matches!(self.part(node, group), Some(Part::Runs(life)) if life > voter)
+        matches!(self.part(node, group), Some(Participation::Runs(life)) if life > voter)
     }
 
     /// Whether `node` is there and `group` has ended on it, by its own word.
@@ -386,7 +386,7 @@ impl Local {
         joining.stalled_for(generation, self.clock.now())
     }
 
-    fn part(&self, node: NodeId, group: GroupName) -> Option<Part> {
+    fn part(&self, node: NodeId, group: GroupName) -> Option<Participation> {
         let told = self.told.lock();
         told.get(&node).map(|told| told.part(group))
     }

@@ -1,4 +1,4 @@
-//! x
+//! This member's local knowledge of itself and the other members.
 
 pub(crate) mod acknowledged;
 pub(crate) mod join_stall;

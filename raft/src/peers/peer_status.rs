@@ -1,4 +1,4 @@
-//! What another member said of itself last.
+//! The status from a member's last hello reply.
 
 use std::time::Duration;
 
@@ -7,38 +7,38 @@ use raft_state::{ControlLineage, Incarnation};
 use types::Instant;
 
 use super::join_stall::Joining;
-use super::local::Been;
+use super::local::ReachedLineage;
 use crate::group::GroupName;
 
 /// A member whose group does not run for longer has no part in it; between two generations it pauses for less.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// What a member said of itself.
+/// The status that a member last reported.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) struct Told {
+pub(crate) struct PeerStatus {
     pub(crate) software: String,
     /// Why it cannot take part.
     pub(crate) trouble: Option<String>,
     /// Where it was, if it has lost what it held.
-    pub(crate) lost: Been,
+    pub(crate) lost: ReachedLineage,
     /// Between its wall clock and this machine's.
     pub(crate) apart: Duration,
     /// Present while it waits for a vote in the state group.
     pub(crate) joining: Option<Joining>,
-    control: Part,
-    state: Part,
+    control: Participation,
+    state: Participation,
 }
 
-/// A member's part in one group, by its own word.
+/// A member's reported state in one group.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Part {
+pub(crate) enum Participation {
     /// That life takes part.
     Runs(Incarnation),
     /// The group has not run there since.
     Idle(Instant),
 }
 
-impl Part {
+impl Participation {
     /// What `life`, which is 0 for none, means after what was told `earlier`.
     fn told(life: u32, earlier: Option<Self>, now: Instant) -> Self {
         match (life, earlier) {
@@ -49,14 +49,14 @@ impl Part {
     }
 }
 
-impl Part {
+impl Participation {
     /// Whether the group has ended there, and is not just between two generations.
     pub(crate) fn has_ended(self, now: Instant) -> bool {
         matches!(self, Self::Idle(since) if now - since > PAUSE)
     }
 }
 
-impl Told {
+impl PeerStatus {
     /// `earlier` is what it said before; now is told by both clocks of this machine.
     pub(crate) fn new(
         answer: &HelloReply,
@@ -72,17 +72,17 @@ impl Told {
             apart: Duration::from_secs(answer.unix_s.abs_diff(unix_s)),
             software: answer.software.clone(),
             trouble: trouble.cloned(),
-            lost: Been {
+            lost: ReachedLineage {
                 generation: answer.lost_generation,
                 held: ControlLineage::from_wire(answer.lost_lineage),
             },
             joining: Joining::update(earlier.and_then(|told| told.joining), answer, now),
-            control: Part::told(answer.control_member, control, now),
-            state: Part::told(answer.state_member, state, now),
+            control: Participation::told(answer.control_member, control, now),
+            state: Participation::told(answer.state_member, state, now),
         }
     }
 
-    pub(crate) const fn part(&self, group: GroupName) -> Part {
+    pub(crate) const fn part(&self, group: GroupName) -> Participation {
         match group {
             GroupName::Control => self.control,
             GroupName::State => self.state,

@@ -1,7 +1,7 @@
-//! Members that do not talk to each other, and why.
+//! Records why this member and another reject each other.
 //!
-//! A reason is said once, since everybody tries again and again, and only when it lasts: those that have not
-//! heard of a newcomer yet turn it away for a moment, and nobody has to do anything about it.
+//! Members retry continuously, so a reason is logged once, and only if it persists. It is normal
+//! for a new member to be rejected briefly, until the others learn of it.
 
 use core::time::Duration;
 
@@ -16,9 +16,9 @@ const PAUSE: Duration = Duration::from_mins(1);
 /// Reasons that are known at once. Others say them, so their number is nobody's word.
 const KNOWN: usize = 32;
 
-/// The reasons of late, oldest first.
+/// Recent rejection reasons, oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct Odds(Vec<Reason>);
+pub(crate) struct Rejections(Vec<Reason>);
 
 #[derive(Debug)]
 struct Reason {
@@ -29,7 +29,7 @@ struct Reason {
     is_said: bool,
 }
 
-impl Odds {
+impl Rejections {
     /// `node` and this member have just not talked because of `text`, which is the same for the same reason.
     /// Returns whether to say it now.
     pub(crate) fn note(&mut self, node: NodeId, text: &str, now: Instant) -> bool {
@@ -56,7 +56,7 @@ impl Odds {
     }
 }
 
-impl Odds {
+impl Rejections {
     /// Why `node` and this member do not talk now, if that lasts.
     pub(crate) fn with(&self, node: NodeId, now: Instant) -> Option<&str> {
         let reasons = self.0.iter().filter(|known| {
@@ -81,58 +81,66 @@ mod tests {
 
     #[test]
     fn a_reason_is_said_once_when_it_lasts() {
-        let mut odds = Odds::default();
+        let mut rejections = Rejections::default();
         let said: Vec<_> = (0..100)
             .map(|tenth| tenth * 100)
-            .filter(|&millis| odds.note(A, "too old", at(millis)))
+            .filter(|&millis| rejections.note(A, "too old", at(millis)))
             .collect();
         assert_eq!(said, [2_000]);
     }
 
     #[test]
     fn each_member_and_each_reason_counts_for_itself() {
-        let mut odds = Odds::default();
+        let mut rejections = Rejections::default();
         for millis in (0..2_000).step_by(500) {
-            assert!(!odds.note(A, "no member", at(millis)));
-            assert!(!odds.note(A, "too old", at(millis + 100)));
+            assert!(!rejections.note(A, "no member", at(millis)));
+            assert!(!rejections.note(A, "too old", at(millis + 100)));
         }
         assert!(
-            !odds.note(NodeId(2), "too old", at(2_000)),
+            !rejections.note(NodeId(2), "too old", at(2_000)),
             "another member"
         );
-        assert!(odds.note(A, "no member", at(2_000)));
-        assert!(odds.note(A, "too old", at(2_100)));
+        assert!(rejections.note(A, "no member", at(2_000)));
+        assert!(rejections.note(A, "too old", at(2_100)));
     }
 
     #[test]
     fn what_has_passed_is_news_when_it_comes_back() {
-        let mut odds = Odds::default();
-        assert!(!odds.note(A, "no member", at(0)));
-        assert!(!odds.note(A, "no member", at(60_000)), "it had passed");
-        assert!(odds.note(A, "no member", at(62_000)));
-        assert!(!odds.note(A, "no member", at(64_000)), "it was said");
-        assert!(!odds.note(A, "no member", at(124_000)), "it had passed");
-        assert!(odds.note(A, "no member", at(126_000)));
+        let mut rejections = Rejections::default();
+        assert!(!rejections.note(A, "no member", at(0)));
+        assert!(
+            !rejections.note(A, "no member", at(60_000)),
+            "it had passed"
+        );
+        assert!(rejections.note(A, "no member", at(62_000)));
+        assert!(!rejections.note(A, "no member", at(64_000)), "it was said");
+        assert!(
+            !rejections.note(A, "no member", at(124_000)),
+            "it had passed"
+        );
+        assert!(rejections.note(A, "no member", at(126_000)));
     }
 
     #[test]
     fn a_reason_that_lasts_is_known_until_it_is_given_no_more() {
-        let mut odds = Odds::default();
-        let with = |odds: &Odds, node, millis| odds.with(node, at(millis)).map(str::to_owned);
-        assert!(!odds.note(A, "too old", at(0)));
-        assert_eq!(with(&odds, A, 0), None, "it may pass");
-        assert!(odds.note(A, "too old", at(2_000)));
-        assert_eq!(with(&odds, A, 2_100).as_deref(), Some("too old"));
-        assert_eq!(with(&odds, NodeId(2), 2_100), None);
-        assert_eq!(with(&odds, A, 7_000), None, "they talk by now");
+        let mut rejections = Rejections::default();
+        let with = |rejections: &Rejections, node, millis| {
+            rejections.with(node, at(millis)).map(str::to_owned)
+        };
+        assert!(!rejections.note(A, "too old", at(0)));
+        assert_eq!(with(&rejections, A, 0), None, "it may pass");
+        assert!(rejections.note(A, "too old", at(2_000)));
+        assert_eq!(with(&rejections, A, 2_100).as_deref(), Some("too old"));
+        assert_eq!(with(&rejections, NodeId(2), 2_100), None);
+        assert_eq!(with(&rejections, A, 7_000), None, "they talk by now");
     }
 
     #[test]
     fn a_flood_of_reasons_is_forgotten() {
-        let mut odds = Odds::default();
+        let mut rejections = Rejections::default();
         for number in 0..1_000 {
-            assert!(!odds.note(A, &number.to_string(), at(number)));
+            assert!(!rejections.note(A, &number.to_string(), at(number)));
         }
-        assert_eq!(odds.0.len(), KNOWN);
+        assert_eq!(rejections.0.len(), KNOWN);
     }
 }

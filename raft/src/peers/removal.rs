@@ -1,8 +1,8 @@
-//! A machine that is a member no more learns it: from the list, or from whoever it greets.
+//! The reason for this member's removal, learned from the member list or a hello reply.
 
 use raft_state::{Dismissal, DismissalCause};
 
-/// How this machine ceased to be a member. There is no way back: it can only join anew.
+/// How this member was removed. Removal is permanent; the machine must join again.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Dismissed {
     /// Who removed it; `None` if another machine took its place.

@@ -1,12 +1,11 @@
-//! Who takes part, as far as this member knows now: the plan's members until the control group has
-//! agreed on a list, then that list.
+//! The current member list: the plan's until the control group commits one.
 //!
-//! A member that learns the past, as newcomers do, is told every list that there ever was. The plan says up
-//! to where they are old: with such a list a newcomer would not hear a leader who came after it.
+//! A member that replays the log sees every past list. It ignores those older than the plan's
+//! membership version, because they would make it reject a leader that joined later.
 
 use std::sync::Arc;
 
-use raft_state::{CertificateRecord, Judgement, MemberRecord, MemberStanding, Members};
+use raft_state::{CertificateRecord, CertificateStatus, MemberRecord, MemberStanding, Members};
 use tokio::sync::watch;
 use types::{Edition, Fingerprint, NodeId};
 
@@ -150,8 +149,8 @@ impl View {
     /// Whether anybody may show that certificate.
     pub(crate) fn knows(&self, certificate: CertificateRecord) -> bool {
         let may_show = |record: &MemberRecord| match self.judge(record.id, certificate) {
-            Judgement::NoList | Judgement::Known => true,
-            Judgement::NotAMember | Judgement::OtherCertificate => false,
+            CertificateStatus::NoList | CertificateStatus::Known => true,
+            CertificateStatus::NotAMember | CertificateStatus::OtherCertificate => false,
         };
         self.list.is_empty() || self.list.iter().any(may_show)
     }
@@ -162,15 +161,15 @@ impl View {
     }
 
     /// What the agreed list says to `node` with that certificate.
-    pub(crate) fn judge(&self, node: NodeId, certificate: CertificateRecord) -> Judgement {
+    pub(crate) fn judge(&self, node: NodeId, certificate: CertificateRecord) -> CertificateStatus {
         match self.list.judge(node, certificate.fingerprint) {
-            Judgement::OtherCertificate if self.list.may_be_news(node, certificate) => {
-                Judgement::Known
+            CertificateStatus::OtherCertificate if self.list.may_be_news(node, certificate) => {
+                CertificateStatus::Known
             }
-            judgement @ (Judgement::NoList
-            | Judgement::Known
-            | Judgement::NotAMember
-            | Judgement::OtherCertificate) => judgement,
+            judgement @ (CertificateStatus::NoList
+            | CertificateStatus::Known
+            | CertificateStatus::NotAMember
+            | CertificateStatus::OtherCertificate) => judgement,
         }
     }
 }

@@ -1,6 +1,4 @@
-//! Questions of one node to the other one beside agreement: they need no quorum, and may go unanswered.
-//!
-//! They have the members' certificates and a connection of their own, so that no vote or entry waits behind one. What is asked is nobody's business here.
+//! Passes incoming peer RPCs to the node. The sending side is `network::peer_rpc`.
 
 use std::sync::OnceLock;
 
@@ -21,7 +19,7 @@ impl Failure {
     }
 }
 
-/// A question of the other node.
+/// An RPC from the other node.
 #[derive(Debug)]
 pub struct Consultation {
     /// What it asks.
@@ -30,11 +28,11 @@ pub struct Consultation {
     pub answer: oneshot::Sender<Bytes>,
 }
 
-/// Who answers, once somebody does.
+/// Forwards peer RPCs to the node once it listens.
 #[derive(Debug, Default)]
-pub(crate) struct Counsellor(pub(crate) OnceLock<Outlet<Consultation>>);
+pub(crate) struct RpcHandler(pub(crate) OnceLock<Outlet<Consultation>>);
 
-impl Counsellor {
+impl RpcHandler {
     pub(crate) async fn answer(&self, question: Bytes) -> Result<Bytes, Failure> {
         let refused = |why: &str| Failure::Refused(why.to_owned());
         let outlet = self

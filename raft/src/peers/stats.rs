@@ -1,4 +1,4 @@
-//! What agreement has taken of this member, for statistics. Nothing is decided by it.
+//! Raft counters per group. They are used only for reporting.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::group::GroupName;
 /// How many proposals the latency is about the mean of.
 const SMOOTHED: u32 = 8;
 
-/// Of one group, since the process began.
+/// The Raft counters of one group since process start.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Effort {
     /// Proposals of this member that have had their outcome.
@@ -52,14 +52,14 @@ impl Effort {
     }
 }
 
-/// Of both groups.
+/// The counters of both groups.
 #[derive(Debug, Default)]
-pub(crate) struct Efforts {
+pub(crate) struct StatsByGroup {
     control: Mutex<Effort>,
     state: Mutex<Effort>,
 }
 
-impl Efforts {
+impl StatsByGroup {
     pub(crate) fn of(&self, group: GroupName) -> MutexGuard<'_, Effort> {
         match group {
             GroupName::Control => self.control.lock(),

@@ -1,8 +1,7 @@
-//! What members tell each other beside agreement: figures about themselves, old after a second.
+//! Opaque status messages that nodes exchange outside Raft, about once a second.
 //!
-//! A notice travels in the answer to a sign of life (`hello`), to nodes only and only when it is
-//! another one than they have: so it needs no connection, timer or question of its own, and a witness
-//! is not bothered with it. What is in it is nobody's business here.
+//! A message travels in the hello reply, only to nodes and only if it has changed. It needs no
+//! separate connection, timer or request.
 
 use std::collections::BTreeMap;
 
@@ -10,28 +9,28 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use types::{Instant, NodeId};
 
-/// The notices of all members.
+/// The latest status message of each member.
 #[derive(Debug, Default)]
-pub(crate) struct Notices {
-    own: Mutex<Notice>,
+pub(crate) struct StatusMessages {
+    own: Mutex<StatusMessage>,
     /// At most one a number of a node, and there are 256 of those.
-    others: Mutex<BTreeMap<NodeId, Heard>>,
+    others: Mutex<BTreeMap<NodeId, Received>>,
 }
 
-/// A notice and its number in the life of who posted it; 0 is none.
+/// A status message and its sequence number in the sender's incarnation; 0 means none.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Notice {
+pub(crate) struct StatusMessage {
     pub(crate) number: u64,
     pub(crate) content: Bytes,
 }
 
 #[derive(Debug)]
-struct Heard {
-    notice: Notice,
+struct Received {
+    notice: StatusMessage,
     at: Instant,
 }
 
-impl Notices {
+impl StatusMessages {
     /// Replaces this member's notice.
     pub(crate) fn post(&self, content: Bytes) {
         let mut own = self.own.lock();
@@ -41,14 +40,14 @@ impl Notices {
 
     /// This member's notice, unless it is the one that the asker has `seen`. One of an earlier life has
     /// another number soon enough.
-    pub(crate) fn unseen(&self, seen: u64) -> Option<Notice> {
+    pub(crate) fn unseen(&self, seen: u64) -> Option<StatusMessage> {
         let own = self.own.lock();
         (own.number != 0 && own.number != seen).then(|| own.clone())
     }
 
     /// Another member's notice has come.
-    pub(crate) fn heard(&self, member: NodeId, notice: Notice, at: Instant) {
-        self.others.lock().insert(member, Heard { notice, at });
+    pub(crate) fn heard(&self, member: NodeId, notice: StatusMessage, at: Instant) {
+        self.others.lock().insert(member, Received { notice, at });
     }
 
     /// Number of the last notice of `member`; 0 for none.
@@ -57,7 +56,7 @@ impl Notices {
     }
 
     /// The last notice of `member`, and when it came.
-    pub(crate) fn of(&self, member: NodeId) -> Option<(Notice, Instant)> {
+    pub(crate) fn of(&self, member: NodeId) -> Option<(StatusMessage, Instant)> {
         let others = self.others.lock();
         let heard = others.get(&member)?;
         Some((heard.notice.clone(), heard.at))
@@ -70,7 +69,7 @@ mod tests {
 
     #[test]
     fn a_notice_is_told_until_it_has_been_seen() {
-        let notices = Notices::default();
+        let notices = StatusMessages::default();
         assert!(notices.unseen(0).is_none(), "nothing is posted yet");
         notices.post(Bytes::from_static(b"first"));
         let first = notices.unseen(0).unwrap();
@@ -84,8 +83,8 @@ mod tests {
 
     #[test]
     fn what_was_heard_is_kept_with_its_moment() {
-        let notices = Notices::default();
-        let notice = Notice {
+        let notices = StatusMessages::default();
+        let notice = StatusMessage {
             number: 7,
             content: Bytes::from_static(b"word"),
         };

@@ -1,8 +1,8 @@
-//! A digest over each message, so that one that was damaged on its way is nothing but a refusal.
+//! A checksum on every message, so that corrupted ones are rejected.
 //!
-//! TCP's own sum misses damage in memory, in drivers and in middleboxes once in 65 000 times, and a
-//! flipped bit in an entry would be agreed on as it is. The digest guards against mistakes; against
-//! people there is TLS.
+//! The TCP checksum misses one in 65,000 corruptions by memory, drivers or middleboxes, and Raft
+//! would commit the corrupted entry. This checksum detects accidents; TLS protects against
+//! attackers.
 
 use bytes::Bytes;
 use proto::raft::{Header, Reply, Request, SnapshotChunk};

@@ -1,4 +1,4 @@
-//! x
+//! Decodes request payloads, and builds replies and failures.
 
 use openraft::raft::AppendEntriesRequest;
 use proto::raft::{Reply, Request as Message};

@@ -1,4 +1,4 @@
-//! What members say to each other, in words: for whoever reads the trace of a simulated run.
+//! Formats Raft messages for simulator traces.
 
 use openraft::raft::StreamAppendResult;
 use proto::raft::{Kind, Reply, Request};
@@ -9,7 +9,7 @@ use super::transport::Failure;
 use crate::group::{ControlGroup, Group, GroupName, MemoryGroup, Types};
 
 /// The entries that `message` carries and where they belong, if it is about entries.
-pub fn entries_in_words(message: &Request) -> Option<String> {
+pub fn describe_entries(message: &Request) -> Option<String> {
     let group = message.header.as_ref()?.group;
     if message.kind() != Kind::Append {
         return None;
@@ -30,7 +30,7 @@ fn request<G: Group>(message: &Request) -> Result<String, Failure> {
 }
 
 /// What `reply` says of the entries of one question on a stream.
-pub fn progress_in_words(reply: &Reply) -> String {
+pub fn describe_progress(reply: &Reply) -> String {
     // Places in a log look the same in both groups.
     let said = checksum::open(reply).and_then(question::<StreamAppendResult<Types<ControlGroup>>>);
     match said {

@@ -1,4 +1,4 @@
-//! Entries for a witness in few bytes: without content they differ in their index alone.
+//! Run-length encoding of entries for a witness. Without payload they differ only in their index.
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! x
+//! The member-to-member protocol: transport interface, encoding, checksums and validation.
 
 pub(crate) mod checksum;
 pub(crate) mod codec;

@@ -1,7 +1,7 @@
-//! The member's end: what has arrived of a snapshot so far.
+//! Reassembles an incoming snapshot, one per group.
 //!
-//! One for each group. It grows with what arrives, never with what is announced, and ends when it is
-//! complete, when another one begins, or when nobody has gone on with it for a while.
+//! The buffer grows with the bytes received, never with the announced size. It is released when the
+//! snapshot is complete, another one starts or the transfer times out.
 
 use std::time::Duration;
 
@@ -30,13 +30,13 @@ const KEPT: Duration = Duration::from_mins(1);
 pub(crate) struct Announced<G: Group> {
     pub(crate) vote: Vote<G>,
     pub(crate) meta: SnapshotMeta<G>,
-    pub(crate) parcel: Which,
+    pub(crate) parcel: SnapshotKey,
     pub(crate) position: u64,
 }
 
-/// Tells one snapshot from all others.
+/// Identifies one snapshot.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) struct Which {
+pub(crate) struct SnapshotKey {
     generation: u64,
     source: u64,
     /// The last entry that is part of it: term, leader, index.
@@ -76,7 +76,7 @@ impl<G: Group> Announced<G> {
         }
         let place = |last: &LogId<G>| (last.leader_id.term, last.leader_id.node_id, last.index);
         Ok(Self {
-            parcel: Which {
+            parcel: SnapshotKey {
                 generation: header.generation,
                 source: header.source,
                 last: meta.last_log_id.as_ref().map(place),
@@ -99,9 +99,9 @@ const fn largest(group: GroupName, listener: MemberKind) -> u64 {
     }
 }
 
-/// What has arrived, of each group.
+/// The partly received snapshot of each group.
 #[derive(Debug, Default)]
-pub(crate) struct Partials {
+pub(crate) struct SnapshotBuffers {
     control: Mutex<Option<Partial>>,
     state: Mutex<Option<Partial>>,
 }
@@ -109,12 +109,12 @@ pub(crate) struct Partials {
 /// What has arrived of one snapshot.
 #[derive(Debug)]
 pub(crate) struct Partial {
-    of: Which,
+    of: SnapshotKey,
     data: Vec<u8>,
     touched: Instant,
 }
 
-impl Partials {
+impl SnapshotBuffers {
     fn slot(&self, group: GroupName) -> &Mutex<Option<Partial>> {
         match group {
             GroupName::Control => &self.control,
@@ -142,7 +142,7 @@ impl Partials {
     }
 
     /// How much there is of `parcel`.
-    pub(crate) fn position(&self, group: GroupName, parcel: &Which) -> u64 {
+    pub(crate) fn position(&self, group: GroupName, parcel: &SnapshotKey) -> u64 {
         let slot = self.slot(group).lock();
         let partial = slot.as_ref().filter(|partial| partial.of == *parcel);
         partial.map_or(0, Partial::position)
@@ -152,7 +152,7 @@ impl Partials {
     pub(crate) fn begin(
         &self,
         group: GroupName,
-        parcel: &Which,
+        parcel: &SnapshotKey,
         position: u64,
         now: Instant,
     ) -> Result<(), Failure> {
@@ -172,7 +172,7 @@ impl Partials {
     pub(crate) fn take(
         &self,
         group: GroupName,
-        parcel: &Which,
+        parcel: &SnapshotKey,
         chunk: &SnapshotChunk,
         now: Instant,
     ) -> Result<(), Failure> {
@@ -196,7 +196,11 @@ impl Partials {
     }
 
     /// All of `parcel`, which is not kept any longer.
-    pub(crate) fn finish(&self, group: GroupName, parcel: &Which) -> Result<Vec<u8>, Failure> {
+    pub(crate) fn finish(
+        &self,
+        group: GroupName,
+        parcel: &SnapshotKey,
+    ) -> Result<Vec<u8>, Failure> {
         let mut slot = self.slot(group).lock();
         Partial::of(&mut slot, parcel, parcel.total)
             .map_err(|_| bad("the snapshot is not complete"))?;
@@ -220,12 +224,16 @@ impl Partial {
     /// place meanwhile: then the older one ends here.
     fn of<'a>(
         slot: &'a mut Option<Self>,
-        parcel: &Which,
+        parcel: &SnapshotKey,
         position: u64,
     ) -> Result<&'a mut Self, Failure> {
         slot.as_mut()
             .filter(|partial| partial.of == *parcel && partial.position() == position)
-            .ok_or_else(|| Failure::Broken("earlier snapshot chunks are missing: query the offset again".to_owned()))
+            .ok_or_else(|| {
+                Failure::Broken(
+                    "earlier snapshot chunks are missing: query the offset again".to_owned(),
+                )
+            })
     }
 }
 
@@ -236,8 +244,8 @@ mod tests {
     const GROUP: GroupName = GroupName::State;
     const DATA: &[u8] = b"everything that was agreed on";
 
-    fn parcel(content: &[u8]) -> Which {
-        Which {
+    fn parcel(content: &[u8]) -> SnapshotKey {
+        SnapshotKey {
             generation: 1,
             source: 1 << 32 | 1,
             last: Some((3, 1 << 32 | 1, 9)),
@@ -264,7 +272,7 @@ mod tests {
     #[test]
     fn a_broken_stream_is_gone_on_with_where_it_broke() {
         for cut in 0..=DATA.len() {
-            let (partials, parcel) = (Partials::default(), parcel(DATA));
+            let (partials, parcel) = (SnapshotBuffers::default(), parcel(DATA));
             partials.begin(GROUP, &parcel, 0, at(0)).unwrap();
             partials
                 .take(GROUP, &parcel, &chunk(0, &DATA[..cut]), at(0))
@@ -282,7 +290,7 @@ mod tests {
 
     #[test]
     fn of_two_streams_of_one_snapshot_each_byte_counts_once() {
-        let (partials, parcel) = (Partials::default(), parcel(DATA));
+        let (partials, parcel) = (SnapshotBuffers::default(), parcel(DATA));
         partials.begin(GROUP, &parcel, 0, at(0)).unwrap();
         partials
             .take(GROUP, &parcel, &chunk(0, &DATA[..5]), at(0))
@@ -302,7 +310,7 @@ mod tests {
 
     #[test]
     fn another_snapshot_takes_the_place_of_what_there_was() {
-        let (partials, old, new) = (Partials::default(), parcel(DATA), parcel(b"other"));
+        let (partials, old, new) = (SnapshotBuffers::default(), parcel(DATA), parcel(b"other"));
         partials.begin(GROUP, &old, 0, at(0)).unwrap();
         partials
             .take(GROUP, &old, &chunk(0, &DATA[..5]), at(0))
@@ -326,7 +334,7 @@ mod tests {
 
     #[test]
     fn what_is_wrong_is_refused_and_what_came_before_is_kept() {
-        let (partials, parcel) = (Partials::default(), parcel(DATA));
+        let (partials, parcel) = (SnapshotBuffers::default(), parcel(DATA));
         partials.begin(GROUP, &parcel, 0, at(0)).unwrap();
         partials
             .take(GROUP, &parcel, &chunk(0, &DATA[..5]), at(0))
@@ -372,7 +380,7 @@ mod tests {
 
     #[test]
     fn what_nobody_goes_on_with_is_dropped() {
-        let (partials, parcel) = (Partials::default(), parcel(DATA));
+        let (partials, parcel) = (SnapshotBuffers::default(), parcel(DATA));
         partials.begin(GROUP, &parcel, 0, at(0)).unwrap();
         partials
             .take(GROUP, &parcel, &chunk(0, &DATA[..5]), at(30))

@@ -1,8 +1,7 @@
-//! The way to other members, as messages: what carries them is somebody else's business.
+//! The transport interface, implemented by gRPC and by the simulator.
 //!
-//! The product carries them by gRPC, the simulation through a network of its own making. A transport
-//! says as exactly as it can what became of a message, because a proposal depends on it: one that was
-//! certainly not heard may be called failed, any other is unknown.
+//! A transport must report precisely how a request failed. A proposal counts as failed only if it
+//! was certainly not delivered; otherwise its outcome is unknown.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -13,7 +12,7 @@ use futures::stream::BoxStream;
 use proto::raft::{HelloReply, HelloRequest, Reply, Request, SnapshotChunk};
 use types::NodeId;
 
-/// What a connection is for.
+/// The traffic class of a connection.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Lane {
     /// Votes, heartbeats, questions: small and in a hurry.

@@ -1,9 +1,8 @@
-//! What is refused before the consensus hears of it: everything that no honest member can say.
+//! Rejects Raft RPCs that no correct member can send.
 //!
-//! The consensus library trusts its peers and asserts what they must never get wrong, so a message that
-//! breaks a rule would end the group here instead of being answered. Each rule has a name in [`Absurd`].
-//! What is left to a true member is what Raft leaves to it: a higher vote, as long as the term does not
-//! leap, and as its leader entries above what is agreed on.
+//! openraft trusts its peers and asserts on protocol violations, so such an RPC would stop the
+//! group. [`InvalidRpc`] lists the rules. An authenticated member can still do what Raft allows:
+//! raise the term by a bounded step and, as leader, send entries above the commit index.
 
 use std::collections::BTreeSet;
 
@@ -22,9 +21,9 @@ const FAR: u64 = 1 << 48;
 /// Voters and learners of one membership, earlier lives included.
 const MEMBERS: usize = 64;
 
-/// Why a message is not passed on to the consensus.
+/// The reason why an RPC is not passed to openraft.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
-pub(crate) enum Absurd {
+pub(crate) enum InvalidRpc {
     #[error("the vote is not the sender's")]
     AnothersVote,
     #[error("a witness cannot be a leader or candidate")]
@@ -46,7 +45,7 @@ pub(crate) enum Absurd {
     #[error("membership entry has no valid quorum")]
     NoQuorum,
     #[error("membership entry contains an invalid member ID")]
-    NobodysLife,
+    InvalidMemberId,
     #[error("a node received content that was stripped for a witness")]
     Stripped,
     #[error("a witness cannot propose")]
@@ -55,33 +54,33 @@ pub(crate) enum Absurd {
     AnothersWords,
 }
 
-impl From<Absurd> for Failure {
-    fn from(absurd: Absurd) -> Self {
+impl From<InvalidRpc> for Failure {
+    fn from(absurd: InvalidRpc) -> Self {
         Self::Invalid(absurd.to_string())
     }
 }
 
-/// Who speaks, and to whom.
+/// Validates the RPCs from one sender to this member.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Ears {
+pub(crate) struct RpcValidator {
     pub(crate) sender: MemberId,
     pub(crate) sender_is: MemberKind,
     pub(crate) listener_is: MemberKind,
 }
 
-impl Ears {
+impl RpcValidator {
     /// The vote of a leader or of a candidate.
-    fn vote<G: Group>(&self, vote: &Vote<G>, known: &Vote<G>, won: bool) -> Result<(), Absurd> {
+    fn vote<G: Group>(&self, vote: &Vote<G>, known: &Vote<G>, won: bool) -> Result<(), InvalidRpc> {
         if vote.leader_id.node_id != self.sender.to_u64() {
-            return Err(Absurd::AnothersVote);
+            return Err(InvalidRpc::AnothersVote);
         }
         match self.sender_is {
-            MemberKind::Witness => return Err(Absurd::WitnessLeads),
+            MemberKind::Witness => return Err(InvalidRpc::WitnessLeads),
             MemberKind::Node => {}
         }
         match (vote.committed, won) {
-            (false, true) => return Err(Absurd::NotElected),
-            (true, false) => return Err(Absurd::ElectedAlready),
+            (false, true) => return Err(InvalidRpc::NotElected),
+            (true, false) => return Err(InvalidRpc::ElectedAlready),
             (true, true) | (false, false) => {}
         }
         within_reach(vote.leader_id.term, known.leader_id.term)
@@ -93,7 +92,7 @@ impl Ears {
         &self,
         state: &RaftState<Types<G>>,
         question: &mut AppendEntriesRequest<Types<G>>,
-    ) -> Result<(), Absurd> {
+    ) -> Result<(), InvalidRpc> {
         self.vote::<G>(&question.vote, state.vote_ref(), true)?;
         let log = Log::<G> {
             state,
@@ -110,7 +109,7 @@ impl Ears {
             log.check(&at)?;
             let next = before.map_or(0, |before| before.index + 1);
             if at.index != next || before.is_some_and(|before| at.leader_id < before.leader_id) {
-                return Err(Absurd::OutOfOrder);
+                return Err(InvalidRpc::OutOfOrder);
             }
             self.content::<G>(&entry.payload)?;
             before = Some(at);
@@ -120,7 +119,7 @@ impl Ears {
             let there = question.entries.iter().map(RaftEntry::log_id);
             let mut there = there.chain(question.prev_log_id);
             if there.any(|at| at.index == agreed.index && at != *agreed) {
-                return Err(Absurd::Contradicts(agreed.index));
+                return Err(InvalidRpc::Contradicts(agreed.index));
             }
         }
         let reached = before.map(|last| last.index);
@@ -130,12 +129,15 @@ impl Ears {
         Ok(())
     }
 
-    fn content<G: Group>(&self, payload: &EntryPayload<G::Command, u64, ()>) -> Result<(), Absurd> {
+    fn content<G: Group>(
+        &self,
+        payload: &EntryPayload<G::Command, u64, ()>,
+    ) -> Result<(), InvalidRpc> {
         match (payload, self.listener_is) {
             (EntryPayload::Blank, _) | (EntryPayload::Normal(_), MemberKind::Witness) => Ok(()),
             (EntryPayload::Normal(command), MemberKind::Node) => {
                 if G::is_stripped(command) {
-                    return Err(Absurd::Stripped);
+                    return Err(InvalidRpc::Stripped);
                 }
                 Ok(())
             }
@@ -148,10 +150,12 @@ impl Ears {
         &self,
         state: &RaftState<Types<G>>,
         question: &VoteRequest<Types<G>>,
-    ) -> Result<(), Absurd> {
+    ) -> Result<(), InvalidRpc> {
         self.vote::<G>(&question.vote, state.vote_ref(), false)?;
         match question.last_log_id {
-            Some(last) if last.leader_id >= question.vote.leader_id => Err(Absurd::FromTheFuture),
+            Some(last) if last.leader_id >= question.vote.leader_id => {
+                Err(InvalidRpc::FromTheFuture)
+            }
             Some(last) => in_reach(last.index),
             None => Ok(()),
         }
@@ -163,10 +167,10 @@ impl Ears {
         state: &RaftState<Types<G>>,
         vote: &Vote<G>,
         meta: &SnapshotMeta<G>,
-    ) -> Result<(), Absurd> {
+    ) -> Result<(), InvalidRpc> {
         self.vote::<G>(vote, state.vote_ref(), true)?;
         let Some(last) = &meta.last_log_id else {
-            return Err(Absurd::OutOfOrder);
+            return Err(InvalidRpc::OutOfOrder);
         };
         let log = Log::<G> {
             state,
@@ -178,10 +182,10 @@ impl Ears {
             && last > agreed
             && last.index <= agreed.index
         {
-            return Err(Absurd::Contradicts(last.index));
+            return Err(InvalidRpc::Contradicts(last.index));
         }
         if meta.last_membership.log_id().as_ref() > Some(last) {
-            return Err(Absurd::OutOfOrder);
+            return Err(InvalidRpc::OutOfOrder);
         }
         whole(meta.last_membership.membership())
     }
@@ -191,32 +195,32 @@ impl Ears {
         &self,
         state: &RaftState<Types<G>>,
         question: &TransferLeaderRequest<Types<G>>,
-    ) -> Result<(), Absurd> {
+    ) -> Result<(), InvalidRpc> {
         let vote = question.from_leader();
         self.vote::<G>(vote, state.vote_ref(), true)?;
         if MemberId::from_u64(*question.to_node_id()).is_none() {
-            return Err(Absurd::NobodysLife);
+            return Err(InvalidRpc::InvalidMemberId);
         }
         match question.last_log_id() {
-            Some(last) if last.leader_id > vote.leader_id => Err(Absurd::FromTheFuture),
+            Some(last) if last.leader_id > vote.leader_id => Err(InvalidRpc::FromTheFuture),
             Some(last) => in_reach(last.index),
             None => Ok(()),
         }
     }
 
     /// What a member wants to be agreed on.
-    pub(crate) fn proposal<G: Group>(&self, command: &G::Command) -> Result<(), Absurd> {
+    pub(crate) fn proposal<G: Group>(&self, command: &G::Command) -> Result<(), InvalidRpc> {
         // It holds no content, and may stand where its certificate is easier to steal than a node's: with a token of its own
         // making it would become one.
         match self.sender_is {
-            MemberKind::Witness => return Err(Absurd::WitnessProposes),
+            MemberKind::Witness => return Err(InvalidRpc::WitnessProposes),
             MemberKind::Node => {}
         }
         if G::is_stripped(command) {
-            return Err(Absurd::Stripped);
+            return Err(InvalidRpc::Stripped);
         }
         match G::speaker(command) {
-            Some(speaker) if speaker != self.sender => Err(Absurd::AnothersWords),
+            Some(speaker) if speaker != self.sender => Err(InvalidRpc::AnothersWords),
             Some(_) | None => Ok(()),
         }
     }
@@ -232,10 +236,10 @@ struct Log<'a, G: Group> {
 
 impl<G: Group> Log<'_, G> {
     /// Whether `at` can be in that leader's log.
-    fn check(&self, at: &LogId<G>) -> Result<(), Absurd> {
+    fn check(&self, at: &LogId<G>) -> Result<(), InvalidRpc> {
         in_reach(at.index)?;
         if at.leader_id > self.leader.leader_id {
-            return Err(Absurd::FromTheFuture);
+            return Err(InvalidRpc::FromTheFuture);
         }
         let agreed = self.state.local_committed();
         let Some(agreed) = agreed.filter(|agreed| self.current && at.index <= agreed.index) else {
@@ -249,27 +253,27 @@ impl<G: Group> Log<'_, G> {
         if same {
             return Ok(());
         }
-        Err(Absurd::Contradicts(at.index))
+        Err(InvalidRpc::Contradicts(at.index))
     }
 }
 
 /// Whether a vote that came as an answer to one of term `asked` may be believed.
-pub(crate) fn within_reach(term: u64, known: u64) -> Result<(), Absurd> {
+pub(crate) fn within_reach(term: u64, known: u64) -> Result<(), InvalidRpc> {
     if term > known.saturating_add(LEAP) {
-        return Err(Absurd::TermLeaps { found: term, known });
+        return Err(InvalidRpc::TermLeaps { found: term, known });
     }
     Ok(())
 }
 
-const fn in_reach(index: u64) -> Result<(), Absurd> {
+const fn in_reach(index: u64) -> Result<(), InvalidRpc> {
     if index > FAR {
-        return Err(Absurd::IndexLeaps(index));
+        return Err(InvalidRpc::IndexLeaps(index));
     }
     Ok(())
 }
 
 /// Whether there is a quorum, of lives that members can have.
-fn whole(membership: &Membership<u64, ()>) -> Result<(), Absurd> {
+fn whole(membership: &Membership<u64, ()>) -> Result<(), InvalidRpc> {
     let configs = membership.get_joint_config();
     let known = |voter: &u64| membership.get_node(voter).is_some();
     // Two while one set of voters takes the place of another.
@@ -277,11 +281,11 @@ fn whole(membership: &Membership<u64, ()>) -> Result<(), Absurd> {
         || configs.iter().any(BTreeSet::is_empty)
         || !configs.iter().flatten().all(known)
     {
-        return Err(Absurd::NoQuorum);
+        return Err(InvalidRpc::NoQuorum);
     }
     let life = |(id, ()): (&u64, &())| MemberId::from_u64(*id).is_some();
     if membership.nodes().count() > MEMBERS || !membership.nodes().all(life) {
-        return Err(Absurd::NobodysLife);
+        return Err(InvalidRpc::InvalidMemberId);
     }
     Ok(())
 }

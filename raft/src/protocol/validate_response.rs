@@ -1,4 +1,4 @@
-//! Which answers are believed: the other half of `sieve`. An answer that no honest member gives is none.
+//! Rejects Raft responses that no correct member can give to the request.
 
 use openraft::entry::RaftEntry;
 use openraft::raft::{
@@ -35,7 +35,7 @@ impl<G: Group> Sent<G> {
             Ok(matching) => *matching == self.last,
             Err(StreamAppendError::Conflict(at)) => Some(*at) == self.previous,
             Err(StreamAppendError::HigherVote(higher)) => {
-                believe::<G>(higher, &self.vote)?;
+                validate_response::<G>(higher, &self.vote)?;
                 true
             }
         };
@@ -53,7 +53,7 @@ impl<G: Group> Sent<G> {
             // Members take all of a request or nothing.
             AppendEntriesResponse::PartialSuccess(_) => false,
             AppendEntriesResponse::HigherVote(higher) => {
-                believe::<G>(higher, &self.vote)?;
+                validate_response::<G>(higher, &self.vote)?;
                 true
             }
         };
@@ -68,7 +68,10 @@ impl<G: Group> Sent<G> {
 /// So it is told of one directly below, which is nobody's: it stands back, promises nothing to anybody lower, and stands
 /// for election in a term after that one. Where nothing was forgotten and the answer is only late, that vote is below the
 /// member's own, and is ignored.
-pub(crate) fn believe<G: Group>(higher: &mut Vote<G>, mine: &Vote<G>) -> Result<(), Failure> {
+pub(crate) fn validate_response<G: Group>(
+    higher: &mut Vote<G>,
+    mine: &Vote<G>,
+) -> Result<(), Failure> {
     let (found, known) = (&mut higher.leader_id, &mine.leader_id);
     within_reach(found.term, known.term).map_err(|absurd| Failure::Broken(absurd.to_string()))?;
     if found.term > known.term && found.node_id == known.node_id {
@@ -113,7 +116,7 @@ mod tests {
     #[test]
     fn a_later_vote_of_ones_own_that_was_forgotten_is_nobodys() {
         let heard = |mut higher| {
-            believe::<MemoryGroup>(&mut higher, &of(7, 3, true)).unwrap();
+            validate_response::<MemoryGroup>(&mut higher, &of(7, 3, true)).unwrap();
             higher
         };
         for committed in [false, true] {

@@ -1,4 +1,4 @@
-//! Which builds may take part in a cluster.
+//! Checks a member's protocol version against the cluster version.
 
 use types::ClusterVersion;
 

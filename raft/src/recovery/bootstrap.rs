@@ -1,4 +1,5 @@
-//! x
+//! Bootstraps the control group or joins the existing one, and reports what the member is waiting
+//! for.
 
 use std::time::Duration;
 
@@ -6,10 +7,10 @@ use proto::raft::HelloReply;
 use raft_state::{ControlCommand, ControlLineage};
 use types::{ClusterVersion, Edition};
 
-use super::data_loss::Outcry;
+use super::data_loss::DataLossReporter;
 use crate::consensus::instance::Running;
 use crate::consensus::propose::Proposer;
-use crate::consensus::voters::{QUESTION, ask_in, found};
+use crate::consensus::voters::{QUERY_TIMEOUT, ask_in, found};
 use crate::group::ControlGroup;
 use crate::network::hello;
 use crate::peers::local::Local;
@@ -26,11 +27,11 @@ pub(crate) async fn take_part(
 ) {
     let local = &control.local;
     let mut said = false;
-    let mut outcry = Outcry::new(local, keeps);
+    let mut reporter = DataLossReporter::new(local, keeps);
     while !running.is_voter() && running.fatal().is_none() {
-        let answers = hello(local, &control.peers, QUESTION).await;
+        let answers = hello(local, &control.peers, QUERY_TIMEOUT).await;
         let lacks = (!running.is_formed())
-            .then(|| outcry.hear(local, &answers))
+            .then(|| reporter.hear(local, &answers))
             .flatten();
         *local.awaits.lock() = Some(lacks.unwrap_or_else(|| awaited(local, &answers)));
         if answers.iter().any(|answer| answer.control_formed) {
@@ -104,9 +105,11 @@ pub(crate) fn awaited(local: &Local, answers: &[HelloReply]) -> String {
             "there is no cluster yet: waiting for {}, the only member that can bootstrap it",
             local.name_of(founder)
         ),
-        None => "no reachable member is in a cluster or may bootstrap one: waiting for a member of \
+        None => {
+            "no reachable member is in a cluster or may bootstrap one: waiting for a member of \
          the existing cluster"
-            .to_owned(),
+                .to_owned()
+        }
     }
 }
 

@@ -1,5 +1,5 @@
-//! A member that holds nothing of what its cluster has agreed on: who could still give it that, and what operators are
-//! told when nobody can.
+//! For a member with an empty store, determines which node could restore it and tells the operator
+//! if none can.
 
 use std::time::Duration;
 
@@ -12,9 +12,9 @@ use crate::peers::local::Local;
 /// Between two times that operators are told.
 const OUTCRY: Duration = Duration::from_mins(1);
 
-/// Who could give this member, which holds nothing, what was agreed on.
+/// The members that could restore this member's empty store.
 #[derive(Debug, Eq, PartialEq)]
-enum Hope {
+enum RestoreSource {
     /// Somebody who takes part, or nothing was ever agreed on.
     Given,
     /// Perhaps these nodes, which do not answer.
@@ -30,7 +30,7 @@ enum Hope {
     Leaderless,
 }
 
-fn hope(local: &Local, answers: &[HelloReply]) -> Hope {
+fn hope(local: &Local, answers: &[HelloReply]) -> RestoreSource {
     let of = |node: NodeId| {
         let mut answers = answers.iter();
         answers.find(|answer| answer.node == u32::from(node.0))
@@ -38,20 +38,20 @@ fn hope(local: &Local, answers: &[HelloReply]) -> Hope {
     let was_something = local.had_content || answers.iter().any(|answer| answer.control_formed);
     let holds = |node| of(node).filter(|answer| answer.control_formed);
     if !was_something {
-        return Hope::Given;
+        return RestoreSource::Given;
     }
     let held: Vec<_> = local.other_nodes().filter_map(holds).collect();
     if !held.is_empty() {
         let lineages = held.iter().map(|answer| answer.control_lineage);
         let newest = lineages.filter_map(ControlLineage::from_wire).max();
         if let Some(earlier) = newest.filter(|newest| local.has_been_beyond(*newest)) {
-            return Hope::Earlier(earlier);
+            return RestoreSource::Earlier(earlier);
         }
         let leads = |answer: &&HelloReply| answer.control_committed.is_some();
         return if held.iter().any(leads) {
-            Hope::Given
+            RestoreSource::Given
         } else {
-            Hope::Leaderless
+            RestoreSource::Leaderless
         };
     }
     let silent: Vec<_> = local
@@ -59,14 +59,14 @@ fn hope(local: &Local, answers: &[HelloReply]) -> Hope {
         .filter(|node| of(*node).is_none())
         .collect();
     if silent.is_empty() {
-        Hope::None
+        RestoreSource::None
     } else {
-        Hope::Silent(silent)
+        RestoreSource::Silent(silent)
     }
 }
 
-/// Tells operators of a member that holds nothing, once a minute, who is missing or that everything is lost.
-pub(crate) struct Outcry {
+/// Logs once a minute which node an empty member waits for, or that the data is lost.
+pub(crate) struct DataLossReporter {
     /// This node has kept aside what it held before.
     keeps: bool,
     not_before: Instant,
@@ -74,7 +74,7 @@ pub(crate) struct Outcry {
     missing_from: Instant,
 }
 
-impl Outcry {
+impl DataLossReporter {
     pub(crate) fn new(local: &Local, keeps: bool) -> Self {
         let now = local.clock.now();
         Self {
@@ -88,16 +88,16 @@ impl Outcry {
     pub(crate) fn hear(&mut self, local: &Local, answers: &[HelloReply]) -> Option<String> {
         let now = local.clock.now();
         let mut hope = hope(local, answers);
-        if self.keeps && matches!(hope, Hope::None | Hope::Earlier(_)) {
-            hope = Hope::Kept;
+        if self.keeps && matches!(hope, RestoreSource::None | RestoreSource::Earlier(_)) {
+            hope = RestoreSource::Kept;
         }
         let is_young = now < self.missing_from;
         // It may be about to be elected.
-        if hope == Hope::Leaderless && is_young {
+        if hope == RestoreSource::Leaderless && is_young {
             return None;
         }
         let lacks = hope.lacks(|node| local.name_of(node))?;
-        let may_be_starting = matches!(hope, Hope::Silent(_)) && is_young;
+        let may_be_starting = matches!(hope, RestoreSource::Silent(_)) && is_young;
         if now >= self.not_before && !may_be_starting {
             tracing::error!("{lacks}");
             self.not_before = now + OUTCRY;
@@ -106,7 +106,7 @@ impl Outcry {
     }
 }
 
-impl Hope {
+impl RestoreSource {
     /// What is lacking, and what an operator can do about it.
     fn lacks(&self, name_of: impl Fn(NodeId) -> String) -> Option<String> {
         match self {
@@ -168,7 +168,7 @@ mod tests {
         }
     }
 
-    fn hope_of(had_content: bool, answers: &[(NodeId, bool)]) -> Hope {
+    fn hope_of(had_content: bool, answers: &[(NodeId, bool)]) -> RestoreSource {
         let mut local = pair_with_witness(A);
         local.had_content = had_content;
         let answers: Vec<_> = answers.iter().copied().map(answer).collect();
@@ -177,15 +177,21 @@ mod tests {
 
     #[test]
     fn a_first_start_waits_for_nobody_who_could_restore_it() {
-        assert_eq!(hope_of(false, &[]), Hope::Given);
-        assert_eq!(hope_of(false, &[(B, false), (W, false)]), Hope::Given);
+        assert_eq!(hope_of(false, &[]), RestoreSource::Given);
+        assert_eq!(
+            hope_of(false, &[(B, false), (W, false)]),
+            RestoreSource::Given
+        );
     }
 
     #[test]
     fn another_node_gives_everything_and_a_witness_nothing() {
-        assert_eq!(hope_of(true, &[(B, true), (W, true)]), Hope::Given);
-        assert_eq!(hope_of(false, &[(B, false), (W, true)]), Hope::None);
-        assert_eq!(hope_of(true, &[(B, false)]), Hope::None);
+        assert_eq!(hope_of(true, &[(B, true), (W, true)]), RestoreSource::Given);
+        assert_eq!(
+            hope_of(false, &[(B, false), (W, true)]),
+            RestoreSource::None
+        );
+        assert_eq!(hope_of(true, &[(B, false)]), RestoreSource::None);
     }
 
     #[test]
@@ -195,11 +201,15 @@ mod tests {
             control_committed: None,
             ..answer((B, true))
         }];
-        assert_eq!(hope(&local, &answers), Hope::Leaderless);
-        let mut outcry = Outcry::new(&local, false);
-        assert_eq!(outcry.hear(&local, &answers), None, "it may be elected yet");
-        outcry.missing_from = Instant::START;
-        let lacks = outcry.hear(&local, &answers).unwrap();
+        assert_eq!(hope(&local, &answers), RestoreSource::Leaderless);
+        let mut reporter = DataLossReporter::new(&local, false);
+        assert_eq!(
+            reporter.hear(&local, &answers),
+            None,
+            "it may be elected yet"
+        );
+        reporter.missing_from = Instant::START;
+        let lacks = reporter.hear(&local, &answers).unwrap();
         assert!(lacks.contains("no node with data is the leader"), "{lacks}");
     }
 
@@ -213,7 +223,10 @@ mod tests {
             control_lineage: lineage.wire(),
             ..answer((B, true))
         }];
-        for (generation, expected) in [(1, Hope::Given), (2, Hope::Earlier(lineage))] {
+        for (generation, expected) in [
+            (1, RestoreSource::Given),
+            (2, RestoreSource::Earlier(lineage)),
+        ] {
             let edition = Edition {
                 generation,
                 index: 7,
@@ -228,14 +241,18 @@ mod tests {
         let mut local = pair_with_witness(A);
         local.had_content = true;
         let others = [answer((B, false)), answer((W, false))];
-        let lacks = |keeps| Outcry::new(&local, keeps).hear(&local, &others).unwrap();
+        let lacks = |keeps| {
+            DataLossReporter::new(&local, keeps)
+                .hear(&local, &others)
+                .unwrap()
+        };
         assert!(lacks(true).contains("force-quorum --force' here"));
         assert!(lacks(false).contains("check whether the other node"));
     }
 
     #[test]
     fn a_node_that_does_not_answer_may_have_it() {
-        assert_eq!(hope_of(true, &[(W, true)]), Hope::Silent(vec![B]));
-        assert_eq!(hope_of(false, &[(W, true)]), Hope::Silent(vec![B]));
+        assert_eq!(hope_of(true, &[(W, true)]), RestoreSource::Silent(vec![B]));
+        assert_eq!(hope_of(false, &[(W, true)]), RestoreSource::Silent(vec![B]));
     }
 }

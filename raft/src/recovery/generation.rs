@@ -1,10 +1,9 @@
-//! The state group's foundations.
+//! Supervises the generations of the state group.
 //!
-//! The group lives in memory: when a majority of its members is gone, nobody is left who could go on.
-//! Then a node begins a new one, alone, and the others join it. Which generation is the true one is
-//! decided by the control group, so that there is never more than one: whoever talks of another is not
-//! heard. Whatever a member still knows from the old generation it tells the new one, and merging by
-//! rank makes that harmless.
+//! The group is in memory and cannot continue once a majority has restarted. One node then
+//! bootstraps a new generation and the others join. The control group commits which generation is
+//! current, and messages for any other are rejected. Members republish their old state, which is
+//! safe because changes merge by rank.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,11 +16,11 @@ use types::{Instant, NodeId};
 use crate::consensus::health::Health;
 use crate::consensus::instance::Running;
 use crate::consensus::propose::Proposer;
-use crate::consensus::voters::{QUESTION, ask_in, found};
+use crate::consensus::voters::{QUERY_TIMEOUT, ask_in, found};
 use crate::group::{ControlGroup, Group, GroupName, MemberId, MemoryGroup};
-use crate::network::{Turn, hello, known_lives};
+use crate::network::{WitnessOrder, hello, known_lives};
 use crate::peers::join_stall;
-use crate::peers::local::Past;
+use crate::peers::local::Outdated;
 use crate::replication::changes::Hub;
 use crate::replication::pending::Pending;
 use crate::store::{Journal, LogStore, Machine, Observer};
@@ -211,10 +210,10 @@ impl Generations {
     async fn ask(&self, running: &Running<MemoryGroup>) {
         let local = &self.state.local;
         if local.may_be_of_the_past() {
-            let told = known_lives(local, &self.state.peers, QUESTION).await;
+            let told = known_lives(local, &self.state.peers, QUERY_TIMEOUT).await;
             match told.in_force {
                 Some(life) if local.has_not_seen(life) => {
-                    local.outlived(Past::Store);
+                    local.outlived(Outdated::Store);
                     local.is_of_now();
                 }
                 Some(_) => local.is_of_now(),
@@ -274,7 +273,7 @@ impl Generations {
             peers: self.state.peers.clone(),
             id,
             generation: 0,
-            turn: Turn::new(None),
+            turn: WitnessOrder::new(None),
         }
     }
 
@@ -334,10 +333,10 @@ impl Generations {
     async fn propose_if_due(&self, current: Option<Lineage>, was_voter: bool, lacking: Duration) {
         let local = &self.state.local;
         // A short lack is an election; before the first generation there is nothing to wait for.
-        if local.is_witness() || (current.is_some() && lacking < QUESTION) {
+        if local.is_witness() || (current.is_some() && lacking < QUERY_TIMEOUT) {
             return;
         }
-        let mut answers = hello(local, &self.state.peers, QUESTION).await;
+        let mut answers = hello(local, &self.state.peers, QUERY_TIMEOUT).await;
         // Who went on in another lineage of the control group says nothing about this one's; who takes part
         // in none yet holds nothing.
         let lineage = self.control.seat.running();

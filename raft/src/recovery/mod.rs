@@ -1,4 +1,4 @@
-//! x
+//! Bootstraps both groups, and recovers them after the loss of quorum or data.
 
 mod bootstrap;
 mod data_loss;

@@ -1,8 +1,8 @@
-//! Committed changes of the state group on their way to the local consumer.
+//! Delivers committed state group changes to the local consumer.
 //!
-//! The consumer programs the standby's tables; the consensus must never wait for it. So the queue is
-//! bounded, and a consumer that falls behind does not get what it missed but all there is: the state is
-//! a cheap frozen clone, and taking it over twice changes nothing.
+//! The consumer programs the standby's tables and must never block Raft, so the queue is bounded. A
+//! consumer that falls behind gets the full state instead, which is cheap to clone and idempotent
+//! to apply.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +13,7 @@ use runtime::Clock;
 use tokio::sync::{Notify, mpsc};
 use types::{Instant, NeighborRecord, NodeId, SessionChange};
 
-use super::checksums::Trail;
+use super::checksums::ChecksumHistory;
 use crate::group::MemoryGroup;
 use crate::store::{Applied, Observer};
 
@@ -161,7 +161,7 @@ pub(crate) struct Hub {
     clock: Clock,
     // Taken by the applier for microseconds and by whoever subscribes, once.
     consumers: Mutex<Vec<Consumer>>,
-    trail: Mutex<Trail>,
+    trail: Mutex<ChecksumHistory>,
     applied: Arc<Applied<MemoryGroup>>,
 }
 
@@ -248,7 +248,7 @@ impl Observer<MemoryGroup> for Hub {
 
     fn replaced(&self, _index: u64, _state: &ClusterState) {
         // It may be another generation's, whose log counts anew.
-        *self.trail.lock() = Trail::default();
+        *self.trail.lock() = ChecksumHistory::default();
         self.consumers.lock().iter().for_each(Consumer::fall_behind);
     }
 }

@@ -1,7 +1,7 @@
-//! What the state summed up to after each of the latest entries.
+//! The state checksum after each recent log entry.
 //!
-//! Two busy nodes are never at one place of the log when they look. So each compares what the other one says of its place
-//! with what it had there itself.
+//! Two busy nodes are rarely at the same index, so each compares the peer's checksum with its own
+//! at the peer's index.
 
 use std::collections::VecDeque;
 
@@ -10,11 +10,11 @@ use raft_state::Checksum;
 /// Entries that are remembered, the oldest is forgotten: ten seconds of two nodes that each propose every 5 ms, in 64 KiB.
 const LENGTH: usize = 4_096;
 
-/// Checksums by rising index, all of one log.
+/// The checksums of one log, by ascending index.
 #[derive(Debug, Default)]
-pub(crate) struct Trail(VecDeque<(u64, Checksum)>);
+pub(crate) struct ChecksumHistory(VecDeque<(u64, Checksum)>);
 
-impl Trail {
+impl ChecksumHistory {
     /// The next entry was applied.
     pub(crate) fn push(&mut self, index: u64, checksum: Checksum) {
         if self.0.len() == LENGTH {
@@ -39,7 +39,7 @@ mod tests {
 
     #[test]
     fn the_latest_entries_are_remembered_and_no_other_is_guessed() {
-        let mut trail = Trail::default();
+        let mut trail = ChecksumHistory::default();
         for index in (1..=5_000).filter(|index| *index != 4_000) {
             trail.push(index, Checksum(10 * index));
         }

@@ -1,4 +1,4 @@
-//! x
+//! Carries session changes from the node to the state group, and committed changes back.
 
 pub(crate) mod changes;
 mod checksums;

@@ -1,9 +1,8 @@
-//! Session changes that wait to be agreed on.
+//! The bounded queue of session changes that wait to be proposed.
 //!
-//! Packet workers never wait for a quorum: they hand changes over and go on. While a batch is on its
-//! way, or nobody leads, changes of one session merge into its newest; beyond the bound, changes of
-//! further sessions are refused and counted. A session that was refused lives on its owner alone until
-//! its next change.
+//! Packet workers never wait for a quorum. While a batch is in flight or there is no leader,
+//! changes to one session are coalesced. When the queue is full, changes to other sessions are
+//! rejected and counted; such a session exists only on its owner until its next change.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap, VecDeque};

@@ -1,9 +1,9 @@
-//! The one task that proposes what this node did: batches, one at a time, each until it is answered.
+//! The task that proposes local changes, one batch at a time, and retries each until it gets a
+//! reply.
 //!
-//! An answer says that the group has agreed, not that this member has heard of it. A leader that agreed
-//! with the witness alone may die before it sends the batch back here: then nobody is left who knows
-//! its content, and the group begins a new generation without it. So a batch is [`Unheard`] until it was
-//! applied here, and told again to the generation that comes after its own.
+//! A reply means committed, not applied locally. A leader that commits with only the witness may
+//! fail before it replicates the batch back, and the next generation then lacks it. So a batch
+//! stays [`Unapplied`] until it is applied here, and is proposed again in the next generation.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ impl Publisher {
     /// waits, so that numbers come in order. Meanwhile further changes merge in [`Pending`].
     pub(crate) async fn run(self) {
         let local = Arc::clone(&self.proposer.local);
-        let mut unheard = Unheard::default();
+        let mut unheard = Unapplied::default();
         let mut sequence = 0;
         let mut logged_alone = 0;
         loop {
@@ -100,7 +100,7 @@ impl Publisher {
 
     /// Waits until there is something to take and room among what is unheard; meanwhile hears of what
     /// was applied, and puts back what a generation took with it.
-    async fn something_to_send(&self, unheard: &mut Unheard) {
+    async fn something_to_send(&self, unheard: &mut Unapplied) {
         loop {
             self.hear(unheard);
             if unheard.len() < UNHEARD && !self.pending.is_empty() {
@@ -116,7 +116,7 @@ impl Publisher {
         }
     }
 
-    fn hear(&self, unheard: &mut Unheard) {
+    fn hear(&self, unheard: &mut Unapplied) {
         if unheard.len() == 0 {
             return;
         }
@@ -157,12 +157,12 @@ fn content(batch: &Batch) -> (Vec<SessionChange>, Vec<NeighborRecord>) {
     )
 }
 
-/// Batches that were answered for and not yet applied here, in order, each with the generation that
-/// ran when it was proposed first.
+/// Committed batches not yet applied here, in order, each with the generation of its first
+/// proposal.
 #[derive(Debug, Default)]
-struct Unheard(VecDeque<(Option<u64>, Arc<Batch>)>);
+struct Unapplied(VecDeque<(Option<u64>, Arc<Batch>)>);
 
-impl Unheard {
+impl Unapplied {
     fn len(&self) -> usize {
         self.0.len()
     }
@@ -214,7 +214,7 @@ mod tests {
 
     #[test]
     fn what_was_applied_here_is_heard() {
-        let mut unheard = Unheard::default();
+        let mut unheard = Unapplied::default();
         unheard.answered(Some(1), batch(1));
         unheard.answered(Some(1), batch(2));
         unheard.applied(None);
@@ -227,7 +227,7 @@ mod tests {
 
     #[test]
     fn what_another_generation_answered_for_is_told_again_in_order() {
-        let mut unheard = Unheard::default();
+        let mut unheard = Unapplied::default();
         unheard.answered(Some(1), batch(1));
         unheard.answered(None, batch(2));
         unheard.answered(Some(2), batch(3));

@@ -1,21 +1,21 @@
-//! From the check to the consensus, without anything in between.
+//! Validates a leader's message and passes it to openraft without a race between the two steps.
 //!
 //! ```text
-//!   message ─► turn ─► check ─┬─ refused
-//!                             └─► [its sender has a new vote: that alone, first; check again] ─► consensus
+//!   message ─► lock ─► validate ─┬─ rejected
+//!                                └─► [new vote: deliver the vote, validate again] ─► openraft
 //! ```
-//! Check and hand-over are two messages to the consensus. What `sieve` compares a leader's words with is the
-//! vote, which only rises, and what is agreed on, which grows: so a message that was right when it was
-//! checked may contradict when it arrives. Nothing that it is compared with changes in between, because
 //!
-//! - one leader's message at a time is checked and handed over, and the consensus takes them in their order:
-//!   whatever the check sees includes every message before;
-//! - beside messages only this member's own leadership makes anything agreed on. A sender whose vote is new
-//!   here is heard first with the vote alone: from then on this member leads nobody, and the check that
-//!   counts comes after that.
+//! Validation and delivery are separate calls to openraft. Validation depends on the vote and the
+//! committed log, and both advance, so a valid message could conflict on delivery. Two rules
+//! prevent that:
 //!
-//! What is asked for by candidates and by leaders who hand over is compared with the vote alone: it stays
-//! in reach when the vote here rises. Answers are compared with their questions, which do not change.
+//! - Leader messages are validated and delivered one at a time, and openraft processes them in
+//!   order. Each validation sees the effect of all earlier messages.
+//! - Otherwise only this member's own leadership commits entries. A new vote is delivered alone
+//!   first, which ends that leadership, and the message is then validated again.
+//!
+//! Vote and leadership transfer requests are checked only against the vote, and stay valid when it
+//! rises. Responses are checked against their requests, which do not change.
 
 use std::future::Future;
 use std::task::Poll;
@@ -35,7 +35,7 @@ use crate::consensus::instance::Running;
 use crate::group::{Group, GroupName, LogId, Types, Vote};
 use crate::protocol::codec::ended;
 use crate::protocol::transport::Failure;
-use crate::protocol::validate_request::{Absurd, Ears};
+use crate::protocol::validate_request::{InvalidRpc, RpcValidator};
 
 /// An answer that is on its way.
 pub(super) type Answering<G> = BoxFuture<'static, Result<StreamAppendResult<Types<G>>, Failure>>;
@@ -43,14 +43,14 @@ pub(super) type Answering<G> = BoxFuture<'static, Result<StreamAppendResult<Type
 type CommittedLeader<G> = openraft::alias::CommittedLeaderIdOf<Types<G>>;
 type SnapshotOf<G> = Snapshot<CommittedLeader<G>, u64, (), <G as Group>::State>;
 
-/// Whose turn it is to be heard, of each group.
+/// Serializes leader messages, per group.
 #[derive(Debug, Default)]
-pub(crate) struct Turns {
+pub(crate) struct DispatchLocks {
     control: Mutex<()>,
     state: Mutex<()>,
 }
 
-impl Turns {
+impl DispatchLocks {
     async fn next(&self, group: GroupName) -> MutexGuard<'_, ()> {
         match group {
             GroupName::Control => self.control.lock().await,
@@ -62,7 +62,7 @@ impl Turns {
     pub(super) async fn entries<G: Group>(
         &self,
         running: &Running<G>,
-        ears: Ears,
+        ears: RpcValidator,
         question: AppendEntriesRequest<Types<G>>,
     ) -> Result<Answering<G>, Failure> {
         let _turn = self.next(G::NAME).await;
@@ -73,7 +73,7 @@ impl Turns {
         let mut introduced = None;
         if let Some(agreed) = news {
             introduced = Some(introduce(running, vote, agreed).await);
-            question = sieved(running, Some(vote), question, check).await?;
+            question = validated(running, Some(vote), question, check).await?;
         }
         let previous = question.prev_log_id;
         let last = question.entries.last().map(RaftEntry::log_id);
@@ -102,7 +102,7 @@ impl Turns {
     pub(super) async fn snapshot<G: Group>(
         &self,
         running: &Running<G>,
-        (ears, vote): (Ears, Vote<G>),
+        (ears, vote): (RpcValidator, Vote<G>),
         snapshot: SnapshotOf<G>,
     ) -> Result<SnapshotResponse<Types<G>>, Failure> {
         let turn = self.next(G::NAME).await;
@@ -112,7 +112,7 @@ impl Turns {
         let (mut snapshot, news) = checked(running, vote, snapshot, check).await?;
         if let Some(agreed) = news {
             drop(introduce(running, vote, agreed).await);
-            snapshot = sieved(running, Some(vote), snapshot, check).await?;
+            snapshot = validated(running, Some(vote), snapshot, check).await?;
         }
         let last = snapshot.meta.last_log_id;
         let raft = running.raft.clone();
@@ -155,17 +155,17 @@ impl Turns {
 }
 
 /// `question`, if the consensus may hear it as it stands now. A leader asks by its `vote`.
-pub(super) async fn sieved<G: Group, Q: Send + 'static>(
+pub(super) async fn validated<G: Group, Q: Send + 'static>(
     running: &Running<G>,
     vote: Option<Vote<G>>,
     mut question: Q,
-    check: impl FnOnce(&RaftState<Types<G>>, &mut Q) -> Result<(), Absurd> + Send + 'static,
+    check: impl FnOnce(&RaftState<Types<G>>, &mut Q) -> Result<(), InvalidRpc> + Send + 'static,
 ) -> Result<Q, Failure> {
     let checked = running
         .raft
         .with_raft_state(move |state| check(state, &mut question).map(|()| question));
     let checked = checked.await.map_err(ended)?;
-    if let (Err(Absurd::Contradicts(index)), Some(vote)) = (&checked, vote) {
+    if let (Err(InvalidRpc::Contradicts(index)), Some(vote)) = (&checked, vote) {
         running.contradicted(vote, *index);
     }
     Ok(checked?)
@@ -176,9 +176,9 @@ async fn checked<G: Group, Q: Send + 'static>(
     running: &Running<G>,
     vote: Vote<G>,
     question: Q,
-    check: impl FnOnce(&RaftState<Types<G>>, &mut Q) -> Result<(), Absurd> + Send + 'static,
+    check: impl FnOnce(&RaftState<Types<G>>, &mut Q) -> Result<(), InvalidRpc> + Send + 'static,
 ) -> Result<(Q, Option<Option<LogId<G>>>), Failure> {
-    sieved(
+    validated(
         running,
         Some(vote),
         (question, None),

@@ -1,4 +1,4 @@
-//! What one group's instance answers, once it is settled that it is meant.
+//! Handles the RPCs addressed to one group's instance.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -11,19 +11,19 @@ use proto::raft::{Header, Kind, Reply, Request as Message, SnapshotChunk};
 use raft_state::Versioned;
 
 use super::Server;
-use super::dispatch::{Answering, sieved};
+use super::dispatch::{Answering, validated};
 use crate::consensus::instance::Running;
 use crate::consensus::propose::leader::propose_here;
-use crate::consensus::slot::Seat;
+use crate::consensus::slot::InstanceSlot;
 use crate::consensus::voters;
-use crate::consensus::voters::QUESTION;
+use crate::consensus::voters::QUERY_TIMEOUT;
 use crate::group::async_runtime::aside;
 use crate::group::{Group, GroupName, MemberId, Types};
 use crate::protocol::checksum;
 use crate::protocol::codec::{bad, ended, entries, question, reply, wrong};
 use crate::protocol::snapshot_buffer::Announced;
 use crate::protocol::transport::{Failure, Replies};
-use crate::protocol::validate_request::{Absurd, Ears};
+use crate::protocol::validate_request::{InvalidRpc, RpcValidator};
 
 /// Requests on one stream that are handed over before the first of them is answered.
 const UNANSWERED: usize = 64;
@@ -39,7 +39,7 @@ fn until_one<T>(items: impl Stream<Item = T>, last: impl Fn(&T) -> bool) -> impl
 impl Server {
     pub(super) async fn call_group<G: Group>(
         &self,
-        seat: &Seat<G>,
+        seat: &InstanceSlot<G>,
         message: &Message,
         source: MemberId,
     ) -> Result<Reply, Failure> {
@@ -68,15 +68,17 @@ impl Server {
                 reply(&answer)
             }
             Kind::Vote | Kind::PreVote => self.vote(&running, ears, message).await,
-            Kind::TransferLeader if self.local.is_witness() => Err(wrong("a witness cannot be the leader")),
+            Kind::TransferLeader if self.local.is_witness() => {
+                Err(wrong("a witness cannot be the leader"))
+            }
             Kind::TransferLeader => {
-                let sieved = sieved(
+                let validated = validated(
                     &running,
                     None,
                     question(payload)?,
                     move |state, question| ears.transfer::<G>(state, question),
                 );
-                let answer = raft.handle_transfer_leader(sieved.await?).await;
+                let answer = raft.handle_transfer_leader(validated.await?).await;
                 reply(&answer.map_err(ended)?)
             }
             Kind::Propose => {
@@ -95,19 +97,19 @@ impl Server {
     async fn vote<G: Group>(
         &self,
         running: &Running<G>,
-        ears: Ears,
+        ears: RpcValidator,
         message: &Message,
     ) -> Result<Reply, Failure> {
-        if G::NAME == GroupName::Control && !self.local.settles(QUESTION).await {
+        if G::NAME == GroupName::Control && !self.local.settles(QUERY_TIMEOUT).await {
             return Err(wrong(
                 "this member has not yet verified that its store is current",
             ));
         }
         let question = question(&message.payload)?;
-        let sieved = sieved(running, None, question, move |state, question| {
+        let validated = validated(running, None, question, move |state, question| {
             ears.candidacy::<G>(state, question)
         });
-        let question = sieved.await?;
+        let question = validated.await?;
         let answer = if message.kind() == Kind::Vote {
             running.raft.vote(question).await
         } else {
@@ -118,12 +120,12 @@ impl Server {
 
     async fn join<G: Group>(
         &self,
-        seat: &Seat<G>,
+        seat: &InstanceSlot<G>,
         header: &Header,
         (source, newcomer): (MemberId, (u64, u8)),
     ) -> Result<Reply, Failure> {
         if newcomer != (source.to_u64(), self.local.me.id.0) {
-            return Err(Absurd::AnothersWords.into());
+            return Err(InvalidRpc::AnothersWords.into());
         }
         let Some(running) = seat
             .running()
@@ -141,7 +143,7 @@ impl Server {
     /// does not wait for that.
     pub(super) fn append_group<G: Group>(
         &self,
-        seat: &Arc<Seat<G>>,
+        seat: &Arc<InstanceSlot<G>>,
         first: Message,
         rest: BoxStream<'static, Result<Message, Failure>>,
     ) -> Replies {
@@ -172,7 +174,7 @@ impl Server {
     /// Hands the entries of one message over, when everything before them has been.
     async fn entries_of<G: Group>(
         &self,
-        seat: &Seat<G>,
+        seat: &InstanceSlot<G>,
         message: &Message,
     ) -> Result<Answering<G>, Failure> {
         let (_group, source) = self.group(message.header.as_ref())?;
@@ -188,9 +190,9 @@ impl Server {
     /// A leader counts as heard when its entries are answered, and before that if it needs no answer from here.
     async fn hand_over<G: Group>(
         &self,
-        seat: &Seat<G>,
+        seat: &InstanceSlot<G>,
         running: &Running<G>,
-        ears: Ears,
+        ears: RpcValidator,
         entries: AppendEntriesRequest<Types<G>>,
     ) -> Result<Answering<G>, Failure> {
         let (vote, agreed) = (entries.vote, entries.leader_commit);
@@ -204,7 +206,7 @@ impl Server {
     /// Takes in a stream with a snapshot, or a question about one.
     pub(super) async fn install<G: Group>(
         &self,
-        seat: &Seat<G>,
+        seat: &InstanceSlot<G>,
         (first, source): (SnapshotChunk, MemberId),
         mut rest: BoxStream<'_, Result<SnapshotChunk, Failure>>,
     ) -> Result<Reply, Failure> {
@@ -217,7 +219,7 @@ impl Server {
             position,
         } = Announced::<G>::read(&first, self.local.me.kind)?;
         let ears = self.ears(source);
-        let sieved = sieved(
+        let validated = validated(
             &running,
             Some(vote),
             (meta, None),
@@ -228,7 +230,7 @@ impl Server {
                 ears.snapshot::<G>(state, &vote, meta)
             },
         );
-        let (meta, higher) = sieved.await?;
+        let (meta, higher) = validated.await?;
         let now = || self.local.clock.now();
         let partials = &self.local.partials;
         if first.asks {

@@ -1,4 +1,4 @@
-//! x
+//! Polls the other members with hello requests and publishes their latest replies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,18 +8,18 @@ use tokio::sync::watch;
 use types::{Instant, NodeId};
 
 use super::{Server, discovery};
-use crate::network::requests::{TOUCH, between_nodes, hello_to, speaks_of_control};
+use crate::network::requests::{HELLO_INTERVAL, between_nodes, hello_to, speaks_of_control};
 use crate::peers::local::Local;
 use crate::protocol::transport::Peers;
 
 /// The same, where a witness is one of the two and has nothing new to say. An operator who waits to see
 /// it silent waits for three seconds.
-const SELDOM: Duration = Duration::from_millis(1_200);
+const WITNESS_HELLO_INTERVAL: Duration = Duration::from_millis(1_200);
 
 /// Keeps hearing of the others, also of those who have nothing to say to this member: so a connection
 /// is there when a vote is needed, and an operator sees who is silent. What they say is for whoever keeps
 /// the lineage. On the way, what nobody goes on with is thrown away. Runs until it is dropped.
-pub(crate) async fn keep_in_touch(
+pub(crate) async fn poll_members(
     server: Server,
     peers: Peers,
     answers: watch::Sender<Vec<HelloReply>>,
@@ -31,7 +31,7 @@ pub(crate) async fn keep_in_touch(
         server.local.partials.sweep(now);
         let due = |node: &NodeId| known.get(node).is_none_or(|known| known.is_due(now));
         let due: BTreeSet<_> = local.others().filter(due).collect();
-        let heard = hello_to(due.iter().copied(), local, &peers, TOUCH).await;
+        let heard = hello_to(due.iter().copied(), local, &peers, HELLO_INTERVAL).await;
         let lineage = server.lineage.borrow().lineage;
         for answer in &heard {
             discovery::learn_members(local, lineage, answer);
@@ -51,7 +51,7 @@ pub(crate) async fn keep_in_touch(
             }
         }
         answers.send_replace(known.values().map(|known| known.answer.clone()).collect());
-        tokio::time::sleep(TOUCH).await;
+        tokio::time::sleep(HELLO_INTERVAL).await;
     }
 }
 
@@ -76,7 +76,7 @@ impl Known {
         let settled = same && speaks_of_control(answer) && answer.generation != 0;
         let now = local.clock.now();
         let rest = if settled && !between_nodes(local, node) {
-            SELDOM
+            WITNESS_HELLO_INTERVAL
         } else {
             Duration::ZERO
         };

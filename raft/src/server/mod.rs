@@ -1,4 +1,11 @@
-//! The members' end of all questions: who is meant is checked here, before anything else.
+//! Handles incoming RPCs.
+//!
+//! ```text
+//!   wire ── grpc ──► Server ── check cluster, group, member, generation ──► openraft
+//! ```
+//!
+//! A misaddressed request is rejected without effect. A restarted node has a new member ID and must
+//! not reply for its previous incarnation.
 
 mod discovery;
 mod dispatch;
@@ -18,21 +25,21 @@ use raft_state::{ControlLineage, Incarnation, Lineage};
 use tokio::sync::{mpsc, oneshot, watch};
 use types::NodeId;
 
-use self::dispatch::Turns;
-pub(crate) use self::hello_poll::keep_in_touch;
+use self::dispatch::DispatchLocks;
+pub(crate) use self::hello_poll::poll_members;
 use crate::consensus::health::Health;
 use crate::consensus::instance::Running;
-use crate::consensus::slot::Seat;
+use crate::consensus::slot::InstanceSlot;
 use crate::group::{ControlGroup, Group, GroupName, LogId, MemberId, MemoryGroup};
-use crate::network::requests::TOUCH;
+use crate::network::requests::HELLO_INTERVAL;
 use crate::peers::local::Local;
 use crate::peers::removal::Dismissed;
 use crate::plan::{Member, MemberKind};
 use crate::protocol::codec::{bad, wrong};
 use crate::protocol::transport::{Failure, Replies};
-use crate::protocol::validate_request::Ears;
+use crate::protocol::validate_request::RpcValidator;
 use crate::protocol::{checksum, codec, version};
-use crate::recovery::lineage::{Asked, LineageView};
+use crate::recovery::lineage::{LineageView, YieldRequest};
 use crate::replication::changes::Hub;
 use crate::store::StorageHealth;
 
@@ -40,14 +47,14 @@ use crate::store::StorageHealth;
 #[derive(Clone)]
 pub struct Server {
     pub(crate) local: Arc<Local>,
-    pub(crate) control: Arc<Seat<ControlGroup>>,
-    pub(crate) state: Arc<Seat<MemoryGroup>>,
+    pub(crate) control: Arc<InstanceSlot<ControlGroup>>,
+    pub(crate) state: Arc<InstanceSlot<MemoryGroup>>,
     /// How this member stands.
     pub(crate) lineage: watch::Receiver<LineageView>,
     /// To the keeper of the lineage.
-    pub(crate) questions: mpsc::Sender<Asked>,
+    pub(crate) questions: mpsc::Sender<YieldRequest>,
     /// Who is heard next.
-    pub(crate) turns: Arc<Turns>,
+    pub(crate) turns: Arc<DispatchLocks>,
     /// What the state group has agreed on.
     pub(crate) hub: Arc<Hub>,
     /// How the control group's store is.
@@ -75,8 +82,8 @@ impl Server {
     }
 
     /// How what `sender` says is listened to.
-    fn ears(&self, sender: MemberId) -> Ears {
-        Ears {
+    fn ears(&self, sender: MemberId) -> RpcValidator {
+        RpcValidator {
             sender,
             sender_is: self.local.kind_of(sender.node),
             listener_is: self.local.me.kind,
@@ -119,7 +126,7 @@ impl Server {
             return Err(bad("a member may send this request only for itself"));
         }
         let (answer, answered) = oneshot::channel();
-        let asked = Asked { question, answer };
+        let asked = YieldRequest { question, answer };
         let busy = |_| wrong("another yield request is in progress");
         self.questions.try_send(asked).map_err(busy)?;
         codec::reply(&settled(answered).await?)
@@ -312,7 +319,7 @@ impl Server {
     }
 
     /// The instance that is meant, if it runs.
-    fn target<G: Group>(seat: &Seat<G>, header: &Header) -> Result<Running<G>, Failure> {
+    fn target<G: Group>(seat: &InstanceSlot<G>, header: &Header) -> Result<Running<G>, Failure> {
         let running = seat
             .running()
             .ok_or_else(|| wrong(format!("the {} group does not run here", G::NAME)))?;
@@ -336,7 +343,7 @@ fn newest(lives: impl Iterator<Item = Incarnation>) -> u32 {
 /// What the keeper says, while whoever asked waits for it: between two lineages the keeper waits for its disk,
 /// and a disk may hang.
 async fn settled(answered: oneshot::Receiver<Answer>) -> Result<Answer, Failure> {
-    match tokio::time::timeout(TOUCH, answered).await {
+    match tokio::time::timeout(HELLO_INTERVAL, answered).await {
         Ok(Ok(answer)) => Ok(answer),
         Ok(Err(_dropped)) => Err(wrong("this member cannot decide the yield request")),
         Err(_late) => Err(wrong("this member is changing cluster generation")),

@@ -1,11 +1,11 @@
-//! The parts of both groups, put together on whatever carries messages and keeps writes.
+//! Assembles the tasks of both groups on a given transport and store.
 //!
 //! ```text
-//!     in touch       how the others are
-//!     lineages       the control group, one lineage after the other
-//!     generations    the state group, one foundation after the other
-//!     proposals      ControlCommands of the node
-//!     publisher      session changes of the node, in batches
+//!     hello polling  tracks the other members
+//!     lineages       supervises the control group
+//!     generations    supervises the state group
+//!     proposals      proposes the node's ControlCommands
+//!     publisher      proposes the node's session changes in batches
 //! ```
 
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use runtime::{Clock, Shutdown, Subsystem};
 use tokio::sync::{mpsc, watch};
 
 use crate::cluster::Cluster;
-use crate::consensus::propose::{Counter, Proposer, attend};
+use crate::consensus::propose::{ProposalQueue, Proposer, serve_proposals};
 use crate::error::StartError;
 use crate::group::probe::Probe;
 use crate::group::{ControlGroup, MemoryGroup};
@@ -24,11 +24,11 @@ use crate::peers::local::Local;
 use crate::plan::{ClusterPlan, MemberKind};
 use crate::protocol::transport::{Peers, Transport};
 use crate::recovery::generation::Generations;
-use crate::recovery::lineage::{Channels, Keeper, LineageView, Publisher};
+use crate::recovery::lineage::{Channels, LineageView, Publisher, Supervisor};
 use crate::replication::changes::Hub;
 use crate::replication::pending::Pending;
 use crate::replication::publisher;
-use crate::server::{Server, keep_in_touch};
+use crate::server::{Server, poll_members};
 use crate::store::{Journal, KvStore, Recovered, StorageHealth};
 
 /// What both groups are put together from.
@@ -40,9 +40,9 @@ pub(crate) struct Parts {
     pub(crate) storage: watch::Receiver<StorageHealth>,
 }
 
-/// A member's surroundings where nothing is real: for simulations.
+/// The simulated environment of a member.
 #[derive(Debug)]
-pub struct Surroundings<S> {
+pub struct Environment<S> {
     /// Who takes part. Where it listens and keeps its files is of no account.
     pub plan: ClusterPlan,
     /// Which life of the node begins.
@@ -67,10 +67,10 @@ pub struct Surroundings<S> {
 
 /// Starts both groups on the current runtime. Dropping `subsystem` and the runtime is a crash.
 pub async fn start_in<S: KvStore>(
-    surroundings: Surroundings<S>,
+    surroundings: Environment<S>,
     subsystem: &mut Subsystem,
 ) -> Result<(Cluster, Server), StartError> {
-    let Surroundings {
+    let Environment {
         plan,
         incarnation,
         follows,
@@ -131,11 +131,11 @@ pub(crate) fn assemble(parts: Parts, inner: &mut Subsystem) -> (Cluster, Server)
         storage: parts.storage.clone(),
     };
     let (tell, answers) = watch::channel(Vec::new());
-    let in_touch = keep_in_touch(server.clone(), Arc::clone(peers), tell);
+    let in_touch = poll_members(server.clone(), Arc::clone(peers), tell);
     inner.spawn("in touch", until(inner.shutdown(), in_touch));
     let publisher = publisher_of(&parts);
     let agreed = publisher.states.subscribe();
-    let keeper = Keeper {
+    let keeper = Supervisor {
         control: control.clone(),
         journal: parts.journal,
         publisher,
@@ -150,8 +150,8 @@ pub(crate) fn assemble(parts: Parts, inner: &mut Subsystem) -> (Cluster, Server)
     };
     let keeping = keeper.run(parts.recovered, channels);
     inner.spawn("lineages", until(inner.shutdown(), keeping));
-    let (counter, tickets) = Counter::new();
-    let attending = attend(control.clone(), tickets, inner.shutdown());
+    let (counter, tickets) = ProposalQueue::new();
+    let attending = serve_proposals(control.clone(), tickets, inner.shutdown());
     inner.spawn("proposals", attending);
     let state = start_state((control.clone(), state, hub), agreed.clone(), inner);
     let control = Control {

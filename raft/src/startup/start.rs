@@ -1,9 +1,9 @@
-//! From a plan to two running groups, on threads of their own.
+//! Starts both groups from a plan, on dedicated threads.
 //!
 //! ```text
 //!   thread "raft" (own tokio runtime, two workers)
-//!     serve          members' requests → seats
-//!     …              what `assembly` runs
+//!     serve          incoming RPCs
+//!     …              the tasks of `assembly`
 //!   thread "raft-store"   all writes of the control group
 //! ```
 
@@ -19,15 +19,15 @@ use types::Name;
 
 use super::assembly::{Parts, assemble, is_restorable, lacks_members};
 use crate::cluster::Cluster;
-use crate::consensus::slot::Seat;
+use crate::consensus::slot::InstanceSlot;
 use crate::error::StartError;
 use crate::group::{ControlGroup, Group, GroupName};
 use crate::membership::admin::Membership;
 use crate::membership::join::issuer::Issuer;
-use crate::membership::maintenance::Keeper;
+use crate::membership::maintenance::MembershipTask;
 use crate::membership::signer::Signer;
 use crate::network::grpc::{Grpc, Tls};
-use crate::network::peer_rpc::Counsel;
+use crate::network::peer_rpc::PeerRpc;
 use crate::network::tls_files;
 use crate::peers::local::Local;
 use crate::plan::{ClusterPlan, Listen, TlsFiles};
@@ -35,7 +35,7 @@ use crate::protocol::transport::Peers;
 use crate::server::grpc::{Service, adopt, bind, serve};
 use crate::store::{
     DiskStore, Journal, KvStore, Recovered, check_marker, damaged_beside, is_beside, make_room,
-    note_incarnation, occupy, open_or_replace, put_away_if_older, put_by,
+    note_incarnation, occupy, open_or_replace, put_away_if_older, reserve_space,
 };
 
 mod incarnations;
@@ -49,7 +49,7 @@ const CONTROL: &str = "control";
 /// Renewals that may wait to be asked for; an operator asks for one at a time.
 const RENEWALS: usize = 4;
 /// For what runs to end, when it is asked to.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Starts both groups. They run on a thread and a runtime of their own, which `subsystem` watches and
 /// stops; when it returns, peers are served, but nothing need be agreed on yet.
@@ -93,7 +93,7 @@ pub async fn start(
             "the store has lost its data; restoring it from the other members"
         );
     }
-    put_by(&plan.data_dir);
+    reserve_space(&plan.data_dir);
     let prepared = Prepared {
         local: Arc::new(local),
         secured,
@@ -248,14 +248,14 @@ async fn run(
     // First the consensus, so that the storage thread has no more to wait for, then the rest.
     close(&seats.1).await;
     close(&seats.0).await;
-    inner.stop(PATIENCE).await;
+    inner.stop(TIMEOUT).await;
 }
 
-async fn close<G: Group>(seat: &Seat<G>) {
+async fn close<G: Group>(seat: &InstanceSlot<G>) {
     let running = seat.running();
     seat.stop("this member is shutting down".to_owned());
     if let Some(running) = running
-        && tokio::time::timeout(PATIENCE, running.raft.shutdown())
+        && tokio::time::timeout(TIMEOUT, running.raft.shutdown())
             .await
             .is_err()
     {
@@ -284,7 +284,7 @@ fn begin(prepared: Prepared, inner: &mut Subsystem) -> Result<Cluster, StartErro
     let (mut cluster, server) = assemble(parts, inner);
     let tls = secured.as_ref().map(|secured| secured.tls.clone());
     // Another transport, and so other connections.
-    cluster.counsel = Some(Counsel(Grpc::new(&server.local, tls.as_ref())));
+    cluster.counsel = Some(PeerRpc(Grpc::new(&server.local, tls.as_ref())));
     let membership = secured.map(|secured| keep(secured, grpc, &cluster, inner));
     let issuer = membership.as_ref().and_then(|kept| kept.issuer.clone());
     cluster.membership = membership;
@@ -313,7 +313,7 @@ fn keep(secured: Secured, peers: Grpc, cluster: &Cluster, inner: &mut Subsystem)
     });
     let issuer = signer.map(|signer| Arc::new(Issuer::new(control.clone(), signer)));
     let (renewals, requests) = mpsc::channel(RENEWALS);
-    let keeper = Keeper {
+    let keeper = MembershipTask {
         control: control.clone(),
         state: cluster.state.clone(),
         tls: secured.tls.clone(),

@@ -1,4 +1,4 @@
-//! Who is to blame when a store does not do what it should: its content, the system, or another process.
+//! Classifies a store failure as corruption, a system error or use by another process.
 
 use std::any::Any;
 use std::io;

@@ -1,4 +1,4 @@
-//! What has to be on the disk, and how full the disk is: every call that waits for a disk is made here.
+//! Syncs files and directories and measures disk space. All calls that wait for the disk are here.
 
 use std::fs::{self, File};
 use std::io;

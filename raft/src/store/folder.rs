@@ -1,14 +1,14 @@
-//! The store's folder: who may use it, and how a new one takes its place.
+//! Locks the store directory and replaces it atomically.
 //!
-//! A store is built beside its place and moved there when it is complete, the first one as well as
-//! every one that replaces another. So a folder in its place is always complete.
+//! Every store is built in a sibling directory and renamed when complete, so `control` is never
+//! partial.
 //!
 //! ```text
-//!   on the disk                      after a crash
-//!   control.new                      an unfinished first store: removed
-//!   control  control.new             an unfinished replacement: removed
-//!            control.new control.old the replacement was complete: it moves in
-//!   control              control.old the replacement has moved in: the old one is removed
+//!   on disk                           recovery after a crash
+//!   control.new                       incomplete first store: remove it
+//!   control  control.new              incomplete replacement: remove it
+//!            control.new control.old  complete replacement: rename it
+//!   control              control.old  replacement installed: remove the old store
 //! ```
 
 use std::fs::{self, File, TryLockError};

@@ -1,4 +1,4 @@
-//! How the durable group's store is: what operators and readiness see of a disk.
+//! The health of the control group's store, for operators and readiness checks.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ pub struct StorageHealth {
 }
 
 /// A disk that needs longer for a write does not answer.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 impl StorageHealth {
     /// Why a write would have to wait now, if it would.
@@ -35,7 +35,7 @@ impl StorageHealth {
         }
         if self
             .writing
-            .is_some_and(|since| now.saturating_since(since) > PATIENCE)
+            .is_some_and(|since| now.saturating_since(since) > TIMEOUT)
         {
             return Some("the disk of the control group's store does not answer".to_owned());
         }
@@ -71,8 +71,8 @@ mod tests {
             writing: Some(Instant::START),
             ..StorageHealth::default()
         };
-        assert_eq!(health.trouble(Instant::START + PATIENCE), None);
-        let later = Instant::START + PATIENCE * 2;
+        assert_eq!(health.trouble(Instant::START + TIMEOUT), None);
+        let later = Instant::START + TIMEOUT * 2;
         assert!(health.trouble(later).unwrap().contains("does not answer"));
         assert_eq!(StorageHealth::default().trouble(later), None);
     }

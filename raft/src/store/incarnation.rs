@@ -1,8 +1,8 @@
-//! Which life of this node begins: a number that grows with every start and is never used again.
+//! Allocates the incarnation number, which increases with every start and is never reused.
 //!
-//! Each start notes its number twice: in the store's folder, and then in the data directory. Peers hear it
-//! after that. So the store that was used last has a number that is never below the other two, and one that
-//! is below was used before, put away, and brought back: see `recovery`.
+//! Each start writes it to the store directory, then to the data directory, and only then announces
+//! it to peers. A store whose number is below either of the other two was restored from a backup;
+//! see `recovery`.
 
 use std::io;
 use std::path::Path;
@@ -48,7 +48,9 @@ pub(crate) fn next_incarnation(
     let counted = last
         .map_or(0, |last| last.0)
         .checked_add(1)
-        .ok_or_else(|| io::Error::other("incarnation numbers are exhausted: remove this member and join again"))?
+        .ok_or_else(|| {
+            io::Error::other("incarnation numbers are exhausted: remove this member and join again")
+        })?
         .saturating_add(skip);
     Ok(Incarnation(told.map_or(counted, |told| told.max(counted))))
 }

@@ -1,4 +1,4 @@
-//! Where the log's and the machine's writes go: a queue to the storage loop, which makes them in order.
+//! The ordered queue of writes from the log and the state machine to the storage loop.
 
 mod writer;
 

@@ -1,7 +1,7 @@
-//! What the storage thread asks of a key-value store, and how the keys look.
+//! The key-value store interface and its keys.
 //!
-//! One tree a group, with the kind in the first byte of the key: then one batch is one atomic write,
-//! whatever it touches.
+//! A group uses one tree, with the record type in the first key byte, so any batch is one atomic
+//! write.
 
 use raft_state::ControlLineage;
 

@@ -1,6 +1,7 @@
-//! The latest lineage of which a store has held something, noted beside the store, which it outlives.
+//! Records the latest lineage for which the store held data, in a file that outlives the store.
 //!
-//! A lineage that was only chosen is not among them: nothing of it could be lost.
+//! A lineage that was selected but never received data is not recorded, because nothing of it can
+//! be lost.
 
 use std::io;
 use std::path::{Path, PathBuf};

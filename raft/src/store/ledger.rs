@@ -1,8 +1,8 @@
-//! What the store should hold, so that it can be compared with what it does hold.
+//! Integrity checks of the store's content.
 //!
-//! Each record carries its own checksum, and one record, the head, carries the sum of all of them and
-//! the number of writes. The head is written together with every change. So a record that was changed,
-//! lost, or left over from another time shows, whatever the library below did not notice.
+//! Each record has a checksum. A head record, written with every change, holds the sum of all
+//! checksums and the number of writes. This detects changed, missing and stale records that the
+//! engine does not notice.
 
 use std::collections::BTreeMap;
 

@@ -1,9 +1,9 @@
-//! The log: in memory for everybody who reads, and through the storage thread on the disk if durable.
+//! The Raft log of both groups: held in memory and, for the control group, written through the
+//! storage loop.
 //!
-//! Both groups use it. What is appended can be read at once; the consensus is told when it is on the
-//! disk. Votes and entries go through one queue, so they reach the disk in the order in which they were
-//! made. The log is short (snapshots are cheap and frequent), so that keeping it in memory costs little
-//! and reading never touches the disk.
+//! Appended entries are readable at once, and openraft is notified when they are durable. Votes and
+//! entries share one queue, so they reach the disk in order. Frequent, cheap snapshots keep the log
+//! short, and reads never access the disk.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -20,7 +20,7 @@ use super::codec::encode;
 use super::journal::Journal;
 use super::keyspace::{Change, Key};
 use super::layout::{encode_entry, encode_log_id, encode_vote};
-use super::sync_position::{Keeping, Kept};
+use super::sync_position::{SyncPosition, SyncReporter};
 use crate::group::{
     Entry, Group, LogId, MAX_MESSAGE, Position, SnapshotMeta, Types, Vote, position,
 };
@@ -33,7 +33,7 @@ pub(crate) use super::layout::encode_snapshot;
 pub(crate) use recovered::Recovered;
 use recovered::read;
 pub use transition::kept_aside;
-pub(crate) use transition::{Aside, Held, note_aside};
+pub(crate) use transition::{Held, Quarantined, note_aside};
 use unshared::Unshared;
 
 /// Bytes of entries in one message: a quarter of what the transport takes, which others use meanwhile.
@@ -47,7 +47,7 @@ pub(crate) struct LogStore<G: Group> {
     // One writer (the consensus), many readers (one for each peer), each for microseconds.
     log: Arc<RwLock<Log<G>>>,
     journal: Journal,
-    keeping: Keeping,
+    keeping: SyncReporter,
 }
 
 #[derive(Clone, Debug)]
@@ -84,9 +84,7 @@ pub(crate) type StoredSnapshot<G> = (SnapshotMeta<G>, <G as Group>::State);
 
 /// The last guard before something that was agreed on is lost.
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "refusing to truncate the log from index {from}: entries up to {agreed} are committed"
-)]
+#[error("refusing to truncate the log from index {from}: entries up to {agreed} are committed")]
 struct Agreed {
     from: u64,
     agreed: u64,
@@ -98,7 +96,7 @@ impl<G: Group> LogStore<G> {
         Self {
             log: Arc::default(),
             journal: Journal::None,
-            keeping: Keeping::from((0, 0)),
+            keeping: SyncReporter::from((0, 0)),
         }
     }
 
@@ -116,14 +114,14 @@ impl<G: Group> LogStore<G> {
     pub(crate) fn durable(recovered: Recovered<G>, journal: Journal) -> Self {
         let log = recovered.log;
         Self {
-            keeping: Keeping::from(log.last().as_ref().map_or((0, 0), position::<G>)),
+            keeping: SyncReporter::from(log.last().as_ref().map_or((0, 0), position::<G>)),
             log: Arc::new(RwLock::new(log)),
             journal,
         }
     }
 
     /// How far the log is on the disk; `None` of one that is on none.
-    pub(crate) fn kept(&self) -> Option<Kept> {
+    pub(crate) fn kept(&self) -> Option<SyncPosition> {
         (!self.journal.is_none()).then(|| self.keeping.watch())
     }
 

@@ -1,4 +1,5 @@
-//! The state machine: applies what is committed, tells whoever watches, makes and takes snapshots.
+//! The Raft state machine: applies committed entries, notifies observers, and builds and installs
+//! snapshots.
 
 use std::io;
 use std::sync::Arc;

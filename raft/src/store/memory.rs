@@ -1,4 +1,4 @@
-//! A store that forgets: an implementation without a disk, which shows that nothing depends on one.
+//! An in-memory store for tests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

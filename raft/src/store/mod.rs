@@ -1,9 +1,9 @@
-//! What a member keeps, and the only place that knows the libraries that keep it.
+//! Raft storage. No other module uses the key-value engines.
 //!
 //! ```text
-//!   consensus ── append, vote, purge ──► LogStore ── jobs ──► storage loop ────► KvStore
-//!       │                                (log in memory)       one flush for all that wait
-//!       └───── apply, snapshot ────────► Machine ──────────────┘ (snapshots of the durable group)
+//!   openraft ── append, vote, purge ──► LogStore ── jobs ──► storage loop ────► KvStore
+//!       │                               (in memory)            ▲ one flush per batch
+//!       └───── apply, snapshot ───────► Machine ───────────────┘ (control group snapshots)
 //!
 //!   KvStore:  DiskStore ── ledger, watermark ──► engine (sled | redb)
 //!             MemoryStore (tests)
@@ -43,15 +43,15 @@ pub(crate) use incarnation::{last_incarnation, next_incarnation, note_incarnatio
 pub(crate) use journal::Journal;
 pub use keyspace::{Change, Headroom, Key, KvStore};
 pub use log::kept_aside;
-pub(crate) use log::{Aside, Held, LogStore, Recovered, note_aside};
+pub(crate) use log::{Held, LogStore, Quarantined, Recovered, note_aside};
 pub(crate) use machine::{Applied, Consensus, Machine, Observer, SharedSnapshot};
 #[cfg(test)]
 pub(crate) use memory::MemoryStore;
 pub(crate) use on_disk::DiskStore;
 pub(crate) use recovery::{damaged_beside, is_beside, open_or_replace, put_away_if_older};
-pub(crate) use reserve::{make_room, put_by};
-pub(crate) use suspected_rollback::Doubt;
+pub(crate) use reserve::{make_room, reserve_space};
+pub(crate) use suspected_rollback::SuspectedRollback;
+pub(crate) use sync_position::SyncPosition;
 #[cfg(test)]
-pub(crate) use sync_position::Keeping;
-pub(crate) use sync_position::Kept;
+pub(crate) use sync_position::SyncReporter;
 pub(crate) use version::check_marker;

@@ -1,4 +1,4 @@
-//! A number in a file of its own: whole, or as it was before.
+//! A file that holds one number and is replaced atomically.
 
 use std::fs::{self, File};
 use std::io::{self, Write};

@@ -1,9 +1,9 @@
-//! The durable store: an engine, the ledger of what it must hold, and the watermark of what was promised.
+//! The durable store: an engine, a ledger of checksums and a watermark of acknowledged writes.
 //!
 //! ```text
-//!   write   space? ─► ledger (checksums, head) ─► engine, one batch
-//!   sync    engine on the disk ─► watermark ─► the caller may tell others
-//!   open    lock ─► settle ─► engine ─► every record against the ledger ─► head against the watermark
+//!   write   check space ─► ledger (checksums, head) ─► engine, one batch
+//!   sync    sync engine ─► watermark ─► the caller may acknowledge
+//!   open    lock ─► finish replacement ─► engine ─► verify records ─► verify head against watermark
 //! ```
 
 use std::io;

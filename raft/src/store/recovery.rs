@@ -1,4 +1,4 @@
-//! Opening the durable store when all is well, and when it is not.
+//! Opens the durable store, and quarantines one that is damaged or restored from a backup.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use super::files;
 use super::incarnation::last_incarnation;
 use super::log::Recovered;
 use super::on_disk::DiskStore;
-use super::suspected_rollback::Doubt;
+use super::suspected_rollback::SuspectedRollback;
 use crate::error::{StartError, StoreError};
 use crate::group::ControlGroup;
 use crate::plan::StoreKind;
@@ -108,7 +108,7 @@ pub(crate) fn put_away_if_older(
 
 /// The life that used the store last; the one before `in_force`, if that was on another disk.
 fn used_last(path: &Path, in_force: Option<Incarnation>) -> io::Result<Option<Incarnation>> {
-    let doubt = Doubt::of(path)?;
+    let doubt = SuspectedRollback::of(path)?;
     let doubt = doubt.filter(|doubt| in_force.is_some_and(|life| doubt.hides(life)));
     let used = last_incarnation(path)?;
     Ok(used.map(|used| doubt.map_or(used, |doubt| doubt.before)))
@@ -227,7 +227,7 @@ mod tests {
             let folder = tempfile::tempdir().unwrap();
             let path = folder.path().join("control");
             note_incarnation(&path, Incarnation(12)).unwrap();
-            let doubt = Doubt {
+            let doubt = SuspectedRollback {
                 before: Incarnation(5),
                 since: Incarnation(12),
             };

@@ -1,12 +1,11 @@
-//! Room that is put by, so that a member can start on a full disk.
+//! Reserves disk space so that a member can start on a full disk.
 //!
-//! A start needs room: each life is counted in a file of its own before the old count goes, and the engines
-//! move what they hold when they are opened. A life that is not counted durably must not begin, because it
-//! could begin twice. So a file holds some room while all is well. It goes when a start finds less than that
-//! needs, and comes back, as large as the disk allows, when the store is open.
+//! Startup needs space: the incarnation must be written durably so that it is never reused, and the
+//! engines move data when they open. A reserve file is deleted if a start finds too little space,
+//! and recreated, as large as the disk allows, once the store is open.
 //!
-//! Nothing else uses this room: what a running member wants to write waits until the disk has some. Another
-//! program may take it between the two moments; then the start is refused, with what is missing.
+//! A running member never uses the reserve; its writes wait. If another program takes the released
+//! space, startup fails and reports the shortfall.
 
 use std::fs::{self, File};
 use std::io;
@@ -64,7 +63,7 @@ fn make_room_for(data_dir: &Path, needed_bytes: u64) -> Result<(), StoreError> {
 }
 
 /// Puts by what the disk allows. A member does without if it must: only its start on a full disk is refused.
-pub(crate) fn put_by(data_dir: &Path) {
+pub(crate) fn reserve_space(data_dir: &Path) {
     let path = data_dir.join(FILE);
     if let Err(error) = fill_up(data_dir, &path) {
         tracing::warn!(
@@ -104,7 +103,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let reserve = folder.path().join(FILE);
         for _ in 0..2 {
-            put_by(folder.path());
+            reserve_space(folder.path());
             assert!(reserve.metadata().unwrap().blocks() * 512 >= RESERVE_BYTES);
         }
         make_room(folder.path()).unwrap();
@@ -116,7 +115,7 @@ mod tests {
         // Nothing is left to give up, and that is no other error.
         let missing = make_room_for(folder.path(), u64::MAX).unwrap_err();
         assert!(matches!(missing, StoreError::NoSpace { .. }));
-        put_by(folder.path());
+        reserve_space(folder.path());
         assert!(reserve.exists());
     }
 
@@ -130,7 +129,7 @@ mod tests {
     fn something_else_in_the_place_of_the_reserve_is_named_only_when_the_room_is_needed() {
         let folder = tempfile::tempdir().unwrap();
         fs::create_dir(folder.path().join(FILE)).unwrap();
-        put_by(folder.path());
+        reserve_space(folder.path());
         make_room(folder.path()).unwrap();
         let error = make_room_for(folder.path(), u64::MAX).unwrap_err();
         assert!(matches!(error, StoreError::Io { .. }), "{error}");

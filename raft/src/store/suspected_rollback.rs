@@ -1,7 +1,9 @@
-//! Whether a store may be an older disk that was put back, for as long as nobody could say.
+//! Persists the suspicion that the store was restored from a backup, until another node resolves
+//! it.
 //!
-//! A start that no other node answers notes its life in the store like any other. The next one would take that for a
-//! proof that this disk is the newest, and so the lives around the doubt are noted beside the store until it is settled.
+//! A start with no reachable node still writes its incarnation to the store, which the next start
+//! would take as proof that the store is current. So the unverified range of incarnations is kept
+//! in a separate file.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,16 +13,16 @@ use raft_state::Incarnation;
 use super::number::Number;
 use super::{files, number};
 
-/// Between these lives there may have been others, on another disk.
+/// A range in which other incarnations may have run on another disk.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) struct Doubt {
+pub(crate) struct SuspectedRollback {
     /// The last one that is known to have used this disk before.
     pub(crate) before: Incarnation,
     /// The first one that nobody answered.
     pub(crate) since: Incarnation,
 }
 
-impl Doubt {
+impl SuspectedRollback {
     /// What is noted beside `store`. What cannot be read counts as nothing: the others may still say more.
     pub(crate) fn of(store: &Path) -> io::Result<Option<Self>> {
         let Number::Is(both) = number::read(&file(store))? else {
@@ -63,18 +65,18 @@ mod tests {
     fn lives_between_the_two_were_on_another_disk() {
         let folder = tempfile::tempdir().unwrap();
         let store = folder.path().join("control");
-        assert_eq!(Doubt::of(&store).unwrap(), None);
-        let doubt = Doubt {
+        assert_eq!(SuspectedRollback::of(&store).unwrap(), None);
+        let doubt = SuspectedRollback {
             before: Incarnation(5),
             since: Incarnation(u32::MAX),
         };
         doubt.note(&store).unwrap();
-        assert_eq!(Doubt::of(&store).unwrap(), Some(doubt));
+        assert_eq!(SuspectedRollback::of(&store).unwrap(), Some(doubt));
         let hidden = [4, 5, 6, u32::MAX - 1, u32::MAX].map(|life| doubt.hides(Incarnation(life)));
         assert_eq!(hidden, [false, false, true, true, false]);
         for _ in 0..2 {
-            Doubt::forget(&store).unwrap();
-            assert_eq!(Doubt::of(&store).unwrap(), None);
+            SuspectedRollback::forget(&store).unwrap();
+            assert_eq!(SuspectedRollback::of(&store).unwrap(), None);
         }
     }
 }

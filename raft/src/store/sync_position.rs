@@ -1,6 +1,4 @@
-//! How far a member's own log is on its disk.
-//!
-//! What a witness may hear of depends on it: see `network::turn`.
+//! Tracks how far the local log is synced. `network::witness_order` depends on it.
 
 use std::sync::Arc;
 
@@ -8,11 +6,11 @@ use tokio::sync::watch;
 
 use crate::group::Position;
 
-/// Says how far the log is on the disk. Clones say it of the same log.
+/// Publishes how far the log is synced. Clones refer to the same log.
 #[derive(Clone, Debug)]
-pub(crate) struct Keeping(Arc<watch::Sender<Position>>);
+pub(crate) struct SyncReporter(Arc<watch::Sender<Position>>);
 
-impl Keeping {
+impl SyncReporter {
     pub(crate) fn from(position: Position) -> Self {
         Self(Arc::new(watch::Sender::new(position)))
     }
@@ -30,16 +28,16 @@ impl Keeping {
         *self.0.borrow()
     }
 
-    pub(crate) fn watch(&self) -> Kept {
-        Kept(self.0.subscribe())
+    pub(crate) fn watch(&self) -> SyncPosition {
+        SyncPosition(self.0.subscribe())
     }
 }
 
-/// Watches how far the log is on the disk.
+/// Watches how far the log is synced.
 #[derive(Clone, Debug)]
-pub(crate) struct Kept(watch::Receiver<Position>);
+pub(crate) struct SyncPosition(watch::Receiver<Position>);
 
-impl Kept {
+impl SyncPosition {
     /// Waits until the entry at `position`, and all before it, are on the disk. Cancel safe.
     /// For ever, if the store has ended: then there is nothing to be told either.
     pub(crate) async fn until(&mut self, position: Position) {
@@ -57,7 +55,7 @@ mod tests {
 
     #[test]
     fn an_entry_of_a_later_term_is_not_kept_because_a_longer_log_was() {
-        let keeping = Keeping::from((1, 9));
+        let keeping = SyncReporter::from((1, 9));
         let is_kept = |term, index| {
             keeping
                 .watch()

@@ -1,33 +1,31 @@
-//! A small file that says how much of the store was confirmed to be on the disk.
+//! A file that records how many writes were acknowledged as durable.
 //!
-//! A library drops what it takes for an unfinished tail without a word. A store that comes back with
-//! fewer writes than this file names has forgotten a promise. The file is written after the data is on
-//! the disk and before anybody is told: so it is never ahead of the data.
+//! An engine silently drops what looks like an incomplete tail. A store with fewer writes than the
+//! watermark has lost acknowledged data. The file is written after the data is synced and before
+//! the acknowledgement, so it is never ahead of the data.
 //!
-//! Nobody waits for this file to be on the disk: a process that is killed leaves it with the kernel, and
-//! after a power cut it may be some seconds old, which makes it less strict but never wrong. So a
-//! confirmation costs one wait for the disk and not two.
+//! Ordinary updates are not synced, so an acknowledgement costs one disk wait, not two. They
+//! survive a killed process. After a power loss the watermark may be seconds old, which weakens the
+//! check but causes no false alarm.
 //!
-//! There are two places, each in a block of its own. One is written and waited for when the store is
-//! opened, and with each vote, and stays until the next one; all confirmations in between go to the other one, which a power
-//! cut may damage.
+//! The file has two slots in separate blocks. One is written and synced on open and with each vote.
+//! The other takes all updates in between, and a power loss may damage it.
 //!
-//! # What a wrong one could cost
+//! # Failure modes
 //!
-//! The content is judged by the ledger, never by this file, so a wrong watermark makes no wrong content
-//! believed. It could only let a store pass that has forgotten its newest writes: a vote given twice, a commit
-//! lost. Against that:
+//! The ledger verifies content, so a wrong watermark never admits wrong data. It could only admit a
+//! store that lost its newest writes, allowing a double vote or a lost commit.
 //!
-//! - A place whose checksum fails is not believed. No flipped bit, torn block or foreign file becomes a number.
-//! - One that says *more* than the store holds, such as another store's, makes the store count as damaged.
-//!   The other members fill it again.
-//! - With neither place the store counts as damaged as well: nothing is taken for granted.
-//! - With one place the other one decides, and the loss is told with the path. It is what a power cut may
-//!   leave, so it cannot end a start: two nodes in one rack would both refuse theirs. It says what was
-//!   confirmed when the store was opened or voted last, at least, and the place is written anew at once. For a promise
-//!   to be lost, the engine must have dropped a tail that it had synced, in the same moment, by another fault.
-//! - An *older* copy of the whole file, put there by hand, is believed. Restoring single files of a store is
-//!   not supported for this reason.
+//! - A slot with a bad checksum is ignored. This covers bit flips, torn blocks and unrelated files.
+//! - If the watermark is *ahead* of the store, as another store's may be, the store counts as
+//!   damaged and other members restore it.
+//! - If both slots are invalid, the store counts as damaged.
+//! - If one slot is invalid, the other is used, the path is logged and the slot is rewritten. This
+//!   must not prevent startup: one power loss could affect both nodes in a rack. The valid slot
+//!   covers at least the last open or vote. Data is lost only if the engine also drops a synced
+//!   tail at the same time.
+//! - An *older* copy of the whole file is accepted. Restoring single files of a store is therefore
+//!   unsupported.
 
 use std::fs::File;
 use std::io;

@@ -1,8 +1,7 @@
-//! A sum over records that two nodes compare to prove that they hold the same.
+//! The checksum that nodes compare to verify that their state is equal.
 //!
-//! Each record is hashed alone and the hashes are added: so the sum follows every single change without
-//! looking at the rest, and does not depend on the order in which records came. It guards against
-//! mistakes, not against an attacker: peers are authenticated elsewhere.
+//! It is the sum of per-record hashes, so it is incremental and independent of order. It detects
+//! accidents, not attacks; peers are authenticated elsewhere.
 
 use core::fmt;
 use core::ops::{AddAssign, SubAssign};

@@ -1,9 +1,9 @@
-//! How the ports of one external address are shared between the nodes that translate to it.
+//! Divides the NAT ports of an external address between the nodes.
 //!
-//! Ports 1024 to 65535 make 126 blocks of 512; a node allocates only from blocks that are its own, so
-//! two nodes never give the same port to two sessions, whatever either of them has not heard yet.
-//! The first sixteen belong to the pair without asking anybody. The rest is granted by the control group, to each
-//! node those of its own parity first. A node that cannot ask now takes those that the other one gets last.
+//! Ports 1024 to 65535 form 126 blocks of 512. A node allocates only from its own blocks, so
+//! replication lag cannot cause a port collision. The first 16 blocks are assigned to the pair
+//! statically. The control group grants the rest, to each node those of its own parity first. A
+//! node that cannot reach the group takes the blocks that its peer would get last.
 
 use types::NodeId;
 

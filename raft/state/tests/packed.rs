@@ -1,4 +1,4 @@
-//! Sessions in few bytes: whatever is packed comes back, and bytes that nobody packed are refused.
+//! Packed session changes round-trip, and malformed bytes are rejected.
 
 use std::net::IpAddr;
 

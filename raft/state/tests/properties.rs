@@ -1,4 +1,4 @@
-//! Merging against a naive model, and replicas against each other.
+//! Compares merging with a simple model, and replicas with each other.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};

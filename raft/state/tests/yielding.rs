@@ -1,5 +1,5 @@
-//! Two nodes that went on apart meet again, over a network that loses, repeats and reorders: exactly
-//! one of them gives way, whatever happened before.
+//! When two lineages meet over a network with loss, duplication and reordering, exactly one steps
+//! down.
 
 #![expect(clippy::indexing_slicing, reason = "two sides, 0 and 1")]
 

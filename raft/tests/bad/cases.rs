@@ -1,4 +1,4 @@
-//! How many cases of a property are tried, and which.
+//! Selects the number of cases and the seed of property tests.
 
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 

@@ -1,4 +1,4 @@
-//! What can happen to bytes on their way.
+//! Corrupts message bytes.
 
 use proptest::collection::vec;
 use proptest::prelude::*;

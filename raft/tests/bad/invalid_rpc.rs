@@ -1,4 +1,4 @@
-//! Whole messages, sealed as true members seal them, that no honest member sends.
+//! Builds RPCs that have a valid checksum but violate the protocol.
 
 #![expect(
     clippy::too_many_lines,
@@ -15,7 +15,7 @@ use raft_state::{Batch, ControlCommand, Incarnation, Packed, StateCommand, Versi
 use serde::{Serialize, Serializer};
 use types::NodeId;
 
-use super::{FOLLOWER, LEADER, Stage};
+use super::{FOLLOWER, LEADER, RpcFixture};
 use crate::memory::W;
 use crate::memory::mirror::{
     Append, Candidacy, Entry, LeaderId, LogId, Membership, Payload, Transfer, Vote, bytes, sealed,
@@ -25,22 +25,22 @@ use crate::memory::mirror::{
 const LEAP: u64 = 1 << 32;
 const FAR: u64 = 1 << 48;
 
-/// What is wrong with a message; of those that may be of several kinds, which.
+/// The protocol violation in a message.
 #[derive(Clone, Debug)]
-pub(crate) enum Absurdity {
+pub(crate) enum RpcDefect {
     /// Nothing: so the others fail for their own reason alone.
     None,
-    TermLeaps(Speech, u64),
-    AnothersVote(Speech, u64),
-    WitnessLeads(Speech),
-    NotElected(Speech),
+    TermLeaps(Speaker, u64),
+    AnothersVote(Speaker, u64),
+    WitnessLeads(Speaker),
+    NotElected(Speaker),
     IndexLeaps(Place, u64),
     FromTheFuture(Place, u64),
     Hole(u64),
     BackInTime,
     Contradicts(Place),
     NoQuorum(u8),
-    NobodysLife(u64),
+    InvalidMemberId(u64),
     Stripped,
     TransferToNobody(u64),
     ProposesNothing,
@@ -49,9 +49,9 @@ pub(crate) enum Absurdity {
     JoinsForAnother(u64),
 }
 
-/// Who speaks as what.
+/// The sender and the role that it claims.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Speech {
+pub(crate) enum Speaker {
     Leads,
     HandsOver,
     Stands,
@@ -69,13 +69,13 @@ pub(crate) enum Place {
 }
 
 /// Any of them.
-pub(crate) fn absurdity() -> impl Strategy<Value = Absurdity> {
+pub(crate) fn absurdity() -> impl Strategy<Value = RpcDefect> {
     let speech = || {
         prop::sample::select(vec![
-            Speech::Leads,
-            Speech::HandsOver,
-            Speech::Stands,
-            Speech::WouldStand,
+            Speaker::Leads,
+            Speaker::HandsOver,
+            Speaker::Stands,
+            Speaker::WouldStand,
         ])
     };
     let place = || {
@@ -90,23 +90,23 @@ pub(crate) fn absurdity() -> impl Strategy<Value = Absurdity> {
     let in_log = prop::sample::select(vec![Place::Previous, Place::Entry, Place::Agreed]);
     let beyond = |least: u64| prop_oneof![Just(u64::MAX), Just(least), least..=u64::MAX];
     prop_oneof![
-        (speech(), beyond(LEAP + 1_000)).prop_map(|(s, term)| Absurdity::TermLeaps(s, term)),
-        (speech(), any::<u64>()).prop_map(|(s, node)| Absurdity::AnothersVote(s, node)),
-        speech().prop_map(Absurdity::WitnessLeads),
-        speech().prop_map(Absurdity::NotElected),
-        (place(), beyond(FAR + 1)).prop_map(|(p, index)| Absurdity::IndexLeaps(p, index)),
-        (place(), 1..1_000_u64).prop_map(|(p, more)| Absurdity::FromTheFuture(p, more)),
-        (1..10_000_u64).prop_map(Absurdity::Hole),
-        Just(Absurdity::BackInTime),
-        in_log.prop_map(Absurdity::Contradicts),
-        (0..4_u8).prop_map(Absurdity::NoQuorum),
-        beyond(1 << 41).prop_map(Absurdity::NobodysLife),
-        Just(Absurdity::Stripped),
-        beyond(1 << 41).prop_map(Absurdity::TransferToNobody),
-        Just(Absurdity::ProposesNothing),
-        Just(Absurdity::WitnessProposes),
-        (any::<u8>(), any::<u32>()).prop_map(|(n, life)| Absurdity::AnothersWords(n, life)),
-        any::<u64>().prop_map(Absurdity::JoinsForAnother),
+        (speech(), beyond(LEAP + 1_000)).prop_map(|(s, term)| RpcDefect::TermLeaps(s, term)),
+        (speech(), any::<u64>()).prop_map(|(s, node)| RpcDefect::AnothersVote(s, node)),
+        speech().prop_map(RpcDefect::WitnessLeads),
+        speech().prop_map(RpcDefect::NotElected),
+        (place(), beyond(FAR + 1)).prop_map(|(p, index)| RpcDefect::IndexLeaps(p, index)),
+        (place(), 1..1_000_u64).prop_map(|(p, more)| RpcDefect::FromTheFuture(p, more)),
+        (1..10_000_u64).prop_map(RpcDefect::Hole),
+        Just(RpcDefect::BackInTime),
+        in_log.prop_map(RpcDefect::Contradicts),
+        (0..4_u8).prop_map(RpcDefect::NoQuorum),
+        beyond(1 << 41).prop_map(RpcDefect::InvalidMemberId),
+        Just(RpcDefect::Stripped),
+        beyond(1 << 41).prop_map(RpcDefect::TransferToNobody),
+        Just(RpcDefect::ProposesNothing),
+        Just(RpcDefect::WitnessProposes),
+        (any::<u8>(), any::<u32>()).prop_map(|(n, life)| RpcDefect::AnothersWords(n, life)),
+        any::<u64>().prop_map(RpcDefect::JoinsForAnother),
     ]
 }
 
@@ -150,11 +150,11 @@ struct Honest {
 }
 
 impl Honest {
-    fn vote(&mut self, speech: Speech) -> &mut Vote {
+    fn vote(&mut self, speech: Speaker) -> &mut Vote {
         match speech {
-            Speech::Leads => &mut self.append.vote,
-            Speech::HandsOver => &mut self.transfer.from,
-            Speech::Stands | Speech::WouldStand => &mut self.candidacy.vote,
+            Speaker::Leads => &mut self.append.vote,
+            Speaker::HandsOver => &mut self.transfer.from,
+            Speaker::Stands | Speaker::WouldStand => &mut self.candidacy.vote,
         }
     }
 
@@ -175,25 +175,25 @@ impl Honest {
         }
     }
 
-    fn said(&self, speech: Speech) -> (Kind, Vec<u8>) {
+    fn said(&self, speech: Speaker) -> (Kind, Vec<u8>) {
         match speech {
-            Speech::Leads => (Kind::Append, bytes(&self.append)),
-            Speech::HandsOver => (Kind::TransferLeader, bytes(&self.transfer)),
-            Speech::Stands => (Kind::Vote, bytes(&self.candidacy)),
-            Speech::WouldStand => (Kind::PreVote, bytes(&self.candidacy)),
+            Speaker::Leads => (Kind::Append, bytes(&self.append)),
+            Speaker::HandsOver => (Kind::TransferLeader, bytes(&self.transfer)),
+            Speaker::Stands => (Kind::Vote, bytes(&self.candidacy)),
+            Speaker::WouldStand => (Kind::PreVote, bytes(&self.candidacy)),
         }
     }
 }
 
-const fn speech_of(place: Place) -> Speech {
+const fn speech_of(place: Place) -> Speaker {
     match place {
-        Place::Previous | Place::Entry | Place::Agreed => Speech::Leads,
-        Place::CandidatesLast => Speech::Stands,
-        Place::TransfersLast => Speech::HandsOver,
+        Place::Previous | Place::Entry | Place::Agreed => Speaker::Leads,
+        Place::CandidatesLast => Speaker::Stands,
+        Place::TransfersLast => Speaker::HandsOver,
     }
 }
 
-impl Stage {
+impl RpcFixture {
     fn honest(&self, victim: NodeId, group: u32, sender: u64) -> Honest {
         let look = &self.before[&victim];
         let look = if group == 1 {
@@ -231,21 +231,24 @@ impl Stage {
         &self,
         victim: NodeId,
         group: u32,
-        absurdity: &Absurdity,
+        absurdity: &RpcDefect,
     ) -> Option<(Request, &'static str)> {
         let from = match absurdity {
-            Absurdity::WitnessLeads(_) | Absurdity::WitnessProposes if victim == W => return None,
-            Absurdity::WitnessLeads(_) | Absurdity::WitnessProposes => W,
+            RpcDefect::WitnessLeads(_) | RpcDefect::WitnessProposes if victim == W => return None,
+            RpcDefect::WitnessLeads(_) | RpcDefect::WitnessProposes => W,
             _ => LEADER,
         };
         let header = self.header_between(from, victim, group);
         let mut honest = self.honest(victim, group, header.source);
         let (speech, reason) = match absurdity {
-            Absurdity::ProposesNothing => {
+            RpcDefect::ProposesNothing => {
                 let payload = bytes(&Command::stripped(group).encode());
-                return Some((sealed(&header, Kind::Propose, payload), "stripped for a witness"));
+                return Some((
+                    sealed(&header, Kind::Propose, payload),
+                    "stripped for a witness",
+                ));
             }
-            Absurdity::WitnessProposes => {
+            RpcDefect::WitnessProposes => {
                 let drop = ControlCommand::DropCandidate {
                     name: "a-r1".into(),
                 };
@@ -253,7 +256,7 @@ impl Stage {
                 let request = sealed(&header, Kind::Propose, payload);
                 return (group == 1).then_some((request, "cannot propose"));
             }
-            Absurdity::AnothersWords(node, life) => {
+            RpcDefect::AnothersWords(node, life) => {
                 let batch = Batch {
                     proposer: NodeId(*node),
                     incarnation: Incarnation(*life),
@@ -265,18 +268,19 @@ impl Stage {
                 let request = sealed(&header, Kind::Propose, payload);
                 return (group == 2).then_some((request, "only for itself"));
             }
-            Absurdity::JoinsForAnother(life) => {
+            RpcDefect::JoinsForAnother(life) => {
                 let payload = bytes(&(*life, victim.0));
                 return Some((sealed(&header, Kind::Join, payload), "only for itself"));
             }
             other => honest.spoil(other, group),
         };
         // A witness has its own words for whoever wants it to lead.
-        if victim == W && matches!(speech, Speech::HandsOver | Speech::Leads if reason == WITNESS) {
+        if victim == W && matches!(speech, Speaker::HandsOver | Speaker::Leads if reason == WITNESS)
+        {
             return None;
         }
         let (kind, payload) = honest.said(speech);
-        if victim == W && (kind == Kind::TransferLeader || matches!(absurdity, Absurdity::Stripped))
+        if victim == W && (kind == Kind::TransferLeader || matches!(absurdity, RpcDefect::Stripped))
         {
             return None;
         }
@@ -288,18 +292,18 @@ const WITNESS: &str = "a witness cannot be a leader or candidate";
 
 impl Honest {
     /// Changes one thing. Returns in what, and what is said to it.
-    fn spoil(&mut self, absurdity: &Absurdity, group: u32) -> (Speech, &'static str) {
+    fn spoil(&mut self, absurdity: &RpcDefect, group: u32) -> (Speaker, &'static str) {
         match *absurdity {
-            Absurdity::TermLeaps(speech, term) => {
+            RpcDefect::TermLeaps(speech, term) => {
                 self.vote(speech).leader.term = term;
                 (speech, "too far ahead")
             }
-            Absurdity::AnothersVote(speech, node) => {
+            RpcDefect::AnothersVote(speech, node) => {
                 self.vote(speech).leader.node = node;
                 (speech, "not the sender's")
             }
-            Absurdity::WitnessLeads(speech) => (speech, WITNESS),
-            Absurdity::NotElected(speech) => {
+            RpcDefect::WitnessLeads(speech) => (speech, WITNESS),
+            RpcDefect::NotElected(speech) => {
                 let vote = self.vote(speech);
                 vote.committed = !vote.committed;
                 let said = if vote.committed {
@@ -309,31 +313,31 @@ impl Honest {
                 };
                 (speech, said)
             }
-            Absurdity::IndexLeaps(place, index) => {
+            RpcDefect::IndexLeaps(place, index) => {
                 self.log_id(place).index = index;
                 (speech_of(place), "is out of range")
             }
-            Absurdity::FromTheFuture(place, more) => {
+            RpcDefect::FromTheFuture(place, more) => {
                 let term = self.append.vote.leader.term + more;
                 self.log_id(place).leader.term = term + 1;
                 (speech_of(place), "from a later leader")
             }
-            Absurdity::Hole(gap) => {
+            RpcDefect::Hole(gap) => {
                 self.log_id(Place::Entry).index += gap;
-                (Speech::Leads, "not consecutive")
+                (Speaker::Leads, "not consecutive")
             }
-            Absurdity::BackInTime => {
+            RpcDefect::BackInTime => {
                 self.log_id(Place::Entry).leader = LeaderId { term: 0, node: 0 };
-                (Speech::Leads, "not consecutive")
+                (Speaker::Leads, "not consecutive")
             }
-            Absurdity::Contradicts(place) => {
+            RpcDefect::Contradicts(place) => {
                 let agreed = self.append.previous.unwrap().index;
                 let at = self.log_id(place);
                 at.index = agreed;
                 at.leader = LeaderId { term: 0, node: 0 };
-                (Speech::Leads, "conflict with the committed entry")
+                (Speaker::Leads, "conflict with the committed entry")
             }
-            Absurdity::NoQuorum(which) => {
+            RpcDefect::NoQuorum(which) => {
                 let (voters, nobody) = (BTreeSet::from([1 << 32 | 1]), BTreeSet::new());
                 let configs = match which {
                     0 => vec![],
@@ -343,26 +347,26 @@ impl Honest {
                     _ => vec![voters.clone(), voters.clone(), voters],
                 };
                 self.propose(configs, &[]);
-                (Speech::Leads, "no valid quorum")
+                (Speaker::Leads, "no valid quorum")
             }
-            Absurdity::NobodysLife(life) => {
+            RpcDefect::InvalidMemberId(life) => {
                 self.propose(vec![BTreeSet::from([life])], &[life]);
-                (Speech::Leads, "invalid member ID")
+                (Speaker::Leads, "invalid member ID")
             }
-            Absurdity::Stripped => {
+            RpcDefect::Stripped => {
                 self.log_id(Place::Entry);
                 self.append.entries[0].payload = Payload::Normal(Command::stripped(group));
-                (Speech::Leads, "stripped for a witness")
+                (Speaker::Leads, "stripped for a witness")
             }
-            Absurdity::TransferToNobody(to) => {
+            RpcDefect::TransferToNobody(to) => {
                 self.transfer.to = to;
-                (Speech::HandsOver, "invalid member ID")
+                (Speaker::HandsOver, "invalid member ID")
             }
-            Absurdity::None
-            | Absurdity::ProposesNothing
-            | Absurdity::AnothersWords(..)
-            | Absurdity::WitnessProposes
-            | Absurdity::JoinsForAnother(_) => (Speech::Leads, ""),
+            RpcDefect::None
+            | RpcDefect::ProposesNothing
+            | RpcDefect::AnothersWords(..)
+            | RpcDefect::WitnessProposes
+            | RpcDefect::JoinsForAnother(_) => (Speaker::Leads, ""),
         }
     }
 

@@ -1,4 +1,4 @@
-//! A cluster whose list of members is agreed on, with tokens of every kind, and who asks to be taken in.
+//! A cluster with a committed member list and tokens in every state, for join tests.
 
 use std::time::Duration;
 
@@ -20,9 +20,9 @@ pub(crate) const NAME: &str = "node-3";
 const NOW: u64 = 1_700_000_000;
 const LIFE: u64 = 10_000_000;
 
-/// All of the control group that nobody may change by asking.
+/// The control state that a rejected request must not change.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) struct Book {
+pub(crate) struct ProtectedState {
     term: u64,
     last: u64,
     applied: u64,
@@ -38,7 +38,7 @@ pub(crate) struct Secrets {
     pub(crate) expired: Secret,
 }
 
-pub(crate) struct Hall {
+pub(crate) struct JoinFixture {
     runtime: Runtime,
     trio: Trio,
     issuer: Issuer,
@@ -50,10 +50,10 @@ pub(crate) struct Hall {
     /// Of member 2, for its own certificate.
     pub(crate) renewal: RenewRequest,
     /// How it was when the doors opened.
-    pub(crate) before: Book,
+    pub(crate) before: ProtectedState,
 }
 
-impl Hall {
+impl JoinFixture {
     pub(crate) fn new() -> Self {
         let runtime = virtual_time();
         let trio = runtime.block_on(Trio::new().formed());
@@ -139,7 +139,7 @@ impl Hall {
         self.before = self.book();
     }
 
-    pub(crate) fn book(&self) -> Book {
+    pub(crate) fn book(&self) -> ProtectedState {
         let _inside = self.runtime.enter();
         book(&self.trio)
     }
@@ -191,11 +191,11 @@ impl Hall {
     }
 }
 
-fn book(trio: &Trio) -> Book {
+fn book(trio: &Trio) -> ProtectedState {
     let control = &trio.cluster(A).control;
     let (status, state) = (control.status(), control.state());
     let tokens = state.members().tokens();
-    Book {
+    ProtectedState {
         term: status.term,
         last: status.last_log,
         applied: status.applied,

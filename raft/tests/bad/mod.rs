@@ -1,4 +1,4 @@
-//! A cluster that holds something, and hands for putting bad input into its members.
+//! A populated cluster, and functions that send invalid input to its members.
 
 #![allow(
     dead_code,
@@ -25,7 +25,7 @@ use types::{NeighborRecord, NodeId, Revision};
 
 pub(crate) use cases::cases;
 pub(crate) use damage::{Damage, damage};
-pub(crate) use invalid_rpc::{Absurdity, absurdity};
+pub(crate) use invalid_rpc::{RpcDefect, absurdity};
 
 use crate::memory::mirror::{self, Ballot, Candidacy, LeaderId, LogId, Vote};
 use crate::memory::{A, B, Carried, Trio, W, eventually, virtual_time};
@@ -36,7 +36,7 @@ pub(crate) const FOLLOWER: NodeId = A;
 
 /// All of one group on one member that nobody may change by bad input.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) struct GroupLook {
+pub(crate) struct ObservedGroup {
     pub(crate) health: Health,
     pub(crate) term: u64,
     pub(crate) vote: Vote,
@@ -48,20 +48,20 @@ pub(crate) struct GroupLook {
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) struct Look {
-    pub(crate) control: GroupLook,
-    pub(crate) state: GroupLook,
+pub(crate) struct Observed {
+    pub(crate) control: ObservedGroup,
+    pub(crate) state: ObservedGroup,
     pub(crate) revision: Revision,
 }
 
-pub(crate) struct Stage {
+pub(crate) struct RpcFixture {
     runtime: Runtime,
     trio: Trio,
     /// How everybody was when the curtain rose.
-    pub(crate) before: BTreeMap<NodeId, Look>,
+    pub(crate) before: BTreeMap<NodeId, Observed>,
 }
 
-impl Stage {
+impl RpcFixture {
     /// A cluster with a history: elections, entries, snapshots, a member that was away.
     pub(crate) fn new() -> Self {
         let runtime = virtual_time();
@@ -228,11 +228,11 @@ impl Stage {
         self.ballot(id, group).last
     }
 
-    pub(crate) fn look(&self, id: NodeId) -> Look {
+    pub(crate) fn look(&self, id: NodeId) -> Observed {
         let group = |group| {
             let (status, ballot) = (self.status(id, group), self.ballot(id, group));
             let members = status.members.iter();
-            GroupLook {
+            ObservedGroup {
                 health: status.health,
                 term: status.term,
                 vote: ballot.vote,
@@ -243,7 +243,7 @@ impl Stage {
                 members: members.map(|m| (m.id, m.role, m.incarnation)).collect(),
             }
         };
-        Look {
+        Observed {
             control: group(1),
             state: group(2),
             revision: self.trio.cluster(id).control.state().revision(),

@@ -1,4 +1,4 @@
-//! Snapshots that no honest leader sends, and an old one that it might have sent.
+//! Builds invalid snapshots, and a valid but obsolete one.
 
 #![expect(
     clippy::too_many_lines,
@@ -14,11 +14,11 @@ use raft::seam::Failure;
 use raft_state::{Checksum, ClusterState, ControlState, Versioned};
 use types::NodeId;
 
-use super::{LEADER, Stage};
+use super::{LEADER, RpcFixture};
 use crate::memory::W;
 use crate::memory::mirror::{Description, LeaderId, Membership, bytes, labelled};
 
-impl Stage {
+impl RpcFixture {
     /// Sends `first` and then `chunks`.
     pub(crate) fn send_snapshot(
         &self,
@@ -136,7 +136,10 @@ impl Stage {
         vec![
             (wrong(&|d| d.vote.leader.term = u64::MAX), "too far ahead"),
             (wrong(&|d| d.vote.leader.node += 1), "not the sender's"),
-            (wrong(&|d| d.vote.committed = false), "vote is not committed"),
+            (
+                wrong(&|d| d.vote.committed = false),
+                "vote is not committed",
+            ),
             (wrong(&|d| d.last = None), "not consecutive"),
             (
                 wrong(&|d| d.last.as_mut().unwrap().index = 1 << 60),
@@ -164,7 +167,10 @@ impl Stage {
                 wrong(&|d| d.membership.nodes.extend([(u64::MAX, ())])),
                 "invalid member ID",
             ),
-            (label(&|first| first.total_bytes = None), "no announced size"),
+            (
+                label(&|first| first.total_bytes = None),
+                "no announced size",
+            ),
             (
                 label(&|first| first.total_bytes = Some(1 << 40)),
                 "exceeds the limit",

@@ -1,4 +1,4 @@
-//! One member of three in a process of its own, so that its memory can be read.
+//! Runs one of three members in a child process, to measure its memory.
 
 #![expect(
     clippy::unwrap_used,

@@ -11,7 +11,7 @@ use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use proto::raft::{HelloReply, HelloRequest, Reply, Request, SnapshotChunk};
 use raft::seam::{
-    Change, Failure, Headroom, Key, KvStore, Lane, Server, Surroundings, Transport, seed, start_in,
+    Change, Environment, Failure, Headroom, Key, KvStore, Lane, Server, Transport, seed, start_in,
 };
 use raft::{
     Cluster, ClusterPlan, Health, Limits, Listen, Member, MemberKind, MemberRole, StoreError,
@@ -26,17 +26,17 @@ const PLENTY: u64 = 1 << 30;
 
 /// A disk that is a map, and takes nothing while it is full. Clones are the same disk.
 #[derive(Clone, Debug)]
-struct Disk(Arc<Mutex<Platter>>);
+struct Disk(Arc<Mutex<DiskContent>>);
 
 #[derive(Debug)]
-struct Platter {
+struct DiskContent {
     content: BTreeMap<Key, Vec<u8>>,
     free: u64,
 }
 
 impl Disk {
     fn blank() -> Self {
-        Self(Arc::new(Mutex::new(Platter {
+        Self(Arc::new(Mutex::new(DiskContent {
             content: BTreeMap::new(),
             free: PLENTY,
         })))
@@ -178,14 +178,14 @@ impl Transport for Wire {
     }
 }
 
-/// Who takes part.
+/// The members of the cluster.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Cast {
+pub(crate) enum Topology {
     Pair,
     PairWitness,
 }
 
-impl Cast {
+impl Topology {
     fn members(self) -> Vec<Member> {
         let kinds: &[MemberKind] = match self {
             Self::Pair => &[MemberKind::Node, MemberKind::Node],
@@ -201,34 +201,34 @@ impl Cast {
     }
 }
 
-struct Life {
+struct Process {
     cluster: Cluster,
     disk: Disk,
     /// Dropped, everything of this life ends.
     _subsystem: Subsystem,
 }
 
-/// All members, and everything between them.
-pub(crate) struct Room {
-    cast: Cast,
+/// All members, with their disks and network.
+pub(crate) struct DiskFixture {
+    cast: Topology,
     limits: Limits,
     directory: Directory,
     mute: Mute,
-    lives: BTreeMap<NodeId, Life>,
+    lives: BTreeMap<NodeId, Process>,
     /// Members without power, and those that hear nobody.
     disks: BTreeMap<NodeId, Disk>,
     cut_off: BTreeMap<NodeId, Server>,
 }
 
-impl Room {
+impl DiskFixture {
     pub(crate) const WITNESS: NodeId = NodeId(3);
 
     /// Starts everybody and waits until all vote. The same number gives the same elections.
-    pub(crate) async fn of(cast: Cast, number: u64) -> Self {
+    pub(crate) async fn of(cast: Topology, number: u64) -> Self {
         Self::with(cast, Limits::default(), number).await
     }
 
-    pub(crate) async fn with(cast: Cast, limits: Limits, number: u64) -> Self {
+    pub(crate) async fn with(cast: Topology, limits: Limits, number: u64) -> Self {
         seed(Some(number));
         let mut room = Self {
             cast,
@@ -248,7 +248,7 @@ impl Room {
 
     /// Begins the life of a member after `follows`.
     async fn start(&mut self, id: NodeId, disk: Disk, follows: Option<Incarnation>) {
-        let surroundings = Surroundings {
+        let surroundings = Environment {
             plan: ClusterPlan {
                 cluster_id: "room".to_owned(),
                 me: id,
@@ -278,7 +278,7 @@ impl Room {
         let mut subsystem = Subsystem::default();
         let (cluster, server) = start_in(surroundings, &mut subsystem).await.unwrap();
         self.directory.lock().insert(id, server);
-        let life = Life {
+        let life = Process {
             cluster,
             disk,
             _subsystem: subsystem,
@@ -389,7 +389,7 @@ impl Room {
             }
         };
         let held = tokio::time::timeout(Duration::from_mins(1), waiting).await;
-        let status = |life: &Life| life.cluster.control.status();
+        let status = |life: &Process| life.cluster.control.status();
         assert!(
             held.is_ok(),
             "waited in vain until {what}: {:#?}",

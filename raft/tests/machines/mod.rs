@@ -1,4 +1,5 @@
-//! Machines that found a cluster or join one with a token, each with its own folder, on loopback.
+//! Test machines on loopback, each with its own directory, that bootstrap a cluster or join with a
+//! token.
 
 #![expect(
     clippy::unwrap_used,
@@ -26,7 +27,7 @@ use crate::support::eventually;
 pub(crate) use crate::support::{A, B, W};
 
 /// For a member to end.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// One machine.
 pub(crate) struct Machine {
@@ -200,7 +201,7 @@ impl Machine {
     pub(crate) async fn stop(&mut self) {
         let (subsystem, cluster) = self.running.take().unwrap();
         drop(cluster);
-        subsystem.stop(PATIENCE).await;
+        subsystem.stop(TIMEOUT).await;
     }
 
     /// Keeps the list of members as a node's node.toml does.

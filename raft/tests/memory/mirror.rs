@@ -1,5 +1,4 @@
-//! The members' messages as they are on the wire, written down a second time: what the product encodes
-//! and what a test makes up must be the same bytes, or nobody would notice that the format changed.
+//! An independent definition of the wire format, so that tests detect a format change.
 
 #![allow(
     clippy::zero_sized_map_values,

@@ -1,4 +1,4 @@
-//! Members in one process, on tokio's own time: what they send goes by hand, as late as a test wants.
+//! Members in one process, with simulated time and message delivery controlled by the test.
 
 #![expect(
     clippy::unwrap_used,
@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft::seam::{Server, Surroundings, start_in};
+use raft::seam::{Environment, Server, start_in};
 use raft::{
     Cluster, ClusterPlan, GroupStatus, Health, Limits, Listen, Member, MemberKind, MemberRole,
     StoreKind, Timing,
@@ -27,7 +27,7 @@ use raft_state::Incarnation;
 use runtime::{Clock, Subsystem};
 use types::{Name, NodeId};
 
-pub(crate) use store::Shelf;
+pub(crate) use store::SharedStore;
 pub(crate) use transport::{Carried, Cut, Wires};
 
 pub(crate) const A: NodeId = NodeId(1);
@@ -66,7 +66,7 @@ pub(crate) struct Trio {
     pub(crate) limits: Limits,
     clock: Clock,
     lives: BTreeMap<NodeId, u32>,
-    shelves: BTreeMap<NodeId, Shelf>,
+    shelves: BTreeMap<NodeId, SharedStore>,
     /// The lives that used shelves last which were put back.
     older: BTreeMap<NodeId, Incarnation>,
     running: BTreeMap<NodeId, (Subsystem, Cluster)>,
@@ -109,7 +109,7 @@ impl Trio {
             (B, MemberKind::Node),
             (W, MemberKind::Witness),
         ];
-        let surroundings = Surroundings {
+        let surroundings = Environment {
             plan: ClusterPlan {
                 cluster_id: "memory".to_owned(),
                 me,
@@ -147,13 +147,13 @@ impl Trio {
     }
 
     /// What is on a member's shelf now, for [`Self::put_back`].
-    pub(crate) fn backup(&self, id: NodeId) -> (Shelf, u32) {
+    pub(crate) fn backup(&self, id: NodeId) -> (SharedStore, u32) {
         let copy = self.shelves.get(&id).unwrap().copied();
         (copy, *self.lives.get(&id).unwrap())
     }
 
     /// A member that was killed will start with an older shelf, hearing nobody.
-    pub(crate) fn put_back(&mut self, id: NodeId, (copy, life): (Shelf, u32)) {
+    pub(crate) fn put_back(&mut self, id: NodeId, (copy, life): (SharedStore, u32)) {
         self.shelves.insert(id, copy);
         self.older.insert(id, Incarnation(life));
     }

@@ -1,4 +1,4 @@
-//! A store that keeps everything at once, as long as the test runs.
+//! An in-memory store that survives member restarts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,18 +7,18 @@ use parking_lot::Mutex;
 use raft::StoreError;
 use raft::seam::{Change, Key, KvStore};
 
-/// Clones are the same shelf, so that it outlives a member.
+/// Clones share their content, so the store outlives a member.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Shelf(Arc<Mutex<BTreeMap<Vec<u8>, Vec<u8>>>>);
+pub(crate) struct SharedStore(Arc<Mutex<BTreeMap<Vec<u8>, Vec<u8>>>>);
 
-impl Shelf {
+impl SharedStore {
     /// Another shelf with the same on it.
     pub(crate) fn copied(&self) -> Self {
         Self(Arc::new(Mutex::new(self.0.lock().clone())))
     }
 }
 
-impl KvStore for Shelf {
+impl KvStore for SharedStore {
     fn write(&mut self, changes: &[Change]) -> Result<(), StoreError> {
         let mut kept = self.0.lock();
         for change in changes {

@@ -1,4 +1,4 @@
-//! The ways between members: each with its delay, each message written down.
+//! An in-memory transport with per-link delay that records every message.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -56,7 +56,7 @@ pub(crate) struct Wires {
 
 impl Wires {
     pub(crate) fn post_of(self: &Arc<Self>, me: NodeId) -> Arc<dyn Transport> {
-        Arc::new(Post {
+        Arc::new(MemoryTransport {
             me,
             ends: self.ends_of(me),
             wires: Arc::clone(self),
@@ -138,15 +138,15 @@ impl Wires {
     }
 }
 
-/// One member's end.
+/// One member's transport.
 #[derive(Clone)]
-struct Post {
+struct MemoryTransport {
     me: NodeId,
     ends: u64,
     wires: Arc<Wires>,
 }
 
-impl fmt::Debug for Post {
+impl fmt::Debug for MemoryTransport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Transport of node {}", self.me)
     }
@@ -160,7 +160,7 @@ fn send(task: impl Future<Output = ()> + Send + 'static) {
     drop(tokio::spawn(task));
 }
 
-impl Post {
+impl MemoryTransport {
     /// Tasks of the consensus library outlive a member that was killed: what they say is not sent.
     fn note(&self, to: NodeId, message: impl FnOnce() -> Carried) {
         let wires = &self.wires;
@@ -237,7 +237,7 @@ fn later<T: Send + 'static>(
     .boxed()
 }
 
-impl Transport for Post {
+impl Transport for MemoryTransport {
     fn call(
         &self,
         to: NodeId,
@@ -317,7 +317,7 @@ impl Transport for Post {
     }
 }
 
-impl Streaming for Post {
+impl Streaming for MemoryTransport {
     fn append(
         &self,
         to: NodeId,

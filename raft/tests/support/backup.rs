@@ -1,4 +1,4 @@
-//! Copies of members' folders, which somebody brings back when the cluster has gone on, or runs beside them.
+//! Copies a member's data directory, to restore it later or run it as a clone.
 
 use std::path::{Path, PathBuf};
 

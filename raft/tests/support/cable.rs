@@ -1,4 +1,4 @@
-//! A cable that can be cut: whoever connects to it reaches a member, as long as it is whole.
+//! A TCP proxy in front of a member that tests can disconnect.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What tests propose.
+//! Commands that the tests propose.
 
 use std::net::{IpAddr, Ipv4Addr};
 

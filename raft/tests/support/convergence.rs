@@ -1,4 +1,4 @@
-//! What members know of each other.
+//! Checks the members' views of each other.
 
 use raft::{GroupStatus, Health, MemberRole};
 use types::NodeId;

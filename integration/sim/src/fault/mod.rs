@@ -1,4 +1,4 @@
-//! What goes wrong in a run, and when.
+//! The faults that a run can inject.
 
 mod plan;
 mod scenario;
@@ -184,7 +184,9 @@ impl fmt::Display for NetworkFault {
         match self {
             Self::Isolate(node) => write!(f, "node {node} is isolated"),
             Self::Part(one, other) => write!(f, "nodes {one} and {other} are partitioned"),
-            Self::Deafen { from, to } => write!(f, "messages from node {from} to node {to} are dropped"),
+            Self::Deafen { from, to } => {
+                write!(f, "messages from node {from} to node {to} are dropped")
+            }
             Self::PartAll => f.write_str("all members are partitioned"),
             Self::Lose(permille) => write!(f, "{permille} of 1000 messages are lost"),
             Self::LoseOneWay { from, to, permille } => {
@@ -229,7 +231,11 @@ impl fmt::Display for Fault {
             }
             Self::Copy(node) => write!(f, "the disk of node {node} is copied"),
             Self::PutBack { node, down, .. } => {
-                write!(f, "node {node} is restored from backup within {} ms", down.0)
+                write!(
+                    f,
+                    "node {node} is restored from backup within {} ms",
+                    down.0
+                )
             }
             Self::LoseVote { .. } => f.write_str("the witness will lose a vote"),
             Self::LoseEntries { after, .. } => {

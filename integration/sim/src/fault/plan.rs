@@ -1,4 +1,4 @@
-//! The faults of a run, drawn from its seed.
+//! Generates the fault schedule of a run from its seed.
 
 use types::NodeId;
 

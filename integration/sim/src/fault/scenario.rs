@@ -1,6 +1,5 @@
-//! Faults that come together: what chance alone arranges too rarely to be relied on.
-//!
-//! Each is the way in which one promise of the agreement could be broken, short of breaking it.
+//! Fault combinations that random scheduling produces too rarely. Each stresses one consensus
+//! guarantee.
 
 use raft::MemberKind;
 

@@ -1,4 +1,4 @@
-//! Each invariant rejects a history that breaks it, made by hand.
+//! Tests that each invariant rejects a history constructed to violate it.
 
 mod commits;
 mod final_state;
@@ -98,7 +98,7 @@ fn request(id: u64, node: NodeId, at: u64, command: ControlCommand) -> Request {
     }
 }
 
-fn told<'a>(request: &'a Request, told: &'a Told, at: u64) -> Observation<'a> {
+fn told<'a>(request: &'a Request, told: &'a RequestOutcome, at: u64) -> Observation<'a> {
     Observation::Told {
         request,
         told,
@@ -106,14 +106,14 @@ fn told<'a>(request: &'a Request, told: &'a Told, at: u64) -> Observation<'a> {
     }
 }
 
-fn made(revision: u64) -> Told {
-    Told::Outcome(ControlOutcome::ConfigSet {
+fn made(revision: u64) -> RequestOutcome {
+    RequestOutcome::Outcome(ControlOutcome::ConfigSet {
         revision: Revision(revision),
     })
 }
 
-fn stale(current: u64) -> Told {
-    Told::Outcome(ControlOutcome::ConfigStale {
+fn stale(current: u64) -> RequestOutcome {
+    RequestOutcome::Outcome(ControlOutcome::ConfigStale {
         current: Revision(current),
         oldest: Revision(1),
     })

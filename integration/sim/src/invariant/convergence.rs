@@ -1,10 +1,10 @@
-//! When all is calm, both nodes hold the same, and somebody leads.
+//! Invariant: after the faults end, both nodes have the same state and each group has a leader.
 
 use super::{Final, Invariant, Observation};
 
 /// Nothing to remember.
 #[derive(Debug, Default)]
-pub(super) struct EqualInTheEnd;
+pub(super) struct Convergence;
 
 fn differ(one: &Final, other: &Final) -> Option<&'static str> {
     if one.control.checksum() != other.control.checksum() {
@@ -16,7 +16,7 @@ fn differ(one: &Final, other: &Final) -> Option<&'static str> {
     (one.leaders != other.leaders).then_some("the leader")
 }
 
-impl Invariant for EqualInTheEnd {
+impl Invariant for Convergence {
     fn name(&self) -> &'static str {
         "equal_in_the_end"
     }

@@ -1,5 +1,7 @@
-//! In the end every node knows who ever went on without the other one, those included who gave way: the order
-//! may have been the wrong one.
+//! Invariant: every node eventually records every forced quorum.
+//!
+//! This includes those of a lineage that lost, because the operator's request may have been a
+//! mistake.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +12,7 @@ use super::{Applied, End, Invariant, Observation};
 
 /// The foundations that anybody has seen.
 #[derive(Debug, Default)]
-pub(super) struct KnownSurvivals {
+pub(super) struct ForcedQuorumsRecorded {
     seen: BTreeSet<ControlLineage>,
 }
 
@@ -19,7 +21,7 @@ fn known(state: &ControlState) -> impl Iterator<Item = ControlLineage> + '_ {
     survivals.map(|survival| survival.lineage)
 }
 
-impl KnownSurvivals {
+impl ForcedQuorumsRecorded {
     fn ended(&self, end: &End) -> Result<(), String> {
         // Where there is no room for configurations, what comes behind them waits, too.
         if end.nodes().any(|node| !node.aside.is_empty()) {
@@ -41,7 +43,7 @@ impl KnownSurvivals {
     }
 }
 
-impl Invariant for KnownSurvivals {
+impl Invariant for ForcedQuorumsRecorded {
     fn name(&self) -> &'static str {
         "known_survivals"
     }

@@ -1,4 +1,4 @@
-//! A group ends nowhere: not even a full disk is a reason.
+//! Invariant: no group stops on any member, even on a full disk.
 
 use super::{Invariant, Observation};
 

@@ -1,9 +1,8 @@
-//! The running configuration is one register with compare-and-set: some order of the commits explains
-//! every answer, and each commit takes its effect between question and answer.
+//! Invariant: the running configuration is a linearizable compare-and-set register.
 //!
-//! Every success says which revision it made, and a refusal which one it has met, so that the order is
-//! known and only the moments are to be found. Taking the earliest possible moment for each operation,
-//! one after the other, finds them if they exist: no search is needed as for registers in general.
+//! Each reply names the revision that the commit created or conflicted with, so the order is known.
+//! Assigning each operation the earliest possible time finds a linearization if one exists, without
+//! a general search.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +10,7 @@ use raft_state::{ControlCommand, ControlOutcome};
 
 use super::{Invariant, Observation};
 use crate::clock::Millis;
-use crate::workload::{RequestId, Told};
+use crate::workload::{RequestId, RequestOutcome};
 
 /// One operation whose effect is known.
 #[derive(Clone, Copy, Debug)]
@@ -75,7 +74,7 @@ impl Invariant for Linearizable {
             | Observation::Aged(_)
             | Observation::Stopped { .. } => return Ok(()),
         };
-        let (ControlCommand::SetConfig { base, .. }, Told::Outcome(outcome)) =
+        let (ControlCommand::SetConfig { base, .. }, RequestOutcome::Outcome(outcome)) =
             (&request.command, told)
         else {
             return Ok(());
@@ -99,7 +98,10 @@ impl Invariant for Linearizable {
         }
         if let ControlOutcome::ConfigStale { current, .. } = outcome {
             if current == base {
-                return Err(format!("request {} conflicted with its own base", request.id));
+                return Err(format!(
+                    "request {} conflicted with its own base",
+                    request.id
+                ));
             }
             self.met.entry(current.0).or_default().push(operation);
         }

@@ -1,4 +1,4 @@
-//! At one place of a log everybody applies the same, and has the same state afterwards.
+//! Invariant: at each log position, all members apply the same entry and reach the same state.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
-//! What must hold in every run, one invariant a file.
+//! The invariants of every run, one per file.
 //!
-//! Invariants see what an onlooker sees: what members apply, what nodes ask and are told, what is
-//! carried to whom, and how everybody is in the end. They share nothing with the code that they judge.
+//! Invariants observe applied entries, requests, replies, messages and the final state. They share
+//! no logic with the code under test.
 
 mod convergence;
 mod forced_quorums_recorded;
@@ -25,7 +25,7 @@ use types::NodeId;
 
 use crate::clock::Millis;
 use crate::topology::Topology;
-use crate::workload::{Opened, Request, Told};
+use crate::workload::{Opened, Request, RequestOutcome};
 
 /// Something that an onlooker sees.
 #[derive(Clone, Copy, Debug)]
@@ -52,7 +52,7 @@ pub enum Observation<'a> {
         /// What was asked.
         request: &'a Request,
         /// The answer.
-        told: &'a Told,
+        told: &'a RequestOutcome,
         /// When.
         at: Millis,
     },
@@ -169,16 +169,16 @@ pub trait Invariant: std::fmt::Debug {
 /// All that must hold in runs of `topology`.
 pub fn all(topology: Topology) -> Vec<Box<dyn Invariant>> {
     let mut all: Vec<Box<dyn Invariant>> = vec![
-        Box::<no_witness_payload::BlindWitness>::default(),
-        Box::<convergence::EqualInTheEnd>::default(),
-        Box::<rejections_are_final::HonestAnswers>::default(),
+        Box::<no_witness_payload::NoWitnessPayload>::default(),
+        Box::<convergence::Convergence>::default(),
+        Box::<rejections_are_final::RejectionsAreFinal>::default(),
         Box::<keeps_running::KeepsRunning>::default(),
-        Box::<forced_quorums_recorded::KnownSurvivals>::default(),
+        Box::<forced_quorums_recorded::ForcedQuorumsRecorded>::default(),
         Box::<log_matching::LogMatching>::default(),
         Box::<no_lost_commit::NoLostCommit>::default(),
         Box::<no_lost_session::NoLostSession>::default(),
         Box::<no_port_twice::NoPortTwice>::default(),
-        Box::<no_session_rollback::NothingForgotten>::default(),
+        Box::<no_session_rollback::NoSessionRollback>::default(),
         Box::<one_generation::OneGeneration>::default(),
         Box::<one_lineage::OneLineage>::default(),
         Box::<one_owner::OneOwner>::default(),

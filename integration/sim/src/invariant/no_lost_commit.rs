@@ -1,7 +1,9 @@
-//! A revision that anybody has applied is the same in every later state of its lineage, and one that was
-//! acknowledged is in the history of the lineage that won, or kept there as a named candidate. Where the winner has
-//! no room for another candidate, it is still beside the history of the node that gave way. A history holds what ran, and
-//! forgets nothing that it has room for.
+//! Invariant: no acknowledged configuration commit is lost.
+//!
+//! An applied revision never changes within its lineage. An acknowledged one ends in the winning
+//! lineage's history or as a named candidate. If the candidate list is full, it stays quarantined
+//! on the node that stepped down. The history holds only configurations that ran, and evicts none
+//! while it has space.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +12,7 @@ use raft_state::{ControlCommand, ControlLineage, ControlOutcome, ControlState, H
 use types::Revision;
 
 use super::{Applied, End, Final, Invariant, Observation};
-use crate::workload::{RequestId, Told};
+use crate::workload::{RequestId, RequestOutcome};
 
 /// The revisions of one lineage, those included that it began with.
 type Chain = BTreeMap<Revision, String>;
@@ -157,7 +159,7 @@ impl Invariant for NoLostCommit {
             } => self.applied(place.generation, state),
             Observation::Told {
                 request,
-                told: Told::Outcome(ControlOutcome::ConfigSet { revision }),
+                told: RequestOutcome::Outcome(ControlOutcome::ConfigSet { revision }),
                 ..
             } => {
                 let ControlCommand::SetConfig { text, .. } = &request.command else {

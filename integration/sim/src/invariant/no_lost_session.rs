@@ -1,4 +1,5 @@
-//! A session whose node lives on is known to both nodes in the end as it is, or to have ended, whatever happened to the group.
+//! Invariant: if a session's owner keeps running, both nodes eventually have its current state or
+//! its deletion.
 
 use super::{Invariant, Observation};
 

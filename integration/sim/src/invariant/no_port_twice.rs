@@ -1,5 +1,7 @@
-//! No block of ports is granted to two nodes in one lineage, a claim that was overtaken grants nothing, and what a node was told
-//! is its own stays so, unless a lineage was given up with what was agreed on in it, or the node was removed.
+//! Invariant: no port block is granted to two nodes in one lineage.
+//!
+//! A stale claim grants nothing. A grant lasts unless its lineage is abandoned or the node is
+//! removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -10,7 +12,7 @@ use raft_state::{ControlCommand, ControlOutcome, Members, PortBlocks, Versioned}
 use types::NodeId;
 
 use super::{Applied, Final, Invariant, Observation};
-use crate::workload::Told;
+use crate::workload::RequestOutcome;
 
 /// Of each block its owner, and the latest index at which it was seen so.
 type Owners = BTreeMap<(IpAddr, u16), (NodeId, u64)>;
@@ -181,7 +183,7 @@ impl Invariant for NoPortTwice {
             }
             Observation::Told {
                 request,
-                told: Told::Outcome(ControlOutcome::PortBlocks { address, blocks }),
+                told: RequestOutcome::Outcome(ControlOutcome::PortBlocks { address, blocks }),
                 ..
             } => self.told(request.node, *address, blocks),
             Observation::Applied { .. }

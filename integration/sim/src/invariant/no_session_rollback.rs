@@ -1,5 +1,7 @@
-//! What a node has applied of a session in the life that it still lives is not forgotten, whoever opened that session and
-//! whatever became of him: it is known in the end in that version or a later one, and what has ended stays ended.
+//! Invariant: a session change applied by a node's current incarnation is never rolled back.
+//!
+//! Whatever happens to its owner, the session ends up at that version or a later one, and a deleted
+//! session stays deleted.
 
 use std::collections::BTreeMap;
 
@@ -15,9 +17,9 @@ type Known = BTreeMap<SessionId, SessionChange>;
 
 /// What each node has applied, and in which life.
 #[derive(Debug, Default)]
-pub(super) struct NothingForgotten(BTreeMap<NodeId, (u32, Known)>);
+pub(super) struct NoSessionRollback(BTreeMap<NodeId, (u32, Known)>);
 
-impl NothingForgotten {
+impl NoSessionRollback {
     fn applied(&mut self, node: NodeId, life: u32, bytes: &[u8]) -> Result<(), String> {
         let command = StateCommand::decode(bytes).map_err(|error| error.to_string())?;
         let StateCommand::Batch(batch) = command else {
@@ -64,7 +66,7 @@ impl NothingForgotten {
     }
 }
 
-impl Invariant for NothingForgotten {
+impl Invariant for NoSessionRollback {
     fn name(&self) -> &'static str {
         "nothing_forgotten"
     }

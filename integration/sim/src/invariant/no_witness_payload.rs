@@ -1,4 +1,4 @@
-//! The witness votes on positions and holds nothing of what is agreed on.
+//! Invariant: the witness votes on log positions and never receives or stores payload.
 
 use raft::MemberKind;
 
@@ -8,9 +8,9 @@ use crate::workload::SECRET;
 
 /// Nothing to remember.
 #[derive(Debug, Default)]
-pub(super) struct BlindWitness;
+pub(super) struct NoWitnessPayload;
 
-impl Invariant for BlindWitness {
+impl Invariant for NoWitnessPayload {
     fn name(&self) -> &'static str {
         "blind_witness"
     }

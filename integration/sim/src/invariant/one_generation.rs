@@ -1,5 +1,5 @@
-//! A generation of the state group has one founder in each lineage of the control group, and nobody takes
-//! part in one that was not decided.
+//! Invariant: a state group generation has one bootstrap node per lineage, and members join only
+//! committed generations.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,7 @@
-//! At most one survivor wins: generations never fall, and in the end all are in one lineage of the
-//! highest generation that any of them was in. Who was dismissed meanwhile may have gone on alone, and is not followed.
+//! Invariant: generations never decrease, and all members end in one lineage of the highest
+//! generation.
+//!
+//! A removed member may have forced quorum too; the others do not follow it.
 
 use std::collections::BTreeMap;
 

@@ -1,17 +1,15 @@
-//! A redundancy group, and with it its addresses, has one owner an epoch, and epochs only rise.
+//! Invariant: a redundancy group has one owner per epoch, and epochs only increase.
 //!
-//! DESIGN, section 6: of two active nodes the higher epoch wins. That needs more than epochs which carry their
-//! claimant, and so this is judged from what was agreed on, without the rule that the state applies:
+//! Dual-active resolution relies on this: the higher epoch wins. The check uses committed entries
+//! and does not reuse the state machine's rule.
 //!
-//! - No history, of whatever member and lineage, names two owners under one epoch, or an owner that has not
-//!   claimed it.
-//! - Within one lineage a member never goes from a role to one of an epoch that is not higher, nor loses it,
-//!   whether it applies commands or takes a snapshot. Who gives way to another lineage takes over what that one
-//!   agreed on: there the nodes' own heartbeats raise the epoch.
-//! - An agreed claim above all earlier ones is what counts from then on, and one that is not changes nothing.
-//! - What nodes are told of roles is part of that history: nobody else ever has the epoch, and, unless a lineage
-//!   was given up with what was agreed on in it, no node ends with a lower one. Who is refused lost to an epoch
-//!   that is not lower than its own.
+//! - No member or lineage records two owners for one epoch, or an owner that did not claim it.
+//! - Within a lineage, neither a command nor a snapshot removes a role or changes it without
+//!   raising the epoch. A member that joins another lineage adopts its roles; the HA heartbeats
+//!   then raise the epoch.
+//! - A committed claim takes effect only if its epoch exceeds all earlier ones.
+//! - Replies match that history. A granted epoch has no other owner, and no node ends with a lower
+//!   one unless a lineage was abandoned. A rejected claim lost to an equal or higher epoch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +19,7 @@ use raft_state::{ControlCommand, ControlOutcome, ControlState, Role, Versioned};
 use types::{Epoch, Name, NodeId};
 
 use super::{Applied, End, Invariant, Observation};
-use crate::workload::{Request, Told};
+use crate::workload::{Request, RequestOutcome};
 
 /// The roles of each group.
 type Roles = BTreeMap<Name, Role>;
@@ -166,7 +164,7 @@ impl Invariant for OneOwner {
             } => self.applied(*member, *place, content, state),
             Observation::Told {
                 request,
-                told: Told::Outcome(outcome),
+                told: RequestOutcome::Outcome(outcome),
                 ..
             } => self.told(request, outcome),
             Observation::Applied { .. }

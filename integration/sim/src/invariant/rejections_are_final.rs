@@ -1,4 +1,4 @@
-//! Who is told that nothing came of a commit, or that somebody was faster, never sees it run.
+//! Invariant: a commit that was reported as failed or stale never takes effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,23 +6,25 @@ use raft::MemberKind;
 use raft_state::{ControlCommand, ControlOutcome};
 
 use super::{Applied, Invariant, Observation};
-use crate::workload::{RequestId, Told};
+use crate::workload::{RequestId, RequestOutcome};
 
 /// What ran, and what never may.
 #[derive(Debug, Default)]
-pub(super) struct HonestAnswers {
+pub(super) struct RejectionsAreFinal {
     ran: BTreeSet<String>,
     denied: BTreeMap<String, RequestId>,
 }
 
-impl Invariant for HonestAnswers {
+impl Invariant for RejectionsAreFinal {
     fn name(&self) -> &'static str {
         "honest_answers"
     }
 
     fn see(&mut self, observation: &Observation<'_>) -> Result<(), String> {
         let lie = |request: &RequestId, text: &str| {
-            Err(format!("request {request} was denied but took effect: \"{text}\""))
+            Err(format!(
+                "request {request} was denied but took effect: \"{text}\""
+            ))
         };
         match observation {
             Observation::Applied {
@@ -43,7 +45,9 @@ impl Invariant for HonestAnswers {
             }
             Observation::Told {
                 request,
-                told: Told::Nothing | Told::Outcome(ControlOutcome::ConfigStale { .. }),
+                told:
+                    RequestOutcome::Nothing
+                    | RequestOutcome::Outcome(ControlOutcome::ConfigStale { .. }),
                 ..
             } => {
                 let ControlCommand::SetConfig { text, .. } = &request.command else {

@@ -1,14 +1,15 @@
-//! Streams between members, as a connection carries them: in order, or not at all any more.
+//! Reliable, ordered streams over the simulated network.
 //!
 //! ```text
 //!   Outflow  ── open ─────────────────────────► Inflow
-//!   (asks)   ◄───────────────────── opened ──   (answers)
-//!            ── question 1, question 2, … ────►
+//!   (client) ◄───────────────────── opened ──   (server)
+//!            ── request 1, request 2, … ──────►
 //!            ◄──────── reply 1, reply 2, … ──
 //!            ── end ──────────────────────────►
 //! ```
-//! Letters overtake each other and come twice; both ends put them in order again by their numbers. What
-//! is lost is sent again after a while, as long as there is a way; a silence is the end of a stream.
+//!
+//! Sequence numbers undo reordering and duplication. Lost messages are retransmitted while the link
+//! is up, and a timeout ends the stream.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -20,10 +21,10 @@ use futures::channel::mpsc;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use proto::raft::{Reply, Request};
-use raft::seam::{Failure, Replies, Server, progress_in_words};
+use raft::seam::{Failure, Replies, Server, describe_progress};
 use tokio::time::{Sleep, sleep};
 
-use super::message::{Body, Letter, read, summary};
+use super::message::{Body, Envelope, read, summary};
 use super::transport::{Outbox, SILENCE};
 
 /// Questions, or replies, that one end has not taken yet.
@@ -54,7 +55,7 @@ impl std::fmt::Display for Part {
             Self::Reply(number, Ok(bytes)) => {
                 let said = read(bytes.clone());
                 let said =
-                    said.map_or_else(|failure| failure.to_string(), |it| progress_in_words(&it));
+                    said.map_or_else(|failure| failure.to_string(), |it| describe_progress(&it));
                 write!(f, "reply {number} {said}")
             }
             Self::Reply(number, Err(failure)) => write!(f, "reply {number} {failure}"),
@@ -123,7 +124,7 @@ impl Replying {
 /// The asking end of an open stream.
 pub(super) struct Outflow {
     pub(super) outbox: Arc<Mutex<Outbox>>,
-    pub(super) envelope: Letter,
+    pub(super) envelope: Envelope,
     pub(super) replies: mpsc::Receiver<Answered>,
     asked: u64,
     unanswered: u64,
@@ -140,7 +141,7 @@ impl Drop for Outflow {
 impl Outflow {
     pub(super) const fn new(
         outbox: Arc<Mutex<Outbox>>,
-        envelope: Letter,
+        envelope: Envelope,
         replies: mpsc::Receiver<Answered>,
     ) -> Self {
         Self {
@@ -153,7 +154,7 @@ impl Outflow {
     }
 
     fn send(&self, part: Part) {
-        let letter = Letter {
+        let letter = Envelope {
             body: Body::Part(part),
             ..self.envelope.clone()
         };
@@ -245,7 +246,7 @@ impl Inflows {
     pub(crate) fn arrived(
         &mut self,
         part: Part,
-        envelope: Letter,
+        envelope: Envelope,
         server: &Server,
         outbox: &Arc<Mutex<Outbox>>,
     ) -> Option<impl Future<Output = ()> + Send + 'static> {
@@ -273,7 +274,7 @@ impl Inflows {
         &mut self,
         number: u64,
         bytes: Option<Bytes>,
-        envelope: &Letter,
+        envelope: &Envelope,
         outbox: &Arc<Mutex<Outbox>>,
     ) {
         let ticket = envelope.ticket;
@@ -292,9 +293,9 @@ impl Inflows {
 }
 
 /// The host says that it knows nothing of a stream.
-fn gone(envelope: &Letter) -> Letter {
+fn gone(envelope: &Envelope) -> Envelope {
     let reset = Failure::Broken("the connection was reset".to_owned());
-    Letter {
+    Envelope {
         body: Body::Part(Part::Reply(0, Err(reset))),
         ..envelope.clone()
     }
@@ -302,13 +303,13 @@ fn gone(envelope: &Letter) -> Letter {
 
 async fn answer(
     questions: mpsc::Receiver<Bytes>,
-    envelope: Letter,
+    envelope: Envelope,
     server: Server,
     outbox: Arc<Mutex<Outbox>>,
 ) {
     let mut number = 0;
     let mut send = |reply: Answered| {
-        let letter = Letter {
+        let letter = Envelope {
             body: Body::Part(Part::Reply(number, reply)),
             ..envelope.clone()
         };

@@ -1,16 +1,16 @@
-//! What is carried: the members' own messages, encoded as they are on a real wire.
+//! Messages in transit, in their real wire encoding.
 
 use bytes::Bytes;
 use prost::Message;
 use proto::raft::{HelloReply, HelloRequest, Kind, Reply, Request, SnapshotChunk};
-use raft::seam::{Failure, Server, entries_in_words};
+use raft::seam::{Failure, Server, describe_entries};
 use types::NodeId;
 
 use super::flow::Part;
 
-/// One message on its way.
+/// One message in transit.
 #[derive(Clone, Debug)]
-pub(crate) struct Letter {
+pub(crate) struct Envelope {
     pub(crate) from: NodeId,
     pub(crate) to: NodeId,
     /// Question and answer carry the same number.
@@ -18,7 +18,7 @@ pub(crate) struct Letter {
     pub(crate) body: Body,
 }
 
-impl Letter {
+impl Envelope {
     /// A proposal never does: no connection repeats a request, and a member that asks again knows that
     /// it does. All else that members say must bear it.
     pub(crate) fn may_come_twice(&self) -> bool {
@@ -134,7 +134,7 @@ pub(super) fn summary(bytes: &Bytes) -> String {
         Kind::Yield => "yield",
     };
     let (group, generation) = (header.group, header.generation);
-    let entries = entries_in_words(&request).unwrap_or_default();
+    let entries = describe_entries(&request).unwrap_or_default();
     format!(
         "{kind} g{group}.{generation} #{:08x} {entries}",
         digest(bytes)

@@ -1,7 +1,7 @@
-//! The network between members: what becomes of each message is decided when it is sent.
+//! The simulated network. Delay, loss and duplication are decided when a message is sent.
 //!
-//! Every direction between two members is a link of its own, so that a partition may be one-way. A
-//! message takes a random time, so that messages overtake each other; it may be lost or come twice.
+//! Each direction is a separate link, so a partition can be one-way. Random delays reorder
+//! messages.
 
 mod flow;
 mod message;
@@ -13,8 +13,8 @@ use raft::MemberKind;
 use types::NodeId;
 
 pub(crate) use flow::{Inflows, Part};
-pub(crate) use message::{Body, Letter, Question, digest};
-pub(crate) use transport::{Outbox, Post};
+pub(crate) use message::{Body, Envelope, Question, digest};
+pub(crate) use transport::{Outbox, SimTransport};
 
 use crate::clock::Millis;
 use crate::random::Random;
@@ -107,7 +107,7 @@ impl Network {
     }
 
     /// When a message that is sent now arrives: never, once or twice.
-    pub(crate) fn fate(&mut self, letter: &Letter, now: Millis) -> Vec<Millis> {
+    pub(crate) fn fate(&mut self, letter: &Envelope, now: Millis) -> Vec<Millis> {
         let (from, to) = (letter.from, letter.to);
         let Some(link) = self.links.get(&(from, to)).copied() else {
             return Vec::new();

@@ -1,4 +1,4 @@
-//! A member's end of the network: questions go into a box that the world empties after each step.
+//! A member's transport: it queues requests in an outbox that the simulator drains after each step.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use types::NodeId;
 
 use super::flow::{Outflow, Part, Replying};
-use super::message::{Answer, Body, Letter, Question, read};
+use super::message::{Answer, Body, Envelope, Question, read};
 
 /// A connection that is silent for so long is dead, however patient the one is who asked: on a real one
 /// the transport's own pings find that out. Longer than any snapshot takes here.
@@ -26,7 +26,7 @@ pub(super) const SILENCE: Duration = Duration::from_millis(1_500);
 /// thread.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
-    pub(crate) letters: Vec<Letter>,
+    pub(crate) letters: Vec<Envelope>,
     waiting: BTreeMap<u64, oneshot::Sender<Answer>>,
     /// Streams that somebody listens to.
     flows: BTreeMap<u64, Replying>,
@@ -44,7 +44,7 @@ impl Outbox {
         let ticket = self.tickets;
         let (sender, receiver) = oneshot::channel();
         self.waiting.insert(ticket, sender);
-        self.letters.push(Letter {
+        self.letters.push(Envelope {
             from,
             to,
             ticket,
@@ -73,21 +73,21 @@ impl Outbox {
     }
 }
 
-/// The way of one life of a member to the others.
-pub(crate) struct Post {
+/// The transport of one member process.
+pub(crate) struct SimTransport {
     pub(crate) me: NodeId,
     pub(crate) outbox: Arc<Mutex<Outbox>>,
     /// Whether entries flow on streams, or are asked one by one.
     pub(crate) streams: bool,
 }
 
-impl fmt::Debug for Post {
+impl fmt::Debug for SimTransport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Transport of node {}", self.me)
     }
 }
 
-impl Post {
+impl SimTransport {
     async fn ask(&self, to: NodeId, question: Question, patience: Duration) -> Answer {
         let (ticket, answer) = self.outbox.lock().ask(self.me, to, question);
         if let Ok(Ok(answer)) = tokio::time::timeout(patience, answer).await {
@@ -104,7 +104,7 @@ impl Post {
         let ticket = outbox.tickets;
         let (replying, replies) = Replying::new();
         outbox.flows.insert(ticket, replying);
-        let envelope = Letter {
+        let envelope = Envelope {
             from: self.me,
             to,
             ticket,
@@ -119,7 +119,7 @@ fn reply<T: prost::Message + Default>(answer: Bytes) -> Result<T, Failure> {
     read(answer).map_err(|error| Failure::Broken(error.to_string()))
 }
 
-impl Transport for Post {
+impl Transport for SimTransport {
     fn call(
         &self,
         to: NodeId,
@@ -163,7 +163,7 @@ impl Transport for Post {
     }
 }
 
-impl Streaming for Post {
+impl Streaming for SimTransport {
     fn append(
         &self,
         to: NodeId,

@@ -1,13 +1,13 @@
-//! Faults strike.
+//! Injects scheduled faults.
 
 use raft_state::SurvivalReason;
 use types::NodeId;
 
-use super::{Ambush, Violation, World};
+use super::{TriggeredCrash, Violation, World};
 use crate::clock::Millis;
 use crate::disk::Disk;
 use crate::fault::{Fault, NetworkFault, SiteFault};
-use crate::member::{Life, Member};
+use crate::member::{Member, Process};
 use crate::operator::Order;
 use crate::policy::Site;
 
@@ -22,7 +22,8 @@ impl World {
             Fault::Network(fault) => self.strike_network(*fault),
             Fault::Crash(node, down) => self.crash(*node, *down),
             Fault::CrashUnsynced(node, down) => {
-                self.ambush.insert(*node, Ambush::anything(self.now, *down));
+                self.ambush
+                    .insert(*node, TriggeredCrash::anything(self.now, *down));
             }
             Fault::Stop(node, down) => self.stop(*node, *down),
             Fault::Replace(node, down) => self.replace(*node, *down),
@@ -116,7 +117,7 @@ impl World {
         self.members.iter_mut().find(|member| member.id == node)
     }
 
-    pub(super) fn awake(&mut self, node: NodeId) -> Option<&mut Life> {
+    pub(super) fn awake(&mut self, node: NodeId) -> Option<&mut Process> {
         self.member(node).and_then(Member::awake)
     }
 

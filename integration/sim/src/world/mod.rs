@@ -1,12 +1,10 @@
-//! A run: members, network, faults and requests, moved on together in small steps.
+//! Advances the members, network, faults and requests of a run in small steps.
 //!
 //! ```text
-//!   step ── faults ── power ── letters ── operator ── requests ── every member runs ── what was seen
-//!    ▲                                                                                      │
-//!    └──────────────────────────── the invariants agree ◄───────────────────────────────────┘
+//!   step: faults ─► power ─► messages ─► operator ─► requests ─► members ─► invariants
 //! ```
-//! A step is shorter than anything that members wait for, and the order of everything in it is fixed:
-//! one seed is one history.
+//!
+//! A step is shorter than any member's timer and has a fixed order, so the seed determines the run.
 
 mod inject;
 mod power;
@@ -26,19 +24,19 @@ use crate::clock::Millis;
 use crate::disk::Disk;
 use crate::fault::{Fault, Plan};
 use crate::invariant::{self, Invariant, Observation};
-use crate::member::{Habits, List, Member, NEAR, limits, timing};
-use crate::network::{Letter, Network, Outbox};
+use crate::member::{List, Member, MemberSettings, NEAR, limits, timing};
+use crate::network::{Envelope, Network, Outbox};
 use crate::operator::Operator;
 use crate::policy::{Policies, Site};
 use crate::random::Random;
 use crate::topology::Topology;
 use crate::trace::Trace;
-use crate::workload::{Request, RequestId, Told, Workload};
+use crate::workload::{Request, RequestId, RequestOutcome, Workload};
 
 use replacement::Exchange;
 pub(crate) use run::faults_of;
 pub use run::{Run, run, run_plain, run_with};
-use triggered_crash::Ambush;
+use triggered_crash::TriggeredCrash;
 
 /// Runs with busy operators, in a thousand, where a node may go on alone beside others who commit.
 const BUSY: u64 = 250;
@@ -69,7 +67,7 @@ pub(crate) struct World {
     network: Network,
     outbox: Arc<Mutex<Outbox>>,
     /// Letters on their way, by arrival and then by the order in which they were sent.
-    under_way: BTreeMap<(Millis, u64), Letter>,
+    under_way: BTreeMap<(Millis, u64), Envelope>,
     sent: u64,
     /// Hosts of members without power say so at once, or say nothing.
     refuses: bool,
@@ -91,8 +89,8 @@ pub(crate) struct World {
     /// Since when everybody who is to lose a disk has been together with the others.
     together_since: Option<Millis>,
     /// Members that crash as soon as their disk has something to lose.
-    ambush: BTreeMap<NodeId, Ambush>,
-    habits: Habits,
+    ambush: BTreeMap<NodeId, TriggeredCrash>,
+    habits: MemberSettings,
     operator: Operator,
     policies: Policies,
     exchange: Option<Exchange>,
@@ -101,7 +99,7 @@ pub(crate) struct World {
     next_request: BTreeMap<NodeId, Millis>,
     /// Requests that nobody was told about yet.
     open: BTreeMap<RequestId, Request>,
-    last_told: BTreeMap<NodeId, Told>,
+    last_told: BTreeMap<NodeId, RequestOutcome>,
     answers: u64,
     recovered_in: Millis,
     invariants: Vec<Box<dyn Invariant>>,
@@ -135,7 +133,7 @@ impl World {
         let rtt = distance(by_chance, origin.fork(9));
         let is_busy = topology == Topology::WitnessSurvivor && origin.fork(8).happens(BUSY);
         let is_narrow = !by_chance && !is_busy && origin.fork(11).happens(NARROW);
-        let habits = Habits {
+        let habits = MemberSettings {
             topology,
             timing: timing(Millis(random.between(1_000, 3_000)), rtt),
             limits: limits(random.between(8, 200), is_narrow.then_some(SMALL_BATCH)),

@@ -1,4 +1,4 @@
-//! Power goes and comes back, and with it perhaps another disk.
+//! Powers members off and on, optionally with a replaced disk.
 
 use proto::raft::HelloRequest;
 use raft::MemberKind;

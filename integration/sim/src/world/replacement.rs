@@ -1,12 +1,11 @@
-//! Members are exchanged while everything else goes on: an operator lets one go, and a machine with a number of its own
-//! takes its seat.
+//! Replaces members during a run: the operator removes one, and a machine with a new ID joins.
 //!
 //! ```text
-//!   the list is written down ─► idle ─► letting go ─► joining ─► idle …
-//!                                            │
-//!                                            └─► whoever was removed runs on for a while, and may not have heard of it
+//!   member list committed ─► idle ─► removing ─► joining ─► idle …
 //! ```
-//! What operators and newcomers ask for is what the product's commands ask for; certificates are no part of it.
+//!
+//! The removed member runs on for a while and may be unaware of its removal. The proposals are
+//! those of the real commands; certificates are not simulated.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -181,7 +180,7 @@ impl World {
                     exchange.step = Step::LettingGo(seat, exchange.holder(seat));
                 }
             }
-            Step::LettingGo(seat, id) => self.let_go(exchange, (seat, id), place, members),
+            Step::LettingGo(seat, id) => self.remove_leaving(exchange, (seat, id), place, members),
             Step::Joining(seat, id, kind) if members.get(id).is_some() => {
                 self.take_in(exchange, (seat, id, kind), place);
             }
@@ -196,7 +195,7 @@ impl World {
         }
     }
 
-    fn let_go(
+    fn remove_leaving(
         &mut self,
         exchange: &mut Exchange,
         (seat, id): (NodeId, NodeId),

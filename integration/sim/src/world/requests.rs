@@ -1,4 +1,4 @@
-//! Nodes ask for something, and are told what became of it.
+//! Submits workload requests and collects their outcomes.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use types::NodeId;
 use super::{Violation, World};
 use crate::invariant::Observation;
 use crate::member::Member;
-use crate::workload::{Opened, Request, Told};
+use crate::workload::{Opened, Request, RequestOutcome};
 
 /// Requests that one node has open, at most: operators wait for answers, and daemons do.
 const OPEN: usize = 8;
@@ -75,7 +75,7 @@ impl World {
         if let Some(life) = self.member(node).and_then(Member::awake) {
             let control = life.cluster.control.clone();
             life.spawn(async move {
-                let told = Told::from(control.propose(command).await);
+                let told = RequestOutcome::from(control.propose(command).await);
                 answered.lock().push((id, told));
             });
             self.open.insert(id, request);

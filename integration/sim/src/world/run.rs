@@ -1,4 +1,4 @@
-//! A whole run: a storm, then calm, and in the end everything must be well again.
+//! One complete run: a fault phase, a recovery phase and the final checks.
 
 use raft::{GroupStatus, Health, MemberKind, MemberRole};
 use raft_state::ControlOutcome;
@@ -12,7 +12,7 @@ use crate::member::Member;
 use crate::policy::Site;
 use crate::topology::Topology;
 use crate::trace::Trace;
-use crate::workload::{Opened, SECRET, Told};
+use crate::workload::{Opened, RequestOutcome, SECRET};
 
 /// For everything to be well after the last fault: a few elections, a returning node, a new generation
 /// of the state group.
@@ -87,7 +87,11 @@ impl World {
         for node in self.nodes() {
             self.commit_on(node)?;
         }
-        self.wait("all members are healthy at the end", RECOVERY, Self::is_well)?;
+        self.wait(
+            "all members are healthy at the end",
+            RECOVERY,
+            Self::is_well,
+        )?;
         let end = self.end();
         self.observe(&Observation::Ended(&end))
     }
@@ -180,7 +184,7 @@ impl World {
                 self.step()?;
             }
             let told = self.last_told.get(&node);
-            if let Some(Told::Outcome(ControlOutcome::ConfigSet { .. })) = told {
+            if let Some(RequestOutcome::Outcome(ControlOutcome::ConfigSet { .. })) = told {
                 return Ok(());
             }
             if self.now - begun >= COMMIT {

@@ -1,4 +1,4 @@
-//! Letters are delivered, members run, and what came of it is looked at.
+//! Delivers messages, runs the members and collects observations.
 
 use raft::MemberKind;
 use raft::seam::Failure;
@@ -7,7 +7,7 @@ use types::NodeId;
 use super::{Violation, World};
 use crate::invariant::{Applied, Observation};
 use crate::member::{Seen, State};
-use crate::network::{Body, Letter, Part};
+use crate::network::{Body, Envelope, Part};
 use crate::operator::ended;
 
 /// Between two looks at whether a group has ended somewhere.
@@ -29,7 +29,7 @@ impl World {
         Ok(())
     }
 
-    fn hand_out(&mut self, letter: Letter) -> Result<(), Violation> {
+    fn hand_out(&mut self, letter: Envelope) -> Result<(), Violation> {
         self.trace.note(|| describe("arrives", &letter));
         let question = match letter.body {
             Body::Answer(answer) => {
@@ -49,7 +49,7 @@ impl World {
         let Some(life) = &member.life else {
             if self.refuses {
                 let refusal = Failure::Unsent("connection refused".to_owned());
-                self.send(&Letter {
+                self.send(&Envelope {
                     from: letter.to,
                     to: letter.from,
                     ticket: letter.ticket,
@@ -58,7 +58,7 @@ impl World {
             }
             return Ok(());
         };
-        let answer = Letter {
+        let answer = Envelope {
             from: letter.to,
             to: letter.from,
             ticket: letter.ticket,
@@ -86,7 +86,7 @@ impl World {
                 Failure::Broken("the connection was reset".to_owned())
             }
         });
-        let envelope = |body| Letter {
+        let envelope = |body| Envelope {
             from: to,
             to: from,
             ticket,
@@ -117,7 +117,7 @@ impl World {
         }
     }
 
-    fn send(&mut self, letter: &Letter) {
+    fn send(&mut self, letter: &Envelope) {
         let arrivals = self.network.fate(letter, self.now);
         if arrivals.is_empty() {
             self.trace.note(|| describe("is lost", letter));
@@ -211,8 +211,8 @@ impl World {
     }
 }
 
-fn describe(what: &str, letter: &Letter) -> String {
-    let Letter {
+fn describe(what: &str, letter: &Envelope) -> String {
+    let Envelope {
         from,
         to,
         ticket,

@@ -1,4 +1,4 @@
-//! Crashes at the worst moment: when a disk has something to lose.
+//! Crashes that are triggered when a disk has unsynced writes.
 
 use raft::MemberKind;
 use types::NodeId;
@@ -7,18 +7,18 @@ use super::World;
 use crate::clock::Millis;
 use crate::disk::Disk;
 use crate::fault::{ELECTION, Fault, NetworkFault, REIGN, laid_until};
-use crate::member::{Life, Member};
+use crate::member::{Member, Process};
 
 /// How long a member with an ambush may still get away.
-const PATIENCE: Millis = Millis(1_000);
+const TIMEOUT: Millis = Millis(1_000);
 /// For an answer to be on its way before whoever gets it is cut off.
 const UNDER_WAY: Millis = Millis(25);
 /// A disk on which entries stay away for long.
 const SLOW: Millis = Millis(900);
 
-/// What a member must have to lose.
+/// The unsynced data that triggers a crash.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Loot {
+enum CrashTrigger {
     Anything,
     /// A vote; then this node is cut off, and the others are not.
     Vote(NodeId),
@@ -26,30 +26,30 @@ enum Loot {
     Entries(Millis),
 }
 
-/// A crash that waits for its moment.
+/// A crash that waits for its trigger.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Ambush {
+pub(super) struct TriggeredCrash {
     until: Millis,
     down: Millis,
-    loot: Loot,
+    loot: CrashTrigger,
     /// Since when there has been something to lose.
     since: Option<Millis>,
 }
 
-impl Ambush {
+impl TriggeredCrash {
     pub(super) fn anything(now: Millis, down: Millis) -> Self {
-        Self::new(now + PATIENCE, down, Loot::Anything)
+        Self::new(now + TIMEOUT, down, CrashTrigger::Anything)
     }
 
     pub(super) fn vote(now: Millis, down: Millis, winner: NodeId) -> Self {
-        Self::new(now + ELECTION, down, Loot::Vote(winner))
+        Self::new(now + ELECTION, down, CrashTrigger::Vote(winner))
     }
 
     fn entries(now: Millis, after: Millis, down: Millis) -> Self {
-        Self::new(laid_until(now), down, Loot::Entries(after))
+        Self::new(laid_until(now), down, CrashTrigger::Entries(after))
     }
 
-    const fn new(until: Millis, down: Millis, loot: Loot) -> Self {
+    const fn new(until: Millis, down: Millis, loot: CrashTrigger) -> Self {
         Self {
             until,
             down,
@@ -61,9 +61,9 @@ impl Ambush {
     /// Whether its moment is now.
     fn is_due(&mut self, disk: &Disk, now: Millis) -> bool {
         let (there, after) = match self.loot {
-            Loot::Anything => (disk.has_unsynced(), Millis(0)),
-            Loot::Vote(_) => (disk.has_unsynced_vote(), Millis(0)),
-            Loot::Entries(after) => (disk.has_unsynced_entry(), after),
+            CrashTrigger::Anything => (disk.has_unsynced(), Millis(0)),
+            CrashTrigger::Vote(_) => (disk.has_unsynced_vote(), Millis(0)),
+            CrashTrigger::Entries(after) => (disk.has_unsynced_entry(), after),
         };
         if !there {
             self.since = None;
@@ -90,13 +90,15 @@ impl World {
         for (node, ambush) in due {
             self.crash(node, ambush.down);
             match ambush.loot {
-                Loot::Anything => {}
-                Loot::Vote(winner) => {
+                CrashTrigger::Anything => {}
+                CrashTrigger::Vote(winner) => {
                     self.later(UNDER_WAY, Fault::Network(NetworkFault::Mend));
                     self.later(UNDER_WAY, Fault::Network(NetworkFault::Isolate(winner)));
                     self.later(REIGN, Fault::Network(NetworkFault::Mend));
                 }
-                Loot::Entries(_) => self.later(Millis(1), Fault::Network(NetworkFault::Mend)),
+                CrashTrigger::Entries(_) => {
+                    self.later(Millis(1), Fault::Network(NetworkFault::Mend));
+                }
             }
         }
     }
@@ -119,7 +121,7 @@ impl World {
         }
         self.slow_disk(leader, SLOW);
         self.ambush
-            .insert(leader, Ambush::entries(self.now, after, down));
+            .insert(leader, TriggeredCrash::entries(self.now, after, down));
         // Nobody keeps what does not crash.
         self.later(
             laid_until(self.now) - self.now,
@@ -139,7 +141,7 @@ impl World {
         if let (Some(winner), Some(voter)) = (other, witness) {
             self.strike_network(NetworkFault::Isolate(leader));
             self.slow_disk(voter, disk);
-            let ambush = Ambush::vote(self.now, down, winner);
+            let ambush = TriggeredCrash::vote(self.now, down, winner);
             self.ambush.insert(voter, ambush);
             self.later(ELECTION, Fault::MendDisk(voter));
         }
@@ -160,7 +162,7 @@ impl World {
 
     fn control_leader(&self) -> Option<NodeId> {
         self.find(|member| {
-            let leader = |life: &Life| life.look(|cluster| cluster.control.status().leader);
+            let leader = |life: &Process| life.look(|cluster| cluster.control.status().leader);
             member.life.as_ref().and_then(leader) == Some(member.id)
         })
     }

@@ -1,4 +1,4 @@
-//! Handshakes in memory: who gets through to whom.
+//! In-memory TLS handshakes with valid and invalid credentials.
 
 use rustls::{ClientConnection, Connection, ServerConnection};
 use types::MemberKind;
@@ -134,7 +134,10 @@ fn a_newcomer_notices_that_it_talks_to_another_cluster() {
     let impostor = member(&twin, "a", LONG);
     let client = client_of_token(&token(&west)).unwrap();
     let refused = shake(client, &impostor).unwrap_err();
-    assert!(refused.contains("not from the CA in the token"), "{refused}");
+    assert!(
+        refused.contains("not from the CA in the token"),
+        "{refused}"
+    );
 
     // Whoever shows the right authority beside a certificate of its own gets no further.
     let key = MemberKey::generate().unwrap();

@@ -1,4 +1,4 @@
-//! Tokens survive the way through terminals, and nothing else passes for one.
+//! Tests that tokens survive copy and paste, and that malformed ones are rejected.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! x
+//! The leader's side of a proposal: checks the limits and appends the command.
 
 use std::sync::atomic::Ordering;
 

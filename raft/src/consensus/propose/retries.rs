@@ -1,16 +1,16 @@
-//! What an answer says about a command that was proposed more than once.
+//! Interprets the outcome of a command that was proposed more than once.
 
 use std::collections::BTreeSet;
 
 use crate::group::Group;
 
-/// In which generations of the group a leader may have heard of a command without an answer having come back.
+/// The generations in which a leader may have received the command without replying.
 #[derive(Default)]
-pub(super) struct Doubt(pub(super) BTreeSet<u64>);
+pub(super) struct UnansweredAttempts(pub(super) BTreeSet<u64>);
 
-/// What is known of all tries by the outcome of the last one.
+/// What the last attempt's outcome implies for all attempts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Told {
+pub(super) enum Conclusion {
     /// What became of them.
     All,
     /// What the log of this generation says of them; another node may still have them in its own, which the group has
@@ -20,7 +20,7 @@ pub(super) enum Told {
     Nothing,
 }
 
-impl Doubt {
+impl UnansweredAttempts {
     pub(super) fn exists(&self) -> bool {
         !self.0.is_empty()
     }
@@ -34,15 +34,15 @@ impl Doubt {
         generation: u64,
         command: &G::Command,
         outcome: &G::Outcome,
-    ) -> Told {
+    ) -> Conclusion {
         if !self.exists() || G::is_conclusive(outcome) {
-            return Told::All;
+            return Conclusion::All;
         }
         let here = self.0.iter().all(|heard| *heard == generation);
         if here && G::is_conclusive_there(command, outcome) {
-            Told::WhatThisLogHas
+            Conclusion::WhatThisLogHas
         } else {
-            Told::Nothing
+            Conclusion::Nothing
         }
     }
 }
@@ -57,7 +57,7 @@ mod tests {
 
     /// What is known of a commit on revision 5 that was `heard` in some generations when a leader of generation 7 says
     /// that revision `current` runs and that its history goes back to `oldest`.
-    fn about(heard: &[u64], current: u64, oldest: u64) -> Told {
+    fn about(heard: &[u64], current: u64, oldest: u64) -> Conclusion {
         let command = ControlCommand::SetConfig {
             base: Revision(5),
             text: String::new(),
@@ -68,27 +68,28 @@ mod tests {
             current: Revision(current),
             oldest: Revision(oldest),
         };
-        Doubt(heard.iter().copied().collect()).about::<ControlGroup>(7, &command, &outcome)
+        UnansweredAttempts(heard.iter().copied().collect())
+            .about::<ControlGroup>(7, &command, &outcome)
     }
 
     #[test]
     fn one_log_knows_what_became_of_all_tries_and_two_do_not() {
-        assert_eq!(about(&[], 6, 1), Told::All, "there was one try");
-        assert_eq!(about(&[7], 6, 1), Told::WhatThisLogHas);
-        assert_eq!(about(&[7, 7], 60, 6), Told::WhatThisLogHas);
-        assert_eq!(about(&[6], 6, 1), Told::Nothing);
-        assert_eq!(about(&[6, 7], 6, 1), Told::Nothing);
+        assert_eq!(about(&[], 6, 1), Conclusion::All, "there was one try");
+        assert_eq!(about(&[7], 6, 1), Conclusion::WhatThisLogHas);
+        assert_eq!(about(&[7, 7], 60, 6), Conclusion::WhatThisLogHas);
+        assert_eq!(about(&[6], 6, 1), Conclusion::Nothing);
+        assert_eq!(about(&[6, 7], 6, 1), Conclusion::Nothing);
     }
 
     #[test]
     fn what_the_history_has_forgotten_or_does_not_have_yet_stays_in_doubt() {
         assert_eq!(
             about(&[7], 60, 7),
-            Told::Nothing,
+            Conclusion::Nothing,
             "revision 6 was forgotten"
         );
         for current in [0, 4, 5] {
-            assert_eq!(about(&[7], current, 0), Told::Nothing, "{current}");
+            assert_eq!(about(&[7], current, 0), Conclusion::Nothing, "{current}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The words for a member's part.
+//! A member's role in a group.
 
 /// A member's part in a group.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

@@ -1,7 +1,8 @@
-//! What the consensus library runs on: tokio, with two things replaced so that a run can be repeated.
+//! The async runtime for openraft: tokio, with two replacements that make simulations
+//! deterministic.
 //!
-//! Election times come from a generator that a simulation seeds ([`seed`]), and the library's watch
-//! channels wake those who wait in the order in which they came, where tokio's own draw lots.
+//! Election timeouts come from a seedable generator ([`seed`]), and watch channels wake tasks in
+//! FIFO order, where tokio's order is random.
 
 mod rng;
 mod watch;
@@ -15,11 +16,11 @@ use openraft_rt_tokio::{TokioInstant, TokioMpsc, TokioMutex, TokioOneshot, Tokio
 
 pub use rng::seed;
 
-/// The consensus library's runtime.
+/// The async runtime for openraft.
 #[derive(Debug)]
-pub(crate) struct Engine(TokioRuntime);
+pub(crate) struct Runtime(TokioRuntime);
 
-impl AsyncRuntime for Engine {
+impl AsyncRuntime for Runtime {
     type JoinError = tokio::task::JoinError;
     type JoinHandle<T: OptionalSend + 'static> = tokio::task::JoinHandle<T>;
     type Sleep = tokio::time::Sleep;
@@ -100,6 +101,6 @@ mod tests {
 
     #[test]
     fn the_runtime_passes_the_consensus_librarys_suite() {
-        openraft::rt::testing::Suite::<Engine>::test_all();
+        openraft::rt::testing::Suite::<Runtime>::test_all();
     }
 }

@@ -1,4 +1,4 @@
-//! Random numbers of the consensus: the system's, unless this thread was given a seed.
+//! Random numbers for openraft: from the system, unless the thread has a seed.
 
 use std::cell::Cell;
 use std::convert::Infallible;

@@ -1,7 +1,6 @@
-//! A watch channel that wakes in order.
+//! A watch channel that wakes tasks in FIFO order, so that simulations are deterministic.
 //!
-//! The value lives in tokio's channel; the waiting is a [`Notify`], whose queue is first come, first
-//! served. The order in which tasks wake is part of what a simulation must be able to repeat.
+//! The value is in a tokio watch channel, and tasks wait on a [`Notify`].
 
 use std::sync::Arc;
 
@@ -25,12 +24,12 @@ impl<T> Clone for Sender<T> {
 struct Writer<T> {
     value: channel::Sender<T>,
     /// Told last of all, when the channel above is closed already.
-    news: Farewell,
+    news: NotifyOnDrop,
 }
 
-struct Farewell(Arc<Notify>);
+struct NotifyOnDrop(Arc<Notify>);
 
-impl Drop for Farewell {
+impl Drop for NotifyOnDrop {
     fn drop(&mut self) {
         self.0.notify_waiters();
     }
@@ -61,7 +60,7 @@ impl Watch for Fair {
         let news = Arc::<Notify>::default();
         let writer = Writer {
             value: sender,
-            news: Farewell(Arc::clone(&news)),
+            news: NotifyOnDrop(Arc::clone(&news)),
         };
         (Sender(Arc::new(writer)), Receiver { value, news })
     }

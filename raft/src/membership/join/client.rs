@@ -1,4 +1,4 @@
-//! The other side of joining: a machine that has a token and nothing else.
+//! The joining machine's side: exchanges a token for a certificate and the member list.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::protocol::transport::Failure;
 use crate::protocol::version;
 
 /// For one member to answer: it has to agree with the others twice.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Rounds over all addresses while nobody can be reached or has a quorum.
 const ROUNDS: u32 = 3;
 
@@ -123,7 +123,7 @@ async fn ask_everybody(token: &Token, question: &JoinRequest) -> Result<JoinRepl
         tried.clear();
         for address in &token.addresses {
             let client = client_of_token(token).map_err(JoinError::Tls)?;
-            match ask_to_join(*address, client, question.clone(), PATIENCE).await {
+            match ask_to_join(*address, client, question.clone(), TIMEOUT).await {
                 Ok(reply) => return Ok(reply),
                 Err(Failure::Refused(reason) | Failure::Invalid(reason)) => {
                     return Err(JoinError::Refused(reason));

@@ -1,8 +1,8 @@
-//! Making members: tokens are redeemed through the log, and certificates signed, on any node.
+//! Redeems join tokens through the log and signs member certificates, on any node.
 //!
-//! The order matters: first the token is redeemed, then the member is agreed on with the fingerprint of
-//! its certificate, then it gets the certificate. So nobody holds a certificate that the cluster does
-//! not know, and whoever did not hear the answer asks again with the same token and the same key.
+//! The issuer redeems the token, commits the member with its certificate fingerprint, and only then
+//! returns the certificate. So the cluster knows every issued certificate, and a client that missed
+//! the reply can retry with the same token and key.
 
 mod heartbeat_key;
 
@@ -13,12 +13,12 @@ use std::time::Duration;
 use identity::{Authority, Certificate, Label, Request};
 use proto::raft::{JoinReply, JoinRequest, JoinedMember, RenewReply, RenewRequest};
 use raft_state::{
-    CertificateRecord, Certificates, ControlState, MemberRecord, MemberStanding, MembersCommand,
-    MembersOutcome, Newcomer, TokenRefusal,
+    CertificateRecord, Certificates, ControlState, JoiningMember, MemberRecord, MemberStanding,
+    MembersCommand, MembersOutcome, TokenRefusal,
 };
 use types::{Fingerprint, MemberKind, Name, NodeId};
 
-use super::validate::Stranger;
+use super::validate::ValidatedJoin;
 use crate::handle::Control;
 use crate::membership::signer::Signer;
 use crate::membership::update::{propose, set_member};
@@ -101,7 +101,7 @@ impl Issuer {
 
     async fn take_in(&self, question: JoinRequest) -> Result<JoinReply, Failure> {
         let (local, protocol) = (&self.control.local, question.protocol);
-        let stranger = Stranger::read(&local.cluster_id, question)?;
+        let stranger = ValidatedJoin::read(&local.cluster_id, question)?;
         local
             .check_protocol(protocol)
             .map_err(|old| refused(old.to_string()))?;
@@ -197,7 +197,9 @@ impl Issuer {
         };
         let is_its_own = |shown| self.control.state().members().is_shown_by(id, shown);
         if !shown.is_none_or(is_its_own) {
-            return Err(refused(format!("node {id} was replaced by another machine")));
+            return Err(refused(format!(
+                "node {id} was replaced by another machine"
+            )));
         }
         let certificate = self.certify((id, shown), &request).await?;
         Ok(RenewReply {
@@ -249,7 +251,7 @@ impl Issuer {
     async fn expect_token(
         &self,
         hash: Fingerprint,
-        newcomer: &Newcomer,
+        newcomer: &JoiningMember,
     ) -> Result<MemberKind, Failure> {
         let mut agreed = self.control.watch();
         let verdict = |state: &ControlState| state.members().would_take(hash, newcomer, self.now());
@@ -290,7 +292,7 @@ impl Issuer {
     async fn redeem(
         &self,
         hash: Fingerprint,
-        newcomer: &Newcomer,
+        newcomer: &JoiningMember,
     ) -> Result<(MemberKind, NodeId, Certificates), Failure> {
         let command = MembersCommand::RedeemToken {
             hash,

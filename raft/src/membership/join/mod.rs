@@ -1,4 +1,5 @@
-//! x
+//! Joining with a token: `client` sends the request, `validate` checks it, and `issuer` adds the
+//! member.
 
 pub(crate) mod client;
 pub(crate) mod issuer;

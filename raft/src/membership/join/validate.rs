@@ -1,8 +1,8 @@
-//! What somebody may say who is no member yet: read and judged before anybody is asked to agree.
+//! Validates join requests before they are proposed to Raft.
 //!
-//! Whoever reaches the port can ask to join, so nothing of it is believed, kept or repeated before it was
-//! looked at. Each rule has a name in [`Unwelcome`]; what is repeated is cut and escaped, because it ends
-//! up in logs and on terminals.
+//! Any host that reaches the port can send one, so no field is used, stored or echoed unchecked.
+//! [`InvalidJoin`] lists the rules. Echoed text is truncated and escaped, because it reaches logs
+//! and terminals.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -10,7 +10,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use identity::{Label, LabelError, Request, Secret, fingerprint};
 use proto::raft::JoinRequest;
-use raft_state::Newcomer;
+use raft_state::JoiningMember;
 use types::{Fingerprint, MAX_MEMBER_ADDRESSES};
 
 use crate::protocol::transport::Failure;
@@ -26,9 +26,9 @@ const SOFTWARE_CHARACTERS: usize = 64;
 /// Of what a stranger said, so much is repeated to it and to the log.
 const REPEATED_CHARACTERS: usize = 40;
 
-/// Why a question to be taken in is not passed on.
+/// The reason why a join request is rejected.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
-pub(crate) enum Unwelcome {
+pub(crate) enum InvalidJoin {
     #[error("this is cluster {ours}, but the token is for cluster {theirs}")]
     OtherCluster { ours: String, theirs: Quoted },
     #[error(transparent)]
@@ -51,20 +51,20 @@ pub(crate) enum Unwelcome {
     Software(Quoted),
 }
 
-impl From<Unwelcome> for Failure {
-    fn from(unwelcome: Unwelcome) -> Self {
+impl From<InvalidJoin> for Failure {
+    fn from(unwelcome: InvalidJoin) -> Self {
         let reason = unwelcome.to_string();
         match unwelcome {
-            Unwelcome::OtherCluster { .. }
-            | Unwelcome::TooOld(_)
-            | Unwelcome::LongName(_)
-            | Unwelcome::Name(_) => Self::Refused(reason),
-            Unwelcome::Secret(_)
-            | Unwelcome::Addresses(_)
-            | Unwelcome::NotAnAddress(_)
-            | Unwelcome::NoPlace(..)
-            | Unwelcome::Twice(_)
-            | Unwelcome::Software(_) => Self::Invalid(reason),
+            InvalidJoin::OtherCluster { .. }
+            | InvalidJoin::TooOld(_)
+            | InvalidJoin::LongName(_)
+            | InvalidJoin::Name(_) => Self::Refused(reason),
+            InvalidJoin::Secret(_)
+            | InvalidJoin::Addresses(_)
+            | InvalidJoin::NotAnAddress(_)
+            | InvalidJoin::NoPlace(..)
+            | InvalidJoin::Twice(_)
+            | InvalidJoin::Software(_) => Self::Invalid(reason),
         }
     }
 }
@@ -98,38 +98,38 @@ impl fmt::Debug for Quoted {
     }
 }
 
-/// A question to be taken in of which everything can be what it says it is.
+/// A join request whose fields are all well-formed.
 #[derive(Debug)]
-pub(crate) struct Stranger {
+pub(crate) struct ValidatedJoin {
     /// Hash of the token's secret.
     pub(crate) token: Fingerprint,
     pub(crate) name: Label,
-    pub(crate) newcomer: Newcomer,
+    pub(crate) newcomer: JoiningMember,
     /// For a certificate; whether it was made by the key's owner is the authority's to check.
     pub(crate) request: Request,
     pub(crate) software: String,
 }
 
-impl Stranger {
+impl ValidatedJoin {
     /// Reads a `question` to a member of `cluster`.
-    pub(crate) fn read(cluster: &str, question: JoinRequest) -> Result<Self, Unwelcome> {
+    pub(crate) fn read(cluster: &str, question: JoinRequest) -> Result<Self, InvalidJoin> {
         if question.cluster_id != cluster {
-            return Err(Unwelcome::OtherCluster {
+            return Err(InvalidJoin::OtherCluster {
                 ours: cluster.to_owned(),
                 theirs: Quoted::new(&question.cluster_id),
             });
         }
         version::check(question.protocol, types::ClusterVersion::OLDEST)?;
         if question.name.len() > NAME_CHARACTERS {
-            return Err(Unwelcome::LongName(question.name.len()));
+            return Err(InvalidJoin::LongName(question.name.len()));
         }
         let name = Label::new(&question.name)?;
-        let secret =
-            Secret::from_bytes(&question.secret).ok_or(Unwelcome::Secret(question.secret.len()))?;
+        let secret = Secret::from_bytes(&question.secret)
+            .ok_or(InvalidJoin::Secret(question.secret.len()))?;
         let addresses = addresses(&question.addresses)?;
         let printable = |text: &str| text.chars().all(|character| character.is_ascii_graphic());
         if question.software.len() > SOFTWARE_CHARACTERS || !printable(&question.software) {
-            return Err(Unwelcome::Software(Quoted::new(&question.software)));
+            return Err(InvalidJoin::Software(Quoted::new(&question.software)));
         }
         let request = Request {
             public_key: question.public_key.to_vec(),
@@ -137,7 +137,7 @@ impl Stranger {
         };
         Ok(Self {
             token: secret.hash(),
-            newcomer: Newcomer {
+            newcomer: JoiningMember {
                 name: name.to_name(),
                 key: fingerprint(&request.public_key),
                 addresses,
@@ -149,9 +149,9 @@ impl Stranger {
     }
 }
 
-fn addresses(texts: &[String]) -> Result<Vec<SocketAddr>, Unwelcome> {
+fn addresses(texts: &[String]) -> Result<Vec<SocketAddr>, InvalidJoin> {
     if !(1..=MAX_MEMBER_ADDRESSES).contains(&texts.len()) {
-        return Err(Unwelcome::Addresses(texts.len()));
+        return Err(InvalidJoin::Addresses(texts.len()));
     }
     let mut known = BTreeSet::new();
     texts
@@ -160,10 +160,10 @@ fn addresses(texts: &[String]) -> Result<Vec<SocketAddr>, Unwelcome> {
             let parsed = (text.len() <= ADDRESS_CHARACTERS).then(|| text.parse::<SocketAddr>());
             let address = parsed
                 .and_then(Result::ok)
-                .ok_or_else(|| Unwelcome::NotAnAddress(Quoted::new(text)))?;
-            check_address(address).map_err(|why| Unwelcome::NoPlace(address, why))?;
+                .ok_or_else(|| InvalidJoin::NotAnAddress(Quoted::new(text)))?;
+            check_address(address).map_err(|why| InvalidJoin::NoPlace(address, why))?;
             if !known.insert(address) {
-                return Err(Unwelcome::Twice(address));
+                return Err(InvalidJoin::Twice(address));
             }
             Ok(address)
         })
@@ -204,12 +204,12 @@ mod tests {
     fn said(change: impl FnOnce(&mut JoinRequest)) -> Failure {
         let mut question = honest();
         change(&mut question);
-        Stranger::read("west", question).unwrap_err().into()
+        ValidatedJoin::read("west", question).unwrap_err().into()
     }
 
     #[test]
     fn an_honest_question_is_read_as_it_was_meant() {
-        let stranger = Stranger::read("west", honest()).unwrap();
+        let stranger = ValidatedJoin::read("west", honest()).unwrap();
         assert_eq!(stranger.name.as_str(), "b");
         assert_eq!(stranger.newcomer.addresses.len(), 2);
         assert_eq!(stranger.newcomer.key, fingerprint(&[4; 65]));
@@ -231,8 +231,14 @@ mod tests {
             (said(|q| q.name = "A".to_owned()), "'A'"),
             (said(|q| q.name.clear()), "0 characters"),
             (said(|q| q.secret = vec![7; 19].into()), "19 bytes"),
-            (said(|q| q.software = "x".repeat(65)), "not a valid software version"),
-            (said(|q| q.software = "\u{1b}[2J".to_owned()), "not a valid software version"),
+            (
+                said(|q| q.software = "x".repeat(65)),
+                "not a valid software version",
+            ),
+            (
+                said(|q| q.software = "\u{1b}[2J".to_owned()),
+                "not a valid software version",
+            ),
             (places(&[]), "not 0"),
             (places(&["192.0.2.1:1"; 9]), "not 9"),
             (places(&["192.0.2.1"]), "not an address and port"),
@@ -240,9 +246,15 @@ mod tests {
             (places(&["0.0.0.0:1"]), "not a usable member address"),
             (places(&["192.0.2.1:0"]), "not a usable member address"),
             (places(&["224.0.0.18:1"]), "not a usable member address"),
-            (places(&["255.255.255.255:1"]), "not a usable member address"),
+            (
+                places(&["255.255.255.255:1"]),
+                "not a usable member address",
+            ),
             (places(&["[::]:1"]), "not a usable member address"),
-            (places(&["[::ffff:0.0.0.0]:1"]), "not a usable member address"),
+            (
+                places(&["[::ffff:0.0.0.0]:1"]),
+                "not a usable member address",
+            ),
             (places(&["[ff02::1]:1"]), "not a usable member address"),
         ];
         for (failure, reason) in cases {

@@ -1,4 +1,4 @@
-//! A connection that ends when something else does: its way, or its other end's time.
+//! A connection that closes on an external event, such as a link failure or a deadline.
 
 use std::io;
 use std::pin::Pin;
@@ -9,16 +9,17 @@ use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
-/// The connection `S`, until a future is ready. From then on nothing can be read from it nor written to it
-/// ([`io::ErrorKind::ConnectionAborted`]), which ends whatever runs on it. HTTP/2 does not read while what it has to write finds
-/// no room, so the future is looked at in both.
-pub(crate) struct Until<S> {
+/// A connection that closes when a future completes.
+///
+/// Reads and writes then fail with [`io::ErrorKind::ConnectionAborted`]. Both poll the future,
+/// because HTTP/2 does not read while its writes are blocked.
+pub(crate) struct Cancellable<S> {
     stream: S,
     ends: BoxFuture<'static, ()>,
     has_ended: bool,
 }
 
-impl<S> Until<S> {
+impl<S> Cancellable<S> {
     pub(crate) fn new(stream: S, ends: impl Future<Output = ()> + Send + 'static) -> Self {
         Self {
             stream,
@@ -33,7 +34,7 @@ impl<S> Until<S> {
     }
 }
 
-impl<S> Until<S> {
+impl<S> Cancellable<S> {
     fn check(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         self.has_ended = self.has_ended || self.ends.poll_unpin(context).is_ready();
         if self.has_ended {
@@ -43,7 +44,7 @@ impl<S> Until<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Until<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for Cancellable<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -54,7 +55,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Until<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Until<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for Cancellable<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -87,7 +88,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Until<S> {
     }
 }
 
-impl<S: Connected> Connected for Until<S> {
+impl<S: Connected> Connected for Cancellable<S> {
     type ConnectInfo = S::ConnectInfo;
 
     fn connect_info(&self) -> S::ConnectInfo {
@@ -107,7 +108,7 @@ mod tests {
     async fn who_never_reads_is_cut_off_as_well() {
         let (stream, _never_reads) = tokio::io::duplex(64);
         let hour = Duration::from_hours(1);
-        let mut stream = Until::new(stream, tokio::time::sleep(hour));
+        let mut stream = Cancellable::new(stream, tokio::time::sleep(hour));
         let written = tokio::time::timeout(hour * 2, stream.write_all(&[0; 65])).await;
         let end = written.unwrap().unwrap_err();
         assert_eq!(end.kind(), io::ErrorKind::ConnectionAborted);

@@ -1,4 +1,4 @@
-//! One connection to one address: TCP, TLS if there are certificates, HTTP/2.
+//! Opens one connection: TCP, TLS if configured, then HTTP/2.
 
 use std::error::Error;
 use std::io;
@@ -17,7 +17,7 @@ use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 use types::NodeId;
 
-use super::cancellable::Until;
+use super::cancellable::Cancellable;
 use super::link_failure::dies;
 use super::peer::{CONNECTION_WINDOW, STREAM_WINDOW};
 use super::tls::{Tls, shown_by_server};
@@ -62,7 +62,7 @@ pub(super) async fn dial(
                     let (local, ways) = (Arc::clone(&local), ways.clone());
                     async move {
                         let stream = reach(&local, address, ways.len()).await?;
-                        let stream = Until::new(stream, dies(address.ip(), ways, &local));
+                        let stream = Cancellable::new(stream, dies(address.ip(), ways, &local));
                         Ok::<_, io::Error>(TokioIo::new(stream))
                     }
                 });
@@ -75,7 +75,7 @@ pub(super) async fn dial(
                     let ways = ways.clone();
                     async move {
                         let stream = secured(&local, &member, address, &tls).await?;
-                        let stream = Until::new(stream, dies(address.ip(), ways, &local));
+                        let stream = Cancellable::new(stream, dies(address.ip(), ways, &local));
                         Ok::<_, io::Error>(TokioIo::new(stream))
                     }
                 });
@@ -170,7 +170,7 @@ async fn secured(
 /// clock that is wrong, or no certificates at all.
 fn note_refusal(local: &Local, member: NodeId, error: &(dyn Error + 'static)) {
     if let Some(reason) = refusal(error) {
-        local.at_odds(member, &reason);
+        local.note_rejection(member, &reason);
     }
 }
 

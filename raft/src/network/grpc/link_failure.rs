@@ -1,8 +1,8 @@
-//! When a connection's way is known to be dead.
+//! Closes a connection when the HA heartbeats report its link as down.
 //!
-//! Quick heartbeats between the nodes notice a silent link several times sooner than a connection on it, which only sees
-//! that an answer is late. So whoever hears of it from them gives the connection up at once, and the requests on it go
-//! another way. Where there is no other way, it stays: perhaps only heartbeats are lost.
+//! Heartbeats detect a failed link several times faster than a request timeout, so requests move to
+//! another link sooner. Without another link the connection stays open, because only heartbeats may
+//! be affected.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -37,7 +37,7 @@ mod tests {
     use types::NodeId;
 
     use super::*;
-    use crate::network::grpc::cancellable::Until;
+    use crate::network::grpc::cancellable::Cancellable;
     use crate::peers::local::tests::pair_with_witness;
 
     #[tokio::test(start_paused = true)]
@@ -45,7 +45,7 @@ mod tests {
         let local = pair_with_witness(NodeId(1));
         let [here, there] = [1, 2].map(|last| IpAddr::from([198, 18, 0, last]));
         let (stream, mut other_end) = tokio::io::duplex(64);
-        let mut stream = Until::new(stream, dies(here, vec![here, there], &local));
+        let mut stream = Cancellable::new(stream, dies(here, vec![here, there], &local));
         other_end.write_all(b"word").await.unwrap();
         let mut word = [0; 4];
         stream.read_exact(&mut word).await.unwrap();

@@ -1,4 +1,4 @@
-//! x
+//! The gRPC client transport, with failover between HA links.
 
 pub(crate) mod cancellable;
 pub(crate) mod dial;

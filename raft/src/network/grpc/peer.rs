@@ -1,9 +1,9 @@
-//! Connections to one member: several addresses, two lanes, failover.
+//! The connections to one member, with failover between its addresses.
 //!
-//! Each HA link is an address. The one that worked last is tried first; when a request fails in
-//! transport, the connection is given up and the next request tries the others in turn. Votes and
-//! heartbeats have a connection of their own, so that no snapshot delays them; it begins with the second address, where
-//! there is one, and everything else with the first.
+//! Each HA link has one address, and the last working one is tried first. A transport error closes
+//! the connection, and the next request tries the other addresses. Votes and heartbeats have their
+//! own connection so that snapshots cannot delay them. It starts on the second address, if any;
+//! other traffic starts on the first.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -1,4 +1,4 @@
-//! What became of a question, in gRPC's codes and back.
+//! Converts between transport failures and gRPC status codes.
 
 use tonic::{Code, Status};
 

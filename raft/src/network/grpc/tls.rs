@@ -1,8 +1,8 @@
-//! Mutual TLS: every member shows a certificate, and is known by it.
+//! Mutual TLS between members.
 //!
-//! The handshake checks who signed it, its dates, and on the connecting side the name. That it is a
-//! *current* certificate of that member is checked with each request, against the list that the members
-//! have agreed on: so a removed member is not heard any more on connections that it already has.
+//! The handshake verifies the issuer, the dates and, on the client, the name. Each request also
+//! checks the certificate against the committed member list, so a removed member is rejected on
+//! existing connections too.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use identity::{Certificate, Credentials, Label, Subject};
-use raft_state::{CertificateRecord, Judgement};
+use raft_state::{CertificateRecord, CertificateStatus};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::ParsedCertificate;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
@@ -139,11 +139,11 @@ pub(crate) fn judged(
 ) -> Result<(), Failure> {
     let name = &member.name;
     match view.judge(member.id, shown) {
-        Judgement::NoList | Judgement::Known => Ok(()),
-        Judgement::NotAMember => Err(Failure::Untrusted(format!(
+        CertificateStatus::NoList | CertificateStatus::Known => Ok(()),
+        CertificateStatus::NotAMember => Err(Failure::Untrusted(format!(
             "{name} is not a member of this cluster (any more)"
         ))),
-        Judgement::OtherCertificate => Err(Failure::Untrusted(format!(
+        CertificateStatus::OtherCertificate => Err(Failure::Untrusted(format!(
             "{name} has another certificate: this one was replaced"
         ))),
     }

@@ -1,4 +1,4 @@
-//! Questions on connections to all other members.
+//! Implements the transport over gRPC connections to all other members.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,4 +1,5 @@
-//! Which generations of the control group this member has been in, and which it believes others to be in.
+//! Tracks the control group generations of this member, and which generations it accepts from
+//! others.
 
 use std::sync::atomic::Ordering;
 
@@ -47,13 +48,13 @@ impl Local {
     }
 
     /// Where this node has been. A witness holds nothing, and is nowhere.
-    pub(crate) fn been_in(&self) -> Been {
+    pub(crate) fn been_in(&self) -> ReachedLineage {
         if self.is_witness() {
-            return Been::default();
+            return ReachedLineage::default();
         }
         let held = *self.latest_lineage.lock();
         let listed = self.roster.now().edition().generation;
-        Been {
+        ReachedLineage {
             generation: listed.max(held.map_or(0, |held| held.generation)),
             held,
         }
@@ -97,7 +98,7 @@ impl Local {
     }
 
     /// Where other nodes have been that are there and lost what they held.
-    fn lost(&self) -> impl Iterator<Item = Been> {
+    fn lost(&self) -> impl Iterator<Item = ReachedLineage> {
         let there = self.other_nodes().filter(|node| self.is_there(*node));
         let told = self.told.lock();
         let lost = there.filter_map(|node| Some((node, told.get(&node)?.lost)));
@@ -108,16 +109,16 @@ impl Local {
     }
 }
 
-/// Where a node has been, and held something.
+/// The lineage in which a node has held data.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(crate) struct Been {
+pub(crate) struct ReachedLineage {
     /// The latest generation; 0 for none.
     pub(crate) generation: u64,
     /// The latest lineage, as far as it is known.
     pub(crate) held: Option<ControlLineage>,
 }
 
-impl Been {
+impl ReachedLineage {
     /// Whether something may have been agreed on there that `lineage` lacks.
     pub(crate) fn is_beyond(self, lineage: ControlLineage) -> bool {
         let is_rival =

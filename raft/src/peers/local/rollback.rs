@@ -1,4 +1,5 @@
-//! Whether this member's disk and life are its newest: older ones come back with backups, and run beside as copies.
+//! Tracks whether this member's store or incarnation is outdated, after a restore or in a cloned
+//! machine.
 
 use std::time::Duration;
 
@@ -10,9 +11,9 @@ use crate::error::StoreError;
 use crate::group::{ControlGroup, MemberId};
 use crate::store::{KvStore, Recovered};
 
-/// What turned out to be older than what the others have seen.
+/// What is older than the other members' record of it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Past {
+pub(crate) enum Outdated {
     /// The member that the store belongs to.
     Store,
     /// This life: it has a double, or nobody told it which number comes next.
@@ -82,28 +83,28 @@ impl Local {
     }
 
     /// Something here turned out to be of the past.
-    pub(crate) fn outlived(&self, what: Past) {
+    pub(crate) fn outlived(&self, what: Outdated) {
         self.past.send_replace(Some(what));
     }
 
     /// Returns what is of the past here, as soon as something is. Cancel safe.
-    pub(crate) async fn past(&self) -> Past {
+    pub(crate) async fn past(&self) -> Outdated {
         let mut past = self.past.subscribe();
         let known = past.wait_for(Option::is_some).await;
-        known.ok().and_then(|past| *past).unwrap_or(Past::Life)
+        known.ok().and_then(|past| *past).unwrap_or(Outdated::Life)
     }
 
     /// Waits until the store that is here is not about to be given up. Cancel safe.
     pub(crate) async fn gives_up_nothing(&self) {
         let mut past = self.past.subscribe();
         // The sender lives as long as this.
-        let _so_it_is = past.wait_for(|past| *past != Some(Past::Store)).await;
+        let _so_it_is = past.wait_for(|past| *past != Some(Outdated::Store)).await;
     }
 
     /// The store that was of the past is given up.
     pub(crate) fn begins_anew(&self) {
         self.past.send_if_modified(|past| {
-            let is_over = *past == Some(Past::Store);
+            let is_over = *past == Some(Outdated::Store);
             *past = past.filter(|_| !is_over);
             is_over
         });

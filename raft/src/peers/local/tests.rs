@@ -1,4 +1,4 @@
-//! What a process concludes from what it was told.
+//! Tests the state derived from hello replies.
 
 use types::Name;
 

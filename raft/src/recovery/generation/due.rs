@@ -1,4 +1,4 @@
-//! When a node may begin a new generation of the state group, given what the others say.
+//! Decides from hello replies whether this node may start a new state group generation.
 
 use std::time::Duration;
 

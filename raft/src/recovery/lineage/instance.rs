@@ -1,4 +1,4 @@
-//! One instance of the control group: made of what a store holds, and taken apart again.
+//! Starts a control group instance from the store, and shuts it down.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,14 +10,14 @@ use types::Edition;
 use crate::consensus::instance::Running;
 use crate::consensus::propose::Proposer;
 use crate::group::{ControlGroup, Group, MemberId};
-use crate::network::{Clients, Turn};
+use crate::network::{Clients, WitnessOrder};
 use crate::peers::local::Local;
 use crate::store::{
     Applied, Held, Journal, LogStore, Machine, Observer, Recovered, SharedSnapshot,
 };
 
 /// For the consensus to let go of its state machine.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Publishes every change of the control group's state; the newest only. Who is a member is in force
 /// before anybody hears of it.
@@ -96,7 +96,7 @@ impl Instance {
             peers: Arc::clone(&control.peers),
             id,
             generation: lineage.wire(),
-            turn: Turn::new(log.kept()),
+            turn: WitnessOrder::new(log.kept()),
         };
         let running = Running::start(clients, machine, log, began_with_content).await?;
         Ok(Self {
@@ -114,7 +114,7 @@ impl Instance {
             return Err("the Raft instance did not shut down cleanly".to_owned());
         }
         // The machine may still be about to write a snapshot.
-        while tokio::time::timeout(PATIENCE, self.machine.closed())
+        while tokio::time::timeout(TIMEOUT, self.machine.closed())
             .await
             .is_err()
         {

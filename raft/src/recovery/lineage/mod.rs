@@ -1,19 +1,19 @@
-//! The control group, one lineage after the other.
+//! Supervises the control group across forced quorums.
 //!
 //! ```text
-//!   empty disk ── who is there? ──► adopt a lineage, or found the first one
-//!        ▲                                   │
-//!        │                                   ▼
-//!        │            ┌──────────────► one reign: the group runs, answers, hears how others stand
-//!        │            │                      │
-//!        │   survive: everything held,       ├── an order: go on alone ──► one write ──┐
-//!        │   next generation, alone ◄────────┼───────────────────────────────────────-┘
-//!        │                                   │
-//!        └── one write: all put aside ◄──────┴── another lineage has won: give way
+//!   empty store ──► join a lineage, or bootstrap the first one
+//!        ▲                   │
+//!        │                   ▼
+//!        │             lineage runs ◄── one write: next generation, sole voter, all data kept
+//!        │                   │                      ▲
+//!        │                   ├── force quorum ──────┘
+//!        │                   ▼
+//!        └── one write: quarantine ◄── another lineage wins
 //! ```
-//! [`Keeper`] owns the group's one instance and changes it; whoever else wants something of the group
-//! finds the instance on its seat. Who gives way is decided by `raft_state::yielding`, what the store
-//! becomes by `store::Held`; here are the tasks, the messages and the order of steps.
+//!
+//! [`Supervisor`] owns and replaces the Raft instance; other modules find it in the instance slot.
+//! `raft_state::yielding` decides which side steps down, and `store::Held` computes the new store.
+//! This module has the tasks, messages and sequencing.
 
 mod instance;
 mod quarantine;
@@ -22,6 +22,6 @@ mod supervisor;
 mod task;
 
 pub(crate) use instance::Publisher;
-pub(crate) use request::{Asked, Order};
+pub(crate) use request::{ForceQuorum, YieldRequest};
 pub use request::{LineageView, SurviveError};
-pub(crate) use supervisor::{Channels, Keeper};
+pub(crate) use supervisor::{Channels, Supervisor};

@@ -1,4 +1,5 @@
-//! Handing over what a lineage that lost has left here: nothing is forgotten before the winner has it.
+//! Hands the quarantined data of a losing lineage to the winner. Nothing is deleted before the
+//! winner has it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use tokio::sync::watch;
 use crate::consensus::instance::Running;
 use crate::consensus::propose::Proposer;
 use crate::group::ControlGroup;
-use crate::store::Aside;
+use crate::store::Quarantined;
 
 /// Between two attempts while somebody is missing.
 const RETRY: Duration = Duration::from_millis(200);
@@ -23,9 +24,9 @@ const NO_ROOM: Duration = Duration::from_secs(5);
 /// What became of an attempt.
 pub(super) enum HandedOver {
     /// The winner has everything but what this version cannot read.
-    All(Vec<Aside>),
+    All(Vec<Quarantined>),
     /// The winner has no room for all of it; what it has is noted.
-    NoRoom(Vec<Aside>),
+    NoRoom(Vec<Quarantined>),
 }
 
 /// Returns when `running` is a voter and has applied everything that made it one.
@@ -47,7 +48,7 @@ pub(super) async fn room(mut agreed: watch::Receiver<Arc<ControlState>>) {
 /// operators' business.
 pub(super) async fn hand_over(
     control: &Proposer<ControlGroup>,
-    mut aside: Vec<Aside>,
+    mut aside: Vec<Quarantined>,
     winner: &ControlState,
 ) -> HandedOver {
     #[cfg(feature = "mutants")]
@@ -77,7 +78,7 @@ struct Full {
 
 async fn hand_over_one(
     control: &Proposer<ControlGroup>,
-    aside: &mut Aside,
+    aside: &mut Quarantined,
     winner: &ControlState,
 ) -> Result<(), Full> {
     let me = &control.local.me;

@@ -1,24 +1,24 @@
-//! What the keeper of the lineage may be told and asked, and what it shows.
+//! Force-quorum and yield requests to the supervisor, and the status that it publishes.
 
 use raft_state::yielding::{Answer, Question};
 use raft_state::{ControlLineage, Standing, SurvivalReason};
 use tokio::sync::oneshot;
 use types::NodeId;
 
-/// An order to go on alone.
-pub(crate) struct Order {
+/// A request to continue as the sole voter.
+pub(crate) struct ForceQuorum {
     pub(crate) reason: SurvivalReason,
     pub(crate) by: String,
     pub(crate) done: oneshot::Sender<Result<ControlLineage, SurviveError>>,
 }
 
-/// Another member's question whether it may give way.
-pub(crate) struct Asked {
+/// Another member's request to step down in favour of this lineage.
+pub(crate) struct YieldRequest {
     pub(crate) question: Question,
     pub(crate) answer: oneshot::Sender<Answer>,
 }
 
-/// Why a node does not go on alone.
+/// The reason why quorum cannot be forced.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum SurviveError {
     /// There is a quorum: nothing is missing.
@@ -41,7 +41,7 @@ pub enum SurviveError {
     Stopped(String),
 }
 
-/// Where this member is among the lineages.
+/// This member's lineage and step-down state.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct LineageView {
     /// The lineage that it takes part in; `None` before it has found one.

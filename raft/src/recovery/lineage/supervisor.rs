@@ -1,4 +1,4 @@
-//! The one that owns the control group's instance: it starts it, and changes its lineage.
+//! The task that owns the control group instance and switches it between lineages.
 
 use std::future::Future;
 
@@ -7,14 +7,14 @@ use raft_state::{ControlLineage, Survival};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::instance::{Instance, Publisher};
-use super::request::{Asked, LineageView, Order, SurviveError};
-use super::task::{End, Reign, heard_of};
+use super::request::{ForceQuorum, LineageView, SurviveError, YieldRequest};
+use super::task::{End, LineageTask, heard_of};
 use crate::consensus::propose::Proposer;
 use crate::group::{ControlGroup, MemberId};
-use crate::peers::local::Past;
+use crate::peers::local::Outdated;
 use crate::recovery::bootstrap::{awaited, may_found};
-use crate::recovery::data_loss::Outcry;
-use crate::store::{Aside, Change, Held, Journal, Key, Recovered, StorageHealth};
+use crate::recovery::data_loss::DataLossReporter;
+use crate::store::{Change, Held, Journal, Key, Quarantined, Recovered, StorageHealth};
 
 /// What an operator reads of a machine with a double, or of one whose number came too late.
 const OUTLIVED: &str = "the other node knows a later incarnation of this member: the store was restored from a \
@@ -26,13 +26,13 @@ const OLDER_STORE: &str = "the store is outdated: this member had a later incarn
 
 /// What reaches the keeper.
 pub(crate) struct Channels {
-    pub(crate) orders: mpsc::Receiver<Order>,
-    pub(crate) questions: mpsc::Receiver<Asked>,
+    pub(crate) orders: mpsc::Receiver<ForceQuorum>,
+    pub(crate) questions: mpsc::Receiver<YieldRequest>,
     pub(crate) answers: watch::Receiver<Vec<HelloReply>>,
 }
 
 /// Owns the control group's instance.
-pub(crate) struct Keeper {
+pub(crate) struct Supervisor {
     pub(crate) control: Proposer<ControlGroup>,
     pub(crate) journal: Journal,
     pub(crate) publisher: Publisher,
@@ -40,13 +40,13 @@ pub(crate) struct Keeper {
     pub(crate) storage: watch::Receiver<StorageHealth>,
 }
 
-/// An order that is carried out when the next instance runs.
-type Owed = Option<oneshot::Sender<Result<ControlLineage, SurviveError>>>;
+/// A force-quorum request that completes when the next instance runs.
+type PendingReply = Option<oneshot::Sender<Result<ControlLineage, SurviveError>>>;
 
-impl Keeper {
+impl Supervisor {
     /// Runs until it is dropped, or the group can run here no more.
     pub(crate) async fn run(self, recovered: Recovered<ControlGroup>, mut channels: Channels) {
-        let reason = self.reign_after_reign(recovered, &mut channels).await;
+        let reason = self.run_lineages(recovered, &mut channels).await;
         if self.control.seat.stopped().is_none() {
             tracing::error!(%reason, "the control group stopped on this member");
             self.control.seat.stop(reason.clone());
@@ -59,12 +59,12 @@ impl Keeper {
     }
 
     /// Returns why the group can run here no more.
-    async fn reign_after_reign(
+    async fn run_lineages(
         &self,
         mut recovered: Recovered<ControlGroup>,
         channels: &mut Channels,
     ) -> String {
-        let mut owed: Owed = None;
+        let mut owed: PendingReply = None;
         let mut trails = self.control.local.trails;
         loop {
             let lineage = match self.lineage_of(&recovered) {
@@ -95,9 +95,9 @@ impl Keeper {
             if let Some(done) = owed.take() {
                 let _unheard = done.send(Ok(lineage));
             }
-            let mut reign = Reign::new(self, &instance, aside);
+            let mut reign = LineageTask::new(self, &instance, aside);
             let end = if forgets {
-                End::Past(Past::Store)
+                End::Past(Outdated::Store)
             } else {
                 reign.run(channels).await
             };
@@ -127,7 +127,7 @@ impl Keeper {
             is_blank: true,
             ..LineageView::default()
         });
-        let mut outcry = Outcry::new(local, false);
+        let mut reporter = DataLossReporter::new(local, false);
         loop {
             // Cancel safe: each branch only waits.
             tokio::select! {
@@ -140,7 +140,7 @@ impl Keeper {
                 () = tokio::time::sleep(crate::recovery::bootstrap::RETRY) => {}
             }
             let answers = channels.answers.borrow_and_update().clone();
-            let lacks = outcry.hear(local, &answers);
+            let lacks = reporter.hear(local, &answers);
             *local.awaits.lock() = Some(lacks.unwrap_or_else(|| awaited(local, &answers)));
             if let Some(best) = heard_of(local, &answers).into_iter().max() {
                 if local.has_been_beyond(best.lineage) {
@@ -165,7 +165,10 @@ impl Keeper {
 
     /// Returns when the disk knows that this is all that is still kept aside. A configuration that is handed over twice is
     /// only a nuisance: whoever cannot write goes on.
-    pub(super) fn note_aside(&self, aside: &[Aside]) -> impl Future<Output = ()> + Send + 'static {
+    pub(super) fn note_aside(
+        &self,
+        aside: &[Quarantined],
+    ) -> impl Future<Output = ()> + Send + 'static {
         let (journal, change) = (self.journal.clone(), crate::store::note_aside(aside));
         async move {
             let written = match change {
@@ -184,17 +187,17 @@ impl Keeper {
         &self,
         end: End,
         (instance, alone): (Instance, bool),
-        aside: Vec<Aside>,
-    ) -> Result<(Recovered<ControlGroup>, Owed), String> {
+        aside: Vec<Quarantined>,
+    ) -> Result<(Recovered<ControlGroup>, PendingReply), String> {
         let lineage = instance.lineage;
         let (to, holds) = match end {
             End::Failed(reason) => return Err(reason),
             End::Survive(order) => return self.survive(order, instance, aside).await,
-            End::Past(Past::Life) => {
+            End::Past(Outdated::Life) => {
                 let _held = self.end(instance).await?;
                 return Err(OUTLIVED.to_owned());
             }
-            End::Past(Past::Store) => {
+            End::Past(Outdated::Store) => {
                 let life = self.control.local.incarnation;
                 tracing::error!(
                     store_of = instance.running.id.incarnation.0,
@@ -233,10 +236,10 @@ impl Keeper {
     /// From what is here to a lineage of this node alone.
     async fn survive(
         &self,
-        order: Order,
+        order: ForceQuorum,
         instance: Instance,
-        mut aside: Vec<Aside>,
-    ) -> Result<(Recovered<ControlGroup>, Owed), String> {
+        mut aside: Vec<Quarantined>,
+    ) -> Result<(Recovered<ControlGroup>, PendingReply), String> {
         let (member, lineage) = (instance.running.id, instance.lineage);
         // Else everything that is here is the leader's as well, and may be no more than its beginning.
         let counts = instance.running.may_have_voted();
@@ -293,7 +296,7 @@ impl Keeper {
         Ok(held)
     }
 
-    fn survival(&self, order: &Order, lineage: ControlLineage, held: &Held) -> Survival {
+    fn survival(&self, order: &ForceQuorum, lineage: ControlLineage, held: &Held) -> Survival {
         let local = &self.control.local;
         let next = lineage.next(local.me.id, local.incarnation);
         // The other node may wait for a generation that it can join.

@@ -1,4 +1,4 @@
-//! One lineage while it lasts: what happens meanwhile, and what ends it.
+//! The event loop that runs for the duration of one lineage.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,15 +15,15 @@ use types::{Edition, Instant, NodeId};
 
 use super::instance::Instance;
 use super::quarantine::{HandedOver, caught_up, hand_over, room};
-use super::request::{Asked, LineageView, Order, SurviveError};
-use super::supervisor::{Channels, Keeper};
+use super::request::{ForceQuorum, LineageView, SurviveError, YieldRequest};
+use super::supervisor::{Channels, Supervisor};
 use crate::consensus::health::Health;
 use crate::consensus::instance::Running;
 use crate::group::{ControlGroup, MemberId};
 use crate::network::may_yield;
-use crate::peers::local::Past;
+use crate::peers::local::Outdated;
 use crate::recovery::bootstrap::take_part;
-use crate::store::Aside;
+use crate::store::Quarantined;
 
 mod hello_replies;
 
@@ -38,7 +38,7 @@ const OBJECTIONS: Duration = Duration::from_mins(1);
 /// What ends a reign.
 pub(super) enum End {
     /// This node goes on alone.
-    Survive(Order),
+    Survive(ForceQuorum),
     /// Another lineage has won; what was held is kept aside.
     Yield(ControlLineage),
     /// This node was about to join a lineage that is gone, and holds nothing of it.
@@ -46,11 +46,11 @@ pub(super) enum End {
     /// The consensus has ended, for a reason that an operator must read.
     Failed(String),
     /// Something here is of the past: the others have gone on with a later life of this member.
-    Past(Past),
+    Past(Outdated),
 }
 
-/// Something that was waited for.
-enum Happened {
+/// An event that the task waited for.
+enum Wakeup {
     TookPart,
     Tick,
     Answers(Vec<HelloReply>, watch::Receiver<Vec<HelloReply>>),
@@ -61,16 +61,16 @@ enum Happened {
     Room,
 }
 
-type Work<'a> = FuturesUnordered<BoxFuture<'a, Happened>>;
+type Work<'a> = FuturesUnordered<BoxFuture<'a, Wakeup>>;
 
-/// One lineage while it lasts.
-pub(super) struct Reign<'a> {
-    keeper: &'a Keeper,
+/// The event loop of one lineage.
+pub(super) struct LineageTask<'a> {
+    keeper: &'a Supervisor,
     running: Running<ControlGroup>,
     lineage: ControlLineage,
     machine: Yielding,
     /// What lineages that lost have left here.
-    aside: Vec<Aside>,
+    aside: Vec<Quarantined>,
     /// Whoever holds it keeps proposals out.
     closed: Option<OwnedRwLockWriteGuard<()>>,
     /// A question of another member that the machine is about to answer.
@@ -82,11 +82,15 @@ pub(super) struct Reign<'a> {
     /// Whom this member has heard in this reign.
     met: BTreeSet<MemberId>,
     /// What a later version has kept aside, and this one cannot read: it stays on the disk for that one.
-    unread: Vec<Aside>,
+    unread: Vec<Quarantined>,
 }
 
-impl<'a> Reign<'a> {
-    pub(super) fn new(keeper: &'a Keeper, instance: &Instance, aside: Vec<Aside>) -> Self {
+impl<'a> LineageTask<'a> {
+    pub(super) fn new(
+        keeper: &'a Supervisor,
+        instance: &Instance,
+        aside: Vec<Quarantined>,
+    ) -> Self {
         let local = &keeper.control.local;
         // Above every number of this node's earlier lives, and of its earlier reigns in this one.
         let first_ask = (u64::from(local.incarnation.0) << 32)
@@ -108,7 +112,7 @@ impl<'a> Reign<'a> {
     }
 
     /// What is still to be handed over, when it has ended.
-    pub(super) fn left(mut self) -> Vec<Aside> {
+    pub(super) fn left(mut self) -> Vec<Quarantined> {
         self.unread.append(&mut self.aside);
         self.unread
     }
@@ -121,7 +125,7 @@ impl<'a> Reign<'a> {
         let joining = take_part(control, self.running.clone(), (self.is_founding(), keeps));
         work.push(Box::pin(async move {
             joining.await;
-            Happened::TookPart
+            Wakeup::TookPart
         }));
         work.push(Self::next_tick());
         work.push(Self::next_answers(channels.answers.clone()));
@@ -133,7 +137,7 @@ impl<'a> Reign<'a> {
                 reason = running.ended() => Some(End::Failed(reason)),
                 // A member that begins with this life holds nothing of an earlier one, whoever still talks of that.
                 what = control.local.past() => {
-                    let is_over = what == Past::Store && self.has_begun();
+                    let is_over = what == Outdated::Store && self.has_begun();
                     if is_over {
                         control.local.begins_anew();
                     }
@@ -159,20 +163,20 @@ impl<'a> Reign<'a> {
         self.lineage == ControlLineage::first(self.keeper.control.local.me.id)
     }
 
-    fn next_tick<'w>() -> BoxFuture<'w, Happened> {
+    fn next_tick<'w>() -> BoxFuture<'w, Wakeup> {
         Box::pin(async {
             tokio::time::sleep(TICK).await;
-            Happened::Tick
+            Wakeup::Tick
         })
     }
 
-    fn next_answers<'w>(mut answers: watch::Receiver<Vec<HelloReply>>) -> BoxFuture<'w, Happened> {
+    fn next_answers<'w>(mut answers: watch::Receiver<Vec<HelloReply>>) -> BoxFuture<'w, Wakeup> {
         Box::pin(async move {
             if answers.changed().await.is_err() {
                 return std::future::pending().await;
             }
             let heard = answers.borrow_and_update().clone();
-            Happened::Answers(heard, answers)
+            Wakeup::Answers(heard, answers)
         })
     }
 
@@ -184,7 +188,7 @@ impl<'a> Reign<'a> {
             standing: self.machine.standing(),
             frozen: self.machine.is_frozen(),
             aside: self.aside.len(),
-            aside_bytes: self.aside.last().map_or(0, Aside::bytes),
+            aside_bytes: self.aside.last().map_or(0, Quarantined::bytes),
             no_room: self.no_room,
             bereft_of: self.bereft_of,
         };
@@ -195,7 +199,7 @@ impl<'a> Reign<'a> {
         });
     }
 
-    fn ordered(&self, order: Order) -> Option<End> {
+    fn ordered(&self, order: ForceQuorum) -> Option<End> {
         let local = &self.keeper.control.local;
         let patience = local.timing.control.election_max * 2;
         let health = self.keeper.control.seat.health(local.clock.now(), patience);
@@ -222,24 +226,24 @@ impl<'a> Reign<'a> {
 
     /// Who gave way and is no member there yet can go on with what it has kept aside.
     fn has_something(&self) -> bool {
-        let kept = self.aside.last().and_then(Aside::state);
+        let kept = self.aside.last().and_then(Quarantined::state);
         self.running.is_formed() || kept.is_some()
     }
 
-    fn asked(&mut self, asked: Asked, work: &Work<'a>) -> Option<End> {
+    fn asked(&mut self, asked: YieldRequest, work: &Work<'a>) -> Option<End> {
         self.asked = Some((asked.question.ask, asked.answer));
         let end = self.tell(Event::Asked(asked.question), work);
         self.asked = None;
         end
     }
 
-    fn happened(&mut self, happened: Happened, work: &Work<'a>) -> Option<End> {
+    fn happened(&mut self, happened: Wakeup, work: &Work<'a>) -> Option<End> {
         match happened {
-            Happened::TookPart | Happened::Room => {
+            Wakeup::TookPart | Wakeup::Room => {
                 self.hand_over(work);
                 None
             }
-            Happened::Tick => {
+            Wakeup::Tick => {
                 work.push(Self::next_tick());
                 self.running.note_shared(&self.keeper.control.local);
                 let committed = self.committed();
@@ -247,13 +251,13 @@ impl<'a> Reign<'a> {
                 self.tell(Event::Committed(committed), work)
                     .or_else(|| self.tell(Event::Tick, work))
             }
-            Happened::Answers(answers, receiver) => {
+            Wakeup::Answers(answers, receiver) => {
                 work.push(Self::next_answers(receiver));
                 self.heard(&answers, work)
             }
             // The freeze was over before everything had its answer.
-            Happened::Closed(_) if !self.machine.is_frozen() => None,
-            Happened::Closed(guard) => {
+            Wakeup::Closed(_) if !self.machine.is_frozen() => None,
+            Wakeup::Closed(guard) => {
                 self.closed = Some(guard);
                 match self.committed() {
                     Some(committed) => self.tell(Event::Closed { committed }, work),
@@ -261,8 +265,8 @@ impl<'a> Reign<'a> {
                     None => self.tell(Event::Unopposed, work),
                 }
             }
-            Happened::Machine(event) => self.tell(event, work),
-            Happened::HandedOver(HandedOver::All(unreadable)) => {
+            Wakeup::Machine(event) => self.tell(event, work),
+            Wakeup::HandedOver(HandedOver::All(unreadable)) => {
                 self.no_room = false;
                 self.aside.clear();
                 self.unread = unreadable;
@@ -273,7 +277,7 @@ impl<'a> Reign<'a> {
                 }));
                 None
             }
-            Happened::HandedOver(HandedOver::NoRoom(left)) => {
+            Wakeup::HandedOver(HandedOver::NoRoom(left)) => {
                 self.no_room = true;
                 self.aside = left;
                 let noting = self.keeper.note_aside(&self.aside);
@@ -281,7 +285,7 @@ impl<'a> Reign<'a> {
                 work.push(Box::pin(async move {
                     noting.await;
                     room(agreed).await;
-                    Happened::Room
+                    Wakeup::Room
                 }));
                 None
             }
@@ -297,7 +301,7 @@ impl<'a> Reign<'a> {
         work.push(Box::pin(async move {
             caught_up(&running).await;
             let winner: Arc<ControlState> = Arc::clone(&agreed.borrow());
-            Happened::HandedOver(hand_over(control, aside, &winner).await)
+            Wakeup::HandedOver(hand_over(control, aside, &winner).await)
         }));
     }
 
@@ -354,9 +358,7 @@ impl<'a> Reign<'a> {
                          frozen on this node"
                     );
                     let gate = self.running.gate.clone();
-                    work.push(Box::pin(
-                        async move { Happened::Closed(gate.close().await) },
-                    ));
+                    work.push(Box::pin(async move { Wakeup::Closed(gate.close().await) }));
                 }
                 Action::Open => {
                     tracing::info!("configurations can be committed again");
@@ -384,7 +386,7 @@ impl<'a> Reign<'a> {
         work.push(Box::pin(async move {
             let ask = question.ask;
             match may_yield(&clients, rival, &question).await {
-                Some(answer) => Happened::Machine(Event::Answered { ask, answer }),
+                Some(answer) => Wakeup::Machine(Event::Answered { ask, answer }),
                 // The machine asks again by itself.
                 None => std::future::pending().await,
             }

@@ -1,7 +1,7 @@
-//! Messages that are passed on when all of them is there.
+//! Buffers each gRPC message until it is complete.
 //!
-//! The library sets memory aside for as much as a message says that it will have. So a few bytes from
-//! anybody, on each of many streams, would ask for gigabytes; here a message costs what has arrived of it.
+//! tonic allocates the announced length at once, so a few bytes on many streams could reserve
+//! gigabytes. With this buffer a message costs only the bytes received.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -15,8 +15,8 @@ use tonic::Status;
 /// Before each message: whether it is compressed, and its length.
 const PREFIX: usize = 5;
 
-/// The body of a request, message by message.
-pub(super) struct Whole<B> {
+/// A request body that yields only complete messages.
+pub(super) struct BufferedBody<B> {
     inner: B,
     pieces: Pieces,
     /// What is said behind the messages.
@@ -25,7 +25,7 @@ pub(super) struct Whole<B> {
     deadline: Option<Pin<Box<Sleep>>>,
 }
 
-impl<B> Whole<B> {
+impl<B> BufferedBody<B> {
     /// No message of `inner` may have more than `most` bytes.
     pub(super) fn new(inner: B, most: usize) -> Self {
         Self {
@@ -49,7 +49,7 @@ impl<B> Whole<B> {
     }
 }
 
-impl<B> Body for Whole<B>
+impl<B> Body for BufferedBody<B>
 where
     B: Body<Data = Bytes, Error = Status> + Unpin,
 {

@@ -1,8 +1,8 @@
-//! The door to this member: who connects is counted, by address and altogether, and must say something.
+//! Limits connections per source address and in total.
 //!
-//! The HA network is not always private, and an idle connection costs a descriptor that a peer will
-//! need. So each address gets few places, strangers together get a bounded number, and whoever stays
-//! silent after knocking is shown out.
+//! The HA network is not always private, and idle connections use descriptors that peers need. Each
+//! address gets a few slots, unauthenticated clients share a bounded number, and a client that
+//! sends nothing is disconnected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -20,22 +20,22 @@ use tokio::sync::Notify;
 /// Connections of one address: two lanes, twice that while old ones die, and an operator's tools.
 const PER_ADDRESS: usize = 32;
 /// Connections of all addresses that are no member's.
-pub(super) const STRANGERS: usize = 64;
+pub(super) const MAX_UNAUTHENTICATED: usize = 64;
 /// The same of those that have shown a member's certificate: members behind a translator of addresses, or thieves.
 const KNOWN: usize = 64;
 /// After the kernel could give no connection: there are no descriptors, and asking at once finds none.
 const REST: Duration = Duration::from_millis(100);
 
-/// Who is inside, in the order in which they came.
+/// The open connections, oldest first.
 #[derive(Debug, Default)]
-struct Inside {
+struct OpenConnections {
     /// Of whoever comes next.
     number: u64,
-    seats: BTreeMap<u64, Seat>,
+    seats: BTreeMap<u64, OpenConnection>,
 }
 
 #[derive(Debug)]
-struct Seat {
+struct OpenConnection {
     from: IpAddr,
     /// It has shown a member's certificate.
     is_known: bool,
@@ -43,15 +43,15 @@ struct Seat {
     taken: Arc<Notify>,
 }
 
-/// Lets connections in.
-pub(super) struct Door {
+/// Accepts connections within the limits.
+pub(super) struct ConnectionLimiter {
     /// The addresses of the members, who change.
     members: Box<dyn Fn() -> BTreeSet<IpAddr> + Send + Sync>,
-    inside: Mutex<Inside>,
+    inside: Mutex<OpenConnections>,
     refused: AtomicU64,
 }
 
-impl Door {
+impl ConnectionLimiter {
     /// Nobody is inside yet; `members` never have to queue behind strangers.
     pub(super) fn new(members: impl Fn() -> BTreeSet<IpAddr> + Send + Sync + 'static) -> Arc<Self> {
         Arc::new(Self {
@@ -65,14 +65,14 @@ impl Door {
     pub(super) fn watch(
         self: Arc<Self>,
         listener: TcpListener,
-    ) -> impl Stream<Item = io::Result<Guest>> + Send {
+    ) -> impl Stream<Item = io::Result<Admitted>> + Send {
         futures::stream::unfold((self, listener), |(door, listener)| async move {
             let guest = door.next(&listener).await;
             Some((Ok(guest), (door, listener)))
         })
     }
 
-    async fn next(self: &Arc<Self>, listener: &TcpListener) -> Guest {
+    async fn next(self: &Arc<Self>, listener: &TcpListener) -> Admitted {
         loop {
             match listener.accept().await {
                 Ok((stream, from)) => {
@@ -81,7 +81,7 @@ impl Door {
                     if let Some(place) = self.place(from.ip().to_canonical())
                         && undelayed.is_ok()
                     {
-                        return Guest::new(stream, place);
+                        return Admitted::new(stream, place);
                     }
                 }
                 Err(error) => {
@@ -92,7 +92,7 @@ impl Door {
         }
     }
 
-    fn place(self: &Arc<Self>, from: IpAddr) -> Option<Place> {
+    fn place(self: &Arc<Self>, from: IpAddr) -> Option<Permit> {
         let members = (self.members)();
         let mut inside = self.inside.lock();
         let own = inside.seats.values().filter(|seat| seat.from == from);
@@ -108,13 +108,13 @@ impl Door {
         let taken = Arc::new(Notify::new());
         let number = inside.number;
         inside.number += 1;
-        let seat = Seat {
+        let seat = OpenConnection {
             from,
             is_known: false,
             taken: Arc::clone(&taken),
         };
         inside.seats.insert(number, seat);
-        Some(Place {
+        Some(Permit {
             door: Arc::clone(self),
             number,
             taken,
@@ -135,15 +135,16 @@ impl Door {
     }
 }
 
-impl Inside {
+impl OpenConnections {
     /// Whether there is room for one more that is no member by its address, and `is_known` or not. Perhaps another one has to
     /// go: the first that came of the network that has most places, or of the address that has most in the newcomer's own. So
     /// nobody keeps the others out, however often they come again.
     fn make_room(&mut self, members: &BTreeSet<IpAddr>, from: IpAddr, is_known: bool) -> bool {
-        let alike = |seat: &Seat| seat.is_known == is_known && !members.contains(&seat.from);
+        let alike =
+            |seat: &OpenConnection| seat.is_known == is_known && !members.contains(&seat.from);
         let alike = self.seats.iter().filter(|(_, seat)| alike(seat));
         let places: Vec<_> = alike.map(|(number, seat)| (*number, seat.from)).collect();
-        if places.len() < if is_known { KNOWN } else { STRANGERS } {
+        if places.len() < if is_known { KNOWN } else { MAX_UNAUTHENTICATED } {
             return true;
         }
         let own = network(from);
@@ -182,7 +183,7 @@ fn network(address: IpAddr) -> IpAddr {
     }
 }
 
-impl fmt::Debug for Door {
+impl fmt::Debug for ConnectionLimiter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Door")
             .field("inside", &self.inside)
@@ -191,15 +192,15 @@ impl fmt::Debug for Door {
     }
 }
 
-/// One connection's place; dropped, it is free again.
+/// One connection's slot, released on drop.
 #[derive(Debug)]
-pub(super) struct Place {
-    door: Arc<Door>,
+pub(super) struct Permit {
+    door: Arc<ConnectionLimiter>,
     number: u64,
     taken: Arc<Notify>,
 }
 
-impl Place {
+impl Permit {
     /// Whoever is here is a member, wherever it comes from: it stands in no stranger's way. Returns whether it may stay.
     pub(super) fn vouch(&self) -> bool {
         let members = (self.door.members)();
@@ -218,7 +219,8 @@ impl Place {
         }
         drop(inside);
         if !may_stay {
-            let why = format!("{from} presents a member certificate that too many other connections use");
+            let why =
+                format!("{from} presents a member certificate that too many other connections use");
             self.door.note_refusal(&why);
         }
         may_stay
@@ -231,14 +233,14 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
         self.door.inside.lock().seats.remove(&self.number);
     }
 }
 
-/// A connection that was let in.
-pub(super) type Guest = proto::Guest<TcpStream, Place>;
+/// An accepted connection.
+pub(super) type Admitted = proto::Guest<TcpStream, Permit>;
 
 #[cfg(test)]
 mod tests {
@@ -250,7 +252,7 @@ mod tests {
 
     #[test]
     fn an_address_gets_its_places_and_no_more_and_has_them_back() {
-        let door = Door::new(|| [address(1)].into());
+        let door = ConnectionLimiter::new(|| [address(1)].into());
         let mut places: Vec<_> = (0..PER_ADDRESS)
             .map(|_| door.place(address(1)).unwrap())
             .collect();
@@ -263,18 +265,18 @@ mod tests {
 
     #[test]
     fn strangers_never_take_a_members_place() {
-        let door = Door::new(|| [address(1)].into());
+        let door = ConnectionLimiter::new(|| [address(1)].into());
         let strangers: Vec<_> = (2..=255)
             .filter_map(|last| door.place(address(last)))
             .collect();
-        assert_eq!(strangers.len(), STRANGERS);
+        assert_eq!(strangers.len(), MAX_UNAUTHENTICATED);
         assert!(door.place(address(1)).is_some());
     }
 
     #[tokio::test]
     async fn a_network_that_has_many_places_gives_one_to_a_newcomer() {
-        let door = Door::new(BTreeSet::new);
-        let mut strangers: Vec<_> = (0..STRANGERS)
+        let door = ConnectionLimiter::new(BTreeSet::new);
+        let mut strangers: Vec<_> = (0..MAX_UNAUTHENTICATED)
             .map(|index| {
                 if index < PER_ADDRESS {
                     2
@@ -297,31 +299,36 @@ mod tests {
 
     #[test]
     fn a_whole_network_of_ipv6_counts_as_one() {
-        let door = Door::new(BTreeSet::new);
+        let door = ConnectionLimiter::new(BTreeSet::new);
         let [near, far] = ["2001:db8::", "2001:db8:0:1::"].map(str::parse::<Ipv6Addr>);
         let near = near.unwrap().to_bits();
         let strangers: Vec<_> = (0..200)
             .filter_map(|host| door.place(Ipv6Addr::from_bits(near + host).into()))
             .collect();
-        assert_eq!(strangers.len(), STRANGERS);
+        assert_eq!(strangers.len(), MAX_UNAUTHENTICATED);
         let _far = door.place(far.unwrap().into()).unwrap();
         let near = |host| door.place(Ipv6Addr::from_bits(near + host).into());
         assert!(near(1).is_none(), "all have one there");
         drop(strangers);
-        let crowd: Vec<_> = (0..STRANGERS as u128).map(|at| near(at % 2)).collect();
-        assert_eq!(crowd.iter().flatten().count(), STRANGERS - 1);
+        let crowd: Vec<_> = (0..MAX_UNAUTHENTICATED as u128)
+            .map(|at| near(at % 2))
+            .collect();
+        assert_eq!(crowd.iter().flatten().count(), MAX_UNAUTHENTICATED - 1);
         let _last = door.place(address(1)).unwrap();
         assert!(near(9).is_some(), "on the same link as the crowd");
     }
 
     #[test]
     fn members_from_elsewhere_take_no_strangers_places_and_not_all_others() {
-        let door = Door::new(|| [address(1)].into());
+        let door = ConnectionLimiter::new(|| [address(1)].into());
         let thieves: Vec<_> = (0..=255)
-            .filter_map(|last| door.place([198, 51, 100, last].into()).filter(Place::vouch))
+            .filter_map(|last| {
+                door.place([198, 51, 100, last].into())
+                    .filter(Permit::vouch)
+            })
             .collect();
         assert_eq!(thieves.len(), KNOWN);
-        assert!(thieves.iter().all(Place::vouch), "twice is no more");
+        assert!(thieves.iter().all(Permit::vouch), "twice is no more");
         assert!(door.place(address(2)).is_some());
         assert!(door.place(address(1)).unwrap().vouch());
         drop(thieves);

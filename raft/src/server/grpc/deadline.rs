@@ -1,7 +1,7 @@
-//! How long somebody may stay who is no member.
+//! Limits the duration of connections from non-members.
 //!
-//! Newcomers have to be heard, and machines that were removed are told so: both need seconds. Whoever stayed longer would
-//! hold a place that the next newcomer needs.
+//! Joining, or learning of a removal, takes seconds. A longer connection would hold a slot that the
+//! next join needs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,13 +16,13 @@ use crate::peers::local::Local;
 /// Longer than a newcomer waits for its answer.
 const VISIT: Duration = Duration::from_secs(15);
 
-/// The other end of a connection, by what it has shown.
-pub(super) struct Visitor {
+/// The credentials that a client presented.
+pub(super) struct ClientIdentity {
     local: Arc<Local>,
     shown: Option<CertificateRecord>,
 }
 
-impl Visitor {
+impl ClientIdentity {
     pub(super) fn new(local: Arc<Local>, shown: Option<&CertificateDer<'_>>) -> Self {
         let read = shown.and_then(|shown| Certificate::from_der(shown.clone().into_owned()).ok());
         Self {
@@ -60,12 +60,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn who_shows_nothing_has_to_go_in_the_end() {
         let local = Arc::new(pair_with_witness(NodeId(1)));
-        let visitor = Visitor::new(local, None);
+        let visitor = ClientIdentity::new(local, None);
         let stay = tokio::time::timeout(VISIT * 2, visitor.overstays());
         assert!(stay.await.is_ok());
 
         // As long as there is no list, every certificate of the authority is known.
-        let member = Visitor {
+        let member = ClientIdentity {
             local: Arc::new(pair_with_witness(NodeId(1))),
             shown: Some(CertificateRecord {
                 fingerprint: Fingerprint([7; 32]),

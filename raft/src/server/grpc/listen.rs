@@ -1,4 +1,4 @@
-//! Sockets on which other members reach this one.
+//! Accepts connections from other members and serves gRPC on them.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -15,12 +15,12 @@ use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 use types::NodeId;
 
-use super::connection_limits::{Door, Guest, STRANGERS};
-use super::deadline::Visitor;
-use super::request_limits::{MAX_JOIN, Watchman};
+use super::connection_limits::{Admitted, ConnectionLimiter, MAX_UNAUTHENTICATED};
+use super::deadline::ClientIdentity;
+use super::request_limits::{MAX_JOIN, RequestLimitLayer};
 use super::service::Service;
 use crate::group::MAX_MESSAGE;
-use crate::network::grpc::cancellable::Until;
+use crate::network::grpc::cancellable::Cancellable;
 use crate::network::grpc::dial::refusal;
 use crate::network::grpc::peer::{CONNECTION_WINDOW, STREAM_WINDOW};
 use crate::network::grpc::tls::Tls;
@@ -36,12 +36,12 @@ const STREAMS_TO_WITNESS: u32 = 32;
 /// For a handshake; whoever takes longer is hung up on.
 const HANDSHAKE: Duration = Duration::from_secs(2);
 /// Handshakes at a time: all strangers' that the door lets in, and as many of members.
-const HANDSHAKES: usize = 2 * STRANGERS;
+const HANDSHAKES: usize = 2 * MAX_UNAUTHENTICATED;
 /// A connection whose other end answers no ping for that long is given up.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
 /// A connection on which certificates were shown. It ends when its place is taken, and when its time is over.
-type Secured = Until<TlsStream<Until<Guest>>>;
+type Secured = Cancellable<TlsStream<Cancellable<Admitted>>>;
 
 /// Serves on all `listeners` until the end.
 pub(crate) async fn serve(
@@ -51,7 +51,7 @@ pub(crate) async fn serve(
     mut shutdown: Shutdown,
 ) {
     let local = Arc::clone(&service.server.local);
-    let door = Door::new(move || {
+    let door = ConnectionLimiter::new(move || {
         let view = local.roster.now();
         let addresses = view.members().iter().flat_map(|member| &member.addresses);
         addresses.map(SocketAddr::ip).collect::<BTreeSet<_>>()
@@ -67,7 +67,7 @@ pub(crate) async fn serve(
                 let bounded = incoming.map(|guest| {
                     guest.map(|guest| {
                         let taken = guest.place().is_taken();
-                        Until::new(guest, taken)
+                        Cancellable::new(guest, taken)
                     })
                 });
                 serve_on(service, bounded).await;
@@ -91,16 +91,16 @@ pub(crate) async fn serve(
 }
 
 /// The stream after its handshake, if that went well. Each begins with the credentials of its moment.
-async fn handshake(tls: Tls, local: Arc<Local>, guest: Guest) -> Option<Secured> {
+async fn handshake(tls: Tls, local: Arc<Local>, guest: Admitted) -> Option<Secured> {
     let from = guest.connect_info().remote_addr();
     let taken = guest.place().is_taken();
-    let accepting = tls.acceptor().accept(Until::new(guest, taken));
+    let accepting = tls.acceptor().accept(Cancellable::new(guest, taken));
     let reason = match tokio::time::timeout(HANDSHAKE, accepting).await {
         Ok(Ok(stream)) => return visited(stream, local),
         Ok(Err(error)) => {
             let member = from.and_then(|from| only_member_at(&local, from.ip()));
             if let (Some(member), Some(reason)) = (member, refusal(&error)) {
-                local.at_odds(member, &reason);
+                local.note_rejection(member, &reason);
             }
             error.to_string()
         }
@@ -111,12 +111,12 @@ async fn handshake(tls: Tls, local: Arc<Local>, guest: Guest) -> Option<Secured>
 }
 
 /// Whoever is known may stay, unless there are too many that come from elsewhere, and all others have a short time.
-fn visited(stream: TlsStream<Until<Guest>>, local: Arc<Local>) -> Option<Secured> {
+fn visited(stream: TlsStream<Cancellable<Admitted>>, local: Arc<Local>) -> Option<Secured> {
     let (guest, session) = stream.get_ref();
     let shown = session.peer_certificates().and_then(<[_]>::first);
-    let visitor = Visitor::new(local, shown);
+    let visitor = ClientIdentity::new(local, shown);
     let may_stay = !visitor.is_known() || guest.inner().place().vouch();
-    may_stay.then(|| Until::new(stream, visitor.overstays()))
+    may_stay.then(|| Cancellable::new(stream, visitor.overstays()))
 }
 
 /// The member that is at this address, if it is the only one there.
@@ -145,7 +145,7 @@ where
     } else {
         (MAX_MESSAGE, STREAMS)
     };
-    let watchman = Watchman::new(local, service.tls.is_some(), most);
+    let watchman = RequestLimitLayer::new(local, service.tls.is_some(), most);
     let admission = AdmissionServer::new(service.clone()).max_decoding_message_size(MAX_JOIN);
     let peering = PeeringServer::new(service)
         .max_decoding_message_size(most)

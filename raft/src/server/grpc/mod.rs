@@ -1,4 +1,4 @@
-//! x
+//! The gRPC server for members, with its admission control.
 
 mod buffered_body;
 mod connection_limits;

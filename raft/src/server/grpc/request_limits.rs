@@ -1,12 +1,9 @@
-//! Behind the door, before anything of a request is read: who may ask what, how long, how many at a time.
+//! Authorizes a request and limits its size, duration and concurrency, before the body is read.
 //!
-//! ```text
-//!   connection ── request ──► Entrance ─┬─ to join: a few at a time, in little time ─► message ─► Service
-//!                                       ├─ of a known certificate ────────────────────┤
-//!                                       └─ of the authority's, unknown: as to join ───┘
-//! ```
-//! A certificate that the cluster's authority has signed and nobody knows is that of a machine that was
-//! removed, which is told so.
+//! - Requests with a current member certificate go to the service.
+//! - Join requests are limited to a few at a time, with a short timeout.
+//! - A certificate that the CA signed but the list lacks gets the join limits. It belongs to a
+//!   removed member, which must be able to learn of its removal.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -21,7 +18,7 @@ use tonic::codegen::http::{Request, Response};
 use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
 use tower::{Layer, Service};
 
-use super::buffered_body::Whole;
+use super::buffered_body::BufferedBody;
 use crate::network::grpc::tls::record_of;
 use crate::peers::local::Local;
 
@@ -30,12 +27,12 @@ const JOIN: &str = "/tandem.raft.Admission/Join";
 /// Newcomers whose question is looked at, at a time. A cluster has three members.
 const NEWCOMERS: usize = 16;
 /// For a newcomer to say what it wants.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// Largest question of somebody who is no member yet.
 pub(super) const MAX_JOIN: usize = 16 << 10;
 
-/// Who asks something.
-enum Guest {
+/// The class of a request's sender.
+enum Caller {
     /// Its certificate is known.
     Member,
     /// It may have something short to say.
@@ -44,9 +41,9 @@ enum Guest {
     Nobody,
 }
 
-/// Puts an [`Entrance`] before a service.
+/// Wraps a service in a [`RequestLimit`].
 #[derive(Clone)]
-pub(super) struct Watchman {
+pub(super) struct RequestLimitLayer {
     pub(super) local: Arc<Local>,
     /// Members show certificates.
     pub(super) secured: bool,
@@ -55,7 +52,7 @@ pub(super) struct Watchman {
     newcomers: Arc<Semaphore>,
 }
 
-impl Watchman {
+impl RequestLimitLayer {
     pub(super) fn new(local: &Arc<Local>, secured: bool, most: usize) -> Self {
         Self {
             local: Arc::clone(local),
@@ -66,44 +63,44 @@ impl Watchman {
     }
 
     /// Who it is that asks.
-    fn look<B>(&self, request: &Request<B>) -> Guest {
+    fn look<B>(&self, request: &Request<B>) -> Caller {
         if request.uri().path() == JOIN {
-            return Guest::Newcomer;
+            return Caller::Newcomer;
         }
         if !self.secured {
-            return Guest::Member;
+            return Caller::Member;
         }
         let connection = request.extensions().get::<TlsConnectInfo<TcpConnectInfo>>();
         let shown = connection.and_then(TlsConnectInfo::peer_certs);
         let shown = shown.as_ref().and_then(|shown| shown.first());
         let read = shown.map(|shown| Certificate::from_der(shown.clone().into_owned()));
         match read {
-            Some(Ok(shown)) if self.local.roster.now().knows(record_of(&shown)) => Guest::Member,
-            Some(Ok(_)) => Guest::Newcomer,
-            Some(Err(_)) | None => Guest::Nobody,
+            Some(Ok(shown)) if self.local.roster.now().knows(record_of(&shown)) => Caller::Member,
+            Some(Ok(_)) => Caller::Newcomer,
+            Some(Err(_)) | None => Caller::Nobody,
         }
     }
 }
 
-impl<S> Layer<S> for Watchman {
-    type Service = Entrance<S>;
+impl<S> Layer<S> for RequestLimitLayer {
+    type Service = RequestLimit<S>;
 
-    fn layer(&self, inner: S) -> Entrance<S> {
-        Entrance {
+    fn layer(&self, inner: S) -> RequestLimit<S> {
+        RequestLimit {
             watchman: self.clone(),
             inner,
         }
     }
 }
 
-/// A service behind a [`Watchman`].
+/// A service wrapped by a [`RequestLimitLayer`].
 #[derive(Clone)]
-pub(super) struct Entrance<S> {
-    watchman: Watchman,
+pub(super) struct RequestLimit<S> {
+    watchman: RequestLimitLayer,
     inner: S,
 }
 
-impl<S> Service<Request<Body>> for Entrance<S>
+impl<S> Service<Request<Body>> for RequestLimit<S>
 where
     S: Service<Request<Body>, Response = Response<Body>> + Clone + Send + 'static,
     S::Future: Send + 'static,
@@ -118,27 +115,27 @@ where
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         match self.watchman.look(&request) {
-            Guest::Member => {
+            Caller::Member => {
                 let most = self.watchman.most;
-                let request = request.map(|body| Body::new(Whole::new(body, most)));
+                let request = request.map(|body| Body::new(BufferedBody::new(body, most)));
                 Box::pin(self.inner.call(request))
             }
-            Guest::Newcomer => self.hear_newcomer(request),
-            Guest::Nobody => refused(&Status::unauthenticated(
+            Caller::Newcomer => self.handle_join(request),
+            Caller::Nobody => refused(&Status::unauthenticated(
                 "no certificate of a member of this cluster",
             )),
         }
     }
 }
 
-impl<S> Entrance<S>
+impl<S> RequestLimit<S>
 where
     S: Service<Request<Body>, Response = Response<Body>>,
     S::Future: Send + 'static,
     S::Error: 'static,
 {
     /// Hears something short, from a few at a time.
-    fn hear_newcomer(
+    fn handle_join(
         &mut self,
         request: Request<Body>,
     ) -> BoxFuture<'static, Result<Response<Body>, S::Error>> {
@@ -148,8 +145,8 @@ where
             ));
         };
         let answer = self.inner.call(request.map(|body| {
-            let end = tokio::time::sleep(PATIENCE);
-            Body::new(Whole::new(body, MAX_JOIN).until(end))
+            let end = tokio::time::sleep(TIMEOUT);
+            Body::new(BufferedBody::new(body, MAX_JOIN).until(end))
         }));
         Box::pin(async move {
             let answer = answer.await;

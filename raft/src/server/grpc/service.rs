@@ -1,5 +1,4 @@
-//! The services that others call: certificates are checked here, the rest is left to the [`Server`] and
-//! to the [`Issuer`].
+//! The gRPC services: they check certificates and delegate to the [`Server`] or the [`Issuer`].
 
 use std::sync::Arc;
 
@@ -185,7 +184,10 @@ impl Peering for Service {
                 "only the other node of this cluster may send this request",
             ));
         }
-        let answer = local.counsellor.answer(request.into_inner().question).await;
+        let answer = local
+            .rpc_handler
+            .answer(request.into_inner().question)
+            .await;
         answer
             .map(|answer| Response::new(ConsultReply { answer }))
             .map_err(told)

@@ -1,4 +1,4 @@
-//! The sockets on which other members reach this one, before anybody is served.
+//! Binds or adopts the listening sockets.
 
 use std::io;
 use std::net::SocketAddr;

@@ -1,4 +1,5 @@
-//! Which lives of this member's number there were, and what is unsettled about the store that one of them has left.
+//! Determines this member's earlier incarnations at startup, and whether its store may have been
+//! rolled back.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -7,20 +8,20 @@ use std::time::Duration;
 use raft_state::Incarnation;
 
 use super::{Secured, control_store, unusable};
-use crate::consensus::voters::QUESTION;
+use crate::consensus::voters::QUERY_TIMEOUT;
 use crate::error::StartError;
 use crate::network::grpc::Grpc;
 use crate::network::known_lives;
 use crate::peers::local::Local;
 use crate::plan::ClusterPlan;
 use crate::protocol::transport::Peers;
-use crate::store::{Doubt, last_incarnation, next_incarnation};
+use crate::store::{SuspectedRollback, last_incarnation, next_incarnation};
 
 /// For the others to tell a machine with a new disk which lives its number has had; later starts remember.
 const FIRST_QUESTION: Duration = Duration::from_secs(2);
 
-/// What this start knows of the lives of its number.
-pub(super) struct Lives {
+/// This member's incarnations as known at startup.
+pub(super) struct Incarnations {
     /// The newest of those that have begun before, by this disk and by the other nodes.
     pub(super) last: Option<Incarnation>,
     /// The newest that other nodes have heard in a group.
@@ -35,17 +36,17 @@ pub(super) async fn lives(
     plan: &ClusterPlan,
     unborn: &Arc<Local>,
     secured: Option<&Secured>,
-) -> Result<Lives, StartError> {
+) -> Result<Incarnations, StartError> {
     let unusable = |source| unusable(plan, source);
     let noted = last_incarnation(&plan.data_dir).map_err(unusable)?;
     let used = last_incarnation(&control_store(plan)).map_err(unusable)?;
-    let patience = noted.map_or(FIRST_QUESTION, |_| QUESTION);
+    let patience = noted.map_or(FIRST_QUESTION, |_| QUERY_TIMEOUT);
     let peers: Peers = Arc::new(Grpc::new(unborn, secured.map(|secured| &secured.tls)));
     let told = known_lives(unborn, &peers, patience).await;
     let now = unborn.clock.unix_millis() / 1_000;
     let skip = rand::random();
     let begins = next_incarnation(noted.max(used), now, told.newest, skip).map_err(unusable)?;
-    Ok(Lives {
+    Ok(Incarnations {
         last: noted.max(told.in_force),
         in_force: told.in_force,
         begins,
@@ -55,18 +56,21 @@ pub(super) async fn lives(
 
 /// What is unsettled about the store that is there, and was perhaps before this start; noted until it is settled. Two that
 /// agree need each other's votes: there it is of no account.
-pub(super) fn doubt(plan: &ClusterPlan, local: &Local) -> std::io::Result<Option<Doubt>> {
+pub(super) fn doubt(
+    plan: &ClusterPlan,
+    local: &Local,
+) -> std::io::Result<Option<SuspectedRollback>> {
     let store = control_store(plan);
     let Some(before) = local
         .follows
         .filter(|_| local.silence && plan.members.len() > 2)
     else {
-        Doubt::forget(&store)?;
+        SuspectedRollback::forget(&store)?;
         return Ok(None);
     };
     let since = local.incarnation;
-    let earlier = Doubt::of(&store)?;
-    let doubt = earlier.unwrap_or(Doubt { before, since });
+    let earlier = SuspectedRollback::of(&store)?;
+    let doubt = earlier.unwrap_or(SuspectedRollback { before, since });
     if earlier.is_none() {
         doubt.note(&store)?;
     }
@@ -77,7 +81,7 @@ pub(super) fn doubt(plan: &ClusterPlan, local: &Local) -> std::io::Result<Option
 pub(super) async fn settle(local: Arc<Local>, store: PathBuf) {
     local.settled().await;
     local.gives_up_nothing().await;
-    if let Err(error) = Doubt::forget(&store) {
+    if let Err(error) = SuspectedRollback::forget(&store) {
         tracing::warn!(%error, "cannot record that the store is current; it will be verified again at the next start");
     }
 }

@@ -1,7 +1,6 @@
-//! What a key-value library does for the store, and which libraries there are.
+//! The interface to the key-value engines, sled and redb.
 //!
-//! An engine keeps bytes under keys and nothing more. Whether what it returns is what it was given is
-//! judged above it, the same way for each.
+//! An engine only stores bytes by key. Integrity is checked above it, in the same way for both.
 
 mod redb_file;
 mod sled_folder;

@@ -1,7 +1,7 @@
-//! redb: one file of pages that are never overwritten while they count.
+//! The redb engine: one file of copy-on-write pages.
 //!
-//! A write is a transaction that redb does not wait for; a sync is an empty one that it does wait for,
-//! which takes all before it along.
+//! A write is a non-durable transaction. A sync is an empty durable transaction, which persists all
+//! earlier ones.
 
 use std::fs::File;
 use std::io;

@@ -1,8 +1,8 @@
-//! sled, with our own idea of when something is on the disk.
+//! The sled engine, with explicit durability.
 //!
-//! sled's flush asks the kernel to begin writing and no more. So after each flush the data file is
-//! synced through a handle of our own. Large values would become files beside it, which sled links to
-//! before they are on the disk: so they are cut into parts that stay far below that size.
+//! sled's flush only starts writeback, so the data file is then synced through a separate handle.
+//! sled puts large values in extra files and references them before they are durable, so values are
+//! split into parts well below that size.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -174,12 +174,8 @@ fn from_sled(error: sled::Error) -> EngineError {
         sled::Error::Io(source) => source.into(),
         // It is what sled says of settings that it cannot read: that another version of it wrote them. No
         // other has ever been used here, so they were overwritten.
-        sled::Error::Unsupported(_) => {
-            EngineError::Damaged("its settings are corrupt".to_owned())
-        }
-        sled::Error::Corruption { .. } => {
-            EngineError::Damaged("its content is corrupt".to_owned())
-        }
+        sled::Error::Unsupported(_) => EngineError::Damaged("its settings are corrupt".to_owned()),
+        sled::Error::Corruption { .. } => EngineError::Damaged("its content is corrupt".to_owned()),
         sled::Error::CollectionNotFound(_) => {
             EngineError::Damaged("a part of its content is missing".to_owned())
         }

@@ -1,35 +1,32 @@
-//! The storage loop: all writes of the durable group, in order, one flush for all that wait.
+//! The storage loop: performs the control group's writes in order, with one flush per batch.
 //!
-//! It has a thread of its own, because a disk makes whoever calls it wait; in a simulation, whose disk
-//! is a map, it is a task among others. Time comes to it as ticks, so that it needs no timer of its own;
-//! when no more of them come, the member is shutting down.
+//! Disk calls block, so the loop has its own thread; in the simulator it is a task. It receives
+//! ticks instead of using a timer, and the end of the ticks signals shutdown.
 //!
 //! ```text
-//!   jobs ──► some hundred of them ──► write ──► flush ──► each one's `done`
+//!   jobs ──► batch of some hundred ──► write ──► flush ──► each job's `done`
 //!   (1024)                             │  ▲
-//!                              no room ▼  │ a tick: try again
-//!                                    wait ── shutdown, or nobody is left ──► an error for all
+//!                            disk full ▼  │ tick: retry
+//!                                      wait ── shutdown, or no senders ──► fail all jobs
 //! ```
 //!
-//! # A full disk
+//! # Full disk
 //!
-//! A write that finds no room has changed nothing, so it is made again every second until it succeeds,
-//! and whatever came after it waits behind it. What that means for the consensus:
+//! A write that finds no space changes nothing. It is retried every second, and later writes wait
+//! behind it. The effects on Raft are:
 //!
-//! - An entry that is not on the disk is not acknowledged. A leader does not count itself then; it goes
-//!   on sending entries and heartbeats, and commits and applies what the others acknowledge. A follower
-//!   does not answer: it is sent the same entries again, applies those that are committed, and falls
-//!   behind after a dozen. Where the others are no majority nothing is committed, whoever leads: the vote
-//!   that is missing is this member's.
-//! - A vote is given when it is on the disk and not before. The consensus waits for it, and answers
-//!   nobody meanwhile: an election that this member is asked in stops it until there is room, and is won
-//!   by others if they are a majority.
-//! - When the queue is full the consensus waits as well. A leader's heartbeats end with that, so it
-//!   steps down within an election timeout: the others elect somebody whose disk has room, and carry on
-//!   from the entries that they hold, which are all that were ever committed. To hand leadership over
-//!   before that would help nobody: it would take the vote of this member, and stop it sooner.
+//! - An unsynced entry is not acknowledged. A leader does not count itself, but keeps sending
+//!   entries and heartbeats, and commits and applies what the others acknowledge. A follower does
+//!   not reply: it receives the same entries again, applies the committed ones and falls behind
+//!   after about a dozen. If the others are not a majority, nothing commits under any leader.
+//! - A vote is granted only once it is synced, and openraft handles no requests meanwhile. An
+//!   election therefore blocks this member until there is space; the others can complete it if they
+//!   are a majority.
+//! - openraft also blocks when the queue is full. A leader's heartbeats then stop, and within an
+//!   election timeout the others elect a new leader; they hold every committed entry. Transferring
+//!   leadership earlier would need this member's vote and block it sooner.
 //!
-//! In each of these cases the member goes on by itself as soon as there is room.
+//! In each case the member resumes automatically when space is available.
 
 use std::io;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What a durable store holds when it is opened: read as a whole, and refused where it cannot have been written.
+//! Reads the whole durable store at startup and rejects inconsistent content.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -7,7 +7,7 @@ use openraft::entry::RaftEntry;
 use raft_state::{ControlLineage, Incarnation};
 
 use super::unshared::Unshared;
-use super::{Aside, Log, StoredSnapshot};
+use super::{Log, Quarantined, StoredSnapshot};
 use crate::error::{StoreError, Unsupported};
 use crate::group::{Group, LogId};
 use crate::store::codec::{decode, encode};
@@ -25,7 +25,7 @@ pub(crate) struct Recovered<G: Group> {
     /// The lineage that it takes part in; absent in a new store and in an old one.
     pub(crate) lineage: Option<ControlLineage>,
     /// What lineages that lost have left here.
-    pub(crate) aside: Vec<Aside>,
+    pub(crate) aside: Vec<Quarantined>,
 }
 
 impl<G: Group> Recovered<G> {

@@ -1,4 +1,4 @@
-//! How much of a log goes into one message.
+//! Tests the limit on entries per message.
 
 use std::net::{IpAddr, Ipv6Addr};
 

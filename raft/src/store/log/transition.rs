@@ -1,6 +1,7 @@
-//! What a store becomes when its group's lineage ends here: a new beginning on everything that was held,
-//! or an empty place in somebody else's lineage. Each is one batch, so that a crash finds either the old
-//! store or the new one.
+//! Rewrites the store when its lineage ends.
+//!
+//! A forced quorum starts a new lineage from all local data. Stepping down leaves an empty log in
+//! the winning lineage. Each is one batch, so a crash leaves either the old store or the new one.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -24,9 +25,9 @@ use crate::store::layout::{encode_log_id, encode_vote};
 type Membership = openraft::Membership<u64, ()>;
 type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, u64>;
 
-/// What a node held of a lineage that lost.
+/// The data that a node retains from a losing lineage.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
-pub(crate) struct Aside {
+pub(crate) struct Quarantined {
     pub(crate) lineage: ControlLineage,
     /// A [`ControlState`], encoded with its version.
     state: Vec<u8>,
@@ -36,7 +37,7 @@ pub(crate) struct Aside {
     pub(crate) settled: BTreeSet<u64>,
 }
 
-impl Aside {
+impl Quarantined {
     /// The state; what cannot be read stays where it is, for a version that can.
     pub(crate) fn state(&self) -> Option<ControlState> {
         ControlState::decode(&self.state).ok()
@@ -50,7 +51,7 @@ impl Aside {
 }
 
 /// What makes a disk hold that this is all that is still kept aside.
-pub(crate) fn note_aside(aside: &[Aside]) -> io::Result<Change> {
+pub(crate) fn note_aside(aside: &[Quarantined]) -> io::Result<Change> {
     if aside.is_empty() {
         return Ok(Change::Delete(Key::Aside));
     }
@@ -60,7 +61,7 @@ pub(crate) fn note_aside(aside: &[Aside]) -> io::Result<Change> {
 /// Configurations that lineages that lost have left in a control group's `store`: none where nothing waits to be handed
 /// over.
 pub fn kept_aside(store: &impl KvStore) -> Result<Vec<ConfigRecord>, StoreError> {
-    let aside: Option<Vec<Aside>> = super::read(store, Key::Aside)?;
+    let aside: Option<Vec<Quarantined>> = super::read(store, Key::Aside)?;
     let mut kept = Vec::new();
     for aside in aside.unwrap_or_default() {
         if let Some(state) = aside.state() {
@@ -79,7 +80,7 @@ impl Recovered<ControlGroup> {
     pub(crate) fn agreed(&self) -> ControlState {
         let upto = self.log.committed.map(|committed| committed.index());
         let lost = self.aside.last().filter(|_| self.snapshot.is_none());
-        lost.and_then(Aside::state)
+        lost.and_then(Quarantined::state)
             .unwrap_or_else(|| state_upto(self.snapshot.as_ref(), &self.log, upto))
     }
 
@@ -189,8 +190,8 @@ pub(crate) struct Held {
     replaced: Option<Vec<u64>>,
 }
 
-/// What to write, and what the store holds then.
-pub(crate) type Turn = (Vec<Change>, Recovered<ControlGroup>);
+/// The batch to write and the store's resulting content.
+pub(crate) type Transition = (Vec<Change>, Recovered<ControlGroup>);
 
 impl Held {
     /// Takes it from an instance that has ended.
@@ -207,7 +208,7 @@ impl Held {
 
     /// What was kept aside, held again in place of everything that came after it: by a node that gave way
     /// to another one, is no member there yet, and is to go on without it. `None` if it cannot be read.
-    pub(crate) fn taken_back(self, aside: &Aside) -> Option<Self> {
+    pub(crate) fn taken_back(self, aside: &Quarantined) -> Option<Self> {
         use openraft::vote::RaftLeaderIdExt;
         let state = aside.state()?;
         // The history forgets its beginning while others are added, and there is no log behind it here.
@@ -277,8 +278,8 @@ impl Held {
         member: MemberId,
         life: Incarnation,
         survival: &Survival,
-        aside: Vec<Aside>,
-    ) -> io::Result<Option<Turn>> {
+        aside: Vec<Quarantined>,
+    ) -> io::Result<Option<Transition>> {
         let Some(last) = self.last() else {
             return Ok(None);
         };
@@ -336,12 +337,12 @@ impl Held {
         member: MemberId,
         from: Option<ControlLineage>,
         to: ControlLineage,
-        mut aside: Vec<Aside>,
-    ) -> io::Result<Turn> {
+        mut aside: Vec<Quarantined>,
+    ) -> io::Result<Transition> {
         let mut changes = self.without_entries();
         if let Some(lineage) = from {
             let state = self.state();
-            aside.push(Aside {
+            aside.push(Quarantined {
                 lineage,
                 earlier: self.earlier(&state),
                 settled: BTreeSet::new(),

@@ -1,8 +1,9 @@
-//! Configurations that the log has purged and that no other node is known to have.
+//! Retains purged configuration entries that no other node is known to have.
 //!
-//! A node and a witness agree on configurations while the other node is away, and that one may be told to go on alone
-//! meanwhile. It wins then, and what was agreed on here is handed to it as candidates: all of it, however long that took.
-//! So their entries stay until another node has them, and there is a bound, at which commits are refused.
+//! A node and the witness can commit while the other node is unreachable. If that node forces
+//! quorum meanwhile, it wins, and all those commits must be handed to it as candidates. So the
+//! entries stay until another node has them. Their number is bounded, and further commits are
+//! rejected at the limit.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,8 +1,8 @@
-//! What every store promises: the same tests for each of them.
+//! Contract tests for every store implementation.
 
 use std::collections::BTreeMap;
 
-use super::{Dice, KINDS, folder};
+use super::{KINDS, SeededRng, folder};
 use crate::error::StoreError;
 use crate::plan::StoreKind;
 use crate::store::keyspace::{Change, Key, KvStore};
@@ -175,7 +175,7 @@ fn entries_come_by_number_and_not_by_the_order_of_writing() {
 #[test]
 fn values_of_every_size_come_back_and_may_grow_and_shrink() {
     on_each_store(|place| {
-        let mut dice = Dice(7);
+        let mut dice = SeededRng(7);
         let mut store = place.open();
         for length in [
             0,
@@ -234,7 +234,7 @@ fn what_was_deleted_is_gone_and_deleting_nothing_is_nothing() {
 fn a_store_does_what_a_map_does() {
     on_each_store(|place| {
         for seed in 1..=4 {
-            let mut dice = Dice(seed);
+            let mut dice = SeededRng(seed);
             let mut map: BTreeMap<u64, Vec<u8>> = BTreeMap::new();
             let mut store = place.open();
             for (index, _) in store.entries().unwrap() {
@@ -265,7 +265,7 @@ fn a_store_does_what_a_map_does() {
     });
 }
 
-fn random(dice: &mut Dice) -> Change {
+fn random(dice: &mut SeededRng) -> Change {
     let key = Key::Entry(dice.below(40));
     if dice.below(3) == 0 {
         return Change::Delete(key);

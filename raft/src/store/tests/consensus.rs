@@ -1,4 +1,4 @@
-//! Every store against the consensus library's own suite.
+//! Runs openraft's storage test suite on every store.
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use crate::store::{
     Applied, DiskStore, Journal, LogStore, Machine, MemoryStore, Observer, Recovered,
 };
 
-/// Hears everything and does nothing.
-struct Deaf;
+/// An observer that does nothing.
+struct NullObserver;
 
-impl<G: Group> Observer<G> for Deaf {
+impl<G: Group> Observer<G> for NullObserver {
     fn applied(&self, _: u64, _: &G::State, _: &G::Command, _: &G::Outcome) {}
     fn replaced(&self, _: u64, _: &G::State) {}
 }
@@ -27,7 +27,12 @@ fn durable<G: Group>(store: impl KvStore) -> (Subsystem, LogStore<G>, Machine<G>
     let mut recovered = Recovered::read(&store).unwrap();
     let snapshot = recovered.snapshot.take();
     let (journal, _) = Journal::on_thread(store, Clock::start(), &mut subsystem).unwrap();
-    let machine = Machine::new(snapshot, Arc::default(), Arc::new(Deaf), journal.clone());
+    let machine = Machine::new(
+        snapshot,
+        Arc::default(),
+        Arc::new(NullObserver),
+        journal.clone(),
+    );
     (subsystem, LogStore::durable(recovered, journal), machine)
 }
 
@@ -80,7 +85,7 @@ impl StoreBuilder<Types<MemoryGroup>, LogStore<MemoryGroup>, Machine<MemoryGroup
     ) -> Result<((), LogStore<MemoryGroup>, Machine<MemoryGroup>), StorageError<Types<MemoryGroup>>>
     {
         let applied = Arc::<Applied<MemoryGroup>>::default();
-        let machine = Machine::new(None, applied, Arc::new(Deaf), Journal::None);
+        let machine = Machine::new(None, applied, Arc::new(NullObserver), Journal::None);
         Ok(((), LogStore::in_memory(), machine))
     }
 }

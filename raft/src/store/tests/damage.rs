@@ -1,11 +1,11 @@
-//! Whatever happens to the files: all that was confirmed is there, or the store is called damaged.
+//! After file corruption, a store has all acknowledged writes or is reported as damaged.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use raft_state::Incarnation;
 
-use super::{Dice, KINDS, blank, copy, folder, listing};
+use super::{KINDS, SeededRng, blank, copy, folder, listing};
 use crate::error::{StartError, StoreError};
 use crate::plan::StoreKind;
 use crate::store::DiskStore;
@@ -87,7 +87,7 @@ impl Damage {
             Self::Flip(at) => bytes[*at] ^= 0x40,
             Self::Noise(at) => {
                 let range = page(*at, length);
-                let noise = Dice(99).bytes(u64::try_from(range.len()).unwrap());
+                let noise = SeededRng(99).bytes(u64::try_from(range.len()).unwrap());
                 bytes[range].copy_from_slice(&noise);
             }
             Self::Swap(at) => {
@@ -197,10 +197,7 @@ fn settings_of_sled_that_were_overwritten_are_called_damaged() {
         };
         let text = source.to_string();
         says_that_the_content_is_damaged(&text, "settings");
-        assert!(
-            text.contains("its settings are corrupt"),
-            "{text}"
-        );
+        assert!(text.contains("its settings are corrupt"), "{text}");
     }
     fs::write(&settings, sound).unwrap();
     assert!(open_or_replace(&live, StoreKind::Sled, LIFE, true).is_ok());

@@ -1,4 +1,4 @@
-//! What a store does on a full disk, and when there is room again; see `waiting.rs` for those who wait.
+//! Store behaviour on a full disk and after space is freed. `waiting.rs` covers queued writes.
 
 use super::{KINDS, folder, put};
 use crate::error::StoreError;

@@ -1,13 +1,13 @@
-//! A process that is killed has kept every promise that it made.
+//! Acknowledged writes survive a killed process.
 //!
-//! The test runs itself as another process, which writes and says on its output what is confirmed, until
-//! it is killed without warning. Then the store is opened here.
+//! The test runs itself as a child that writes and prints each acknowledgement. The parent kills it
+//! and opens the store.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use super::{Dice, KINDS, folder};
+use super::{KINDS, SeededRng, folder};
 use crate::plan::StoreKind;
 use crate::store::DiskStore;
 use crate::store::keyspace::{Change, Key, KvStore};
@@ -24,7 +24,7 @@ fn value(index: u64) -> Vec<u8> {
     } else {
         200
     };
-    Dice(index + 1).bytes(length)
+    SeededRng(index + 1).bytes(length)
 }
 
 fn last(store: &DiskStore) -> u64 {
@@ -47,7 +47,7 @@ fn a_process_writes_until_it_is_killed() {
     writeln!(output, "\nopening 0").unwrap();
     let mut store = DiskStore::open(place, kind).unwrap();
     let mut last = last(&store);
-    let mut dice = Dice(last + 1);
+    let mut dice = SeededRng(last + 1);
     loop {
         let upto = last + 1 + dice.below(8);
         let mut batch = vec![Change::Put(Key::Vote, upto.to_be_bytes().to_vec())];
@@ -102,7 +102,7 @@ fn killed_after(place: &Path, lines: u64) -> u64 {
 fn survives(kind: StoreKind) {
     let folder = folder();
     let place = folder.path().join(format!("{kind:?}"));
-    let mut dice = Dice(41);
+    let mut dice = SeededRng(41);
     let mut promised = 0;
     for round in 0..ROUNDS {
         // Every fourth is killed while it opens the store.

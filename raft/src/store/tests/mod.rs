@@ -1,4 +1,4 @@
-//! What a store promises, what a disk can do to it, and what comes of that.
+//! Store tests and their shared fixtures.
 
 mod behaviour;
 mod consensus;
@@ -61,10 +61,10 @@ fn listing(folder: &Path) -> Vec<PathBuf> {
     paths
 }
 
-/// Numbers that look random, the same for the same seed.
-struct Dice(u64);
+/// A deterministic random number generator.
+struct SeededRng(u64);
 
-impl Dice {
+impl SeededRng {
     fn roll(&mut self) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;

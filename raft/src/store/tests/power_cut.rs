@@ -1,11 +1,11 @@
-//! The power may fail at any moment: what was confirmed is there afterwards, and nobody calls it damage.
+//! After a power loss at any point, a store opens undamaged and has all acknowledged writes.
 
 use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use super::shadow::{Loss, Shadow};
-use super::{Dice, KINDS, folder};
+use super::{KINDS, SeededRng, folder};
 use crate::plan::StoreKind;
 use crate::store::DiskStore;
 use crate::store::keyspace::{Change, Key, KvStore};
@@ -126,7 +126,7 @@ fn nothing_that_was_confirmed_is_lost_when_the_power_fails() {
     for kind in KINDS {
         for seed in 1..=2 {
             with_cuts(kind, |path, cuts| {
-                let mut dice = Dice(seed);
+                let mut dice = SeededRng(seed);
                 let mut store = DiskStore::open(path, kind).unwrap();
                 for number in 1..=40 {
                     cuts.written.set(number);

@@ -1,4 +1,4 @@
-//! A store that takes up too much is built anew, and a store of the other library is refused.
+//! An oversized store is rebuilt, and a store of the other engine is rejected.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! What is read when a store is opened must be something that a consensus can have written.
+//! Opening a store rejects content that Raft cannot have written.
 
 use super::blank;
 use crate::error::StoreError;

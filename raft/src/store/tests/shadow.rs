@@ -1,7 +1,7 @@
-//! What a power cut leaves: a picture of a folder as it is on the disk, while it is being written to.
+//! Models the on-disk state of a directory after a power loss.
 //!
-//! The kernel promises little: a file holds what it held when it was last synced, a folder names what it
-//! named then. Of everything later any block, any length and any name may have reached the disk or not.
+//! The kernel guarantees only the file content and directory entries of the last sync. Any later
+//! block, length or name may or may not be durable.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use super::{Dice, listing};
+use super::{SeededRng, listing};
 use crate::store::files::observer;
 
 /// A file or folder under whatever name: its number, and when it was made, because numbers are reused.
@@ -72,12 +72,12 @@ impl Shadow {
     pub(super) fn cut(&self, loss: Loss, target: &Path) {
         let mut dice = match loss {
             Loss::Everything => None,
-            Loss::Some(seed) => Some(Dice(seed)),
+            Loss::Some(seed) => Some(SeededRng(seed)),
         };
         self.folder(&self.root, identity(&self.root), &mut dice, target);
     }
 
-    fn folder(&self, live: &Path, id: Identity, dice: &mut Option<Dice>, target: &Path) {
+    fn folder(&self, live: &Path, id: Identity, dice: &mut Option<SeededRng>, target: &Path) {
         fs::create_dir_all(target).unwrap();
         let disk = self.disk.borrow();
         let now = by_identity(&self.root);
@@ -111,7 +111,7 @@ fn synced_by_sled(path: &Path) -> bool {
 }
 
 /// Any block of either.
-fn mixed(synced: Vec<u8>, later: Option<Vec<u8>>, dice: &mut Option<Dice>) -> Vec<u8> {
+fn mixed(synced: Vec<u8>, later: Option<Vec<u8>>, dice: &mut Option<SeededRng>) -> Vec<u8> {
     const BLOCK: usize = 4096;
     let (Some(later), Some(dice)) = (later, dice) else {
         return synced;

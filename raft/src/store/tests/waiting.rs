@@ -1,4 +1,4 @@
-//! What becomes of writes while the disk is full: they wait, in order, and end one way or the other.
+//! On a full disk, writes wait in order and eventually complete or fail.
 
 #![expect(
     clippy::disallowed_methods,
@@ -20,11 +20,11 @@ use crate::store::keyspace::{Change, Headroom, Key, KvStore};
 use crate::store::{DiskStore, Journal, MemoryStore, StorageHealth};
 
 /// Longer than anything here takes; time is the test's own and costs nothing.
-const PATIENCE: Duration = Duration::from_hours(1);
+const TIMEOUT: Duration = Duration::from_hours(1);
 
-/// What the disk is like, and what was asked of the store.
+/// The simulated disk's condition and the calls made to the store.
 #[derive(Debug, Default)]
-struct Weather {
+struct DiskState {
     full: bool,
     broken: bool,
     writes: u32,
@@ -36,7 +36,7 @@ struct Weather {
 /// A store on a disk whose weather the test makes.
 struct Exposed<S> {
     store: S,
-    weather: Arc<Mutex<Weather>>,
+    weather: Arc<Mutex<DiskState>>,
 }
 
 impl<S: KvStore> KvStore for Exposed<S> {
@@ -93,7 +93,7 @@ impl<S: KvStore> KvStore for Exposed<S> {
 
 /// What comes sooner or later. Ticks go on for ever, so that waiting in vain would not end by itself.
 async fn soon<T>(coming: impl Future<Output = T>) -> T {
-    let came = tokio::time::timeout(PATIENCE, coming).await;
+    let came = tokio::time::timeout(TIMEOUT, coming).await;
     came.expect("it comes within an hour of the test's own time")
 }
 
@@ -101,13 +101,13 @@ async fn soon<T>(coming: impl Future<Output = T>) -> T {
 struct Rig {
     journal: Journal,
     storage: watch::Receiver<StorageHealth>,
-    weather: Arc<Mutex<Weather>>,
+    weather: Arc<Mutex<DiskState>>,
     subsystem: Subsystem,
 }
 
 impl Rig {
     fn on(store: impl KvStore) -> Self {
-        let weather = Arc::<Mutex<Weather>>::default();
+        let weather = Arc::<Mutex<DiskState>>::default();
         let exposed = Exposed {
             store,
             weather: Arc::clone(&weather),
@@ -199,7 +199,7 @@ async fn a_real_store_of_each_kind_goes_on_where_it_was() {
         rig.fill(false);
         soon(waiting).await.unwrap().unwrap();
         drop(rig.journal);
-        rig.subsystem.stop(PATIENCE).await;
+        rig.subsystem.stop(TIMEOUT).await;
         assert_eq!(open(kind).entries().unwrap().len(), 2, "{kind:?}");
     }
 }
@@ -232,7 +232,7 @@ async fn who_waits_when_the_member_shuts_down_is_told_why_nothing_came_of_it() {
     let Rig {
         journal, subsystem, ..
     } = rig;
-    let stopping = tokio::spawn(subsystem.stop(PATIENCE));
+    let stopping = tokio::spawn(subsystem.stop(TIMEOUT));
     let told = soon(waiting).await.unwrap().unwrap_err();
     assert!(told.starts_with("no room for the store (test)"), "{told}");
     // Nothing overtakes what was not kept.
@@ -264,7 +264,7 @@ async fn any_other_failure_is_for_good_even_while_one_waits_for_room() {
     rig.weather.lock().broken = true;
     let told = soon(waiting).await.unwrap().unwrap_err();
     assert!(told.ends_with("it fell down"), "{told}");
-    *rig.weather.lock() = Weather::default();
+    *rig.weather.lock() = DiskState::default();
     let told = soon(rig.journal.write(vec![put(1)])).await.unwrap_err();
     assert!(told.to_string().ends_with("it fell down"), "{told}");
     assert_eq!(rig.weather.lock().writes, 0);

@@ -1,5 +1,5 @@
-//! A store that comes back with less than it has confirmed is damaged; one that lost what nobody was told
-//! of is not.
+//! A store that lost acknowledged writes is damaged; one that lost only unacknowledged writes is
+//! not.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! The smallest pieces of the encoding: numbers, addresses, texts.
+//! Encoding primitives: integers, addresses and strings.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 

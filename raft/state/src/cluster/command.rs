@@ -1,4 +1,4 @@
-//! What a node tells the state group, in batches.
+//! The commands and outcomes of the state group.
 
 use core::fmt;
 use std::sync::Arc;

@@ -1,10 +1,11 @@
-//! Some neighbouring changes of a shard in two blocks of memory.
+//! A leaf of a shard: changes with adjacent session IDs, in two allocations.
 //!
 //! ```text
-//!  places  [id, offset, len] [id, offset, len] …     sorted by id
-//!  bytes   body | body | (garbage) | body | …        in the order in which they came
+//!  places  [id, offset, len] [id, offset, len] …     sorted by ID
+//!  bytes   body | body | (garbage) | body | …        in arrival order
 //! ```
-//! A session costs its bytes and a place, and no allocation of its own.
+//!
+//! A session costs its encoded bytes and one index entry, with no allocation of its own.
 
 use types::SessionId;
 

@@ -1,4 +1,5 @@
-//! The state group: what must outlive a node, and may be lost with all of them (sessions, neighbours, learnt routes).
+//! The state group's data: sessions, neighbours and learned routes. It survives the loss of one
+//! node, but not of all.
 
 mod bytes;
 mod command;

@@ -1,4 +1,4 @@
-//! Names that many records share, each kept once.
+//! Interns the names that many records share.
 
 use std::collections::BTreeSet;
 

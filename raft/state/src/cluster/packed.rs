@@ -1,7 +1,7 @@
-//! Many changes of sessions, one after another in few bytes.
+//! The compact encoding of a batch of session changes.
 //!
-//! A batch is packed once, by the node that proposes it. From then on it is copied as it is: into the
-//! log, over the wire, into other logs, and each change of it into the table.
+//! The proposing node encodes a batch once. Logs, messages and tables then copy the bytes
+//! unchanged.
 
 use core::fmt;
 

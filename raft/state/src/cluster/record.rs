@@ -1,17 +1,18 @@
-//! One change of a session in few bytes, as logs, wires and tables carry it.
+//! The compact encoding of one session change, used in logs, messages and tables.
 //!
-//! Sessions are what a cluster holds by the million, and most fields of a record follow from others:
-//! the reverse key from the forward one, the next hop from the destination. What follows is left out,
-//! and a flag says so. An IPv4 session takes about sixty bytes instead of two hundred.
+//! A cluster holds millions of sessions, and most fields can be derived: the reverse key from the
+//! forward key, the next hop from the destination. Flags mark the omitted fields. An IPv4 session
+//! takes about 60 bytes instead of 200.
 //!
 //! ```text
-//!  epoch  version  0                                                        it ended
-//!  epoch  version  1  flags  owner  protocol …  timeouts  opened  names  peering   it lives
+//!  epoch  version  0                                                               deleted
+//!  epoch  version  1  flags  owner  protocol …  timeouts  opened  names  peering   live
 //! ```
-//! Numbers are little-endian base 128, the high bit says that more follow.
 //!
-//! From cluster version 14, [`Extensions`] may follow. Tables store and checksum the bytes as they arrived, so
-//! a field that this build skips causes no divergence.
+//! Integers are little-endian base 128, with the high bit as continuation flag.
+//!
+//! From cluster version 14, [`Extensions`] may follow. Tables store and checksum the bytes as they
+//! arrived, so a field that this build skips causes no divergence.
 
 mod peering;
 

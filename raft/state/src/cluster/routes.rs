@@ -1,7 +1,7 @@
-//! The routes that the routing stack has learnt, for the node that will forward by them before it has learnt any.
+//! Replicated routes, which a node uses after failover until its routing protocols converge.
 //!
-//! Whoever runs the stack tells how its table differs from the agreed one, until it does not. So nothing has to be remembered
-//! or numbered: what is lost, comes twice or comes late is a difference like any other.
+//! The node that runs the protocols proposes the difference between its table and the committed one
+//! until they match. This corrects lost, duplicate and late updates without sequence numbers.
 
 use fib::{Delta, Fib};
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,7 @@
-//! A part of the table: changes in leaves of neighbouring ids, and the tombstones among them.
+//! One shard of the session table: leaves of adjacent IDs, including tombstones.
 //!
-//! Whatever a shard holds, a change costs one leaf: nothing grows as a whole, nothing moves as a whole
-//! when an old session ends, and of a shard that a frozen clone has too, one leaf is copied.
+//! A change touches one leaf regardless of the shard's size. Insertion and deletion never move the
+//! whole shard, and a shard shared with a snapshot copies only that leaf.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;

@@ -1,4 +1,4 @@
-//! What the state group has agreed on so far.
+//! The committed state of the state group.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

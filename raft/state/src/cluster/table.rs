@@ -1,10 +1,10 @@
-//! Sessions by id, merged by rank: of two changes of one session the higher (epoch, version) is true.
+//! The session table. Of two changes to a session, the higher (epoch, version) wins.
 //!
-//! The table is cut into shards behind `Arc`s, and these into leaves. A clone shares them all, and of a
-//! shard that changes afterwards one leaf is copied: so a snapshot of a million sessions costs a thousand
-//! pointers, not a pause.
-//! Ended sessions leave a tombstone, so that a late record of the old owner does not bring them back;
-//! each shard keeps the last few, which covers far more time than a batch can be late.
+//! Shards are behind `Arc`s and split into copy-on-write leaves, so a snapshot of a million
+//! sessions copies about a thousand pointers.
+//!
+//! A deleted session leaves a tombstone, so that a late record from its old owner cannot restore
+//! it. Each shard keeps the most recent ones, which cover far longer than a batch can be delayed.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

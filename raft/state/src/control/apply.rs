@@ -1,4 +1,4 @@
-//! One command after the other, the same on every node.
+//! Applies control commands deterministically.
 
 use std::net::IpAddr;
 

@@ -1,12 +1,11 @@
-//! Configurations that somebody committed in a lineage that lost: kept by name until an operator
-//! decides.
+//! Configurations committed in a losing lineage, kept by name for an operator to review.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use types::{Name, NodeId};
 
-use super::hashed::Sealed;
+use super::hashed::Hashed;
 use super::lineage::ControlLineage;
 use super::state::ConfigRecord;
 use crate::checksum::Checksum;
@@ -34,7 +33,7 @@ pub(super) enum Kept {
 /// Candidates by name.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Candidates {
-    by_name: BTreeMap<Name, Sealed<Candidate>>,
+    by_name: BTreeMap<Name, Hashed<Candidate>>,
 }
 
 impl Candidates {
@@ -89,7 +88,7 @@ impl Candidates {
             free = Name::from(format!("{name}-{number}"));
         }
         self.by_name
-            .insert(free.clone(), Sealed::new(candidate.clone()));
+            .insert(free.clone(), Hashed::new(candidate.clone()));
         Kept::As(free)
     }
 

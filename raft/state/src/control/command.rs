@@ -1,7 +1,7 @@
-//! What may be asked of the control group, and what it may answer.
+//! The commands and outcomes of the control group.
 //!
-//! A proposal whose answer got lost is *unknown*, and is simply made again: every command says what it
-//! was based on, so that the second time finds its work done and changes nothing.
+//! A proposal whose reply is lost has an unknown outcome and is retried. Each command names the
+//! state that it was based on, which makes it idempotent.
 
 use core::fmt;
 use std::net::IpAddr;
@@ -229,8 +229,12 @@ impl fmt::Display for ControlCommand {
                 write!(f, "record the role change of node {node} in epoch {epoch}")
             }
             Self::RecordDrill(report) => write!(f, "record a drill of node {}", report.tried),
-            Self::RecordAftermath(told) => write!(f, "record the failover impact of epoch {}", told.epoch),
-            Self::RecordConvergence(told) => write!(f, "record that {} has converged", told.protocol),
+            Self::RecordAftermath(told) => {
+                write!(f, "record the failover impact of epoch {}", told.epoch)
+            }
+            Self::RecordConvergence(told) => {
+                write!(f, "record that {} has converged", told.protocol)
+            }
             Self::Remark(remark) => write!(f, "remark on configuration {}", remark.revision),
             Self::EndTrial { revision, .. } => {
                 write!(f, "end the confirmation period of configuration {revision}")

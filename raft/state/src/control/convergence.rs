@@ -1,4 +1,4 @@
-//! The last part of a takeover's film: when the routing protocols were back.
+//! The last part of a failover timeline: when the routing protocols converged.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;

@@ -1,4 +1,4 @@
-//! What a lineage that lost holds and the winner does not.
+//! Computes the data that a losing lineage has and the winner lacks.
 
 use types::{Name, NodeId, Revision};
 

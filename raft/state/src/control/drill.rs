@@ -1,4 +1,4 @@
-//! Reports of drills: what was tried, and how it went.
+//! Reports of failover drills.
 
 use std::collections::VecDeque;
 

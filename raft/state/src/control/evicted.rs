@@ -1,4 +1,4 @@
-//! Configurations that a history has forgotten and a log still holds.
+//! Recovers configurations from the log that the history has evicted.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! What is known of a takeover only some seconds later, and beside its phases.
+//! Failover results that are known only seconds later, such as lost sessions.
 
 use std::collections::VecDeque;
 
@@ -7,7 +7,7 @@ use types::{Epoch, Name};
 
 use super::role_change::RoleChanges;
 
-/// The rest of a takeover's film, by the node that took over.
+/// The failover results that the new active node reports later.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Aftermath {
     /// The redundancy group.
@@ -31,7 +31,7 @@ pub struct LostSessions {
     pub port_collision: u64,
 }
 
-/// Those of the last takeovers.
+/// The results of the most recent failovers.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Aftermaths(VecDeque<Aftermath>);
 

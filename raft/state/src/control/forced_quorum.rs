@@ -1,4 +1,4 @@
-//! When a node went on without the other one, on whose word.
+//! Records of forced quorums: node, time, reason and requester.
 
 use core::fmt;
 use std::collections::VecDeque;

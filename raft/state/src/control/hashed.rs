@@ -1,4 +1,4 @@
-//! A record that never changes any more, with its hash: large texts are cloned and hashed once.
+//! An immutable shared record with a cached hash, so that large texts are copied and hashed once.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -7,14 +7,14 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::checksum::Checksum;
 
-/// A shared record. It is stored as the record alone; the hash is computed when it is read.
+/// A shared record with its hash. Only the record is stored; the hash is computed on load.
 #[derive(Clone, Debug)]
-pub struct Sealed<T> {
+pub struct Hashed<T> {
     record: Arc<T>,
     digest: Checksum,
 }
 
-impl<T: Serialize> Sealed<T> {
+impl<T: Serialize> Hashed<T> {
     /// Seals `record`.
     pub fn new(record: T) -> Self {
         Self {
@@ -24,7 +24,7 @@ impl<T: Serialize> Sealed<T> {
     }
 }
 
-impl<T: Clone + Serialize> Sealed<T> {
+impl<T: Clone + Serialize> Hashed<T> {
     /// Changes the record here; whoever shares it keeps what it was.
     pub fn change(&mut self, change: impl FnOnce(&mut T)) {
         change(Arc::make_mut(&mut self.record));
@@ -32,20 +32,20 @@ impl<T: Clone + Serialize> Sealed<T> {
     }
 }
 
-impl<T: Default + Serialize> Default for Sealed<T> {
+impl<T: Default + Serialize> Default for Hashed<T> {
     fn default() -> Self {
         Self::new(T::default())
     }
 }
 
-impl<T> Sealed<T> {
+impl<T> Hashed<T> {
     /// The record's hash.
     pub const fn digest(&self) -> Checksum {
         self.digest
     }
 }
 
-impl<T> Deref for Sealed<T> {
+impl<T> Deref for Hashed<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -53,22 +53,22 @@ impl<T> Deref for Sealed<T> {
     }
 }
 
-impl<T: PartialEq> PartialEq for Sealed<T> {
+impl<T: PartialEq> PartialEq for Hashed<T> {
     fn eq(&self, other: &Self) -> bool {
         self.digest == other.digest
             && (Arc::ptr_eq(&self.record, &other.record) || self.record == other.record)
     }
 }
 
-impl<T: Eq> Eq for Sealed<T> {}
+impl<T: Eq> Eq for Hashed<T> {}
 
-impl<T: Serialize> Serialize for Sealed<T> {
+impl<T: Serialize> Serialize for Hashed<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self.record.serialize(serializer)
     }
 }
 
-impl<'de, T: Serialize + Deserialize<'de>> Deserialize<'de> for Sealed<T> {
+impl<'de, T: Serialize + Deserialize<'de>> Deserialize<'de> for Hashed<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         T::deserialize(deserializer).map(Self::new)
     }

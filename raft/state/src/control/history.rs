@@ -1,18 +1,18 @@
-//! The configurations that ran before, as far back as there is room for.
+//! The bounded history of committed configurations.
 
 use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 use types::Revision;
 
-use super::hashed::Sealed;
+use super::hashed::Hashed;
 use super::state::ConfigRecord;
 use crate::checksum::Checksum;
 
 /// Committed configurations, oldest first; the last one is the running one.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct History {
-    records: VecDeque<Sealed<ConfigRecord>>,
+    records: VecDeque<Hashed<ConfigRecord>>,
 }
 
 impl History {
@@ -24,7 +24,7 @@ impl History {
     /// A history that begins with `record`, if there is one.
     pub(super) fn starting_with(record: Option<ConfigRecord>) -> Self {
         Self {
-            records: record.map(Sealed::new).into_iter().collect(),
+            records: record.map(Hashed::new).into_iter().collect(),
         }
     }
 
@@ -48,7 +48,7 @@ impl History {
         for _ in 0..self.too_many_for(record.text.len()) {
             self.records.pop_front();
         }
-        self.records.push_back(Sealed::new(record));
+        self.records.push_back(Hashed::new(record));
     }
 
     /// The newest revision that is forgotten when one with so many `bytes` of text comes.
@@ -70,7 +70,7 @@ impl History {
 
     /// A hash that follows every record without reading it again.
     pub(super) fn digest(&self) -> Checksum {
-        let digests: Vec<_> = self.records.iter().map(Sealed::digest).collect();
+        let digests: Vec<_> = self.records.iter().map(Hashed::digest).collect();
         Checksum::of(&digests)
     }
 }

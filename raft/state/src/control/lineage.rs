@@ -1,14 +1,15 @@
-//! Which control group is the true one, and how two of them are told apart.
+//! Identifies and ranks lineages: the control group since its bootstrap or its last forced quorum.
 //!
 //! ```text
-//!   generation 1   founded by the lowest node; everybody joins it
+//!   generation 1   bootstrapped by the lowest node ID; all members join
 //!        │
-//!        ├── a node lost its peer for good: generation 2, founded by it, with it alone
-//!        ├── the other one did the same meanwhile: generation 2, too, of another founder
-//!        └── the first one did it again, from a backup of before: generation 2, too, of a later life
+//!        ├── a node forces quorum: generation 2, with that node as sole member
+//!        ├── the other node does too: generation 2, different founder
+//!        └── the first does so again from a backup: generation 2, later incarnation
 //! ```
-//! A higher generation always wins. Of two equal ones neither founders nor lives say anything: there the
-//! higher [`Standing`] wins, which both nodes see alike.
+//!
+//! The higher generation always wins. Between equal generations, founder and incarnation do not
+//! matter: the higher [`Standing`] wins, which both nodes evaluate identically.
 
 use core::cmp::Ordering;
 use core::fmt;
@@ -115,10 +116,8 @@ impl fmt::Display for ControlLineage {
     }
 }
 
-/// What a node has to show when two foundations meet.
-///
-/// Totally ordered, and two nodes are never equal, since their names differ: so exactly one of two
-/// standings is the higher one. Its fields are in the order in which they count.
+/// A node's rank when two lineages meet. Fields compare in order; node names differ, so there are
+/// no ties.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Standing {
     /// The foundation that the node takes part in.

@@ -1,4 +1,4 @@
-//! Nodes that somebody works on: for how long, who and why.
+//! Maintenance records of nodes: duration, operator and reason.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,8 @@
-//! Who is a member, by which certificates, and who may become one.
+//! The member list, with certificates and join tokens.
 //!
-//! While the list is empty, `node.toml` alone says who takes part and any certificate with the right
-//! name will do: clusters whose certificates were made by hand. From the first record on, the list
-//! decides: a member is known by its certificates' fingerprints, and whoever is not in it is nobody.
+//! While the list is empty, as with externally issued certificates, `node.toml` defines the members
+//! and any trusted certificate with the right name is accepted. Once it has a record, members are
+//! identified by certificate fingerprint and unlisted ones are rejected.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,7 +15,7 @@ mod command;
 #[cfg(test)]
 mod tests;
 
-pub use command::{Certificates, MembersCommand, MembersOutcome, Newcomer, TokenRefusal};
+pub use command::{Certificates, JoiningMember, MembersCommand, MembersOutcome, TokenRefusal};
 
 /// A certificate that a member may show.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
@@ -99,9 +99,9 @@ pub struct TokenUse {
     pub id: NodeId,
 }
 
-/// What the list says to somebody who shows a certificate.
+/// The result of checking a certificate against the member list.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Judgement {
+pub enum CertificateStatus {
     /// The list is empty: whatever `node.toml` says.
     NoList,
     /// It is one of this member's.
@@ -189,12 +189,12 @@ impl Members {
     }
 
     /// Whether `node` may be who shows the certificate with that fingerprint.
-    pub fn judge(&self, node: NodeId, certificate: Fingerprint) -> Judgement {
+    pub fn judge(&self, node: NodeId, certificate: Fingerprint) -> CertificateStatus {
         match self.records.get(&node) {
-            None if self.is_empty() => Judgement::NoList,
-            None => Judgement::NotAMember,
-            Some(record) if record.shows(certificate) => Judgement::Known,
-            Some(_) => Judgement::OtherCertificate,
+            None if self.is_empty() => CertificateStatus::NoList,
+            None => CertificateStatus::NotAMember,
+            Some(record) if record.shows(certificate) => CertificateStatus::Known,
+            Some(_) => CertificateStatus::OtherCertificate,
         }
     }
 

@@ -1,4 +1,4 @@
-//! The durable group: what must survive everything (configuration, roles, port blocks).
+//! The control group's durable data: configuration, roles and port blocks.
 
 mod apply;
 mod candidate;
@@ -30,14 +30,14 @@ pub use drill::{DrillOutcome, DrillReport, DrillReports};
 pub use evicted::forgotten;
 pub use failover_impact::{Aftermath, Aftermaths, LostSessions};
 pub use forced_quorum::{Survival, SurvivalReason, Survivals};
-pub use hashed::Sealed;
+pub use hashed::Hashed;
 pub use history::History;
 pub use lineage::{ControlLineage, Standing};
 pub use maintenance::{Maintenance, Maintenances};
 pub use members::{
-    CertificateRecord, Certificates, Dismissal, DismissalCause, Judgement, MemberRecord,
-    MemberStanding, Members, MembersCommand, MembersOutcome, Newcomer, TokenRecord, TokenRefusal,
-    TokenUse,
+    CertificateRecord, CertificateStatus, Certificates, Dismissal, DismissalCause, JoiningMember,
+    MemberRecord, MemberStanding, Members, MembersCommand, MembersOutcome, TokenRecord,
+    TokenRefusal, TokenUse,
 };
 pub use remark::{Remark, Remarks, Trial};
 pub use role_change::{RoleChange, RoleChanges, TakeoverPhases};

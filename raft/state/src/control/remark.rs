@@ -1,11 +1,13 @@
-//! What is said about a commit beside its text: why it was made, and until when it is on trial.
+//! Commit metadata: the comment and the `commit confirmed` deadline.
 //!
 //! ```text
-//! Open ── an operator confirms, or commits again ──► it stays
-//!   └──── its time is over ──► Lapsed ──► a node commits the configuration before it
+//! Open ── an operator confirms or commits again ──► permanent
+//!   └──── deadline passes ──► Lapsed ──► a node commits the previous configuration
 //! ```
-//! A remark is agreed on before its commit and names it by revision, author and time. So no commit is ever without its
-//! trial, whoever dies in between, and the remark of a commit that was refused is about nothing.
+//!
+//! A remark is committed before its configuration and refers to it by revision, author and time. So
+//! a crash in between never leaves a commit without its deadline, and the remark of a rejected
+//! commit has no effect.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! Who took a role and who left it, as each node saw it itself: what an operator reads after the night.
+//! The history of role changes, as each node recorded them.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! What the control group has agreed on so far.
+//! The committed state of the control group.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,7 +12,7 @@ use super::convergence::Convergences;
 use super::drill::DrillReports;
 use super::failover_impact::Aftermaths;
 use super::forced_quorum::Survivals;
-use super::hashed::Sealed;
+use super::hashed::Hashed;
 use super::history::History;
 use super::maintenance::Maintenances;
 use super::members::Members;
@@ -79,9 +79,9 @@ impl Lineage {
 }
 
 /// Who was granted which blocks of ports, by external address.
-pub type PortBlocks = BTreeMap<IpAddr, Sealed<BTreeMap<u16, NodeId>>>;
+pub type PortBlocks = BTreeMap<IpAddr, Hashed<BTreeMap<u16, NodeId>>>;
 
-/// State of the control group.
+/// The committed state of the control group.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct ControlState {
     pub(super) history: History,
@@ -92,13 +92,13 @@ pub struct ControlState {
     pub(super) candidates: Candidates,
     pub(super) survivals: Survivals,
     pub(super) members: Members,
-    pub(super) role_changes: Sealed<RoleChanges>,
+    pub(super) role_changes: Hashed<RoleChanges>,
     pub(super) maintenances: Maintenances,
     pub(super) given_way: Survivals,
-    pub(super) drills: Sealed<DrillReports>,
-    pub(super) aftermaths: Sealed<Aftermaths>,
-    pub(super) convergences: Sealed<Convergences>,
-    pub(super) remarks: Sealed<Remarks>,
+    pub(super) drills: Hashed<DrillReports>,
+    pub(super) aftermaths: Hashed<Aftermaths>,
+    pub(super) convergences: Hashed<Convergences>,
+    pub(super) remarks: Hashed<Remarks>,
     // The fields from here on are extensions.
     #[serde(skip)]
     pub(super) cluster_version: ClusterVersion,

@@ -1,4 +1,4 @@
-//! The control group's state as version 1 wrote it: one configuration without its past.
+//! Decodes control snapshots of version 1: one configuration, no history.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use types::Name;
 
 use super::candidate::Candidates;
 use super::forced_quorum::Survivals;
-use super::hashed::Sealed;
+use super::hashed::Hashed;
 use super::history::History;
 use super::maintenance::Maintenances;
 use super::members::Members;
@@ -37,13 +37,13 @@ pub(super) fn decode(content: &[u8]) -> Result<ControlState, SnapshotError> {
         candidates: Candidates::default(),
         survivals: Survivals::default(),
         members: Members::default(),
-        role_changes: Sealed::default(),
+        role_changes: Hashed::default(),
         maintenances: Maintenances::default(),
         given_way: Survivals::default(),
-        drills: Sealed::default(),
-        aftermaths: Sealed::default(),
-        convergences: Sealed::default(),
-        remarks: Sealed::default(),
+        drills: Hashed::default(),
+        aftermaths: Hashed::default(),
+        convergences: Hashed::default(),
+        remarks: Hashed::default(),
         cluster_version: types::ClusterVersion::V13,
     })
 }

@@ -1,5 +1,5 @@
-//! The control group's state as version 2 wrote it: generations of the state group did not say which
-//! lineage of the control group decided them, and nobody knew who had been a member once.
+//! Decodes control snapshots of version 2, which lack removed members and the lineage of each state
+//! group generation.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use types::{Name, NodeId};
 
 use super::candidate::Candidates;
 use super::forced_quorum::Survivals;
-use super::hashed::Sealed;
+use super::hashed::Hashed;
 use super::history::History;
 use super::maintenance::Maintenances;
 use super::members::Members;
@@ -67,13 +67,13 @@ pub(super) fn decode(content: &[u8]) -> Result<ControlState, SnapshotError> {
         candidates: old.candidates,
         survivals: old.survivals,
         members: old.members,
-        role_changes: Sealed::default(),
+        role_changes: Hashed::default(),
         maintenances: Maintenances::default(),
         given_way: Survivals::default(),
-        drills: Sealed::default(),
-        aftermaths: Sealed::default(),
-        convergences: Sealed::default(),
-        remarks: Sealed::default(),
+        drills: Hashed::default(),
+        aftermaths: Hashed::default(),
+        convergences: Hashed::default(),
+        remarks: Hashed::default(),
         cluster_version: types::ClusterVersion::V13,
     })
 }

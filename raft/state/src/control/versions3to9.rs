@@ -1,4 +1,4 @@
-//! The control group's state as versions 3 to 9 wrote it: without the parts that came later.
+//! Decodes control snapshots of versions 3 to 9, which lack the later fields.
 
 use super::state::ControlState;
 use crate::snapshot::SnapshotError;

@@ -1,23 +1,26 @@
-//! Who gives way when two foundations of the control group meet.
+//! The state machine that decides which side steps down when two lineages meet.
 //!
 //! ```text
-//!            heard a higher generation ───────────────────────────────► Yield
-//!   Open ── heard an equal generation that stands higher ──► Closing
-//!     ▲                                                        │ nothing is under way any more
-//!     │◄────────── stands higher after all ────────────────────┤
+//!            peer has a higher generation ────────────────────────────► Yield
+//!   Open ── equal generation, peer has higher standing ────► Closing
+//!     ▲                                                        │ no proposals in flight
+//!     │◄────────── own standing is now higher ─────────────────┤
 //!     │                                                        ▼
-//!     └◄── refused: "you win" ──────────────────────────── Frozen ── accepted ──► Yield
+//!     └◄── peer rejects: this node wins ────────────────── Frozen ── accepted ──► Yield
 //! ```
-//! A node that believes to lose fixes its own figure first and asks then. The other one accepts only if
-//! it stands higher than that figure at this moment, and figures never fall: so what was accepted stays
-//! true whatever happens on the way, and of two nodes that ask each other exactly one is accepted.
-//! Nobody ever yields on a figure that may still grow, and nobody opens again on its own because an
-//! answer got lost: only the other node, a higher generation or an operator ends a freeze.
 //!
-//! Safety rests on the figures that this machine was told, and on nothing else: it holds even if the
-//! group behind it goes on for a moment. What the shell must promise is small. A figure is told only
-//! while the group leads, so that it never falls, not even over a restart; `ask` numbers are never used
-//! again; and after [`Action::Yield`] nothing answers in the old lineage's name.
+//! A node that expects to lose freezes its standing and then asks to yield. The peer accepts only
+//! if its own standing is higher. Standings never decrease, so an acceptance stays valid, and if
+//! both nodes ask, exactly one is accepted. A node never yields while its standing can grow, and a
+//! lost reply never unfreezes it: only the peer, a higher generation or an operator does.
+//!
+//! Safety depends only on the standings given to this machine, even if the group runs on briefly.
+//! The caller must:
+//!
+//! - report a standing only while it leads the group, so that it never decreases, even across
+//!   restarts;
+//! - never reuse an `ask` number;
+//! - never reply for the old lineage after [`Action::Yield`].
 
 mod messages;
 

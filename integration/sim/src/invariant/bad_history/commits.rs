@@ -1,4 +1,4 @@
-//! Commits that are lost, denied or told in an impossible order.
+//! Histories with lost, wrongly rejected or non-linearizable commits.
 
 use super::*;
 
@@ -22,12 +22,18 @@ fn a_denied_commit_that_runs_is_rejected() {
     let commit = request(1, A, 0, set(0, "mine"));
     let runs = state(&[set(0, "mine")]);
     let ran = applied(B, 3, &Content::Consensus, &runs);
-    for answer in [Told::Nothing, stale(7)] {
+    for answer in [RequestOutcome::Nothing, stale(7)] {
         let denied = told(&commit, &answer, 5);
         assert!(verdict("honest_answers", &[denied, ran]).is_err());
         assert!(verdict("honest_answers", &[ran, denied]).is_err());
     }
-    assert!(verdict("honest_answers", &[ran, told(&commit, &Told::Unknown, 5)]).is_ok());
+    assert!(
+        verdict(
+            "honest_answers",
+            &[ran, told(&commit, &RequestOutcome::Unknown, 5)]
+        )
+        .is_ok()
+    );
 }
 
 #[test]

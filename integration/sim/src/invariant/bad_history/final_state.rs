@@ -1,4 +1,4 @@
-//! What must not be so in the end, or on the way to a witness.
+//! Histories with an invalid final state, or with payload sent to a witness.
 
 use raft_state::{Batch, StateCommand};
 use types::{SessionChange, SessionId};

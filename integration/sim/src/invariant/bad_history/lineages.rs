@@ -1,4 +1,4 @@
-//! Lineages that forget, meet or go back.
+//! Histories in which lineages lose data, diverge or regress.
 
 use raft_state::{Survival, SurvivalReason};
 

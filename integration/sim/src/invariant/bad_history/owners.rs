@@ -1,4 +1,4 @@
-//! Ports, generations, epochs and roles that two have, or nobody.
+//! Histories in which a port block, generation, epoch or role has two owners or none.
 
 use raft_state::{Certificates, MemberRecord, MemberStanding, MembersCommand};
 
@@ -8,7 +8,7 @@ use super::*;
 fn a_block_of_two_nodes_and_a_claim_that_counts_twice_are_rejected() {
     let of = |node| request(1, node, 0, claim(node, 0));
     let (a, b) = (of(A), of(B));
-    let answer = Told::Outcome(ControlOutcome::PortBlocks {
+    let answer = RequestOutcome::Outcome(ControlOutcome::PortBlocks {
         address: "198.51.100.1".parse().unwrap(),
         blocks: vec![16],
     });
@@ -156,18 +156,18 @@ fn answers_about_a_role_that_nobody_ends_with_are_rejected() {
         living: Vec::new(),
     };
     let claim = |node, epoch| request(1, node, 0, take(node, epoch));
-    let taken = Told::Outcome(ControlOutcome::RoleTaken);
+    let taken = RequestOutcome::Outcome(ControlOutcome::RoleTaken);
     let refused = |node, epoch| {
-        Told::Outcome(ControlOutcome::RoleRefused {
+        RequestOutcome::Outcome(ControlOutcome::RoleRefused {
             current: raft_state::Role { node, epoch },
         })
     };
     let (late, right, newer) = (claim(A, first), claim(B, second), claim(A, third));
     let lost = refused(B, second);
-    let at_once = |request: &Request, answer: &Told| {
+    let at_once = |request: &Request, answer: &RequestOutcome| {
         verdict("one_owner", &[recorded, told(request, answer, 1)])
     };
-    let in_the_end = |request: &Request, answer: &Told| {
+    let in_the_end = |request: &Request, answer: &RequestOutcome| {
         let history = [recorded, told(request, answer, 1), Observation::Ended(&all)];
         verdict("one_owner", &history)
     };
@@ -178,7 +178,7 @@ fn answers_about_a_role_that_nobody_ends_with_are_rejected() {
     let wrong = [
         (&newer, &lost),
         (&late, &refused(A, second)),
-        (&late, &Told::Outcome(ControlOutcome::Nothing)),
+        (&late, &RequestOutcome::Outcome(ControlOutcome::Nothing)),
     ];
     for (request, answer) in wrong {
         assert!(at_once(request, answer).is_err(), "{answer:?}");

@@ -1,6 +1,7 @@
-//! The key with which the nodes of a pair sign their heartbeats, as a newcomer gets it.
+//! Provides the HA heartbeat key to a joining node.
 //!
-//! A newcomer brings another one, if this node is alone: whoever has the machine that was there before can speak for nobody.
+//! If this is the only node, the key is rotated first, so that the previous peer can no longer sign
+//! heartbeats.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! What the others' answers mean for a reign.
+//! Evaluates hello replies for competing lineages and store rollback.
 
 use proto::raft::HelloReply;
 use raft_state::yielding::Event;
@@ -6,14 +6,14 @@ use raft_state::{ControlLineage, Incarnation, Standing, SurvivalReason};
 use tokio::sync::oneshot;
 use types::{Name, NodeId};
 
-use super::{End, Reign, Work};
+use super::{End, LineageTask, Work};
 use crate::group::{ControlGroup, LogId, MemberId};
 use crate::network::speaks_of_control;
-use crate::peers::local::{Local, Past};
+use crate::peers::local::{Local, Outdated};
 use crate::plan::MemberKind;
-use crate::recovery::lineage::Order;
+use crate::recovery::lineage::ForceQuorum;
 
-impl<'a> Reign<'a> {
+impl<'a> LineageTask<'a> {
     pub(super) fn heard(&mut self, answers: &[HelloReply], work: &Work<'a>) -> Option<End> {
         // A group that has stopped for good is no rival; one that has only paused says so again.
         let stopped = |answer: &HelloReply| !speaks_of_control(answer) && answer.control_formed;
@@ -89,8 +89,8 @@ impl<'a> Reign<'a> {
     ///
     /// That holds for whoever was there: it has met the old member in this reign. After a restart this disk may be an
     /// older one, and a person has to say that it is not.
-    fn outlasts(&self, member: MemberId, answer: &HelloReply) -> Option<Order> {
-        self.met.contains(&member).then(|| Order {
+    fn outlasts(&self, member: MemberId, answer: &HelloReply) -> Option<ForceQuorum> {
+        self.met.contains(&member).then(|| ForceQuorum {
             reason: SurvivalReason::Evidence,
             by: format!("{}, which restarted with an empty store", answer.name),
             // Nobody waits for it.
@@ -168,11 +168,11 @@ impl<'a> Reign<'a> {
 
     /// What is of the past here, by the word of another node. A witness's does not count: it could give nothing
     /// back, and an operator may have to go on with what is here.
-    fn past(&self, answer: &HelloReply) -> Option<Past> {
+    fn past(&self, answer: &HelloReply) -> Option<Outdated> {
         let local = &self.keeper.control.local;
         let in_force = Incarnation(answer.life_in_force);
         if in_force > local.incarnation {
-            return Some(Past::Life);
+            return Some(Outdated::Life);
         }
         let same_lineage = formed_in(answer) == Some(self.lineage);
         let has_successor = Incarnation(answer.control_life) > self.running.id.incarnation;
@@ -183,13 +183,13 @@ impl<'a> Reign<'a> {
         let is_before = self.lineage.founder == local.me.id && in_force < self.lineage.life;
         let forgot = may_vote_twice && local.has_not_seen(in_force) && !is_before;
         let is_older = !self.has_begun() && (has_successor || forgot);
-        (same_lineage && is_older).then_some(Past::Store)
+        (same_lineage && is_older).then_some(Outdated::Store)
     }
 
     /// Whoever agrees with itself alone has made every change of the members itself. Somebody who knows of a later
     /// one was there when this member's vote was no longer enough, and the store here is of before. A witness's
     /// word will do: what is here is kept aside, and an operator can go on with it.
-    fn lacks_members(&self, answer: &HelloReply) -> Option<Past> {
+    fn lacks_members(&self, answer: &HelloReply) -> Option<Outdated> {
         #[cfg(feature = "mutants")]
         if crate::mutants::is(crate::mutants::Mutant::OlderDiskBelieved) {
             return None;
@@ -200,7 +200,7 @@ impl<'a> Reign<'a> {
         }
         let newest = self.running.newest_membership();
         let newest = newest.log_id().as_ref().map(LogId::<ControlGroup>::index);
-        (answer.control_membership > newest).then_some(Past::Store)
+        (answer.control_membership > newest).then_some(Outdated::Store)
     }
 
     /// A node that can come to no agreement in its lineage any more, because those it needs for it are in another

@@ -1,4 +1,4 @@
-//! A store that changes its lineage: what it holds then, and what a crash leaves.
+//! Tests the store's content after a lineage change, including an interrupted one.
 
 use openraft::entry::RaftEntry;
 use openraft::vote::RaftLeaderIdExt;

@@ -1,4 +1,4 @@
-//! What a log keeps behind its beginning, and for how long.
+//! Tests the retention of purged configuration entries.
 
 use super::*;
 use crate::store::log::{LogStore, Recovered};

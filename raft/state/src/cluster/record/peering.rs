@@ -1,4 +1,4 @@
-//! The end of a record whose session goes by a peer.
+//! The record suffix of a session that is routed through an SVR peer.
 //!
 //! ```text
 //!  flags  uuid  second and moves  protocol  opener  service  [own  peer's  [translated]]  name

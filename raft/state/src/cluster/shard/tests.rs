@@ -1,4 +1,4 @@
-//! A shard against a plain map, and what its leaves look like meanwhile.
+//! Compares a shard with a plain map and checks the leaf invariants.
 
 use std::collections::BTreeMap;
 

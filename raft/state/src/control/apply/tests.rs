@@ -1,4 +1,4 @@
-//! Every command, and what it refuses.
+//! Tests each control command and its rejections.
 
 mod configuration;
 mod generations;

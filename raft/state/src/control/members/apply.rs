@@ -1,10 +1,10 @@
-//! One command about members after the other, the same on every node.
+//! Applies membership commands deterministically.
 
 use types::{Fingerprint, MAX_MEMBER_ADDRESSES, MemberKind, Name, NodeId};
 
 use super::{
-    Certificates, Dismissal, DismissalCause, MemberRecord, MemberStanding, Members, MembersCommand,
-    MembersOutcome, Newcomer, TokenRecord, TokenRefusal, TokenUse,
+    Certificates, Dismissal, DismissalCause, JoiningMember, MemberRecord, MemberStanding, Members,
+    MembersCommand, MembersOutcome, TokenRecord, TokenRefusal, TokenUse,
 };
 
 /// A newcomer has asked both nodes within so many seconds. More is the difference of their clocks.
@@ -155,7 +155,7 @@ impl Members {
     fn redeem(
         &mut self,
         hash: Fingerprint,
-        newcomer: &Newcomer,
+        newcomer: &JoiningMember,
         now: u64,
     ) -> Result<(NodeId, MemberKind, Certificates), TokenRefusal> {
         let token = self.tokens.get(&hash).ok_or(TokenRefusal::Unknown)?;
@@ -204,7 +204,7 @@ impl Members {
     pub fn would_take(
         &self,
         hash: Fingerprint,
-        newcomer: &Newcomer,
+        newcomer: &JoiningMember,
         now: u64,
     ) -> Result<NodeId, TokenRefusal> {
         let (id, _kind, _certificates) = self.clone().redeem(hash, newcomer, now)?;
@@ -213,7 +213,7 @@ impl Members {
     }
 
     /// The number of the member whose place `newcomer` takes.
-    fn may_replace(&self, id: NodeId, newcomer: &Newcomer) -> Result<NodeId, TokenRefusal> {
+    fn may_replace(&self, id: NodeId, newcomer: &JoiningMember) -> Result<NodeId, TokenRefusal> {
         let gone = || TokenRefusal::NobodyToReplace {
             name: newcomer.name.clone(),
         };
@@ -229,7 +229,7 @@ impl Members {
     }
 
     /// The number of a member that was not there before.
-    fn may_join(&self, kind: MemberKind, newcomer: &Newcomer) -> Result<NodeId, TokenRefusal> {
+    fn may_join(&self, kind: MemberKind, newcomer: &JoiningMember) -> Result<NodeId, TokenRefusal> {
         let invited = self.tokens.values().filter_map(|token| {
             let used = token.used.as_ref()?;
             let is_member = self.records.contains_key(&used.id);
@@ -262,7 +262,7 @@ impl Members {
 
     fn check_addresses(
         &self,
-        newcomer: &Newcomer,
+        newcomer: &JoiningMember,
         except: Option<NodeId>,
     ) -> Result<(), TokenRefusal> {
         let count = newcomer.addresses.len();

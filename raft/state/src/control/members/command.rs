@@ -1,4 +1,4 @@
-//! What may be asked about members, and what may be answered.
+//! Membership commands and their outcomes.
 
 use core::fmt;
 use std::net::SocketAddr;
@@ -29,7 +29,7 @@ pub enum MembersCommand {
         /// Of the secret.
         hash: Fingerprint,
         /// Who came.
-        newcomer: Newcomer,
+        newcomer: JoiningMember,
         /// Now.
         now_unix_s: u64,
     },
@@ -74,9 +74,9 @@ pub enum MembersCommand {
     },
 }
 
-/// Who comes with a token.
+/// The machine that redeems a token.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Newcomer {
+pub struct JoiningMember {
     /// Its name.
     pub name: Name,
     /// Of its public key.
@@ -117,7 +117,9 @@ impl fmt::Display for MembersCommand {
             Self::Retire { id } => write!(f, "retire member {id}"),
             Self::RemoveMember { id } => write!(f, "remove member {id}"),
             Self::Dismiss { id, by, .. } => write!(f, "replace member {id} with {by}"),
-            Self::BeginList { records } => write!(f, "initialize a list of {} members", records.len()),
+            Self::BeginList { records } => {
+                write!(f, "initialize a list of {} members", records.len())
+            }
             Self::RevokeTokens { hashes } => write!(f, "revoke {} tokens", hashes.len()),
         }
     }

@@ -1,4 +1,4 @@
-//! Invitations are good once, and certificates as long as the list says so.
+//! Tests that tokens are single-use and certificates are valid only while listed.
 
 use proptest::prelude::*;
 
@@ -56,15 +56,15 @@ fn add(token: u8, kind: MemberKind, replaces: Option<&str>) -> MembersCommand {
     }
 }
 
-fn newcomer(name: &str, key: u8) -> Newcomer {
-    Newcomer {
+fn newcomer(name: &str, key: u8) -> JoiningMember {
+    JoiningMember {
         name: Name::from(name),
         key: print(key),
         addresses: vec![address(key)],
     }
 }
 
-fn redeem(token: u8, newcomer: Newcomer, now_unix_s: u64) -> MembersCommand {
+fn redeem(token: u8, newcomer: JoiningMember, now_unix_s: u64) -> MembersCommand {
     MembersCommand::RedeemToken {
         hash: print(token),
         newcomer,
@@ -228,10 +228,13 @@ fn who_replaces_a_member_takes_its_number_and_name_and_ends_its_certificates() {
             certificates: Certificates::Replace
         }
     );
-    assert_eq!(members.judge(B, print(2)), Judgement::Known);
+    assert_eq!(members.judge(B, print(2)), CertificateStatus::Known);
     members.apply(&set(record(B, "b", 9), Certificates::Replace));
-    assert_eq!(members.judge(B, print(2)), Judgement::OtherCertificate);
-    assert_eq!(members.judge(B, print(9)), Judgement::Known);
+    assert_eq!(
+        members.judge(B, print(2)),
+        CertificateStatus::OtherCertificate
+    );
+    assert_eq!(members.judge(B, print(9)), CertificateStatus::Known);
 }
 
 #[test]
@@ -247,12 +250,12 @@ fn two_members_never_have_one_name() {
 #[test]
 fn without_a_list_nobody_is_judged_and_without_certificates_the_name_will_do() {
     let mut members = Members::default();
-    assert_eq!(members.judge(A, print(1)), Judgement::NoList);
+    assert_eq!(members.judge(A, print(1)), CertificateStatus::NoList);
     let mut by_hand = record(B, "b", 0);
     by_hand.certificates.clear();
     members.apply(&set(by_hand, Certificates::Add));
-    assert_eq!(members.judge(B, print(77)), Judgement::Known);
-    assert_eq!(members.judge(A, print(1)), Judgement::NotAMember);
+    assert_eq!(members.judge(B, print(77)), CertificateStatus::Known);
+    assert_eq!(members.judge(A, print(1)), CertificateStatus::NotAMember);
     assert_eq!(members.owner_of(print(77)), None);
 }
 
@@ -274,7 +277,10 @@ fn a_witness_knows_whom_to_hear_but_not_who_is_invited() {
     }
     assert_eq!(witness, node.stripped());
     assert_eq!(witness.members().tokens().count(), 0);
-    assert_eq!(witness.members().judge(B, print(2)), Judgement::Known);
+    assert_eq!(
+        witness.members().judge(B, print(2)),
+        CertificateStatus::Known
+    );
 }
 
 fn commands() -> impl Strategy<Value = MembersCommand> {

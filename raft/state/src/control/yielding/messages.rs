@@ -1,4 +1,4 @@
-//! What the machine is told and asked, and what it says.
+//! The messages, events and actions of the step-down state machine.
 
 use serde::{Deserialize, Serialize};
 

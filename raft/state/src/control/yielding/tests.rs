@@ -1,4 +1,4 @@
-//! Each rule of who gives way, and what does not count.
+//! Tests each step-down rule and the events that are ignored.
 
 use types::NodeId;
 

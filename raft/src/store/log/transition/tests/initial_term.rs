@@ -1,4 +1,4 @@
-//! In which term a member may lead when a life of it begins.
+//! Tests the term in which a new incarnation may lead.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Commits, their history, and candidates that are kept for somebody to choose.
+//! Tests commits, the configuration history and candidates.
 
 use super::*;
 

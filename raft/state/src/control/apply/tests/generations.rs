@@ -1,4 +1,4 @@
-//! Foundations of both groups, and what a witness and a snapshot know of them.
+//! Tests the generations of both groups, also on a witness and in snapshots.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Roles and ports: who may have them.
+//! Tests the ownership of roles and port blocks.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! By which certificates a member is known.
+//! Tests which certificates identify a member.
 
 use super::*;
 
@@ -7,7 +7,10 @@ fn a_renewed_certificate_is_known_beside_the_old_one_until_that_expires() {
     let mut members = inviting();
     members.apply(&set(record(A, "a", 2), Certificates::Add));
     for certificate in [1, 2] {
-        assert_eq!(members.judge(A, print(certificate)), Judgement::Known);
+        assert_eq!(
+            members.judge(A, print(certificate)),
+            CertificateStatus::Known
+        );
     }
     let later = MembersCommand::SetMember {
         record: record(A, "a", 3),
@@ -15,8 +18,11 @@ fn a_renewed_certificate_is_known_beside_the_old_one_until_that_expires() {
         now_unix_s: 10_000,
     };
     members.apply(&later);
-    assert_eq!(members.judge(A, print(1)), Judgement::OtherCertificate);
-    assert_eq!(members.judge(A, print(3)), Judgement::Known);
+    assert_eq!(
+        members.judge(A, print(1)),
+        CertificateStatus::OtherCertificate
+    );
+    assert_eq!(members.judge(A, print(3)), CertificateStatus::Known);
     // The same proposal a second time changes nothing.
     let before = members.clone();
     members.apply(&later);
@@ -30,8 +36,11 @@ fn a_member_shows_its_newest_certificates_alone() {
         members.apply(&set(record(A, "a", certificate), Certificates::Add));
     }
     assert_eq!(members.get(A).unwrap().certificates.len(), 4);
-    assert_eq!(members.judge(A, print(5)), Judgement::OtherCertificate);
-    assert_eq!(members.judge(A, print(6)), Judgement::Known);
+    assert_eq!(
+        members.judge(A, print(5)),
+        CertificateStatus::OtherCertificate
+    );
+    assert_eq!(members.judge(A, print(6)), CertificateStatus::Known);
     assert_eq!(members.owner_of(print(6)).unwrap().id, A);
 }
 
@@ -44,7 +53,7 @@ fn who_leaves_does_not_stay_by_renewing_and_is_nobody_once_removed() {
     let leaving = members.get(B).unwrap();
     assert_eq!(leaving.standing, MemberStanding::Leaving);
     members.apply(&MembersCommand::RemoveMember { id: B });
-    assert_eq!(members.judge(B, print(3)), Judgement::NotAMember);
+    assert_eq!(members.judge(B, print(3)), CertificateStatus::NotAMember);
     assert_eq!(members.owner_of(print(3)), None);
     for command in [
         MembersCommand::RemoveMember { id: B },
@@ -85,8 +94,8 @@ fn the_certificate_in_use_stays_however_often_another_one_is_asked_for() {
         renewed.certificates.extend(&in_use);
         members.apply(&set(renewed, Certificates::Add));
     }
-    assert_eq!(members.judge(A, print(1)), Judgement::Known);
-    assert_eq!(members.judge(A, print(9)), Judgement::Known);
+    assert_eq!(members.judge(A, print(1)), CertificateStatus::Known);
+    assert_eq!(members.judge(A, print(9)), CertificateStatus::Known);
 }
 
 /// It was agreed on where the others were not, and that lineage lost.
@@ -95,11 +104,17 @@ fn a_certificate_that_the_list_does_not_name_can_be_renewed() {
     let mut members = inviting();
     let mut renewed = record(A, "a", 7);
     renewed.certificates.extend(record(A, "a", 3).certificates);
-    assert_eq!(members.judge(A, print(3)), Judgement::OtherCertificate);
+    assert_eq!(
+        members.judge(A, print(3)),
+        CertificateStatus::OtherCertificate
+    );
     let outcome = members.apply(&set(renewed, Certificates::Add));
     assert_eq!(outcome, MembersOutcome::MemberSet);
     for certificate in [1, 3, 7] {
-        assert_eq!(members.judge(A, print(certificate)), Judgement::Known);
+        assert_eq!(
+            members.judge(A, print(certificate)),
+            CertificateStatus::Known
+        );
     }
 }
 
@@ -114,8 +129,11 @@ fn a_renewal_that_a_removal_or_another_machine_has_overtaken_is_refused() {
     replaced.apply(&set(record(B, "b", 7), Certificates::Replace));
     let outcome = replaced.apply(&set(renewed.clone(), Certificates::Add));
     assert_eq!(outcome, MembersOutcome::NotAMember);
-    assert_eq!(replaced.judge(B, print(7)), Judgement::Known);
-    assert_eq!(replaced.judge(B, print(3)), Judgement::OtherCertificate);
+    assert_eq!(replaced.judge(B, print(7)), CertificateStatus::Known);
+    assert_eq!(
+        replaced.judge(B, print(3)),
+        CertificateStatus::OtherCertificate
+    );
 
     let by = "root".to_owned();
     members.apply(&MembersCommand::Dismiss {

@@ -1,4 +1,4 @@
-//! Who is a member no more, and how it hears of it.
+//! Tests member removal and how it is reported to the member.
 
 use super::*;
 

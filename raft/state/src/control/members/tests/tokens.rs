@@ -1,4 +1,4 @@
-//! Tokens that are revoked or too many, and what newcomers were given with them.
+//! Tests token revocation, limits and redemption records.
 
 use super::*;
 
@@ -22,7 +22,7 @@ fn a_newcomer_keeps_the_certificate_that_it_was_given_last() {
         members.apply(&replacement(8, 12)),
         MembersOutcome::NotAMember
     );
-    assert_eq!(members.judge(B, print(9)), Judgement::Known);
+    assert_eq!(members.judge(B, print(9)), CertificateStatus::Known);
     assert_eq!(members.dismissal(B, print(9)), None);
 }
 
