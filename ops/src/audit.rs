@@ -1,7 +1,7 @@
-//! Who has asked, and what of it goes on record.
+//! Caller identity and audit details of a request.
 //!
-//! The gate puts the caller and a [`Trail`] beside each call. A handler that changes something says what it was told to;
-//! the gate adds what came of it.
+//! The dispatcher attaches the caller and an [`AuditDetails`] to each request. A mutating handler records the
+//! parameters; the dispatcher adds the outcome.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use serde::Serialize;
 use tonic::{Request, Status};
 use types::access::Caller;
 
-/// What a handler has to say about its call.
+/// A handler's description of its request, for the audit log.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Trail(Arc<Mutex<Option<String>>>);
 
@@ -32,7 +32,7 @@ impl Trail {
 /// Whom the gate has let pass.
 pub(crate) fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {
     let caller = request.extensions().get().cloned();
-    caller.ok_or_else(|| Status::internal("the call has not come by the gate"))
+    caller.ok_or_else(|| Status::internal("the request has no authenticated caller"))
 }
 
 /// Puts an order without secrets on record, and gives the name in which it is followed.

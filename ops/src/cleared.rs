@@ -1,4 +1,5 @@
-//! Counters are cleared for one operator: the counters themselves go on, and that operator is told the difference.
+//! Per-operator baselines for cleared counters. The counters keep running, and the operator sees the
+//! difference.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use types::stat::{Family, Kind};
 /// Operators whose marks are kept; who cleared longest ago sees the whole counters again.
 const OPERATORS: usize = 64;
 
-/// The marks of all operators, for as long as the node runs, like the counters. Clones are the same.
+/// The baselines of all operators. Like the counters, they last until the node restarts. Clones share state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Cleared(Arc<Mutex<VecDeque<Marks>>>);
 

@@ -1,7 +1,7 @@
-//! The door of the operators' socket: so many connections at once, and none waits behind idle ones.
+//! Limits concurrent connections to the Unix socket.
 //!
-//! Each costs a descriptor, which the data plane and the other members need more. One too many is closed at
-//! once, so that its client can say so, and one that says nothing soon.
+//! Each connection uses a file descriptor that the data plane or the cluster may need. Excess connections are
+//! closed at once, so that the client can report it instead of waiting. Silent connections time out.
 
 use std::io;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ async fn next(listener: &UnixListener, places: &Arc<Semaphore>, refused: &mut u6
         let why = match listener.accept().await {
             Ok((stream, _)) => match Arc::clone(places).try_acquire_owned() {
                 Ok(place) => return Guest::new(stream, place),
-                Err(_) => "there are as many as may be".to_owned(),
+                Err(_) => "connection limit reached".to_owned(),
             },
             Err(error) => {
                 tokio::time::sleep(REST).await;
@@ -46,13 +46,13 @@ async fn next(listener: &UnixListener, places: &Arc<Semaphore>, refused: &mut u6
             tracing::warn!(
                 refused,
                 why,
-                "connections to the operators' socket are refused"
+                "refusing connections to the API socket"
             );
         }
     }
 }
 
-/// A connection that was let in; dropped, its place is free.
+/// An accepted connection. Dropping it frees its slot.
 pub(crate) type Guest = proto::Guest<UnixStream, OwnedSemaphorePermit>;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! A request for a drill, as an order that makes sense.
+//! Validates failover drill requests.
 
 use proto::ops::DrillRequest;
 
@@ -10,8 +10,8 @@ pub(crate) fn order(request: DrillRequest) -> Result<Drill, &'static str> {
         (false, false, None) => DrillKind::Switchover,
         (true, false, None) => DrillKind::NodeFailure,
         (false, true, interface) => DrillKind::LinkFailure(interface),
-        (true, true, _) => return Err("a drill is of a node or of a link, not of both"),
-        (_, false, Some(_)) => return Err("only a drill of the kind 'link' names an interface"),
+        (true, true, _) => return Err("a drill simulates a node failure or a link failure, not both"),
+        (_, false, Some(_)) => return Err("only a drill of kind 'link' takes an interface"),
     };
     let limit = request
         .loss_limit_percent
@@ -20,7 +20,7 @@ pub(crate) fn order(request: DrillRequest) -> Result<Drill, &'static str> {
     Ok(Drill {
         kind,
         group: request.group,
-        loss_limit_percent: limit.ok_or("the limit of a drill's loss is 1 to 100 percent")?,
+        loss_limit_percent: limit.ok_or("the drill loss limit must be 1 to 100 percent")?,
     })
 }
 

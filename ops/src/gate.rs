@@ -1,4 +1,4 @@
-//! What every call passes before any of it is read: who calls, whether they may, which node answers, what goes on record.
+//! Authenticates, authorizes and routes each call before its body is decoded, and writes the audit record.
 
 use proto::badge::Badge;
 use tonic::body::Body;
@@ -15,7 +15,7 @@ use crate::place::Place;
 use crate::ports::Unanswered;
 use crate::{refusal, relay, server};
 
-/// What a call takes beside being let in.
+/// The capabilities that an authenticated caller needs for a call.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Need {
     Nothing,
@@ -44,7 +44,7 @@ impl Need {
         match self {
             Self::Nothing => "no capability",
             Self::One(capability) => capability.as_str(),
-            Self::Everything => "all capabilities, without resources",
+            Self::Everything => "all capabilities, without resource restrictions",
         }
     }
 
@@ -55,7 +55,7 @@ impl Need {
             Self::Everything => caller.is_administrator(),
         };
         is_met.then_some(()).ok_or_else(|| Unanswered::Denied {
-            reason: format!("{caller} may not do that: it takes {}", self.as_str()),
+            reason: format!("{caller} is not authorized: this request requires {}", self.as_str()),
         })
     }
 }
@@ -71,7 +71,7 @@ async fn admit(place: &Place, request: Request<Body>) -> Result<Response<Body>, 
     let connection = request.extensions().get::<UdsConnectInfo>();
     let account = connection.and_then(|connection| connection.peer_cred);
     let uid = account
-        .ok_or_else(|| Status::permission_denied("the kernel does not say who calls"))?
+        .ok_or_else(|| Status::permission_denied("cannot read the peer credentials of the socket"))?
         .uid();
     let node = place.node()?;
     let Some(port) = node.management_port() else {
@@ -145,7 +145,7 @@ pub(crate) async fn serve(
         method: method(&request),
         trail: Trail::default(),
         is_denied: false,
-        failure: Some("the caller has not waited for the outcome".to_owned()),
+        failure: Some("the caller disconnected before the request completed".to_owned()),
     };
     request.extensions_mut().insert(caller);
     request.extensions_mut().insert(record.trail.clone());
@@ -172,7 +172,7 @@ fn method(request: &Request<Body>) -> String {
         .to_owned()
 }
 
-/// Written when it is dropped: an order whose caller has hung up may be followed all the same.
+/// An audit record, written on drop because a request may take effect after its caller disconnects.
 struct Record<'a> {
     port: Option<&'a dyn ManagementPort>,
     by: String,

@@ -1,12 +1,12 @@
-//! People and programs looking in: the operators' API of one node, over a Unix socket and over HTTPS.
+//! A node's management API, served over a Unix socket and HTTPS.
 //!
 //! ```text
-//! tandem show … ──gRPC── tandem.sock ──► gate ──► server ──► ports::Node (filled by `node`)
-//! browsers, programs ──HTTPS── web ───► └─► relay ──► the other node's gate
+//! CLI ─────────────────gRPC──► unix ─┬─► rpc ─┬─► backend (implemented by `node`)
+//! browsers, programs ──HTTPS─► web ──┘        └─► the peer node
 //! ```
 //!
-//! This crate owns the socket and its connections. It knows nothing itself: every answer comes
-//! through the port [`ports::Node`], and [`view`] turns what other crates keep into replies.
+//! This crate owns the listeners and their connections, but no router state. All data comes through
+//! [`ports::Node`], and [`view`] converts other crates' records into replies.
 
 mod audit;
 mod cleared;

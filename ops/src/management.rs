@@ -1,4 +1,4 @@
-//! The past and the troubles of the cluster: the third service on the same socket.
+//! The `Management` gRPC service: configuration history, alarms, events and metric history.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ use crate::stats::Selection;
 /// Most points of one series in a reply: more than a screen has columns.
 const POINTS: u32 = 2_000;
 
-/// What a node keeps for its operators, and how it tells them apart; the node fills it.
+/// Authentication, auditing, alarms and history, as implemented by the node.
 pub trait ManagementPort: Send + Sync {
     /// Who the account `uid` is that shows `credentials`. A refusal goes into the audit trail.
     fn admit(&self, uid: u32, credentials: Credentials) -> Answer<'_, Caller>;
@@ -71,7 +71,7 @@ pub trait ManagementPort: Send + Sync {
     fn reports(&self) -> Vec<Report>;
 }
 
-/// Which events are wanted.
+/// Selects events from the event log.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct EventFilter {
     /// Only those about this.
@@ -84,7 +84,7 @@ pub struct EventFilter {
     pub with_audit: bool,
 }
 
-/// Which history is wanted.
+/// A query for metric history.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct HistoryQuery {
     /// Of which series.

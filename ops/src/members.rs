@@ -1,4 +1,4 @@
-//! Operators and the cluster's members: the second service on the same socket.
+//! The `Members` gRPC service: join tokens, member removal, certificates and upgrades.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use crate::refusal;
 /// Longest that a change of members may take: several agreements, one after the other.
 const PATIENCE: Duration = Duration::from_secs(25);
 
-/// What operators may do about members; the node fills it.
+/// Cluster membership operations, as implemented by the node.
 pub trait MembersPort: Send + Sync {
     /// A token for one more machine of that kind.
     fn invite(&self, kind: String, life: Duration) -> Answer<'_, InvitationReply>;
@@ -42,7 +42,7 @@ pub trait MembersPort: Send + Sync {
     fn finalize_upgrade(&self) -> Answer<'_, UpgradeReply>;
 }
 
-/// Who is to be let go.
+/// The member to remove or replace.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Removal {
     /// Its name.
@@ -51,7 +51,7 @@ pub struct Removal {
     pub force: bool,
 }
 
-/// The service.
+/// Implements the `Members` service.
 pub(crate) struct MembersApi {
     pub(crate) place: Place,
 }
@@ -61,7 +61,7 @@ impl MembersApi {
         self.place
             .node()?
             .members_port()
-            .ok_or_else(|| Status::unimplemented("this process knows nothing of members"))
+            .ok_or_else(|| Status::unimplemented("this process does not provide the membership service"))
     }
 
     async fn answer<T: Stamped>(&self, asked: Answer<'_, T>) -> Result<Response<T>, Status> {
@@ -170,7 +170,7 @@ fn life(seconds: u64) -> Result<Duration, Status> {
     let life = Duration::from_secs(seconds);
     if life.is_zero() || life > MAX_TOKEN_LIFE {
         return Err(refusal::invalid(&format!(
-            "a token is good for 1 to {} seconds, not {seconds}",
+            "the token TTL must be 1 to {} seconds, not {seconds}",
             MAX_TOKEN_LIFE.as_secs()
         )));
     }

@@ -1,4 +1,5 @@
-//! The place behind the socket: a node opens it when it starts, and stands there when it has a configuration.
+//! Holds the API's backend. The socket opens at startup, and the node fills the slot once it has a
+//! configuration.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -9,7 +10,8 @@ use crate::cleared::Cleared;
 use crate::management::ManagementPort;
 use crate::ports::Node;
 
-/// Where operators are answered. Whoever asks while nobody stands there hears what the node waits for.
+/// The slot for the node that answers API calls. While it is empty, calls fail with the reason that startup
+/// is waiting.
 #[derive(Clone)]
 pub struct Place {
     node: Arc<OnceLock<Arc<dyn Node>>>,
@@ -49,7 +51,7 @@ impl Place {
 
     pub(crate) fn management(&self) -> Result<&dyn ManagementPort, Status> {
         let port = self.node()?.management_port();
-        port.ok_or_else(|| Status::unimplemented("this process keeps no past"))
+        port.ok_or_else(|| Status::unimplemented("this process does not provide the management service"))
     }
 }
 

@@ -1,4 +1,5 @@
-//! What the API asks of a node. The `node` crate implements it with its channels to the actors.
+//! The [`Node`] trait with its request and error types. The `node` crate implements it over channels to its
+//! actors.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -19,10 +20,10 @@ use crate::management::ManagementPort;
 use crate::members::MembersPort;
 use crate::view::{FibFilter, RibFilter, SessionFilter};
 
-/// A reply that is being put together. Boxed, so that [`Node`] can be a `dyn` port.
+/// A pending reply. Boxed, so that [`Node`] is dyn compatible.
 pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, Unanswered>> + Send + 'a>>;
 
-/// What stands at the top of every reply.
+/// The fields common to all replies.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Header {
     /// The node's name.
@@ -43,11 +44,10 @@ impl Header {
     }
 }
 
-/// A running node as its operators see it.
+/// The queries and operations of a running node.
 ///
 /// Replies may leave `node`, `router` and `unix_ms` at their defaults: the server fills them in from
-/// [`Node::header`]. An answer that takes longer than the server's patience is dropped, so the
-/// futures must be cancel safe.
+/// [`Node::header`]. The server drops a future that times out, so the futures must be cancel safe.
 pub trait Node: Send + Sync + 'static {
     /// Who answers, and when.
     fn header(&self) -> Header;
@@ -118,7 +118,7 @@ pub trait Node: Send + Sync + 'static {
     }
 }
 
-/// A configuration that an operator wants to run.
+/// A request to commit a configuration.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Commit {
     /// The whole tree in the operators' grammar; nobody has checked it yet.
@@ -141,7 +141,7 @@ pub struct Commit {
     pub resources: Option<Vec<String>>,
 }
 
-/// How the role is to be given to the other node.
+/// A request to move the active role to the peer.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct SwitchOver {
     /// Of this redundancy group; `None` for all that the node is active for.
@@ -152,7 +152,7 @@ pub struct SwitchOver {
     pub force: bool,
 }
 
-/// Work on a node.
+/// A request to enter or leave maintenance mode.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Maintain {
     /// It begins.
@@ -168,7 +168,7 @@ pub enum Maintain {
     End,
 }
 
-/// What is to be tried.
+/// A request for a failover drill.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Drill {
     /// How.
@@ -184,7 +184,7 @@ impl Drill {
     pub const LOSS_LIMIT_PERCENT: u8 = 50;
 }
 
-/// How the other node comes by the role in a drill.
+/// The event that a drill simulates.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum DrillKind {
     /// It is given.
@@ -195,7 +195,7 @@ pub enum DrillKind {
     LinkFailure(Option<String>),
 }
 
-/// How an operator ends the lack of a quorum.
+/// How an operator recovers from a lost quorum.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum GoOn {
     /// If the other node is not heard anywhere.
@@ -206,7 +206,7 @@ pub enum GoOn {
     Thaw,
 }
 
-/// Why the node could not answer a question.
+/// Why the node failed or refused a request.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum Unanswered {
     /// The actor that knows has ended or was never started.

@@ -1,6 +1,7 @@
-//! How a refusal is told: a code for programs, and a text for people that gets there and does nothing to their terminals.
+//! Converts errors to gRPC statuses.
 //!
-//! Much of what is refused is repeated in the reason, so that the text is as long and as strange as the question was.
+//! Messages often echo client input, so they are truncated to a deliverable length and made safe to print on
+//! a terminal.
 
 use std::fmt::Display;
 

@@ -1,4 +1,4 @@
-//! A call for the other node: it goes there as the bytes that it is, with who the caller was found to be.
+//! Relays a call to the peer as undecoded bytes, together with the authenticated caller.
 
 use http_body_util::{BodyExt as _, Full, Limited};
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ use crate::{gate, refusal};
 /// Largest reply that is carried back: members' messages may be twice that.
 pub(crate) const LARGEST_REPLY: usize = 32 << 20;
 
-/// A call on its way between nodes.
+/// A call relayed between nodes.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Relayed {
     caller: Caller,
@@ -24,7 +24,7 @@ pub struct Relayed {
     body: Vec<u8>,
 }
 
-/// Its body, or the code and the message of its status.
+/// The reply body, or a gRPC status code and message.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct RelayedReply(Result<Vec<u8>, (i32, String)>);
 
@@ -72,6 +72,6 @@ pub(crate) async fn pass_on(
 pub(crate) async fn whole(body: Body, most: usize) -> Result<Vec<u8>, Status> {
     let collected = Limited::new(body, most).collect().await;
     let collected = collected
-        .map_err(|error| Status::out_of_range(format!("it cannot be passed on: {error}")))?;
+        .map_err(|error| Status::out_of_range(format!("cannot relay the message: {error}")))?;
     Ok(collected.to_bytes().into())
 }

@@ -1,4 +1,4 @@
-//! The API server: a thin layer from gRPC calls to the port, with a deadline and a header on each.
+//! The `Operator` gRPC service. Passes each call to the backend with a timeout and adds the reply header.
 
 use std::convert::Infallible;
 use std::path::Path;
@@ -88,7 +88,7 @@ pub async fn serve(
         tokio::select! {
             end = serving => {
                 if let Err(error) = end {
-                    tracing::error!(%error, "the operators' API ended");
+                    tracing::error!(%error, "API server failed");
                 }
             }
             () = late => {}
@@ -140,7 +140,7 @@ impl Api {
         asked: Answer<'_, T>,
     ) -> Reply<T> {
         let late = |_| Unanswered::OutcomeUnknown {
-            reason: format!("the node did not say within {patience:?} what became of it"),
+            reason: format!("the node did not report the outcome within {patience:?}"),
         };
         let answered = tokio::time::timeout(patience, asked).await;
         self.reply(answered.map_err(late).flatten())

@@ -1,7 +1,7 @@
-//! The Unix socket: taken only when nobody else answers on it, given back only while it is ours.
+//! Creates and removes the Unix socket file.
 //!
-//! A node that was killed leaves its socket behind, and the next one must not trip over it; but a
-//! node that still runs must keep its own, and a file that is no socket is never removed.
+//! A stale socket left by a killed node is replaced. A socket that another process listens on, or a file that
+//! is not a socket, is never removed.
 
 use std::io;
 use std::os::unix::ffi::OsStrExt;
@@ -23,12 +23,12 @@ const FOLDER_MODE: u32 = 0o750;
 /// How long a listener may take to accept before it counts as alive but busy.
 const PROBE_PATIENCE: Duration = Duration::from_secs(1);
 
-/// Why the operators' socket was not opened.
+/// Why the API socket could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     /// The kernel cannot take it as a socket's name.
     #[error(
-        "the socket path {} is {length} bytes long, the kernel takes {limit}: choose a shorter one",
+        "the socket path {} is {length} bytes long, the kernel limit is {limit}: choose a shorter one",
         path.display()
     )]
     PathTooLong {
@@ -41,7 +41,7 @@ pub enum ServeError {
     },
     /// Another process answers there.
     #[error(
-        "another process answers at {}: stop that node, or give this one a socket of its own",
+        "another process is listening on {}: stop it, or give this node another socket path",
         path.display()
     )]
     Occupied {
@@ -55,7 +55,7 @@ pub enum ServeError {
         path: PathBuf,
     },
     /// Whether anybody answers could not be found out.
-    #[error("cannot tell whether anybody answers at {}", path.display())]
+    #[error("cannot check whether the socket {} is in use", path.display())]
     Unknown {
         /// The path.
         path: PathBuf,
@@ -64,7 +64,7 @@ pub enum ServeError {
         cause: io::Error,
     },
     /// The folder of the socket could not be made.
-    #[error("cannot make the folder {}", path.display())]
+    #[error("cannot create the directory {}", path.display())]
     Folder {
         /// The folder.
         path: PathBuf,
@@ -114,7 +114,7 @@ pub(crate) async fn bind(path: &Path) -> Result<UnixListener, ServeError> {
 pub(crate) async fn give_back(path: &Path) {
     match clear_the_way(path).await {
         Ok(()) | Err(ServeError::Occupied { .. }) => {}
-        Err(error) => tracing::warn!(%error, "the operators' socket stays behind"),
+        Err(error) => tracing::warn!(%error, "cannot remove the API socket"),
     }
 }
 
@@ -158,7 +158,7 @@ async fn clear_the_way(path: &Path) -> Result<(), ServeError> {
             path: path.to_owned(),
         }),
         Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
-            tracing::debug!(path = %path.display(), "removing a socket that nobody answers on");
+            tracing::debug!(path = %path.display(), "removing a stale API socket");
             std::fs::remove_file(path).map_err(unknown)
         }
         Ok(Err(error)) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -1,5 +1,5 @@
-//! `show stats`: how words choose among the figures of the registry. A path is that of a family or goes on into it, with
-//! blanks or with slashes.
+//! Parses `show stats` arguments into a selection of metrics. The path names a metric family or a part of
+//! one, separated by spaces or slashes.
 //!
 //! ```text
 //! process thread cpu   process-name highway thread-name SessionProc-00
@@ -11,18 +11,18 @@ use std::collections::BTreeSet;
 use proto::ops::{Stat, StatsReply};
 use types::stat::Family;
 
-/// Why words choose nothing.
+/// Why the arguments select no metrics.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum UnknownStats {
     /// They begin with no path.
-    #[error("there are no statistics '{words}'; there are: {}", paths(.words))]
+    #[error("unknown statistics '{words}'; available: {}", paths(.words))]
     Path {
         /// What was asked for.
         words: String,
     },
     /// A label that these figures do not have.
     #[error(
-        "'{label}' is neither a metric nor a label of these statistics; what may stand there: {known}"
+        "'{label}' is neither a metric nor a label of these statistics; expected one of: {known}"
     )]
     Label {
         /// What was asked for.
@@ -31,7 +31,7 @@ pub enum UnknownStats {
         known: String,
     },
     /// Nothing has this value.
-    #[error("there is no {label} '{value}'; there is: {known}")]
+    #[error("unknown {label} '{value}'; available: {known}")]
     Choice {
         /// The label.
         label: &'static str,
@@ -41,7 +41,7 @@ pub enum UnknownStats {
         known: String,
     },
     /// The last label has no value.
-    #[error("the value behind '{label}' is missing")]
+    #[error("missing value after '{label}'")]
     Value {
         /// The label.
         label: String,
@@ -99,7 +99,7 @@ fn following(family: Family, metric: &str) -> String {
     next.join(", ")
 }
 
-/// A family, and the metrics and labels that are wanted of it.
+/// A metric family, with the selected metrics and labels.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Selection {
     /// Which figures.

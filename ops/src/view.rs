@@ -1,4 +1,4 @@
-//! Replies made from what other crates keep: the one place that gives records their printed form.
+//! Converts other crates' records into API replies. Their display form is defined only here.
 
 mod filter;
 mod session;

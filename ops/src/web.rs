@@ -1,13 +1,14 @@
-//! The same API over HTTPS: REST, WebSocket, the web page, Prometheus (ADR 36).
+//! The HTTPS server: REST, WebSocket, the web UI and Prometheus metrics.
 //!
 //! ```text
-//!  listener ─TLS─► front ─┬─ rest ──► calls ──► gate
-//!                         ├─ page       ▲
-//!                         │           feeder ◄── the cluster's log
-//!                         │             ▼
-//!                         └─ socket ◄─► driver (recovery::Hub) ◄─letters─► the other node's
+//!  listener ─TLS─► router ─┬─ rest ──► rpc::dispatch
+//!                          ├─ assets        ▲
+//!                          │            ws::feeder ◄── the event log
+//!                          │                ▼
+//!                          └─ ws::socket ◄─► ws::driver (recovery::Hub) ◄─► the peer's hub
 //! ```
-//! All of it runs on one thread of its own, so that no crowd of clients takes more than a core, or delays a task of the node.
+//! The server runs on one dedicated thread, so clients cannot use more than one core or delay the node's
+//! other tasks.
 
 mod calls;
 mod driver;
@@ -44,7 +45,7 @@ pub use openapi::openapi;
 /// Between two looks at the configuration, and two tries to listen.
 const GLANCE: Duration = Duration::from_millis(500);
 
-/// What the API over HTTPS needs of a node beside its answers.
+/// The node services that only the HTTPS server needs.
 pub trait WebPort: Send + Sync + 'static {
     /// What is configured now; `None` for no API over HTTPS.
     fn settings(&self) -> Option<Settings>;
@@ -70,7 +71,7 @@ pub trait WebPort: Send + Sync + 'static {
     fn recovered(&self, attempt: &Attempt);
 }
 
-/// What is configured.
+/// The HTTPS server's configuration.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Settings {
     /// Where this node listens.
@@ -87,7 +88,7 @@ pub struct Settings {
     pub prometheus: bool,
 }
 
-/// One REST call.
+/// A completed REST call, for telemetry.
 #[derive(Clone, Copy, Debug)]
 pub struct Served<'a> {
     /// Of HTTP.
@@ -102,7 +103,7 @@ pub struct Served<'a> {
     pub traceparent: Option<&'a str>,
 }
 
-/// The node's way to it. Clones are the same.
+/// The node's handle to the HTTPS server. Clones share state.
 #[derive(Clone, Debug, Default)]
 pub struct Web(watch::Sender<Status>);
 
@@ -117,7 +118,7 @@ struct Status {
     trouble: Option<String>,
 }
 
-/// What all parts have in common.
+/// State shared by all tasks of the HTTPS server.
 struct Context {
     port: Arc<dyn WebPort>,
     place: Place,
@@ -184,7 +185,7 @@ impl Web {
     }
 }
 
-/// Follows the configuration.
+/// Starts, restarts and stops the server as the configuration changes.
 struct Keeper {
     web: Web,
     port: Arc<dyn WebPort>,
@@ -203,11 +204,11 @@ impl Keeper {
                     .catch_unwind()
                     .await;
                 trouble = served
-                    .unwrap_or_else(|_| Err("it has failed, and begins anew".to_owned()))
+                    .unwrap_or_else(|_| Err("the server panicked and is restarting".to_owned()))
                     .err();
             }
             if let Some(why) = trouble.as_ref().filter(|_| trouble != self.web.trouble()) {
-                tracing::warn!(why, "the API is not served over HTTPS");
+                tracing::warn!(why, "HTTPS API unavailable");
             }
             self.web.0.send_replace(Status {
                 trouble,
@@ -221,9 +222,9 @@ impl Keeper {
     async fn serve(&self, settings: Settings, mut shutdown: Shutdown) -> Result<(), String> {
         let listen = settings.listen;
         let listener = listener::bind(listen)
-            .map_err(|error| format!("it cannot listen at {listen}: {error}"))?;
+            .map_err(|error| format!("cannot listen on {listen}: {error}"))?;
         let certificate = tls::Certificate::load(&self.directory, &settings, self.clock)?;
-        tracing::info!(%listen, sha256 = certificate.fingerprint(), "the API is served over HTTPS");
+        tracing::info!(%listen, sha256 = certificate.fingerprint(), "HTTPS API listening");
         let ((configured, settings), (driver, posts)) =
             (watch::channel(Arc::new(settings)), driver::mailbox());
         let context = Arc::new(Context {

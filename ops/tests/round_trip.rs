@@ -1,4 +1,4 @@
-//! A question over a real Unix socket and back, as any program would ask it.
+//! Tests gRPC calls over a real Unix socket.
 
 #![expect(
     clippy::unwrap_used,

@@ -24,7 +24,7 @@ export function chart(view, graph, range, ...tools) {
     if (view.signal.aborted) return;
     drawn = highest(all);
     const rest = drawn.length < all.length ? `, the highest ${drawn.length} of ${all.length}` : "";
-    fill(note, all.length ? `${all[0].unit}, ${reply.tier} tier${rest}` : "nothing is kept of it yet");
+    fill(note, all.length ? `${all[0].unit}, ${reply.tier} tier${rest}` : "no data yet");
     const now = JSON.stringify(drawn.map(label));
     if (now !== shape) {
       plot?.destroy();

@@ -3,7 +3,7 @@
 import { call } from "./api.js";
 import { closer, dialog, field, form, h, table, tell } from "./dom.js";
 
-export const changes = (list) => table({ Change: (it) => h("code", it.line), Disturbs: "disturbs" }, list, "Nothing is different.");
+export const changes = (list) => table({ Change: (it) => h("code", it.line), Disturbs: "disturbs" }, list, "No differences.");
 
 /** `change` is {text}, {edits} or {rollback}, made from the revision `base`; `done` is called when it is committed. */
 export async function commit(base, change, done) {
@@ -17,7 +17,7 @@ export async function commit(base, change, done) {
   };
   const preview = await send({ dry_run: true });
   if (!preview) return;
-  if (!preview.change_count) return void tell("Nothing to commit", h("p", `That is what revision ${base} says already.`));
+  if (!preview.change_count) return void tell("Nothing to commit", h("p", `The configuration is identical to revision ${base}.`));
   const go = async ({ comment, minutes }) => {
     const reply = await send({ comment, confirm_within_ms: minutes ? minutes * 60_000 : null });
     box.close();
@@ -29,7 +29,7 @@ export async function commit(base, change, done) {
     [...preview.impact, ...preview.after_restart, preview.unchecked].map((it) => it && h("p.warn", it)),
     form(
       go,
-      field("Why", h("input", { name: "comment" })),
+      field("Comment", h("input", { name: "comment" })),
       field("Roll back unless confirmed in (min)", h("input", { name: "minutes", type: "number", min: 1, max: 1440 })),
       h("button.primary", "Commit"),
       closer("Cancel"),
@@ -39,10 +39,10 @@ export async function commit(base, change, done) {
 
 function stale(reply) {
   tell(
-    "Somebody else has committed meanwhile",
+    "A newer revision has been committed",
     h("p", `Nothing was changed. Since revision ${reply.base}, by ${reply.since.map((it) => it.author).join(", ")}:`),
     changes(reply.changes),
-    reply.conflicts.length > 0 && table({ "Where it crosses yours": "path", Was: "base", Yours: "yours", Now: "running" }, reply.conflicts),
+    reply.conflicts.length > 0 && table({ "Conflicts with your changes": "path", Was: "base", Yours: "yours", Now: "running" }, reply.conflicts),
     h("p", "Open this view again to work on the new revision."),
   );
 }

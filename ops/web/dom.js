@@ -73,7 +73,7 @@ export const doing = (work) => async (event) => {
   try {
     await work(event.target.form ?? event.target, event);
   } catch (error) {
-    tell("That did not work", h("pre", error.message));
+    tell("Request failed", h("pre", error.message));
   } finally {
     control.disabled = false;
   }

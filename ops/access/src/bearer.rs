@@ -1,7 +1,8 @@
-//! Who calls over the network: an API key, or the token of a login.
+//! Bearer authentication for network clients: API keys and login tokens.
 //!
-//! A login is kept nowhere. Its token is signed with a secret of the pair and with the hash of the user's password: so it is good
-//! on both nodes, cannot be made from a copy of the configuration, and is worthless once the password is another.
+//! Login tokens are stateless. Each is signed with a secret of the pair and the user's password hash, so it
+//! is valid on both nodes, cannot be forged from a copy of the configuration, and is invalidated by a
+//! password change.
 
 use config::valid::{Access, ApiKey, User};
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
@@ -11,7 +12,7 @@ use types::access::{Caller, Holder};
 use crate::doorkeeper::{caller, of_key};
 use crate::secret::hash_key;
 
-/// Who may call a pair.
+/// The users and API keys that may access an HA pair.
 pub struct Realm<'a> {
     /// As it is configured.
     pub access: &'a Access,

@@ -1,4 +1,4 @@
-//! Lets in, and remembers who has been wrong too often.
+//! Authenticates callers and locks a user out after repeated wrong passwords.
 
 use std::collections::BTreeMap;
 
@@ -8,16 +8,16 @@ use types::{Instant, Name};
 
 use crate::secret::{hash_key, is_password};
 
-/// Why somebody is not let in.
+/// Why authentication failed.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum Denied {
     /// The account is nobody, and shows nothing.
     #[error(
-        "this account is no user of the router: set TANDEM_USER and TANDEM_PASSWORD, or TANDEM_API_KEY"
+        "this account is not a router user: set TANDEM_USER and TANDEM_PASSWORD, or TANDEM_API_KEY"
     )]
     Stranger,
     /// Which of the two is not told.
-    #[error("the user's name or the password is wrong")]
+    #[error("wrong user name or password")]
     Password,
     /// It may be the right one this time.
     #[error("user {user} is locked out for another {seconds} s, after too many wrong passwords")]
@@ -28,7 +28,7 @@ pub enum Denied {
         seconds: u64,
     },
     /// It may have been deleted.
-    #[error("there is no such API key")]
+    #[error("unknown API key")]
     Key,
 }
 

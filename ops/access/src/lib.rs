@@ -1,10 +1,11 @@
-//! Who is at the socket, and what they may do.
+//! Authenticates API callers and determines their capabilities.
 //!
+//! On the Unix socket:
 //! ```text
-//! shows a password or a key ──► that user, or nobody
-//! shows nothing ─┬─ root, or the node's own account ──► everything: they can read its disk anyway
-//!                ├─ no user is configured ────────────► everything: the socket's permissions decide
-//!                └─ the user with that uid, or nobody
+//! password or API key ──► that user, or denied
+//! no credentials ─┬─ root or the node's account ──► full access: both can read the node's disk
+//!                 ├─ no users configured ─────────► full access: the socket's permissions apply
+//!                 └─ the user with that uid, or denied
 //! ```
 
 mod bearer;

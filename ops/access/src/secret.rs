@@ -1,4 +1,4 @@
-//! What is kept of passwords and keys.
+//! Hashes and verifies passwords, and generates and hashes API keys.
 
 use argon2::{Argon2, PasswordHash, PasswordHasher as _, PasswordVerifier as _};
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};

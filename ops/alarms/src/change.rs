@@ -1,8 +1,8 @@
-//! Changes of state as programs read them: what the sentence of a [`Note`](crate::Note) says, field by field.
+//! Structured state changes: the machine-readable form of a [`Note`](crate::Note).
 
 use serde::{Deserialize, Serialize};
 
-/// What has changed at the node that writes it. New ones come at the end: the nodes tell each other by number.
+/// A state change on the reporting node. Append new variants: the wire format encodes them by position.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Change {
     /// A redundancy group is in another state here, or under another epoch.
@@ -55,7 +55,7 @@ pub enum Change {
     },
 }
 
-/// A redundancy group, and what moves with it.
+/// A redundancy group and the resources that fail over with it.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Group {
     /// Its name.
@@ -64,7 +64,7 @@ pub struct Group {
     pub virtual_routers: Vec<VirtualRouter>,
 }
 
-/// One of a [`Group`].
+/// A VRRP virtual router of a [`Group`].
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct VirtualRouter {
     /// The name of its network interface.

@@ -1,8 +1,9 @@
-//! What has happened in the cluster, in one order on both nodes.
+//! The cluster's event journal, ordered identically on both nodes.
 //!
-//! Each entry is numbered above the highest that its author knows (Lamport, 1978); one node has the odd numbers and the other the
-//! even ones. Should two have the same all the same, the author decides. So what a node knew of when it wrote comes before what it wrote, whatever the clocks say, and two
-//! journals that have exchanged their entries are equal.
+//! Entries carry Lamport timestamps (Lamport, 1978): each is numbered above the highest that its author
+//! knows. One node uses odd numbers, the other even ones, and the author ID breaks any remaining tie. The
+//! order is therefore causal and independent of wall clocks, and two journals are equal once they have
+//! exchanged their entries.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use types::alarm::Severity;
 
 use crate::Change;
 
-/// One life of one node. A node that has lost its disk counts from 1 again, and must not be taken for its past.
+/// One incarnation of a node. A node that lost its disk counts from 1 again, so it needs a new identity.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct Author {
     /// Its name.
@@ -21,7 +22,7 @@ pub struct Author {
     pub life: u64,
 }
 
-/// Which numbers a node gives to its entries.
+/// Whether a node uses odd or even sequence numbers.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Lane {
     /// 1, 3, 5 …
@@ -48,7 +49,7 @@ impl Lane {
     }
 }
 
-/// One thing that has happened.
+/// One journal entry.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
     /// Its place in the order.
@@ -72,7 +73,7 @@ impl Entry {
     }
 }
 
-/// What makes two reports one alarm.
+/// Identifies an alarm. Reports with equal keys are merged.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct Key {
     /// Its name in the [catalog](crate::CATALOG).
@@ -83,7 +84,7 @@ pub struct Key {
     pub subject: String,
 }
 
-/// What an entry says.
+/// The payload of an entry.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Fact {
     /// The author holds this alarm from now on.
@@ -115,7 +116,7 @@ pub enum Fact {
     Changed(Note, Change),
 }
 
-/// An event that is no alarm.
+/// An event other than an alarm.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Note {
     /// What it is about.
@@ -154,7 +155,7 @@ pub(crate) fn line(text: &str) -> String {
         .collect()
 }
 
-/// What events are about.
+/// The category of an event.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Topic {
     /// Alarms that are added, acknowledged and cleared.
@@ -185,7 +186,7 @@ impl Topic {
     }
 }
 
-/// How far a journal has come with each author.
+/// The latest entry that a journal holds from each author.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Knowledge {
     newest: BTreeMap<Author, u64>,

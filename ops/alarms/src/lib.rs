@@ -1,12 +1,12 @@
-//! Alarms and events of a cluster, without a clock, a disk or a quorum (RFC 8632, ssr-model 11, ADR 35).
+//! Cluster alarms and events (RFC 8632). Needs no clock, disk or quorum.
 //!
 //! ```text
-//! conditions ─► Sentry ─► entries ─► Journal ◄──► the other node's journal
-//!               windows                 │
-//!                  ▲                    ▼
-//!                  └──────────────── Picture: the alarms that are active, the events that operators read
+//! conditions ─► AlarmEvaluator ─► entries ─► Journal ◄──► the peer's journal
+//!                     ▲                         ▼
+//!                     └─────────────────── JournalView: active alarms and the event log
 //! ```
-//! Each node says which alarms it holds. One is active while any node holds it, so what both see is one alarm.
+//! Each node reports the alarms that it holds. An alarm is active while any node holds it, so a fault that
+//! both nodes detect raises one alarm.
 
 mod catalog;
 mod change;

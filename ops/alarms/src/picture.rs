@@ -1,4 +1,4 @@
-//! What a journal comes to: the alarms that are active at its end, and its entries as operators read them.
+//! Replays a journal to derive the active alarms and the event log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -70,7 +70,7 @@ impl Event {
     }
 }
 
-/// Both, equal on nodes whose journals are.
+/// The active alarms and the event log. Equal journals give equal views.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Picture {
     /// Active now.
@@ -127,7 +127,7 @@ impl Picture {
                 let why = if holder == node {
                     String::new()
                 } else {
-                    format!(" (node {holder} is not heard any more)")
+                    format!(" (node {holder} is unreachable)")
                 };
                 Some(of_alarm(
                     "clear",

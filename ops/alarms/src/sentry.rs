@@ -1,7 +1,8 @@
-//! One node's part: which alarms it should hold, beside those that the journal says it does.
+//! Raises and clears this node's alarms by comparing current conditions with the journal.
 //!
-//! It writes the difference and remembers nothing of what it wrote. So whatever became of an entry (the other node has released
-//! it across a cut, the journal has forgotten it, the process was restarted), the next look puts it right.
+//! The evaluator writes the difference and does not remember its writes. The next evaluation therefore
+//! restores an entry that the peer released during a partition, that the journal trimmed, or that a restart
+//! lost.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use crate::journal::{Fact, Key, line};
 use crate::picture::Picture;
 use crate::window::{Reading, State, Window};
 
-/// Something that is wrong now.
+/// A fault condition that is currently present.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Condition {
     /// Which alarm it is.
@@ -25,7 +26,7 @@ pub struct Condition {
     pub reading: Reading,
 }
 
-/// Watches for one node.
+/// Evaluates the alarm conditions of one node.
 #[derive(Debug)]
 pub struct Sentry {
     node: String,

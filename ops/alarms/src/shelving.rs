@@ -1,4 +1,4 @@
-//! Which alarms nobody has to act on (ssr-model 3.7).
+//! Alarm shelving: selects the alarms that need no operator action.
 
 use config::valid::{MatchType, Router, Shelf};
 use regex_lite::Regex;
@@ -6,7 +6,7 @@ use regex_lite::Regex;
 use crate::catalog::Definition;
 use crate::journal::Key;
 
-/// The shelves of a configuration, as one router has them.
+/// The configured alarm shelves that apply to one router.
 #[derive(Debug)]
 pub struct Shelves<'a> {
     router: &'a Router,

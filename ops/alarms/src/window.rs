@@ -1,10 +1,10 @@
-//! When something has been so for long enough (ssr-model 7.3).
+//! Alarm hysteresis: a condition must persist for a time window to trigger or clear.
 //!
 //! ```text
 //! Normal ──high──► PendingTrigger ──window over──► Triggered ──low──► PendingClear ──window over──► Normal
 //!    ▲──── not high ────┘                              ▲──── not low ─────┘
 //! ```
-//! Time for which there is no reading neither counts nor begins a window anew.
+//! Time without readings neither counts towards a window nor restarts it.
 
 use core::time::Duration;
 
@@ -14,7 +14,7 @@ use types::alarm::Thresholds;
 /// Readings that are farther apart have missed some.
 const MISSED: Duration = Duration::from_secs(5);
 
-/// Where a figure is.
+/// A value's position relative to its thresholds.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Reading {
     /// At or above the trigger threshold.
@@ -38,7 +38,7 @@ impl Reading {
     }
 }
 
-/// The four states.
+/// The hysteresis state.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum State {
     /// All is well.
@@ -64,7 +64,7 @@ impl State {
     }
 }
 
-/// The machine.
+/// The hysteresis state machine.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Window {
     raised_at: Option<Instant>,
@@ -158,7 +158,6 @@ mod tests {
         )
     }
 
-    /// observability.md O-14.
     #[test]
     fn only_a_load_that_lasts_raises_and_only_a_calm_that_lasts_clears() {
         let window = &mut Window::default();

@@ -1,4 +1,4 @@
-//! Two nodes with a journal each: what operators see of alarms through cuts, deaths and restarts.
+//! Tests the alarms of two nodes across partitions, node failures and restarts.
 
 use core::time::Duration;
 

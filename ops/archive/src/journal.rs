@@ -1,4 +1,4 @@
-//! The journal's file: entries as they came, one line of JSON each, for this node's next life and for `jq`.
+//! Persists the journal as JSON lines in arrival order, for restarts and for tools such as `jq`.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use alarms::{Entry, Journal};
 
-/// Keeps up with a [`Journal`].
+/// The on-disk copy of a [`Journal`].
 #[derive(Debug)]
 pub struct JournalFile {
     path: PathBuf,

@@ -1,11 +1,11 @@
-//! One file of frames that have the same series.
+//! Segment files: consecutive frames with the same set of series.
 //!
 //! ```text
 //! "TMS1"  series (u32)  their ids (u64 each)  │  head  cells  │  head  cells  │  …       head: start (u64)  step (u32)  check (u32)
 //! "TMS2"  series (u32)  their ids (u64 each)  frames (u32)  │  all heads  │  tile  │  tile  │  …
 //! ```
-//! The first form takes one write for a frame, and one read for each point of a series. A file that is kept for long gets the
-//! [second](tiles) when it is complete.
+//! `TMS1` needs one write per frame and one read per point of a series. A segment with long retention is
+//! converted to the [tiled](tiles) `TMS2` format once complete.
 
 mod tiles;
 
@@ -26,7 +26,7 @@ const MAGIC_OF_TILES: [u8; 4] = *b"TMS2";
 /// What stands before the cells of a frame.
 const HEAD: usize = 16;
 
-/// A file, and what is known of it without reading.
+/// A segment file and its cached metadata.
 #[derive(Debug)]
 pub(crate) struct Segment {
     path: PathBuf,
@@ -39,7 +39,7 @@ pub(crate) struct Segment {
     turning: Turning,
 }
 
-/// How far the second form of a file is made.
+/// Progress of a conversion to the tiled format.
 #[derive(Clone, Copy, Debug)]
 enum Turning {
     /// The series from this one on are still to come.

@@ -1,4 +1,4 @@
-//! The segments of one tier.
+//! Manages the segment files of one retention tier.
 
 use std::io;
 use std::ops::Range;
@@ -13,7 +13,7 @@ use crate::segment::Segment;
 /// Into how many segments a tier's duration is cut: one of them is what it takes of the disk beyond its need.
 const SEGMENTS: u64 = 32;
 
-/// Oldest first; none is empty.
+/// The segments of one tier, oldest first. None is empty.
 #[derive(Debug)]
 pub(crate) struct Shelf {
     folder: PathBuf,

@@ -1,7 +1,7 @@
-//! The metrics of one node: made here from samples, or a copy of the other node's.
+//! Stores one node's metric history, sampled locally or replicated from the peer.
 //!
-//! A coarser frame is made when its interval is over, from the finer frames on the disk. So nothing is held in memory that a
-//! crash could lose, and a node that was away finishes what it had begun when it is back.
+//! A coarser frame is rolled up from the finer frames on disk when its interval ends. A crash therefore loses
+//! no in-memory aggregate, and a restarted node completes pending roll-ups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -23,7 +23,7 @@ pub struct Store {
     shelves: [Shelf; 3],
 }
 
-/// What a copy has, so that it is sent the rest.
+/// What a replica already holds, so that only the rest is sent.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Wanted {
     /// Of each tier, where its last frame ends; the end of time for a tier that it does not keep.
@@ -32,7 +32,7 @@ pub struct Wanted {
     names: u64,
 }
 
-/// Frames on their way to a copy.
+/// A batch of frames sent to a replica.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Shipment {
     series: Vec<Series>,

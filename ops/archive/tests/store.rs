@@ -1,4 +1,4 @@
-//! The store beside a model that keeps every sample and does its sums by hand (observability.md O-06 to O-13).
+//! Compares the store with a reference model that keeps and aggregates every sample.
 
 #![expect(clippy::unwrap_used, reason = "helpers of a test may fail it")]
 

@@ -1,4 +1,4 @@
-//! One WebSocket, which notices when its node has died without a word.
+//! A WebSocket connection that detects a silent node failure.
 
 use std::time::Duration;
 
@@ -20,14 +20,14 @@ const PATIENCE: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(crate) struct Connection(WebSocketStream<TlsStream<TcpStream>>);
 
-/// It is over, with the server's close code and reason if it has said any.
+/// The connection ended, with the server's close code and reason if it sent them.
 pub(crate) struct Dropped(pub(crate) Option<(u16, String)>);
 
 impl Connection {
     pub(crate) async fn open(url: &str, tls: &TlsConnector) -> Result<Self, String> {
         let opening = async {
             let uri: Uri = url.parse()?;
-            let host = uri.host().ok_or("it has no host")?.trim_matches(['[', ']']);
+            let host = uri.host().ok_or("the URL has no host")?.trim_matches(['[', ']']);
             let stream = TcpStream::connect((host, uri.port_u16().unwrap_or(443))).await?;
             stream.set_nodelay(true)?;
             let stream = tls
@@ -39,7 +39,7 @@ impl Connection {
         };
         timeout(PATIENCE, opening)
             .await
-            .map_err(|_| "it does not answer".to_owned())?
+            .map_err(|_| "the server does not answer".to_owned())?
             .map_err(|error| error.to_string())
     }
 

@@ -1,4 +1,4 @@
-//! A WebSocket session with a Tandem router that goes on when its connection, or its node, does not.
+//! A Tandem WebSocket client whose session survives connection loss and node failure.
 //!
 //! ```no_run
 //! # async fn watch(tls: rustls::ClientConfig) -> Result<(), client::Ended> {
@@ -15,7 +15,7 @@
 //! }
 //! # }
 //! ```
-//! It is the reference for docs/protocol/websocket.md, and uses nothing else of Tandem.
+//! This is the reference client for docs/protocol/websocket.md. It depends on no other Tandem crate.
 
 mod connection;
 mod session;

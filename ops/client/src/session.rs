@@ -1,4 +1,4 @@
-//! Recover first; if that cannot be, begin anew and say so.
+//! Reconnects and recovers the session. If recovery fails, starts a new session and reports that.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::connection::{Connection, Dropped};
 /// Between two tries, at the second and at last.
 const BACK_OFF: (Duration, Duration) = (Duration::from_millis(125), Duration::from_secs(5));
 
-/// What [`Client::next`] brings.
+/// An item returned by [`Client::next`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum News {
     /// A message of kind `event`: each once, and in order.
@@ -31,7 +31,7 @@ pub enum News {
     },
 }
 
-/// Why trying again is of no use.
+/// A permanent error: retrying will not help.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum Ended {
     /// No node has ever been reached.
@@ -43,14 +43,14 @@ pub enum Ended {
         why: String,
     },
     /// The key or a subscription is no good: the whole response.
-    #[error("the router refuses: {0}")]
+    #[error("the router refused the request: {0}")]
     Refused(Value),
     /// The key has ended, or another client has the session: the close code and its reason.
     #[error("the router has ended the session: {1} ({0})")]
     Closed(u16, String),
 }
 
-/// One session.
+/// A recoverable WebSocket session.
 pub struct Client {
     /// The first is the one in use.
     endpoints: VecDeque<String>,

@@ -1,6 +1,7 @@
-//! What is known of one series over some time.
+//! Aggregates the samples of one series over an interval.
 
-/// Samples taken together. Of a counter, `min`, `max` and `sum` are of its growth a second, and `last` is its own value.
+/// Aggregated samples. For a counter, `min`, `max` and `sum` describe the rate per second and `last` is the
+/// counter value.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Bucket {
     /// The lowest.

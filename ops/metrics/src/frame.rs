@@ -1,11 +1,11 @@
-//! All series of one interval, side by side in cells of one size, so that one series is found without reading the others.
+//! Encodes all series of one interval as fixed-size cells, so that each series can be read on its own.
 //!
 //! ```text
 //! short     last (48 bits)  observed (f32)                          10 bytes
 //! coarser   last (48 bits)  sum (f32)  min (f32)  max (f32)  count  20 bytes
 //! ```
-//! All little-endian. `last` is an f64 without its lowest 16 bits: whole numbers are exact up to 1.3 × 10^11. The others have
-//! seven digits. That is what lets 20 000 series of 180 days fit into 2 GiB.
+//! All fields are little-endian. `last` is an f64 without its lowest 16 bits, so integers are exact up to 1.3
+//! × 10^11. The other values keep seven digits. This fits 180 days of 20,000 series into 2 GiB.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -122,7 +122,7 @@ fn write(cells: &mut Vec<u8>, tier: Tier, bucket: &Bucket) {
     }
 }
 
-/// Frames of one tier on their way to being one frame of the next.
+/// Accumulates frames of one tier into one frame of the next.
 #[derive(Debug, Default)]
 pub struct RollUp {
     done: BTreeMap<SeriesId, Bucket>,

@@ -1,4 +1,4 @@
-//! One series over some time: its points, what is missing between them, and what functions make of them.
+//! The history of one series: points, gaps and aggregate functions.
 
 use core::ops::Range;
 use core::str::FromStr;
@@ -18,7 +18,7 @@ pub struct Point {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct History(pub Vec<Point>);
 
-/// One figure for a whole history.
+/// An aggregate function over a history.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Function {
     /// The mean of all samples; of a counter, its mean growth a second.
@@ -49,7 +49,7 @@ impl FromStr for Function {
             ("last", _) => Ok(Self::Last),
             (_, Some(rank @ 1..=99)) => Ok(Self::Percentile(rank)),
             _ => Err(format!(
-                "there is no function '{text}'; there are avg, rate, min, max, last, and p1 to p99"
+                "unknown function '{text}'; use avg, rate, min, max, last, or p1 to p99"
             )),
         }
     }
@@ -157,7 +157,6 @@ mod tests {
         assert_eq!(history.gaps(97..200, 10), [110..115, 120..200]);
     }
 
-    /// observability.md O-11.
     #[test]
     fn fewer_points_keep_the_peak_and_the_mean() {
         let history = history((0..720).map(|step| (step * 5, if step == 333 { 99 } else { 1 })));

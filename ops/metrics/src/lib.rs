@@ -1,11 +1,11 @@
-//! The history of figures, without a disk and without a clock (observability.md 6).
+//! Metric sampling, roll-up and history queries. Performs no I/O and reads no clock.
 //!
 //! ```text
 //! readings ─► Sampler ─► Frame ─► RollUp ─► Frame ─► RollUp ─► Frame      one of each interval, for all series
 //!                        short              intermediate       long
 //!                          └──────── one series of each ────────┴──► History: points, gaps, functions
 //! ```
-//! Times are seconds of Unix time. What was not sampled is a gap: never zero, never guessed.
+//! Times are Unix seconds. Missing samples are reported as gaps, never as zero or interpolated values.
 
 mod bucket;
 mod frame;

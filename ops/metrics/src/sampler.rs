@@ -1,4 +1,4 @@
-//! Readings become a frame: counters as their growth, and no more series than the budget has room for.
+//! Builds frames from readings, converts counters to rates and enforces the series budget.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use types::stat::Kind;
 
 use crate::{Bucket, Frame, Series, SeriesId};
 
-/// One figure of one moment.
+/// The current value of one series.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reading {
     /// Whose.
@@ -18,7 +18,7 @@ pub struct Reading {
     pub value: f64,
 }
 
-/// Remembers the last readings.
+/// Builds frames, keeping the previous readings to compute rates.
 #[derive(Debug, Default)]
 pub struct Sampler {
     before: BTreeMap<SeriesId, f64>,
@@ -89,7 +89,6 @@ mod tests {
         }
     }
 
-    /// observability.md O-07.
     #[test]
     fn a_counter_is_kept_as_its_growth_also_when_it_begins_anew_or_a_sample_is_missed() {
         let mut sampler = Sampler::default();
@@ -103,7 +102,6 @@ mod tests {
         assert_eq!(rate(120, 50.0), Some(Bucket::of(3.0, 50.0)));
     }
 
-    /// O-23.
     #[test]
     fn a_series_beyond_the_budget_is_refused_and_takes_nobody_s_place() {
         let mut sampler = Sampler::default();

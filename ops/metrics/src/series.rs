@@ -1,4 +1,4 @@
-//! What is kept: one metric with one value of each of its labels.
+//! Identifies a time series by its metric and label values.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,8 +11,8 @@ pub struct Series {
     pub labels: Vec<String>,
 }
 
-/// What stands for a series in frames: the same on every node and for ever. Among 20 000 series two have the same one with
-/// a chance of 1 in 10^11.
+/// A series ID, stable across nodes and restarts. The probability of a collision among 20,000 series is 1 in
+/// 10^11.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct SeriesId(pub u64);
 

@@ -1,5 +1,7 @@
-//! How much is done for a session in one go. A hundred subscriptions can ask for a million entries of the log, or as many
-//! snapshots of a table, and the hub has one thread for all its clients.
+//! Bounds the work done for one session at a time.
+//!
+//! A hundred subscriptions can request a million log entries or as many table snapshots, and one thread
+//! serves all clients.
 
 /// Steps of numbering a message, and of a row in a snapshot; a look at an entry or a row is one.
 const MESSAGE: usize = 16;
@@ -7,7 +9,7 @@ const ROW: usize = 8;
 /// For so many bytes of a query each step counts once more: entries are held against it, and messages repeat it.
 const QUERY: usize = 256;
 
-/// Steps that may still be made.
+/// The remaining work budget, in steps.
 #[derive(Debug)]
 pub(crate) struct Allowance {
     steps: usize,

@@ -1,4 +1,4 @@
-//! The resend cache (§7.2): the last numbered messages of a session, without a hole.
+//! The resend cache: a session's most recent sequenced messages, without gaps.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ impl Message {
         self.text.starts_with(&opening(seq)) && self.text.ends_with('}')
     }
 
-    /// The same number, id and time, and nothing of the content (§8.10).
+    /// The same number, id and time, and nothing of the content.
     pub(crate) fn redacted(&self) -> Arc<str> {
         let stamp: String = self.text.split_inclusive(',').take(3).collect();
         format!(r#"{stamp}"kind":"event","type":"redacted"}}"#).into()

@@ -1,6 +1,7 @@
-//! The channels, and what a query chooses of each (§10).
+//! Subscription channels and their query filters.
 //!
-//! A query's field is compared with the field of that name in a message's data. Data that has no such field passes.
+//! Each query field is compared with the field of the same name in a message's data. Data without that field
+//! matches.
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
@@ -17,7 +18,7 @@ const LONGEST: usize = 2_048;
 /// So many of the busiest sessions are ranked.
 pub const TOP: u64 = 50;
 
-/// What can be subscribed to.
+/// A channel that clients can subscribe to.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Channel {
@@ -44,7 +45,7 @@ pub enum Channel {
     System,
 }
 
-/// What a field of a query takes.
+/// The value type of a query field.
 #[derive(Clone, Copy)]
 enum Takes {
     Text,
@@ -161,7 +162,7 @@ impl Takes {
             ),
             Self::Metrics => (
                 is_list(&|it| it.as_str().and_then(Metric::find).is_some()),
-                "a list of paths that /api/v1/catalog has".to_owned(),
+                "a list of paths from /api/v1/catalog".to_owned(),
             ),
             Self::Labels => (
                 value
@@ -199,7 +200,7 @@ fn severity(word: &Value) -> Option<Severity> {
     found.map(|(_, severity)| *severity)
 }
 
-/// A channel with a query that suits it.
+/// A channel with a validated query.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Topic {
     pub(crate) channel: Channel,
@@ -213,7 +214,7 @@ impl Topic {
             .get("channel")
             .and_then(|name| Channel::deserialize(name).ok());
         let channel = channel.ok_or_else(|| {
-            Refusal::BadSubscription(index, "there is no such channel".to_owned())
+            Refusal::BadSubscription(index, "unknown channel".to_owned())
         })?;
         let wrong = |why: String| Refusal::BadQuery(index, channel, why);
         let query = match entry.get("query") {
@@ -231,7 +232,7 @@ impl Topic {
             let Some((_, takes)) = channel.fields().iter().find(|(known, _)| known == name) else {
                 let known: Vec<_> = channel.fields().iter().map(|(known, _)| *known).collect();
                 return Err(wrong(format!(
-                    "it has no field {name}; it has: {}",
+                    "unknown field {name}; valid fields: {}",
                     known.join(", ")
                 )));
             };

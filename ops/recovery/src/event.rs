@@ -1,4 +1,4 @@
-//! What the hub is told, and what it wants done.
+//! The hub's input events and output actions.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use types::Instant;
 
 use crate::{Answer, Channel, Close, Cursor, Entry, Letter, Limits, Past, Recall, Request, Row};
 
-/// Now: for deadlines, and for people. Only the first decides anything.
+/// The current time: monotonic for deadlines, wall clock for display only.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Moment {
     /// On the node's own clock.
@@ -18,11 +18,11 @@ pub struct Moment {
     pub unix_ms: u64,
 }
 
-/// One WebSocket; the shell counts them.
+/// Identifies a WebSocket connection. Assigned by the I/O driver.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct ConnectionId(pub u64);
 
-/// Where the hub runs, as its configuration has it.
+/// The hub's configuration.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Site {
     /// This node's name.
@@ -35,7 +35,7 @@ pub struct Site {
     pub limits: Limits,
 }
 
-/// Whose a session is.
+/// The authenticated owner of a session.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Principal {
     /// Names one key or one login on both nodes, and does not give it away.
@@ -49,7 +49,7 @@ pub struct Principal {
     pub ends_in: Option<Duration>,
 }
 
-/// What somebody may read; each has all of the one before.
+/// A read access level. Each level includes the previous one.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
@@ -63,7 +63,7 @@ pub enum Role {
     Admin,
 }
 
-/// What is known of the other node.
+/// The status of the peer node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Peer {
     /// It is there: its sessions are asked for.
@@ -74,7 +74,7 @@ pub enum Peer {
     Dead,
 }
 
-/// What happens to a hub.
+/// An input to the hub.
 #[derive(Debug)]
 pub enum Event {
     /// A client has upgraded.
@@ -111,7 +111,7 @@ pub enum Event {
     Tick,
 }
 
-/// What the shell is to do.
+/// An action for the I/O driver to perform.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
     /// Write this text; if it has a `seq_id`, say when it is [flushed](Event::Flushed).
@@ -130,7 +130,7 @@ pub enum Action {
     Record(Attempt),
 }
 
-/// One `recover_session`, when it is over.
+/// A completed `recover_session` attempt.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Attempt {
     /// Where it came from.

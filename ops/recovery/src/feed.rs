@@ -1,4 +1,4 @@
-//! What there is to tell, before anybody has subscribed: the cluster's log, and a table for each channel that has a state.
+//! Data sources for subscriptions: the cluster's event log and a table per stateful channel.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -16,7 +16,8 @@ const BESIDE: usize = 4;
 const NAME: usize = 128;
 const OFFSET: usize = 12;
 
-/// A place in the log. Each life of each node writes a strand of its own, so that no write waits for a quorum.
+/// A position in the log. Each node incarnation writes its own strand (sequence of entries), so no write
+/// needs a quorum.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Position {
     /// The strand.
@@ -25,7 +26,7 @@ pub struct Position {
     pub offset: u64,
 }
 
-/// How far somebody has read in each strand. It means the same on both nodes, in whatever order entries have reached them.
+/// A reader's position in each strand. Valid on both nodes, regardless of the order in which entries arrived.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Cursor(BTreeMap<String, u64>);
 
@@ -105,7 +106,7 @@ impl Bookmark {
     }
 }
 
-/// One thing that has happened.
+/// An entry of the event log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entry {
     /// Where it stands.
@@ -118,7 +119,7 @@ pub struct Entry {
     pub data: Value,
 }
 
-/// One thing that is so now.
+/// A row of a channel's current state.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Row {
     /// Tells it from the others of its channel.
@@ -129,7 +130,7 @@ pub struct Row {
     pub data: Value,
 }
 
-/// The types of the events about a row; where one is empty, nothing is said.
+/// The event types for changes to a row. An empty name suppresses the event.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Names {
     /// It is new.
@@ -138,7 +139,7 @@ pub struct Names {
     pub changed: &'static str,
     /// It has gone.
     pub removed: &'static str,
-    /// A client that is behind gets only the last of several (§7.4).
+    /// A client that is behind gets only the last of several.
     pub is_conflated: bool,
 }
 

@@ -1,7 +1,7 @@
-//! All connections and sessions of one node.
+//! The state machine for all WebSocket connections and sessions of one node.
 //!
-//! An event changes sessions and marks them as touched. Then each of those numbers what is due, is shipped to the other node, and
-//! writes what it may: always in that order, and in one place.
+//! An event updates sessions and marks them as touched. Each touched session then sequences its pending
+//! messages, is replicated to the peer and writes to its connection, always in that order and in one place.
 
 mod backfill;
 mod backlog;
@@ -41,7 +41,7 @@ use recover::Claim;
 /// Between two looks at all timers of seconds.
 const SWEEP: Duration = Duration::from_millis(250);
 
-/// The machine.
+/// The WebSocket session state machine of one node.
 #[derive(Debug)]
 pub struct Hub {
     site: Site,
@@ -61,7 +61,7 @@ pub struct Hub {
     actions: Vec<Action>,
 }
 
-/// What a hub wants to hear of: for its own sessions and, to be ready for them, for the other node's.
+/// The channels needed by local sessions and, to be ready for failover, by the peer's sessions.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Wanted {
     /// Channels with a state, each with whether that is known.
@@ -70,7 +70,7 @@ pub struct Wanted {
     pub has_top: bool,
 }
 
-/// How it is now.
+/// Current statistics of the hub.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Census {
     /// Open ones.

@@ -1,5 +1,5 @@
-//! What the hubs of two nodes write to each other. It is JSON, so that a field of a later release does no harm; no key and no
-//! token is in it.
+//! Messages between the hubs of two nodes. They are JSON, so that later releases can add fields, and contain
+//! no keys or tokens.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +8,7 @@ use crate::refusal::Refusal;
 use crate::request::Resumption;
 use crate::session::{Record, SessionId};
 
-/// To the other node.
+/// A request to the peer's hub.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Letter {
     /// Of the hub that writes: another one has none of the sessions of the one before.
@@ -36,7 +36,7 @@ pub(crate) enum Matter {
     Farewell,
 }
 
-/// From the other node.
+/// A reply from the peer's hub.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Answer {
     pub(crate) life: u64,
@@ -59,7 +59,7 @@ pub(crate) enum Verdict {
     Yours,
 }
 
-/// A session, or what is new of it.
+/// A full or incremental copy of a session.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Parcel {
     pub(crate) record: Record,

@@ -1,11 +1,12 @@
-//! WebSocket sessions that outlive their connection and their node, without the socket (docs/protocol/websocket.md).
+//! WebSocket sessions that survive connection loss and node failure (docs/protocol/websocket.md). Performs no
+//! I/O.
 //!
 //! ```text
 //!  log, tables ─► subscription ─► numbered ─► resend cache ─┬─► the other node's copy
 //!  requests ────────────────────►                           └─► the connection, once that copy is made
 //! ```
-//! The cache is the only queue. A connection is a cursor into it, so that a replay is nothing but a cursor set back, and nothing
-//! new can overtake it. Section numbers in this crate are those of websocket-api.md.
+//! The resend cache is the only queue. A connection is a cursor into it, so a replay just rewinds the cursor
+//! and new messages cannot overtake it.
 
 mod allowance;
 mod cache;

@@ -1,4 +1,4 @@
-//! What clients may (§9), and the counters that hold them to it.
+//! Client limits and the rate limiters that enforce them.
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv6Addr};
@@ -7,7 +7,7 @@ use std::time::Duration;
 use ipnet::IpNet;
 use types::Instant;
 
-/// What an operator can set (§13).
+/// The configurable limits.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Limits {
     /// Whether sessions get a token.
@@ -18,7 +18,7 @@ pub struct Limits {
     pub room: Room,
     /// When the other node gets that.
     pub replication: Replication,
-    /// For the owner to answer, or for a quorum to do without it (§8.4).
+    /// For the owner to answer, or for a quorum to do without it.
     pub claim_wait: Duration,
     /// Of one address in ten seconds; 1 to 100.
     pub recoveries: u16,
@@ -36,7 +36,7 @@ pub struct Limits {
     pub trusted: Vec<IpNet>,
 }
 
-/// What one session holds (§7.2, §9).
+/// The buffer limits of one session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Room {
     /// Most messages in its cache.
@@ -49,7 +49,7 @@ pub struct Room {
     pub hard: usize,
 }
 
-/// When the other node gets the messages of a recoverable session (§8.3).
+/// When the other node gets the messages of a recoverable session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Replication {
     /// Before the client does.
@@ -99,7 +99,7 @@ pub fn network_of(address: IpAddr) -> IpAddr {
     }
 }
 
-/// A rate with a burst of two seconds' worth, as the time at which all is paid for (GCRA).
+/// A rate limiter with a two-second burst, stored as a theoretical arrival time (GCRA).
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Bucket(Instant);
 
@@ -153,7 +153,7 @@ impl<const MOST: usize, const SECONDS: u64> Window<MOST, SECONDS> {
     }
 }
 
-/// The recoveries of one address: some in ten seconds, and none for a minute after ten that failed (§8.10).
+/// The recoveries of one address: some in ten seconds, and none for a minute after ten that failed.
 #[derive(Debug, Default)]
 pub(crate) struct Attempts {
     made: Window<100, 10>,

@@ -1,4 +1,4 @@
-//! What a subscription to metrics wants to know of the time before it (§10, `backfill`).
+//! The `backfill` option: metric history from before a subscription started.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,10 +13,10 @@ const POINTS: u64 = 20_000;
 /// The short tier's.
 const LONGEST: Duration = Duration::from_hours(1);
 
-/// By the key of each series' row: milliseconds of Unix time and the value then, oldest first.
+/// Metric history by row key: Unix milliseconds and value, oldest first.
 pub type Past = BTreeMap<String, Vec<(u64, f64)>>;
 
-/// A question for the [`Past`].
+/// A query for a [`Backfill`].
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Recall {
     /// Metrics that have series for the subscription, each once.

@@ -1,4 +1,4 @@
-//! What messages are made with: the time, unguessable numbers, the envelope, the room that there is for them.
+//! Builds outgoing messages: envelopes, timestamps, unpredictable IDs and size limits.
 
 use data_encoding::HEXLOWER;
 use ring::digest::{SHA256, digest};
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::request::Head;
 use crate::{Channel, Moment, Room};
 
-/// What has happened since the start.
+/// Counters since startup.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Counts {
     /// Were numbered.
@@ -30,7 +30,7 @@ pub struct Counts {
     pub limited: u64,
 }
 
-/// What has been on one channel.
+/// Counters of one channel.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct OfChannel {
     /// Were numbered.

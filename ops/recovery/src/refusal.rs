@@ -1,4 +1,4 @@
-//! Errors (§5.1, §5.2) and close codes (§5.4). The texts are the seed's, letter for letter.
+//! Request errors and WebSocket close codes. The texts are part of the protocol and must not change.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! What clients say (§3.1, §4). Any text is a request: one that makes no sense carries its refusal, which has its place in the
-//! order of the checks.
+//! Parses client requests. Parsing never fails: an invalid request carries its error, so that errors are
+//! reported in the protocol's order of checks.
 
 use core::fmt;
 
@@ -34,7 +34,7 @@ pub(crate) struct Head {
     pub(crate) client_seq: Option<u64>,
 }
 
-/// What a client shows.
+/// A credential presented by a client.
 #[derive(Clone, Eq, PartialEq)]
 pub enum Credential {
     /// An API key, or the token of a login.
@@ -70,7 +70,7 @@ pub(crate) enum Body {
 pub(crate) struct Resumption {
     pub(crate) token: Digest,
     pub(crate) last_seq: u64,
-    /// Better with a gap that is told than not at all (§8.7).
+    /// Better with a gap that is told than not at all.
     pub(crate) may_resync: bool,
 }
 
@@ -96,8 +96,8 @@ impl Request {
         };
         request.body = match serde_json::from_str(text) {
             Ok(Value::Object(fields)) => request.understand(&fields),
-            Ok(_) => Err(request.wrong("it is not an object")),
-            Err(_) => Err(request.wrong("it is not JSON")),
+            Ok(_) => Err(request.wrong("not a JSON object")),
+            Err(_) => Err(request.wrong("not valid JSON")),
         };
         request
     }
@@ -115,7 +115,7 @@ impl Request {
             .filter(|id| id.is_number() || id.as_str().is_some_and(is_short))
             .cloned();
         let kind = text("type").filter(|kind| is_short(kind));
-        kind.ok_or_else(|| self.wrong("it has no type"))?
+        kind.ok_or_else(|| self.wrong("type is missing"))?
             .clone_into(&mut self.head.kind);
         if id.is_some() && self.head.id.is_none() {
             return Err(self.wrong("id must be a number or a short string"));
@@ -202,7 +202,7 @@ fn wishes(fields: &Map<String, Value>) -> Result<Vec<Wish>, Refusal> {
     let list = list.ok_or_else(|| {
         Refusal::BadSubscription(
             0,
-            "subscriptions must be a list with something in it".to_owned(),
+            "subscriptions must be a non-empty list".to_owned(),
         )
     })?;
     let wish = |(index, entry): (usize, &Value)| {
@@ -212,7 +212,7 @@ fn wishes(fields: &Map<String, Value>) -> Result<Vec<Wish>, Refusal> {
             Bookmark::read(given).ok_or_else(|| wrong("since must be the position of an event"))
         });
         if since.is_some() && !topic.channel.has_log() {
-            return Err(wrong("this channel has no log to go on in"));
+            return Err(wrong("this channel has no log to resume from"));
         }
         Ok(Wish {
             topic,

@@ -1,9 +1,9 @@
-//! What outlives a connection (§6.2).
+//! Session state that outlives a connection.
 //!
 //! ```text
-//!  cache:  floor ──── flushed ──── written ──── safe ──── last
-//!          forgotten  the socket   the shell    the other  numbered
-//!                     has taken    has got      node has
+//!  cache:  floor ──── flushed ──── written ──── safe ─────── last
+//!          evicted    accepted by  passed to    replicated   sequenced
+//!                     the socket   the driver   to the peer
 //! ```
 
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::request::Resumption;
 use crate::subscription::Subscription;
 use crate::{Action, Close, ConnectionId, Principal, Role};
 
-/// With so many messages unflushed a client is behind, however small they are; with fewer bytes than these it is so no more (§9).
+/// With so many messages unflushed a client is behind, however small they are; with fewer bytes than these it is so no more.
 const BEHIND: u64 = 200;
 const CAUGHT_UP: usize = 16 << 10;
 /// With so many bytes a stranger is given up.
@@ -49,10 +49,10 @@ pub(crate) struct Record {
     pub(crate) principal: Option<Principal>,
     /// While recovery is enabled.
     pub(crate) token: Option<Digest>,
-    /// The one that it was recovered with, until the client has shown that it has the new one (§6.3).
+    /// The one that it was recovered with, until the client has shown that it has the new one.
     pub(crate) previous: Option<Digest>,
     pub(crate) subscriptions: Vec<Subscription>,
-    /// The last requests that had a `client_seq`, oldest first, each with the fields of its response (§6.4).
+    /// The last requests that had a `client_seq`, oldest first, each with the fields of its response.
     pub(crate) answered: Vec<(u64, Value)>,
     /// What a later release has written.
     #[serde(flatten)]
@@ -108,7 +108,7 @@ impl Record {
     }
 }
 
-/// Checks 9 and 10 of §5.3.
+/// Checks that the resend cache covers the position from which the client resumes.
 pub(crate) fn check_gap(cache: &Cache, last_seq: u64) -> Result<(), Refusal> {
     if last_seq > cache.last() {
         Err(Refusal::SeqAhead)
@@ -309,7 +309,7 @@ impl Session {
         dropped.map(|it| json!(it.topic)).collect()
     }
 
-    /// Checks 7 to 10 of §5.3, for a token that it answers to.
+    /// Validates a recovery request whose token belongs to this session.
     pub(crate) fn check(&self, asked: &Resumption, now: Instant) -> Result<(), Refusal> {
         match &self.presence {
             Presence::Detached { until, .. } if *until <= now => Err(Refusal::TokenUnknown),
@@ -341,7 +341,7 @@ impl Session {
     }
 
     /// Hands the shell what may be written, or says why the connection is to end. With `waits_for_copy`, that is only what the
-    /// other node has (§8.3).
+    /// other node has.
     pub(crate) fn write(
         &mut self,
         waits_for_copy: bool,

@@ -1,4 +1,5 @@
-//! From a channel to a session's messages: filter, snapshot, conflation. Numbers are given after all that, so none makes a hole.
+//! Turns channel data into session messages by filtering, snapshots and conflation. Sequence numbers are
+//! assigned afterwards, so they have no gaps.
 
 mod snapshot;
 
@@ -28,7 +29,7 @@ enum Due {
     WithClient,
 }
 
-/// What the other node needs to go on is serialised; the rest begins anew there.
+/// A subscription. Only the state that the peer needs to resume it is serialised; the rest is reset there.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Subscription {
     pub(crate) id: String,

@@ -1,4 +1,4 @@
-//! Which sessions and routes an operator wants to see.
+//! Filters for session, FIB and RIB queries.
 
 use std::net::{AddrParseError, IpAddr};
 
@@ -8,7 +8,7 @@ use types::{Name, Protocol, SessionId, SessionRecord};
 /// Most sessions or routes in one reply, about 30 MB of it. A table of a million is for `total`, not for reading.
 const LIMIT: usize = 100_000;
 
-/// Which sessions an operator wants to see. Absent filters admit everything.
+/// Selects sessions. An absent field matches everything.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct SessionFilter {
     /// Most sessions to list.
@@ -31,7 +31,7 @@ pub struct SessionFilter {
     pub top_bandwidth: bool,
 }
 
-/// Why a filter means nothing.
+/// Why a filter is invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidFilter {
     /// Not an IPv4 or IPv6 address.
@@ -44,7 +44,7 @@ pub enum InvalidFilter {
         cause: AddrParseError,
     },
     /// Not 32 hexadecimal digits.
-    #[error("'{0}' is no session id: 'tandem show sessions' has them in its first column")]
+    #[error("invalid session id '{0}': see the first column of 'tandem show sessions'")]
     Id(String),
     /// Beyond 65535.
     #[error("port {0} is not between 0 and 65535")]
@@ -54,7 +54,7 @@ pub enum InvalidFilter {
     Protocol(u32),
 }
 
-/// Which routes of the FIB.
+/// Selects FIB routes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum FibFilter {
     /// So many prefixes.
@@ -63,7 +63,7 @@ pub enum FibFilter {
     Lookup(IpAddr),
 }
 
-/// Which routes of the RIB.
+/// Selects RIB routes.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct RibFilter {
     /// Most routes to list.

@@ -1,4 +1,4 @@
-//! Sessions: which ones were asked for, and what is said about each.
+//! Selects sessions and converts them into API replies.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Each call of the operators' socket has a route; here is the table, and the way from JSON through the gate and back.
+//! Maps REST routes to gRPC methods, and calls those with JSON requests and replies.
 
 use std::sync::LazyLock;
 
@@ -18,7 +18,7 @@ use crate::{Place, gate, refusal};
 /// What all routes begin with.
 pub(super) const BASE: &str = "/api/v1";
 
-/// A path and what is behind it.
+/// A REST route and its gRPC method.
 #[derive(Debug)]
 pub(super) struct Route {
     pub(super) method: Method,
@@ -34,7 +34,7 @@ impl Route {
     }
 }
 
-/// What HTTP adds to a call.
+/// The HTTP-specific behaviour of a route.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Manner {
     Plain,

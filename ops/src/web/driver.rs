@@ -1,4 +1,5 @@
-//! The actor around [`recovery::Hub`]: it owns the ways to all WebSockets, and carries letters to the other node.
+//! The I/O driver of [`recovery::Hub`]: owns the channels to all WebSockets and exchanges messages with the
+//! peer.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -37,7 +38,7 @@ pub(super) enum Post {
     Leave,
 }
 
-/// The way to one WebSocket.
+/// The driver's handle to one WebSocket.
 #[derive(Debug)]
 pub(super) struct Line {
     pub(super) frames: Outlet<Frame>,
@@ -110,7 +111,7 @@ impl Driver {
             web,
             hub: Hub::new(
                 settings.site.clone(),
-                &random().ok_or("the system has no random numbers")?,
+                &random().ok_or("the system random number generator failed")?,
                 moment(context.clock),
             ),
             settings,

@@ -1,4 +1,4 @@
-//! Feeds the hub: the cluster's log as it grows, and the state of the channels that somebody wants, of both nodes.
+//! Feeds the hub with new event log entries and with both nodes' state for the subscribed channels.
 
 use std::time::Duration;
 

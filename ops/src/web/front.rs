@@ -1,4 +1,4 @@
-//! What every request passes: origin, rate, who calls. And the routes that are no calls: login, tickets, Prometheus.
+//! The HTTP router: origin and rate checks for every request, and the login, ticket and Prometheus endpoints.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -69,7 +69,7 @@ pub(super) fn router(context: &Arc<Context>) -> Router {
             Problem::new(
                 StatusCode::METHOD_NOT_ALLOWED,
                 "method",
-                "this path takes other methods: see Allow",
+                "method not allowed for this path: see the Allow header",
             )
         })
         .fallback(page::answer)
@@ -98,7 +98,7 @@ async fn guard(State(front): State<Arc<Front>>, request: Request, next: Next) ->
         (Some(false), _) => Problem::new(
             StatusCode::FORBIDDEN,
             "origin",
-            "pages of this origin are not let in: see 'system api allowed-origin'",
+            "origin not allowed: see 'system api allowed-origin'",
         )
         .into_response(),
         (_, Err(problem)) => problem.into_response(),
@@ -154,7 +154,7 @@ impl Front {
             text(request.headers(), "authorization").and_then(|value| value.split_once(' '));
         let secret = shown.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
         secret.and_then(|(_, secret)| self.context.port.bearer(secret.trim())).ok_or_else(|| {
-            let detail = "send 'Authorization: Bearer KEY' with a key that 'create api-key' has made in the shell, or with a login's token";
+            let detail = "send 'Authorization: Bearer KEY' with a login token or a key from the shell command 'create api-key'";
             Problem::new(StatusCode::UNAUTHORIZED, "unauthenticated", detail)
         })
     }
@@ -196,7 +196,7 @@ impl Front {
                 let mut problem = Problem::new(
                     StatusCode::TOO_MANY_REQUESTS,
                     "rate",
-                    format!("one address may ask {per_second} times a second"),
+                    format!("rate limit exceeded: {per_second} requests per second per address"),
                 );
                 problem.retry_after_s = Some(wait.as_secs() + 1);
                 problem
@@ -240,7 +240,7 @@ async fn ticket(State(front): State<Arc<Front>>, request: Request) -> Result<Res
         Problem::new(
             StatusCode::TOO_MANY_REQUESTS,
             "rate",
-            "too many tickets are open",
+            "too many unused tickets: try again later",
         )
     })?;
     tickets.insert(ticket.clone(), (holder.id, now + TICKET));
@@ -253,7 +253,7 @@ async fn metrics(State(front): State<Arc<Front>>, request: Request) -> Result<Re
     front.holder(&request)?;
     if !front.context.settings().prometheus {
         return Err(Problem::unknown(
-            "it is off: set 'system api prometheus true'",
+            "the Prometheus endpoint is disabled: set 'system api prometheus true'",
         ));
     }
     Ok((

@@ -1,4 +1,4 @@
-//! Messages of the schema as JSON, by reflection: the same that `--json` prints, with no code for each of them.
+//! Converts protobuf messages to and from JSON by reflection. The output equals that of `--json`.
 
 use prost_reflect::{
     DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, ReflectMessage as _, Value as Field,
@@ -86,7 +86,7 @@ pub(super) fn parameter(
     let value = typed.unwrap_or_else(|| text.into());
     match fields.get_mut(name) {
         Some(Value::Array(all)) if field.is_list() => all.push(value),
-        Some(_) => return Err(format!("{name} is there twice")),
+        Some(_) => return Err(format!("{name} is given twice")),
         None => drop(fields.insert(
             name.to_owned(),
             if field.is_list() {
@@ -106,7 +106,7 @@ fn field(shape: &MessageDescriptor, name: &str) -> Result<FieldDescriptor, Strin
             .map(|field| field.name().to_owned())
             .collect();
         format!(
-            "there is no '{name}' here; there is: {}",
+            "unknown field '{name}'; valid fields: {}",
             if known.is_empty() {
                 "nothing".to_owned()
             } else {

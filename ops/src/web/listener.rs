@@ -1,4 +1,5 @@
-//! TCP, TLS and HTTP/1.1, with a limit on everything that a stranger can make the node hold.
+//! Accepts TCP, TLS and HTTP/1.1 connections, and bounds every resource that an unauthenticated client can
+//! hold.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -39,14 +40,14 @@ const REST: Duration = Duration::from_millis(100);
 /// Between two looks at the operator's certificate.
 const REFRESH: Duration = Duration::from_secs(5);
 
-/// Where a request comes from.
+/// The source address of a request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Client(pub(super) IpAddr);
 
-/// Connections by address.
+/// Connection counts by address.
 type Seats = Arc<Mutex<BTreeMap<IpAddr, usize>>>;
 
-/// One of them; it goes with the stream, also into a WebSocket.
+/// One counted connection. It lives as long as the stream, also after a WebSocket upgrade.
 struct Seat(Seats, IpAddr);
 
 impl Seat {

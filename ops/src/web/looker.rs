@@ -1,5 +1,7 @@
-//! The state of each channel, as rows. It is what the calls of the gate answer, so that no two screens can disagree; and it is
-//! asked for once, however many listen.
+//! Reads each channel's state as rows.
+//!
+//! The rows come from the same RPCs as CLI and REST replies, so all views agree. Each channel is read once
+//! for all subscribers.
 
 mod forwarding;
 mod metrics;
@@ -33,7 +35,8 @@ const fn latest(name: &'static str) -> Names {
     }
 }
 
-/// A node that does not answer has no rows. Where a channel is of this node alone, its state stays what it was then.
+/// Reads channel state. A node that does not answer has no rows; a channel of the local node alone then keeps
+/// its previous state.
 pub(super) struct Looker<'a>(pub(super) &'a Context);
 
 impl Looker<'_> {

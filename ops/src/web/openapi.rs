@@ -1,4 +1,4 @@
-//! The description of the REST API (OpenAPI 3.1), made from the routes and from the schema with its comments.
+//! Generates the OpenAPI 3.1 document from the route table and the protobuf schema with its comments.
 
 use std::sync::LazyLock;
 
@@ -35,13 +35,13 @@ fn document() -> Value {
         "openapi": "3.1.0",
         "info": {
             "title": "Tandem", "version": env!("CARGO_PKG_VERSION"),
-            "description": "All that the shell can do. Replies are what --json prints. The WebSocket at /api/v1/ws is described in docs/protocol/websocket.md.",
+            "description": "Provides every operation of the CLI. Replies equal the --json output. The WebSocket at /api/v1/ws is described in docs/protocol/websocket.md.",
         },
         "security": [{ "bearer": [] }],
         "paths": paths,
         "components": {
             "schemas": schemas,
-            "securitySchemes": { "bearer": { "type": "http", "scheme": "bearer", "description": "An API key, or the token of a login." } },
+            "securitySchemes": { "bearer": { "type": "http", "scheme": "bearer", "description": "An API key or a login token." } },
         },
     })
 }
@@ -51,19 +51,19 @@ fn operation(route: &Route, schemas: &mut Map<String, Value>) -> Option<Value> {
     let mut parameters = vec![parameter(
         "node",
         "query",
-        &json!({ "type": "string", "description": "The node that is to answer; without it this one, but for a switchover or a drill the active one." }),
+        &json!({ "type": "string", "description": "The node that answers. Defaults to this node, or to the active node for a switchover or drill." }),
     )];
     let mut operation = json!({
         "operationId": format!("{}{}", route.call, if route.method == Method::PATCH { "Edits" } else { "" }),
         "tags": [route.path.split('/').nth(1)],
-        "description": format!("{} It takes {}.", comment(&call.parent_file(), call.path()), Need::of(route.call).as_str()),
+        "description": format!("{} Requires {}.", comment(&call.parent_file(), call.path()), Need::of(route.call).as_str()),
     });
     let mut responses = responses(&reference(&call.output(), schemas));
     match route.manner {
         Manner::Plain | Manner::ToActive => {}
         Manner::Pages(_) | Manner::PagesBack(_) => {
-            let limit = json!({ "type": "integer", "minimum": 1, "maximum": LONGEST_PAGE, "default": PAGE, "description": "Rows of a page; the header Link names the next." });
-            let offset = json!({ "type": "integer", "minimum": 0, "maximum": FARTHEST, "description": "Rows to skip; of events, from the newest." });
+            let limit = json!({ "type": "integer", "minimum": 1, "maximum": LONGEST_PAGE, "default": PAGE, "description": "Rows per page. The Link header points to the next page." });
+            let offset = json!({ "type": "integer", "minimum": 0, "maximum": FARTHEST, "description": "Rows to skip. Events are counted from the newest." });
             parameters.extend([
                 parameter("limit", "query", &limit),
                 parameter("offset", "query", &offset),
@@ -77,11 +77,11 @@ fn operation(route: &Route, schemas: &mut Map<String, Value>) -> Option<Value> {
             ));
             responses.insert(
                 "304".to_owned(),
-                json!({ "description": "It is still that revision." }),
+                json!({ "description": "The revision has not changed." }),
             );
         }
         Manner::Conditional => {
-            let tag = json!({ "type": "string", "pattern": "^\"[0-9]+\"$", "description": "The ETag of what was changed; or send `base`. Stale is 412, neither 428." });
+            let tag = json!({ "type": "string", "pattern": "^\"[0-9]+\"$", "description": "The ETag of the base revision; alternatively send `base`. Returns 412 if it is stale and 428 if both are missing." });
             parameters.push(parameter("If-Match", "header", &tag));
         }
     }
@@ -110,7 +110,7 @@ fn operation(route: &Route, schemas: &mut Map<String, Value>) -> Option<Value> {
 }
 
 fn idempotency_key() -> Value {
-    let key = json!({ "type": "string", "minLength": 1, "maxLength": LONGEST_KEY, "description": "Within ten minutes this node answers the same order with the same reply, and does not follow it again." });
+    let key = json!({ "type": "string", "minLength": 1, "maxLength": LONGEST_KEY, "description": "If the request is repeated within ten minutes, this node returns the same reply without executing it again." });
     parameter("Idempotency-Key", "header", &key)
 }
 
@@ -123,12 +123,12 @@ fn responses(schema: &Value) -> Map<String, Value> {
     Map::from_iter([
         (
             "200".to_owned(),
-            json!({ "description": "It is done.", "content": { "application/json": { "schema": schema } } }),
+            json!({ "description": "Success.", "content": { "application/json": { "schema": schema } } }),
         ),
-        ("4XX".to_owned(), failed("It is not done.")),
+        ("4XX".to_owned(), failed("The request was not executed.")),
         (
             "5XX".to_owned(),
-            failed("The node could not answer. After outcome-unknown it may be done all the same."),
+            failed("The node could not answer. After outcome-unknown, the request may still have taken effect."),
         ),
     ])
 }
@@ -215,9 +215,9 @@ fn problem() -> Value {
     json!({
         "type": "object", "description": "RFC 9457.", "required": ["type", "title", "status", "detail"],
         "properties": {
-            "type": { "type": "string", "description": "urn:tandem:problem: and a word that programs may rely on." },
+            "type": { "type": "string", "description": "urn:tandem:problem: followed by a stable error name." },
             "title": { "type": "string" }, "status": { "type": "integer" }, "detail": { "type": "string" },
-            "reply": { "type": ["object", "null"], "description": "Of a stale commit: the CommitConfigReply." },
+            "reply": { "type": ["object", "null"], "description": "The CommitConfigReply of a stale commit." },
         },
     })
 }
@@ -236,13 +236,13 @@ fn sessions() -> Map<String, Value> {
     let (text, number) = (json!({ "type": "string" }), json!({ "type": "integer" }));
     let login = json!({
         "operationId": "Login", "tags": ["access"], "security": [],
-        "description": "A token for eight hours, good on both nodes, for a user's password.",
+        "description": "Exchanges a user's password for a token that is valid on both nodes for eight hours.",
         "requestBody": { "required": true, "content": { "application/json": { "schema": object(json!({ "user": text, "password": text })) } } },
         "responses": responses(&object(json!({ "token": text, "expires_unix_ms": number }))),
     });
     let ticket = json!({
         "operationId": "Ticket", "tags": ["access"],
-        "description": "What a WebSocket of this node takes once instead of the key. It takes no capability.",
+        "description": "Issues a single-use ticket that replaces the key on a WebSocket to this node. Requires no capability.",
         "responses": responses(&object(json!({ "ticket": text, "ttl_seconds": number }))),
     });
     Map::from_iter([

@@ -1,4 +1,4 @@
-//! The web page: the files of `ops/web`, as they are, inside the program.
+//! Serves the web UI. The files of `ops/web` are embedded unmodified in the binary.
 
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ pub(super) async fn answer(
         *known == name && matches!(*request.method(), Method::GET | Method::HEAD)
     });
     let (_, content) = file.ok_or_else(|| {
-        Problem::unknown("there is no such path: /api/v1/openapi.json lists them")
+        Problem::unknown("unknown path: see /api/v1/openapi.json")
     })?;
     let kind = match name.rsplit('.').next() {
         Some("html") => "text/html; charset=utf-8",

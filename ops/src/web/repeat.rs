@@ -1,5 +1,7 @@
-//! An order with an `Idempotency-Key` is followed once, however often it comes (websocket-api.md 6.4): who has lost the reply to a
-//! switchover can ask again, and the role does not go back. The statuses are those of draft-ietf-httpapi-idempotency-key-header.
+//! Executes a request with an `Idempotency-Key` at most once.
+//!
+//! A client that lost the reply to a switchover can retry without moving the active role back. Status codes
+//! follow draft-ietf-httpapi-idempotency-key-header.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -55,7 +57,7 @@ impl Orders {
         let refuse =
             |status, kind, detail: &str| Some(Problem::new(status, kind, detail).into_response());
         if !(1..=LONGEST_KEY).contains(&key.1.len()) {
-            let detail = format!("Idempotency-Key has 1 to {LONGEST_KEY} characters of ASCII");
+            let detail = format!("Idempotency-Key must be 1 to {LONGEST_KEY} ASCII characters");
             return refuse(StatusCode::BAD_REQUEST, "invalid", &detail);
         }
         let digest = digest(&SHA256, request).as_ref().to_vec();
@@ -66,7 +68,7 @@ impl Orders {
                 return refuse(
                     StatusCode::TOO_MANY_REQUESTS,
                     "rate",
-                    "too many orders of the last ten minutes have had an Idempotency-Key",
+                    "too many requests with an Idempotency-Key in the last ten minutes",
                 );
             }
             if all
@@ -78,7 +80,7 @@ impl Orders {
                 return refuse(
                     StatusCode::SERVICE_UNAVAILABLE,
                     "unavailable",
-                    "too many orders are being followed: try again",
+                    "too many requests in progress: try again",
                 );
             }
             let (until, outcome) = (now + MEMORY, Outcome::Open);
@@ -96,17 +98,17 @@ impl Orders {
             _ if known.digest != digest => refuse(
                 StatusCode::UNPROCESSABLE_ENTITY,
                 "key-reused",
-                "another order has had this Idempotency-Key: take a new one for each",
+                "this Idempotency-Key was used for a different request: use a new key for each",
             ),
             Outcome::Open => refuse(
                 StatusCode::CONFLICT,
                 "under-way",
-                "this order is being followed: ask again for its outcome",
+                "this request is still in progress: retry to get its outcome",
             ),
             Outcome::TooLong(status) => refuse(
                 StatusCode::CONFLICT,
                 "forgotten",
-                &format!("this order was answered with {status}, too long a reply to keep"),
+                &format!("this request completed with {status}, but its reply was too large to cache"),
             ),
             Outcome::Kept(status, headers, body) => {
                 Some((*status, headers.clone(), body.clone()).into_response())

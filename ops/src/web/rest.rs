@@ -1,4 +1,4 @@
-//! A REST call: parameters, pages and entity tags around a call of the gate.
+//! Handles a REST call: parameters, pagination and entity tags around an RPC.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -82,7 +82,7 @@ async fn follow_once(
     });
     followed
         .await
-        .map_err(|_| tonic::Status::internal("the order has failed").into())
+        .map_err(|_| tonic::Status::internal("the request failed").into())
 }
 
 async fn follow(
@@ -220,14 +220,14 @@ async fn call(
 
 fn stale(tag: &str, reply: Value) -> Problem {
     let detail = format!(
-        "the configuration is {tag} by now: 'reply' has what others have changed, and where that crosses yours"
+        "the configuration is now {tag}: 'reply' lists the newer changes and their conflicts with yours"
     );
     let mut problem = Problem::new(StatusCode::PRECONDITION_FAILED, "stale", detail);
     problem.reply = Some(Box::new(reply));
     problem
 }
 
-/// What a URL's query says.
+/// The parsed query string of a URL.
 struct Asked {
     fields: Map<String, Value>,
     node: Option<String>,
@@ -251,7 +251,7 @@ impl Asked {
                     let offset = value.parse().ok().filter(|offset| *offset <= FARTHEST);
                     asked.offset = offset.ok_or_else(|| {
                         format!(
-                            "offset must be a number up to {FARTHEST}: narrow the question instead"
+                            "offset must be a number up to {FARTHEST}: use a narrower filter"
                         )
                     })?;
                 }
@@ -260,7 +260,7 @@ impl Asked {
                 }
                 _ => {
                     return Err(format!(
-                        "'{name}' has no place in the URL: all but 'node' belongs into the body"
+                        "'{name}' is not allowed in the URL: send all parameters except 'node' in the body"
                     ));
                 }
             }
@@ -290,7 +290,7 @@ fn has_a_change(fields: &Map<String, Value>) -> Result<(), Problem> {
 fn name_base(headers: &HeaderMap, fields: &mut Map<String, Value>) -> Result<(), Problem> {
     let in_body = fields.get("base").filter(|base| !base.is_null());
     let Some(tag) = text(headers, "if-match") else {
-        let detail = "say which revision this was made from: send the ETag of GET /api/v1/config as If-Match";
+        let detail = "the base revision is missing: send the ETag of GET /api/v1/config as If-Match";
         return in_body
             .map(drop)
             .ok_or_else(|| Problem::new(StatusCode::PRECONDITION_REQUIRED, "no-base", detail));
@@ -347,7 +347,7 @@ pub(super) async fn object(
     // What the parser has found there may be a secret.
     serde_json::from_slice(&bytes).map_err(|error| {
         Problem::invalid(&format!(
-            "the body is no JSON object: see line {}, column {}",
+            "the body is not a JSON object: see line {}, column {}",
             error.line(),
             error.column()
         ))
@@ -357,12 +357,12 @@ pub(super) async fn object(
 async fn bytes(body: axum::body::Body, most: usize) -> Result<axum::body::Bytes, Problem> {
     let bytes = tokio::time::timeout(PATIENCE, axum::body::to_bytes(body, most)).await;
     let bytes = bytes
-        .map_err(|_| Problem::new(StatusCode::REQUEST_TIMEOUT, "late", "the body did not come"))?;
+        .map_err(|_| Problem::new(StatusCode::REQUEST_TIMEOUT, "late", "timed out reading the request body"))?;
     bytes.map_err(|_| {
         Problem::new(
             StatusCode::PAYLOAD_TOO_LARGE,
             "too-large",
-            format!("a body has {most} bytes at most"),
+            format!("the request body is limited to {most} bytes"),
         )
     })
 }

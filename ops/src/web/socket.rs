@@ -1,4 +1,4 @@
-//! One WebSocket: frames to events, and actions to frames. It decides nothing.
+//! I/O for one WebSocket: converts frames to hub events and hub actions to frames.
 
 use std::error::Error as _;
 use std::net::IpAddr;
@@ -30,7 +30,7 @@ const FRAMES_PER_SECOND: u32 = 100;
 const LAST_FRAMES: Duration = Duration::from_secs(20);
 const ANSWER: Duration = Duration::from_secs(1);
 
-/// What is to be written.
+/// An outgoing WebSocket frame.
 #[derive(Debug)]
 pub(super) enum Frame {
     Text(Option<u64>, Arc<str>),

@@ -1,4 +1,4 @@
-//! The certificate of the API: the operator's if there is one, else one that the node has made for itself.
+//! Loads the operator's HTTPS certificate, or generates a self-signed one if there is none.
 
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -44,7 +44,7 @@ impl Certificate {
             .and_then(|at| at.duration_since(std::time::UNIX_EPOCH).ok());
         let file = if given.exists() { &given } else { &own };
         let wrong =
-            |error: &dyn std::fmt::Display| format!("it cannot use {}: {error}", file.display());
+            |error: &dyn std::fmt::Display| format!("cannot use {}: {error}", file.display());
         if *file == own && made.is_none_or(|made| now.abs_diff(made) > RENEWAL) {
             make(&own, settings, now).map_err(|error| wrong(&error))?;
         }
@@ -56,10 +56,10 @@ impl Certificate {
         let chain = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>()?;
         let leaf = chain
             .first()
-            .ok_or("there is no certificate in it")?
+            .ok_or("the file contains no certificate")?
             .to_vec();
         let key =
-            PrivateKeyDer::from_pem_slice(pem).map_err(|_| "there is no private key in it")?;
+            PrivateKeyDer::from_pem_slice(pem).map_err(|_| "the file contains no private key")?;
         let builder = rustls::ServerConfig::builder_with_provider(Arc::new(
             rustls::crypto::ring::default_provider(),
         ));
@@ -85,7 +85,7 @@ impl Certificate {
         match Self::of(read, (file.clone(), read.clone())) {
             Ok(next) => *self = next,
             Err(error) => {
-                tracing::warn!(%error, file = %file.display(), "the API keeps its certificate");
+                tracing::warn!(%error, file = %file.display(), "cannot reload the API certificate; keeping the current one");
             }
         }
     }

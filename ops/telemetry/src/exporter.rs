@@ -1,4 +1,4 @@
-//! The queue with its two ends: anybody puts in, one task takes out.
+//! The OTLP exporter: many producers enqueue telemetry and one task sends it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ const GATHERING: Duration = Duration::from_millis(500);
 /// After a failure, at first and at last.
 const BACK_OFF: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(15));
 
-/// Takes nothing until it is told [where to](Exporter::aim). Clones are the same.
+/// Exports telemetry. Discards it until a [collector is set](Exporter::aim). Clones share state.
 #[derive(Clone, Debug, Default)]
 pub struct Exporter(Arc<Shared>);
 
@@ -181,7 +181,7 @@ impl Exporter {
     }
 }
 
-/// Pieces on their way: unless they have arrived, they go back into the queue.
+/// Requests in flight. They return to the queue unless delivered.
 struct Taken<'a>(&'a Exporter, Vec<Piece>);
 
 impl Drop for Taken<'_> {

@@ -1,11 +1,12 @@
-//! What a node tells monitoring systems: the registry's figures under OpenTelemetry's names, spans and log records.
+//! Exports metrics, spans and log records to OpenTelemetry collectors and Prometheus.
 //!
 //! ```text
-//! figures ─► names ─┬─► prometheus ─► text for /metrics
+//! metrics ─► names ─┬─► prometheus ─► text for /metrics
 //! measures ───┘     └─► otlp ─┐
 //! spans, records ─────► otlp ─┴─► queue (bounded) ─► exporter ─► transport (HTTP, gRPC) ─► collector
 //! ```
-//! Whoever has something to tell encodes it and puts it into the queue, and never waits. ADR 37 says why there is no SDK between.
+//! Producers encode their data and enqueue it without blocking. The crate encodes OTLP directly, without the
+//! OpenTelemetry SDK.
 
 mod exporter;
 pub mod kinds;

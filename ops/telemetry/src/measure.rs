@@ -1,5 +1,5 @@
-//! What the catalogue (observability.md 4) has beside the registry's figures: histograms, states with a series for each that
-//! there is, and counters by their causes. No screen of ours shows them, and no history is kept of them here.
+//! Export-only metrics: histograms, one-hot states and counters by cause. Unlike registry metrics, they are
+//! not shown in the CLI or web UI and have no local history.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ const SIZES: [f64; 9] = [0.0, 1.0, 3.0, 10.0, 30.0, 100.0, 300.0, 1e3, 1e4];
 
 type Attributes = Vec<(&'static str, String)>;
 
-/// One series of a [`Kind`], now.
+/// The current value of one series of a [`Kind`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Measure {
     pub(crate) kind: &'static Kind,
@@ -26,7 +26,7 @@ pub struct Measure {
     pub(crate) value: Value,
 }
 
-/// What a series says.
+/// The value of a series.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
     /// In its instrument's unit.
@@ -35,7 +35,7 @@ pub enum Value {
     Classes(Classes),
 }
 
-/// A histogram.
+/// The buckets of a histogram.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Classes {
     /// Upper ends, each of which belongs to its class; the last class has none.
@@ -161,7 +161,7 @@ impl Kind {
     }
 }
 
-/// Counters and histograms of what nobody else keeps count of. Clones are the same.
+/// Accumulates the counters and histograms that no other component tracks. Clones share state.
 #[derive(Clone, Debug, Default)]
 pub struct Tally(Arc<Mutex<BTreeMap<(&'static Kind, Attributes), Value>>>);
 

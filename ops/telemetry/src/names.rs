@@ -1,13 +1,14 @@
-//! From a path of the registry to an instrument of OpenTelemetry (observability.md 4): its name, its unit, its attributes.
+//! Maps registry paths to OpenTelemetry instrument names, units and attributes.
 //!
-//! The table has those that the catalogue names. Any other path is spelt with dots, and its unit is made a base unit.
+//! A table covers the instruments of `catalogue.txt`. Any other path is written with dots and converted to
+//! its base unit.
 
 use types::stat::{Kind, Metric};
 
 use crate::Measure;
 use crate::measure::Value;
 
-/// One series of the registry, now.
+/// The current value of one registry series.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Figure {
     /// Of which metric.
@@ -18,7 +19,7 @@ pub struct Figure {
     pub value: f64,
 }
 
-/// How an instrument behaves.
+/// The OpenTelemetry instrument type.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Shape {
     /// A monotonic sum.
@@ -31,7 +32,7 @@ pub enum Shape {
     Histogram,
 }
 
-/// What a metric is called elsewhere. Several may be one instrument, and differ by an attribute.
+/// The exported identity of a metric. Several metrics may share an instrument and differ by an attribute.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Instrument {
     /// Such as `tandem.thread.queue.delay`.

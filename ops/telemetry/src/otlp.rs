@@ -1,4 +1,4 @@
-//! Our values as OTLP's requests, by its own protobufs. Requests of one signal may be concatenated: that is a request too.
+//! Encodes OTLP protobuf requests. Concatenated requests of one signal form a valid request.
 
 use core::ops::Range;
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ use crate::{Figure, Measure, Shape, Span, TraceId};
 /// The version of the conventions that names follow.
 const SCHEMA: &str = "https://opentelemetry.io/schemas/1.44.0";
 
-/// Who tells it.
+/// The OpenTelemetry resource that identifies this node.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Resource {
     /// Never the role: that changes, and would cut every series in two.

@@ -1,4 +1,4 @@
-//! The text format of Prometheus, with names as OpenTelemetry's specification translates them (observability.md 5).
+//! Writes the Prometheus text format, translating names as the OpenTelemetry specification requires.
 
 use std::fmt::{Display, Write as _};
 
@@ -8,7 +8,7 @@ use crate::{Figure, Instrument, Measure, Resource, Shape};
 
 /// `figures`, `measures`, and `resource` as `target_info`.
 pub fn exposition(resource: &Resource, figures: &[Figure], measures: &[Measure]) -> String {
-    let mut text = "# HELP target_info Who answers.\n# TYPE target_info gauge\n".to_owned();
+    let mut text = "# HELP target_info Target metadata.\n# TYPE target_info gauge\n".to_owned();
     sample(
         &mut text,
         "target_info",

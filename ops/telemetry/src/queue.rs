@@ -1,4 +1,5 @@
-//! What waits for the collector: 8 MiB at most. When that is full the oldest of the least worth goes, and is counted.
+//! The export queue, limited to 8 MiB. When it is full, the oldest item of the lowest priority is dropped and
+//! counted.
 
 use std::collections::VecDeque;
 
@@ -8,7 +9,7 @@ pub(crate) const ITEMS: u64 = 16_384;
 /// A request takes no more once it has this much; collectors refuse 4 MiB.
 const REQUEST: usize = 256 << 10;
 
-/// OTLP's three.
+/// An OTLP signal type.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Signal {
     /// Spans.
@@ -33,7 +34,7 @@ impl Signal {
     }
 }
 
-/// How much something would be missed.
+/// Determines which items a full queue drops first.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Worth {
     /// There will be more of it: metrics, calls.
@@ -44,7 +45,7 @@ pub enum Worth {
     Failure,
 }
 
-/// What has become of one signal's items.
+/// Export counters of one signal.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Counts {
     /// The collector has taken them.
@@ -75,7 +76,7 @@ impl Counts {
     }
 }
 
-/// A whole request.
+/// One encoded OTLP request.
 #[derive(Debug)]
 pub(crate) struct Piece {
     pub(crate) signal: Signal,

@@ -1,5 +1,5 @@
-//! Spans, with ids that are derived and not drawn (observability.md 8.3): two nodes that know the same epoch or revision write
-//! into the same trace without a word to each other, even if one of them was dead when it began.
+//! Spans with deterministic IDs. Nodes that know the same epoch or revision write to the same trace without
+//! coordination, even if one was down when it began.
 
 use core::fmt;
 use core::ops::Range;
@@ -37,7 +37,7 @@ fn derive<const N: usize>(bytes: &[u8]) -> [u8; N] {
         .unwrap_or([0; N])
 }
 
-/// Something that has taken time.
+/// A timed operation in a trace.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Span {
     pub(crate) trace: TraceId,

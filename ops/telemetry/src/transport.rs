@@ -1,5 +1,5 @@
-//! One request to a collector, by OTLP/HTTP or OTLP/gRPC, on a connection of its own: there is one every few seconds, and none
-//! can then be found dead when it matters.
+//! Sends a request to a collector over OTLP/HTTP or OTLP/gRPC. Requests are seconds apart, so each opens its
+//! own connection and never meets a stale one.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ const LARGEST_CA_FILE: u64 = 1 << 20;
 
 type Failed = Box<dyn Error + Send + Sync>;
 
-/// Where telemetry goes.
+/// The destination of exported telemetry.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Collector {
     /// `http://` or `https://`, a host, and perhaps a port.
@@ -36,7 +36,7 @@ pub struct Collector {
     pub ca_file: String,
 }
 
-/// What has come of a request.
+/// The result of an export request.
 #[derive(Debug, Eq, PartialEq)]
 pub(crate) enum Outcome {
     /// All but so many items.
@@ -174,19 +174,19 @@ fn judge(is_grpc: bool, status: StatusCode, headers: &HeaderMap, body: &[u8]) ->
     let number = |name| headers.get(name)?.to_str().ok()?.parse::<u64>().ok();
     match (status.as_u16(), number("grpc-status").filter(|_| is_grpc)) {
         (200..300, None) if is_grpc => {
-            Outcome::Failed("it does not answer in gRPC".to_owned(), None)
+            Outcome::Failed("the response is not gRPC".to_owned(), None)
         }
         (200..300, None) => Outcome::Taken(otlp::rejected(body)),
         (_, Some(0)) => Outcome::Taken(otlp::rejected(body.get(5..).unwrap_or_default())),
         (_, Some(code @ (1 | 4 | 8 | 10 | 11 | 14 | 15))) => {
-            Outcome::Failed(format!("it answers gRPC status {code}"), None)
+            Outcome::Failed(format!("received gRPC status {code}"), None)
         }
-        (_, Some(code)) => Outcome::Refused(format!("it answers gRPC status {code}")),
+        (_, Some(code)) => Outcome::Refused(format!("received gRPC status {code}")),
         (429 | 502..=504, None) => Outcome::Failed(
-            format!("it answers {status}"),
+            format!("received HTTP status {status}"),
             number("retry-after").map(Duration::from_secs),
         ),
-        (_, None) => Outcome::Refused(format!("it answers {status}")),
+        (_, None) => Outcome::Refused(format!("received HTTP status {status}")),
     }
 }
 
@@ -194,7 +194,7 @@ fn judge(is_grpc: bool, status: StatusCode, headers: &HeaderMap, body: &[u8]) ->
 async fn authorities(file: &str) -> Result<Vec<u8>, Failed> {
     let found = tokio::fs::metadata(file).await?;
     if !found.is_file() || found.len() > LARGEST_CA_FILE {
-        return Err(format!("it is no file of {LARGEST_CA_FILE} bytes at most").into());
+        return Err(format!("not a regular file of at most {LARGEST_CA_FILE} bytes").into());
     }
     let (file, mut pem) = (tokio::fs::File::open(file).await?, Vec::new());
     file.take(LARGEST_CA_FILE).read_to_end(&mut pem).await?;

@@ -1,4 +1,5 @@
-//! The past of a site whose provider's link went down a minute ago. Node a is heard and answers no operator.
+//! Sample alarms and history: the provider link failed a minute ago, and node a sends heartbeats but answers
+//! no API calls.
 
 use ops::{Answer, EventFilter, HistoryQuery, ManagementPort, Relayed, RelayedReply, Unanswered};
 use proto::ops::{

@@ -1,4 +1,4 @@
-//! The sample node's members: a and b, and a witness that leaves.
+//! Sample members: nodes a and b, and a witness that is leaving.
 
 use std::time::Duration;
 

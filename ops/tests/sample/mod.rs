@@ -1,6 +1,6 @@
-//! A node for tests: answers what the site of two nodes in the manual would answer.
+//! A mock node that answers like the two-node site in the manual.
 //!
-//! `ops/cli/tests` includes this file too, so that both sides of the socket speak of the same node.
+//! `ops/cli/tests` includes this file too, so that client and server tests use the same data.
 
 mod management;
 mod members;

@@ -1,4 +1,4 @@
-//! The longer answers of the sample node.
+//! The mock node's longer replies.
 
 use proto::ops::{
     Candidate, ClusterReply, ConfigCommit, DriftRepairs, FailedCheck, Failover, HaDriftReply,

@@ -1,4 +1,4 @@
-//! A branch behind a NAT with two paths to its hub.
+//! Sample peer paths: a branch behind NAT with two paths to its hub.
 
 use proto::ops::{PathQuality, PeerPath, PeersReply};
 use types::{End, Endpoint, Peering, SessionRecord};

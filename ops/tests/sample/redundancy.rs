@@ -1,4 +1,4 @@
-//! What the node says about the redundancy of its pair.
+//! The mock node's HA and redundancy replies.
 
 use proto::ops::{
     BfdSession, GroupMember, HaConsequence, HaExplainReply, HaHistoryReply, HaLinkDetail,

@@ -1,4 +1,4 @@
-//! A node some seconds after a takeover: OSPF has converged, and BGP waits for one of two providers.
+//! Sample routing state shortly after a takeover: OSPF has converged, and BGP waits for one of two providers.
 
 use ops::FibFilter;
 use proto::ops::{

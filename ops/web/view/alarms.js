@@ -8,7 +8,7 @@ export function alarms(view) {
     const [active, shelved, past] = await Promise.all([get("/alarms"), get("/alarms", { shelved: true }), get("/events", { topic: "alarm", limit: 50 })]);
     const columns = { Time: (it) => time(it.at_unix_ms), Severity: (it) => badge(it.severity), Source: "source", Message: "message" };
     return [
-      active.alarms.length ? active.alarms.map((it) => alarm(it, all.refresh)) : card("Active alarms", h("p", "There are none.")),
+      active.alarms.length ? active.alarms.map((it) => alarm(it, all.refresh)) : card("Active alarms", h("p", "No active alarms.")),
       card("Shelved", table({ ...columns, Shelf: "shelved" }, shelved.alarms)),
       card("History", table({ Change: "change", ...columns }, past.events.reverse())),
     ];

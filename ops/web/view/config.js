@@ -19,7 +19,7 @@ export async function config(view) {
   const trial = commits.find((it) => it.trial === "open");
   const confirm = () => post("/config/confirm").then(view.again);
   return [
-    trial && card("On trial", h("p.warn", `Revision ${trial.revision} is rolled back at `, time(trial.confirm_by_unix_ms), "."), h("div.row", button("Confirm", confirm, ".primary"))),
+    trial && card("Awaiting confirmation", h("p.warn", `Revision ${trial.revision} is rolled back at `, time(trial.confirm_by_unix_ms), "."), h("div.row", button("Confirm", confirm, ".primary"))),
     card(`Revision ${revision}`, editor, h("div.row", button("Check and commit…", () => commit(revision, { text: editor.value }, view.again), ".primary"))),
     card("History", table({ Revision: "revision", Time: (it) => time(it.at_unix_ms), By: "author", Why: "comment", Trial: "trial", "": tools }, commits)),
   ];

@@ -6,9 +6,9 @@ import { badge, button, card, closer, dialog, facts, field, form, h, millis, num
 export function failovers(view) {
   const past = view.asked(async () => {
     const { changes, drills } = await get("/ha/history");
-    const columns = { Time: (it) => time(it.at_unix_ms), Tried: "name", Kind: "kind", By: "by", "Taken after": (it) => millis(it.taken_after_us) };
+    const columns = { Time: (it) => time(it.at_unix_ms), Tried: "name", Kind: "kind", By: "by", "Takeover time": (it) => millis(it.taken_after_us) };
     return [
-      card("Drills", table({ ...columns, Outcome: (it) => [badge(it.outcome), ` ${it.finding}`] }, drills, "There has been none.")),
+      card("Drills", table({ ...columns, Outcome: (it) => [badge(it.outcome), ` ${it.finding}`] }, drills, "None recorded.")),
       h("div.grid", changes.filter((it) => it.takeover).map(film)),
     ];
   });
@@ -50,7 +50,7 @@ function order(path, { node, group, ...rest }) {
 /** Where there are several redundancy groups, one is chosen. */
 function target() {
   const active = nodes().filter((it) => it.role === "active");
-  if (!active.length) throw new Error("No node that answers is active.");
+  if (!active.length) throw new Error("No reachable node is active.");
   const groups = active[0].groups.map((it) => it.name);
   return [field("Active node", select({ name: "node" }, active.map((it) => it.node))), groups.length > 1 && field("Group", select({ name: "group" }, groups))];
 }
@@ -59,20 +59,20 @@ const checks = (reply) => reply.checks.map((it) => h("p.warn", `${it.name}: ${it
 
 export function drill(done = () => {}) {
   return button("Drill…", () => {
-    const note = h("p", "The other node gets the role, serves for some seconds, and gives it back. If packets are lost, it ends at once.");
+    const note = h("p", "The peer becomes active for a few seconds, then switches back. Packet loss aborts the drill.");
     const run = async ({ kind, ...where }) => {
-      note.replaceChildren("The drill runs; that takes up to half a minute…");
+      note.replaceChildren("Drill in progress (up to 30 seconds)…");
       const reply = await order("/ha/drill", { ...where, plays_dead: kind === "node", loses_link: kind === "link" }).finally(() => box.close());
       const found = [
-        ["Taken after", `${millis(reply.taken_after_us)} by node ${reply.to}`],
-        ["Given back after", millis(reply.returned_after_us)],
+        ["Takeover time", `${millis(reply.taken_after_us)} by node ${reply.to}`],
+        ["Switchback time", millis(reply.returned_after_us)],
         ["Sessions", `${number(reply.sessions_before)} before, ${number(reply.sessions_after)} after`],
       ];
-      tell("The drill is over", facts(found), checks(reply));
+      tell("Drill complete", facts(found), checks(reply));
       done();
     };
-    const kinds = [["switchover", "a planned switchover"], ["node", "the death of the node"], ["link", "the loss of a link"]];
-    const box = dialog("Drill", note, form(run, target(), field("Try", select({ name: "kind" }, kinds)), h("button.primary", "Begin"), closer("Cancel")));
+    const kinds = [["switchover", "a planned switchover"], ["node", "a node failure"], ["link", "a link failure"]];
+    const box = dialog("Drill", note, form(run, target(), field("Simulate", select({ name: "kind" }, kinds)), h("button.primary", "Begin"), closer("Cancel")));
   });
 }
 
@@ -80,10 +80,10 @@ function switchover(done) {
   return button("Switch over…", () => {
     const run = async (where) => {
       const reply = await order("/ha/switchover", where).finally(() => box.close());
-      tell(`Node ${reply.to} is active`, h("p", `It took the role after ${millis(reply.taken_after_us)}, with ${number(reply.sessions)} sessions.`), checks(reply));
+      tell(`Node ${reply.to} is active`, h("p", `It took over after ${millis(reply.taken_after_us)}, with ${number(reply.sessions)} sessions.`), checks(reply));
       done();
     };
-    const note = h("p", "The other node gets the role and keeps it. If anything might be lost, it is refused.");
+    const note = h("p", "The peer becomes active and stays active. The switchover is refused if it might cause loss.");
     const box = dialog("Switch over", note, form(run, target(), h("button.primary", "Switch over"), closer("Cancel")));
   });
 }

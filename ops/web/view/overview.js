@@ -19,7 +19,7 @@ export function overview(view) {
     fill(top, drawTop());
     fill(map, drawMap());
     const columns = { Part: part, Then: "effect", Gap: (it) => h("span.whole", gap(it)), "Sessions lost": "sessions_lost" };
-    return card("If this failed now", table(columns, consequences, "Nobody could take over."), h("div.row", drill()));
+    return card("Failure impact", table(columns, consequences, "No node could take over."), h("div.row", drill()));
   });
   const hour = () => ({ since_ms: 3_600_000, shows: "avg" });
   return [
@@ -31,15 +31,15 @@ export function overview(view) {
 }
 
 const part = (it) => h("span.whole", it.kind === it.name ? it.kind : `${it.kind} ${it.name}`);
-const gap = (it) => (it.gap_ms == null ? "until mended" : it.gap_ms ? `${number(it.gap_ms)} ms` : "none");
+const gap = (it) => (it.gap_ms == null ? "until repaired" : it.gap_ms ? `${number(it.gap_ms)} ms` : "none");
 
 function judgement(consequences) {
   const judged = verdict();
-  if (!judged) return h("p.faint", "Asking…");
+  if (!judged) return h("p.faint", "Loading…");
   const [last] = rows("cluster", "failover/").sort((one, other) => other.at_unix_ms - one.at_unix_ms);
   const isActive = (it) => nodes().some((node) => node.node === it.name && node.role === "active");
   const sentence = (it) => [
-    `If node ${it.name} died now${it.group ? ` (${it.group})` : ""}: `,
+    `If node ${it.name} failed now${it.group ? ` (${it.group})` : ""}: `,
     h("strong", it.effect),
     it.gap_ms != null && `, in about ${number(it.gap_ms)} ms`,
     it.sessions_lost != null && (it.sessions_lost ? `; at most ${number(it.sessions_lost)} sessions are lost` : "; no session is lost"),
@@ -50,13 +50,13 @@ function judgement(consequences) {
     h("h1", judged.verdict),
     h("div", { id: "what-if" }, consequences.filter((it) => it.kind === "active-node" && isActive(it)).map((it) => h("p", sentence(it)))),
     judged.checks.map((it) => h("p", badge(it.verdict), ` ${it.name}: ${it.found}. `, h("span.faint", `Next: ${it.next_step}.`))),
-    last && h("p", h("span.faint", "Last takeover ", time(last.at_unix_ms), ` by node ${last.name}: ${last.cause}. `), h("a", { href: "#failovers" }, "Film")),
+    last && h("p", h("span.faint", "Last takeover ", time(last.at_unix_ms), ` by node ${last.name}: ${last.cause}. `), h("a", { href: "#failovers" }, "Timeline")),
   );
 }
 
 function node({ node: name, answers, role, ready, reasons, epoch, config_revision }) {
   const title = (...states) => [`Node ${name} `, states.map((it) => [" ", badge(it), " "])];
-  if (!answers) return card(title("silent"), h("p", "It does not answer the node that serves this page."));
+  if (!answers) return card(title("silent"), h("p", "Unreachable from the node that serves this page."));
   const [replication, leaders] = [row("cluster", `replication/${name}`), row("cluster", `leader/${name}`)?.leaders ?? {}];
   const figures = (id) => rows("metrics", `${id} ${name} `);
   const threads = figures(CPU).filter((it) => it.labels["thread-name"].startsWith("SessionProc"));
@@ -67,12 +67,12 @@ function node({ node: name, answers, role, ready, reasons, epoch, config_revisio
     title(role.split("-")[0], ready ? "ready" : "not ready"),
     reasons.map((reason) => h("p.warn", reason)),
     facts([
-      ["Sessions", `${number(replication?.sessions)}, ${number(figures(ARRIVALS)[0]?.value, 1)} new a second`],
-      ["Replication lag", nodes().some((it) => it.node !== name && it.answers) ? `${number(replication?.session_lag_ms)} ms` : "no other node answers"],
+      ["Sessions", `${number(replication?.sessions)}, ${number(figures(ARRIVALS)[0]?.value, 1)} new per second`],
+      ["Replication lag", nodes().some((it) => it.node !== name && it.answers) ? `${number(replication?.session_lag_ms)} ms` : "peer unreachable"],
       ...(replication?.links ?? []).map(link),
       ...routers.map((it) => [`VRRP ${it.vrid} ${it.interface}`, [badge(it.state), ` priority ${it.priority_effective}`]]),
       ...threads.map(load),
-      ["Agreement", `revision ${config_revision}, epoch ${epoch}, leads ${Object.keys(leaders).filter((it) => leaders[it] === name).join(" and ") || "nothing"}`],
+      ["Consensus", `revision ${config_revision}, epoch ${epoch}, leads ${Object.keys(leaders).filter((it) => leaders[it] === name).join(" and ") || "nothing"}`],
     ]),
   );
 }

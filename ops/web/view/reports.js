@@ -22,7 +22,7 @@ function graphs(view, title, all, tool = () => []) {
   const [hours, shows] = [select(redraw, RANGES), select(redraw, [["avg", "averages"], ["max", "peaks"]])];
   const range = () => ({ since_ms: hours.value * 3_600_000, shows: shows.value });
   const charts = all.map((graph) => chart(view, graph, range, ...tool(graph)));
-  return [h("div.row.spread", h("h1", title), h("span.row", field("The last", hours), field("Show", shows))), h("div.grid", charts)];
+  return [h("div.row.spread", h("h1", title), h("span.row", field("Time range", hours), field("Show", shows))), h("div.grid", charts)];
 }
 
 export const processing = (view) => graphs(view, "Session processing", GRAPHS);
@@ -45,7 +45,7 @@ export async function reports(view) {
   };
   const like = select({ name: "like" }, [["", "New empty report"], ["processing", "Session processing"]]);
   return [
-    card("Custom reports", table(columns, catalog.reports, "There are none yet.")),
+    card("Custom reports", table(columns, catalog.reports, "No custom reports.")),
     card("New", form(create, field("Name", h("input", { name: "title", required: true, size: 40 })), field("From", like), h("button.primary", "Create…"))),
   ];
 }
@@ -67,7 +67,7 @@ function one(view, report, metrics, edit) {
   const fields = [
     field("Title", h("input", { name: "name", required: true })),
     field("Metric", metric),
-    field("Node", select({ name: "node_name" }, [["", "all of the router"], ...nodes().map((it) => it.node)])),
+    field("Node", select({ name: "node_name" }, [["", "all nodes"], ...nodes().map((it) => it.node)])),
     field("Process, thread or other series", h("input", { name: "series", list: "series", placeholder: "all, or SessionProc-*", onfocus: () => suggest().catch(() => known.replaceChildren()) })),
   ];
   return [...graphs(view, report.name.replaceAll("_", " "), report.graphs, remove), card("Add a graph", form(add, fields, known, h("button.primary", "Add…")))];

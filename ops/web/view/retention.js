@@ -41,7 +41,7 @@ function tiers(kept, here, edit) {
   const save = (typed) => {
     const leaves = now.flatMap((it) => ["enabled", "interval", "duration"].map((leaf) => [`${it.tier} ${leaf}`, it[leaf]]));
     const edits = leaves.map(([path, was]) => [path, typed[path] ?? "false", was]).filter(([, value, was]) => value && value !== was);
-    if (!edits.length) throw new Error("Nothing is changed.");
+    if (!edits.length) throw new Error("No changes.");
     return edit(edits.map(([path, value]) => `${here} retention ${path} ${value}`));
   };
   return card("Retention", h("p.faint", "Every metric is in the short tier; profiles put it into the others."), form(save, table(columns, now), h("button.primary", "Save…")));
@@ -59,14 +59,14 @@ function profiles(kept, metrics, here, edit) {
   ]);
   const columns = { Profile: "profile", Retention: "retention", Metric: "metric", Description: "description" };
   const fields = [
-    field("Profile, new or known", h("input", { name: "name", required: true })),
+    field("Profile (new or existing)", h("input", { name: "name", required: true })),
     field("Metric", select({ name: "metric" }, metrics.map((it) => it.id))),
     field("Description", h("input", { name: "description" })),
     field("Retention on this router", select({ name: "tier" }, TIERS.toReversed())),
   ];
   return card(
     "Metrics profiles",
-    table({ ...columns, "": (it) => button("Remove…", () => remove(it), ".small") }, kept.kept, "This router uses none."),
+    table({ ...columns, "": (it) => button("Remove…", () => remove(it), ".small") }, kept.kept, "This router uses no profiles."),
     form(add, fields, h("button.primary", "Add…")),
   );
 }

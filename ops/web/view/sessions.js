@@ -28,7 +28,7 @@ export function sessions() {
     found.replaceChildren(card(
       `${number(reply.matched)} of ${number(reply.total)} sessions on node ${reply.node}`,
       reply.matched > PAGE && h("p.faint", `${number(offset + 1)} to ${number(offset + reply.sessions.length)}`),
-      table(columns, reply.sessions, "None matches."),
+      table(columns, reply.sessions, "No matching sessions."),
       h("div.row", offset > 0 && button("Previous", () => search(query, offset - PAGE)), offset + PAGE < reply.matched && button("Next", () => search(query, offset + PAGE))),
     ));
   };
@@ -50,15 +50,15 @@ async function explain(it, node) {
   const { routes } = await get("/routing/fib", { address: peer?.peer_waypoint.replace(/:\d+$|[[\]]/g, "") ?? forward.dst_ip, node });
   const volume = (flow) => (flow.volume ? `${number(flow.volume.packets)} packets, ${number(Number(flow.volume.bytes))} bytes` : "not counted on this node");
   tell(`Session ${it.id}`, facts([
-    ["Came in", `on ${forward.interface}, from ${source(forward)} to ${destination(forward)}, ${it.protocol}`],
-    ["Who", it.tenant ? `its source belongs to tenant ${it.tenant}` : "its source belongs to no tenant"],
-    ["What", `its destination is service ${it.service}, whose policy let it in`],
-    ["Leaves", `by ${reverse.interface}${translated(forward) ? `, translated to ${translated(forward)}` : ", untranslated"}`],
+    ["Ingress", `on ${forward.interface}, from ${source(forward)} to ${destination(forward)}, ${it.protocol}`],
+    ["Tenant", it.tenant ? `its source belongs to tenant ${it.tenant}` : "its source belongs to no tenant"],
+    ["Service", `its destination is service ${it.service}, whose policy allowed it`],
+    ["Egress", `by ${reverse.interface}${translated(forward) ? `, translated to ${translated(forward)}` : ", untranslated"}`],
     peer && ["Peer", `${peer.name}, between ${peer.waypoint} and ${peer.peer_waypoint}; moved ${peer.moves} times`],
-    ["The FIB says now", routes.map((route) => `${route.prefix} ${route.via} (${route.origin})`).join("; ") || "there is no route"],
-    ["State", `${it.state}, and ${number(it.uptime_ms / 1000)} s old; it ends after ${number(it.timeout_ms / 1000)} s of silence`],
+    ["Current route", routes.map((route) => `${route.prefix} ${route.via} (${route.origin})`).join("; ") || "there is no route"],
+    ["State", `${it.state}, and ${number(it.uptime_ms / 1000)} s old; it ends after ${number(it.timeout_ms / 1000)} s idle`],
     ["Forward", volume(forward)],
-    ["Back", volume(reverse)],
+    ["Reverse", volume(reverse)],
     ["Owner", `member ${it.owner}, since epoch ${it.epoch}`],
   ]));
 }

@@ -35,7 +35,7 @@ export function topology(members) {
   const bottom = Math.max(level(networks.length - 1), TOP + HEIGHT) + 30;
   const witness = (it) => {
     const isHeard = it.last_heard_ms != null && it.last_heard_ms < 2000;
-    return h(isHeard ? "g.good" : "g.bad", text(WIDTH / 2, bottom, `the witness ${isHeard ? "is heard" : "is silent"}`));
+    return h(isHeard ? "g.good" : "g.bad", text(WIDTH / 2, bottom, `the witness ${isHeard ? "is reachable" : "is unreachable"}`));
   };
   return h(
     "svg.topology",

@@ -1,11 +1,11 @@
-//! The cells of a complete segment, so that all points of one series lie close together.
+//! The tiled segment layout, which stores the points of one series close together.
 //!
 //! ```text
 //!            series 0 … 31 │ 32 … 63 │ …
 //! frame 0       ┌─────────►│┌───────►│        a tile is all frames of some series, one after the other:
 //! frame 1       └─────────►│└───────►│        one read for a series, and one in each tile for a frame
 //! ```
-//! Half a year of a series is then 32 reads of a disk that has long forgotten them, and not 4 320.
+//! Reading half a year of one series from a cold disk takes 32 reads instead of 4,320.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -21,7 +21,7 @@ const WIDTH: usize = 32;
 /// Series that are rewritten at once: 3 MB of a file of six days, so that no sample waits for long.
 const BAND: usize = 32 * WIDTH;
 
-/// Where things are in such a file.
+/// Offsets within a tiled segment.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Tiles {
     pub(super) frames: usize,

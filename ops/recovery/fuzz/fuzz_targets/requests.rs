@@ -1,4 +1,4 @@
-//! Each line is a message of one client: none makes a panic, or a hole in the numbers of what it is sent.
+//! Fuzzes client requests, one per line. No input may cause a panic or a gap in sequence numbers.
 
 #![no_main]
 

@@ -1,4 +1,5 @@
-//! The past of the series in a first snapshot (§10). It is on a disk: one question is under way at a time, and sessions take turns.
+//! Fetches metric history for initial snapshots. It is read from disk, so one query runs at a time and
+//! sessions take turns.
 
 use std::collections::VecDeque;
 
@@ -6,7 +7,7 @@ use super::Hub;
 use crate::session::SessionId;
 use crate::{Action, Channel, Past};
 
-/// Who waits for the past.
+/// Sessions waiting for a backfill.
 #[derive(Debug, Default)]
 pub(super) struct Backfills {
     turns: VecDeque<SessionId>,

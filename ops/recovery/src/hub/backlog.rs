@@ -1,5 +1,7 @@
-//! Sessions that have more to get than their share take turns, and between two turns the hub rests from them: a slow
-//! or dead client never slows another one (§1, rule 9). Log and tables wait where they are meanwhile.
+//! Schedules sessions that exceed their work budget.
+//!
+//! They are served round-robin with a pause between turns, so a slow or dead client never delays another.
+//! Their pending data stays in the log and the tables.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What is known of a connection beside its session, and who is let in (§6.1, §9).
+//! Per-connection state and admission control.
 
 use std::net::IpAddr;
 
@@ -74,7 +74,7 @@ impl Hub {
     }
 
     /// The client has said something, or answered a ping that was sent when so much was flushed. If that is after the end of a
-    /// replay, it has its new token (§6.3).
+    /// replay, it has its new token.
     pub(super) fn lives(&mut self, id: ConnectionId, pinged_at: Option<u64>) {
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.heard_at = self.press.now.at;

@@ -1,4 +1,4 @@
-//! What the other node says, and how a session changes sides (§8.4 to §8.6): it is given, or taken from who is no more.
+//! Handles peer messages and moves sessions between nodes, by handover or by takeover from a failed node.
 
 use super::Hub;
 use super::mirror::{Copy, parcel};
@@ -11,7 +11,7 @@ use crate::session::{Presence, Session, SessionId, check_gap};
 use crate::{Action, Answer, Close, ConnectionId, Letter, Peer};
 
 impl Hub {
-    /// The time of a dead node's sessions counts from the decision that it is dead (§8.4).
+    /// The time of a dead node's sessions counts from the decision that it is dead.
     pub(super) fn peer_is(&mut self, peer: Peer) {
         if std::mem::replace(&mut self.mirror.peer, peer) != peer && peer != Peer::Heard {
             self.mirror.silent_since = self.press.now.at;

@@ -1,7 +1,7 @@
-//! What a hub knows of the other node: its copies of that node's sessions, and how far that node's copies are (§8.2).
+//! Replicas of the peer's sessions, and the replication progress of local sessions.
 //!
-//! A copy is not served and numbers nothing. It waits for a client, so a node that was only cut off finds its sessions as it left
-//! them.
+//! A replica is not served and sequences nothing until a client recovers it, so a node that was only
+//! partitioned finds its sessions unchanged.
 
 use std::collections::{BTreeMap, BTreeSet};
 

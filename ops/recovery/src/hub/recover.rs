@@ -1,7 +1,8 @@
-//! `recover_session` (§5.3, §8).
+//! Handles `recover_session`.
 //!
-//! A session is served by one node. The other one gets it in one of two ways: the owner gives it, or the owner is dead and the
-//! copy is taken. Either way it is a detached session of this node then, and recovered as any other.
+//! One node serves a session. The peer obtains it by a handover from the owner or, if the owner has failed,
+//! by promoting its replica. In both cases it becomes a local detached session and is recovered like any
+//! other.
 
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use crate::{Action, Attempt, ConnectionId, Peer, Principal, Request};
 
 /// For so long after the owner has fallen silent a quorum may still be forming, and clients are told to come back.
 const ELECTION: Duration = Duration::from_secs(5);
-/// Most that a session waits beyond its time for a client that is told to wait (§9).
+/// Most that a session waits beyond its time for a client that is told to wait.
 const EXTENSION: Duration = Duration::from_mins(2);
 /// Requests that wait behind a recovery.
 const DEFERRED: usize = 16;

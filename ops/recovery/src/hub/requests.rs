@@ -1,4 +1,4 @@
-//! What a client's requests do, but for `recover_session`.
+//! Handles all client requests except `recover_session`.
 
 use serde_json::{Value, json};
 
@@ -104,7 +104,7 @@ impl Hub {
         }
     }
 
-    /// What to answer if the request has been followed before (§6.4).
+    /// What to answer if the request has been followed before.
     fn repetition(&mut self, id: ConnectionId, head: &Head) -> Option<Value> {
         let (session, _) = self.session_of(id)?;
         let number = head
@@ -168,7 +168,7 @@ impl Hub {
                 Ok(None)
             }
             Body::Subscribe(_) | Body::Unsubscribe(_) | Body::Ping | Body::Recover(_) => Err(
-                Refusal::Malformed(head.kind.clone(), "it has no place here".to_owned()),
+                Refusal::Malformed(head.kind.clone(), "not allowed in this state".to_owned()),
             ),
         }
     }

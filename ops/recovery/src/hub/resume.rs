@@ -1,4 +1,5 @@
-//! A recovery that has passed all checks: the connection gets its cursor, and the response its number behind all that was missed.
+//! Completes a validated recovery: sets the connection's cursor and sequences the response after all missed
+//! messages.
 
 use serde_json::{Value, json};
 
@@ -13,7 +14,7 @@ use crate::session::{Attachment, Presence, Session, SessionId, check_gap};
 use crate::{Close, ConnectionId};
 
 impl Hub {
-    /// Steps 4 to 7 of §8.1; gives how many messages are replayed.
+    /// Attaches the recovered session and returns the number of replayed messages.
     pub(super) fn resume(
         &mut self,
         id: ConnectionId,
@@ -96,7 +97,7 @@ fn catch_up(session: &mut Session, from: u64, feeds: &Feeds, press: &mut Press) 
     (replayed, out.next())
 }
 
-/// Where continuity cannot be proved: empties the cache, lets the numbers jump up, and gives the field that says so (§8.7).
+/// Where continuity cannot be proved: empties the cache, lets the numbers jump up, and gives the field that says so.
 fn resync(session: &mut Session, last_seq: u64, is_last_word: bool) -> Option<Value> {
     let reason = match check_gap(&session.cache, last_seq) {
         Ok(()) if is_last_word => return None,

@@ -1,4 +1,4 @@
-//! A key that is revoked, or may do less, while it has sessions (§8.10).
+//! Applies key revocations and permission changes to open sessions.
 
 use serde_json::json;
 

@@ -1,5 +1,7 @@
-//! Replicate before send (§8.3). One shipment is under way at a time, with all that has changed meanwhile; its receipt lets the
-//! messages in it be written.
+//! Replicates messages to the peer before they are sent to clients.
+//!
+//! One batch is in flight at a time and carries all changes since the previous one. Its acknowledgement
+//! releases its messages for writing.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The requests about subscriptions (§4.4, §7.3).
+//! Handles subscribe, unsubscribe and snapshot requests.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What time does: pings, deadlines, and the end of the node.
+//! Hub timers: pings, deadlines and shutdown.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -136,7 +136,7 @@ impl Hub {
         }
     }
 
-    /// Clients that can recover follow the role, one after the other (§8.9). Who has come since `at` has chosen this node.
+    /// Clients that can recover follow the role, one after the other. Who has come since `at` has chosen this node.
     pub(super) fn give_way(&mut self, at: Option<Instant>) {
         let (now, mut crowds) = (self.press.now.at, BTreeMap::<_, u32>::new());
         // An old order is not why the last role has gone now.
@@ -158,7 +158,7 @@ impl Hub {
         }
     }
 
-    /// While messages wait for it, the other node has all that clients have seen: it only has to hear that it may go on (§8.9).
+    /// While messages wait for it, the other node has all that clients have seen: it only has to hear that it may go on.
     pub(super) fn leave(&mut self) {
         self.has_left = true;
         if self.mirror.peer == Peer::Heard {

@@ -1,4 +1,4 @@
-//! A channel's state as a subscription gets it (§7.3): in parts, with the place in the log at which it stands.
+//! Sends a channel's state in parts, with the log position that it reflects.
 
 use std::borrow::Cow;
 

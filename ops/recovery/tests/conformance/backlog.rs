@@ -1,4 +1,4 @@
-//! Sessions that have much to get (§1, rule 9).
+//! Tests that a session with a large backlog does not delay others.
 
 use std::time::Duration;
 

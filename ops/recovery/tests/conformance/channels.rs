@@ -1,4 +1,4 @@
-//! Where a snapshot stands in the log, what it has of the past, and what a query chooses (§7.3, §10).
+//! Tests snapshot positions, backfill and query filters.
 
 use recovery::{Channel, ConnectionId, Cursor, Event, Names, Past, Peer, Row};
 use serde_json::{Value, json};

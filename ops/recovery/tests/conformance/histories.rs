@@ -1,4 +1,4 @@
-//! Random histories, against a client that does what the protocol says.
+//! Runs random event sequences against a conforming client.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ enum Step {
     Kill(bool),
 }
 
-/// The client, and the entries that each node has not heard of.
+/// The client, and the entries that each node has yet to receive.
 struct Story {
     world: World,
     connection: ConnectionId,

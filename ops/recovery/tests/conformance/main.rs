@@ -1,5 +1,5 @@
-//! websocket-api.md 14 on a fake clock, by its ids: what needs exact times, a day, a damaged cache or thousands of histories. The
-//! cases that real sockets can show are in `integration/onlookers`.
+//! WebSocket conformance tests on a simulated clock, for cases that need exact timing, long durations, a
+//! damaged cache or thousands of runs. Tests with real sockets are in `integration/onlookers`.
 
 #![expect(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! Times and limits, to the millisecond and to the message.
+//! Tests exact timeouts and limits on one node.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What an operator can set (§13).
+//! Tests the configurable settings.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What goes wrong between the nodes, at chosen moments.
+//! Tests node and link failures at chosen moments.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Two hubs, a link between them, and clients whose sockets take and lose what a test says.
+//! Test harness: two hubs, their link, and clients with scriptable sockets.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -27,7 +27,7 @@ pub(crate) struct Socket {
     pub(crate) is_deaf: bool,
 }
 
-/// On its way to that node, as it is on the wire.
+/// An encoded message in transit to a node.
 enum Mail {
     Letter(usize, u64, String),
     Answer(usize, u64, Option<String>),

@@ -1,4 +1,4 @@
-//! The channels about packets: interfaces, virtual routers, routes, sessions.
+//! Snapshots of the interface, VRRP, route and session channels.
 
 use recovery::{Names, Row, TOP};
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! The channel `metrics`: each series of both nodes as it is now, and as it was.
+//! Snapshots and backfill of the `metrics` channel, for both nodes.
 
 use futures::StreamExt as _;
 use recovery::{Names, Past, Recall, Row};
