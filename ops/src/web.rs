@@ -10,131 +10,39 @@
 //! The server runs on one dedicated thread, so clients cannot use more than one core or delay the node's
 //! other tasks.
 
-mod calls;
-mod driver;
-mod feeder;
-mod front;
-mod json;
+mod assets;
+mod context;
+mod idempotency;
 mod listener;
-mod looker;
-mod openapi;
-mod page;
+mod port;
 mod problem;
-mod repeat;
 mod rest;
-mod socket;
+mod router;
+mod state;
 mod tls;
+mod ws;
 
-use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::stream::BoxStream;
-use recovery::{Attempt, Census, Entry, Peer, Site};
-use runtime::{Clock, Outlet, Shutdown, Subsystem};
+use recovery::Census;
+use runtime::{Clock, Shutdown, Subsystem};
 use tokio::sync::{oneshot, watch};
-use types::Instant;
-use types::access::Holder;
 
-use crate::{Answer, Place};
-use driver::Post;
-pub use openapi::openapi;
+use crate::backend::slot::Place;
+use context::{Calls, Context, Post, Status};
+pub use port::{Served, Settings, WebPort};
+pub use rest::openapi::openapi;
+use ws::{driver, feeder};
 
 /// Between two looks at the configuration, and two tries to listen.
 const GLANCE: Duration = Duration::from_millis(500);
 
-/// The node services that only the HTTPS server needs.
-pub trait WebPort: Send + Sync + 'static {
-    /// What is configured now; `None` for no API over HTTPS.
-    fn settings(&self) -> Option<Settings>;
-    /// Whose an API key or a login's token is.
-    fn bearer(&self, secret: &str) -> Option<Holder>;
-    /// Who the holder with this id is by now.
-    fn holder(&self, id: &str) -> Option<Holder>;
-    /// The token of a login, if the password is right.
-    fn login(&self, user: String, password: String, from: IpAddr) -> Answer<'_, String>;
-    /// How it is with the other node.
-    fn peer(&self) -> Peer;
-    /// When this node has given its last role away because an operator wanted it, if it has none since.
-    fn given_way(&self) -> Option<Instant>;
-    /// Has the other node's [`Web::deliver`] answer a letter.
-    fn post(&self, letter: Vec<u8>) -> Answer<'_, Vec<u8>>;
-    /// The cluster's log: all that there is, and then what comes.
-    fn log(&self) -> BoxStream<'static, Vec<Entry>>;
-    /// This node's figures, as Prometheus reads them.
-    fn exposition(&self) -> String;
-    /// A REST call is over. Never waits.
-    fn served(&self, call: Served<'_>);
-    /// A recovery is. Never waits.
-    fn recovered(&self, attempt: &Attempt);
-}
-
-/// The HTTPS server's configuration.
-#[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Settings {
-    /// Where this node listens.
-    pub listen: SocketAddr,
-    /// Names, endpoints and limits of WebSocket sessions.
-    pub site: Site,
-    /// The other node's name, if there is one.
-    pub peer: Option<String>,
-    /// Where pages may come from that call the API; the nodes' own are among them.
-    pub origins: Vec<String>,
-    /// REST calls of one address.
-    pub requests_per_second: u32,
-    /// Whether there is `/metrics`.
-    pub prometheus: bool,
-}
-
-/// A completed REST call, for telemetry.
-#[derive(Clone, Copy, Debug)]
-pub struct Served<'a> {
-    /// Of HTTP.
-    pub method: &'a str,
-    /// The path of its route.
-    pub route: &'a str,
-    /// Of the response.
-    pub status: u16,
-    /// Until that was made.
-    pub took: Duration,
-    /// The caller's header of that name (W3C Trace Context).
-    pub traceparent: Option<&'a str>,
-}
-
 /// The node's handle to the HTTPS server. Clones share state.
 #[derive(Clone, Debug, Default)]
 pub struct Web(watch::Sender<Status>);
-
-/// Each REST call subscribes while it is answered.
-type Calls = watch::Sender<()>;
-
-#[derive(Debug, Default)]
-struct Status {
-    driver: Option<Outlet<Post>>,
-    census: Census,
-    calls: Calls,
-    trouble: Option<String>,
-}
-
-/// State shared by all tasks of the HTTPS server.
-struct Context {
-    port: Arc<dyn WebPort>,
-    place: Place,
-    clock: Clock,
-    settings: watch::Receiver<Arc<Settings>>,
-    driver: Outlet<Post>,
-    /// Each WebSocket subscribes, so that the end of the last one can be waited for.
-    sockets: watch::Sender<()>,
-    calls: Calls,
-}
-
-impl Context {
-    fn settings(&self) -> Arc<Settings> {
-        Arc::clone(&self.settings.borrow())
-    }
-}
 
 impl Web {
     /// Its WebSocket sessions, counted a moment ago.
@@ -236,7 +144,7 @@ impl Keeper {
             sockets: watch::Sender::new(()),
             calls: Calls::default(),
         });
-        let (driver, wanted) = driver::Driver::new(&context, self.web.clone())?;
+        let (driver, wanted) = driver::Driver::new(&context, self.web.0.clone())?;
         self.web.0.send_replace(Status {
             driver: Some(context.driver.clone()),
             calls: context.calls.clone(),

@@ -27,7 +27,10 @@ impl Connection {
     pub(crate) async fn open(url: &str, tls: &TlsConnector) -> Result<Self, String> {
         let opening = async {
             let uri: Uri = url.parse()?;
-            let host = uri.host().ok_or("the URL has no host")?.trim_matches(['[', ']']);
+            let host = uri
+                .host()
+                .ok_or("the URL has no host")?
+                .trim_matches(['[', ']']);
             let stream = TcpStream::connect((host, uri.port_u16().unwrap_or(443))).await?;
             stream.set_nodelay(true)?;
             let stream = tls

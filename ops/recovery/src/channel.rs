@@ -213,9 +213,8 @@ impl Topic {
         let channel = entry
             .get("channel")
             .and_then(|name| Channel::deserialize(name).ok());
-        let channel = channel.ok_or_else(|| {
-            Refusal::BadSubscription(index, "unknown channel".to_owned())
-        })?;
+        let channel =
+            channel.ok_or_else(|| Refusal::BadSubscription(index, "unknown channel".to_owned()))?;
         let wrong = |why: String| Refusal::BadQuery(index, channel, why);
         let query = match entry.get("query") {
             None => Map::new(),

@@ -200,10 +200,7 @@ fn wishes(fields: &Map<String, Value>) -> Result<Vec<Wish>, Refusal> {
         .and_then(Value::as_array)
         .filter(|list| !list.is_empty());
     let list = list.ok_or_else(|| {
-        Refusal::BadSubscription(
-            0,
-            "subscriptions must be a non-empty list".to_owned(),
-        )
+        Refusal::BadSubscription(0, "subscriptions must be a non-empty list".to_owned())
     })?;
     let wish = |(index, entry): (usize, &Value)| {
         let topic = Topic::read(index, entry)?;

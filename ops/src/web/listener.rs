@@ -18,8 +18,10 @@ use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 use tower::Layer as _;
 
+use super::context::Context;
+use super::router;
+use super::state::Client;
 use super::tls::Certificate;
-use super::{Context, front};
 
 /// Connections beside the WebSockets that are configured, and of one address.
 const SPARE: usize = 128;
@@ -39,10 +41,6 @@ const BACKLOG: u32 = 1_024;
 const REST: Duration = Duration::from_millis(100);
 /// Between two looks at the operator's certificate.
 const REFRESH: Duration = Duration::from_secs(5);
-
-/// The source address of a request.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Client(pub(super) IpAddr);
 
 /// Connection counts by address.
 type Seats = Arc<Mutex<BTreeMap<IpAddr, usize>>>;
@@ -96,7 +94,7 @@ pub(super) async fn run(
     context: &Arc<Context>,
 ) {
     let (router, seats, mut connections) =
-        (front::router(context), Seats::default(), JoinSet::new());
+        (router::router(context), Seats::default(), JoinSet::new());
     let descriptors = runtime::resident::most_descriptors().saturating_sub(RESERVED);
     let mut refresh = tokio::time::interval(REFRESH);
     loop {

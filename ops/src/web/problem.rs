@@ -28,7 +28,7 @@ impl Problem {
     }
 
     pub(super) fn invalid(detail: &str) -> Self {
-        crate::refusal::invalid(&detail).into()
+        crate::rpc::error::invalid(&detail).into()
     }
 
     pub(super) fn unknown(detail: &str) -> Self {

@@ -12,7 +12,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::TlsAcceptor;
 
-use super::Settings;
+use super::port::Settings;
 
 /// The operator's key and chain, in one file so that they change together.
 const GIVEN: &str = "api.pem";

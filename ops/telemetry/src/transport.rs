@@ -173,9 +173,7 @@ async fn beside<T>(connection: impl Future, work: impl Future<Output = T>) -> T 
 fn judge(is_grpc: bool, status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Outcome {
     let number = |name| headers.get(name)?.to_str().ok()?.parse::<u64>().ok();
     match (status.as_u16(), number("grpc-status").filter(|_| is_grpc)) {
-        (200..300, None) if is_grpc => {
-            Outcome::Failed("the response is not gRPC".to_owned(), None)
-        }
+        (200..300, None) if is_grpc => Outcome::Failed("the response is not gRPC".to_owned(), None),
         (200..300, None) => Outcome::Taken(otlp::rejected(body)),
         (_, Some(0)) => Outcome::Taken(otlp::rejected(body.get(5..).unwrap_or_default())),
         (_, Some(code @ (1 | 4 | 8 | 10 | 11 | 14 | 15))) => {

@@ -6,10 +6,10 @@ use axum::http::Method;
 use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor};
 use serde_json::{Map, Value, json};
 
-use super::calls::{self, BASE, Manner, ROUTES, Route};
-use super::repeat::LONGEST_KEY;
-use super::rest::{FARTHEST, LONGEST_PAGE, PAGE};
-use crate::gate::Need;
+use super::handler::{FARTHEST, LONGEST_PAGE, PAGE};
+use super::routes::{self, BASE, Manner, ROUTES, Route};
+use crate::auth::authorize::Need;
+use crate::web::idempotency::LONGEST_KEY;
 
 /// What `/api/v1/openapi.json` has.
 pub fn openapi() -> &'static Value {
@@ -47,7 +47,7 @@ fn document() -> Value {
 }
 
 fn operation(route: &Route, schemas: &mut Map<String, Value>) -> Option<Value> {
-    let call = calls::described(route.call).ok()?;
+    let call = routes::described(route.call).ok()?;
     let mut parameters = vec![parameter(
         "node",
         "query",
@@ -128,7 +128,9 @@ fn responses(schema: &Value) -> Map<String, Value> {
         ("4XX".to_owned(), failed("The request was not executed.")),
         (
             "5XX".to_owned(),
-            failed("The node could not answer. After outcome-unknown, the request may still have taken effect."),
+            failed(
+                "The node could not answer. After outcome-unknown, the request may still have taken effect.",
+            ),
         ),
     ])
 }

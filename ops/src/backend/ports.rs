@@ -16,9 +16,9 @@ use proto::ops::{
 use types::Revision;
 use types::stat::Family;
 
-use crate::management::ManagementPort;
-use crate::members::MembersPort;
-use crate::view::{FibFilter, RibFilter, SessionFilter};
+use super::management::ManagementPort;
+use super::members::MembersPort;
+use crate::query::view::{FibFilter, RibFilter, SessionFilter};
 
 /// A pending reply. Boxed, so that [`Node`] is dyn compatible.
 pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, Unanswered>> + Send + 'a>>;

@@ -12,31 +12,33 @@ use tonic::body::Body;
 use types::access::Caller;
 
 use super::json;
-use crate::relay::{LARGEST_REPLY, whole};
-use crate::{Place, gate, refusal};
+use crate::auth::authorize::Need;
+use crate::backend::slot::Place;
+use crate::rpc::relay::{LARGEST_REPLY, whole};
+use crate::rpc::{dispatch, error};
 
 /// What all routes begin with.
-pub(super) const BASE: &str = "/api/v1";
+pub(in crate::web) const BASE: &str = "/api/v1";
 
 /// A REST route and its gRPC method.
 #[derive(Debug)]
-pub(super) struct Route {
-    pub(super) method: Method,
-    pub(super) path: &'static str,
-    pub(super) call: &'static str,
-    pub(super) manner: Manner,
+pub(in crate::web) struct Route {
+    pub(in crate::web) method: Method,
+    pub(in crate::web) path: &'static str,
+    pub(in crate::web) call: &'static str,
+    pub(in crate::web) manner: Manner,
 }
 
 impl Route {
     /// Whether an `Idempotency-Key` counts. What anybody may do is harmless twice, and is not to take the room of orders.
-    pub(super) fn is_followed_once(&self) -> bool {
-        self.method != Method::GET && gate::Need::of(self.call) != gate::Need::Nothing
+    pub(in crate::web) fn is_followed_once(&self) -> bool {
+        self.method != Method::GET && Need::of(self.call) != Need::Nothing
     }
 }
 
 /// The HTTP-specific behaviour of a route.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Manner {
+pub(in crate::web) enum Manner {
     Plain,
     /// This list of the reply comes in pages.
     Pages(&'static str),
@@ -68,7 +70,7 @@ const fn post(path: &'static str, call: &'static str) -> Route {
 }
 
 #[rustfmt::skip]
-pub(super) static ROUTES: &[Route] = &[
+pub(in crate::web) static ROUTES: &[Route] = &[
     get("/ha", "ShowHa"),
     get("/ha/drift", "ShowHaDrift"),
     get("/ha/explain", "ShowHaExplain"),
@@ -132,13 +134,13 @@ static CALLS: LazyLock<Vec<MethodDescriptor>> = LazyLock::new(|| {
 });
 
 /// What the schema says of the call `name`.
-pub(super) fn described(name: &str) -> Result<&'static MethodDescriptor, Status> {
+pub(in crate::web) fn described(name: &str) -> Result<&'static MethodDescriptor, Status> {
     let found = CALLS.iter().find(|call| call.name() == name);
     found.ok_or_else(|| Status::internal(format!("the schema has no call {name}")))
 }
 
 /// Makes the call `name` with these `fields` for `caller`, here or at `node`.
-pub(super) async fn call(
+pub(in crate::web) async fn call(
     place: &Place,
     (caller, node): (Caller, Option<String>),
     name: &str,
@@ -148,16 +150,16 @@ pub(super) async fn call(
     const PREFIX: usize = 5;
     let call = described(name)?;
     let message = json::read(call.input(), fields)
-        .map_err(|why| refusal::invalid(&why))?
+        .map_err(|why| error::invalid(&why))?
         .encode_to_vec();
-    let length = u32::try_from(message.len()).map_err(|error| refusal::invalid(&error))?;
+    let length = u32::try_from(message.len()).map_err(|error| error::invalid(&error))?;
     let body = [&[0][..], &length.to_be_bytes(), &message].concat();
     let request = Request::post(format!("/{}/{name}", call.parent_service().full_name()))
         .header("content-type", "application/grpc");
     let request = request
         .body(Body::new(Full::from(body)))
         .map_err(|error| Status::internal(error.to_string()))?;
-    let response = gate::follow(place, caller, node, request).await?;
+    let response = dispatch::follow(place, caller, node, request).await?;
     if let Some(status) = Status::from_header_map(response.headers()) {
         return Err(status);
     }

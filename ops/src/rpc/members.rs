@@ -12,44 +12,14 @@ use proto::ops::{
 use tonic::{Request, Response, Status};
 use types::MAX_TOKEN_LIFE;
 
-use crate::audit::order;
-use crate::place::Place;
-use crate::ports::{Answer, Unanswered};
-use crate::refusal;
+use super::error;
+use crate::auth::audit::order;
+use crate::backend::members::{MembersPort, Removal};
+use crate::backend::ports::{Answer, Unanswered};
+use crate::backend::slot::Place;
 
 /// Longest that a change of members may take: several agreements, one after the other.
 const PATIENCE: Duration = Duration::from_secs(25);
-
-/// Cluster membership operations, as implemented by the node.
-pub trait MembersPort: Send + Sync {
-    /// A token for one more machine of that kind.
-    fn invite(&self, kind: String, life: Duration) -> Answer<'_, InvitationReply>;
-    /// A token for the machine that takes the place of that member.
-    fn replace(&self, leaving: Removal, life: Duration) -> Answer<'_, InvitationReply>;
-    /// Makes the open tokens with these ids worthless; all of them if there is none.
-    fn revoke(&self, ids: Vec<String>) -> Answer<'_, RevokedReply>;
-    /// Lets a member go, in the name of `by`.
-    fn remove(&self, removal: Removal, by: String) -> Answer<'_, RemovedReply>;
-    /// Renews this node's certificate.
-    fn rotate(&self) -> Answer<'_, RotatedReply>;
-    /// Everybody.
-    fn members(&self) -> Answer<'_, MembersReply>;
-
-    /// The cluster version and the versions that each member supports.
-    fn upgrade_status(&self) -> Answer<'_, UpgradeReply>;
-
-    /// Raises the cluster version.
-    fn finalize_upgrade(&self) -> Answer<'_, UpgradeReply>;
-}
-
-/// The member to remove or replace.
-#[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Removal {
-    /// Its name.
-    pub name: String,
-    /// Although it is the active router.
-    pub force: bool,
-}
 
 /// Implements the `Members` service.
 pub(crate) struct MembersApi {
@@ -58,10 +28,9 @@ pub(crate) struct MembersApi {
 
 impl MembersApi {
     fn port(&self) -> Result<&dyn MembersPort, Status> {
-        self.place
-            .node()?
-            .members_port()
-            .ok_or_else(|| Status::unimplemented("this process does not provide the membership service"))
+        self.place.node()?.members_port().ok_or_else(|| {
+            Status::unimplemented("this process does not provide the membership service")
+        })
     }
 
     async fn answer<T: Stamped>(&self, asked: Answer<'_, T>) -> Result<Response<T>, Status> {
@@ -83,7 +52,7 @@ impl MembersApi {
     }
 
     fn reply<T: Stamped>(&self, answered: Result<T, Unanswered>) -> Result<Response<T>, Status> {
-        let mut reply = answered.map_err(|error| refusal::status(&error))?;
+        let mut reply = answered.map_err(|error| error::status(&error))?;
         reply.set_stamp(self.place.node()?.header().stamp());
         Ok(Response::new(reply))
     }
@@ -169,7 +138,7 @@ impl Members for MembersApi {
 fn life(seconds: u64) -> Result<Duration, Status> {
     let life = Duration::from_secs(seconds);
     if life.is_zero() || life > MAX_TOKEN_LIFE {
-        return Err(refusal::invalid(&format!(
+        return Err(error::invalid(&format!(
             "the token TTL must be 1 to {} seconds, not {seconds}",
             MAX_TOKEN_LIFE.as_secs()
         )));

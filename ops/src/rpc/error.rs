@@ -7,7 +7,7 @@ use std::fmt::Display;
 
 use tonic::Status;
 
-use crate::ports::Unanswered;
+use crate::backend::ports::Unanswered;
 
 /// Longest text in bytes. It travels in a header, where a byte may take three, and clients hang up at 16 KiB of them.
 const LONGEST: usize = 4 * 1024;

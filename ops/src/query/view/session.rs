@@ -175,7 +175,7 @@ pub(super) mod tests {
 
     use super::*;
 
-    pub(in crate::view) fn record(id: u128, src_port: u16) -> SessionRecord {
+    pub(in crate::query::view) fn record(id: u128, src_port: u16) -> SessionRecord {
         let end = |ip: &str, port| Endpoint::new(ip.parse().unwrap(), port);
         let server = end("203.0.113.80", 443);
         let outside = end("198.51.100.1", 20_000 + src_port);

@@ -108,7 +108,9 @@ impl Orders {
             Outcome::TooLong(status) => refuse(
                 StatusCode::CONFLICT,
                 "forgotten",
-                &format!("this request completed with {status}, but its reply was too large to cache"),
+                &format!(
+                    "this request completed with {status}, but its reply was too large to cache"
+                ),
             ),
             Outcome::Kept(status, headers, body) => {
                 Some((*status, headers.clone(), body.clone()).into_response())

@@ -7,97 +7,23 @@ use proto::ops::{
     AcknowledgeAlarmsReply, AcknowledgeAlarmsRequest, AlarmsReply, CatalogMetric, CatalogReply,
     ClearStatsReply, ClearStatsRequest, CompareConfigReply, CompareConfigRequest,
     ConfigHistoryReply, ConfigReply, ConfirmConfigReply, ConfirmConfigRequest, EventsReply,
-    QueryStatsRequest, Report, RetentionReply, ShowAlarmsRequest, ShowCatalogRequest,
+    QueryStatsRequest, RetentionReply, ShowAlarmsRequest, ShowCatalogRequest,
     ShowConfigCommittedRequest, ShowConfigHistoryRequest, ShowEventsRequest, ShowRetentionRequest,
     StatsHistoryReply,
 };
 use tonic::{Request, Status};
 use types::Revision;
-use types::access::{Caller, Capability, Credentials};
+use types::access::Capability;
 use types::stat::{Family, Metric};
 
-use crate::audit::{caller, order};
-use crate::ports::Answer;
-use crate::refusal;
-use crate::relay::{Relayed, RelayedReply};
-use crate::server::{Api, ORDER_PATIENCE, Reply};
-use crate::stats::Selection;
+use super::error;
+use super::operator::{Api, ORDER_PATIENCE, Reply};
+use crate::auth::audit::{caller, order};
+use crate::backend::management::{EventFilter, HistoryQuery, ManagementPort};
+use crate::query::stats::Selection;
 
 /// Most points of one series in a reply: more than a screen has columns.
 const POINTS: u32 = 2_000;
-
-/// Authentication, auditing, alarms and history, as implemented by the node.
-pub trait ManagementPort: Send + Sync {
-    /// Who the account `uid` is that shows `credentials`. A refusal goes into the audit trail.
-    fn admit(&self, uid: u32, credentials: Credentials) -> Answer<'_, Caller>;
-    /// Puts on record that `by` has ordered `what`, and why that failed if it did. Never waits.
-    fn audit(&self, by: &str, what: &str, failure: Option<&str>);
-    /// The same for what takes no right to cause, such as a refusal: of a flood only some are kept.
-    fn audit_stray(&self, by: &str, what: &str, failure: Option<&str>) {
-        self.audit(by, what, failure);
-    }
-    /// A call of `method` that has come by the socket is over, with this status of gRPC. Never waits.
-    fn commanded(&self, _method: &str, _status: u8, _took: Duration) {}
-    /// Has the other `node` answer `call`.
-    fn relay(&self, node: String, call: Relayed) -> Answer<'_, RelayedReply>;
-    /// The commits that are kept.
-    fn config_history(&self) -> Answer<'_, ConfigHistoryReply>;
-    /// What makes `new` of `old`; without them the newest, and the one before `new`.
-    fn compare(
-        &self,
-        old: Option<Revision>,
-        new: Option<Revision>,
-    ) -> Answer<'_, CompareConfigReply>;
-    /// Ends the trial of the running configuration.
-    fn confirm(&self, by: Caller) -> Answer<'_, ConfirmConfigReply>;
-    /// The newest configuration that is agreed on.
-    fn committed(&self) -> Answer<'_, ConfigReply>;
-    /// Those that are `shelved` or not, or the one with this `id`.
-    fn alarms(&self, shelved: bool, id: Option<String>) -> Answer<'_, AlarmsReply>;
-    /// Notes that `by` has seen these alarms.
-    fn acknowledge(
-        &self,
-        ids: Vec<String>,
-        comment: String,
-        by: String,
-    ) -> Answer<'_, AcknowledgeAlarmsReply>;
-    /// The cluster's log.
-    fn events(&self, filter: EventFilter) -> Answer<'_, EventsReply>;
-    /// The history of figures.
-    fn history(&self, query: HistoryQuery) -> Answer<'_, StatsHistoryReply>;
-    /// What is kept of it.
-    fn retention(&self) -> Answer<'_, RetentionReply>;
-    /// The custom reports that are configured.
-    fn reports(&self) -> Vec<Report>;
-}
-
-/// Selects events from the event log.
-#[derive(Clone, Debug, Eq, PartialEq)]
-pub struct EventFilter {
-    /// Only those about this.
-    pub topic: Option<String>,
-    /// Only those that are no older.
-    pub since: Option<Duration>,
-    /// The newest so many.
-    pub limit: Option<usize>,
-    /// The caller may read what operators did.
-    pub with_audit: bool,
-}
-
-/// A query for metric history.
-#[derive(Clone, Debug, Eq, PartialEq)]
-pub struct HistoryQuery {
-    /// Of which series.
-    pub selection: Selection,
-    /// Of which node; `None` for all.
-    pub node: Option<String>,
-    /// How far back.
-    pub since: Duration,
-    /// What to make of each series; nobody has checked it yet.
-    pub function: Option<String>,
-    /// Most points of each.
-    pub points: u32,
-}
 
 impl Api {
     fn port(&self) -> Result<&dyn ManagementPort, Status> {
@@ -173,7 +99,7 @@ impl Management for Api {
     async fn query_stats(&self, request: Request<QueryStatsRequest>) -> Reply<StatsHistoryReply> {
         let asked = request.into_inner();
         let query = HistoryQuery {
-            selection: Selection::parse(&asked.words).map_err(|error| refusal::invalid(&error))?,
+            selection: Selection::parse(&asked.words).map_err(|error| error::invalid(&error))?,
             node: asked.of_node,
             since: Duration::from_millis(asked.since_ms),
             function: asked.function,

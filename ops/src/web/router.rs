@@ -1,7 +1,5 @@
 //! The HTTP router: origin and rate checks for every request, and the login, ticket and Prometheus endpoints.
 
-use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,50 +10,29 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodFilter, get, on, post};
 use data_encoding::BASE64URL_NOPAD;
-use parking_lot::Mutex;
-use recovery::{Bucket, Credential, network_of};
 use serde_json::{Value, json};
-use types::Instant;
-use types::access::{Caller, Holder};
 
-use super::calls::{BASE, ROUTES};
-use super::listener::Client;
+use super::assets;
+use super::context::Context;
 use super::problem::Problem;
-use super::repeat::Orders;
-use super::rest::{self, reply_with, text};
-use super::{Context, openapi, page, socket};
+use super::rest::handler::{self, reply_with};
+use super::rest::openapi::openapi;
+use super::rest::routes::{BASE, ROUTES};
+use super::state::{Front, address, text};
+use super::ws::{driver, socket};
 
 /// For how long a ticket is good, and how many may be open.
 const TICKET: Duration = Duration::from_secs(30);
 const TICKETS: usize = 4_096;
-/// Addresses whose rate is known; while there are more, new ones share one.
-const ADDRESSES: usize = 4_096;
 /// Each takes a core for some tens of milliseconds.
 const LOGINS_PER_SECOND: u32 = 2;
 
-pub(super) struct Front {
-    pub(super) context: Arc<Context>,
-    pub(super) orders: Orders,
-    /// Held by who is the next to read a far page; as many wait as there are connections.
-    pub(super) far_pages: tokio::sync::Mutex<()>,
-    /// By address, and whether it is that of logins.
-    rates: Mutex<BTreeMap<(Option<IpAddr>, bool), Bucket>>,
-    /// The holder's id, and when it ends.
-    tickets: Mutex<BTreeMap<String, (String, Instant)>>,
-}
-
 pub(super) fn router(context: &Arc<Context>) -> Router {
-    let front = Arc::new(Front {
-        context: Arc::clone(context),
-        orders: Orders::default(),
-        far_pages: tokio::sync::Mutex::default(),
-        rates: Mutex::default(),
-        tickets: Mutex::default(),
-    });
+    let front = Arc::new(Front::new(context));
     let mut router = Router::new();
     for route in ROUTES {
         if let Ok(method) = MethodFilter::try_from(route.method.clone()) {
-            let answer = move |State(front), request| rest::answer(front, route, request);
+            let answer = move |State(front), request| handler::answer(front, route, request);
             router = router.route(&[BASE, route.path].concat(), on(method, answer));
         }
     }
@@ -72,7 +49,7 @@ pub(super) fn router(context: &Arc<Context>) -> Router {
                 "method not allowed for this path: see the Allow header",
             )
         })
-        .fallback(page::answer)
+        .fallback(assets::answer)
         .layer(from_fn_with_state(Arc::clone(&front), guard))
         .with_state(front)
 }
@@ -132,82 +109,10 @@ const PREFLIGHT: (StatusCode, [(&str, &str); 3]) = (
     ],
 );
 
-pub(super) fn address(request: &Request) -> IpAddr {
-    request
-        .extensions()
-        .get()
-        .map_or(IpAddr::from([0; 4]), |Client(address)| *address)
-}
-
-impl Front {
-    /// Who has sent `request`, and from where.
-    pub(super) fn caller(&self, request: &Request) -> Result<Caller, Problem> {
-        let caller = self.holder(request)?.caller;
-        Ok(Caller {
-            name: format!("{} from {}", caller.name, address(request)),
-            ..caller
-        })
-    }
-
-    pub(super) fn holder(&self, request: &Request) -> Result<Holder, Problem> {
-        let shown =
-            text(request.headers(), "authorization").and_then(|value| value.split_once(' '));
-        let secret = shown.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
-        secret.and_then(|(_, secret)| self.context.port.bearer(secret.trim())).ok_or_else(|| {
-            let detail = "send 'Authorization: Bearer KEY' with a login token or a key from the shell command 'create api-key'";
-            Problem::new(StatusCode::UNAUTHORIZED, "unauthenticated", detail)
-        })
-    }
-
-    /// Whose the credential in a WebSocket's message is. A ticket is used up by that.
-    pub(super) fn redeem(&self, credential: &Credential) -> Option<Holder> {
-        match credential {
-            Credential::Key(secret) => self.context.port.bearer(secret),
-            Credential::Ticket(ticket) => {
-                let (id, _) = self
-                    .tickets
-                    .lock()
-                    .remove(ticket)
-                    .filter(|(_, end)| self.context.clock.now() < *end)?;
-                self.context.port.holder(&id)
-            }
-        }
-    }
-
-    fn pace(&self, address: IpAddr, is_login: bool, per_second: u32) -> Result<(), Problem> {
-        if !is_login && self.context.settings().site.limits.trusts(address) {
-            return Ok(());
-        }
-        let (mut rates, now) = (self.rates.lock(), self.context.clock.now());
-        if rates.len() >= ADDRESSES {
-            rates.retain(|_, bucket| !bucket.is_full(now));
-        }
-        let own = (Some(network_of(address)), is_login);
-        let key = if rates.len() < ADDRESSES || rates.contains_key(&own) {
-            own
-        } else {
-            (None, is_login)
-        };
-        rates
-            .entry(key)
-            .or_default()
-            .take(per_second, now)
-            .map_err(|wait| {
-                let mut problem = Problem::new(
-                    StatusCode::TOO_MANY_REQUESTS,
-                    "rate",
-                    format!("rate limit exceeded: {per_second} requests per second per address"),
-                );
-                problem.retry_after_s = Some(wait.as_secs() + 1);
-                problem
-            })
-    }
-}
-
 async fn login(State(front): State<Arc<Front>>, request: Request) -> Result<Response, Problem> {
     let (address, port) = (address(&request), &front.context.port);
     front.pace(address, true, LOGINS_PER_SECOND)?;
-    let fields = rest::object(request.into_body(), 4 << 10).await?;
+    let fields = handler::object(request.into_body(), 4 << 10).await?;
     let [Some(user), Some(password)] = ["user", "password"]
         .map(|name| fields.get(name).and_then(Value::as_str).map(str::to_owned))
     else {
@@ -233,7 +138,7 @@ async fn ticket(State(front): State<Arc<Front>>, request: Request) -> Result<Res
     let (holder, now) = (front.holder(&request)?, front.context.clock.now());
     let mut tickets = front.tickets.lock();
     tickets.retain(|_, (_, end)| now < *end);
-    let ticket = super::driver::random()
+    let ticket = driver::random()
         .filter(|_| tickets.len() < TICKETS)
         .map(|random| BASE64URL_NOPAD.encode(&random));
     let ticket = ticket.ok_or_else(|| {

@@ -1,64 +1,29 @@
 //! Authenticates, authorizes and routes each call before its body is decoded, and writes the audit record.
 
+use http_body_util::Full;
 use proto::badge::Badge;
+use proto::ops::management_server::ManagementServer;
+use proto::ops::members_server::MembersServer;
+use proto::ops::operator_server::OperatorServer;
 use tonic::body::Body;
+use tonic::codegen::Bytes;
 use tonic::codegen::http::{Request, Response};
 use tonic::metadata::MetadataMap;
+use tonic::service::Routes;
 use tonic::transport::server::UdsConnectInfo;
 use tonic::{Code, Status};
 use tower::ServiceExt as _;
-use types::access::{Caller, Capability};
+use types::access::Caller;
 
-use crate::audit::Trail;
-use crate::management::ManagementPort;
-use crate::place::Place;
-use crate::ports::Unanswered;
-use crate::{refusal, relay, server};
-
-/// The capabilities that an authenticated caller needs for a call.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Need {
-    Nothing,
-    One(Capability),
-    Everything,
-}
-
-impl Need {
-    /// A call that is not named here takes everything. So do those that let a machine in, which learns all secrets.
-    pub(crate) fn of(method: &str) -> Self {
-        match method {
-            _ if method.starts_with("ShowConfig") || method == "CompareConfig" => {
-                Self::One(Capability::ConfigRead)
-            }
-            "CommitConfig" | "ConfirmConfig" => Self::One(Capability::ConfigWrite),
-            "Switchover" | "Maintain" | "Drill" | "RestartRouting" | "SurviveCluster"
-            | "ThawCluster" | "DropCandidates" | "AcknowledgeAlarms" | "Revoke" | "Remove"
-            | "Rotate" | "FinalizeUpgrade" => Self::One(Capability::Provisioning),
-            "QueryStats" | "ClearStats" => Self::Nothing,
-            _ if method.starts_with("Show") => Self::Nothing,
-            _ => Self::Everything,
-        }
-    }
-
-    pub(crate) const fn as_str(self) -> &'static str {
-        match self {
-            Self::Nothing => "no capability",
-            Self::One(capability) => capability.as_str(),
-            Self::Everything => "all capabilities, without resource restrictions",
-        }
-    }
-
-    fn check(self, caller: &Caller) -> Result<(), Unanswered> {
-        let is_met = match self {
-            Self::Nothing => true,
-            Self::One(capability) => caller.may(capability),
-            Self::Everything => caller.is_administrator(),
-        };
-        is_met.then_some(()).ok_or_else(|| Unanswered::Denied {
-            reason: format!("{caller} is not authorized: this request requires {}", self.as_str()),
-        })
-    }
-}
+use super::error;
+use super::members::MembersApi;
+use super::operator::{Api, LARGEST_REQUEST};
+use super::relay::{self, LARGEST_REPLY, whole};
+use crate::auth::audit::Trail;
+use crate::auth::authorize::Need;
+use crate::backend::management::{ManagementPort, Relayed, RelayedReply};
+use crate::backend::ports::Unanswered;
+use crate::backend::slot::Place;
 
 /// Answers a call that has come by the socket.
 pub(crate) async fn pass(place: Place, request: Request<Body>) -> Response<Body> {
@@ -79,7 +44,7 @@ async fn admit(place: &Place, request: Request<Body>) -> Result<Response<Body>, 
     };
     let badge = Badge::of(&MetadataMap::from_headers(request.headers().clone()));
     let caller = port.admit(uid, badge.credentials).await;
-    let caller = caller.map_err(|error| refusal::status(&error))?;
+    let caller = caller.map_err(|error| error::status(&error))?;
     let (method, stopwatch) = (method(&request), runtime::Clock::start());
     let response = follow(place, caller, badge.node, request)
         .await
@@ -130,7 +95,7 @@ fn denied(
     error: &Unanswered,
 ) -> Status {
     port.audit_stray(by, &method(request), Some(&error.to_string()));
-    refusal::status(error)
+    error::status(error)
 }
 
 /// Answers a call of somebody who may make it.
@@ -149,7 +114,7 @@ pub(crate) async fn serve(
     };
     request.extensions_mut().insert(caller);
     request.extensions_mut().insert(record.trail.clone());
-    let Ok(response) = server::routes(place).oneshot(request).await;
+    let Ok(response) = routes(place).oneshot(request).await;
     let status = Status::from_header_map(response.headers());
     if status
         .as_ref()
@@ -196,38 +161,35 @@ impl Drop for Record<'_> {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// All services, for calls that are authorized.
+fn routes(place: &Place) -> Routes {
+    let api = || Api {
+        place: place.clone(),
+    };
+    Routes::new(OperatorServer::new(api()).max_decoding_message_size(LARGEST_REQUEST))
+        .add_service(ManagementServer::new(api()))
+        .add_service(MembersServer::new(MembersApi {
+            place: place.clone(),
+        }))
+}
 
-    #[test]
-    fn who_has_no_role_may_look_at_the_state_and_no_more() {
-        let schemas = [
-            include_str!("../../proto/schema/ops.proto"),
-            include_str!("../../proto/schema/members.proto"),
-            include_str!("../../proto/schema/management.proto"),
-        ];
-        let lines = schemas.iter().flat_map(|schema| schema.lines());
-        let methods: Vec<_> = lines
-            .filter_map(|line| Some(line.strip_prefix("  rpc ")?.split_once('(')?.0))
-            .collect();
-        let needing = |need| {
-            methods
-                .iter()
-                .copied()
-                .filter(move |method| Need::of(method) == need)
+impl Relayed {
+    /// Executes the call locally. The relaying node has already authorized the caller.
+    pub async fn answer(self, place: &Place) -> RelayedReply {
+        let answered = async {
+            let request = Request::post(self.path).header("content-type", "application/grpc");
+            let request = request.body(Body::new(Full::new(Bytes::from(self.body))));
+            let request = request.map_err(|error| error::invalid(&error))?;
+            let response = serve(place, self.caller, request).await;
+            match Status::from_header_map(response.headers()) {
+                Some(status) => Err(status),
+                None => whole(response.into_body(), LARGEST_REPLY).await,
+            }
         };
-        assert_eq!(
-            needing(Need::Everything).collect::<Vec<_>>(),
-            ["Invite", "Replace"]
-        );
-        assert!(needing(Need::Nothing).count() > 20);
-        for method in needing(Need::Nothing) {
-            assert!(
-                (method.starts_with("Show") || method.ends_with("Stats"))
-                    && !method.contains("Config"),
-                "{method}"
-            );
-        }
+        RelayedReply(
+            answered
+                .await
+                .map_err(|status| (status.code().into(), status.message().to_owned())),
+        )
     }
 }

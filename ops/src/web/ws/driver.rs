@@ -16,9 +16,9 @@ use tokio::time::MissedTickBehavior;
 use types::Instant;
 use types::access::{Capability, Holder};
 
-use super::looker::Looker;
-use super::socket::Frame;
-use super::{Context, Settings, Web};
+use super::snapshots::Looker;
+use crate::web::context::{Context, Frame, Line, Post, Status};
+use crate::web::port::Settings;
 
 /// Posts that wait for the driver. Who has one more waits: for a client, that is TCP's back pressure.
 const POSTS: usize = 256;
@@ -28,27 +28,9 @@ const RIGHTS: u32 = 10;
 /// For the other node to hear the farewell, and for clients to be told.
 const FAREWELL: Duration = Duration::from_millis(500);
 
-#[derive(Debug)]
-pub(super) enum Post {
-    /// A client has upgraded, and is told its number.
-    Opened(IpAddr, Line, oneshot::Sender<ConnectionId>),
-    Event(Event),
-    /// Of the other node, with the way back.
-    Letter(Vec<u8>, oneshot::Sender<Vec<u8>>),
-    Leave,
-}
-
-/// The driver's handle to one WebSocket.
-#[derive(Debug)]
-pub(super) struct Line {
-    pub(super) frames: Outlet<Frame>,
-    /// Dropped, it reaches a socket that is stuck in a write too.
-    pub(super) _open: oneshot::Sender<()>,
-}
-
-pub(super) struct Driver {
+pub(in crate::web) struct Driver {
     context: Arc<Context>,
-    web: Web,
+    status: watch::Sender<Status>,
     hub: Hub,
     settings: Arc<Settings>,
     lines: BTreeMap<ConnectionId, Line>,
@@ -63,17 +45,17 @@ pub(super) struct Driver {
     given_way: Option<Instant>,
 }
 
-pub(super) fn mailbox() -> (Outlet<Post>, Mailbox<Post>) {
+pub(in crate::web) fn mailbox() -> (Outlet<Post>, Mailbox<Post>) {
     runtime::mailbox::mailbox(POSTS)
 }
 
-pub(super) fn random() -> Option<[u8; 32]> {
+pub(in crate::web) fn random() -> Option<[u8; 32]> {
     ring::rand::generate(&ring::rand::SystemRandom::new())
         .ok()
         .map(ring::rand::Random::expose)
 }
 
-pub(super) fn principal(holder: Holder, clock: Clock) -> Principal {
+pub(in crate::web) fn principal(holder: Holder, clock: Clock) -> Principal {
     let role = if holder.caller.is_administrator() {
         Role::Admin
     } else if holder.caller.may(Capability::ConfigRead) {
@@ -100,15 +82,15 @@ fn moment(clock: Clock) -> Moment {
 }
 
 impl Driver {
-    pub(super) fn new(
+    pub(in crate::web) fn new(
         context: &Arc<Context>,
-        web: Web,
+        status: watch::Sender<Status>,
     ) -> Result<(Self, watch::Receiver<Wanted>), String> {
         let (settings, (wanted, receiver)) =
             (context.settings(), watch::channel(Wanted::default()));
         let driver = Self {
             context: Arc::clone(context),
-            web,
+            status,
             hub: Hub::new(
                 settings.site.clone(),
                 &random().ok_or("the system random number generator failed")?,
@@ -127,7 +109,7 @@ impl Driver {
     }
 
     /// Until it is told to leave.
-    pub(super) async fn run(mut self, mut posts: Mailbox<Post>) {
+    pub(in crate::web) async fn run(mut self, mut posts: Mailbox<Post>) {
         let (clock, mut glance) = (self.context.clock, tokio::time::interval(GLANCE));
         glance.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -193,8 +175,7 @@ impl Driver {
         if std::mem::replace(&mut self.settings, Arc::clone(&settings)) != settings {
             self.handle(Event::Configured(settings.site.clone()));
         }
-        self.web
-            .0
+        self.status
             .send_modify(|status| status.census = self.hub.census());
     }
 

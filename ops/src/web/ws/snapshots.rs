@@ -13,7 +13,8 @@ use recovery::{Channel, Names, Peer, Row};
 use serde_json::{Map, Value, json};
 use types::access::Caller;
 
-use super::{Context, calls};
+use crate::web::context::Context;
+use crate::web::rest::routes;
 
 /// For an answer, and how often that much for a node that is still heard: one that is only late must not lose its rows.
 const PATIENCE: (Duration, u32) = (Duration::from_millis(250), 20);
@@ -61,7 +62,7 @@ impl Looker<'_> {
             Caller::administrator("the API's channels".to_owned()),
             Map::new(),
         );
-        let asked = calls::call(
+        let asked = routes::call(
             &self.0.place,
             (caller, node),
             call,

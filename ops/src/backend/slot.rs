@@ -6,9 +6,9 @@ use std::sync::{Arc, OnceLock};
 
 use tonic::Status;
 
-use crate::cleared::Cleared;
-use crate::management::ManagementPort;
-use crate::ports::Node;
+use super::management::ManagementPort;
+use super::ports::Node;
+use crate::query::baselines::Cleared;
 
 /// The slot for the node that answers API calls. While it is empty, calls fail with the reason that startup
 /// is waiting.
@@ -51,7 +51,9 @@ impl Place {
 
     pub(crate) fn management(&self) -> Result<&dyn ManagementPort, Status> {
         let port = self.node()?.management_port();
-        port.ok_or_else(|| Status::unimplemented("this process does not provide the management service"))
+        port.ok_or_else(|| {
+            Status::unimplemented("this process does not provide the management service")
+        })
     }
 }
 

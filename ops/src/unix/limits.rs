@@ -43,11 +43,7 @@ async fn next(listener: &UnixListener, places: &Arc<Semaphore>, refused: &mut u6
         *refused += 1;
         // A flood must not become a flood of lines.
         if refused.is_power_of_two() {
-            tracing::warn!(
-                refused,
-                why,
-                "refusing connections to the API socket"
-            );
+            tracing::warn!(refused, why, "refusing connections to the API socket");
         }
     }
 }

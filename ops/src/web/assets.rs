@@ -6,8 +6,8 @@ use axum::extract::{Request, State};
 use axum::http::{Method, header};
 use axum::response::{IntoResponse as _, Response};
 
-use super::front::Front;
 use super::problem::Problem;
+use super::state::Front;
 
 macro_rules! files {
     ($($name:literal)*) => {
@@ -35,9 +35,8 @@ pub(super) async fn answer(
     let file = FILES.iter().find(|(known, _)| {
         *known == name && matches!(*request.method(), Method::GET | Method::HEAD)
     });
-    let (_, content) = file.ok_or_else(|| {
-        Problem::unknown("unknown path: see /api/v1/openapi.json")
-    })?;
+    let (_, content) =
+        file.ok_or_else(|| Problem::unknown("unknown path: see /api/v1/openapi.json"))?;
     let kind = match name.rsplit('.').next() {
         Some("html") => "text/html; charset=utf-8",
         Some("css") => "text/css; charset=utf-8",

@@ -2,7 +2,7 @@
 
 use proto::ops::DrillRequest;
 
-use crate::ports::{Drill, DrillKind};
+use crate::backend::ports::{Drill, DrillKind};
 
 /// The error says what is wrong with it.
 pub(crate) fn order(request: DrillRequest) -> Result<Drill, &'static str> {
@@ -10,7 +10,9 @@ pub(crate) fn order(request: DrillRequest) -> Result<Drill, &'static str> {
         (false, false, None) => DrillKind::Switchover,
         (true, false, None) => DrillKind::NodeFailure,
         (false, true, interface) => DrillKind::LinkFailure(interface),
-        (true, true, _) => return Err("a drill simulates a node failure or a link failure, not both"),
+        (true, true, _) => {
+            return Err("a drill simulates a node failure or a link failure, not both");
+        }
         (_, false, Some(_)) => return Err("only a drill of kind 'link' takes an interface"),
     };
     let limit = request

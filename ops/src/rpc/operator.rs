@@ -1,14 +1,9 @@
 //! The `Operator` gRPC service. Passes each call to the backend with a timeout and adds the reply header.
 
-use std::convert::Infallible;
-use std::path::Path;
 use std::time::Duration;
 
-use futures::FutureExt as _;
 use proto::Stamped;
-use proto::ops::management_server::ManagementServer;
-use proto::ops::members_server::MembersServer;
-use proto::ops::operator_server::{Operator, OperatorServer};
+use proto::ops::operator_server::Operator;
 use proto::ops::{
     ClusterReply, CommitConfigReply, CommitConfigRequest, ConfigReply, DrillReply, DrillRequest,
     DropCandidatesReply, DropCandidatesRequest, DropsReply, FibReply, HaDriftReply, HaExplainReply,
@@ -23,20 +18,15 @@ use proto::ops::{
     StatsReply, SurviveClusterRequest, SwitchoverReply, SwitchoverRequest, ThawClusterRequest,
     VersionReply, VrrpReply,
 };
-use runtime::Subsystem;
-use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 use types::{MAX_CONFIGURATION_BYTES, Revision};
 
-use crate::audit::{Trail, caller, order};
-use crate::members::MembersApi;
-use crate::place::Place;
-use crate::ports::{Answer, Commit, GoOn, Maintain, Node, SwitchOver, Unanswered};
-use crate::refusal;
-use crate::socket::{self, ServeError};
-use crate::stats::Selection;
-use crate::view::{FibFilter, SessionFilter};
-use crate::{door, gate};
+use super::error;
+use crate::auth::audit::{Trail, caller, order};
+use crate::backend::ports::{Answer, Commit, GoOn, Maintain, Node, SwitchOver, Unanswered};
+use crate::backend::slot::Place;
+use crate::query::stats::Selection;
+use crate::query::view::{FibFilter, SessionFilter};
 
 /// Longest that a question may stay open: a person is waiting, and a stuck actor must not pile up
 /// questions behind it.
@@ -51,64 +41,6 @@ const DRILL_PATIENCE: Duration = Duration::from_secs(29);
 
 /// Largest request: a configuration, and room for what surrounds it.
 pub(crate) const LARGEST_REQUEST: usize = MAX_CONFIGURATION_BYTES + 64 * 1024;
-
-/// Questions of one connection that are worked on at once; more wait in the connection.
-const CALLS_PER_CONNECTION: usize = 8;
-
-/// For open connections to end when the node stops; who says nothing, or asks for longer, is cut off.
-const FAREWELL: Duration = Duration::from_secs(1);
-
-/// Answers operators at the Unix socket `path` until `subsystem` stops.
-///
-/// The socket exists, with its permissions, when this returns. It is removed at the end.
-pub async fn serve(
-    path: &Path,
-    place: impl Into<Place>,
-    subsystem: &mut Subsystem,
-) -> Result<(), ServeError> {
-    let place = place.into();
-    let listener = socket::bind(path).await?;
-    let path = path.to_owned();
-    let mut shutdown = subsystem.shutdown();
-    let server =
-        tonic::transport::Server::builder().concurrency_limit_per_connection(CALLS_PER_CONNECTION);
-    let gate = tower::service_fn(move |request| {
-        gate::pass(place.clone(), request).map(Ok::<_, Infallible>)
-    });
-    subsystem.spawn("ops", async move {
-        let incoming = door::watch(listener, door::PLACES);
-        let mut late = shutdown.clone();
-        let late = async move {
-            late.requested().await;
-            tokio::time::sleep(FAREWELL).await;
-        };
-        let stop = async move { shutdown.requested().await };
-        let serving = server.serve_with_incoming_shutdown(gate, incoming, stop);
-        // Cancel safe: who has not taken leave by then is cut off.
-        tokio::select! {
-            end = serving => {
-                if let Err(error) = end {
-                    tracing::error!(%error, "API server failed");
-                }
-            }
-            () = late => {}
-        }
-        socket::give_back(&path).await;
-    });
-    Ok(())
-}
-
-/// All services, for calls that the gate has let pass.
-pub(crate) fn routes(place: &Place) -> Routes {
-    let api = || Api {
-        place: place.clone(),
-    };
-    Routes::new(OperatorServer::new(api()).max_decoding_message_size(LARGEST_REQUEST))
-        .add_service(ManagementServer::new(api()))
-        .add_service(MembersServer::new(MembersApi {
-            place: place.clone(),
-        }))
-}
 
 pub(crate) type Reply<T> = Result<Response<T>, Status>;
 
@@ -147,7 +79,7 @@ impl Api {
     }
 
     fn reply<T: Stamped>(&self, answered: Result<T, Unanswered>) -> Reply<T> {
-        let mut reply = answered.map_err(|error| refusal::status(&error))?;
+        let mut reply = answered.map_err(|error| error::status(&error))?;
         reply.set_stamp(self.node()?.header().stamp());
         Ok(Response::new(reply))
     }
@@ -192,7 +124,7 @@ impl Operator for Api {
 
     async fn show_sessions(&self, request: Request<ShowSessionsRequest>) -> Reply<SessionsReply> {
         let filter = SessionFilter::try_from(request.into_inner())
-            .map_err(|error| refusal::invalid(&error))?;
+            .map_err(|error| error::invalid(&error))?;
         self.answer(self.node()?.sessions(filter)).await
     }
 
@@ -202,7 +134,7 @@ impl Operator for Api {
 
     async fn show_fib(&self, request: Request<ShowFibRequest>) -> Reply<FibReply> {
         let filter = FibFilter::try_from(request.into_inner());
-        let filter = filter.map_err(|error| refusal::invalid(&error))?;
+        let filter = filter.map_err(|error| error::invalid(&error))?;
         self.answer(self.node()?.fib(filter)).await
     }
 
@@ -247,7 +179,7 @@ impl Operator for Api {
     async fn show_stats(&self, request: Request<ShowStatsRequest>) -> Reply<StatsReply> {
         let by = caller(&request)?;
         let selection = Selection::parse(&request.into_inner().words)
-            .map_err(|error| refusal::invalid(&error))?;
+            .map_err(|error| error::invalid(&error))?;
         let asked = self.node()?.stats(selection.family);
         let answer = async move {
             let mut stats = asked.await?;
@@ -332,7 +264,7 @@ impl Operator for Api {
 
     async fn drill(&self, request: Request<DrillRequest>) -> Reply<DrillReply> {
         let by = order(&request)?;
-        let what = crate::drill::order(request.into_inner()).map_err(Status::invalid_argument)?;
+        let what = super::drill::order(request.into_inner()).map_err(Status::invalid_argument)?;
         let asked = self.node()?.drill(what, by);
         self.answer_within(DRILL_PATIENCE, asked).await
     }

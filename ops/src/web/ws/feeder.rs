@@ -8,9 +8,8 @@ use futures::stream::BoxStream;
 use recovery::{Channel, Cursor, Entry, Event, Row, Wanted};
 use tokio::sync::watch;
 
-use super::Context;
-use super::driver::Post;
-use super::looker::Looker;
+use super::snapshots::Looker;
+use crate::web::context::{Context, Post};
 
 /// Between two looks; at metrics, each fifth.
 const LOOK_MS: u64 = 1_000;
@@ -19,7 +18,7 @@ const RANKING: (Duration, u32) = (Duration::from_secs(5), 50);
 
 type Log = BoxStream<'static, Vec<Entry>>;
 
-pub(super) struct Feeder<'a> {
+pub(in crate::web) struct Feeder<'a> {
     context: &'a Context,
     /// How far the hub has been given the log.
     logged: watch::Sender<Cursor>,
@@ -29,7 +28,7 @@ pub(super) struct Feeder<'a> {
 
 impl<'a> Feeder<'a> {
     /// Gives the hub the log as it is, so that no client takes the past for news; the rest of it is for [`Feeder::run`].
-    pub(super) async fn begin(context: &'a Context) -> (Self, Log) {
+    pub(in crate::web) async fn begin(context: &'a Context) -> (Self, Log) {
         let feeder = Self {
             context,
             logged: watch::Sender::default(),
@@ -40,7 +39,7 @@ impl<'a> Feeder<'a> {
         (feeder, log)
     }
 
-    pub(super) async fn run(&self, log: Log, wanted: watch::Receiver<Wanted>) {
+    pub(in crate::web) async fn run(&self, log: Log, wanted: watch::Receiver<Wanted>) {
         tokio::join!(
             self.follow_log(log),
             self.follow_states(wanted.clone()),

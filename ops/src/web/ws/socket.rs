@@ -16,10 +16,10 @@ use runtime::mailbox::mailbox;
 use tokio::sync::oneshot;
 use tokio_tungstenite::tungstenite::Error;
 
-use super::Context;
-use super::driver::{Line, Post, principal};
-use super::front::{Front, address};
-use super::problem::Problem;
+use super::driver::principal;
+use crate::web::context::{Context, Frame, Line, Post};
+use crate::web::problem::Problem;
+use crate::web::state::{Front, address};
 
 /// Frames that wait for the socket. The hub has 64 numbered ones under way at most; a client that lets pongs and errors pile up
 /// beyond the rest is cut off.
@@ -30,15 +30,7 @@ const FRAMES_PER_SECOND: u32 = 100;
 const LAST_FRAMES: Duration = Duration::from_secs(20);
 const ANSWER: Duration = Duration::from_secs(1);
 
-/// An outgoing WebSocket frame.
-#[derive(Debug)]
-pub(super) enum Frame {
-    Text(Option<u64>, Arc<str>),
-    Ping(u64),
-    Close(Close),
-}
-
-pub(super) async fn upgrade(
+pub(in crate::web) async fn upgrade(
     State(front): State<Arc<Front>>,
     request: Request,
 ) -> Result<Response, Problem> {

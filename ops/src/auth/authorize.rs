@@ -1,0 +1,89 @@
+//! Maps each RPC to the capabilities that it requires.
+
+use types::access::{Caller, Capability};
+
+use crate::backend::ports::Unanswered;
+
+/// The capabilities that an authenticated caller needs for a call.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Need {
+    Nothing,
+    One(Capability),
+    Everything,
+}
+
+impl Need {
+    /// A call that is not named here takes everything. So do those that let a machine in, which learns all secrets.
+    pub(crate) fn of(method: &str) -> Self {
+        match method {
+            _ if method.starts_with("ShowConfig") || method == "CompareConfig" => {
+                Self::One(Capability::ConfigRead)
+            }
+            "CommitConfig" | "ConfirmConfig" => Self::One(Capability::ConfigWrite),
+            "Switchover" | "Maintain" | "Drill" | "RestartRouting" | "SurviveCluster"
+            | "ThawCluster" | "DropCandidates" | "AcknowledgeAlarms" | "Revoke" | "Remove"
+            | "Rotate" | "FinalizeUpgrade" => Self::One(Capability::Provisioning),
+            "QueryStats" | "ClearStats" => Self::Nothing,
+            _ if method.starts_with("Show") => Self::Nothing,
+            _ => Self::Everything,
+        }
+    }
+
+    pub(crate) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Nothing => "no capability",
+            Self::One(capability) => capability.as_str(),
+            Self::Everything => "all capabilities, without resource restrictions",
+        }
+    }
+
+    pub(crate) fn check(self, caller: &Caller) -> Result<(), Unanswered> {
+        let is_met = match self {
+            Self::Nothing => true,
+            Self::One(capability) => caller.may(capability),
+            Self::Everything => caller.is_administrator(),
+        };
+        is_met.then_some(()).ok_or_else(|| Unanswered::Denied {
+            reason: format!(
+                "{caller} is not authorized: this request requires {}",
+                self.as_str()
+            ),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn who_has_no_role_may_look_at_the_state_and_no_more() {
+        let schemas = [
+            include_str!("../../../proto/schema/ops.proto"),
+            include_str!("../../../proto/schema/members.proto"),
+            include_str!("../../../proto/schema/management.proto"),
+        ];
+        let lines = schemas.iter().flat_map(|schema| schema.lines());
+        let methods: Vec<_> = lines
+            .filter_map(|line| Some(line.strip_prefix("  rpc ")?.split_once('(')?.0))
+            .collect();
+        let needing = |need| {
+            methods
+                .iter()
+                .copied()
+                .filter(move |method| Need::of(method) == need)
+        };
+        assert_eq!(
+            needing(Need::Everything).collect::<Vec<_>>(),
+            ["Invite", "Replace"]
+        );
+        assert!(needing(Need::Nothing).count() > 20);
+        for method in needing(Need::Nothing) {
+            assert!(
+                (method.starts_with("Show") || method.ends_with("Stats"))
+                    && !method.contains("Config"),
+                "{method}"
+            );
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! The interfaces that a node implements to serve the API.
+
+pub(crate) mod management;
+pub(crate) mod members;
+pub mod ports;
+pub(crate) mod slot;

@@ -1,0 +1,9 @@
+//! The gRPC services and their dispatcher, shared by the Unix socket and HTTPS.
+
+pub(crate) mod dispatch;
+mod drill;
+pub(crate) mod error;
+mod management;
+mod members;
+pub(crate) mod operator;
+pub(crate) mod relay;

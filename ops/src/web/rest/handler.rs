@@ -1,0 +1,384 @@
+//! Handles a REST call: parameters, pagination and entity tags around an RPC.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::Request;
+use axum::http::{HeaderMap, HeaderName, Method, StatusCode, header};
+use axum::response::{AppendHeaders, IntoResponse as _, Response};
+use serde_json::{Map, Value};
+use tonic::Code;
+use types::access::Caller;
+
+use super::json;
+use super::routes::{self, BASE, Manner, Route};
+use crate::rpc::operator::LARGEST_REQUEST;
+use crate::web::port::Served;
+use crate::web::problem::Problem;
+use crate::web::state::{Front, text};
+
+/// Rows of a page, unless `limit` says otherwise; the most that it may say; the most that may be skipped.
+pub(in crate::web) const PAGE: u64 = 100;
+pub(in crate::web) const LONGEST_PAGE: u64 = 1_000;
+pub(in crate::web) const FARTHEST: u64 = 10_000;
+/// For the body of a request to come.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// Before a far page. All rows up to it are read, on the thread of all clients: the others get that back between two such.
+const REST: Duration = Duration::from_millis(10);
+
+pub(in crate::web) async fn answer(
+    front: Arc<Front>,
+    route: &'static Route,
+    request: Request,
+) -> Response {
+    let (begun, traceparent) = (
+        front.context.clock.now(),
+        text(request.headers(), "traceparent").map(str::to_owned),
+    );
+    let _counted = front.context.calls.subscribe();
+    let response = match front.caller(&request) {
+        Ok(caller) => follow_once(&front, route, caller, request)
+            .await
+            .into_response(),
+        // Strangers leave no trace: they would fill the collector.
+        Err(problem) => return problem.into_response(),
+    };
+    front.context.port.served(Served {
+        method: route.method.as_str(),
+        route: &[BASE, route.path].concat(),
+        status: response.status().as_u16(),
+        took: front.context.clock.now() - begun,
+        traceparent: traceparent.as_deref(),
+    });
+    response
+}
+
+async fn follow_once(
+    front: &Arc<Front>,
+    route: &'static Route,
+    caller: Caller,
+    request: Request,
+) -> Result<Response, Problem> {
+    let Some(key) = text(request.headers(), "idempotency-key").filter(|_| route.is_followed_once())
+    else {
+        return follow(front, route, caller, request).await;
+    };
+    let holder = front.holder(&request)?;
+    // The user's other logins can neither have it followed again nor read its reply.
+    let key = (holder.caller.name, key.to_owned());
+    let (head, body) = request.into_parts();
+    let (body, base) = (
+        bytes(body, LARGEST_REQUEST).await?,
+        text(&head.headers, "if-match"),
+    );
+    let all = [
+        format!("{} {} {} {base:?}\n", holder.id, head.method, head.uri).as_bytes(),
+        &body,
+    ]
+    .concat();
+    if let Some(reply) = front.orders.begin(&key, &all, front.context.clock.now()) {
+        return Ok(reply);
+    }
+    let (own, request) = (Arc::clone(front), Request::from_parts(head, body.into()));
+    let followed = front.orders.see_through(async move {
+        let reply = follow(&own, route, caller, request).await.into_response();
+        own.orders.end(&key, reply).await
+    });
+    followed
+        .await
+        .map_err(|_| tonic::Status::internal("the request failed").into())
+}
+
+async fn follow(
+    front: &Front,
+    route: &Route,
+    caller: Caller,
+    request: Request,
+) -> Result<Response, Problem> {
+    let (head, body) = request.into_parts();
+    let query = head.uri.query().unwrap_or_default();
+    let Asked {
+        mut fields,
+        mut node,
+        offset,
+    } = Asked::read(route, query).map_err(|why| Problem::invalid(&why))?;
+    if route.method != Method::GET {
+        fields = object(body, LARGEST_REQUEST).await?;
+    }
+    let mut limit = PAGE;
+    match route.manner {
+        Manner::Pages(_) | Manner::PagesBack(_) => {
+            limit = turn_page(front, offset, &mut fields).await?;
+        }
+        Manner::Conditional => name_base(&head.headers, &mut fields)?,
+        Manner::ToActive if node.is_none() => {
+            node = active(front, &caller, fields.get("group")).await;
+        }
+        Manner::Plain | Manner::Tagged | Manner::ToActive => {}
+    }
+    let mut reply = call(front, route, (caller, node), &fields).await?;
+    let tag = reply
+        .get("revision")
+        .map(|revision| format!("\"{revision}\""))
+        .unwrap_or_default();
+    let more: Option<(HeaderName, String)> = match route.manner {
+        Manner::Plain | Manner::ToActive => None,
+        Manner::Pages(list) | Manner::PagesBack(list) => {
+            let has_more = cut(
+                &mut reply,
+                list,
+                route.manner == Manner::PagesBack(list),
+                (offset, limit),
+            );
+            (has_more && offset + limit <= FARTHEST)
+                .then(|| (header::LINK, next_page(route, query, offset + limit)))
+        }
+        Manner::Tagged if is_held(&head.headers, &tag) => {
+            return Ok((StatusCode::NOT_MODIFIED, [(header::ETAG, tag)]).into_response());
+        }
+        Manner::Conditional
+            if reply
+                .get("outcome")
+                .is_some_and(|outcome| outcome == "stale") =>
+        {
+            return Err(stale(&tag, reply));
+        }
+        Manner::Tagged | Manner::Conditional => Some((header::ETAG, tag)),
+    };
+    Ok((AppendHeaders(more), reply_with(&reply)).into_response())
+}
+
+/// Gives the rows of a page, and makes `fields` ask for all up to its end.
+async fn turn_page(
+    front: &Front,
+    offset: u64,
+    fields: &mut Map<String, Value>,
+) -> Result<u64, Problem> {
+    let asked = fields
+        .get("limit")
+        .map_or(Some(PAGE), Value::as_u64)
+        .filter(|it| (1..=LONGEST_PAGE).contains(it));
+    let limit = asked.ok_or_else(|| {
+        Problem::invalid(&format!("limit must be a number from 1 to {LONGEST_PAGE}"))
+    })?;
+    if offset + limit > LONGEST_PAGE {
+        let _next = front.far_pages.lock().await;
+        tokio::time::sleep(REST).await;
+    }
+    // One more tells whether there is another page.
+    fields.insert("limit".to_owned(), (offset + limit + 1).into());
+    Ok(limit)
+}
+
+/// The other node, if that has the role of `group` and this one has not. Whatever else is the case, this one says it.
+async fn active(front: &Front, caller: &Caller, group: Option<&Value>) -> Option<String> {
+    let ha = routes::call(
+        &front.context.place,
+        (caller.clone(), None),
+        "ShowHa",
+        &Map::new(),
+    )
+    .await
+    .ok()?;
+    let (peer, mut groups) = (
+        ha.pointer("/peer/name")?,
+        ha.get("groups")?.as_array()?.iter(),
+    );
+    let is_there = match groups.find(|it| it.get("name") == group) {
+        Some(group) => group.get("active_on")?.as_array()? == std::slice::from_ref(peer),
+        None => ha.get("role")? != "active" && ha.pointer("/peer/role")? == "active",
+    };
+    peer.as_str().filter(|_| is_there).map(str::to_owned)
+}
+
+/// A commit's base that the node has never had, or keeps no longer, matches as little as a stale one (RFC 9110 §13.1.1).
+async fn call(
+    front: &Front,
+    route: &Route,
+    who: (Caller, Option<String>),
+    fields: &Map<String, Value>,
+) -> Result<Value, Problem> {
+    let place = &front.context.place;
+    let refusal = match routes::call(place, who.clone(), route.call, fields).await {
+        Err(it) if (route.manner, it.code()) == (Manner::Conditional, Code::FailedPrecondition) => {
+            it
+        }
+        reply => return Ok(reply?),
+    };
+    // Only now: who may not commit is told that first.
+    has_a_change(fields)?;
+    if let Ok(now) = routes::call(place, who, "ShowConfigCommitted", &Map::new()).await
+        && let Some(revision) = now
+            .get("revision")
+            .filter(|it| Some(*it) != fields.get("base"))
+    {
+        let detail = format!("the configuration is \"{revision}\"; {}", refusal.message());
+        return Err(Problem::new(
+            StatusCode::PRECONDITION_FAILED,
+            "stale",
+            detail,
+        ));
+    }
+    Err(refusal.into())
+}
+
+fn stale(tag: &str, reply: Value) -> Problem {
+    let detail = format!(
+        "the configuration is now {tag}: 'reply' lists the newer changes and their conflicts with yours"
+    );
+    let mut problem = Problem::new(StatusCode::PRECONDITION_FAILED, "stale", detail);
+    problem.reply = Some(Box::new(reply));
+    problem
+}
+
+/// The parsed query string of a URL.
+struct Asked {
+    fields: Map<String, Value>,
+    node: Option<String>,
+    offset: u64,
+}
+
+impl Asked {
+    fn read(route: &Route, query: &str) -> Result<Self, String> {
+        let shape = routes::described(route.call)
+            .map_err(|error| error.message().to_owned())?
+            .input();
+        let mut asked = Self {
+            fields: Map::new(),
+            node: None,
+            offset: 0,
+        };
+        for (name, value) in form_urlencoded::parse(query.as_bytes()) {
+            match &*name {
+                "node" => asked.node = Some(value.into_owned()),
+                "offset" if matches!(route.manner, Manner::Pages(_) | Manner::PagesBack(_)) => {
+                    let offset = value.parse().ok().filter(|offset| *offset <= FARTHEST);
+                    asked.offset = offset.ok_or_else(|| {
+                        format!("offset must be a number up to {FARTHEST}: use a narrower filter")
+                    })?;
+                }
+                _ if route.method == Method::GET => {
+                    json::parameter(&shape, (&name, &value), &mut asked.fields)?;
+                }
+                _ => {
+                    return Err(format!(
+                        "'{name}' is not allowed in the URL: send all parameters except 'node' in the body"
+                    ));
+                }
+            }
+        }
+        Ok(asked)
+    }
+}
+
+/// Whether `If-None-Match` names `tag`: in a list, weakly, or as any (RFC 9110 §13.1.2).
+fn is_held(headers: &HeaderMap, tag: &str) -> bool {
+    let held = text(headers, "if-none-match").into_iter();
+    held.flat_map(|list| list.split(','))
+        .map(|it| it.trim().trim_start_matches("W/"))
+        .any(|it| it == tag || it == "*")
+}
+
+fn has_a_change(fields: &Map<String, Value>) -> Result<(), Problem> {
+    let is_empty = |it: &Value| it.is_null() || it.as_array().is_some_and(Vec::is_empty);
+    let is_there = |name: &&str| !fields.get(*name).is_none_or(is_empty);
+    let found = ["text", "edits", "rollback"].into_iter().find(is_there);
+    found.map(drop).ok_or_else(|| {
+        Problem::invalid("there is nothing to commit: send 'text', 'edits' or 'rollback'")
+    })
+}
+
+/// No commit without its base: a lost update is impossible.
+fn name_base(headers: &HeaderMap, fields: &mut Map<String, Value>) -> Result<(), Problem> {
+    let in_body = fields.get("base").filter(|base| !base.is_null());
+    let Some(tag) = text(headers, "if-match") else {
+        let detail =
+            "the base revision is missing: send the ETag of GET /api/v1/config as If-Match";
+        return in_body
+            .map(drop)
+            .ok_or_else(|| Problem::new(StatusCode::PRECONDITION_REQUIRED, "no-base", detail));
+    };
+    let base = tag
+        .trim_matches('"')
+        .parse::<u64>()
+        .ok()
+        .filter(|base| in_body.is_none_or(|said| said == base));
+    let base = base.ok_or_else(|| {
+        Problem::invalid("If-Match must be the ETag of GET /api/v1/config, and agree with 'base'")
+    })?;
+    fields.insert("base".to_owned(), base.into());
+    Ok(())
+}
+
+/// Leaves one page of `list` in `reply`; whether there was more behind it.
+fn cut(reply: &mut Value, list: &str, is_from_end: bool, (offset, limit): (u64, u64)) -> bool {
+    let Some(rows) = reply.get_mut(list).and_then(Value::as_array_mut) else {
+        return false;
+    };
+    let [offset, end] = [offset, offset + limit]
+        .map(|it| usize::try_from(it).unwrap_or(usize::MAX).min(rows.len()));
+    let all = rows.len();
+    *rows = rows
+        .drain(if is_from_end {
+            all - end..all - offset
+        } else {
+            offset..end
+        })
+        .collect();
+    end < all
+}
+
+/// RFC 8288.
+fn next_page(route: &Route, query: &str, offset: u64) -> String {
+    let others = form_urlencoded::parse(query.as_bytes()).filter(|(name, _)| name != "offset");
+    let query = form_urlencoded::Serializer::new(String::new())
+        .extend_pairs(others)
+        .append_pair("offset", &offset.to_string())
+        .finish();
+    format!("<{BASE}{}?{query}>; rel=\"next\"", route.path)
+}
+
+/// The JSON object in a body of `most` bytes; an empty body is an empty one.
+pub(in crate::web) async fn object(
+    body: axum::body::Body,
+    most: usize,
+) -> Result<Map<String, Value>, Problem> {
+    let bytes = bytes(body, most).await?;
+    if bytes.is_empty() {
+        return Ok(Map::new());
+    }
+    // What the parser has found there may be a secret.
+    serde_json::from_slice(&bytes).map_err(|error| {
+        Problem::invalid(&format!(
+            "the body is not a JSON object: see line {}, column {}",
+            error.line(),
+            error.column()
+        ))
+    })
+}
+
+async fn bytes(body: axum::body::Body, most: usize) -> Result<axum::body::Bytes, Problem> {
+    let bytes = tokio::time::timeout(PATIENCE, axum::body::to_bytes(body, most)).await;
+    let bytes = bytes.map_err(|_| {
+        Problem::new(
+            StatusCode::REQUEST_TIMEOUT,
+            "late",
+            "timed out reading the request body",
+        )
+    })?;
+    bytes.map_err(|_| {
+        Problem::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            "too-large",
+            format!("the request body is limited to {most} bytes"),
+        )
+    })
+}
+
+pub(in crate::web) fn reply_with(value: &Value) -> Response {
+    (
+        [(header::CONTENT_TYPE, "application/json")],
+        value.to_string(),
+    )
+        .into_response()
+}

@@ -1,0 +1,128 @@
+//! State of the HTTP handlers: caller authentication, WebSocket tickets and rate limits.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use axum::extract::Request;
+use axum::http::{HeaderMap, StatusCode};
+use parking_lot::Mutex;
+use recovery::{Bucket, Credential, network_of};
+use types::Instant;
+use types::access::{Caller, Holder};
+
+use super::context::Context;
+use super::idempotency::Orders;
+use super::problem::Problem;
+
+/// Addresses whose rate is known; while there are more, new ones share one.
+const ADDRESSES: usize = 4_096;
+
+/// State shared by all HTTP handlers.
+pub(super) struct Front {
+    pub(super) context: Arc<Context>,
+    pub(super) orders: Orders,
+    /// Held by who is the next to read a far page; as many wait as there are connections.
+    pub(super) far_pages: tokio::sync::Mutex<()>,
+    /// By address, and whether it is that of logins.
+    rates: Mutex<BTreeMap<(Option<IpAddr>, bool), Bucket>>,
+    /// The holder's id, and when it ends.
+    pub(super) tickets: Mutex<BTreeMap<String, (String, Instant)>>,
+}
+
+impl Front {
+    pub(super) fn new(context: &Arc<Context>) -> Self {
+        Self {
+            context: Arc::clone(context),
+            orders: Orders::default(),
+            far_pages: tokio::sync::Mutex::default(),
+            rates: Mutex::default(),
+            tickets: Mutex::default(),
+        }
+    }
+
+    /// Who has sent `request`, and from where.
+    pub(super) fn caller(&self, request: &Request) -> Result<Caller, Problem> {
+        let caller = self.holder(request)?.caller;
+        Ok(Caller {
+            name: format!("{} from {}", caller.name, address(request)),
+            ..caller
+        })
+    }
+
+    pub(super) fn holder(&self, request: &Request) -> Result<Holder, Problem> {
+        let shown =
+            text(request.headers(), "authorization").and_then(|value| value.split_once(' '));
+        let secret = shown.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+        secret.and_then(|(_, secret)| self.context.port.bearer(secret.trim())).ok_or_else(|| {
+            let detail = "send 'Authorization: Bearer KEY' with a login token or a key from the shell command 'create api-key'";
+            Problem::new(StatusCode::UNAUTHORIZED, "unauthenticated", detail)
+        })
+    }
+
+    /// Whose the credential in a WebSocket's message is. A ticket is used up by that.
+    pub(super) fn redeem(&self, credential: &Credential) -> Option<Holder> {
+        match credential {
+            Credential::Key(secret) => self.context.port.bearer(secret),
+            Credential::Ticket(ticket) => {
+                let (id, _) = self
+                    .tickets
+                    .lock()
+                    .remove(ticket)
+                    .filter(|(_, end)| self.context.clock.now() < *end)?;
+                self.context.port.holder(&id)
+            }
+        }
+    }
+
+    pub(super) fn pace(
+        &self,
+        address: IpAddr,
+        is_login: bool,
+        per_second: u32,
+    ) -> Result<(), Problem> {
+        if !is_login && self.context.settings().site.limits.trusts(address) {
+            return Ok(());
+        }
+        let (mut rates, now) = (self.rates.lock(), self.context.clock.now());
+        if rates.len() >= ADDRESSES {
+            rates.retain(|_, bucket| !bucket.is_full(now));
+        }
+        let own = (Some(network_of(address)), is_login);
+        let key = if rates.len() < ADDRESSES || rates.contains_key(&own) {
+            own
+        } else {
+            (None, is_login)
+        };
+        rates
+            .entry(key)
+            .or_default()
+            .take(per_second, now)
+            .map_err(|wait| {
+                let mut problem = Problem::new(
+                    StatusCode::TOO_MANY_REQUESTS,
+                    "rate",
+                    format!("rate limit exceeded: {per_second} requests per second per address"),
+                );
+                problem.retry_after_s = Some(wait.as_secs() + 1);
+                problem
+            })
+    }
+}
+
+pub(super) fn address(request: &Request) -> IpAddr {
+    request
+        .extensions()
+        .get()
+        .map_or(IpAddr::from([0; 4]), |Client(address)| *address)
+}
+
+/// The source address of a request.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Client(pub(super) IpAddr);
+
+pub(super) fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    headers
+        .get(name)
+        .map(|value| value.to_str().unwrap_or_default())
+}
