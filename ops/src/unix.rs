@@ -18,7 +18,7 @@ use socket::ServeError;
 const CALLS_PER_CONNECTION: usize = 8;
 
 /// For open connections to end when the node stops; who says nothing, or asks for longer, is cut off.
-const FAREWELL: Duration = Duration::from_secs(1);
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
 
 /// Answers operators at the Unix socket `path` until `subsystem` stops.
 ///
@@ -38,11 +38,11 @@ pub async fn serve(
         dispatch::pass(place.clone(), request).map(Ok::<_, Infallible>)
     });
     subsystem.spawn("ops", async move {
-        let incoming = limits::watch(listener, limits::PLACES);
+        let incoming = limits::watch(listener, limits::MAX_CONNECTIONS);
         let mut late = shutdown.clone();
         let late = async move {
             late.requested().await;
-            tokio::time::sleep(FAREWELL).await;
+            tokio::time::sleep(SHUTDOWN_GRACE).await;
         };
         let stop = async move { shutdown.requested().await };
         let serving = server.serve_with_incoming_shutdown(service, incoming, stop);
@@ -55,7 +55,7 @@ pub async fn serve(
             }
             () = late => {}
         }
-        socket::give_back(&path).await;
+        socket::unlink(&path).await;
     });
     Ok(())
 }

@@ -32,13 +32,13 @@ use runtime::{Clock, Shutdown, Subsystem};
 use tokio::sync::{oneshot, watch};
 
 use crate::backend::slot::Place;
-use context::{Calls, Context, Post, Status};
+use context::{Calls, Context, DriverMessage, Status};
 pub use port::{Served, Settings, WebPort};
 pub use rest::openapi::openapi;
 use ws::{driver, feeder};
 
 /// Between two looks at the configuration, and two tries to listen.
-const GLANCE: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The node's handle to the HTTPS server. Clones share state.
 #[derive(Clone, Debug, Default)]
@@ -63,7 +63,10 @@ impl Web {
     /// The answer to a letter of the other node; `None` if it is none, or nobody is here to answer.
     pub async fn deliver(&self, letter: Vec<u8>) -> Option<Vec<u8>> {
         let (driver, (answer, answered)) = (self.0.borrow().driver.clone()?, oneshot::channel());
-        driver.send(Post::Letter(letter, answer)).await.ok()?;
+        driver
+            .send(DriverMessage::Letter(letter, answer))
+            .await
+            .ok()?;
         answered.await.ok()
     }
 
@@ -79,7 +82,7 @@ impl Web {
             .enable_all()
             .thread_name("api-aside")
             .build()?;
-        let keeper = Keeper {
+        let supervisor = Supervisor {
             web: self.clone(),
             port: Arc::new(port),
             place,
@@ -87,14 +90,14 @@ impl Web {
             directory,
         };
         subsystem.spawn_thread("api", move |shutdown| {
-            runtime.block_on(keeper.run(shutdown));
+            runtime.block_on(supervisor.run(shutdown));
             runtime.shutdown_background();
         })
     }
 }
 
 /// Starts, restarts and stops the server as the configuration changes.
-struct Keeper {
+struct Supervisor {
     web: Web,
     port: Arc<dyn WebPort>,
     place: Place,
@@ -102,7 +105,7 @@ struct Keeper {
     directory: PathBuf,
 }
 
-impl Keeper {
+impl Supervisor {
     async fn run(self, mut shutdown: Shutdown) {
         while !shutdown.is_requested() {
             let mut trouble = None;
@@ -122,7 +125,7 @@ impl Keeper {
                 trouble,
                 ..Status::default()
             });
-            let _or_again = tokio::time::timeout(GLANCE, shutdown.requested()).await;
+            let _or_again = tokio::time::timeout(POLL_INTERVAL, shutdown.requested()).await;
         }
     }
 
@@ -151,7 +154,7 @@ impl Keeper {
             ..Status::default()
         });
         let following = async {
-            while tokio::time::timeout(GLANCE, shutdown.requested())
+            while tokio::time::timeout(POLL_INTERVAL, shutdown.requested())
                 .await
                 .is_err()
                 && let Some(now) = self.port.settings().filter(|now| now.listen == listen)
@@ -172,7 +175,7 @@ impl Keeper {
                 () = working => {}
                 () = following => {}
             }
-            let _or_gone = context.driver.send(Post::Leave).await;
+            let _or_gone = context.driver.send(DriverMessage::Leave).await;
         };
         tokio::join!(driver.run(posts), serving);
         Ok(())

@@ -21,7 +21,7 @@ use tokio::net::UnixStream;
 use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 #[tokio::test]
 async fn every_reply_says_who_answered_and_when() {
@@ -149,7 +149,7 @@ async fn a_second_node_on_the_same_socket_is_refused_and_the_end_removes_it() {
     let path = site.path();
     site.client().await.show_ha(ShowHaRequest {}).await.unwrap();
     let Site { parts, folder } = site;
-    parts.stop(PATIENCE).await;
+    parts.stop(TIMEOUT).await;
     assert!(
         !path.exists(),
         "the socket stays behind after an orderly stop"
@@ -185,7 +185,7 @@ async fn who_says_nothing_does_not_hold_up_the_end() {
     let _silent = UnixStream::connect(&path).await.unwrap();
     site.client().await.show_ha(ShowHaRequest {}).await.unwrap();
     let Site { parts, folder } = site;
-    let stopped = tokio::time::timeout(PATIENCE / 2, parts.stop(PATIENCE)).await;
+    let stopped = tokio::time::timeout(TIMEOUT / 2, parts.stop(TIMEOUT)).await;
     assert!(
         stopped.is_ok(),
         "the end waits for a connection that says nothing"
@@ -226,6 +226,6 @@ impl Site {
     }
 
     async fn close(self) {
-        self.parts.stop(PATIENCE).await;
+        self.parts.stop(TIMEOUT).await;
     }
 }

@@ -29,7 +29,7 @@ export async function commit(base, change, done) {
     [...preview.impact, ...preview.after_restart, preview.unchecked].map((it) => it && h("p.warn", it)),
     form(
       go,
-      field("Comment", h("input", { name: "comment" })),
+      field("Reason", h("input", { name: "comment" })),
       field("Roll back unless confirmed in (min)", h("input", { name: "minutes", type: "number", min: 1, max: 1440 })),
       h("button.primary", "Commit"),
       closer("Cancel"),

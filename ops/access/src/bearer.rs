@@ -9,7 +9,7 @@ use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use ring::hmac;
 use types::access::{Caller, Holder};
 
-use crate::doorkeeper::{caller, of_key};
+use crate::authenticator::{caller, of_key};
 use crate::secret::hash_key;
 
 /// The users and API keys that may access an HA pair.
@@ -92,7 +92,7 @@ fn id(name: &str, hash: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doorkeeper::tests::{access, team};
+    use crate::authenticator::tests::{access, team};
     use crate::{hash_password, new_key};
 
     fn realm(access: &Access) -> Realm<'_> {

@@ -8,10 +8,10 @@
 //!                 └─ the user with that uid, or denied
 //! ```
 
+mod authenticator;
 mod bearer;
-mod doorkeeper;
 mod secret;
 
+pub use authenticator::{Denied, Doorkeeper, recognize};
 pub use bearer::Realm;
-pub use doorkeeper::{Denied, Doorkeeper, recognize};
 pub use secret::{hash_password, new_key};

@@ -10,16 +10,16 @@
 
 mod catalog;
 mod change;
+mod evaluator;
 mod journal;
-mod picture;
-mod sentry;
 mod shelving;
+mod view;
 mod window;
 
 pub use catalog::{CATALOG, Definition};
 pub use change::{Change, Group, VirtualRouter};
+pub use evaluator::{Condition, Sentry};
 pub use journal::{Author, Entry, Fact, Journal, Key, Knowledge, Lane, Note, Topic};
-pub use picture::{Alarm, Event, Picture};
-pub use sentry::{Condition, Sentry};
 pub use shelving::Shelves;
+pub use view::{Alarm, Event, Picture};
 pub use window::{Reading, State, Window};

@@ -10,8 +10,8 @@
 
 mod journal;
 mod segment;
-mod shelf;
 mod store;
+mod tier;
 
 pub use journal::JournalFile;
 pub use store::{Shipment, Store, Usage, Wanted};

@@ -36,12 +36,12 @@ pub(crate) struct Segment {
     pub(crate) times: Vec<Range<u64>>,
     /// Of a file in the second form.
     tiles: Option<Tiles>,
-    turning: Turning,
+    turning: Conversion,
 }
 
 /// Progress of a conversion to the tiled format.
 #[derive(Clone, Copy, Debug)]
-enum Turning {
+enum Conversion {
     /// The series from this one on are still to come.
     From(usize),
     /// There was no room, say: the file stays as it is until the next start.
@@ -50,7 +50,7 @@ enum Turning {
 
 impl Segment {
     /// Series come and go while samples are taken together, so a coarser frame may have more than one sample has.
-    pub(crate) const WIDEST: usize = 4 * MAX_SERIES;
+    pub(crate) const MAX_WIDTH: usize = 4 * MAX_SERIES;
 
     /// Begins the file for `first` and frames like it.
     pub(crate) fn create(folder: &Path, first: &Frame) -> io::Result<Self> {
@@ -63,7 +63,7 @@ impl Segment {
             ids: Arc::clone(&first.ids),
             times: Vec::new(),
             tiles: None,
-            turning: Turning::From(0),
+            turning: Conversion::From(0),
         };
         let made = std::fs::write(&segment.path, header).and_then(|()| segment.append(first));
         if made.is_err() {
@@ -86,7 +86,7 @@ impl Segment {
         file.read_exact_at(&mut width, 4)?;
         let width = usize::try_from(u32::from_le_bytes(width))
             .ok()
-            .filter(|it| *it <= Self::WIDEST && [MAGIC, MAGIC_OF_TILES].contains(&magic));
+            .filter(|it| *it <= Self::MAX_WIDTH && [MAGIC, MAGIC_OF_TILES].contains(&magic));
         let mut ids = vec![0; 8 * width.ok_or(io::ErrorKind::InvalidData)?];
         file.read_exact_at(&mut ids, 8)?;
         let ids = ids
@@ -101,7 +101,7 @@ impl Segment {
             ids,
             times: Vec::new(),
             tiles: None,
-            turning: Turning::From(0),
+            turning: Conversion::From(0),
         };
         let length = file.metadata()?.len();
         if magic == MAGIC_OF_TILES {
@@ -137,20 +137,20 @@ impl Segment {
 
     /// Whether it has the first form, and nobody has begun to give it the second.
     pub(crate) const fn is_open(&self) -> bool {
-        self.tiles.is_none() && matches!(self.turning, Turning::From(0))
+        self.tiles.is_none() && matches!(self.turning, Conversion::From(0))
     }
 
     /// Does a small part of giving a complete file the second form; whether there was any left to do.
-    pub(crate) fn turn_some(&mut self) -> bool {
-        let (None, Turning::From(first)) = (self.tiles, self.turning) else {
+    pub(crate) fn convert_some(&mut self) -> bool {
+        let (None, Conversion::From(first)) = (self.tiles, self.turning) else {
             return false;
         };
         let tiles = Tiles::new(self, self.times.len());
         match tiles.write_band(self, first) {
-            Ok(Some(next)) => self.turning = Turning::From(next),
+            Ok(Some(next)) => self.turning = Conversion::From(next),
             Ok(None) => self.tiles = Some(tiles),
             Err(_) => {
-                self.turning = Turning::GivenUp;
+                self.turning = Conversion::GivenUp;
                 let _or_at_the_next_start = std::fs::remove_file(self.beside());
             }
         }

@@ -13,14 +13,14 @@ use serde::{Deserialize, Serialize};
 use types::retention::{Retention, Tier};
 
 use crate::segment::Segment;
-use crate::shelf::Shelf;
+use crate::tier::TierSegments;
 
 /// One node's history.
 #[derive(Debug)]
 pub struct Store {
     names_file: PathBuf,
     names: BTreeMap<SeriesId, Series>,
-    shelves: [Shelf; 3],
+    shelves: [TierSegments; 3],
 }
 
 /// What a replica already holds, so that only the rest is sent.
@@ -66,7 +66,7 @@ impl Store {
                 .flatten()
                 .map(|it| (it.id(), it))
                 .collect(),
-            shelves: Tier::ALL.map(|tier| Shelf::open(folder.join(tier.as_str()), tier)),
+            shelves: Tier::ALL.map(|tier| TierSegments::open(folder.join(tier.as_str()), tier)),
         }
     }
 
@@ -99,7 +99,7 @@ impl Store {
                         .get(id)
                         .is_some_and(|it| tier_of(it) >= coarser.tier)
                 });
-                while buckets.len() > Segment::WIDEST {
+                while buckets.len() > Segment::MAX_WIDTH {
                     buckets.pop_last();
                 }
                 let step = u32::try_from(time.end - time.start).map_err(io::Error::other)?;
@@ -211,7 +211,7 @@ impl Store {
     pub fn receive(&mut self, shipment: &Shipment, tiers: &[Retention]) -> io::Result<()> {
         self.name(shipment.series.iter())?;
         for frame in &shipment.frames {
-            let fits = frame.is_well_formed() && frame.ids.len() <= Segment::WIDEST;
+            let fits = frame.is_well_formed() && frame.ids.len() <= Segment::MAX_WIDTH;
             if fits && frame.start >= self.shelf(frame.tier).end() {
                 self.append(frame, tiers)?;
             }
@@ -261,7 +261,7 @@ impl Store {
         self.names.keys().fold(0, |sum, id| sum.wrapping_add(id.0))
     }
 
-    const fn shelf(&self, tier: Tier) -> &Shelf {
+    const fn shelf(&self, tier: Tier) -> &TierSegments {
         let [short, intermediate, long] = &self.shelves;
         match tier {
             Tier::Short => short,

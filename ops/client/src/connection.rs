@@ -15,7 +15,7 @@ use tokio_tungstenite::tungstenite::http::Uri;
 
 /// Of silence before a ping, and for anything to be answered.
 const QUIET: Duration = Duration::from_secs(1);
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(crate) struct Connection(WebSocketStream<TlsStream<TcpStream>>);
@@ -40,14 +40,14 @@ impl Connection {
                 tokio_tungstenite::client_async(url, stream).await?.0,
             ))
         };
-        timeout(PATIENCE, opening)
+        timeout(TIMEOUT, opening)
             .await
             .map_err(|_| "the server does not answer".to_owned())?
             .map_err(|error| error.to_string())
     }
 
     pub(crate) async fn send(&mut self, message: &Value) -> Result<(), Dropped> {
-        let sent = timeout(PATIENCE, self.0.send(Message::text(message.to_string()))).await;
+        let sent = timeout(TIMEOUT, self.0.send(Message::text(message.to_string()))).await;
         sent.ok().and_then(Result::ok).ok_or(Dropped(None))
     }
 
@@ -57,7 +57,7 @@ impl Connection {
                 frame
             } else {
                 self.send(&json!({ "type": "ping" })).await?;
-                timeout(PATIENCE, self.0.next())
+                timeout(TIMEOUT, self.0.next())
                     .await
                     .map_err(|_| Dropped(None))?
             };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::press::opening;
+use crate::encoder::opening;
 use crate::{Role, Room};
 
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]

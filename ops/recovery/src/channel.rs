@@ -9,8 +9,8 @@ use serde_json::{Map, Value, json};
 use types::alarm::Severity;
 use types::stat::Metric;
 
-use crate::refusal::Refusal;
-use crate::{Role, past};
+use crate::error::RequestError;
+use crate::{Role, history};
 
 /// Most bytes of a query: each message repeats it.
 const LONGEST: usize = 2_048;
@@ -47,7 +47,7 @@ pub enum Channel {
 
 /// The value type of a query field.
 #[derive(Clone, Copy)]
-enum Takes {
+enum FieldType {
     Text,
     Number,
     Flag,
@@ -118,17 +118,17 @@ impl Channel {
     }
 
     #[rustfmt::skip]
-    const fn fields(self) -> &'static [(&'static str, Takes)] {
-        use Takes::{Flag, Number, OneOf, Text};
+    const fn fields(self) -> &'static [(&'static str, FieldType)] {
+        use FieldType::{Flag, Number, OneOf, Text};
         match self {
-            Self::Alarms => &[("severity_min", Takes::Severity), ("category", Text), ("node", Text), ("shelved", Flag)],
-            Self::Events => &[("types", Takes::Topics), ("severity_min", Takes::Severity), ("node", Text)],
-            Self::Metrics => &[("ids", Takes::Metrics), ("filters", Takes::Labels), ("interval_s", Takes::Interval),
-                ("mode", OneOf(&["sample", "on_change"])), ("node", Text), ("backfill", Takes::Span)],
+            Self::Alarms => &[("severity_min", FieldType::Severity), ("category", Text), ("node", Text), ("shelved", Flag)],
+            Self::Events => &[("types", FieldType::Topics), ("severity_min", FieldType::Severity), ("node", Text)],
+            Self::Metrics => &[("ids", FieldType::Metrics), ("filters", FieldType::Labels), ("interval_s", FieldType::Interval),
+                ("mode", OneOf(&["sample", "on_change"])), ("node", Text), ("backfill", FieldType::Span)],
             Self::Sessions => &[("summary", Flag), ("stream", Flag), ("service", Text), ("tenant", Text), ("proto", Text),
-                ("top", Takes::Rank)],
+                ("top", FieldType::Rank)],
             Self::Vrrp => &[("vrid", Number), ("interface", Text), ("node", Text)],
-            Self::Routes => &[("table", OneOf(&["fib", "rib"])), ("family", OneOf(&["ipv4", "ipv6"])), ("protocol", Text), ("prefix", Takes::Prefix),
+            Self::Routes => &[("table", OneOf(&["fib", "rib"])), ("family", OneOf(&["ipv4", "ipv6"])), ("protocol", Text), ("prefix", FieldType::Prefix),
                 ("vrf", OneOf(&["default"]))],
             Self::Interfaces => &[("name", Text), ("node", Text)],
             Self::Cluster | Self::Config | Self::System => &[],
@@ -136,7 +136,7 @@ impl Channel {
     }
 }
 
-impl Takes {
+impl FieldType {
     /// What it should have been, if `value` is not that.
     fn objection(self, value: &Value) -> Option<String> {
         let is_among = |words: &[&str], value: &Value| {
@@ -175,7 +175,7 @@ impl Takes {
                 "5, 10, 60 or 300".to_owned(),
             ),
             Self::Span => (
-                past::span(value).is_some(),
+                history::span(value).is_some(),
                 "a time such as 90s or 15m, and 1h at most".to_owned(),
             ),
             Self::Rank => (
@@ -209,13 +209,13 @@ pub(crate) struct Topic {
 
 impl Topic {
     /// Reads the entry of a list that stands at `index`.
-    pub(crate) fn read(index: usize, entry: &Value) -> Result<Self, Refusal> {
+    pub(crate) fn read(index: usize, entry: &Value) -> Result<Self, RequestError> {
         let channel = entry
             .get("channel")
             .and_then(|name| Channel::deserialize(name).ok());
-        let channel =
-            channel.ok_or_else(|| Refusal::BadSubscription(index, "unknown channel".to_owned()))?;
-        let wrong = |why: String| Refusal::BadQuery(index, channel, why);
+        let channel = channel
+            .ok_or_else(|| RequestError::BadSubscription(index, "unknown channel".to_owned()))?;
+        let wrong = |why: String| RequestError::BadQuery(index, channel, why);
         let query = match entry.get("query") {
             None => Map::new(),
             Some(whole @ Value::Object(query)) if whole.to_string().len() <= LONGEST => {

@@ -7,7 +7,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use types::Instant;
 
-use crate::{Answer, Channel, Close, Cursor, Entry, Letter, Limits, Past, Recall, Request, Row};
+use crate::{
+    Answer, Backfill, BackfillQuery, Channel, Close, Cursor, Entry, Limits, PeerRequest, Request,
+    Row,
+};
 
 /// The current time: monotonic for deadlines, wall clock for display only.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -92,7 +95,7 @@ pub enum Event {
     /// A channel's state is this now; all that the log had up to this cursor has gone into it.
     Looked(Channel, Vec<Row>, Cursor),
     /// What has come of the [`Action::Recall`]. Each has exactly one.
-    Recalled(Option<Past>),
+    Recalled(Option<Backfill>),
     /// The principal with this id is this now, or nobody any more.
     Rights(String, Option<Principal>),
     /// The configuration has changed.
@@ -100,7 +103,7 @@ pub enum Event {
     /// So it is with the other node now.
     Peer(Peer),
     /// The other node writes; the number comes back with the answer.
-    Asked(u64, Letter),
+    Asked(u64, PeerRequest),
     /// What has come of the [`Action::Ask`] with this number. Each has exactly one.
     Answered(u64, Option<Answer>),
     /// At this moment the node has given its last role away, because an operator wanted it; `None` when it has one again.
@@ -121,11 +124,11 @@ pub enum Action {
     /// Close it. The hub has forgotten it already.
     Close(ConnectionId, Close),
     /// Write to the other node.
-    Ask(u64, Letter),
+    Ask(u64, PeerRequest),
     /// Answer it.
     Answer(u64, Answer),
     /// Read the past of some series.
-    Recall(Recall),
+    Recall(BackfillQuery),
     /// Put a recovery on record.
     Record(Attempt),
 }

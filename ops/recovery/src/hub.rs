@@ -7,14 +7,14 @@ mod backfill;
 mod backlog;
 mod connection;
 mod handover;
-mod mirror;
+mod permissions;
 mod recover;
+mod replica;
+mod replicate;
 mod requests;
 mod resume;
-mod rights;
-mod shipping;
 mod subscribe;
-mod sweep;
+mod timers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -23,10 +23,10 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use types::Instant;
 
-use crate::allowance::Allowance;
+use crate::budget::Budget;
+use crate::encoder::{Counts, Encoder, message};
 use crate::feed::Feeds;
 use crate::limits::Attempts;
-use crate::press::{Counts, Press, message};
 use crate::session::{Presence, Record, Session, SessionId};
 use crate::{
     Action, Channel, Close, ConnectionId, Cursor, Entry, Event, Moment, Replication, Role, Row,
@@ -35,8 +35,8 @@ use crate::{
 use backfill::Backfills;
 use backlog::Backlog;
 use connection::Connection;
-use mirror::Mirror;
 use recover::Claim;
+use replica::Replicas;
 
 /// Between two looks at all timers of seconds.
 const SWEEP: Duration = Duration::from_millis(250);
@@ -53,8 +53,8 @@ pub struct Hub {
     feeds: Feeds,
     backfills: Backfills,
     backlog: Backlog,
-    mirror: Mirror,
-    press: Press,
+    mirror: Replicas,
+    press: Encoder,
     swept_at: Instant,
     has_left: bool,
     touched: BTreeSet<SessionId>,
@@ -96,7 +96,7 @@ pub struct Census {
 impl Hub {
     /// A hub without clients, whose other node is silent. Tokens are made of `seed`: it has to be secret and random.
     pub fn new(site: Site, seed: &[u8; 32], now: Moment) -> Self {
-        let mut press = Press::new(seed, site.limits.room, now);
+        let mut press = Encoder::new(seed, site.limits.room, now);
         Self {
             site,
             connections: BTreeMap::new(),
@@ -106,7 +106,7 @@ impl Hub {
             feeds: Feeds::default(),
             backfills: Backfills::default(),
             backlog: Backlog::default(),
-            mirror: Mirror::new(u64::try_from(press.draw() >> 64).unwrap_or_default()),
+            mirror: Replicas::new(u64::try_from(press.draw() >> 64).unwrap_or_default()),
             press,
             swept_at: now.at,
             has_left: false,
@@ -247,8 +247,8 @@ impl Hub {
             };
             if !self.has_left {
                 let mut allowance = match session.presence {
-                    Presence::Attached(_) => Allowance::SHARE,
-                    Presence::Detached { .. } => Allowance::NONE,
+                    Presence::Attached(_) => Budget::SHARE,
+                    Presence::Detached { .. } => Budget::NONE,
                 };
                 session.pump(&self.feeds, &mut self.press, &mut allowance);
                 if allowance.is_exceeded() {
@@ -268,7 +268,7 @@ impl Hub {
     }
 
     /// The session of a connection, which is touched by that.
-    fn session_of(&mut self, id: ConnectionId) -> Option<(&mut Session, &mut Press)> {
+    fn session_of(&mut self, id: ConnectionId) -> Option<(&mut Session, &mut Encoder)> {
         let session = self.connections.get(&id)?.session.as_ref()?;
         self.touched.insert(session.clone());
         Some((self.sessions.get_mut(session)?, &mut self.press))
@@ -332,7 +332,7 @@ impl Hub {
         let differences = self.feeds.look(channel, rows, as_of);
         for (id, session) in self.sessions.iter_mut().filter(|_| !self.has_left) {
             let (subscriptions, mut out) = session.parts(&mut self.press);
-            let mut allowance = Allowance::TURN;
+            let mut allowance = Budget::TURN;
             for subscription in subscriptions
                 .iter_mut()
                 .filter(|it| it.topic.channel == channel)

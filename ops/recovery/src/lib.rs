@@ -8,30 +8,30 @@
 //! The resend cache is the only queue. A connection is a cursor into it, so a replay just rewinds the cursor
 //! and new messages cannot overtake it.
 
-mod allowance;
+mod budget;
 mod cache;
 mod channel;
+mod encoder;
+mod error;
 mod event;
 mod feed;
+mod history;
 mod hub;
-mod letter;
 mod limits;
-mod past;
-mod press;
-mod refusal;
+mod peer_message;
 mod request;
 mod session;
 mod subscription;
 
 pub use channel::{Channel, TOP};
+pub use encoder::{ChannelCounts, Counts};
+pub use error::Close;
 pub use event::{Action, Attempt, ConnectionId, Event, Moment, Peer, Principal, Role, Site};
 pub use feed::{Cursor, Entry, Names, Position, Row};
+pub use history::{Backfill, BackfillQuery};
 pub use hub::{Census, Hub, Wanted};
-pub use letter::{Answer, Letter};
 pub use limits::{Bucket, Limits, Replication, Room, network_of};
-pub use past::{Past, Recall};
-pub use press::{Counts, OfChannel};
-pub use refusal::Close;
+pub use peer_message::{Answer, PeerRequest};
 pub use request::{Credential, Request};
 
 /// What a client offers, and the server chooses, in `Sec-WebSocket-Protocol`.

@@ -6,9 +6,9 @@ use core::fmt;
 use serde_json::{Map, Value};
 
 use crate::channel::Topic;
+use crate::encoder::Digest;
+use crate::error::RequestError;
 use crate::feed::Bookmark;
-use crate::press::Digest;
-use crate::refusal::Refusal;
 
 /// The largest number that JavaScript holds exactly.
 pub(crate) const LAST_SEQ: u64 = (1 << 53) - 1;
@@ -22,7 +22,7 @@ pub(crate) const RECOVER: &str = "recover_session";
 #[derive(Debug)]
 pub struct Request {
     pub(crate) head: Head,
-    pub(crate) body: Result<Body, Refusal>,
+    pub(crate) body: Result<Body, RequestError>,
     credential: Option<Credential>,
 }
 
@@ -55,9 +55,9 @@ pub(crate) enum Body {
     Enable,
     Disable,
     Recover(Resumption),
-    Subscribe(Vec<Wish>),
+    Subscribe(Vec<SubscriptionRequest>),
     /// `None` for all.
-    Unsubscribe(Option<Vec<Wish>>),
+    Unsubscribe(Option<Vec<SubscriptionRequest>>),
     List,
     Snapshot(Topic),
     Ping,
@@ -76,7 +76,7 @@ pub(crate) struct Resumption {
 
 /// One entry of `subscriptions`.
 #[derive(Debug)]
-pub(crate) struct Wish {
+pub(crate) struct SubscriptionRequest {
     pub(crate) topic: Topic,
     pub(crate) skips_snapshot: bool,
     pub(crate) since: Option<Bookmark>,
@@ -107,7 +107,7 @@ impl Request {
         self.credential.as_ref()
     }
 
-    fn understand(&mut self, fields: &Map<String, Value>) -> Result<Body, Refusal> {
+    fn understand(&mut self, fields: &Map<String, Value>) -> Result<Body, RequestError> {
         let text = |name| fields.get(name).and_then(Value::as_str);
         let is_short = |text: &str| text.len() <= ECHOED;
         let id = fields.get("id").filter(|id| !id.is_null());
@@ -148,7 +148,7 @@ impl Request {
         })
     }
 
-    fn shows(&mut self, fields: &Map<String, Value>) -> Result<(), Refusal> {
+    fn shows(&mut self, fields: &Map<String, Value>) -> Result<(), RequestError> {
         let text = |name| fields.get(name).and_then(Value::as_str).map(str::to_owned);
         let shown = text("api_key")
             .map(Credential::Key)
@@ -157,7 +157,7 @@ impl Request {
         Ok(())
     }
 
-    fn resumption(&self, fields: &Map<String, Value>) -> Result<Resumption, Refusal> {
+    fn resumption(&self, fields: &Map<String, Value>) -> Result<Resumption, RequestError> {
         let token = fields
             .get("recovery_token")
             .and_then(Value::as_str)
@@ -174,7 +174,12 @@ impl Request {
         })
     }
 
-    fn number(&self, fields: &Map<String, Value>, name: &str, least: u64) -> Result<u64, Refusal> {
+    fn number(
+        &self,
+        fields: &Map<String, Value>,
+        name: &str,
+        least: u64,
+    ) -> Result<u64, RequestError> {
         let number = fields
             .get(name)
             .and_then(Value::as_u64)
@@ -186,32 +191,32 @@ impl Request {
         })
     }
 
-    fn wrong(&self, why: &str) -> Refusal {
+    fn wrong(&self, why: &str) -> RequestError {
         match self.head.kind.as_str() {
-            ENABLE | RECOVER => Refusal::Payload(why.to_owned()),
-            kind => Refusal::Malformed(kind.to_owned(), why.to_owned()),
+            ENABLE | RECOVER => RequestError::Payload(why.to_owned()),
+            kind => RequestError::Malformed(kind.to_owned(), why.to_owned()),
         }
     }
 }
 
-fn wishes(fields: &Map<String, Value>) -> Result<Vec<Wish>, Refusal> {
+fn wishes(fields: &Map<String, Value>) -> Result<Vec<SubscriptionRequest>, RequestError> {
     let list = fields
         .get("subscriptions")
         .and_then(Value::as_array)
         .filter(|list| !list.is_empty());
     let list = list.ok_or_else(|| {
-        Refusal::BadSubscription(0, "subscriptions must be a non-empty list".to_owned())
+        RequestError::BadSubscription(0, "subscriptions must be a non-empty list".to_owned())
     })?;
     let wish = |(index, entry): (usize, &Value)| {
         let topic = Topic::read(index, entry)?;
-        let wrong = |why: &str| Refusal::BadSubscription(index, why.to_owned());
+        let wrong = |why: &str| RequestError::BadSubscription(index, why.to_owned());
         let since = entry.get("since").map(|given| {
             Bookmark::read(given).ok_or_else(|| wrong("since must be the position of an event"))
         });
         if since.is_some() && !topic.channel.has_log() {
             return Err(wrong("this channel has no log to resume from"));
         }
-        Ok(Wish {
+        Ok(SubscriptionRequest {
             topic,
             skips_snapshot: entry.pointer("/options/skip_snapshot") == Some(&Value::Bool(true)),
             since: since.transpose()?,

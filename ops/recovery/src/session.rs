@@ -13,12 +13,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use types::Instant;
 
-use crate::allowance::Allowance;
+use crate::budget::Budget;
 use crate::cache::{Cache, Message};
+use crate::encoder::{Digest, Encoder, message};
+use crate::error::RequestError;
 use crate::feed::Feeds;
 use crate::limits::Window;
-use crate::press::{Digest, Press, message};
-use crate::refusal::Refusal;
 use crate::request::Resumption;
 use crate::subscription::Subscription;
 use crate::{Action, Close, ConnectionId, Principal, Role};
@@ -26,8 +26,8 @@ use crate::{Action, Close, ConnectionId, Principal, Role};
 /// With so many messages unflushed a client is behind, however small they are; with fewer bytes than these it is so no more.
 const BEHIND: u64 = 200;
 const CAUGHT_UP: usize = 16 << 10;
-/// With so many bytes a stranger is given up.
-const HOPELESS_STRANGER: usize = 32 << 10;
+/// Backlog in bytes at which an unauthenticated client is disconnected.
+const UNAUTHENTICATED_BACKLOG: usize = 32 << 10;
 /// Anybody is when its socket has taken nothing for so long.
 const STUCK: Duration = Duration::from_secs(10);
 /// Most messages that the shell has and the socket has not.
@@ -109,11 +109,11 @@ impl Record {
 }
 
 /// Checks that the resend cache covers the position from which the client resumes.
-pub(crate) fn check_gap(cache: &Cache, last_seq: u64) -> Result<(), Refusal> {
+pub(crate) fn check_gap(cache: &Cache, last_seq: u64) -> Result<(), RequestError> {
     if last_seq > cache.last() {
-        Err(Refusal::SeqAhead)
+        Err(RequestError::SeqAhead)
     } else if last_seq < cache.floor() {
-        Err(Refusal::Gap)
+        Err(RequestError::Gap)
     } else {
         Ok(())
     }
@@ -183,7 +183,7 @@ pub(crate) struct Session {
 
 /// Where a session's messages get their numbers.
 pub(crate) struct Outbox<'a> {
-    pub(crate) press: &'a mut Press,
+    pub(crate) press: &'a mut Encoder,
     pub(crate) role: Role,
     cache: &'a mut Cache,
     attachment: Option<&'a mut Attachment>,
@@ -267,7 +267,7 @@ impl Session {
     /// Its subscriptions, and where they put their messages.
     pub(crate) fn parts<'a>(
         &'a mut self,
-        press: &'a mut Press,
+        press: &'a mut Encoder,
     ) -> (&'a mut Vec<Subscription>, Outbox<'a>) {
         let attachment = match &mut self.presence {
             Presence::Attached(attachment) => Some(attachment),
@@ -285,7 +285,7 @@ impl Session {
         )
     }
 
-    pub(crate) fn pump(&mut self, feeds: &Feeds, press: &mut Press, allowance: &mut Allowance) {
+    pub(crate) fn pump(&mut self, feeds: &Feeds, press: &mut Encoder, allowance: &mut Budget) {
         let (subscriptions, mut out) = self.parts(press);
         for subscription in subscriptions {
             subscription.pump(feeds, &mut out, allowance);
@@ -293,7 +293,7 @@ impl Session {
     }
 
     /// Makes the next token, and gives it.
-    pub(crate) fn new_token(&mut self, press: &mut Press) -> String {
+    pub(crate) fn new_token(&mut self, press: &mut Encoder) -> String {
         let token = press.uuid();
         self.record.token = Some(Digest::of(&token));
         self.token.insert(token).clone()
@@ -310,12 +310,12 @@ impl Session {
     }
 
     /// Validates a recovery request whose token belongs to this session.
-    pub(crate) fn check(&self, asked: &Resumption, now: Instant) -> Result<(), Refusal> {
+    pub(crate) fn check(&self, asked: &Resumption, now: Instant) -> Result<(), RequestError> {
         match &self.presence {
-            Presence::Detached { until, .. } if *until <= now => Err(Refusal::TokenUnknown),
-            Presence::Attached(it) if it.flushed < it.barrier => Err(Refusal::TokenInUse),
+            Presence::Detached { until, .. } if *until <= now => Err(RequestError::TokenUnknown),
+            Presence::Attached(it) if it.flushed < it.barrier => Err(RequestError::TokenInUse),
             Presence::Attached(_) if self.record.token.as_ref() != Some(&asked.token) => {
-                Err(Refusal::TokenUnknown)
+                Err(RequestError::TokenUnknown)
             }
             Presence::Attached(_) | Presence::Detached { .. } if asked.may_resync => Ok(()),
             Presence::Attached(_) | Presence::Detached { .. } => {
@@ -324,7 +324,7 @@ impl Session {
         }
     }
 
-    pub(crate) fn flushed(&mut self, seq: u64, press: &Press) {
+    pub(crate) fn flushed(&mut self, seq: u64, press: &Encoder) {
         let is_recoverable = self.is_recoverable();
         let Presence::Attached(it) = &mut self.presence else {
             return;
@@ -345,7 +345,7 @@ impl Session {
     pub(crate) fn write(
         &mut self,
         waits_for_copy: bool,
-        press: &Press,
+        press: &Encoder,
         actions: &mut Vec<Action>,
     ) -> Result<(), Close> {
         if !(waits_for_copy && self.is_recoverable()) {
@@ -357,7 +357,7 @@ impl Session {
         };
         if it.unflushed
             > if role == Role::Anonymous {
-                HOPELESS_STRANGER
+                UNAUTHENTICATED_BACKLOG
             } else {
                 press.room.bytes + press.room.hard
             }

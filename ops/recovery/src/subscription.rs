@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use types::Instant;
 
-use crate::allowance::Allowance;
+use crate::budget::Budget;
 use crate::channel::Topic;
+use crate::encoder::join;
 use crate::feed::{Change, Cursor, Difference, Feeds, Table};
-use crate::press::join;
 use crate::session::Outbox;
 use crate::{Channel, Role, Row};
 
@@ -118,7 +118,7 @@ impl Subscription {
         &mut self,
         differences: &[Difference],
         out: &mut Outbox<'_>,
-        allowance: &mut Allowance,
+        allowance: &mut Budget,
     ) {
         if self.is_owed {
             return;
@@ -170,7 +170,7 @@ impl Subscription {
     }
 
     /// Numbers what is due, for as long as the client keeps up. The log waits where it is, and loses nothing.
-    pub(crate) fn pump(&mut self, feeds: &Feeds, out: &mut Outbox<'_>, allowance: &mut Allowance) {
+    pub(crate) fn pump(&mut self, feeds: &Feeds, out: &mut Outbox<'_>, allowance: &mut Budget) {
         let table = feeds.tables.get(&self.topic.channel);
         if let Some(table) = table.filter(|_| !out.is_behind()) {
             if self.tick.is_some() && allowance.look(self.weight) {
@@ -197,7 +197,7 @@ impl Subscription {
     }
 
     /// Numbers what is new in its channel's log, if that has one.
-    pub(crate) fn read(&mut self, feeds: &Feeds, out: &mut Outbox<'_>, allowance: &mut Allowance) {
+    pub(crate) fn read(&mut self, feeds: &Feeds, out: &mut Outbox<'_>, allowance: &mut Budget) {
         if !self.topic.channel.has_log() {
             return;
         }

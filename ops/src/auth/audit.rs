@@ -12,9 +12,9 @@ use types::access::Caller;
 
 /// A handler's description of its request, for the audit log.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Trail(Arc<Mutex<Option<String>>>);
+pub(crate) struct AuditDetails(Arc<Mutex<Option<String>>>);
 
-impl Trail {
+impl AuditDetails {
     pub(crate) fn of<T>(request: &Request<T>) -> Option<Self> {
         request.extensions().get().cloned()
     }
@@ -37,7 +37,7 @@ pub(crate) fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {
 
 /// Puts an order without secrets on record, and gives the name in which it is followed.
 pub(crate) fn order<T: Serialize>(request: &Request<T>) -> Result<String, Status> {
-    if let Some(trail) = Trail::of(request) {
+    if let Some(trail) = AuditDetails::of(request) {
         let fields = serde_json::to_value(request.get_ref()).unwrap_or_default();
         let fields = fields.as_object().into_iter().flatten();
         let set = fields.filter(|(_, value)| !value.is_null() && **value != false && **value != "");

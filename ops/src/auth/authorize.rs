@@ -6,13 +6,13 @@ use crate::backend::ports::Unanswered;
 
 /// The capabilities that an authenticated caller needs for a call.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Need {
+pub(crate) enum Requirement {
     Nothing,
     One(Capability),
     Everything,
 }
 
-impl Need {
+impl Requirement {
     /// A call that is not named here takes everything. So do those that let a machine in, which learns all secrets.
     pub(crate) fn of(method: &str) -> Self {
         match method {
@@ -71,14 +71,14 @@ mod tests {
             methods
                 .iter()
                 .copied()
-                .filter(move |method| Need::of(method) == need)
+                .filter(move |method| Requirement::of(method) == need)
         };
         assert_eq!(
-            needing(Need::Everything).collect::<Vec<_>>(),
+            needing(Requirement::Everything).collect::<Vec<_>>(),
             ["Invite", "Replace"]
         );
-        assert!(needing(Need::Nothing).count() > 20);
-        for method in needing(Need::Nothing) {
+        assert!(needing(Requirement::Nothing).count() > 20);
+        for method in needing(Requirement::Nothing) {
             assert!(
                 (method.starts_with("Show") || method.ends_with("Stats"))
                     && !method.contains("Config"),

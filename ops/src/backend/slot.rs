@@ -8,7 +8,7 @@ use tonic::Status;
 
 use super::management::ManagementPort;
 use super::ports::Node;
-use crate::query::baselines::Cleared;
+use crate::query::baselines::Baselines;
 
 /// The slot for the node that answers API calls. While it is empty, calls fail with the reason that startup
 /// is waiting.
@@ -16,7 +16,7 @@ use crate::query::baselines::Cleared;
 pub struct Place {
     node: Arc<OnceLock<Arc<dyn Node>>>,
     waits_for: Arc<dyn Fn() -> String + Send + Sync>,
-    pub(crate) cleared: Cleared,
+    pub(crate) cleared: Baselines,
 }
 
 impl fmt::Debug for Place {
@@ -34,7 +34,7 @@ impl Place {
         Self {
             node: Arc::default(),
             waits_for: Arc::new(waits_for),
-            cleared: Cleared::default(),
+            cleared: Baselines::default(),
         }
     }
 

@@ -13,7 +13,7 @@ const OPERATORS: usize = 64;
 
 /// The baselines of all operators. Like the counters, they last until the node restarts. Clones share state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Cleared(Arc<Mutex<VecDeque<Marks>>>);
+pub(crate) struct Baselines(Arc<Mutex<VecDeque<Marks>>>);
 
 #[derive(Debug)]
 struct Marks {
@@ -22,7 +22,7 @@ struct Marks {
     values: BTreeMap<(Family, String, Vec<String>), f64>,
 }
 
-impl Cleared {
+impl Baselines {
     /// Notes where the counters among `stats` stand; gives how many they are.
     pub(crate) fn mark(&self, operator: &str, unix_ms: u64, stats: Vec<(Family, Stat)>) -> usize {
         let is_counter = |(family, stat): &(Family, Stat)| {
@@ -81,7 +81,7 @@ mod tests {
                 value,
             })
         };
-        let cleared = Cleared::default();
+        let cleared = Baselines::default();
         assert_eq!(
             cleared.mark(
                 "ann",

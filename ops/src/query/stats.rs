@@ -258,7 +258,7 @@ mod tests {
         let other = parse("process thread thread-name c").unwrap();
         assert_eq!(
             other.reply(stats.clone()).unwrap_err().to_string(),
-            "there is no thread-name 'c'; there is: a, b"
+            "unknown thread-name 'c'; available: a, b"
         );
     }
 
@@ -270,7 +270,7 @@ mod tests {
                 .contains("'traffic-eng internal-application', 'aggregate-session node'")
         );
         assert!(why("process thread thread SessionProc-00").ends_with("process-name, thread-name"));
-        assert!(why("process thread thread-name").contains("'thread-name' is missing"));
+        assert!(why("process thread thread-name").contains("missing value after 'thread-name'"));
         assert!(Selection::parse(&[]).is_err());
         assert_eq!(parse("process").unwrap().family, Family::Threads);
         assert!(why("aggregate-session").ends_with("'aggregate-session by-network-interface'"));

@@ -19,8 +19,8 @@ use super::error;
 use super::members::MembersApi;
 use super::operator::{Api, LARGEST_REQUEST};
 use super::relay::{self, LARGEST_REPLY, whole};
-use crate::auth::audit::Trail;
-use crate::auth::authorize::Need;
+use crate::auth::audit::AuditDetails;
+use crate::auth::authorize::Requirement;
 use crate::backend::management::{ManagementPort, Relayed, RelayedReply};
 use crate::backend::ports::Unanswered;
 use crate::backend::slot::Place;
@@ -68,13 +68,13 @@ pub(crate) async fn follow(
     request: Request<Body>,
 ) -> Result<Response<Body>, Status> {
     let (port, here) = (place.management()?, place.node()?.header().node);
-    Need::of(&method(&request))
+    Requirement::of(&method(&request))
         .check(&caller)
         .map_err(|error| denied(port, &caller.name, &request, &error))?;
     match node.filter(|node| *node != here) {
         None => Ok(serve(place, caller, request).await),
         Some(other) => {
-            relay::pass_on(
+            relay::forward(
                 port,
                 other,
                 Caller {
@@ -108,7 +108,7 @@ pub(crate) async fn serve(
         port: place.node().ok().and_then(|node| node.management_port()),
         by: caller.to_string(),
         method: method(&request),
-        trail: Trail::default(),
+        trail: AuditDetails::default(),
         is_denied: false,
         failure: Some("the caller disconnected before the request completed".to_owned()),
     };
@@ -142,7 +142,7 @@ struct Record<'a> {
     port: Option<&'a dyn ManagementPort>,
     by: String,
     method: String,
-    trail: Trail,
+    trail: AuditDetails,
     is_denied: bool,
     failure: Option<String>,
 }

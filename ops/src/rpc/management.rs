@@ -17,7 +17,7 @@ use types::access::Capability;
 use types::stat::{Family, Metric};
 
 use super::error;
-use super::operator::{Api, ORDER_PATIENCE, Reply};
+use super::operator::{Api, MUTATION_TIMEOUT, Reply};
 use crate::auth::audit::{caller, order};
 use crate::backend::management::{EventFilter, HistoryQuery, ManagementPort};
 use crate::query::stats::Selection;
@@ -61,7 +61,7 @@ impl Management for Api {
         request: Request<ConfirmConfigRequest>,
     ) -> Reply<ConfirmConfigReply> {
         order(&request)?;
-        self.answer_within(ORDER_PATIENCE, self.port()?.confirm(caller(&request)?))
+        self.answer_within(MUTATION_TIMEOUT, self.port()?.confirm(caller(&request)?))
             .await
     }
 

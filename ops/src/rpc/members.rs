@@ -19,7 +19,7 @@ use crate::backend::ports::{Answer, Unanswered};
 use crate::backend::slot::Place;
 
 /// Longest that a change of members may take: several agreements, one after the other.
-const PATIENCE: Duration = Duration::from_secs(25);
+const TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Implements the `Members` service.
 pub(crate) struct MembersApi {
@@ -36,18 +36,18 @@ impl MembersApi {
     async fn answer<T: Stamped>(&self, asked: Answer<'_, T>) -> Result<Response<T>, Status> {
         let late = |_| Unanswered::Late {
             part: "cluster",
-            waited: PATIENCE,
+            waited: TIMEOUT,
         };
-        let answered = tokio::time::timeout(PATIENCE, asked).await;
+        let answered = tokio::time::timeout(TIMEOUT, asked).await;
         self.reply(answered.map_err(late).flatten())
     }
 
     /// The answer to an order: too late is not too little.
     async fn follow<T: Stamped>(&self, order: Answer<'_, T>) -> Result<Response<T>, Status> {
         let late = |_| Unanswered::OutcomeUnknown {
-            reason: format!("the cluster did not answer within {PATIENCE:?}"),
+            reason: format!("the cluster did not answer within {TIMEOUT:?}"),
         };
-        let answered = tokio::time::timeout(PATIENCE, order).await;
+        let answered = tokio::time::timeout(TIMEOUT, order).await;
         self.reply(answered.map_err(late).flatten())
     }
 

@@ -22,7 +22,7 @@ use tonic::{Request, Response, Status};
 use types::{MAX_CONFIGURATION_BYTES, Revision};
 
 use super::error;
-use crate::auth::audit::{Trail, caller, order};
+use crate::auth::audit::{AuditDetails, caller, order};
 use crate::backend::ports::{Answer, Commit, GoOn, Maintain, Node, SwitchOver, Unanswered};
 use crate::backend::slot::Place;
 use crate::query::stats::Selection;
@@ -30,14 +30,14 @@ use crate::query::view::{FibFilter, SessionFilter};
 
 /// Longest that a question may stay open: a person is waiting, and a stuck actor must not pile up
 /// questions behind it.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Longest that an order may take: the control group tries for five seconds to agree on it, and then
 /// the node puts it in force.
-pub(crate) const ORDER_PATIENCE: Duration = Duration::from_secs(12);
+pub(crate) const MUTATION_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Longest that a drill may take: the other node notices that this one is silent, has the role for ten seconds, and gives it back.
-const DRILL_PATIENCE: Duration = Duration::from_secs(29);
+const DRILL_TIMEOUT: Duration = Duration::from_secs(29);
 
 /// Largest request: a configuration, and room for what surrounds it.
 pub(crate) const LARGEST_REQUEST: usize = MAX_CONFIGURATION_BYTES + 64 * 1024;
@@ -56,9 +56,9 @@ impl Api {
     pub(crate) async fn answer<T: Stamped>(&self, asked: Answer<'_, T>) -> Reply<T> {
         let late = |_| Unanswered::Late {
             part: "node",
-            waited: PATIENCE,
+            waited: TIMEOUT,
         };
-        let answered = tokio::time::timeout(PATIENCE, asked)
+        let answered = tokio::time::timeout(TIMEOUT, asked)
             .await
             .map_err(late)
             .flatten();
@@ -68,13 +68,13 @@ impl Api {
     /// The answer to an order that takes its time. Too late is not too little: it may be done after all.
     pub(crate) async fn answer_within<T: Stamped>(
         &self,
-        patience: Duration,
+        timeout: Duration,
         asked: Answer<'_, T>,
     ) -> Reply<T> {
         let late = |_| Unanswered::OutcomeUnknown {
-            reason: format!("the node did not report the outcome within {patience:?}"),
+            reason: format!("the node did not report the outcome within {timeout:?}"),
         };
-        let answered = tokio::time::timeout(patience, asked).await;
+        let answered = tokio::time::timeout(timeout, asked).await;
         self.reply(answered.map_err(late).flatten())
     }
 
@@ -218,13 +218,13 @@ impl Operator for Api {
             GoOn::Survive
         };
         let asked = self.node()?.go_on(what, order(&request)?);
-        self.answer_within(ORDER_PATIENCE, asked).await
+        self.answer_within(MUTATION_TIMEOUT, asked).await
     }
 
     async fn thaw_cluster(&self, request: Request<ThawClusterRequest>) -> Reply<LineageReply> {
         let by = order(&request)?;
         let asked = self.node()?.go_on(GoOn::Thaw, by);
-        self.answer_within(ORDER_PATIENCE, asked).await
+        self.answer_within(MUTATION_TIMEOUT, asked).await
     }
 
     async fn switchover(&self, request: Request<SwitchoverRequest>) -> Reply<SwitchoverReply> {
@@ -240,7 +240,7 @@ impl Operator for Api {
             force,
         };
         let asked = self.node()?.switch_over(what, by);
-        self.answer_within(ORDER_PATIENCE, asked).await
+        self.answer_within(MUTATION_TIMEOUT, asked).await
     }
 
     async fn maintain(&self, request: Request<MaintenanceRequest>) -> Reply<MaintenanceReply> {
@@ -259,14 +259,14 @@ impl Operator for Api {
         };
         // The cluster agrees on it first.
         let asked = self.node()?.maintain(what, by);
-        self.answer_within(ORDER_PATIENCE, asked).await
+        self.answer_within(MUTATION_TIMEOUT, asked).await
     }
 
     async fn drill(&self, request: Request<DrillRequest>) -> Reply<DrillReply> {
         let by = order(&request)?;
         let what = super::drill::order(request.into_inner()).map_err(Status::invalid_argument)?;
         let asked = self.node()?.drill(what, by);
-        self.answer_within(DRILL_PATIENCE, asked).await
+        self.answer_within(DRILL_TIMEOUT, asked).await
     }
 
     async fn drop_candidates(
@@ -275,7 +275,7 @@ impl Operator for Api {
     ) -> Reply<DropCandidatesReply> {
         order(&request)?;
         let names = request.into_inner().names;
-        self.answer_within(ORDER_PATIENCE, self.node()?.drop_candidates(names))
+        self.answer_within(MUTATION_TIMEOUT, self.node()?.drop_candidates(names))
             .await
     }
 
@@ -283,7 +283,7 @@ impl Operator for Api {
         &self,
         request: Request<CommitConfigRequest>,
     ) -> Reply<CommitConfigReply> {
-        let (by, trail) = (caller(&request)?, Trail::of(&request));
+        let (by, trail) = (caller(&request)?, AuditDetails::of(&request));
         let asked = request.into_inner();
         let commit = Commit {
             text: asked.text,
@@ -300,7 +300,10 @@ impl Operator for Api {
             .filter(|_| !commit.dry_run)
             .inspect(|trail| trail.tell(String::new()));
         let reply = self
-            .answer_within(ORDER_PATIENCE, self.node()?.commit(commit, by.to_string()))
+            .answer_within(
+                MUTATION_TIMEOUT,
+                self.node()?.commit(commit, by.to_string()),
+            )
             .await?;
         if let Some(trail) = trail {
             trail.tell(format!(

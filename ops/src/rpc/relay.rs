@@ -14,7 +14,7 @@ use crate::backend::management::{ManagementPort, Relayed, RelayedReply};
 /// Largest reply that is carried back: members' messages may be twice that.
 pub(crate) const LARGEST_REPLY: usize = 32 << 20;
 
-pub(crate) async fn pass_on(
+pub(crate) async fn forward(
     port: &dyn ManagementPort,
     node: String,
     caller: Caller,

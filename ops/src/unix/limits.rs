@@ -12,9 +12,9 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// A site's operators, their scripts and what watches the router.
-pub(crate) const PLACES: usize = 256;
+pub(crate) const MAX_CONNECTIONS: usize = 256;
 /// After the kernel could give no connection: there are no descriptors, and asking at once finds none.
-const REST: Duration = Duration::from_millis(100);
+const PAUSE: Duration = Duration::from_millis(100);
 
 /// Connections that come to `listener`, for ever; `places` of them at once.
 pub(crate) fn watch(
@@ -36,7 +36,7 @@ async fn next(listener: &UnixListener, places: &Arc<Semaphore>, refused: &mut u6
                 Err(_) => "connection limit reached".to_owned(),
             },
             Err(error) => {
-                tokio::time::sleep(REST).await;
+                tokio::time::sleep(PAUSE).await;
                 error.to_string()
             }
         };

@@ -21,7 +21,7 @@ const SOCKET_MODE: u32 = 0o660;
 const FOLDER_MODE: u32 = 0o750;
 
 /// How long a listener may take to accept before it counts as alive but busy.
-const PROBE_PATIENCE: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why the API socket could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -95,7 +95,7 @@ pub(crate) async fn bind(path: &Path) -> Result<UnixListener, ServeError> {
         });
     }
     make_folder(path)?;
-    clear_the_way(path).await?;
+    remove_stale(path).await?;
 
     let failed = |cause| ServeError::Bind {
         path: path.to_owned(),
@@ -111,8 +111,8 @@ pub(crate) async fn bind(path: &Path) -> Result<UnixListener, ServeError> {
 ///
 /// Asking whether anybody answers is the same rule as at the start; inode numbers would not do,
 /// because file systems hand them out again at once.
-pub(crate) async fn give_back(path: &Path) {
-    match clear_the_way(path).await {
+pub(crate) async fn unlink(path: &Path) {
+    match remove_stale(path).await {
         Ok(()) | Err(ServeError::Occupied { .. }) => {}
         Err(error) => tracing::warn!(%error, "cannot remove the API socket"),
     }
@@ -137,7 +137,7 @@ fn make_folder(path: &Path) -> Result<(), ServeError> {
 }
 
 /// Removes what stands at `path` if it is a socket without a listener.
-async fn clear_the_way(path: &Path) -> Result<(), ServeError> {
+async fn remove_stale(path: &Path) -> Result<(), ServeError> {
     let unknown = |cause| ServeError::Unknown {
         path: path.to_owned(),
         cause,
@@ -152,7 +152,7 @@ async fn clear_the_way(path: &Path) -> Result<(), ServeError> {
             path: path.to_owned(),
         });
     }
-    match tokio::time::timeout(PROBE_PATIENCE, UnixStream::connect(path)).await {
+    match tokio::time::timeout(PROBE_TIMEOUT, UnixStream::connect(path)).await {
         // A full backlog makes connecting wait: somebody is there, only slow.
         Ok(Ok(_)) | Err(_) => Err(ServeError::Occupied {
             path: path.to_owned(),
@@ -239,13 +239,13 @@ mod tests {
         drop(bind(&path).await.unwrap());
         let second = bind(&path).await.unwrap();
 
-        give_back(&path).await;
+        unlink(&path).await;
         assert!(
             path.exists(),
             "the second node's socket went with the first node"
         );
         drop(second);
-        give_back(&path).await;
+        unlink(&path).await;
         assert!(!path.exists());
     }
 }

@@ -7,7 +7,7 @@ use axum::http::{Method, header};
 use axum::response::{IntoResponse as _, Response};
 
 use super::problem::Problem;
-use super::state::Front;
+use super::state::HttpState;
 
 macro_rules! files {
     ($($name:literal)*) => {
@@ -23,7 +23,7 @@ static FILES: &[(&str, &str)] = files! {
 };
 
 pub(super) async fn answer(
-    State(front): State<Arc<Front>>,
+    State(state): State<Arc<HttpState>>,
     request: Request,
 ) -> Result<Response, Problem> {
     let name = request
@@ -51,7 +51,7 @@ pub(super) async fn answer(
         Some(host) if !host.starts_with('[') => format!(" wss://{host} https://{host}"),
         Some(_) | None => " wss: https:".to_owned(),
     };
-    let nodes: String = front
+    let nodes: String = state
         .context
         .settings()
         .site

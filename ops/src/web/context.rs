@@ -15,7 +15,7 @@ pub(super) type Calls = watch::Sender<()>;
 
 #[derive(Debug, Default)]
 pub(super) struct Status {
-    pub(super) driver: Option<Outlet<Post>>,
+    pub(super) driver: Option<Outlet<DriverMessage>>,
     pub(super) census: Census,
     pub(super) calls: Calls,
     pub(super) trouble: Option<String>,
@@ -27,7 +27,7 @@ pub(super) struct Context {
     pub(super) place: Place,
     pub(super) clock: Clock,
     pub(super) settings: watch::Receiver<Arc<Settings>>,
-    pub(super) driver: Outlet<Post>,
+    pub(super) driver: Outlet<DriverMessage>,
     /// Each WebSocket subscribes, so that the end of the last one can be waited for.
     pub(super) sockets: watch::Sender<()>,
     pub(super) calls: Calls,
@@ -40,9 +40,9 @@ impl Context {
 }
 
 #[derive(Debug)]
-pub(super) enum Post {
+pub(super) enum DriverMessage {
     /// A client has upgraded, and is told its number.
-    Opened(IpAddr, Line, oneshot::Sender<ConnectionId>),
+    Opened(IpAddr, SocketHandle, oneshot::Sender<ConnectionId>),
     Event(Event),
     /// Of the other node, with the way back.
     Letter(Vec<u8>, oneshot::Sender<Vec<u8>>),
@@ -51,7 +51,7 @@ pub(super) enum Post {
 
 /// The driver's handle to one WebSocket.
 #[derive(Debug)]
-pub(super) struct Line {
+pub(super) struct SocketHandle {
     pub(super) frames: Outlet<Frame>,
     /// Dropped, it reaches a socket that is stuck in a write too.
     pub(super) _open: oneshot::Sender<()>,

@@ -21,10 +21,10 @@ pub(super) const LONGEST_KEY: usize = 128;
 /// For how long an order is known.
 const MEMORY: Duration = Duration::from_mins(10);
 /// Orders that are, of one user and of all.
-const OF_ONE: usize = 256;
-const OF_ALL: usize = 2_048;
+const MAX_PER_CALLER: usize = 256;
+const MAX_TOTAL: usize = 2_048;
 /// Orders that are followed at a time: no connection bounds them.
-const UNDER_WAY: usize = 16;
+const MAX_IN_PROGRESS: usize = 16;
 /// Bytes of a reply that is kept.
 const LARGEST: usize = 16 << 10;
 
@@ -32,13 +32,13 @@ const LARGEST: usize = 16 << 10;
 pub(super) type Key = (String, String);
 
 #[derive(Debug, Default)]
-pub(super) struct Orders {
-    known: Mutex<BTreeMap<Key, Order>>,
+pub(super) struct IdempotencyCache {
+    known: Mutex<BTreeMap<Key, CachedRequest>>,
     under_way: Mutex<JoinSet<()>>,
 }
 
 #[derive(Debug)]
-struct Order {
+struct CachedRequest {
     digest: Vec<u8>,
     until: Instant,
     outcome: Outcome,
@@ -51,7 +51,7 @@ enum Outcome {
     TooLong(StatusCode),
 }
 
-impl Orders {
+impl IdempotencyCache {
     /// What `request` is answered at once; `None` if it is to be followed, and then [ended](Self::end).
     pub(super) fn begin(&self, key: &Key, request: &[u8], now: Instant) -> Option<Response> {
         let refuse =
@@ -64,19 +64,19 @@ impl Orders {
         let mut all = self.known.lock();
         all.retain(|_, it| now < it.until);
         let Some(known) = all.get(key) else {
-            if all.len() >= OF_ALL || all.keys().filter(|it| it.0 == key.0).count() >= OF_ONE {
+            if all.len() >= MAX_TOTAL
+                || all.keys().filter(|it| it.0 == key.0).count() >= MAX_PER_CALLER
+            {
                 return refuse(
                     StatusCode::TOO_MANY_REQUESTS,
                     "rate",
                     "too many requests with an Idempotency-Key in the last ten minutes",
                 );
             }
-            if all
+            let open = all
                 .values()
-                .filter(|it| matches!(it.outcome, Outcome::Open))
-                .count()
-                >= UNDER_WAY
-            {
+                .filter(|it| matches!(it.outcome, Outcome::Open));
+            if open.count() >= MAX_IN_PROGRESS {
                 return refuse(
                     StatusCode::SERVICE_UNAVAILABLE,
                     "unavailable",
@@ -86,7 +86,7 @@ impl Orders {
             let (until, outcome) = (now + MEMORY, Outcome::Open);
             all.insert(
                 key.clone(),
-                Order {
+                CachedRequest {
                     digest,
                     until,
                     outcome,
@@ -108,9 +108,7 @@ impl Orders {
             Outcome::TooLong(status) => refuse(
                 StatusCode::CONFLICT,
                 "forgotten",
-                &format!(
-                    "this request completed with {status}, but its reply was too large to cache"
-                ),
+                &format!("this request returned {status}; its reply was too large to cache"),
             ),
             Outcome::Kept(status, headers, body) => {
                 Some((*status, headers.clone(), body.clone()).into_response())
@@ -119,7 +117,7 @@ impl Orders {
     }
 
     /// `order` goes on when its caller hangs up, who will ask what has come of it.
-    pub(super) fn see_through(
+    pub(super) fn run_to_completion(
         &self,
         order: impl Future<Output = Response> + Send + 'static,
     ) -> oneshot::Receiver<Response> {
@@ -159,7 +157,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_order_is_known_from_its_beginning_until_it_is_refused_or_old() {
-        let (orders, now) = (Orders::default(), Instant::START);
+        let (orders, now) = (IdempotencyCache::default(), Instant::START);
         let ask = |holder, request: &[u8], now| {
             let reply = orders.begin(&key(holder, 1), request, now);
             reply.map(|it| it.status().as_u16())
@@ -187,14 +185,14 @@ mod tests {
 
     #[tokio::test]
     async fn one_user_cannot_take_the_room_of_all() {
-        let orders = Orders::default();
+        let orders = IdempotencyCache::default();
         let is_taken = |key: &Key| orders.begin(key, b"", Instant::START).is_none();
-        for key in (0..OF_ONE).map(|it| key("ann", it)) {
+        for key in (0..MAX_PER_CALLER).map(|it| key("ann", it)) {
             assert!(is_taken(&key));
             orders.end(&key, Response::default()).await;
         }
         assert!(!is_taken(&key("ann", "more")) && !is_taken(&key("bob", "")));
-        let open = (0..OF_ONE).filter(|it| is_taken(&key("bob", it)));
-        assert_eq!(open.count(), UNDER_WAY);
+        let open = (0..MAX_PER_CALLER).filter(|it| is_taken(&key("bob", it)));
+        assert_eq!(open.count(), MAX_IN_PROGRESS);
     }
 }

@@ -25,38 +25,43 @@ use super::tls::Certificate;
 
 /// Connections beside the WebSockets that are configured, and of one address.
 const SPARE: usize = 128;
-const OF_ONE_ADDRESS: usize = 100;
+const MAX_PER_ADDRESS: usize = 100;
 /// More connections, which only trusted addresses get: strangers who have taken all others do not keep the operators out.
-const OF_THE_TRUSTED: usize = 128;
+const TRUSTED_RESERVE: usize = 128;
 /// Descriptors that clients leave to the data plane, the store and the other members.
 const RESERVED: usize = 512;
 /// For a handshake; and for the head of a request, so for an idle connection too.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// For a client to take what is sent.
 const UNREAD: Duration = Duration::from_secs(30);
 /// What the kernel holds for one client. Left to itself it would hide a slow one behind megabytes.
 const SEND_BUFFER: u32 = 128 << 10;
 const BACKLOG: u32 = 1_024;
 /// After the kernel could give no connection.
-const REST: Duration = Duration::from_millis(100);
+const PAUSE: Duration = Duration::from_millis(100);
 /// Between two looks at the operator's certificate.
 const REFRESH: Duration = Duration::from_secs(5);
 
 /// Connection counts by address.
-type Seats = Arc<Mutex<BTreeMap<IpAddr, usize>>>;
+type ConnectionCounts = Arc<Mutex<BTreeMap<IpAddr, usize>>>;
 
 /// One counted connection. It lives as long as the stream, also after a WebSocket upgrade.
-struct Seat(Seats, IpAddr);
+struct ConnectionSlot(ConnectionCounts, IpAddr);
 
-impl Seat {
+impl ConnectionSlot {
     /// `None` if there is none for `address`. The process has `descriptors` for all.
-    fn take(seats: &Seats, address: IpAddr, limits: &Limits, descriptors: usize) -> Option<Self> {
+    fn take(
+        seats: &ConnectionCounts,
+        address: IpAddr,
+        limits: &Limits,
+        descriptors: usize,
+    ) -> Option<Self> {
         let (network, mut taken) = (network_of(address), seats.lock());
-        let all = descriptors.min(limits.connections + SPARE + OF_THE_TRUSTED);
+        let all = descriptors.min(limits.connections + SPARE + TRUSTED_RESERVE);
         let (of_all, of_one) = if limits.trusts(address) {
             (all, all)
         } else {
-            (all - OF_THE_TRUSTED.min(all / 4), OF_ONE_ADDRESS)
+            (all - TRUSTED_RESERVE.min(all / 4), MAX_PER_ADDRESS)
         };
         let own = taken.get(&network).copied().unwrap_or_default();
         (own < of_one && taken.values().sum::<usize>() < of_all).then(|| {
@@ -66,7 +71,7 @@ impl Seat {
     }
 }
 
-impl Drop for Seat {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         let mut seats = self.0.lock();
         if let Some(others) = seats.remove(&self.1).filter(|taken| *taken > 1) {
@@ -93,8 +98,11 @@ pub(super) async fn run(
     mut certificate: Certificate,
     context: &Arc<Context>,
 ) {
-    let (router, seats, mut connections) =
-        (router::router(context), Seats::default(), JoinSet::new());
+    let (router, seats, mut connections) = (
+        router::router(context),
+        ConnectionCounts::default(),
+        JoinSet::new(),
+    );
     let descriptors = runtime::resident::most_descriptors().saturating_sub(RESERVED);
     let mut refresh = tokio::time::interval(REFRESH);
     loop {
@@ -108,11 +116,13 @@ pub(super) async fn run(
             }
         };
         let Ok((stream, from)) = accepted else {
-            tokio::time::sleep(REST).await;
+            tokio::time::sleep(PAUSE).await;
             continue;
         };
         let (address, settings) = (from.ip().to_canonical(), context.settings());
-        if let Some(seat) = Seat::take(&seats, address, &settings.site.limits, descriptors) {
+        if let Some(seat) =
+            ConnectionSlot::take(&seats, address, &settings.site.limits, descriptors)
+        {
             connections.spawn(serve(
                 stream,
                 (seat, Client(address)),
@@ -126,7 +136,7 @@ pub(super) async fn run(
 /// How it ends is the client's business.
 async fn serve(
     stream: TcpStream,
-    (seat, client): (Seat, Client),
+    (seat, client): (ConnectionSlot, Client),
     acceptor: TlsAcceptor,
     router: Router,
 ) -> Option<()> {
@@ -134,14 +144,14 @@ async fn serve(
     socket2::SockRef::from(&stream)
         .set_tcp_user_timeout(Some(UNREAD))
         .ok()?;
-    let stream = tokio::time::timeout(PATIENCE, acceptor.accept(Guest::new(stream, seat)))
+    let stream = tokio::time::timeout(TIMEOUT, acceptor.accept(Guest::new(stream, seat)))
         .await
         .ok()?
         .ok()?;
     let service = TowerToHyperService::new(Extension(client).layer(router));
     let mut http = hyper::server::conn::http1::Builder::new();
     http.timer(TokioTimer::new())
-        .header_read_timeout(PATIENCE)
+        .header_read_timeout(TIMEOUT)
         .max_buf_size(64 << 10);
     http.serve_connection(TokioIo::new(stream), service)
         .with_upgrades()
@@ -161,9 +171,10 @@ mod tests {
             ..Limits::default()
         };
         for (descriptors, strangers, trusted) in [(10_000, 628, 128), (400, 300, 100)] {
-            let seats = Seats::default();
+            let seats = ConnectionCounts::default();
             let all_of = |host: u8| {
-                let take = || Seat::take(&seats, [192, 0, 2, host].into(), &limits, descriptors);
+                let take =
+                    || ConnectionSlot::take(&seats, [192, 0, 2, host].into(), &limits, descriptors);
                 std::iter::from_fn(take).collect::<Vec<_>>()
             };
             assert_eq!(all_of(2).len(), 100);

@@ -18,7 +18,7 @@ use super::problem::Problem;
 use super::rest::handler::{self, reply_with};
 use super::rest::openapi::openapi;
 use super::rest::routes::{BASE, ROUTES};
-use super::state::{Front, address, text};
+use super::state::{HttpState, address, text};
 use super::ws::{driver, socket};
 
 /// For how long a ticket is good, and how many may be open.
@@ -28,11 +28,11 @@ const TICKETS: usize = 4_096;
 const LOGINS_PER_SECOND: u32 = 2;
 
 pub(super) fn router(context: &Arc<Context>) -> Router {
-    let front = Arc::new(Front::new(context));
+    let state = Arc::new(HttpState::new(context));
     let mut router = Router::new();
     for route in ROUTES {
         if let Ok(method) = MethodFilter::try_from(route.method.clone()) {
-            let answer = move |State(front), request| handler::answer(front, route, request);
+            let answer = move |State(state), request| handler::answer(state, route, request);
             router = router.route(&[BASE, route.path].concat(), on(method, answer));
         }
     }
@@ -50,13 +50,13 @@ pub(super) fn router(context: &Arc<Context>) -> Router {
             )
         })
         .fallback(assets::answer)
-        .layer(from_fn_with_state(Arc::clone(&front), guard))
-        .with_state(front)
+        .layer(from_fn_with_state(Arc::clone(&state), guard))
+        .with_state(state)
 }
 
 /// Refuses foreign pages and floods, and tells browsers what they may.
-async fn guard(State(front): State<Arc<Front>>, request: Request, next: Next) -> Response {
-    let settings = front.context.settings();
+async fn guard(State(state): State<Arc<HttpState>>, request: Request, next: Next) -> Response {
+    let settings = state.context.settings();
     let own = format!(
         "https://{}",
         text(request.headers(), "host").unwrap_or_default()
@@ -70,7 +70,7 @@ async fn guard(State(front): State<Arc<Front>>, request: Request, next: Next) ->
         .cloned();
     let mut response = match (
         origin,
-        front.pace(address(&request), false, settings.requests_per_second),
+        state.pace(address(&request), false, settings.requests_per_second),
     ) {
         (Some(false), _) => Problem::new(
             StatusCode::FORBIDDEN,
@@ -109,9 +109,9 @@ const PREFLIGHT: (StatusCode, [(&str, &str); 3]) = (
     ],
 );
 
-async fn login(State(front): State<Arc<Front>>, request: Request) -> Result<Response, Problem> {
-    let (address, port) = (address(&request), &front.context.port);
-    front.pace(address, true, LOGINS_PER_SECOND)?;
+async fn login(State(state): State<Arc<HttpState>>, request: Request) -> Result<Response, Problem> {
+    let (address, port) = (address(&request), &state.context.port);
+    state.pace(address, true, LOGINS_PER_SECOND)?;
     let fields = handler::object(request.into_body(), 4 << 10).await?;
     let [Some(user), Some(password)] = ["user", "password"]
         .map(|name| fields.get(name).and_then(Value::as_str).map(str::to_owned))
@@ -134,9 +134,12 @@ async fn login(State(front): State<Arc<Front>>, request: Request) -> Result<Resp
     ))
 }
 
-async fn ticket(State(front): State<Arc<Front>>, request: Request) -> Result<Response, Problem> {
-    let (holder, now) = (front.holder(&request)?, front.context.clock.now());
-    let mut tickets = front.tickets.lock();
+async fn ticket(
+    State(state): State<Arc<HttpState>>,
+    request: Request,
+) -> Result<Response, Problem> {
+    let (holder, now) = (state.holder(&request)?, state.context.clock.now());
+    let mut tickets = state.tickets.lock();
     tickets.retain(|_, (_, end)| now < *end);
     let ticket = driver::random()
         .filter(|_| tickets.len() < TICKETS)
@@ -154,9 +157,12 @@ async fn ticket(State(front): State<Arc<Front>>, request: Request) -> Result<Res
     ))
 }
 
-async fn metrics(State(front): State<Arc<Front>>, request: Request) -> Result<Response, Problem> {
-    front.holder(&request)?;
-    if !front.context.settings().prometheus {
+async fn metrics(
+    State(state): State<Arc<HttpState>>,
+    request: Request,
+) -> Result<Response, Problem> {
+    state.holder(&request)?;
+    if !state.context.settings().prometheus {
         return Err(Problem::unknown(
             "the Prometheus endpoint is disabled: set 'system api prometheus true'",
         ));
@@ -166,7 +172,7 @@ async fn metrics(State(front): State<Arc<Front>>, request: Request) -> Result<Re
             header::CONTENT_TYPE,
             "text/plain; version=0.0.4; charset=utf-8",
         )],
-        front.context.port.exposition(),
+        state.context.port.exposition(),
     )
         .into_response())
 }

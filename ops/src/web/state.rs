@@ -12,16 +12,16 @@ use types::Instant;
 use types::access::{Caller, Holder};
 
 use super::context::Context;
-use super::idempotency::Orders;
+use super::idempotency::IdempotencyCache;
 use super::problem::Problem;
 
 /// Addresses whose rate is known; while there are more, new ones share one.
 const ADDRESSES: usize = 4_096;
 
 /// State shared by all HTTP handlers.
-pub(super) struct Front {
+pub(super) struct HttpState {
     pub(super) context: Arc<Context>,
-    pub(super) orders: Orders,
+    pub(super) orders: IdempotencyCache,
     /// Held by who is the next to read a far page; as many wait as there are connections.
     pub(super) far_pages: tokio::sync::Mutex<()>,
     /// By address, and whether it is that of logins.
@@ -30,11 +30,11 @@ pub(super) struct Front {
     pub(super) tickets: Mutex<BTreeMap<String, (String, Instant)>>,
 }
 
-impl Front {
+impl HttpState {
     pub(super) fn new(context: &Arc<Context>) -> Self {
         Self {
             context: Arc::clone(context),
-            orders: Orders::default(),
+            orders: IdempotencyCache::default(),
             far_pages: tokio::sync::Mutex::default(),
             rates: Mutex::default(),
             tickets: Mutex::default(),

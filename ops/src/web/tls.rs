@@ -17,7 +17,7 @@ use super::port::Settings;
 /// The operator's key and chain, in one file so that they change together.
 const GIVEN: &str = "api.pem";
 /// Apple's systems refuse a certificate that is good for longer than 825 days.
-const LIFE: Duration = Duration::from_hours(800 * 24);
+const VALIDITY: Duration = Duration::from_hours(800 * 24);
 /// One of the node's own that is older is made anew when it begins to listen.
 const RENEWAL: Duration = Duration::from_hours(400 * 24);
 
@@ -108,7 +108,7 @@ fn make(file: &Path, settings: &Settings, now: Duration) -> Result<(), Box<dyn s
         .push(rcgen::DnType::CommonName, name);
     parameters.not_before =
         rcgen::date_time_ymd(1970, 1, 1) + now.saturating_sub(Duration::from_hours(24));
-    parameters.not_after = parameters.not_before + LIFE;
+    parameters.not_after = parameters.not_before + VALIDITY;
     parameters.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
     let key = rcgen::KeyPair::generate()?;
     let certificate = parameters.self_signed(&key)?.pem();

@@ -8,12 +8,12 @@ use tokio::sync::Notify;
 use types::{Durations, Instant};
 
 use crate::kinds;
-use crate::queue::{ITEMS, Piece, Queue};
+use crate::queue::{ITEMS, Queue, QueuedRequest};
 use crate::transport::Outcome;
 use crate::{Collector, Counts, Figure, Measure, Record, Resource, Signal, Span, Worth};
 
 /// For more to come that can go in the same request.
-const GATHERING: Duration = Duration::from_millis(500);
+const BATCH_DELAY: Duration = Duration::from_millis(500);
 /// After a failure, at first and at last.
 const BACK_OFF: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(15));
 
@@ -105,7 +105,7 @@ impl Exporter {
         let mut rest = BACK_OFF.0;
         loop {
             self.0.news.notified().await;
-            tokio::time::sleep(GATHERING).await;
+            tokio::time::sleep(BATCH_DELAY).await;
             while let Err(wanted) = self.flush(&now).await {
                 tokio::time::sleep(wanted.unwrap_or(rest).clamp(BACK_OFF.0, 4 * BACK_OFF.1)).await;
                 rest = (rest * 2).min(BACK_OFF.1);
@@ -121,7 +121,7 @@ impl Exporter {
                 let mut state = self.0.state.lock();
                 (state.aim.clone(), state.queue.take())
             };
-            let mut taken = Taken(self, pieces);
+            let mut taken = InFlight(self, pieces);
             let (Some(aim), Some(signal)) = (aim, taken.1.first().map(|it| it.signal)) else {
                 return Ok(());
             };
@@ -171,7 +171,7 @@ impl Exporter {
             return;
         };
         let (items, bytes) = encode(&aim.1);
-        self.0.state.lock().queue.push(Piece {
+        self.0.state.lock().queue.push(QueuedRequest {
             signal,
             worth,
             items: items as u64,
@@ -182,9 +182,9 @@ impl Exporter {
 }
 
 /// Requests in flight. They return to the queue unless delivered.
-struct Taken<'a>(&'a Exporter, Vec<Piece>);
+struct InFlight<'a>(&'a Exporter, Vec<QueuedRequest>);
 
-impl Drop for Taken<'_> {
+impl Drop for InFlight<'_> {
     fn drop(&mut self) {
         let mut state = self.0.0.state.lock();
         state.queue.put_back(std::mem::take(&mut self.1));

@@ -19,7 +19,7 @@ mod trace;
 mod transport;
 
 pub use exporter::Exporter;
-pub use measure::{Classes, Measure, Tally, Value};
+pub use measure::{Buckets, Measure, Tally, Value};
 pub use names::{Figure, Instrument, Shape};
 pub use otlp::{Attribute, Record, Resource, instance_id};
 pub use prometheus::exposition;

@@ -32,12 +32,12 @@ pub enum Value {
     /// In its instrument's unit.
     Number(f64),
     /// Of a histogram, since the node's start.
-    Classes(Classes),
+    Classes(Buckets),
 }
 
 /// The buckets of a histogram.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Classes {
+pub struct Buckets {
     /// Upper ends, each of which belongs to its class; the last class has none.
     pub(crate) bounds: Vec<f64>,
     pub(crate) counts: Vec<u64>,
@@ -49,7 +49,7 @@ impl Value {
     fn first_of(kind: &Kind) -> Self {
         match (kind.shape, kind.unit) {
             (Shape::Histogram, "s") => Durations::NONE.into(),
-            (Shape::Histogram, _) => Self::Classes(Classes {
+            (Shape::Histogram, _) => Self::Classes(Buckets {
                 bounds: SIZES.into(),
                 counts: vec![0; SIZES.len() + 1],
                 sum: 0.0,
@@ -61,7 +61,7 @@ impl Value {
     fn add(&mut self, amount: f64) {
         match self {
             Self::Number(sum) => *sum += amount,
-            Self::Classes(Classes {
+            Self::Classes(Buckets {
                 bounds,
                 counts,
                 sum,
@@ -99,7 +99,7 @@ impl From<f64> for Value {
 
 impl From<Durations> for Value {
     fn from(durations: Durations) -> Self {
-        Self::Classes(Classes {
+        Self::Classes(Buckets {
             bounds: Durations::bounds().map(|it| it.as_secs_f64()).collect(),
             counts: durations.counts.into(),
             sum: durations.sum.as_secs_f64(),

@@ -49,7 +49,7 @@ pub struct Instrument {
 
 /// Paths that are not exported: they are the sums of others, or a [kind](crate::kinds) says the same with more attributes.
 #[rustfmt::skip]
-const SAID_OTHERWISE: &[&str] = &[
+const EXPORTED_ELSEWHERE: &[&str] = &[
     "process/thread/cpu/usage", "aggregate-session/node/session-count", "aggregate-session/node/session-modified",
     "session-sync/lag", "ha/failover/count", "ha/raft/leader", "ha/raft/proposals", "ha/link/bytes", "ha/link/rtt",
     "vrrp/active", "vrrp/transitions", "vrrp/advertisements-sent", "vrrp/advertisements-received", "vrrp/invalid",
@@ -140,7 +140,7 @@ impl Instrument {
     /// That of `metric`; `None` for one that others say.
     pub fn of(metric: Metric) -> Option<Self> {
         let path = format!("{}/{}", metric.family.table().path, metric.row.name);
-        if SAID_OTHERWISE.contains(&path.as_str()) {
+        if EXPORTED_ELSEWHERE.contains(&path.as_str()) {
             return None;
         }
         let listed = CATALOGUE.iter().find(|(listed, ..)| *listed == path);
@@ -296,7 +296,7 @@ mod tests {
         for path in CATALOGUE
             .iter()
             .map(|(path, ..)| path)
-            .chain(SAID_OTHERWISE)
+            .chain(EXPORTED_ELSEWHERE)
         {
             assert!(Metric::find(path).is_some(), "{path}");
         }

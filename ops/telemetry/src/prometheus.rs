@@ -2,7 +2,7 @@
 
 use std::fmt::{Display, Write as _};
 
-use crate::measure::{Classes, Value};
+use crate::measure::{Buckets, Value};
 use crate::names::instruments;
 use crate::{Figure, Instrument, Measure, Resource, Shape};
 
@@ -61,7 +61,7 @@ impl Instrument {
 }
 
 /// Each bucket has those before it too.
-fn histogram(text: &mut String, name: &str, labels: &[(&str, &str)], classes: &Classes) {
+fn histogram(text: &mut String, name: &str, labels: &[(&str, &str)], classes: &Buckets) {
     let (labels, bucket, mut count) = (labels.iter().copied(), format!("{name}_bucket"), 0);
     let bounds = classes.bounds.iter().map(f64::to_string);
     for (bound, more) in bounds.chain(["+Inf".to_owned()]).zip(&classes.counts) {

@@ -65,12 +65,12 @@ pub struct Counts {
 }
 
 impl Counts {
-    const fn enter(&mut self, piece: &Piece) {
+    const fn enter(&mut self, piece: &QueuedRequest) {
         self.queue_bytes += piece.bytes.len();
         self.queued += piece.items;
     }
 
-    const fn leave(&mut self, piece: &Piece) {
+    const fn leave(&mut self, piece: &QueuedRequest) {
         self.queue_bytes -= piece.bytes.len();
         self.queued -= piece.items;
     }
@@ -78,7 +78,7 @@ impl Counts {
 
 /// One encoded OTLP request.
 #[derive(Debug)]
-pub(crate) struct Piece {
+pub(crate) struct QueuedRequest {
     pub(crate) signal: Signal,
     pub(crate) worth: Worth,
     pub(crate) items: u64,
@@ -88,7 +88,7 @@ pub(crate) struct Piece {
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     /// The oldest first.
-    pieces: VecDeque<Piece>,
+    pieces: VecDeque<QueuedRequest>,
     counts: [Counts; 3],
 }
 
@@ -102,7 +102,7 @@ impl Queue {
         }
     }
 
-    pub(crate) fn push(&mut self, mut piece: Piece) {
+    pub(crate) fn push(&mut self, mut piece: QueuedRequest) {
         piece.bytes.shrink_to_fit();
         self.counts(piece.signal).enter(&piece);
         self.pieces.push_back(piece);
@@ -110,7 +110,7 @@ impl Queue {
     }
 
     /// The next request, of the signal that has the oldest piece of the highest worth.
-    pub(crate) fn take(&mut self) -> Vec<Piece> {
+    pub(crate) fn take(&mut self) -> Vec<QueuedRequest> {
         let Some(signal) = self
             .pieces
             .iter()
@@ -135,7 +135,7 @@ impl Queue {
     }
 
     /// What was taken is to be tried again.
-    pub(crate) fn put_back(&mut self, pieces: Vec<Piece>) {
+    pub(crate) fn put_back(&mut self, pieces: Vec<QueuedRequest>) {
         for piece in pieces.into_iter().rev() {
             self.counts(piece.signal).in_flight -= piece.items;
             self.counts(piece.signal).enter(&piece);
@@ -175,8 +175,8 @@ impl Queue {
 mod tests {
     use super::*;
 
-    fn piece(signal: Signal, worth: Worth, mark: u8, bytes: usize) -> Piece {
-        Piece {
+    fn piece(signal: Signal, worth: Worth, mark: u8, bytes: usize) -> QueuedRequest {
+        QueuedRequest {
             signal,
             worth,
             items: 10,

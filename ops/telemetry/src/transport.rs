@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 use crate::{Signal, otlp};
 
 /// For all of it.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const LARGEST_RESPONSE: usize = 64 << 10;
 /// Five times all that Debian trusts.
 const LARGEST_CA_FILE: u64 = 1 << 20;
@@ -49,10 +49,10 @@ pub(crate) enum Outcome {
 
 impl Collector {
     pub(crate) async fn send(&self, signal: Signal, body: Vec<u8>) -> Outcome {
-        match tokio::time::timeout(PATIENCE, self.request(signal, body)).await {
+        match tokio::time::timeout(REQUEST_TIMEOUT, self.request(signal, body)).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(error)) => Outcome::Failed(error.to_string(), None),
-            Err(_) => Outcome::Failed(format!("no answer within {PATIENCE:?}"), None),
+            Err(_) => Outcome::Failed(format!("no answer within {REQUEST_TIMEOUT:?}"), None),
         }
     }
 

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use super::Hub;
 use crate::session::SessionId;
-use crate::{Action, Channel, Past};
+use crate::{Action, Backfill, Channel};
 
 /// Sessions waiting for a backfill.
 #[derive(Debug, Default)]
@@ -44,7 +44,7 @@ impl Hub {
         }
     }
 
-    pub(super) fn recalled(&mut self, past: Option<&Past>) {
+    pub(super) fn recalled(&mut self, past: Option<&Backfill>) {
         let Some((id, name)) = self.backfills.under_way.take() else {
             return;
         };

@@ -9,21 +9,21 @@ use std::time::Duration;
 use types::Instant;
 
 use super::Hub;
-use crate::allowance::Allowance;
+use crate::budget::Budget;
 use crate::session::{Session, SessionId};
 
 /// After a turn that was used up.
-const REST: Duration = Duration::from_millis(10);
+const PAUSE: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     /// Each session once at most.
     queue: VecDeque<SessionId>,
-    rest: Rest,
+    rest: Pause,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-enum Rest {
+enum Pause {
     #[default]
     Over,
     /// It begins with the next event, since the hub does not know how long its turn takes.
@@ -40,8 +40,8 @@ impl Backlog {
 
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
         match self.rest {
-            Rest::Over | Rest::Due => self.queue.front().map(|_| now),
-            Rest::Until(end) => Some(end),
+            Pause::Over | Pause::Due => self.queue.front().map(|_| now),
+            Pause::Until(end) => Some(end),
         }
     }
 }
@@ -51,12 +51,12 @@ impl Hub {
     pub(super) fn take_turn(&mut self) {
         let (backlog, now) = (&mut self.backlog, self.press.now.at);
         backlog.rest = match backlog.rest {
-            Rest::Due => Rest::Until(now + REST),
-            Rest::Until(end) if now < end => Rest::Until(end),
-            Rest::Until(_) | Rest::Over => Rest::Over,
+            Pause::Due => Pause::Until(now + PAUSE),
+            Pause::Until(end) if now < end => Pause::Until(end),
+            Pause::Until(_) | Pause::Over => Pause::Over,
         };
-        let mut allowance = Allowance::TURN;
-        while matches!(backlog.rest, Rest::Over)
+        let mut allowance = Budget::TURN;
+        while matches!(backlog.rest, Pause::Over)
             && let Some(id) = backlog.queue.pop_front()
         {
             let Some(session) = self.sessions.get_mut(&id) else {
@@ -68,7 +68,7 @@ impl Hub {
                 backlog.enlist(session);
             }
             if allowance.is_spent() {
-                backlog.rest = Rest::Due;
+                backlog.rest = Pause::Due;
             }
             self.touched.insert(id);
         }

@@ -10,7 +10,7 @@ use crate::session::SessionId;
 use crate::{Action, Close, ConnectionId};
 
 /// Connections of one address.
-const OF_ONE_ADDRESS: usize = 50;
+const MAX_PER_ADDRESS: usize = 50;
 
 #[derive(Debug)]
 pub(super) struct Connection {
@@ -36,7 +36,7 @@ impl Hub {
             .connections
             .values()
             .filter(|it| network_of(it.address) == network_of(address));
-        let is_crowded = !self.site.limits.trusts(address) && same.count() >= OF_ONE_ADDRESS;
+        let is_crowded = !self.site.limits.trusts(address) && same.count() >= MAX_PER_ADDRESS;
         if !is_crowded && self.connections.len() >= self.site.limits.connections {
             // Strangers cannot keep out who has a key: the one that has been here longest makes room.
             let is_known = |it: &Connection| {

@@ -1,14 +1,14 @@
 //! Handles peer messages and moves sessions between nodes, by handover or by takeover from a failed node.
 
 use super::Hub;
-use super::mirror::{Copy, parcel};
 use super::recover::Origin;
-use super::shipping::ROSTER;
-use crate::letter::{Matter, Verdict};
-use crate::refusal::Refusal;
+use super::replica::{Copy, parcel};
+use super::replicate::ROSTER;
+use crate::error::RequestError;
+use crate::peer_message::{RequestKind, Verdict};
 use crate::request::Resumption;
 use crate::session::{Presence, Session, SessionId, check_gap};
-use crate::{Action, Answer, Close, ConnectionId, Letter, Peer};
+use crate::{Action, Answer, Close, ConnectionId, Peer, PeerRequest};
 
 impl Hub {
     /// The time of a dead node's sessions counts from the decision that it is dead.
@@ -21,7 +21,7 @@ impl Hub {
         }
     }
 
-    pub(super) fn answer(&mut self, number: u64, letter: Letter) {
+    pub(super) fn answer(&mut self, number: u64, letter: PeerRequest) {
         let is_late =
             self.mirror.their_last.0 == letter.life && self.mirror.their_last.1 > letter.number;
         let receipt = Verdict::Receipt {
@@ -29,24 +29,24 @@ impl Hub {
             taken: Vec::new(),
         };
         let verdict = match letter.matter {
-            Matter::Claim { asked, principal } => {
-                self.life_is(Some(letter.life));
+            RequestKind::Claim { asked, principal } => {
+                self.set_peer_incarnation(Some(letter.life));
                 self.grant(&asked, &principal, letter.life)
                     .unwrap_or_else(Verdict::Refused)
             }
-            Matter::Shipment { .. } if is_late => receipt,
-            Matter::Shipment {
+            RequestKind::Shipment { .. } if is_late => receipt,
+            RequestKind::Shipment {
                 parcels,
                 ended,
                 roster,
             } => {
                 self.mirror.their_last = (letter.life, letter.number);
-                self.life_is(Some(letter.life));
+                self.set_peer_incarnation(Some(letter.life));
                 self.receive(parcels, &ended, roster, letter.life)
             }
-            Matter::Farewell => {
+            RequestKind::Farewell => {
                 self.mirror.their_last = (letter.life, letter.number);
-                self.life_is(None);
+                self.set_peer_incarnation(None);
                 receipt
             }
         };
@@ -101,7 +101,7 @@ impl Hub {
             (Some(Verdict::Refused(refusal)), None) => {
                 // A node that has started again knows no token, and the copy is good.
                 if life != self.mirror.their_life && life != Some(self.mirror.their_last.0) {
-                    self.life_is(life);
+                    self.set_peer_incarnation(life);
                 }
                 if let Some(claim) = claim {
                     self.conclude(claim, Err(refusal));
@@ -147,23 +147,23 @@ impl Hub {
         asked: &Resumption,
         principal: &str,
         life: u64,
-    ) -> Result<Verdict, Refusal> {
+    ) -> Result<Verdict, RequestError> {
         let now = self.press.now.at;
         if self.has_left || self.is_claimed(asked, principal) {
-            return Err(Refusal::TokenInUse);
+            return Err(RequestError::TokenInUse);
         }
         let given = if let Some(session) = self.own(asked, principal) {
             session.check(asked, now)?;
             let mut session = self
                 .give_up(&session.record.id.clone())
-                .ok_or(Refusal::TokenUnknown)?;
+                .ok_or(RequestError::TokenUnknown)?;
             session.record.generation += 1;
             parcel(&session.record, &session.cache, None, &self.site.node)
         } else {
             let copy = self
                 .mirror
                 .find(&asked.token, principal, now)
-                .ok_or(Refusal::TokenUnknown)?;
+                .ok_or(RequestError::TokenUnknown)?;
             if copy.owner != self.site.node && copy.life == life {
                 return Ok(Verdict::Yours);
             }
@@ -176,7 +176,7 @@ impl Hub {
         Ok(Verdict::Granted(Box::new(given)))
     }
 
-    fn life_is(&mut self, life: Option<u64>) {
+    fn set_peer_incarnation(&mut self, life: Option<u64>) {
         if std::mem::replace(&mut self.mirror.their_life, life) != life {
             self.orphan(|copy| Some(copy.life) != life, false);
             self.pursue_all();

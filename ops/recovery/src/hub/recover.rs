@@ -9,9 +9,9 @@ use std::time::Duration;
 use types::Instant;
 
 use super::Hub;
-use crate::letter::Matter;
+use crate::error::RequestError;
 use crate::limits::network_of;
-use crate::refusal::Refusal;
+use crate::peer_message::RequestKind;
 use crate::request::{Body, Head, LAST_SEQ, Resumption};
 use crate::session::{Presence, Session, SessionId, check_gap};
 use crate::{Action, Attempt, ConnectionId, Peer, Principal, Request};
@@ -49,7 +49,7 @@ impl Hub {
         &mut self,
         id: ConnectionId,
         head: Head,
-        body: Result<Body, Refusal>,
+        body: Result<Body, RequestError>,
         principal: Option<Principal>,
         was_used: bool,
     ) {
@@ -73,7 +73,7 @@ impl Hub {
         };
         let must_ask = self.own(&claim.asked, &claim.principal.id).is_none()
             && self.mirror.peer == Peer::Heard;
-        let matter = Matter::Claim {
+        let matter = RequestKind::Claim {
             asked: claim.asked.clone(),
             principal: claim.principal.id.clone(),
         };
@@ -94,15 +94,15 @@ impl Hub {
     fn check_connection(
         &mut self,
         id: ConnectionId,
-        body: Result<Body, Refusal>,
+        body: Result<Body, RequestError>,
         principal: Option<Principal>,
         was_used: bool,
-    ) -> Result<(Resumption, Principal), Refusal> {
+    ) -> Result<(Resumption, Principal), RequestError> {
         let asked = body.and_then(|body| {
             if let Body::Recover(asked) = body {
                 Ok(asked)
             } else {
-                Err(Refusal::NotPristine)
+                Err(RequestError::NotPristine)
             }
         });
         if let Some(address) = self
@@ -119,26 +119,26 @@ impl Hub {
             if let (Ok(asked), Some(principal)) = (&asked, &principal) {
                 self.keep_waiting(asked, &principal.id, wait);
             }
-            return Err(Refusal::RateLimited(wait));
+            return Err(RequestError::RateLimited(wait));
         }
         match self.session_of(id).map(|(session, _)| &session.record) {
-            Some(record) if record.principal.is_some() => Err(Refusal::AlreadyAuthorized),
-            Some(record) if !record.subscriptions.is_empty() => Err(Refusal::HasSubscriptions),
-            Some(_) | None if was_used => Err(Refusal::NotPristine),
-            Some(_) | None => Ok((asked?, principal.ok_or(Refusal::KeyNotVerified)?)),
+            Some(record) if record.principal.is_some() => Err(RequestError::AlreadyAuthorized),
+            Some(record) if !record.subscriptions.is_empty() => Err(RequestError::HasSubscriptions),
+            Some(_) | None if was_used => Err(RequestError::NotPristine),
+            Some(_) | None => Ok((asked?, principal.ok_or(RequestError::KeyNotVerified)?)),
         }
     }
 
     /// What speaks against a recovery wherever the session is, and so before anything is taken from anybody.
-    fn obstacle(&self, asked: &Resumption, principal: &Principal) -> Option<Refusal> {
+    fn obstacle(&self, asked: &Resumption, principal: &Principal) -> Option<RequestError> {
         let own = self.own(asked, &principal.id).map(|it| &it.record.id);
         if self.is_claimed(asked, &principal.id) {
-            Some(Refusal::TokenInUse)
+            Some(RequestError::TokenInUse)
         } else if self.is_used_up(principal, own) {
-            Some(Refusal::KeyUsage)
+            Some(RequestError::KeyUsage)
         } else {
             // A resync must not jump so far that the session outgrows JavaScript's numbers.
-            (asked.may_resync && asked.last_seq > LAST_SEQ / 2).then_some(Refusal::SeqAhead)
+            (asked.may_resync && asked.last_seq > LAST_SEQ / 2).then_some(RequestError::SeqAhead)
         }
     }
 
@@ -199,15 +199,15 @@ impl Hub {
                     Ok(()) | Err(_) => Ok((copy.record.id.clone(), true)),
                 }
             }
-            None if claim.letter.is_none() || is_late => Err(Refusal::TokenUnknown),
+            None if claim.letter.is_none() || is_late => Err(RequestError::TokenUnknown),
             Some(_) | None if !is_late => return,
-            Some(_) | None if self.mirror.peer == Peer::Heard => Err(Refusal::TokenInUse),
-            Some(_) if now < self.mirror.silent_since + ELECTION => Err(Refusal::TokenInUse),
+            Some(_) | None if self.mirror.peer == Peer::Heard => Err(RequestError::TokenInUse),
+            Some(_) if now < self.mirror.silent_since + ELECTION => Err(RequestError::TokenInUse),
             Some(copy) if asked.may_resync => Ok((copy.record.id.clone(), false)),
-            Some(_) | None => Err(Refusal::TokenUnknown),
+            Some(_) | None => Err(RequestError::TokenUnknown),
         };
         let taken = found.and_then(|(session, is_last_word)| {
-            let owner = self.take_copy(&session).ok_or(Refusal::TokenUnknown)?;
+            let owner = self.take_copy(&session).ok_or(RequestError::TokenUnknown)?;
             Ok((
                 session,
                 Some(Origin {
@@ -223,7 +223,7 @@ impl Hub {
     pub(super) fn conclude(
         &mut self,
         id: ConnectionId,
-        found: Result<(SessionId, Option<Origin>), Refusal>,
+        found: Result<(SessionId, Option<Origin>), RequestError>,
     ) {
         let Some(mut claim) = self.claims.remove(&id) else {
             return;
@@ -251,7 +251,7 @@ impl Hub {
         &mut self,
         id: ConnectionId,
         by: Option<String>,
-        outcome: Result<u64, &Refusal>,
+        outcome: Result<u64, &RequestError>,
         (has_moved, took): (bool, Duration),
     ) {
         let Some(address) = self.connections.get(&id).map(|it| it.address) else {
@@ -262,11 +262,11 @@ impl Hub {
             Ok(_) if has_moved => counts.recovered_moved += 1,
             Ok(_) => counts.recovered_here += 1,
             // Who is limited already must not fill the audit trail.
-            Err(Refusal::RateLimited(_)) => {
+            Err(RequestError::RateLimited(_)) => {
                 counts.limited += 1;
                 return counts.refused += 1;
             }
-            Err(Refusal::TokenInUse) => counts.refused += 1,
+            Err(RequestError::TokenInUse) => counts.refused += 1,
             Err(_) => {
                 counts.refused += 1;
                 self.attempts

@@ -5,16 +5,16 @@ use serde_json::{Value, json};
 use super::Hub;
 use super::subscribe::{SUBSCRIPTIONS, listed};
 use crate::cache::Cache;
-use crate::press::{join, response};
-use crate::refusal::Refusal;
-use crate::request::{Body, Head, RECOVER, Wish};
+use crate::encoder::{join, response};
+use crate::error::RequestError;
+use crate::request::{Body, Head, RECOVER, SubscriptionRequest};
 use crate::session::{Attachment, Presence, Record, Session, SessionId};
 use crate::{Channel, Close, ConnectionId, PROTOCOL, Principal, Request, Role};
 
 const COMMANDS_PER_SECOND: u32 = 20;
 
 /// The fields of the response; `None` where there is none, or it is sent.
-pub(super) type Outcome = Result<Option<Value>, Refusal>;
+pub(super) type Outcome = Result<Option<Value>, RequestError>;
 
 impl Hub {
     pub(super) fn hear(
@@ -40,7 +40,7 @@ impl Hub {
             .commands
             .take(COMMANDS_PER_SECOND, self.press.now.at)
         {
-            return self.refuse(id, &head, &Refusal::RateLimited(wait));
+            return self.refuse(id, &head, &RequestError::RateLimited(wait));
         }
         if head.kind == RECOVER {
             return self.recover(id, head, body, principal, was_used);
@@ -76,12 +76,12 @@ impl Hub {
     }
 
     /// Answers with an error, and closes a connection that has had too many.
-    pub(super) fn refuse(&mut self, id: ConnectionId, head: &Head, refusal: &Refusal) {
+    pub(super) fn refuse(&mut self, id: ConnectionId, head: &Head, refusal: &RequestError) {
         self.respond(id, head, refusal.fields());
         let (Some(connection), now) = (self.connections.get_mut(&id), self.press.now.at) else {
             return;
         };
-        if matches!(refusal, Refusal::RateLimited(_)) {
+        if matches!(refusal, RequestError::RateLimited(_)) {
             if connection.limited.count(now) {
                 self.close(id, Close::RATE_LIMITED);
             }
@@ -122,8 +122,10 @@ impl Hub {
             .answered
             .iter()
             .find(|(known, _)| *known == number);
-        let fields =
-            known.map_or_else(|| Refusal::Forgotten.fields(), |(_, fields)| fields.clone());
+        let fields = known.map_or_else(
+            || RequestError::Forgotten.fields(),
+            |(_, fields)| fields.clone(),
+        );
         Some(join(join(json!({ "duplicate": true }), fields), token))
     }
 
@@ -137,11 +139,10 @@ impl Hub {
         let role = self
             .session_of(id)
             .map_or(Role::Anonymous, |(session, _)| session.record.role());
-        let is_public =
-            |wishes: &[Wish]| matches!(wishes, [only] if only.topic.channel == Channel::System);
+        let is_public = |wishes: &[SubscriptionRequest]| matches!(wishes, [only] if only.topic.channel == Channel::System);
         match body {
-            Body::Auth if role > Role::Anonymous => Err(Refusal::SecondAuth),
-            Body::Auth => self.authorize(id, principal.ok_or(Refusal::BadKey)?),
+            Body::Auth if role > Role::Anonymous => Err(RequestError::SecondAuth),
+            Body::Auth => self.authorize(id, principal.ok_or(RequestError::BadKey)?),
             Body::Subscribe(wishes) if role > Role::Anonymous || is_public(&wishes) => {
                 self.subscribe(id, wishes, role)
             }
@@ -150,8 +151,8 @@ impl Hub {
             {
                 Ok(Some(self.unsubscribe(id, wishes.as_deref())))
             }
-            Body::Enable if role == Role::Anonymous => Err(Refusal::Unauthenticated),
-            _ if role == Role::Anonymous => Err(Refusal::NotAuthorized),
+            Body::Enable if role == Role::Anonymous => Err(RequestError::Unauthenticated),
+            _ if role == Role::Anonymous => Err(RequestError::NotAuthorized),
             Body::Enable => self.enable(id),
             Body::Disable => Ok(Some(self.disable(id, false))),
             Body::Logout => Ok(Some(self.disable(id, true))),
@@ -168,7 +169,7 @@ impl Hub {
                 Ok(None)
             }
             Body::Subscribe(_) | Body::Unsubscribe(_) | Body::Ping | Body::Recover(_) => Err(
-                Refusal::Malformed(head.kind.clone(), "not allowed in this state".to_owned()),
+                RequestError::Malformed(head.kind.clone(), "not allowed in this state".to_owned()),
             ),
         }
     }
@@ -207,7 +208,7 @@ impl Hub {
 
     fn authorize(&mut self, id: ConnectionId, principal: Principal) -> Outcome {
         if self.is_used_up(&principal, None) {
-            return Err(Refusal::KeyUsage);
+            return Err(RequestError::KeyUsage);
         }
         self.begin(id);
         if let Some(connection) = self.connections.get_mut(&id) {
@@ -246,15 +247,15 @@ impl Hub {
             .and_then(|(it, _)| it.record.principal.clone())
             .is_some_and(|it| self.has_too_many(&it));
         let (terms, is_offered) = (self.terms(), self.site.limits.offers_recovery);
-        let (session, press) = self.session_of(id).ok_or(Refusal::Unauthenticated)?;
+        let (session, press) = self.session_of(id).ok_or(RequestError::Unauthenticated)?;
         if let Some(wait) = session.enablings.wait(press.now.at) {
-            return Err(Refusal::RateLimited(wait));
+            return Err(RequestError::RateLimited(wait));
         }
         session.enablings.count(press.now.at);
         let token = match &session.token {
             Some(token) => token.clone(),
-            None if !is_offered => return Err(Refusal::Disabled),
-            None if is_full => return Err(Refusal::Full),
+            None if !is_offered => return Err(RequestError::Disabled),
+            None if is_full => return Err(RequestError::Full),
             None => session.new_token(press),
         };
         Ok(Some(join(terms, json!({ "recovery_token": token }))))

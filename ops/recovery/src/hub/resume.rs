@@ -5,11 +5,11 @@ use serde_json::{Value, json};
 
 use super::Hub;
 use super::recover::{Claim, Origin};
-use crate::allowance::Allowance;
+use crate::budget::Budget;
 use crate::cache::Cache;
+use crate::encoder::{Encoder, join};
+use crate::error::RequestError;
 use crate::feed::Feeds;
-use crate::press::{Press, join};
-use crate::refusal::Refusal;
 use crate::session::{Attachment, Presence, Session, SessionId, check_gap};
 use crate::{Close, ConnectionId};
 
@@ -21,7 +21,7 @@ impl Hub {
         claim: &Claim,
         name: &SessionId,
         origin: Option<&Origin>,
-    ) -> Result<u64, Refusal> {
+    ) -> Result<u64, RequestError> {
         let (asked, now) = (&claim.asked, self.press.now.at);
         self.detach(name, Close::TAKEN_OVER);
         let fields = join(
@@ -31,7 +31,7 @@ impl Hub {
         let (Some(session), Some(connection)) =
             (self.sessions.get_mut(name), self.connections.get_mut(&id))
         else {
-            return Err(Refusal::TokenUnknown);
+            return Err(RequestError::TokenUnknown);
         };
         connection.session = Some(name.clone());
         connection.expiry = claim.principal.ends_in.map(|time| (now + time, false));
@@ -79,9 +79,9 @@ impl Hub {
 
 /// Numbers what belongs before the response of a client that has all up to `from`: what the log has got since the session last
 /// read it, then the snapshots that the client lacks. Gives how many messages are replayed, and the response's number.
-fn catch_up(session: &mut Session, from: u64, feeds: &Feeds, press: &mut Press) -> (u64, u64) {
+fn catch_up(session: &mut Session, from: u64, feeds: &Feeds, press: &mut Encoder) -> (u64, u64) {
     let (subscriptions, mut out) = session.parts(press);
-    let mut allowance = Allowance::RECOVERY;
+    let mut allowance = Budget::RECOVERY;
     for it in subscriptions.iter_mut() {
         it.is_owed |= it.snapshot_end > from;
         if it.is_owed {
@@ -102,7 +102,7 @@ fn resync(session: &mut Session, last_seq: u64, is_last_word: bool) -> Option<Va
     let reason = match check_gap(&session.cache, last_seq) {
         Ok(()) if is_last_word => return None,
         Ok(()) => "owner_unreachable",
-        Err(Refusal::Gap) => "cache_overflow",
+        Err(RequestError::Gap) => "cache_overflow",
         Err(_) => "client_ahead",
     };
     for subscription in &mut session.record.subscriptions {

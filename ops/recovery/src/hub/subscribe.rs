@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 use super::Hub;
 use super::requests::Outcome;
 use crate::channel::Topic;
-use crate::press::join;
-use crate::refusal::Refusal;
-use crate::request::Wish;
+use crate::encoder::join;
+use crate::error::RequestError;
+use crate::request::SubscriptionRequest;
 use crate::subscription::Subscription;
 use crate::{ConnectionId, Cursor, Role};
 
@@ -23,17 +23,17 @@ const SNAPSHOTS: Duration = Duration::from_secs(5);
 
 impl Hub {
     /// Whether a session may have `wishes` beside what it has.
-    fn check_wishes(
+    fn check_subscriptions(
         &mut self,
         id: ConnectionId,
-        wishes: &[Wish],
+        wishes: &[SubscriptionRequest],
         role: Role,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RequestError> {
         if let Some(index) = wishes
             .iter()
             .position(|wish| wish.topic.least_role() > role)
         {
-            return Err(Refusal::Forbidden(index));
+            return Err(RequestError::Forbidden(index));
         }
         let had = self
             .session_of(id)
@@ -48,17 +48,22 @@ impl Hub {
             .collect();
         if wishes.len().max(weights.len()) > SUBSCRIPTIONS || weights.iter().sum::<usize>() > WEIGHT
         {
-            return Err(Refusal::TooManySubscriptions);
+            return Err(RequestError::TooManySubscriptions);
         }
         Ok(())
     }
 
     /// All of them or none.
-    pub(super) fn subscribe(&mut self, id: ConnectionId, wishes: Vec<Wish>, role: Role) -> Outcome {
-        self.check_wishes(id, &wishes, role)?;
+    pub(super) fn subscribe(
+        &mut self,
+        id: ConnectionId,
+        wishes: Vec<SubscriptionRequest>,
+        role: Role,
+    ) -> Outcome {
+        self.check_subscriptions(id, &wishes, role)?;
         self.begin(id);
         let mut told = Vec::new();
-        for Wish {
+        for SubscriptionRequest {
             topic,
             skips_snapshot,
             since,
@@ -71,7 +76,7 @@ impl Hub {
                 }
                 None => (Cursor::default(), false),
             };
-            let (session, _) = self.session_of(id).ok_or(Refusal::NotAuthorized)?;
+            let (session, _) = self.session_of(id).ok_or(RequestError::NotAuthorized)?;
             let (all, channel) = (&mut session.record.subscriptions, topic.channel);
             told.push(if let Some(old) = all.iter().find(|it| it.topic == topic) {
                 json!({ "channel": channel, "subscription_id": old.id, "already": true })
@@ -100,7 +105,11 @@ impl Hub {
         Ok(Some(json!({ "subscribed": told })))
     }
 
-    pub(super) fn unsubscribe(&mut self, id: ConnectionId, wishes: Option<&[Wish]>) -> Value {
+    pub(super) fn unsubscribe(
+        &mut self,
+        id: ConnectionId,
+        wishes: Option<&[SubscriptionRequest]>,
+    ) -> Value {
         let is_meant = |it: &mut Subscription| {
             wishes.is_none_or(|wishes| wishes.iter().any(|wish| wish.topic == it.topic))
         };
@@ -115,14 +124,14 @@ impl Hub {
     }
 
     pub(super) fn snapshot(&mut self, id: ConnectionId, topic: &Topic) -> Outcome {
-        let (session, press) = self.session_of(id).ok_or(Refusal::NotAuthorized)?;
+        let (session, press) = self.session_of(id).ok_or(RequestError::NotAuthorized)?;
         let found = session
             .record
             .subscriptions
             .iter_mut()
             .find(|it| it.topic == *topic && topic.channel.has_snapshot());
         let subscription = found.ok_or_else(|| {
-            Refusal::BadSubscription(
+            RequestError::BadSubscription(
                 0,
                 "there is no such subscription with a snapshot".to_owned(),
             )
@@ -132,7 +141,7 @@ impl Hub {
             .map(|at| at + SNAPSHOTS)
             .filter(|next| *next > press.now.at)
         {
-            return Err(Refusal::RateLimited(next - press.now.at));
+            return Err(RequestError::RateLimited(next - press.now.at));
         }
         (subscription.asked_at, subscription.is_owed) = (Some(press.now.at), true);
         Ok(Some(json!({})))

@@ -5,29 +5,24 @@ use std::borrow::Cow;
 use serde_json::{Value, json};
 
 use super::{Due, Subscription, value};
-use crate::allowance::Allowance;
+use crate::budget::Budget;
+use crate::encoder::join;
 use crate::feed::{Feeds, Table};
-use crate::press::join;
 use crate::session::Outbox;
-use crate::{Channel, Past, Role};
+use crate::{Backfill, Channel, Role};
 
 /// Most bytes of rows in one part; a message has 256 KiB at most.
 const PART: usize = 64 << 10;
 
 impl Subscription {
     /// Numbers the snapshot that is owed, if the channel's state is known.
-    pub(crate) fn settle(
-        &mut self,
-        feeds: &Feeds,
-        out: &mut Outbox<'_>,
-        allowance: &mut Allowance,
-    ) {
+    pub(crate) fn settle(&mut self, feeds: &Feeds, out: &mut Outbox<'_>, allowance: &mut Budget) {
         if let Some(table) = feeds.tables.get(&self.topic.channel)
             && self.is_owed
             && !self.wants_past
             && allowance.look(self.weight)
         {
-            let shown = self.show(table, (Value::Null, &Past::new()), out);
+            let shown = self.show(table, (Value::Null, &Backfill::new()), out);
             allowance.sifted(table.rows.len(), self.weight);
             allowance.showed(shown, self.weight);
         }
@@ -35,7 +30,12 @@ impl Subscription {
 
     /// Numbers the first snapshot of series with their `past`, or says that there is none to be had. A client that is behind
     /// gets none either: it would only pile up.
-    pub(crate) fn begin_with(&mut self, past: Option<&Past>, feeds: &Feeds, out: &mut Outbox<'_>) {
+    pub(crate) fn begin_with(
+        &mut self,
+        past: Option<&Backfill>,
+        feeds: &Feeds,
+        out: &mut Outbox<'_>,
+    ) {
         let Some(table) = feeds.tables.get(&self.topic.channel) else {
             return;
         };
@@ -47,11 +47,16 @@ impl Subscription {
         };
         self.wants_past = false;
         let said = json!({ "backfill": word });
-        self.show(table, (said, past.unwrap_or(&Past::new())), out);
+        self.show(table, (said, past.unwrap_or(&Backfill::new())), out);
     }
 
     /// Gives how many rows it has.
-    fn show(&mut self, table: &Table, (more, past): (Value, &Past), out: &mut Outbox<'_>) -> usize {
+    fn show(
+        &mut self,
+        table: &Table,
+        (more, past): (Value, &Backfill),
+        out: &mut Outbox<'_>,
+    ) -> usize {
         let rows = self.rows(table);
         let parts = split(rows.iter().map(|row| match past.get(&row.key) {
             Some(points) => Cow::Owned(join(row.data.clone(), json!({ "points": points }))),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use recovery::{Channel, ConnectionId, Cursor, Event};
 use serde_json::{Value, json};
 
-use crate::world::{A, World, row};
+use crate::harness::{A, Harness, row};
 
 /// Entries behind the place that [`greedy`] begins at.
 const LOGGED: u64 = 500;
@@ -13,8 +13,8 @@ const LOGGED: u64 = 500;
 const RESPONSES: u64 = 5;
 
 /// A node with such a log, and that place.
-fn logged() -> (World, Value) {
-    let mut world = World::new();
+fn logged() -> (Harness, Value) {
+    let mut world = Harness::new();
     let (id, _) = world.session("events");
     world.happen(1);
     let since = world.last(id)["position"].clone();
@@ -28,7 +28,7 @@ fn logged() -> (World, Value) {
 }
 
 /// A client that reads nothing, with a hundred subscriptions to `topic` from `since` on.
-fn greedy(world: &mut World, topic: &str, since: &Value) -> ConnectionId {
+fn greedy(world: &mut Harness, topic: &str, since: &Value) -> ConnectionId {
     let (id, _) = world.session("system");
     world.say(id, &json!({ "type": "unsubscribe", "all": true }));
     world.stall(id, true);
@@ -90,7 +90,7 @@ fn who_has_little_to_read_does_not_wait_until_who_has_much_is_through() {
 }
 
 /// Node a sees 400 sessions of the service `web`, each with this `value`. Gives how many messages it makes of that at once.
-fn look(world: &mut World, value: u8, is_conflated: bool) -> u64 {
+fn look(world: &mut Harness, value: u8, is_conflated: bool) -> u64 {
     let rows = (0..400).map(|key| {
         let mut row = row(&key.to_string(), value, is_conflated);
         row.data["service"] = json!("web");
@@ -114,7 +114,7 @@ fn many(service: &str) -> Value {
 #[test]
 fn a_dead_client_gets_the_snapshots_and_changes_of_many_subscriptions_in_turns() {
     for is_conflated in [true, false] {
-        let mut world = World::new();
+        let mut world = Harness::new();
         let (id, _) = world.session("sessions");
         look(&mut world, 1, is_conflated);
         world.say(id, &json!({ "type": "unsubscribe", "all": true }));
@@ -135,7 +135,7 @@ fn a_dead_client_gets_the_snapshots_and_changes_of_many_subscriptions_in_turns()
 
 #[test]
 fn queries_that_admit_nothing_take_turns_too() {
-    let mut world = World::new();
+    let mut world = Harness::new();
     let (id, token) = world.session("system");
     world.say(id, &many("mail"));
     look(&mut world, 1, true);
@@ -162,7 +162,7 @@ fn queries_that_admit_nothing_take_turns_too() {
 
 #[test]
 fn small_snapshots_of_a_large_table_all_come_before_the_response() {
-    let mut world = World::new();
+    let mut world = Harness::new();
     let (id, token) = world.session("system");
     world.say(id, &many("mail"));
     let last_seq = world.last(id)["seq_id"].as_u64().unwrap();

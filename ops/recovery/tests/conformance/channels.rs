@@ -1,13 +1,13 @@
 //! Tests snapshot positions, backfill and query filters.
 
-use recovery::{Channel, ConnectionId, Cursor, Event, Names, Past, Peer, Row};
+use recovery::{Backfill, Channel, ConnectionId, Cursor, Event, Names, Peer, Row};
 use serde_json::{Value, json};
 
-use crate::world::{A, B, World, row};
+use crate::harness::{A, B, Harness, row};
 
 const ID: &str = "/stats/vrrp/active";
 
-fn subscribe(world: &mut World, subscription: &Value) -> (ConnectionId, Value) {
+fn subscribe(world: &mut Harness, subscription: &Value) -> (ConnectionId, Value) {
     let (id, token) = world.session("system");
     world.say(
         id,
@@ -17,13 +17,13 @@ fn subscribe(world: &mut World, subscription: &Value) -> (ConnectionId, Value) {
 }
 
 /// Of what has come behind the response to [`subscribe`].
-fn each(world: &World, id: ConnectionId, pointer: &str) -> Vec<Value> {
+fn each(world: &Harness, id: ConnectionId, pointer: &str) -> Vec<Value> {
     let got = world.got(id).into_iter().skip(4);
     got.filter_map(|it| it.pointer(pointer).cloned()).collect()
 }
 
 /// Logs a transition of the virtual router `vrid`, and gives the cursor behind it.
-fn transition(world: &mut World, vrid: u8) -> Cursor {
+fn transition(world: &mut Harness, vrid: u8) -> Cursor {
     let (mut entry, mut cursor) = (world.write(A), Cursor::default());
     entry.types = vec![(Channel::Vrrp, "vrrp.transition".to_owned())];
     entry.data["virtual_routers"] = json!([{ "vrid": 99 }, { "vrid": vrid }]);
@@ -32,7 +32,7 @@ fn transition(world: &mut World, vrid: u8) -> Cursor {
     cursor
 }
 
-fn series(world: &mut World, node: usize, count: usize) {
+fn series(world: &mut Harness, node: usize, count: usize) {
     let row = |n: usize| Row {
         key: n.to_string(),
         names: Names::default(),
@@ -51,7 +51,7 @@ fn backfill() -> Value {
 
 #[test]
 fn what_was_logged_behind_the_last_look_follows_its_snapshot_and_its_position() {
-    let mut world = World::new();
+    let mut world = Harness::new();
     world.session("vrrp");
     let as_of = transition(&mut world, 1);
     world.handle(
@@ -78,13 +78,13 @@ fn what_was_logged_behind_the_last_look_follows_its_snapshot_and_its_position() 
 
 #[test]
 fn a_first_snapshot_waits_for_the_past_and_one_question_is_under_way_at_a_time() {
-    let mut world = World::new();
+    let mut world = Harness::new();
     let [(first, _), (second, _)] = [(); 2].map(|()| subscribe(&mut world, &backfill()));
     series(&mut world, A, 2);
     assert!(each(&world, first, "/type").is_empty());
     assert!(matches!(&world.recalls[..], [it] if it.ids == [ID] && it.points == 720));
 
-    let past = Past::from([("1".to_owned(), vec![(5_000, 0.5)])]);
+    let past = Backfill::from([("1".to_owned(), vec![(5_000, 0.5)])]);
     world.handle(A, Event::Recalled(Some(past)));
     world.handle(A, Event::Recalled(None));
     assert_eq!(
@@ -98,20 +98,20 @@ fn a_first_snapshot_waits_for_the_past_and_one_question_is_under_way_at_a_time()
 
 #[test]
 fn many_series_get_fewer_points_also_at_the_node_that_goes_on_with_the_session() {
-    let mut world = World::pair();
+    let mut world = Harness::pair();
     let (_, token) = subscribe(&mut world, &backfill());
     world.kill(A);
     world.handle(B, Event::Peer(Peer::Dead));
     series(&mut world, B, 100);
     let (id, _) = world.recover(B, &token, 4);
-    world.handle(B, Event::Recalled(Some(Past::new())));
+    world.handle(B, Event::Recalled(Some(Backfill::new())));
     assert_eq!(world.recalls[0].points, 200);
     assert_eq!(world.last(id)["snapshot"]["backfill"], "thinned");
 }
 
 #[test]
 fn the_busiest_sessions_are_ranked_only_for_who_asks() {
-    let mut world = World::new();
+    let mut world = Harness::new();
     let (plain, _) = subscribe(&mut world, &json!({ "channel": "sessions" }));
     assert!(!world.hubs[A].wanted().has_top);
     let (two, _) = subscribe(
@@ -140,8 +140,8 @@ fn the_busiest_sessions_are_ranked_only_for_who_asks() {
 
 #[test]
 fn a_row_that_leaves_a_query_is_removed_and_one_that_enters_it_is_added() {
-    let mut world = World::new();
-    let look = |world: &mut World, service: &str, value: u8| {
+    let mut world = Harness::new();
+    let look = |world: &mut Harness, service: &str, value: u8| {
         let mut row = row("top/01", value, true);
         row.data["service"] = json!(service);
         world.handle(
@@ -166,7 +166,7 @@ fn a_row_that_leaves_a_query_is_removed_and_one_that_enters_it_is_added() {
 
 #[test]
 fn what_was_logged_during_a_failover_comes_before_the_fresh_snapshot_and_the_response() {
-    let mut world = World::pair();
+    let mut world = Harness::pair();
     let (id, token) = world.session("vrrp");
     let look = || Event::Looked(Channel::Vrrp, vec![row("1", 1, false)], Cursor::default());
     world.handle(A, look());

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use recovery::{ConnectionId, Entry, Event, Peer, Request};
 use serde_json::{Value, json};
 
-use crate::world::{A, B, World};
+use crate::harness::{A, B, Harness};
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
@@ -26,8 +26,8 @@ enum Step {
 }
 
 /// The client, and the entries that each node has yet to receive.
-struct Story {
-    world: World,
+struct Scenario {
+    world: Harness,
     connection: ConnectionId,
     read: usize,
     token: Value,
@@ -38,8 +38,8 @@ struct Story {
     unheard: [Vec<Entry>; 2],
 }
 
-impl Story {
-    fn new(mut world: World) -> Self {
+impl Scenario {
+    fn new(mut world: Harness) -> Self {
         let (connection, token) = world.session("events");
         world.is_slow = true;
         Self {
@@ -225,7 +225,7 @@ proptest! {
 
     #[test]
     fn c30_the_numbers_of_every_recovery_add_up(steps in proptest::collection::vec(step(1, 4), 0..8)) {
-        let mut story = Story::new(World::new());
+        let mut story = Scenario::new(Harness::new());
         for step in steps {
             story.step(step);
         }
@@ -238,7 +238,7 @@ proptest! {
 
     #[test]
     fn c54_wherever_the_owner_dies_the_client_has_each_event_once(steps in proptest::collection::vec(step(2, 30), 0..50)) {
-        let mut story = Story::new(World::pair());
+        let mut story = Scenario::new(Harness::pair());
         for step in steps {
             story.step(step);
         }
@@ -247,7 +247,7 @@ proptest! {
 
     #[test]
     fn c64_no_sequence_of_requests_makes_a_hole_or_recovers_a_used_connection(requests in proptest::collection::vec(request(), 0..40), text in ".*") {
-        let mut world = World::pair();
+        let mut world = Harness::pair();
         let id = world.open(A, 1);
         world.handle(A, Event::Said(id, Request::read(&text), None));
         for request in &requests {
@@ -271,7 +271,7 @@ proptest! {
         bursts in proptest::collection::vec((0..2_usize, 0..6, 0..60_usize), 200),
         (fatal, is_noticed) in (0..200_usize, any::<bool>()),
     ) {
-        let mut story = Story::new(World::pair());
+        let mut story = Scenario::new(Harness::pair());
         for (number, (node, letters, read)) in bursts.into_iter().enumerate() {
             story.step(Step::Happen(node, 50));
             story.step(Step::Exchange);
@@ -304,7 +304,7 @@ fn c64_the_checks_have_their_order() {
         "RECOVERY_GAP",
     ];
     for failing in 1..1_u32 << codes.len() {
-        let (mut world, fails) = (World::new(), |check: u32| failing >> check & 1 == 1);
+        let (mut world, fails) = (Harness::new(), |check: u32| failing >> check & 1 == 1);
         let (old, token) = world.session("events");
         world.say(old, &json!({ "type": "ack", "last_seq_id": 2 }));
         if fails(6) {

@@ -9,8 +9,8 @@
 
 mod backlog;
 mod channels;
+mod harness;
 mod histories;
 mod one_node;
 mod settings;
 mod two_nodes;
-mod world;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use recovery::{Channel, Cursor, Event};
 use serde_json::{Value, json};
 
-use crate::world::{A, B, GAP, UNKNOWN, World, row};
+use crate::harness::{A, B, GAP, Harness, UNKNOWN, row};
 
 const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
@@ -20,7 +20,7 @@ fn numbers(messages: &[Value]) -> Vec<u64> {
 
 #[test]
 fn c10_enabling_again_after_9_9_seconds_is_early_by_100_ms() {
-    let mut world = World::new();
+    let mut world = Harness::new();
     let ((id, token), enable) = (
         world.session("events"),
         json!({ "type": "enable_session_recovery" }),
@@ -33,7 +33,7 @@ fn c10_enabling_again_after_9_9_seconds_is_early_by_100_ms() {
 
 #[test]
 fn c22_the_seed_s_picture_has_its_numbers() {
-    let mut world = World::new();
+    let mut world = Harness::new();
     let (id, token) = world.session("events");
     world.happen(8);
     world.cut(id);
@@ -52,7 +52,7 @@ fn c22_the_seed_s_picture_has_its_numbers() {
 
 #[test]
 fn c25_c66_a_day_of_silence_and_a_leap_of_the_wall_clock_cost_nothing() {
-    let mut world = World::new();
+    let mut world = Harness::new();
     let (id, token) = world.session("events");
     world.pass(Duration::from_hours(24));
     world.cut(id);
@@ -63,7 +63,7 @@ fn c25_c66_a_day_of_silence_and_a_leap_of_the_wall_clock_cost_nothing() {
 
 #[test]
 fn c32_c39_c46_a_replay_holds_its_token_and_all_that_is_new() {
-    let mut world = World::new();
+    let mut world = Harness::new();
     let (id, token) = world.session("events");
     world.cut(id);
     world.happen(100);
@@ -96,7 +96,7 @@ fn c32_c39_c46_a_replay_holds_its_token_and_all_that_is_new() {
 #[test]
 fn c34_the_window_ends_between_29_9_and_30_1_seconds() {
     for (away, error) in [(29_900, Value::Null), (30_100, UNKNOWN.into())] {
-        let mut world = World::new();
+        let mut world = Harness::new();
         let (id, token) = world.session("events");
         world.cut(id);
         world.pass(ms(away));
@@ -107,7 +107,7 @@ fn c34_the_window_ends_between_29_9_and_30_1_seconds() {
 #[test]
 fn c36_a_thousand_may_be_missed_and_not_one_more() {
     for (missed, error) in [(1_000, Value::Null), (1_001, GAP.into())] {
-        let mut world = World::new();
+        let mut world = Harness::new();
         let (id, token) = world.session("events");
         world.cut(id);
         world.happen(missed);
@@ -117,7 +117,7 @@ fn c36_a_thousand_may_be_missed_and_not_one_more() {
 
 #[test]
 fn c42_a_crowd_behind_one_address_drains_in_order_and_loses_no_session() {
-    let mut world = World::new();
+    let mut world = Harness::new();
     let mut waiting: Vec<_> = (0..21)
         .map(|_| (world.session("events"), world.now.at))
         .collect();
@@ -144,7 +144,7 @@ fn c42_a_crowd_behind_one_address_drains_in_order_and_loses_no_session() {
 #[test]
 fn c47_c48_a_snapshot_of_ten_parts_that_is_not_whole_comes_again() {
     for handled in [0, 4] {
-        let mut world = World::new();
+        let mut world = Harness::new();
         let (id, token) = world.session("routes");
         let rows = (0..10).map(|key| row(&key.to_string(), "x".repeat(100_000), true));
         world.handle(
@@ -171,9 +171,9 @@ fn c47_c48_a_snapshot_of_ten_parts_that_is_not_whole_comes_again() {
 
 #[test]
 fn c60_who_is_behind_gets_the_last_state_and_every_transition_and_who_is_stuck_is_closed() {
-    let mut world = World::new();
+    let mut world = Harness::new();
     let ((slow, token), (quick, _)) = (world.session("vrrp"), world.session("vrrp"));
-    let look = |world: &mut World, n: u64| {
+    let look = |world: &mut Harness, n: u64| {
         world.handle(
             A,
             Event::Looked(
@@ -216,7 +216,7 @@ fn c60_who_is_behind_gets_the_last_state_and_every_transition_and_who_is_stuck_i
 
 #[test]
 fn c63_five_hundred_full_caches_are_within_the_limit_and_gone_after_their_time() {
-    let mut world = World::new();
+    let mut world = Harness::new();
     for _ in 0..500 {
         let (id, _) = world.session("events");
         world.cut(id);
@@ -235,7 +235,7 @@ fn c63_five_hundred_full_caches_are_within_the_limit_and_gone_after_their_time()
 
 #[test]
 fn a_client_that_answers_no_ping_is_detached_after_35_seconds() {
-    let mut world = World::new();
+    let mut world = Harness::new();
     let (id, token) = world.session("events");
     world.sockets.get_mut(&id).unwrap().is_deaf = true;
     world.pass(ms(34_000));
@@ -247,7 +247,7 @@ fn a_client_that_answers_no_ping_is_detached_after_35_seconds() {
 
 #[test]
 fn the_end_of_a_credential_is_told_a_minute_ahead() {
-    let mut world = World::new();
+    let mut world = Harness::new();
     let id = world.open(A, 1);
     world.say(id, &json!({ "type": "auth", "api_key": "brief" }));
     world.pass(ms(40_000));
@@ -261,7 +261,7 @@ fn the_end_of_a_credential_is_told_a_minute_ahead() {
 
 #[test]
 fn strangers_make_room_for_who_has_a_key() {
-    let mut world = World::new();
+    let mut world = Harness::new();
     let (known, _) = world.session("events");
     let strangers: Vec<_> = (1..500).map(|_| world.open(A, 1)).collect();
     let (late, token) = world.session("events");
@@ -274,7 +274,7 @@ fn strangers_make_room_for_who_has_a_key() {
 
 #[test]
 fn a_position_finds_what_the_other_node_wrote_earlier_and_told_later() {
-    let mut world = World::new();
+    let mut world = Harness::new();
     let (id, _) = world.session("events");
     let late = world.write(B);
     world.happen(1);
@@ -287,7 +287,7 @@ fn a_position_finds_what_the_other_node_wrote_earlier_and_told_later() {
 
 #[test]
 fn a_position_is_no_larger_than_those_that_are_given_out() {
-    let mut world = World::new();
+    let mut world = Harness::new();
     let (id, _) = world.session("events");
     world.happen(1);
     let mut since = world.last(id)["position"].clone();
@@ -304,7 +304,7 @@ fn a_position_is_no_larger_than_those_that_are_given_out() {
 
 #[test]
 fn c52_a_repetition_gets_its_own_response_or_hears_that_it_is_forgotten() {
-    let mut world = World::new();
+    let mut world = Harness::new();
     let (id, _) = world.session("events");
     let mut ask = |number: u64| {
         world.say(id, &json!({ "type": if number == 3 { "dance" } else { "list_subscriptions" }, "client_seq": number }))

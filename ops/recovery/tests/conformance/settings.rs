@@ -5,13 +5,13 @@ use std::time::Duration;
 use recovery::{Channel, Cursor, Event, Peer, Replication};
 use serde_json::json;
 
-use crate::world::{A, B, GAP, UNKNOWN, World, row};
+use crate::harness::{A, B, GAP, Harness, UNKNOWN, row};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
 fn without_recovery_no_token_is_given_and_those_that_were_are_good() {
-    let mut world = World::new();
+    let mut world = Harness::new();
     let (old, token) = world.session("events");
     world.configure(|it| it.offers_recovery = false);
     let (new, _) = world.session("events");
@@ -23,7 +23,7 @@ fn without_recovery_no_token_is_given_and_those_that_were_are_good() {
 #[test]
 fn the_cache_has_as_many_messages_and_bytes_as_are_set() {
     for (messages, bytes, kept) in [(100, 1 << 20, 100), (2_000, 1 << 20, 2_000), (1_000, 1, 0)] {
-        let mut world = World::new();
+        let mut world = Harness::new();
         world.configure(|it| (it.room.messages, it.room.bytes) = (messages, bytes));
         let (id, token) = world.session("events");
         assert_eq!(world.got(id)[1]["max_buffered_messages"], messages);
@@ -40,7 +40,7 @@ fn the_cache_has_as_many_messages_and_bytes_as_are_set() {
 
 #[test]
 fn asynchronous_messages_do_not_wait_and_are_copied_all_the_same() {
-    let mut world = World::pair();
+    let mut world = Harness::pair();
     let (id, token) = world.session("events");
     world.configure(|it| it.replication = Replication::Async);
     assert_eq!(world.last(id)["data"], json!({ "durability": "node" }));
@@ -55,7 +55,7 @@ fn asynchronous_messages_do_not_wait_and_are_copied_all_the_same() {
 
 #[test]
 fn without_replication_copies_end_and_a_living_owner_still_gives_its_session() {
-    let mut world = World::pair();
+    let mut world = Harness::pair();
     let (_, token) = world.session("events");
     world.configure(|it| it.replication = Replication::Off);
     world.pass(32 * SECOND);
@@ -76,7 +76,7 @@ fn without_replication_copies_end_and_a_living_owner_still_gives_its_session() {
 
 #[test]
 fn a_claim_waits_as_long_as_is_set() {
-    let mut world = World::pair();
+    let mut world = Harness::pair();
     world.configure(|it| it.claim_wait = 3 * SECOND);
     let (_, token) = world.session("events");
     world.is_slow = true;
@@ -89,7 +89,7 @@ fn a_claim_waits_as_long_as_is_set() {
 
 #[test]
 fn an_address_has_as_many_recoveries_as_are_set() {
-    let mut world = World::new();
+    let mut world = Harness::new();
     world.configure(|it| it.recoveries = 5);
     let guess = json!("1f0c7c5e-90bb-4d0e-9d37-0e6f1c2a4b55");
     for error in [UNKNOWN; 5].into_iter().chain(["Rate limit exceeded"]) {
@@ -100,7 +100,7 @@ fn an_address_has_as_many_recoveries_as_are_set() {
 
 #[test]
 fn who_answers_no_ping_is_closed_as_soon_as_is_set() {
-    let mut world = World::new();
+    let mut world = Harness::new();
     let [deaf, good] = [(); 2].map(|()| world.session("events").0);
     world.pass(14 * SECOND);
     world.configure(|it| (it.ping_interval, it.dead_after) = (SECOND, 3 * SECOND));
@@ -119,7 +119,7 @@ fn a_client_is_behind_and_given_up_with_as_much_as_is_set() {
         (1, 1 << 20, true, None),
         (1 << 20, 1_000, false, Some(4408)),
     ] {
-        let mut world = World::new();
+        let mut world = Harness::new();
         let (id, _) = world.session("routes");
         let look = |value| {
             Event::Looked(

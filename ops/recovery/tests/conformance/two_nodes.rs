@@ -5,11 +5,11 @@ use std::time::Duration;
 use recovery::{Event, Peer};
 use serde_json::{Value, json};
 
-use crate::world::{A, B, UNKNOWN, World};
+use crate::harness::{A, B, Harness, UNKNOWN};
 
 #[test]
 fn nothing_is_written_before_the_other_node_has_it_or_is_late() {
-    let mut world = World::pair();
+    let mut world = Harness::pair();
     let (id, _) = world.session("events");
     world.is_slow = true;
     world.happen(1);
@@ -24,7 +24,7 @@ fn nothing_is_written_before_the_other_node_has_it_or_is_late() {
 
 #[test]
 fn c43_a_damaged_message_ends_the_replay_with_1011() {
-    let mut world = World::pair();
+    let mut world = Harness::pair();
     let (_, token) = world.session("events");
     world.tamper = |letter| letter.replace(r#"{\"seq_id\":10,"#, "{");
     world.happen(13);
@@ -44,7 +44,7 @@ fn c43_a_damaged_message_ends_the_replay_with_1011() {
 
 #[test]
 fn c55_a_recovery_waits_for_the_verdict_and_the_window_counts_from_that() {
-    let mut world = World::pair();
+    let mut world = Harness::pair();
     let ((_, early), (_, late)) = (world.session("events"), world.session("events"));
     world.is_slow = true;
     world.kill(A);
@@ -60,7 +60,7 @@ fn c55_a_recovery_waits_for_the_verdict_and_the_window_counts_from_that() {
 
 #[test]
 fn a_client_that_has_seen_more_than_the_copy_is_told_so_whatever_has_happened_since() {
-    let mut world = World::pair();
+    let mut world = Harness::pair();
     let (id, token) = world.session("events");
     world.handle(A, Event::Peer(Peer::Silent));
     world.happen(2);
@@ -77,7 +77,7 @@ fn a_client_that_has_seen_more_than_the_copy_is_told_so_whatever_has_happened_si
 #[test]
 fn a_node_that_is_back_before_it_was_missed_gets_its_sessions_from_the_other() {
     for node in [A, B] {
-        let mut world = World::pair();
+        let mut world = Harness::pair();
         let (_, token) = world.session("events");
         world.kill(A);
         world.is_slow = true;
@@ -95,7 +95,7 @@ fn a_node_that_is_back_before_it_was_missed_gets_its_sessions_from_the_other() {
 #[test]
 fn a_session_that_was_given_and_did_not_arrive_goes_on_at_either_node() {
     for node in [A, B] {
-        let mut world = World::pair();
+        let mut world = Harness::pair();
         let (_, token) = world.session("events");
         world.is_slow = true;
         let (id, _) = world.recover(B, &token, 3);
@@ -110,7 +110,7 @@ fn a_session_that_was_given_and_did_not_arrive_goes_on_at_either_node() {
 
 #[test]
 fn c57_a_client_is_told_to_come_back_while_a_quorum_may_form_and_not_for_ever() {
-    let mut world = World::pair();
+    let mut world = Harness::pair();
     let (_, token) = world.session("events");
     world.handle(B, Event::Peer(Peer::Silent));
     let codes = [0, 1, 2].map(|_| {
@@ -130,7 +130,7 @@ fn c57_a_client_is_told_to_come_back_while_a_quorum_may_form_and_not_for_ever() 
 
 #[test]
 fn c44_what_has_ended_has_ended_on_both() {
-    let mut world = World::pair();
+    let mut world = Harness::pair();
     let (id, token) = world.session("events");
     world.say(id, &json!({ "type": "logout" }));
     world.handle(B, Event::Peer(Peer::Dead));
@@ -139,7 +139,7 @@ fn c44_what_has_ended_has_ended_on_both() {
 
 #[test]
 fn c65_what_a_later_release_has_written_is_kept_and_no_secret_crosses_the_link() {
-    let mut world = World::pair();
+    let mut world = Harness::pair();
     world.tamper = |letter| {
         assert!(!letter.contains("recovery_token"), "{letter}");
         letter
@@ -163,14 +163,14 @@ fn c65_what_a_later_release_has_written_is_kept_and_no_secret_crosses_the_link()
 
 #[test]
 fn c59_who_can_recover_follows_the_role_within_two_seconds() {
-    let mut world = World::pair();
+    let mut world = Harness::pair();
     let early: Vec<_> = (0..20).map(|_| world.session("events")).collect();
     let plain = world.open(A, 1);
     world.say(plain, &json!({ "type": "auth", "api_key": "key" }));
     world.pass(Duration::from_millis(10));
     let (at, (late, _)) = (world.now.at, world.session("events"));
     world.handle(A, Event::GivenWay(Some(at)));
-    let is_sent = |world: &World, id| world.last(id)["reason"] == "switchover";
+    let is_sent = |world: &Harness, id| world.last(id)["reason"] == "switchover";
     world.pass(Duration::from_secs(1));
     let sent = early.iter().filter(|(id, _)| is_sent(&world, *id)).count();
     assert!((1..20).contains(&sent), "{sent}");
@@ -195,7 +195,7 @@ fn nobody_is_sent_to_a_silent_node_after_the_role_is_back_or_for_an_old_order() 
         (0, Event::GivenWay(None)),
         (5, Event::Tick),
     ] {
-        let mut world = World::pair();
+        let mut world = Harness::pair();
         let (id, _) = world.session("events");
         world.pass(Duration::from_millis(10));
         let at = world.now.at;
@@ -209,7 +209,7 @@ fn nobody_is_sent_to_a_silent_node_after_the_role_is_back_or_for_an_old_order() 
 
 #[test]
 fn a_crowd_behind_one_address_is_sent_no_faster_than_it_may_recover() {
-    let mut world = World::pair();
+    let mut world = Harness::pair();
     let mut waiting = Vec::new();
     for _ in 0..5 {
         let id = world.open(A, 7);
@@ -237,7 +237,7 @@ fn a_crowd_behind_one_address_is_sent_no_faster_than_it_may_recover() {
 #[test]
 fn a_session_that_moves_is_told_of_a_gap_if_the_log_has_outrun_it_and_only_then() {
     for (owner_sees_them, gaps) in [(true, 0), (false, 1)] {
-        let mut world = World::pair();
+        let mut world = Harness::pair();
         world.happen(1);
         let (_, token) = world.session("events");
         if !owner_sees_them {

@@ -11,59 +11,59 @@ use tonic::Code;
 use types::access::Caller;
 
 use super::json;
-use super::routes::{self, BASE, Manner, Route};
+use super::routes::{self, BASE, Route, RouteKind};
 use crate::rpc::operator::LARGEST_REQUEST;
 use crate::web::port::Served;
 use crate::web::problem::Problem;
-use crate::web::state::{Front, text};
+use crate::web::state::{HttpState, text};
 
 /// Rows of a page, unless `limit` says otherwise; the most that it may say; the most that may be skipped.
 pub(in crate::web) const PAGE: u64 = 100;
-pub(in crate::web) const LONGEST_PAGE: u64 = 1_000;
-pub(in crate::web) const FARTHEST: u64 = 10_000;
+pub(in crate::web) const MAX_PAGE_ROWS: u64 = 1_000;
+pub(in crate::web) const MAX_OFFSET: u64 = 10_000;
 /// For the body of a request to come.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Before a far page. All rows up to it are read, on the thread of all clients: the others get that back between two such.
-const REST: Duration = Duration::from_millis(10);
+const PAUSE: Duration = Duration::from_millis(10);
 
 pub(in crate::web) async fn answer(
-    front: Arc<Front>,
+    state: Arc<HttpState>,
     route: &'static Route,
     request: Request,
 ) -> Response {
     let (begun, traceparent) = (
-        front.context.clock.now(),
+        state.context.clock.now(),
         text(request.headers(), "traceparent").map(str::to_owned),
     );
-    let _counted = front.context.calls.subscribe();
-    let response = match front.caller(&request) {
-        Ok(caller) => follow_once(&front, route, caller, request)
+    let _counted = state.context.calls.subscribe();
+    let response = match state.caller(&request) {
+        Ok(caller) => execute_once(&state, route, caller, request)
             .await
             .into_response(),
         // Strangers leave no trace: they would fill the collector.
         Err(problem) => return problem.into_response(),
     };
-    front.context.port.served(Served {
+    state.context.port.served(Served {
         method: route.method.as_str(),
         route: &[BASE, route.path].concat(),
         status: response.status().as_u16(),
-        took: front.context.clock.now() - begun,
+        took: state.context.clock.now() - begun,
         traceparent: traceparent.as_deref(),
     });
     response
 }
 
-async fn follow_once(
-    front: &Arc<Front>,
+async fn execute_once(
+    state: &Arc<HttpState>,
     route: &'static Route,
     caller: Caller,
     request: Request,
 ) -> Result<Response, Problem> {
-    let Some(key) = text(request.headers(), "idempotency-key").filter(|_| route.is_followed_once())
+    let Some(key) = text(request.headers(), "idempotency-key").filter(|_| route.is_executed_once())
     else {
-        return follow(front, route, caller, request).await;
+        return follow(state, route, caller, request).await;
     };
-    let holder = front.holder(&request)?;
+    let holder = state.holder(&request)?;
     // The user's other logins can neither have it followed again nor read its reply.
     let key = (holder.caller.name, key.to_owned());
     let (head, body) = request.into_parts();
@@ -76,11 +76,11 @@ async fn follow_once(
         &body,
     ]
     .concat();
-    if let Some(reply) = front.orders.begin(&key, &all, front.context.clock.now()) {
+    if let Some(reply) = state.orders.begin(&key, &all, state.context.clock.now()) {
         return Ok(reply);
     }
-    let (own, request) = (Arc::clone(front), Request::from_parts(head, body.into()));
-    let followed = front.orders.see_through(async move {
+    let (own, request) = (Arc::clone(state), Request::from_parts(head, body.into()));
+    let followed = state.orders.run_to_completion(async move {
         let reply = follow(&own, route, caller, request).await.into_response();
         own.orders.end(&key, reply).await
     });
@@ -90,80 +90,80 @@ async fn follow_once(
 }
 
 async fn follow(
-    front: &Front,
+    state: &HttpState,
     route: &Route,
     caller: Caller,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     let query = head.uri.query().unwrap_or_default();
-    let Asked {
+    let QueryParams {
         mut fields,
         mut node,
         offset,
-    } = Asked::read(route, query).map_err(|why| Problem::invalid(&why))?;
+    } = QueryParams::read(route, query).map_err(|why| Problem::invalid(&why))?;
     if route.method != Method::GET {
         fields = object(body, LARGEST_REQUEST).await?;
     }
     let mut limit = PAGE;
     match route.manner {
-        Manner::Pages(_) | Manner::PagesBack(_) => {
-            limit = turn_page(front, offset, &mut fields).await?;
+        RouteKind::Pages(_) | RouteKind::PagesBack(_) => {
+            limit = turn_page(state, offset, &mut fields).await?;
         }
-        Manner::Conditional => name_base(&head.headers, &mut fields)?,
-        Manner::ToActive if node.is_none() => {
-            node = active(front, &caller, fields.get("group")).await;
+        RouteKind::Conditional => name_base(&head.headers, &mut fields)?,
+        RouteKind::ToActive if node.is_none() => {
+            node = active(state, &caller, fields.get("group")).await;
         }
-        Manner::Plain | Manner::Tagged | Manner::ToActive => {}
+        RouteKind::Plain | RouteKind::Tagged | RouteKind::ToActive => {}
     }
-    let mut reply = call(front, route, (caller, node), &fields).await?;
+    let mut reply = call(state, route, (caller, node), &fields).await?;
     let tag = reply
         .get("revision")
         .map(|revision| format!("\"{revision}\""))
         .unwrap_or_default();
     let more: Option<(HeaderName, String)> = match route.manner {
-        Manner::Plain | Manner::ToActive => None,
-        Manner::Pages(list) | Manner::PagesBack(list) => {
+        RouteKind::Plain | RouteKind::ToActive => None,
+        RouteKind::Pages(list) | RouteKind::PagesBack(list) => {
             let has_more = cut(
                 &mut reply,
                 list,
-                route.manner == Manner::PagesBack(list),
+                route.manner == RouteKind::PagesBack(list),
                 (offset, limit),
             );
-            (has_more && offset + limit <= FARTHEST)
+            (has_more && offset + limit <= MAX_OFFSET)
                 .then(|| (header::LINK, next_page(route, query, offset + limit)))
         }
-        Manner::Tagged if is_held(&head.headers, &tag) => {
+        RouteKind::Tagged if is_held(&head.headers, &tag) => {
             return Ok((StatusCode::NOT_MODIFIED, [(header::ETAG, tag)]).into_response());
         }
-        Manner::Conditional
+        RouteKind::Conditional
             if reply
                 .get("outcome")
                 .is_some_and(|outcome| outcome == "stale") =>
         {
             return Err(stale(&tag, reply));
         }
-        Manner::Tagged | Manner::Conditional => Some((header::ETAG, tag)),
+        RouteKind::Tagged | RouteKind::Conditional => Some((header::ETAG, tag)),
     };
     Ok((AppendHeaders(more), reply_with(&reply)).into_response())
 }
 
 /// Gives the rows of a page, and makes `fields` ask for all up to its end.
 async fn turn_page(
-    front: &Front,
+    state: &HttpState,
     offset: u64,
     fields: &mut Map<String, Value>,
 ) -> Result<u64, Problem> {
     let asked = fields
         .get("limit")
         .map_or(Some(PAGE), Value::as_u64)
-        .filter(|it| (1..=LONGEST_PAGE).contains(it));
+        .filter(|it| (1..=MAX_PAGE_ROWS).contains(it));
     let limit = asked.ok_or_else(|| {
-        Problem::invalid(&format!("limit must be a number from 1 to {LONGEST_PAGE}"))
+        Problem::invalid(&format!("limit must be a number from 1 to {MAX_PAGE_ROWS}"))
     })?;
-    if offset + limit > LONGEST_PAGE {
-        let _next = front.far_pages.lock().await;
-        tokio::time::sleep(REST).await;
+    if offset + limit > MAX_PAGE_ROWS {
+        let _next = state.far_pages.lock().await;
+        tokio::time::sleep(PAUSE).await;
     }
     // One more tells whether there is another page.
     fields.insert("limit".to_owned(), (offset + limit + 1).into());
@@ -171,9 +171,9 @@ async fn turn_page(
 }
 
 /// The other node, if that has the role of `group` and this one has not. Whatever else is the case, this one says it.
-async fn active(front: &Front, caller: &Caller, group: Option<&Value>) -> Option<String> {
+async fn active(state: &HttpState, caller: &Caller, group: Option<&Value>) -> Option<String> {
     let ha = routes::call(
-        &front.context.place,
+        &state.context.place,
         (caller.clone(), None),
         "ShowHa",
         &Map::new(),
@@ -193,14 +193,16 @@ async fn active(front: &Front, caller: &Caller, group: Option<&Value>) -> Option
 
 /// A commit's base that the node has never had, or keeps no longer, matches as little as a stale one (RFC 9110 §13.1.1).
 async fn call(
-    front: &Front,
+    state: &HttpState,
     route: &Route,
     who: (Caller, Option<String>),
     fields: &Map<String, Value>,
 ) -> Result<Value, Problem> {
-    let place = &front.context.place;
+    let place = &state.context.place;
     let refusal = match routes::call(place, who.clone(), route.call, fields).await {
-        Err(it) if (route.manner, it.code()) == (Manner::Conditional, Code::FailedPrecondition) => {
+        Err(it)
+            if (route.manner, it.code()) == (RouteKind::Conditional, Code::FailedPrecondition) =>
+        {
             it
         }
         reply => return Ok(reply?),
@@ -232,13 +234,13 @@ fn stale(tag: &str, reply: Value) -> Problem {
 }
 
 /// The parsed query string of a URL.
-struct Asked {
+struct QueryParams {
     fields: Map<String, Value>,
     node: Option<String>,
     offset: u64,
 }
 
-impl Asked {
+impl QueryParams {
     fn read(route: &Route, query: &str) -> Result<Self, String> {
         let shape = routes::described(route.call)
             .map_err(|error| error.message().to_owned())?
@@ -251,10 +253,12 @@ impl Asked {
         for (name, value) in form_urlencoded::parse(query.as_bytes()) {
             match &*name {
                 "node" => asked.node = Some(value.into_owned()),
-                "offset" if matches!(route.manner, Manner::Pages(_) | Manner::PagesBack(_)) => {
-                    let offset = value.parse().ok().filter(|offset| *offset <= FARTHEST);
+                "offset"
+                    if matches!(route.manner, RouteKind::Pages(_) | RouteKind::PagesBack(_)) =>
+                {
+                    let offset = value.parse().ok().filter(|offset| *offset <= MAX_OFFSET);
                     asked.offset = offset.ok_or_else(|| {
-                        format!("offset must be a number up to {FARTHEST}: use a narrower filter")
+                        format!("offset must be a number up to {MAX_OFFSET}: use a narrower filter")
                     })?;
                 }
                 _ if route.method == Method::GET => {
@@ -358,7 +362,7 @@ pub(in crate::web) async fn object(
 }
 
 async fn bytes(body: axum::body::Body, most: usize) -> Result<axum::body::Bytes, Problem> {
-    let bytes = tokio::time::timeout(PATIENCE, axum::body::to_bytes(body, most)).await;
+    let bytes = tokio::time::timeout(TIMEOUT, axum::body::to_bytes(body, most)).await;
     let bytes = bytes.map_err(|_| {
         Problem::new(
             StatusCode::REQUEST_TIMEOUT,

@@ -6,9 +6,9 @@ use axum::http::Method;
 use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor};
 use serde_json::{Map, Value, json};
 
-use super::handler::{FARTHEST, LONGEST_PAGE, PAGE};
-use super::routes::{self, BASE, Manner, ROUTES, Route};
-use crate::auth::authorize::Need;
+use super::handler::{MAX_OFFSET, MAX_PAGE_ROWS, PAGE};
+use super::routes::{self, BASE, ROUTES, Route, RouteKind};
+use crate::auth::authorize::Requirement;
 use crate::web::idempotency::LONGEST_KEY;
 
 /// What `/api/v1/openapi.json` has.
@@ -56,20 +56,20 @@ fn operation(route: &Route, schemas: &mut Map<String, Value>) -> Option<Value> {
     let mut operation = json!({
         "operationId": format!("{}{}", route.call, if route.method == Method::PATCH { "Edits" } else { "" }),
         "tags": [route.path.split('/').nth(1)],
-        "description": format!("{} Requires {}.", comment(&call.parent_file(), call.path()), Need::of(route.call).as_str()),
+        "description": format!("{} Requires {}.", comment(&call.parent_file(), call.path()), Requirement::of(route.call).as_str()),
     });
     let mut responses = responses(&reference(&call.output(), schemas));
     match route.manner {
-        Manner::Plain | Manner::ToActive => {}
-        Manner::Pages(_) | Manner::PagesBack(_) => {
-            let limit = json!({ "type": "integer", "minimum": 1, "maximum": LONGEST_PAGE, "default": PAGE, "description": "Rows per page. The Link header points to the next page." });
-            let offset = json!({ "type": "integer", "minimum": 0, "maximum": FARTHEST, "description": "Rows to skip. Events are counted from the newest." });
+        RouteKind::Plain | RouteKind::ToActive => {}
+        RouteKind::Pages(_) | RouteKind::PagesBack(_) => {
+            let limit = json!({ "type": "integer", "minimum": 1, "maximum": MAX_PAGE_ROWS, "default": PAGE, "description": "Rows per page. The Link header points to the next page." });
+            let offset = json!({ "type": "integer", "minimum": 0, "maximum": MAX_OFFSET, "description": "Rows to skip. Events are counted from the newest." });
             parameters.extend([
                 parameter("limit", "query", &limit),
                 parameter("offset", "query", &offset),
             ]);
         }
-        Manner::Tagged => {
+        RouteKind::Tagged => {
             parameters.push(parameter(
                 "If-None-Match",
                 "header",
@@ -80,7 +80,7 @@ fn operation(route: &Route, schemas: &mut Map<String, Value>) -> Option<Value> {
                 json!({ "description": "The revision has not changed." }),
             );
         }
-        Manner::Conditional => {
+        RouteKind::Conditional => {
             let tag = json!({ "type": "string", "pattern": "^\"[0-9]+\"$", "description": "The ETag of the base revision; alternatively send `base`. Returns 412 if it is stale and 428 if both are missing." });
             parameters.push(parameter("If-Match", "header", &tag));
         }
@@ -95,7 +95,7 @@ fn operation(route: &Route, schemas: &mut Map<String, Value>) -> Option<Value> {
                 .map(|it| parameter(it.name(), "query", &value(&it, schemas))),
         );
     } else {
-        parameters.extend(route.is_followed_once().then(idempotency_key));
+        parameters.extend(route.is_executed_once().then(idempotency_key));
         let schema = reference(&call.input(), schemas);
         fields.insert(
             "requestBody".to_owned(),

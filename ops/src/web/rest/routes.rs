@@ -12,7 +12,7 @@ use tonic::body::Body;
 use types::access::Caller;
 
 use super::json;
-use crate::auth::authorize::Need;
+use crate::auth::authorize::Requirement;
 use crate::backend::slot::Place;
 use crate::rpc::relay::{LARGEST_REPLY, whole};
 use crate::rpc::{dispatch, error};
@@ -26,19 +26,19 @@ pub(in crate::web) struct Route {
     pub(in crate::web) method: Method,
     pub(in crate::web) path: &'static str,
     pub(in crate::web) call: &'static str,
-    pub(in crate::web) manner: Manner,
+    pub(in crate::web) manner: RouteKind,
 }
 
 impl Route {
     /// Whether an `Idempotency-Key` counts. What anybody may do is harmless twice, and is not to take the room of orders.
-    pub(in crate::web) fn is_followed_once(&self) -> bool {
-        self.method != Method::GET && Need::of(self.call) != Need::Nothing
+    pub(in crate::web) fn is_executed_once(&self) -> bool {
+        self.method != Method::GET && Requirement::of(self.call) != Requirement::Nothing
     }
 }
 
 /// The HTTP-specific behaviour of a route.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(in crate::web) enum Manner {
+pub(in crate::web) enum RouteKind {
     Plain,
     /// This list of the reply comes in pages.
     Pages(&'static str),
@@ -52,7 +52,7 @@ pub(in crate::web) enum Manner {
     ToActive,
 }
 
-const fn route(method: Method, path: &'static str, call: &'static str, manner: Manner) -> Route {
+const fn route(method: Method, path: &'static str, call: &'static str, manner: RouteKind) -> Route {
     Route {
         method,
         path,
@@ -62,11 +62,11 @@ const fn route(method: Method, path: &'static str, call: &'static str, manner: M
 }
 
 const fn get(path: &'static str, call: &'static str) -> Route {
-    route(Method::GET, path, call, Manner::Plain)
+    route(Method::GET, path, call, RouteKind::Plain)
 }
 
 const fn post(path: &'static str, call: &'static str) -> Route {
-    route(Method::POST, path, call, Manner::Plain)
+    route(Method::POST, path, call, RouteKind::Plain)
 }
 
 #[rustfmt::skip]
@@ -78,9 +78,9 @@ pub(in crate::web) static ROUTES: &[Route] = &[
     get("/ha/links", "ShowHaLinks"),
     get("/ha/groups", "ShowRedundancyGroups"),
     get("/ha/vrrp", "ShowVrrp"),
-    route(Method::POST, "/ha/drill", "Drill", Manner::ToActive),
+    route(Method::POST, "/ha/drill", "Drill", RouteKind::ToActive),
     post("/ha/maintenance", "Maintain"),
-    route(Method::POST, "/ha/switchover", "Switchover", Manner::ToActive),
+    route(Method::POST, "/ha/switchover", "Switchover", RouteKind::ToActive),
     get("/cluster", "ShowCluster"),
     get("/cluster/members", "ShowMembers"),
     post("/cluster/invite", "Invite"),
@@ -92,25 +92,25 @@ pub(in crate::web) static ROUTES: &[Route] = &[
     post("/cluster/thaw", "ThawCluster"),
     get("/cluster/upgrade", "ShowUpgrade"),
     post("/cluster/upgrade/finalize", "FinalizeUpgrade"),
-    route(Method::GET, "/config", "ShowConfigCommitted", Manner::Tagged),
-    route(Method::PUT, "/config", "CommitConfig", Manner::Conditional),
-    route(Method::PATCH, "/config", "CommitConfig", Manner::Conditional),
+    route(Method::GET, "/config", "ShowConfigCommitted", RouteKind::Tagged),
+    route(Method::PUT, "/config", "CommitConfig", RouteKind::Conditional),
+    route(Method::PATCH, "/config", "CommitConfig", RouteKind::Conditional),
     get("/config/compare", "CompareConfig"),
     get("/config/history", "ShowConfigHistory"),
     get("/config/running", "ShowConfig"),
     post("/config/confirm", "ConfirmConfig"),
     post("/config/drop-candidates", "DropCandidates"),
-    route(Method::GET, "/sessions", "ShowSessions", Manner::Pages("sessions")),
+    route(Method::GET, "/sessions", "ShowSessions", RouteKind::Pages("sessions")),
     get("/interfaces", "ShowInterfaces"),
     get("/neighbors", "ShowNeighbors"),
     get("/peers", "ShowPeers"),
     get("/routing", "ShowRouting"),
-    route(Method::GET, "/routing/fib", "ShowFib", Manner::Pages("routes")),
-    route(Method::GET, "/routing/rib", "ShowRib", Manner::Pages("routes")),
+    route(Method::GET, "/routing/fib", "ShowFib", RouteKind::Pages("routes")),
+    route(Method::GET, "/routing/rib", "ShowRib", RouteKind::Pages("routes")),
     post("/routing/restart", "RestartRouting"),
     get("/alarms", "ShowAlarms"),
     post("/alarms/acknowledge", "AcknowledgeAlarms"),
-    route(Method::GET, "/events", "ShowEvents", Manner::PagesBack("events")),
+    route(Method::GET, "/events", "ShowEvents", RouteKind::PagesBack("events")),
     get("/catalog", "ShowCatalog"),
     get("/stats", "ShowStats"),
     get("/stats/query", "QueryStats"),

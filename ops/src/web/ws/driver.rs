@@ -16,24 +16,24 @@ use tokio::time::MissedTickBehavior;
 use types::Instant;
 use types::access::{Capability, Holder};
 
-use super::snapshots::Looker;
-use crate::web::context::{Context, Frame, Line, Post, Status};
+use super::snapshots::SnapshotSource;
+use crate::web::context::{Context, DriverMessage, Frame, SocketHandle, Status};
 use crate::web::port::Settings;
 
 /// Posts that wait for the driver. Who has one more waits: for a client, that is TCP's back pressure.
-const POSTS: usize = 256;
+const MAILBOX_CAPACITY: usize = 256;
 /// Between two looks at the other node and at what is wanted, and at who may still do what.
-const GLANCE: Duration = Duration::from_millis(50);
-const RIGHTS: u32 = 10;
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const POLLS_PER_ACCESS_CHECK: u32 = 10;
 /// For the other node to hear the farewell, and for clients to be told.
-const FAREWELL: Duration = Duration::from_millis(500);
+const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 
 pub(in crate::web) struct Driver {
     context: Arc<Context>,
     status: watch::Sender<Status>,
     hub: Hub,
     settings: Arc<Settings>,
-    lines: BTreeMap<ConnectionId, Line>,
+    lines: BTreeMap<ConnectionId, SocketHandle>,
     /// Connections and letters that have come.
     count: u64,
     /// Letters and questions for the past, each until what has come of it.
@@ -45,8 +45,8 @@ pub(in crate::web) struct Driver {
     given_way: Option<Instant>,
 }
 
-pub(in crate::web) fn mailbox() -> (Outlet<Post>, Mailbox<Post>) {
-    runtime::mailbox::mailbox(POSTS)
+pub(in crate::web) fn mailbox() -> (Outlet<DriverMessage>, Mailbox<DriverMessage>) {
+    runtime::mailbox::mailbox(MAILBOX_CAPACITY)
 }
 
 pub(in crate::web) fn random() -> Option<[u8; 32]> {
@@ -109,8 +109,8 @@ impl Driver {
     }
 
     /// Until it is told to leave.
-    pub(in crate::web) async fn run(mut self, mut posts: Mailbox<Post>) {
-        let (clock, mut glance) = (self.context.clock, tokio::time::interval(GLANCE));
+    pub(in crate::web) async fn run(mut self, mut posts: Mailbox<DriverMessage>) {
+        let (clock, mut glance) = (self.context.clock, tokio::time::interval(POLL_INTERVAL));
         glance.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             // Cancel safe: nothing is taken until one of them wins. A receipt that is here counts before its deadline does.
@@ -118,22 +118,22 @@ impl Driver {
                 biased;
                 Some(event) = self.errands.next() => self.handle(event),
                 () = clock.wait_until(self.hub.next_deadline()) => self.handle(Event::Tick),
-                _ = glance.tick() => self.look_around(),
+                _ = glance.tick() => self.poll_node(),
                 post = posts.next() => match post {
-                    Some(Post::Event(event)) => self.handle(event),
-                    Some(Post::Opened(address, line, name)) => self.open(address, line, name),
-                    Some(Post::Letter(letter, answer)) => self.read(&letter, answer),
-                    Some(Post::Leave) | None => break,
+                    Some(DriverMessage::Event(event)) => self.handle(event),
+                    Some(DriverMessage::Opened(address, line, name)) => self.open(address, line, name),
+                    Some(DriverMessage::Letter(letter, answer)) => self.read(&letter, answer),
+                    Some(DriverMessage::Leave) | None => break,
                 },
             }
         }
         self.handle(Event::Leave);
         drop(posts);
         let heard = futures::future::join(self.errands.count(), self.context.sockets.closed());
-        let _or_late = tokio::time::timeout(FAREWELL, heard).await;
+        let _or_late = tokio::time::timeout(SHUTDOWN_GRACE, heard).await;
     }
 
-    fn open(&mut self, address: IpAddr, line: Line, name: oneshot::Sender<ConnectionId>) {
+    fn open(&mut self, address: IpAddr, line: SocketHandle, name: oneshot::Sender<ConnectionId>) {
         self.count += 1;
         let id = ConnectionId(self.count);
         if name.send(id).is_ok() {
@@ -150,7 +150,7 @@ impl Driver {
         }
     }
 
-    fn look_around(&mut self) {
+    fn poll_node(&mut self) {
         self.handle(Event::Peer(self.context.port.peer()));
         let given_way = self.context.port.given_way();
         if std::mem::replace(&mut self.given_way, given_way) != given_way {
@@ -160,7 +160,7 @@ impl Driver {
         self.wanted
             .send_if_modified(|before| std::mem::replace(before, wanted) != *before);
         self.glances = self.glances.wrapping_add(1);
-        if !self.glances.is_multiple_of(RIGHTS) {
+        if !self.glances.is_multiple_of(POLLS_PER_ACCESS_CHECK) {
             return;
         }
         for id in self.hub.principals() {
@@ -219,7 +219,7 @@ impl Driver {
             Action::Recall(recall) => {
                 let context = Arc::clone(&self.context);
                 self.errands.push(Box::pin(async move {
-                    Event::Recalled(Looker(&context).past(&recall).await)
+                    Event::Recalled(SnapshotSource(&context).past(&recall).await)
                 }));
                 return None;
             }

@@ -8,11 +8,11 @@ use futures::stream::BoxStream;
 use recovery::{Channel, Cursor, Entry, Event, Row, Wanted};
 use tokio::sync::watch;
 
-use super::snapshots::Looker;
-use crate::web::context::{Context, Post};
+use super::snapshots::SnapshotSource;
+use crate::web::context::{Context, DriverMessage};
 
 /// Between two looks; at metrics, each fifth.
-const LOOK_MS: u64 = 1_000;
+const POLL_MS: u64 = 1_000;
 /// Between two rankings of the sessions; or so many times what the last one took. For each the processors walk their tables.
 const RANKING: (Duration, u32) = (Duration::from_secs(5), 50);
 
@@ -61,11 +61,11 @@ impl<'a> Feeder<'a> {
 
     async fn follow_states(&self, mut wanted: watch::Receiver<Wanted>) {
         let clock = self.context.clock;
-        let mut last = clock.unix_millis() / LOOK_MS;
+        let mut last = clock.unix_millis() / POLL_MS;
         loop {
-            let rest = Duration::from_millis(LOOK_MS - clock.unix_millis() % LOOK_MS);
+            let rest = Duration::from_millis(POLL_MS - clock.unix_millis() % POLL_MS);
             let _or_time = tokio::time::timeout(rest, wanted.changed()).await;
-            let second = clock.unix_millis() / LOOK_MS;
+            let second = clock.unix_millis() / POLL_MS;
             let is_due = |(channel, is_known): &(Channel, bool)| {
                 let every = if *channel == Channel::Metrics { 5 } else { 1 };
                 !is_known || second / every != last / every
@@ -81,7 +81,8 @@ impl<'a> Feeder<'a> {
         let clock = self.context.clock;
         while wanted.wait_for(|it| it.has_top).await.is_ok() {
             let begun = clock.now();
-            self.top.send_replace(Looker(self.context).top().await);
+            self.top
+                .send_replace(SnapshotSource(self.context).top().await);
             tokio::time::sleep(
                 RANKING
                     .0
@@ -106,7 +107,7 @@ impl<'a> Feeder<'a> {
     /// What is in the log has happened before: so a look that begins now sees all of it.
     async fn look(&self, channel: Channel) {
         let as_of = self.logged.borrow().clone();
-        if let Some(mut rows) = Looker(self.context).rows(channel).await {
+        if let Some(mut rows) = SnapshotSource(self.context).rows(channel).await {
             if channel == Channel::Sessions {
                 rows.extend_from_slice(&self.top.borrow());
             }
@@ -115,6 +116,6 @@ impl<'a> Feeder<'a> {
     }
 
     async fn post(&self, event: Event) {
-        let _or_gone = self.context.driver.send(Post::Event(event)).await;
+        let _or_gone = self.context.driver.send(DriverMessage::Event(event)).await;
     }
 }

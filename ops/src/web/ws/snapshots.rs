@@ -17,7 +17,7 @@ use crate::web::context::Context;
 use crate::web::rest::routes;
 
 /// For an answer, and how often that much for a node that is still heard: one that is only late must not lose its rows.
-const PATIENCE: (Duration, u32) = (Duration::from_millis(250), 20);
+const TIMEOUT: (Duration, u32) = (Duration::from_millis(250), 20);
 
 /// Every change is told, or the last one is enough.
 const fn each(name: &'static str) -> Names {
@@ -38,9 +38,9 @@ const fn latest(name: &'static str) -> Names {
 
 /// Reads channel state. A node that does not answer has no rows; a channel of the local node alone then keeps
 /// its previous state.
-pub(super) struct Looker<'a>(pub(super) &'a Context);
+pub(super) struct SnapshotSource<'a>(pub(super) &'a Context);
 
-impl Looker<'_> {
+impl SnapshotSource<'_> {
     pub(super) async fn rows(&self, channel: Channel) -> Option<Vec<Row>> {
         match channel {
             Channel::Alarms => self.alarms().await,
@@ -69,8 +69,8 @@ impl Looker<'_> {
             fields.as_object().unwrap_or(&empty),
         );
         let mut asked = std::pin::pin!(asked);
-        for _ in 0..PATIENCE.1 {
-            if let Ok(answer) = tokio::time::timeout(PATIENCE.0, &mut asked).await {
+        for _ in 0..TIMEOUT.1 {
+            if let Ok(answer) = tokio::time::timeout(TIMEOUT.0, &mut asked).await {
                 return answer.ok();
             }
             if is_elsewhere && self.0.port.peer() != Peer::Heard {

@@ -17,9 +17,9 @@ use tokio::sync::oneshot;
 use tokio_tungstenite::tungstenite::Error;
 
 use super::driver::principal;
-use crate::web::context::{Context, Frame, Line, Post};
+use crate::web::context::{Context, DriverMessage, Frame, SocketHandle};
 use crate::web::problem::Problem;
-use crate::web::state::{Front, address};
+use crate::web::state::{HttpState, address};
 
 /// Frames that wait for the socket. The hub has 64 numbered ones under way at most; a client that lets pongs and errors pile up
 /// beyond the rest is cut off.
@@ -31,7 +31,7 @@ const LAST_FRAMES: Duration = Duration::from_secs(20);
 const ANSWER: Duration = Duration::from_secs(1);
 
 pub(in crate::web) async fn upgrade(
-    State(front): State<Arc<Front>>,
+    State(state): State<Arc<HttpState>>,
     request: Request,
 ) -> Result<Response, Problem> {
     let address = address(&request);
@@ -54,19 +54,19 @@ pub(in crate::web) async fn upgrade(
         .write_buffer_size(16 << 10)
         .max_write_buffer_size(1 << 20);
     Ok(upgrade
-        .on_upgrade(async move |socket| run(&front, socket, address).await.unwrap_or_default()))
+        .on_upgrade(async move |socket| run(&state, socket, address).await.unwrap_or_default()))
 }
 
-async fn run(front: &Front, socket: WebSocket, address: IpAddr) -> Option<()> {
-    let context = &*front.context;
+async fn run(state: &HttpState, socket: WebSocket, address: IpAddr) -> Option<()> {
+    let context = &*state.context;
     let _counted = context.sockets.subscribe();
     let ((frames, queued), (open, closed), (name, named)) =
         (mailbox(FRAMES), oneshot::channel(), oneshot::channel());
     context
         .driver
-        .send(Post::Opened(
+        .send(DriverMessage::Opened(
             address,
-            Line {
+            SocketHandle {
                 frames,
                 _open: open,
             },
@@ -81,13 +81,13 @@ async fn run(front: &Front, socket: WebSocket, address: IpAddr) -> Option<()> {
     };
     // Cancel safe: the connection ends with any of them.
     let (code, close) = tokio::select! {
-        end = read(front, id, &mut stream) => end,
+        end = read(state, id, &mut stream) => end,
         close = write(context, id, queued, &mut sink) => (None, close),
         () = given_up => (None, None),
     };
     let _or_gone = context
         .driver
-        .send(Post::Event(Event::Closed(id, code)))
+        .send(DriverMessage::Event(Event::Closed(id, code)))
         .await;
     if let Some(Close { code, reason }) = close {
         let frame = Message::Close(Some(CloseFrame {
@@ -109,7 +109,7 @@ async fn run(front: &Front, socket: WebSocket, address: IpAddr) -> Option<()> {
 
 /// Ends with the code that counts for the session, and with what the client is still to be told.
 async fn read(
-    front: &Front,
+    state: &HttpState,
     id: ConnectionId,
     stream: &mut SplitStream<WebSocket>,
 ) -> (Option<u16>, Option<Close>) {
@@ -117,17 +117,17 @@ async fn read(
     let mut pace = Bucket::default();
     loop {
         // Control frames too cost the hub its time: who sends more than any client needs is read more slowly.
-        while let Err(wait) = pace.take(FRAMES_PER_SECOND, front.context.clock.now()) {
+        while let Err(wait) = pace.take(FRAMES_PER_SECOND, state.context.clock.now()) {
             tokio::time::sleep(wait).await;
         }
         let event = match stream.next().await {
             Some(Ok(Message::Text(text))) => {
                 let request = recovery::Request::read(&text);
-                let holder = request.credential().and_then(|shown| front.redeem(shown));
+                let holder = request.credential().and_then(|shown| state.redeem(shown));
                 Event::Said(
                     id,
                     request,
-                    holder.map(|holder| principal(holder, front.context.clock)),
+                    holder.map(|holder| principal(holder, state.context.clock)),
                 )
             }
             Some(Ok(Message::Pong(number))) => {
@@ -140,7 +140,13 @@ async fn read(
             Some(Err(error)) => return blame(&error).map_or((None, None), fault),
             None => return (None, None),
         };
-        if front.context.driver.send(Post::Event(event)).await.is_err() {
+        if state
+            .context
+            .driver
+            .send(DriverMessage::Event(event))
+            .await
+            .is_err()
+        {
             // What the driver has said last is still to be written.
             return std::future::pending().await;
         }
@@ -186,7 +192,7 @@ async fn write(
         if let Some(seq) = flushed {
             let _or_gone = context
                 .driver
-                .send(Post::Event(Event::Flushed(id, seq)))
+                .send(DriverMessage::Event(Event::Flushed(id, seq)))
                 .await;
         }
     }

@@ -3,13 +3,13 @@
 use recovery::{Names, Row, TOP};
 use serde_json::{Value, json};
 
-use super::{Looker, each, latest, list, pick, with, word};
+use super::{SnapshotSource, each, latest, list, pick, with, word};
 
 /// With more routes or sessions than this, their channel has only the number.
 const ROUTES: u64 = 2_000;
 const SESSIONS: u64 = 500;
 
-impl Looker<'_> {
+impl SnapshotSource<'_> {
     pub(super) async fn interfaces(&self) -> Vec<Row> {
         let state = (
             each("interface.updated"),

@@ -1,13 +1,13 @@
 //! Snapshots and backfill of the `metrics` channel, for both nodes.
 
 use futures::StreamExt as _;
-use recovery::{Names, Past, Recall, Row};
+use recovery::{Backfill, BackfillQuery, Names, Row};
 use serde_json::{Value, json};
 use types::stat::{Family, Metric};
 
-use super::{Looker, list, word};
+use super::{SnapshotSource, list, word};
 
-impl Looker<'_> {
+impl SnapshotSource<'_> {
     pub(super) async fn metrics(&self) -> Vec<Row> {
         let of_family = async |family: Family| {
             let (asked, mut rows) = (json!({ "words": [family.table().path] }), Vec::new());
@@ -23,8 +23,8 @@ impl Looker<'_> {
     }
 
     /// A point has the last value of its time, so that it is what a tick would have said.
-    pub(in crate::web) async fn past(&self, recall: &Recall) -> Option<Past> {
-        let mut past = Past::new();
+    pub(in crate::web) async fn past(&self, recall: &BackfillQuery) -> Option<Backfill> {
+        let mut past = Backfill::new();
         for id in &recall.ids {
             let labels = recall.labels.iter().flat_map(|(name, value)| [name, value]);
             let mut asked = json!({

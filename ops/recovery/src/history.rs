@@ -14,11 +14,11 @@ const POINTS: u64 = 20_000;
 const LONGEST: Duration = Duration::from_hours(1);
 
 /// Metric history by row key: Unix milliseconds and value, oldest first.
-pub type Past = BTreeMap<String, Vec<(u64, f64)>>;
+pub type Backfill = BTreeMap<String, Vec<(u64, f64)>>;
 
 /// A query for a [`Backfill`].
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Recall {
+pub struct BackfillQuery {
     /// Metrics that have series for the subscription, each once.
     pub ids: Vec<String>,
     /// Only series with these labels and values.
@@ -49,7 +49,7 @@ impl Topic {
     }
 
     /// For its series in `table`.
-    pub(crate) fn recall(&self, table: &Table) -> Recall {
+    pub(crate) fn recall(&self, table: &Table) -> BackfillQuery {
         let text = |it: &Value| it.as_str().map(str::to_owned);
         let series = table.rows.values().filter(|row| self.admits(&row.data));
         let mut ids: Vec<_> = series.filter_map(|row| text(row.data.get("id")?)).collect();
@@ -59,7 +59,7 @@ impl Topic {
         let labels = filters.into_iter().flatten();
         let since = self.backfill().unwrap_or_default();
         let wanted = since.as_secs().div_ceil(self.interval_s());
-        Recall {
+        BackfillQuery {
             ids,
             labels: labels
                 .filter_map(|(name, it)| Some((name.clone(), text(it)?)))

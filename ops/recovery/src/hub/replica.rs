@@ -9,12 +9,12 @@ use types::Instant;
 
 use crate::Peer;
 use crate::cache::Cache;
-use crate::letter::Parcel;
-use crate::press::Digest;
+use crate::encoder::Digest;
+use crate::peer_message::SessionUpdate;
 use crate::session::{Record, SessionId};
 
 #[derive(Debug)]
-pub(super) struct Mirror {
+pub(super) struct Replicas {
     pub(super) life: u64,
     pub(super) peer: Peer,
     pub(super) silent_since: Instant,
@@ -28,7 +28,7 @@ pub(super) struct Mirror {
     /// Sessions that have changed since they were shipped.
     pub(super) due: BTreeSet<SessionId>,
     pub(super) ended: Vec<SessionId>,
-    pub(super) under_way: Option<Shipment>,
+    pub(super) under_way: Option<Batch>,
     /// The first session that the last shipment had no room for.
     pub(super) next_due: SessionId,
     pub(super) roster_at: Instant,
@@ -38,7 +38,7 @@ pub(super) struct Mirror {
 }
 
 #[derive(Debug)]
-pub(super) struct Shipment {
+pub(super) struct Batch {
     pub(super) number: u64,
     pub(super) sent_at: Instant,
     /// Each session in it, with its last number.
@@ -59,7 +59,7 @@ pub(super) struct Copy {
 }
 
 impl Copy {
-    pub(super) fn of(parcel: Parcel, life: u64) -> Self {
+    pub(super) fn of(parcel: SessionUpdate, life: u64) -> Self {
         let mut cache = Cache::behind(parcel.floor);
         parcel
             .messages
@@ -75,9 +75,14 @@ impl Copy {
     }
 }
 
-pub(super) fn parcel(record: &Record, cache: &Cache, copied: Option<u64>, owner: &str) -> Parcel {
+pub(super) fn parcel(
+    record: &Record,
+    cache: &Cache,
+    copied: Option<u64>,
+    owner: &str,
+) -> SessionUpdate {
     let after = copied.filter(|copied| *copied >= cache.floor());
-    Parcel {
+    SessionUpdate {
         record: record.clone(),
         owner: owner.to_owned(),
         floor: cache.floor(),
@@ -86,7 +91,7 @@ pub(super) fn parcel(record: &Record, cache: &Cache, copied: Option<u64>, owner:
     }
 }
 
-impl Mirror {
+impl Replicas {
     pub(super) fn new(life: u64) -> Self {
         Self {
             life,
@@ -154,7 +159,7 @@ impl Mirror {
     }
 
     /// Whether the parcel could be kept.
-    pub(super) fn keep(&mut self, parcel: Parcel, life: u64) -> bool {
+    pub(super) fn keep(&mut self, parcel: SessionUpdate, life: u64) -> bool {
         let Some(after) = parcel.after else {
             self.copies
                 .insert(parcel.record.id.clone(), Copy::of(parcel, life));

@@ -10,7 +10,7 @@ use types::Instant;
 
 use crate::catalog::Definition;
 use crate::journal::{Fact, Key, line};
-use crate::picture::Picture;
+use crate::view::Picture;
 use crate::window::{Reading, State, Window};
 
 /// A fault condition that is currently present.

@@ -17,7 +17,7 @@ pub struct Counts {
     /// Requests of clients.
     pub requests: u64,
     /// In the order of [`Channel::ALL`].
-    channels: [OfChannel; Channel::ALL.len()],
+    channels: [ChannelCounts; Channel::ALL.len()],
     /// Connections that were closed with 4408.
     pub slow: u64,
     /// Recoveries of this node's sessions.
@@ -32,7 +32,7 @@ pub struct Counts {
 
 /// Counters of one channel.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct OfChannel {
+pub struct ChannelCounts {
     /// Were numbered.
     pub messages: u64,
     /// Were replaced by newer ones.
@@ -41,7 +41,7 @@ pub struct OfChannel {
 
 impl Counts {
     /// Of each.
-    pub fn channels(&self) -> impl Iterator<Item = (Channel, OfChannel)> {
+    pub fn channels(&self) -> impl Iterator<Item = (Channel, ChannelCounts)> {
         Channel::ALL.into_iter().zip(self.channels)
     }
 
@@ -64,7 +64,7 @@ impl Digest {
 }
 
 #[derive(Debug)]
-pub(crate) struct Press {
+pub(crate) struct Encoder {
     pub(crate) now: Moment,
     pub(crate) room: Room,
     pub(crate) counts: Counts,
@@ -72,7 +72,7 @@ pub(crate) struct Press {
     drawn: u64,
 }
 
-impl Press {
+impl Encoder {
     pub(crate) fn new(seed: &[u8; 32], room: Room, now: Moment) -> Self {
         Self {
             now,

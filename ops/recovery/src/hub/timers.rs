@@ -7,13 +7,13 @@ use serde_json::json;
 use types::Instant;
 
 use super::{Hub, SWEEP};
-use crate::letter::Matter;
 use crate::limits::network_of;
+use crate::peer_message::RequestKind;
 use crate::session::{Presence, Session};
 use crate::{Action, Close, ConnectionId, Peer};
 
 /// For the first message, and for a session.
-const FIRST_WORD: Duration = Duration::from_secs(10);
+const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
 const FIRST_SESSION: Duration = Duration::from_mins(1);
 /// So long before its credential ends a client is told.
 const WARNING: Duration = Duration::from_mins(1);
@@ -42,7 +42,7 @@ impl Hub {
         }
         self.swept_at = now;
         for id in self.connections.keys().copied().collect::<Vec<_>>() {
-            if let Err(close) = self.look_after(id) {
+            if let Err(close) = self.check_deadlines(id) {
                 self.close(id, close);
             }
         }
@@ -67,7 +67,7 @@ impl Hub {
             .retain(|channel, _| wanted.channels.contains_key(channel));
     }
 
-    fn look_after(&mut self, id: ConnectionId) -> Result<(), Close> {
+    fn check_deadlines(&mut self, id: ConnectionId) -> Result<(), Close> {
         let (Some(connection), now) = (self.connections.get_mut(&id), self.press.now.at) else {
             return Ok(());
         };
@@ -78,7 +78,7 @@ impl Hub {
         let patience = if connection.is_used {
             FIRST_SESSION
         } else {
-            FIRST_WORD
+            FIRST_MESSAGE_TIMEOUT
         };
         if attachment.is_none() && now - connection.opened_at >= patience {
             return Err(Close::AUTH_TIMEOUT);
@@ -162,7 +162,7 @@ impl Hub {
     pub(super) fn leave(&mut self) {
         self.has_left = true;
         if self.mirror.peer == Peer::Heard {
-            self.write(Matter::Farewell);
+            self.write(RequestKind::Farewell);
         }
         for id in self.connections.keys().copied().collect::<Vec<_>>() {
             let spread = self.press.draw() % 250;

@@ -10,25 +10,25 @@ use serde_json::json;
 use types::Instant;
 
 use super::Hub;
-use super::mirror::{Shipment, parcel};
-use crate::letter::{Matter, Parcel, Verdict};
+use super::replica::{Batch, parcel};
+use crate::peer_message::{RequestKind, SessionUpdate, Verdict};
 use crate::session::SessionId;
-use crate::{Action, Letter, Peer, Replication};
+use crate::{Action, Peer, PeerRequest, Replication};
 
 /// Between two rosters, and after a shipment that was lost.
 pub(super) const ROSTER: Duration = Duration::from_secs(1);
 
 /// Bytes after which a shipment takes no more sessions: heartbeats share the link.
-const SHIPMENT: usize = 1 << 20;
+const BATCH_LIMIT: usize = 1 << 20;
 
 impl Hub {
     /// Gives the letter's number.
-    pub(super) fn write(&mut self, matter: Matter) -> u64 {
+    pub(super) fn write(&mut self, matter: RequestKind) -> u64 {
         self.mirror.letters += 1;
         let number = self.mirror.letters;
         self.actions.push(Action::Ask(
             number,
-            Letter {
+            PeerRequest {
                 life: self.mirror.life,
                 number,
                 matter,
@@ -69,12 +69,12 @@ impl Hub {
             std::mem::take(&mut mirror.ended),
             mirror.due.is_empty() && has_roster,
         );
-        let number = self.write(Matter::Shipment {
+        let number = self.write(RequestKind::Shipment {
             parcels,
             ended: ended.clone(),
             roster,
         });
-        self.mirror.under_way = Some(Shipment {
+        self.mirror.under_way = Some(Batch {
             number,
             sent_at: now,
             sessions,
@@ -84,7 +84,7 @@ impl Hub {
     }
 
     /// What is due, as far as there is room; and each session in it with its last number.
-    fn pack(&mut self) -> (Vec<Parcel>, Vec<(SessionId, u64)>) {
+    fn pack(&mut self) -> (Vec<SessionUpdate>, Vec<(SessionId, u64)>) {
         let mirror = &mut self.mirror;
         let (mut parcels, mut sessions, mut bytes) = (Vec::new(), Vec::new(), 0);
         // Those that were left last time come first: nobody starves.
@@ -96,7 +96,7 @@ impl Hub {
             .filter_map(|id| self.sessions.get(id))
             .filter(|it| it.is_recoverable())
         {
-            if bytes >= SHIPMENT {
+            if bytes >= BATCH_LIMIT {
                 if mirror.due.is_empty() {
                     mirror.next_due = session.record.id.clone();
                 }
@@ -164,7 +164,7 @@ impl Hub {
 
     pub(super) fn receipt(
         &mut self,
-        shipment: Shipment,
+        shipment: Batch,
         lacking: &[SessionId],
         taken: &[(SessionId, u64)],
     ) {
@@ -201,7 +201,7 @@ impl Hub {
 
     pub(super) fn receive(
         &mut self,
-        parcels: Vec<Parcel>,
+        parcels: Vec<SessionUpdate>,
         ended: &[SessionId],
         roster: Option<Vec<SessionId>>,
         life: u64,

@@ -11,12 +11,12 @@ const QUERY: usize = 256;
 
 /// The remaining work budget, in steps.
 #[derive(Debug)]
-pub(crate) struct Allowance {
+pub(crate) struct Budget {
     steps: usize,
     is_exceeded: bool,
 }
 
-impl Allowance {
+impl Budget {
     /// For a session without a client: it is in no hurry.
     pub(crate) const NONE: Self = Self::of(0);
     /// For one with a client, whenever something happens to it: enough for what comes live.

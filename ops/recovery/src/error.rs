@@ -9,7 +9,7 @@ use crate::Channel;
 
 /// Why a request fails.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Refusal {
+pub(crate) enum RequestError {
     /// Of the two requests of recovery: what is wrong.
     Payload(String),
     /// Of any other: its type, and what is wrong.
@@ -43,7 +43,7 @@ pub(crate) enum Refusal {
 /// After this a recovery that was in the way is over.
 const IN_USE: Duration = Duration::from_millis(250);
 
-impl Refusal {
+impl RequestError {
     /// Its code, and its text where that is always the same.
     #[rustfmt::skip]
     pub(crate) const fn words(&self) -> (&'static str, &'static str) {
@@ -107,7 +107,7 @@ impl Refusal {
             | Self::Disabled
             | Self::Forgotten => Value::Null,
         };
-        crate::press::join(
+        crate::encoder::join(
             json!({ "success": false, "error": text, "code": code, "retryable": false }),
             more,
         )

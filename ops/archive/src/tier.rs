@@ -15,12 +15,12 @@ const SEGMENTS: u64 = 32;
 
 /// The segments of one tier, oldest first. None is empty.
 #[derive(Debug)]
-pub(crate) struct Shelf {
+pub(crate) struct TierSegments {
     folder: PathBuf,
     pub(crate) segments: Vec<Segment>,
 }
 
-impl Shelf {
+impl TierSegments {
     /// Takes what is in `folder`, and deletes files that hold nothing.
     pub(crate) fn open(folder: PathBuf, tier: Tier) -> Self {
         let files = std::fs::read_dir(&folder)
@@ -71,7 +71,7 @@ impl Shelf {
             .flat_map(move |segment| segment.frames(time.clone()))
     }
 
-    /// Adds a frame that begins at [`Shelf::end`] or later.
+    /// Adds a frame that begins at [`TierSegments::end`] or later.
     pub(crate) fn append(&mut self, frame: &Frame, retention: Retention) -> io::Result<()> {
         if let Some(newest) = self.segments.last_mut() {
             let age = newest
@@ -112,7 +112,7 @@ impl Shelf {
             .iter_mut()
             .rev()
             .skip(1)
-            .any(Segment::turn_some);
+            .any(Segment::convert_some);
     }
 
     fn push(&mut self, mut segment: Segment) {

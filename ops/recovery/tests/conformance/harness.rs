@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use recovery::{
-    Action, Answer, Channel, ConnectionId, Entry, Event, Hub, Letter, Limits, Moment, Names, Peer,
-    Position, Principal, Recall, Request, Role, Row, Site,
+    Action, Answer, BackfillQuery, Channel, ConnectionId, Entry, Event, Hub, Limits, Moment, Names,
+    Peer, PeerRequest, Position, Principal, Request, Role, Row, Site,
 };
 use serde_json::{Value, json};
 use types::Instant;
@@ -28,22 +28,22 @@ pub(crate) struct Socket {
 }
 
 /// An encoded message in transit to a node.
-enum Mail {
+enum InTransit {
     Letter(usize, u64, String),
     Answer(usize, u64, Option<String>),
 }
 
-pub(crate) struct World {
+pub(crate) struct Harness {
     pub(crate) hubs: [Hub; 2],
     pub(crate) now: Moment,
     pub(crate) sockets: BTreeMap<ConnectionId, Socket>,
-    mail: VecDeque<Mail>,
-    /// Mail waits for [`World::carry`].
+    mail: VecDeque<InTransit>,
+    /// Mail waits for [`Harness::carry`].
     pub(crate) is_slow: bool,
     /// What the link does to a letter.
     pub(crate) tamper: fn(String) -> String,
     pub(crate) log: Vec<Entry>,
-    pub(crate) recalls: Vec<Recall>,
+    pub(crate) recalls: Vec<BackfillQuery>,
     lives: u8,
 }
 
@@ -78,7 +78,7 @@ pub(crate) fn row(key: &str, value: impl Into<Value>, is_conflated: bool) -> Row
     }
 }
 
-impl World {
+impl Harness {
     /// Node a alone.
     pub(crate) fn new() -> Self {
         let now = Moment {
@@ -145,12 +145,12 @@ impl World {
             Action::Close(id, close) => {
                 self.sockets.get_mut(&id).unwrap().closed = Some(close.code);
             }
-            Action::Ask(number, letter) => self.mail.push_back(Mail::Letter(
+            Action::Ask(number, letter) => self.mail.push_back(InTransit::Letter(
                 1 - node,
                 number,
                 serde_json::to_string(&letter).unwrap(),
             )),
-            Action::Answer(number, answer) => self.mail.push_back(Mail::Answer(
+            Action::Answer(number, answer) => self.mail.push_back(InTransit::Answer(
                 1 - node,
                 number,
                 serde_json::to_string(&answer).ok(),
@@ -164,17 +164,19 @@ impl World {
     /// Delivers or loses the oldest mail; whether there was any.
     pub(crate) fn carry(&mut self, arrives: bool) -> bool {
         match self.mail.pop_front() {
-            Some(Mail::Letter(to, number, text)) if arrives => {
+            Some(InTransit::Letter(to, number, text)) if arrives => {
                 self.handle(
                     to,
                     Event::Asked(
                         number,
-                        serde_json::from_str::<Letter>(&(self.tamper)(text)).unwrap(),
+                        serde_json::from_str::<PeerRequest>(&(self.tamper)(text)).unwrap(),
                     ),
                 );
             }
-            Some(Mail::Letter(to, number, _)) => self.handle(1 - to, Event::Answered(number, None)),
-            Some(Mail::Answer(to, number, text)) => {
+            Some(InTransit::Letter(to, number, _)) => {
+                self.handle(1 - to, Event::Answered(number, None));
+            }
+            Some(InTransit::Answer(to, number, text)) => {
                 let answer = text
                     .filter(|_| arrives)
                     .map(|text| serde_json::from_str::<Answer>(&text).unwrap());
@@ -191,9 +193,13 @@ impl World {
         self.hubs[node] = hub(node, self.lives, self.now);
         self.hubs[node].handle(Event::Logged(self.log.clone()), self.now);
         let unanswered = |mail| match mail {
-            Mail::Letter(to, number, _) if to == node => Some(Mail::Answer(1 - node, number, None)),
-            Mail::Answer(to, number, _) if to != node => Some(Mail::Answer(to, number, None)),
-            Mail::Letter(..) | Mail::Answer(..) => None,
+            InTransit::Letter(to, number, _) if to == node => {
+                Some(InTransit::Answer(1 - node, number, None))
+            }
+            InTransit::Answer(to, number, _) if to != node => {
+                Some(InTransit::Answer(to, number, None))
+            }
+            InTransit::Letter(..) | InTransit::Answer(..) => None,
         };
         self.mail = std::mem::take(&mut self.mail)
             .into_iter()

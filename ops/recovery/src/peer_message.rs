@@ -4,25 +4,25 @@
 use serde::{Deserialize, Serialize};
 
 use crate::cache::Message;
-use crate::refusal::Refusal;
+use crate::error::RequestError;
 use crate::request::Resumption;
 use crate::session::{Record, SessionId};
 
 /// A request to the peer's hub.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Letter {
+pub struct PeerRequest {
     /// Of the hub that writes: another one has none of the sessions of the one before.
     pub(crate) life: u64,
     /// Grows with each letter of that life.
     pub(crate) number: u64,
-    pub(crate) matter: Matter,
+    pub(crate) matter: RequestKind,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Matter {
+pub(crate) enum RequestKind {
     /// Keep these.
     Shipment {
-        parcels: Vec<Parcel>,
+        parcels: Vec<SessionUpdate>,
         ended: Vec<SessionId>,
         /// All recoverable sessions of the writer; not in every letter.
         roster: Option<Vec<SessionId>>,
@@ -53,15 +53,15 @@ pub(crate) enum Verdict {
         taken: Vec<(SessionId, u64)>,
     },
     /// The session is yours now.
-    Granted(Box<Parcel>),
-    Refused(Refusal),
+    Granted(Box<SessionUpdate>),
+    Refused(RequestError),
     /// For all that I know it is yours.
     Yours,
 }
 
 /// A full or incremental copy of a session.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Parcel {
+pub(crate) struct SessionUpdate {
     pub(crate) record: Record,
     /// The node that sends it.
     pub(crate) owner: String,
@@ -72,7 +72,7 @@ pub(crate) struct Parcel {
     pub(crate) messages: Vec<Message>,
 }
 
-impl PartialEq for Parcel {
+impl PartialEq for SessionUpdate {
     fn eq(&self, other: &Self) -> bool {
         serde_json::to_value(self).ok() == serde_json::to_value(other).ok()
     }
