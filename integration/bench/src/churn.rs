@@ -1,5 +1,5 @@
-//! `tandem lab bench churn`: sessions come and go for half an hour, and whatever they needed has to come back: memory,
-//! ports, what the kernel was taught, frames.
+//! `tandem lab bench churn`: opens and expires sessions for half an hour and checks for leaks of memory, NAT
+//! ports, XDP flows and frames.
 
 mod leftovers;
 
@@ -47,25 +47,24 @@ const TOLERANCE: f64 = 0.05;
 const TOLERANCE_BYTES: f64 = 4.0 * 1024.0 * 1024.0;
 const MIB: f64 = 1024.0 * 1024.0;
 
-/// What is measured.
+/// Benchmark options.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "\
-Exit status:
-  0 memory stays as it is, and after the end nothing is left   1 not so, or the lab failed
+#[command(after_help = "Exit status:
+  0 memory is stable and nothing leaks   1 a check failed, or the lab failed
 
-As root the sessions are also known to the kernel, whose entries are counted.
+As root, sessions are also offloaded to XDP and its flow entries are counted.
 
 Examples:
   tandem lab bench churn
   tandem lab bench churn --minutes 4 --rate 5000 --json")]
 pub struct ChurnArgs {
-    /// How long sessions come and go. The first quarter is not compared: connections stay for four minutes.
+    /// Duration of the run. The first quarter is warm-up, because connections last four minutes.
     #[arg(long, value_name = "N", default_value_t = 30, value_parser = clap::value_parser!(u16).range(2..=1440))]
     pub minutes: u16,
-    /// New sessions a second; the default is about half of what `session-setup` finds on a core of 2.5 GHz.
+    /// New sessions per second. The default is about half the `session-setup` result on a 2.5 GHz core.
     #[arg(long, value_name = "N", default_value_t = 50_000, value_parser = clap::value_parser!(u32).range(100..=50_000))]
     pub rate: u32,
-    /// Print the figures as one JSON object on the last line.
+    /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
 }
@@ -109,7 +108,7 @@ fn perform(args: &ChurnArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let active = stage.wait_until_ready(&progress)?;
     let crowd = Crowd::gather(stage.cluster.network(), args.rate * PERIOD)?;
     let mut traffic = Traffic {
-        crowd: crowd.context("a crowd of nobody")?,
+        crowd: crowd.context("no background sessions to open")?,
         pace: f64::from(args.rate),
         server: EchoServer::start(&stage.cluster.network().server, ECHO)?,
         clock,
@@ -142,7 +141,7 @@ fn perform(args: &ChurnArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     }
     progress.step("waiting until the last session has ended");
     let left = Leftovers::wait_for_none(&mut stage, clock, &progress)?;
-    progress.step("packets again, more than there are frames");
+    progress.step("sending a burst larger than the frame pool");
     let opened = traffic.last_burst(&mut stage, active, &progress)?;
     progress.end();
     Ok(report(args, &memories, &left, opened))

@@ -1,4 +1,5 @@
-//! Certificates for a benchmark's members, as `tandem cluster init` and `join` make them: what is measured crosses mutual TLS.
+//! Issues member certificates as `tandem cluster init` and `join` do, so that measurements include mutual
+//! TLS.
 
 use std::path::Path;
 
@@ -34,7 +35,7 @@ pub(super) fn issue<'a>(
         let lifetime = Authority::MEMBER_LIFETIME;
         let certificate = authority
             .sign((&subject.member, kind), &request, now, lifetime)
-            .with_context(|| format!("{name} gets no certificate"))?;
+            .with_context(|| format!("cannot issue a certificate for {name}"))?;
         let both = certificate.to_pem() + &key.to_pem();
         replace(&folder.join(file(name)), &both, Readers::Owner)?;
     }

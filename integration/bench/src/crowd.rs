@@ -1,7 +1,7 @@
-//! A crowd of sessions that both routers of a pair hold while something else is measured.
+//! Background sessions that both routers hold during a measurement.
 //!
-//! They are datagrams of a host on the LAN to one on the WAN that says nothing. Each has said something lately, so
-//! that no router forgets it.
+//! They are UDP flows from a LAN host to a WAN host that never replies, refreshed so that they do not time
+//! out.
 
 use std::net::Ipv4Addr;
 
@@ -101,7 +101,7 @@ impl Crowd {
     /// Each session's datagram once; the first time thrice, for those that found a router too busy.
     pub(super) fn speak(&mut self, clock: Clock, progress: &Progress) -> anyhow::Result<()> {
         progress.step(&format!(
-            "{} other sessions, at {:.0} a second",
+            "{} background sessions, at {:.0} per second",
             self.sessions, self.pace
         ));
         if self.pace < PACE_AGAIN {

@@ -1,7 +1,6 @@
-//! `tandem lab bench …`: Tandem beside what it replaces, in one run, on one machine.
+//! `tandem lab bench …`: compares Tandem with the equivalent Linux tools in one run on one machine.
 //!
-//! Absolute figures of such a laboratory move from machine to machine; the ratio of two measurements
-//! of the same minute is what counts, and each bar is one.
+//! Absolute results vary between machines, so comparisons use the ratio of measurements from the same run.
 
 pub mod churn;
 mod credentials;
@@ -49,53 +48,53 @@ pub use sim::SimArgs;
 pub use switchover::SwitchoverArgs;
 pub use takeover::TakeoverArgs;
 
-/// What the laboratory can do.
+/// Subcommands of `tandem lab`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum LabCommand {
-    /// Measure Tandem beside what it replaces.
+    /// Benchmark Tandem against the equivalent Linux tools.
     #[command(subcommand)]
     Bench(BenchCommand),
-    /// One member of a measured cluster; started by the measurement itself.
+    /// Run one member of a benchmark cluster (internal).
     #[command(hide = true)]
     Member(MemberArgs),
-    /// Let a node fail while Prometheus scrapes the pair, and show what it has seen.
+    /// Fail a node while Prometheus scrapes the pair, and show the recorded metrics.
     Observe(ObserveArgs),
-    /// Run whole clusters on a virtual network, clock and disk, and break everything that can break.
+    /// Simulate clusters with fault injection on a virtual network, clock and disk.
     Sim(SimArgs),
 }
 
-/// What can be measured.
+/// The available benchmarks.
 #[derive(Clone, Debug, Subcommand)]
 pub enum BenchCommand {
-    /// WebSocket clients that are idle, restless, mad or stuck: what they cost forwarding, memory and a good client.
+    /// Effect of misbehaving WebSocket clients on forwarding, memory and other clients.
     Api(ApiArgs),
-    /// Sessions that come and go for half an hour: whatever they needed has to come back.
+    /// Resource leaks during half an hour of session churn.
     Churn(ChurnArgs),
-    /// The leader killed again and again under load: how soon there is another one, and what is lost.
+    /// Leader election time and commit safety under repeated leader failures.
     Elections(ElectionsArgs),
-    /// A node's failure: Tandem beside keepalived and conntrackd.
+    /// Outage after node and link failures, compared with keepalived and conntrackd.
     Failover(FailoverArgs),
-    /// A full table of routes: loaded, copied to the standby, changed and looked up, beside Linux and a published crate.
+    /// Full-table route loading, replication, updates and lookups, compared with Linux and prefix-trie.
     Fib(FibArgs),
-    /// Established UDP sessions with source NAT through one node, on one core: Tandem beside Linux.
+    /// Single-core forwarding rate of established UDP sessions with source NAT, compared with Linux.
     Forwarding(ForwardingArgs),
-    /// One HA link after the other cut under load: what operators feel of it.
+    /// Commit latency while HA links fail under load.
     Links(LinksArgs),
-    /// A large configuration committed to a running pair, and half a year of metrics written and read.
+    /// Commit time of a large configuration, and the cost of 180 days of metric history.
     Management(ManagementArgs),
-    /// What a frame's way to user space and back costs, by each kind of socket, with nothing decided in between.
+    /// Cost of a frame's round trip to user space, per socket type.
     Ports(PortsArgs),
-    /// What the durable Raft group agrees on in a second, and how soon.
+    /// Commit throughput and latency of the durable Raft group.
     Raft(RaftArgs),
-    /// New sessions on one node until the other one holds them: Tandem beside conntrackd.
+    /// Session replication rate and lag, compared with conntrackd.
     Replication(ReplicationArgs),
-    /// First packets alone, on one core: Tandem beside the kernel's connection tracking.
+    /// Single-core session setup rate, compared with Linux conntrack.
     SessionSetup(SessionSetupArgs),
-    /// Sessions between two peers: beside plain forwarding and a tunnel of the kernel, and through failures.
+    /// SVR forwarding and recovery, compared with plain forwarding and a kernel tunnel.
     Svr(SvrArgs),
-    /// The active role given away on request, and what is lost by it: Tandem beside keepalived and conntrackd.
+    /// Packet loss in a planned switchover, compared with keepalived and conntrackd.
     Switchover(SwitchoverArgs),
-    /// A node's failure while the table is full: as with a few sessions, and beside keepalived and conntrackd.
+    /// Failover with a full session table, compared with a small table and with keepalived and conntrackd.
     TakeoverAtScale(TakeoverArgs),
 }
 

@@ -1,5 +1,5 @@
-//! `tandem lab bench links`: one HA link after the other fails while operators commit at both nodes and sessions are
-//! opened. What anybody feels of it.
+//! `tandem lab bench links`: fails the HA links in turn while clients commit on both nodes and hosts open
+//! sessions, and measures commit latency.
 
 use std::ops::Range;
 use std::process::ExitCode;
@@ -29,27 +29,26 @@ const ELECTION_TIMEOUT_MS: u16 = 150;
 /// How long a link stays cut, and how long commits are watched before that.
 const WATCH: Duration = Duration::from_millis(700);
 
-/// What is measured.
+/// Benchmark options.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "\
-The pair has two HA links. In turn one of them swallows every frame without a word, and the other one loses its
-carrier; connections are then on the one that fails next. An operator at each node commits all the time. For each cut
-the slowest commit is taken, from the start of the command line client to its end, beside the slowest one before the cut.
+#[command(after_help = "The pair has two HA links. In turn one of them silently drops every frame, and the other one loses its
+carrier; connections are then on the one that fails next. A client on each node commits continuously. For each cut
+the slowest commit (total run time of the CLI) is compared with the slowest one before the cut.
 
 Exit status:
-  0 no commit failed or waited for an election timeout, nobody was elected, the role stayed   1 not so, or the lab failed
+  0 no commit failed or waited for an election timeout, no election or failover occurred   1 a check or the lab failed
 
 Examples:
   tandem lab bench links
   tandem lab bench links --cuts 4 --interval 10 --json")]
 pub struct LinksArgs {
-    /// How often a link is cut.
+    /// Number of link cuts.
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=1_000))]
     pub cuts: u16,
     /// Interval of VRRP advertisements.
     #[arg(long, value_name = "MS", default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(10..=2_000))]
     pub interval: u16,
-    /// Print the figures as one JSON object on the last line.
+    /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
 }
@@ -118,7 +117,7 @@ fn milliseconds(slowest: impl IntoIterator<Item = Option<Duration>>) -> anyhow::
         .into_iter()
         .map(|took| Some(took?.as_secs_f64() * 1e3));
     each.collect::<Option<_>>()
-        .context("nothing was committed for a while")
+        .context("no commit completed in a measurement window")
 }
 
 /// Lets the load go on, and says from when to when.
@@ -159,7 +158,7 @@ fn both_carry(stage: &Stage) -> anyhow::Result<()> {
         {
             ensure!(
                 stage.clock.now() < deadline,
-                "a link that was mended carries nothing"
+                "a restored link carries no traffic"
             );
             std::thread::sleep(LOOK);
         }

@@ -1,4 +1,4 @@
-//! What the failover benchmark asks of a contestant: to be ready, to fail, to come back.
+//! The interface that failover benchmarks need from an implementation: readiness, failure and restart.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What every benchmark says to machines, and on which machine it ran.
+//! The common report format of the benchmarks, including a description of the machine.
 
 use clap::ValueEnum;
 use comfy_table::Table;
@@ -6,7 +6,7 @@ use comfy_table::presets::ASCII_MARKDOWN;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-/// How tables are printed.
+/// Table format.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, ValueEnum)]
 pub enum Layout {
     /// For a terminal.

@@ -1,4 +1,4 @@
-//! `tandem lab sim`: agreement put to the proof, seed by seed, on all processors.
+//! `tandem lab sim`: runs seeded consensus simulations in parallel on all CPUs.
 
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,48 +13,47 @@ use serde_json::json;
 
 use lab::progress::Progress;
 
-/// What is tried.
+/// Simulation options.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "\
-Exit status:
-  0 everything held in every run   1 something did not; the seed, the faults that it takes and how to
-  see it again are printed
+#[command(after_help = "Exit status:
+  0 all invariants held
+  1 an invariant was violated; the seed, the required faults and a command to reproduce it are printed
 
 Examples:
   tandem lab sim --seeds 500
   tandem lab sim --seeds 1 --first-seed 4711 --topology pair --trace")]
 pub struct SimArgs {
-    /// Runs of each topology; each has a seed of its own.
+    /// Runs per topology, each with its own seed.
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     pub seeds: u64,
     /// The first seed.
     #[arg(long, value_name = "SEED", default_value_t = 1)]
     pub first_seed: u64,
-    /// Which clusters.
+    /// Topology to simulate.
     #[arg(long, value_enum, default_value_t = Clusters::All)]
     pub topology: Clusters,
-    /// Print everything that happened in the first run.
+    /// Print the event trace of the first run.
     #[arg(long)]
     pub trace: bool,
-    /// Print the figures as one JSON object on the last line.
+    /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
 }
 
-/// Which clusters are tried.
+/// Simulated cluster topology.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 pub enum Clusters {
     /// Two nodes and a witness.
     PairWitness,
-    /// Two nodes alone: without either nothing is agreed on.
+    /// Two nodes without a witness; a quorum needs both.
     Pair,
-    /// Two nodes alone, of which one may go on without the other.
+    /// Two nodes without a witness; either may force a quorum.
     PairSurvivor,
-    /// Two nodes and a witness, where a node that is cut off may go on alone beside them.
+    /// Two nodes and a witness; an isolated node may force a quorum.
     WitnessSurvivor,
-    /// Two nodes and a witness, of which an operator lets some go while others join.
+    /// Two nodes and a witness, with members being removed and added.
     Exchange,
-    /// One after the other.
+    /// All topologies in turn.
     All,
 }
 
@@ -154,7 +153,7 @@ fn print(report: &Report, seconds: f64) {
     println!("in {seconds:.1} s");
     for failure in &report.failures {
         println!(
-            "seed {} of {}: {}\n  again: tandem lab sim --seeds 1 --first-seed {} --topology {} --trace",
+            "seed {} of {}: {}\n  reproduce: tandem lab sim --seeds 1 --first-seed {} --topology {} --trace",
             failure.seed, failure.topology, failure.violation, failure.seed, failure.topology
         );
     }

@@ -1,4 +1,4 @@
-//! Time in which a virtual machine wanted to run and was not let: every gap that is measured meanwhile is longer for it.
+//! Measures CPU steal time, which lengthens any outage measured on a virtual machine.
 
 /// Of all processors, or of one, since the machine started, by `proc_stat(5)`.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -37,7 +37,7 @@ impl Ticks {
     pub(super) fn tell_since(before: Option<Self>, effects: &str) {
         if let Some(stolen @ 2..) = before.and_then(Self::percent_stolen_since) {
             println!(
-                "\nThe host of this virtual machine took {stolen} % of its processors' time: {effects} may be its doing."
+                "\nCPU steal time on this virtual machine was {stolen} %: {effects} may be caused by it."
             );
         }
     }

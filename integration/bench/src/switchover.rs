@@ -1,8 +1,9 @@
-//! `tandem lab bench switchover`: the active router gives its role away because somebody wants it to. What is lost by that,
-//! beside keepalived with conntrackd.
+//! `tandem lab bench switchover`: measures loss in a planned switchover, compared with keepalived and
+//! conntrackd.
 //!
-//! All traffic is made on one core. A link of the lab holds 256 frames, and is emptied by the core that has begun to: fed by
-//! another one it runs over whenever the host of a virtual machine takes the first one away, with or without a switchover.
+//! All traffic is generated on one core. A lab link queues 256 frames and is drained by the core that started
+//! draining it. If another core fed it, it would overflow whenever the hypervisor preempts the first, with or
+//! without a switchover.
 
 use core::fmt;
 use std::net::IpAddr;
@@ -45,12 +46,11 @@ const GRACE: Duration = Duration::from_millis(250);
 /// what still waits for a session processor, which is no switchover's doing.
 const NOTICED: Duration = Duration::from_secs(2);
 
-/// How the two are compared.
+/// Benchmark options.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "\
-keepalived is asked to stop, which is its way to give a role away. Both are measured with a probe of
-each address family. Losses are counted from socket to socket; what a router reorders or swallows itself
-is seen at its ports of the switch.
+#[command(after_help = "keepalived is stopped to make it release the active role. Both are measured with a probe of
+each address family. Losses are counted from socket to socket; reordering and loss inside a router
+are measured at its switch ports.
 
 Exit status:
   0 Tandem loses no packet and no connection, and reorders nothing
@@ -70,7 +70,7 @@ pub struct SwitchoverArgs {
     /// Interval of VRRP advertisements in milliseconds, for both.
     #[arg(long, value_name = "MS", default_value_t = 10, value_parser = clap::value_parser!(u16).range(10..=40_950))]
     pub advertisement_interval: u16,
-    /// Print the figures as one JSON object on the last line.
+    /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
     /// Measure one side only.
@@ -106,8 +106,8 @@ impl fmt::Display for Cost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} packets lost ({} in a router), {} reordered by a router, {:.1} ms without an answer, {} of {} TCP \
-             connections go on",
+            "{} packets lost ({} in a router), {} reordered by a router, {:.1} ms outage, {} of {} TCP \
+             connections survive",
             self.lost,
             self.in_routers.swallowed,
             self.in_routers.reordered,
@@ -276,10 +276,10 @@ fn table(sides: [(&str, &[Vec<Cost>; 2]); 2]) -> Table {
         "packets lost",
         "of them in routers",
         "reordered by routers",
-        "by anybody",
+        "end to end",
         "longest gap",
         "TCP survivors",
-        "segments sent again",
+        "retransmissions",
     ]);
     let rows = sides.into_iter().flat_map(|(name, [v4, v6])| {
         [(format!("{name}, IPv4"), v4), (format!("{name}, IPv6"), v6)]

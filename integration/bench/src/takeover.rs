@@ -1,5 +1,5 @@
-//! `tandem lab bench takeover-at-scale`: what a node's failure costs when the table is full. Tandem with a few sessions
-//! and with a million, keepalived with conntrackd beside them.
+//! `tandem lab bench takeover-at-scale`: measures failover with a full session table. Compares Tandem with
+//! few sessions, Tandem with a million, and keepalived with conntrackd.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -28,15 +28,14 @@ const FEW: u32 = 200;
 /// By how much an outage may be longer with a full table.
 const TOLERANCE_MS: f64 = 20.0;
 
-/// What is measured.
+/// Benchmark options.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "\
-Exit status:
+#[command(after_help = "Exit status:
   0 outage and longest TCP stall are not 20 ms longer than with 200 sessions, and no TCP connection dies
   1 they are, or one does, or the lab failed   2 a package is missing
 
-The peer fails once: a router of it that comes back is not given all connections again.
-The kernel must be allowed to track the peer's sessions: the command says what to write where.
+keepalived with conntrackd is failed only once, because a restarted router does not regain all connections.
+If nf_conntrack_max is too low for its sessions, the command prints the required value.
 
 Examples:
   tandem lab bench takeover-at-scale
@@ -51,13 +50,13 @@ pub struct TakeoverArgs {
     /// TCP connections through the router that exchange data all the time.
     #[arg(long, value_name = "N", default_value_t = 2_000, value_parser = clap::value_parser!(u32).range(1..=20_000))]
     pub connections: u32,
-    /// Failures of Tandem.
+    /// Number of Tandem failovers.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=100))]
     pub rounds: u8,
-    /// How tables are printed.
+    /// Table format.
     #[arg(long, value_enum, default_value_t)]
     pub table: Layout,
-    /// Print the figures as one JSON object on the last line.
+    /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
     /// Measure one side only.
@@ -167,8 +166,9 @@ fn check_room(args: &TakeoverArgs) -> anyhow::Result<()> {
     let needed = u64::from(args.peer_sessions) + 2 * u64::from(args.connections);
     ensure!(
         needed <= most,
-        "this kernel tracks {most} connections at most, and {needed} are to be measured: as root, outside, write \
-         {needed} to /proc/sys/net/netfilter/nf_conntrack_max, or give --peer-sessions or --only ours"
+        "this kernel tracks {most} connections at most, and {needed} are to be measured: as root on \
+         the host, write {needed} to /proc/sys/net/netfilter/nf_conntrack_max, or give \
+         --peer-sessions or --only ours"
     );
     Ok(())
 }
@@ -182,7 +182,7 @@ fn verdict(args: &TakeoverArgs, few: &[Cost], many: &[Cost], peers: &[Cost]) -> 
         peer_name: peer::NAME.to_owned(),
         ratio: ours.zip(theirs).map(|(ours, theirs)| ours / theirs),
         bar: format!(
-            "an outage at most {TOLERANCE_MS} ms longer than with {FEW}, and all {} TCP connections go on",
+            "an outage at most {TOLERANCE_MS} ms longer than with {FEW}, and all {} TCP connections survive",
             args.connections
         ),
         pass: base
@@ -208,7 +208,7 @@ fn stalls(costs: [&[Cost]; 4]) -> Case {
         peer_name: peer::NAME.to_owned(),
         ratio: ours.zip(theirs).map(|(ours, theirs)| ours / theirs),
         bar: format!(
-            "{many:.0} ms, and {few:.0} ms with {FEW} sessions (bar {TOLERANCE_MS} ms more)"
+            "{many:.0} ms, and {few:.0} ms with {FEW} sessions (target {TOLERANCE_MS} ms more)"
         ),
         pass: base
             .zip(ours)

@@ -1,7 +1,7 @@
-//! Two nodes and a witness as running processes of this program, in the pair's network.
+//! Runs two nodes and a witness as processes in the pair topology.
 //!
-//! Each member has a directory: its `node.toml` and whatever else its files name, its data, its log,
-//! and the socket `tandem.sock` where it answers operators.
+//! Each member has a directory with its `node.toml`, the files it references, its data, its log and its API
+//! socket, `tandem.sock`.
 
 use std::fs;
 use std::io;
@@ -56,7 +56,7 @@ pub struct MemberFile {
     pub text: String,
 }
 
-/// Why the cluster did not do as it was told.
+/// An error while controlling the lab cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
     /// A member's files could not be written.
@@ -75,7 +75,7 @@ pub enum ClusterError {
     #[error("a member's links failed")]
     Host(#[from] HostError),
     /// A member is not running although nobody killed it.
-    #[error("{member} ended by itself ({status}); its last words:\n{words}")]
+    #[error("{member} exited unexpectedly ({status}); end of its log:\n{words}")]
     Ended {
         /// Which one.
         member: &'static str,
@@ -222,7 +222,7 @@ impl Cluster {
     pub fn process_id(&self, member: Member) -> anyhow::Result<u32> {
         let mut members = self.members.iter();
         let found = members.find(|(name, _)| *name == member);
-        let (_, process) = found.with_context(|| format!("{} does not run", member.name()))?;
+        let (_, process) = found.with_context(|| format!("{} is not running", member.name()))?;
         Ok(process.id())
     }
 
@@ -239,7 +239,7 @@ impl Cluster {
     /// A figure that a node has of its sessions.
     pub fn of_sessions(&self, side: Side, metric: &str) -> anyhow::Result<f64> {
         let figure = self.observer(side).of_sessions(metric)?;
-        figure.with_context(|| format!("node {} tells no {metric}", side.name()))
+        figure.with_context(|| format!("node {} does not report {metric}", side.name()))
     }
 
     /// An operator at a node's socket.

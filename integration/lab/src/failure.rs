@@ -1,4 +1,4 @@
-//! A command that could not do its work, told to whoever asked.
+//! Reports a failed lab command as text and, if requested, as JSON.
 
 use std::process::ExitCode;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 /// Exit code when a required package is not installed.
 pub const MISSING: u8 = 2;
 
-/// Who reads standard output.
+/// Whether standard output is text or JSON.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Audience {
     /// People: standard error tells them enough.

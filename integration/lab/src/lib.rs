@@ -1,9 +1,9 @@
-//! The laboratory: real kernels' network namespaces, links, processes and traffic.
+//! Network lab built from Linux namespaces, veth links, processes and real traffic.
 //!
-//! It needs no root and no package: [`sandbox`] gives the process namespaces of its own, [`host`] and
-//! [`link`] build networks in them, [`traffic`] fills them, [`topology`] knows the usual shapes.
-//! On top stand the demonstration ([`demo`]) and a [`harness`] for tests.
-//! Whatever happens to the process, its namespaces die with it.
+//! It needs no root privileges or extra packages. [`sandbox`] creates private namespaces, [`host`] and
+//! [`link`] build networks in them, [`traffic`] generates load and [`topology`] provides standard layouts.
+//! The [`demo`] and the test [`harness`] build on these. The namespaces are destroyed however the process
+//! exits.
 
 pub mod cluster;
 pub mod demo;

@@ -1,9 +1,9 @@
-//! Links: a switch with ports, wires between two hosts, and ways to cut them.
+//! Lab switches, point-to-point links and link fault injection.
 //!
 //! ```text
 //! host ─ lan0 ══════ port ─┐
 //!                          ├─ bridge        a switch holds all its bridges in one namespace, so
-//! host ─ lan0 ══════ port ─┘                that several links can be cut in one visit
+//! host ─ lan0 ══════ port ─┘                that several links can be cut in one batch
 //! ```
 
 use std::os::fd::AsFd;

@@ -1,4 +1,4 @@
-//! The usual traffic through the pair: TCP connections, a fast UDP probe and pings, each over both families.
+//! Standard test traffic through the pair: TCP connections, a fast UDP probe and pings, over IPv4 and IPv6.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -29,7 +29,7 @@ const WATCH: Duration = Duration::from_secs(2);
 /// seconds without an echo.
 const PROOF_DEADLINE: Duration = Duration::from_secs(12);
 
-/// Everything that flows.
+/// The running traffic sources.
 #[derive(Debug)]
 pub struct Load {
     _server: EchoServer,
@@ -128,7 +128,7 @@ impl Load {
             check()?;
             let (report, proven) = (self.tcp.report(), self.tcp.proven());
             progress.detail(&format!(
-                "{proven} of {} connections have gone on",
+                "{proven} of {} connections have resumed",
                 report.opened
             ));
             let elapsed = clock.now().saturating_since(begun);

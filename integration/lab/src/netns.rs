@@ -1,7 +1,7 @@
-//! A network namespace held by a descriptor, and threads that work inside it.
+//! Holds a network namespace by file descriptor and runs threads inside it.
 //!
-//! A socket belongs to the namespace it was made in, for ever, whichever thread uses it later. So
-//! only making sockets (and reading `/proc/sys/net`) needs a thread inside.
+//! A socket stays in the namespace where it was created, whichever thread uses it. Only socket creation and
+//! access to `/proc/sys/net` need a thread inside the namespace.
 
 use std::fs::File;
 use std::io;
@@ -21,7 +21,7 @@ pub struct NetNs {
 #[derive(Debug, thiserror::Error)]
 pub enum NamespaceError {
     /// The kernel refused to make one.
-    #[error("cannot make a network namespace")]
+    #[error("cannot create a network namespace")]
     Make(#[source] io::Error),
     /// A thread could not enter it.
     #[error("cannot enter a network namespace")]

@@ -1,7 +1,7 @@
-//! What the laboratory sees of a node: the operator's own `tandem show … --json`, read tolerantly.
+//! Reads node state through `tandem show … --json`.
 //!
-//! The one place that knows the names in those objects. Absent numbers are zero, absent words empty;
-//! 64-bit moments come as strings of digits.
+//! This module holds the JSON field names. Missing numbers read as zero and missing strings as empty; 64-bit
+//! timestamps arrive as decimal strings.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,18 +9,18 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-/// Asks one node.
+/// Runs `show` commands against one node.
 #[derive(Debug)]
 pub struct Observer {
     program: PathBuf,
     socket: PathBuf,
 }
 
-/// Why a node did not answer.
+/// A failed node query.
 #[derive(Debug, thiserror::Error)]
 pub enum ObserveError {
     /// The client could not be run.
-    #[error("cannot run the operator's client")]
+    #[error("cannot run the CLI")]
     Run(#[source] io::Error),
     /// The client failed: the node does not answer (yet).
     #[error("the node does not answer: {0}")]
@@ -67,7 +67,7 @@ impl HaView {
     }
 }
 
-/// One takeover; moments in nanoseconds of Unix time, `None` when they have not come.
+/// Timestamps of one takeover in Unix nanoseconds; `None` for a phase that has not occurred.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Film {
     /// The epoch it claimed.

@@ -1,5 +1,4 @@
-//! An operator at one node's socket, as the laboratory needs one: reads the configuration, commits another,
-//! asks who leads. Everything by the program's own commands and their `--json`.
+//! Reads and commits configurations and finds the Raft leader through a node's CLI with `--json`.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -14,14 +13,14 @@ const COMMITTED: i32 = 0;
 const STALE: i32 = 6;
 const UNKNOWN: i32 = 7;
 
-/// Speaks to one node.
+/// Runs configuration commands against one node.
 #[derive(Debug)]
 pub struct Operator {
     program: PathBuf,
     socket: PathBuf,
 }
 
-/// A configuration that a node runs.
+/// A node's running configuration.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Shown {
     /// Its number.
@@ -30,7 +29,7 @@ pub struct Shown {
     pub text: String,
 }
 
-/// What became of a commit.
+/// Outcome of a commit, as reported to the client.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Told {
     /// It runs under this number; here as well, if the node says so.
@@ -53,7 +52,7 @@ pub enum Told {
     NotDone(String),
 }
 
-/// Who leads the control group, as a node sees it.
+/// A node's view of the control group's leader.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Leadership {
     /// The leader's name, if one is heard.

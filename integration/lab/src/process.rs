@@ -1,4 +1,4 @@
-//! Processes of the laboratory: started inside a host, logged to a file, killed without asking.
+//! Starts processes inside lab hosts, logs their output to files and kills them on drop.
 
 use std::fs::File;
 use std::io;
@@ -11,7 +11,7 @@ use nix::unistd::Pid;
 
 use crate::host::{Host, HostError};
 
-/// A running (or ended) process of a host. Dropped, it is killed.
+/// A process on a lab host, killed on drop.
 #[derive(Debug)]
 pub struct Process {
     name: String,
@@ -41,7 +41,7 @@ pub enum ProcessError {
         source: HostError,
     },
     /// It could not be killed or waited for.
-    #[error("cannot end {name}")]
+    #[error("cannot stop {name}")]
     End {
         /// The process.
         name: String,
@@ -150,7 +150,7 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         if let Err(error) = self.kill() {
-            tracing::warn!(process = self.name, %error, "a process of the laboratory stays");
+            tracing::warn!(process = self.name, %error, "cannot stop a lab process");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Live progress: a moving line on a terminal, plain lines elsewhere.
+//! Progress output: an updating line on a terminal, plain lines otherwise.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressStyle};
 use runtime::Clock;
 
-/// Says what is going on.
+/// Prints progress messages.
 #[derive(Debug)]
 pub struct Progress {
     clock: Clock,

@@ -1,4 +1,4 @@
-//! System calls that no safe wrapper offers; the only unsafe code of the laboratory.
+//! Wraps system calls that have no safe binding. This is the lab's only unsafe code.
 //!
 //! Each function takes and returns safe types and does one thing.
 #![expect(

@@ -1,4 +1,4 @@
-//! Plays zebra to a node that has no FRR: more routes, sooner, and worse ones than a real one would send.
+//! Mock zebra for a node without FRR. It can send more routes than FRR would, faster, and invalid ones.
 
 use std::io::Write as _;
 use std::net::{IpAddr, Ipv4Addr, TcpStream};

@@ -1,4 +1,4 @@
-//! The laboratory tests itself, without any router: links, losses, namespaces and their end.
+//! Tests the lab itself without a router: links, packet loss, namespaces and cleanup.
 
 use std::io::{BufRead, BufReader, Read};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

@@ -1,5 +1,5 @@
-//! The words after `tandem show` and `tandem validate`; those after `tandem request` are in
-//! [`order`], those after `tandem configure` in [`configure`].
+//! Command-line arguments of `tandem show` and `tandem validate`. Submodules define those of the other
+//! commands.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -40,12 +40,11 @@ pub(crate) use system::{SystemView, UtilizationView};
 /// Where a node listens unless its node.toml says otherwise.
 pub(crate) const DEFAULT_SOCKET: &str = "/var/lib/tandem/tandem.sock";
 
-/// What to look at on a running node.
+/// Show the state of a running node.
 #[derive(Clone, Debug, Subcommand)]
-#[command(after_help = "\
-Exit status:
-  0 answered   1 the node could not answer   2 usage   3 not reachable   4 not permitted
-  6 with --node all: one node has not answered
+#[command(after_help = "Exit status:
+  0 success   1 the node could not answer   2 usage   3 not reachable   4 not permitted
+  6 with --node all: one node did not answer
 
 Examples:
   tandem show ha
@@ -53,45 +52,43 @@ Examples:
   tandem show cluster --json --socket /run/tandem/a.sock
   tandem show vrrp --watch 1")]
 pub enum ShowCommand {
-    /// The verdict on the pair and its reasons, roles, HA links, past takeovers.
-    #[command(after_help = "\
-Examples:
-  tandem show ha                   is the site protected, and if not, why?
+    /// Show HA status, failed checks, node roles, HA links and recent failovers.
+    #[command(after_help = "Examples:
+  tandem show ha                   protection status and failed checks
   tandem show ha --json | jq .verdict
   tandem show ha --watch 1         follow a switchover
-  tandem show ha explain           what if the active node died now?
-  tandem show ha drift             do both nodes hold the same sessions?
-  tandem show ha links             what is lost on which HA link?")]
+  tandem show ha explain           predicted effect of each failure
+  tandem show ha drift             session consistency between the nodes
+  tandem show ha links             heartbeat loss per HA link")]
     Ha(HaArgs),
-    /// VRRP virtual routers: state, priority, advertisements.
-    #[command(after_help = "\
-Examples:
+    /// Show VRRP virtual routers: state, priority and advertisement counters.
+    #[command(after_help = "Examples:
   tandem show vrrp
-  tandem show vrrp detail          timers, addresses, what was wrong with which advertisement
+  tandem show vrrp detail          timers, addresses, invalid advertisements by reason
   tandem show vrrp --json | jq '.virtual_routers[].state'")]
     Vrrp(VrrpArgs),
-    /// Who is active for which shared interfaces, why, and whether tracked neighbours are reached.
+    /// Show redundancy groups: active node, priorities and tracked objects.
     #[command(after_help = "\
 Examples:
   tandem show redundancy-groups
   tandem show redundancy-groups --json | jq '.groups[].tracked[] | select(.state != \"reached\").address'")]
     RedundancyGroups(ShowOptions),
-    /// Network interfaces: status, redundancy status, addresses, counters.
+    /// Show interface status, redundancy status, addresses and counters.
     #[command(after_help = "\
 Examples:
   tandem show interfaces
   tandem show interfaces --json | jq '.interfaces[] | select(.oper == \"down\").name'")]
     Interfaces(ShowOptions),
-    /// The same by port, as a session-smart router has it: a block for each, or a summary.
+    /// Show status and counters per device-interface (port).
     #[command(after_help = "\
 Examples:
   tandem show device-interface summary --node all
   tandem show device-interface --name lan")]
     DeviceInterface(DeviceInterfaceArgs),
-    /// And by network-interface: addresses, gateways, status.
+    /// Show addresses, gateways and status per network-interface.
     #[command(after_help = "Examples:\n  tandem show network-interface")]
     NetworkInterface(ShowOptions),
-    /// Sessions, one line for each direction.
+    /// Show sessions, one row per direction.
     #[command(after_help = "\
 Examples:
   tandem show sessions                              the 50 oldest
@@ -101,49 +98,46 @@ Examples:
   tandem show sessions --by-id 00000000-0000-0000-0000-000000000001
   tandem show sessions --address 192.0.2.10 --json")]
     Sessions(SessionsArgs),
-    /// Raft groups: leader, lineage, term, log, members; survivals and candidates.
+    /// Show Raft groups, members, forced-quorum history and candidate configurations.
     #[command(after_help = "\
 Examples:
   tandem show cluster
   tandem show cluster --json | jq -r '.candidates[].name'
   tandem show cluster --json | jq '.groups[] | {name, leader}'")]
     Cluster(ShowOptions),
-    /// Routes that packets follow.
+    /// Show the forwarding table (FIB).
     #[command(after_help = "\
 Examples:
   tandem show fib
   tandem show fib --rows all
   tandem show fib lookup 198.51.100.7")]
     Fib(FibArgs),
-    /// All routes that this node knows of itself, whether packets follow them or not.
-    #[command(after_help = "\
-Examples:
+    /// Show the local routing table (RIB), including routes that are not selected.
+    #[command(after_help = "Examples:
   tandem show rib summary
-  tandem show rib static           and why one of them is not used")]
+  tandem show rib static           static routes, with the reason if unused")]
     Rib(RibArgs),
-    /// BGP.
+    /// Show BGP state.
     #[command(subcommand, after_help = "Examples:\n  tandem show bgp summary")]
     Bgp(BgpView),
-    /// OSPF.
+    /// Show OSPF state.
     #[command(subcommand, after_help = "Examples:\n  tandem show ospf neighbors")]
     Ospf(OspfView),
-    /// The routing stack.
+    /// Show the state of the routing stack (FRR).
     #[command(
         subcommand,
         after_help = "Examples:\n  tandem show routing convergence --watch 1"
     )]
     Routing(RoutingView),
-    /// Packets that ended on this node, by reason.
-    #[command(after_help = "\
-Examples:
-  tandem show drops                reasons that have dropped something
-  tandem show drops --all          every reason there is, with its meaning
+    /// Show dropped packets by reason.
+    #[command(after_help = "Examples:
+  tandem show drops                reasons with a non-zero count
+  tandem show drops --all          all reasons, with descriptions
   tandem show drops --watch 1")]
     Drops(DropsArgs),
-    /// The running configuration, as text that can be loaded again.
-    #[command(after_help = "\
-The text goes to standard output, everything else to standard error. Secrets are shown as (hidden); a commit of that keeps
-them.
+    /// Show the running configuration in loadable form.
+    #[command(after_help = "The text goes to standard output, everything else to standard error. Secrets are shown as (hidden); committing
+that placeholder keeps the existing secret.
 
 Examples:
   tandem show config > site.conf
@@ -151,7 +145,7 @@ Examples:
   tandem show config history
   tandem validate site.conf")]
     Config(ConfigArgs),
-    /// Resolved neighbours (ARP and neighbour discovery).
+    /// Show the neighbor table (ARP and IPv6 Neighbor Discovery).
     #[command(
         visible_alias = "arp",
         after_help = "\
@@ -160,19 +154,19 @@ Examples:
   tandem show neighbors --json | jq '.neighbors[].mac'"
     )]
     Neighbors(ShowOptions),
-    /// Paths to the peers of secure vector routing: whether each works, and how well.
+    /// Show the status and quality of paths to Secure Vector Routing peers.
     #[command(after_help = "\
 Examples:
   tandem show peers
   tandem show peers --json | jq '.paths[] | select(.status != \"up\")'")]
     Peers(ShowOptions),
-    /// Session processors: sessions, packets, utilization of each thread.
+    /// Show sessions, packets and utilization per session processor thread.
     #[command(after_help = "\
 Examples:
   tandem show processors
   tandem show processors --watch 5")]
     Processors(ShowOptions),
-    /// Figures by their path, now or over some time.
+    /// Show current or historical metrics by path.
     #[command(after_help = "\
 Without a path, all metrics are listed with their labels and units.
 
@@ -184,37 +178,36 @@ Examples:
   tandem show stats traffic-eng internal-application internal-application 'Service Area'
   tandem show stats process thread --json | jq '.stats[] | select(.metric == \"cpu usage\")'")]
     Stats(StatsArgs),
-    /// The node at a glance; its connections, its processes, how busy its session processors are.
+    /// Show node status, connectivity, processes and utilization.
     #[command(after_help = "\
 Examples:
   tandem show system --node all
   tandem show system utilization session-processors
   tandem show system utilization session-processors detail --watch 2")]
     System(SystemArgs),
-    /// What needs somebody, on either node.
-    #[command(after_help = "\
-Examples:
+    /// Show the active alarms of both nodes.
+    #[command(after_help = "Examples:
   tandem show alarms
-  tandem show alarms --id 41       cause, impact and next step of one
+  tandem show alarms --id 41       cause, impact and next step of one alarm
   tandem show alarms shelved")]
     Alarms(AlarmsArgs),
-    /// What has happened on both nodes, and who did what, in one order.
+    /// Show the merged event and audit log of both nodes.
     #[command(after_help = "\
 Examples:
   tandem show events --since 1h
   tandem show events alarm         the history of alarms
   tandem show events audit --rows all --json")]
     Events(EventsArgs),
-    /// The history of metrics.
+    /// Show how metric history is stored.
     #[command(subcommand, after_help = "Examples:\n  tandem show metrics retention")]
     Metrics(MetricsView),
-    /// The machine, and what the node makes of it: cores, drivers, rights.
+    /// Show CPU, memory, network drivers and packet I/O modes.
     #[command(after_help = "\
 Examples:
   tandem show platform
   tandem show platform --json | jq '.devices[] | {name, driver, fast_path}'")]
     Platform(ShowOptions),
-    /// Which software the node runs, and since when.
+    /// Show the software version and uptime.
     #[command(after_help = "\
 Examples:
   tandem show version")]
@@ -224,10 +217,10 @@ Examples:
 /// `tandem show vrrp`.
 #[derive(Args, Clone, Debug)]
 pub struct VrrpArgs {
-    /// Everything about each virtual router.
+    /// Show details for each virtual router.
     #[arg(value_enum)]
     pub detail: Option<Detail>,
-    /// What all views have in common.
+    /// Options common to all `show` commands.
     #[command(flatten)]
     pub options: ShowOptions,
 }
@@ -265,22 +258,22 @@ impl ShowCommand {
     }
 }
 
-/// What all views have in common.
+/// Options common to all `show` commands.
 #[derive(Args, Clone, Debug)]
 pub struct ShowOptions {
     /// Print one JSON object instead of tables.
     #[arg(long)]
     pub json: bool,
-    /// Socket of the node to ask: `api-socket` in its node.toml.
+    /// API socket of the node (`api-socket` in node.toml).
     #[arg(long, value_name = "PATH", env = "TANDEM_SOCKET", default_value = DEFAULT_SOCKET)]
     pub socket: PathBuf,
-    /// Have this node answer instead, or `all` one after the other.
+    /// Query this node instead of the local one, or `all` for each in turn.
     #[arg(long, value_name = "NAME|all")]
     pub node: Option<String>,
-    /// Longest table to print, a number or `all`. JSON is cut only for sessions and routes.
+    /// Maximum rows per table, or `all`. Limits JSON output only for sessions and routes.
     #[arg(long, value_name = "N|all", default_value_t = Rows::At(50))]
     pub rows: Rows,
-    /// Ask again every so many seconds, until interrupted.
+    /// Repeat at this interval until interrupted.
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..=86_400))]
     pub watch: Option<u32>,
 }
@@ -288,13 +281,13 @@ pub struct ShowOptions {
 /// `tandem show sessions`.
 #[derive(Args, Clone, Debug)]
 pub struct SessionsArgs {
-    /// Those that go by a peer instead, each with the state of its recovery; or the ten that carry most.
+    /// `recovery`: peer sessions and their recovery state. `top`: the ten busiest sessions.
     #[arg(value_name = "recovery|top", value_parser = ["recovery", "top"], hide_possible_values = true)]
     pub part: Option<String>,
-    /// What the top is by.
+    /// Sort key for `top`.
     #[arg(value_name = "bandwidth", value_parser = ["bandwidth"], hide_possible_values = true)]
     pub measure: Option<String>,
-    /// All about the session with this id.
+    /// Show details of the session with this ID.
     #[arg(long, value_name = "ID", conflicts_with = "part")]
     pub by_id: Option<String>,
     /// Only sessions of this service.
@@ -312,7 +305,7 @@ pub struct SessionsArgs {
     /// Only sessions with this port (or ICMP identifier) on either side, translated or not.
     #[arg(long, value_name = "PORT")]
     pub port: Option<u16>,
-    /// What all views have in common.
+    /// Options common to all `show` commands.
     #[command(flatten)]
     pub options: ShowOptions,
 }
@@ -320,13 +313,13 @@ pub struct SessionsArgs {
 /// `tandem show config`.
 #[derive(Args, Clone, Debug)]
 pub struct ConfigArgs {
-    /// The commits that are kept instead (who, when, why), or which one runs.
+    /// `history`: retained commits. `version`: the running revision.
     #[arg(value_parser = ["history", "version"], conflicts_with = "candidate")]
     pub part: Option<String>,
-    /// A candidate that `tandem show cluster` lists, instead of the running configuration.
+    /// Show this candidate (see `tandem show cluster`) instead of the running configuration.
     #[arg(long, value_name = "NAME")]
     pub candidate: Option<String>,
-    /// What all views have in common.
+    /// Options common to all `show` commands.
     #[command(flatten)]
     pub options: ShowOptions,
 }
@@ -334,21 +327,20 @@ pub struct ConfigArgs {
 /// `tandem show drops`.
 #[derive(Args, Clone, Debug)]
 pub struct DropsArgs {
-    /// List reasons that have not dropped anything too.
+    /// Include reasons with a count of zero.
     #[arg(long)]
     pub all: bool,
-    /// What all views have in common.
+    /// Options common to all `show` commands.
     #[command(flatten)]
     pub options: ShowOptions,
 }
 
 /// `tandem validate`.
 #[derive(Args, Clone, Debug)]
-#[command(after_help = "\
-A file that ends in .toml is read as a node.toml, every other one as a configuration.
+#[command(after_help = "A file that ends in .toml is read as a node.toml, any other file as a configuration.
 
 Exit status:
-  0 valid, perhaps with warnings   1 not valid, or not readable   2 usage
+  0 valid, possibly with warnings   1 not valid, or not readable   2 usage
 
 Examples:
   tandem validate site.conf
@@ -358,7 +350,7 @@ pub struct ValidateArgs {
     /// The file to check.
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
-    /// Print one JSON object: valid, how many problems, and the first thousand of them.
+    /// Print one JSON object with the result, the problem counts and up to 1000 problems.
     #[arg(long)]
     pub json: bool,
 }
@@ -372,6 +364,6 @@ fn protocol(text: &str) -> Result<Protocol, String> {
         number => number
             .parse()
             .map(Protocol)
-            .map_err(|_| "give tcp, udp, icmp, icmpv6 or a number from 0 to 255".to_owned()),
+            .map_err(|_| "expected tcp, udp, icmp, icmpv6 or a number from 0 to 255".to_owned()),
     }
 }

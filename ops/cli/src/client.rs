@@ -1,4 +1,4 @@
-//! One connection to one node.
+//! gRPC client for a node's Unix API socket.
 
 use std::future::Future;
 use std::io;

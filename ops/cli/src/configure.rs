@@ -1,4 +1,4 @@
-//! `tandem configure`: check a file here, hand it to the cluster, say what became of it.
+//! `tandem configure`: validates a file locally, submits it to the cluster and reports the result.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -19,7 +19,7 @@ use crate::stopwatch::patiently;
 use crate::validate;
 use crate::view::{Look, View};
 
-/// What became of a command, and what to print about it.
+/// Output and exit status of a `configure` command.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Committed {
     /// The process's exit status.
@@ -56,7 +56,7 @@ pub async fn configure(command: &ConfigureCommand) -> Result<Committed, Failure>
                 &reply,
                 "the rollback",
                 how,
-                "look at `tandem show config history`, and count anew",
+                "Check `tandem show config history` for the new rollback number",
             );
         }
         ConfigureCommand::Confirm(_) => {
@@ -102,7 +102,7 @@ async fn commit_file(CommitArgs { file, how }: &CommitArgs) -> Result<Committed,
     )
     .await?;
     let way_on = format!(
-        "Merge what has been committed since (`tandem show config`), then commit with --base {}",
+        "Merge the later commits (`tandem show config`), then commit with --base {}",
         reply.revision
     );
     let mut done = told(&reply, &file.display().to_string(), how, &way_on)?;
@@ -110,7 +110,7 @@ async fn commit_file(CommitArgs { file, how }: &CommitArgs) -> Result<Committed,
         if how.base.is_none() && !how.dry_run {
             let (base, node) = (reply.base, &reply.node);
             let chosen = format!(
-                "No --base was given: it is based on {base}, the newest that node {node} knew of when it was asked.\n"
+                "No --base was given: using revision {base}, the latest known to node {node}.\n"
             );
             done.page.out += &chosen;
         }
@@ -140,7 +140,7 @@ pub(crate) async fn send(
     let socket = &how.options.socket;
     let client = Client::connect(socket, how.options.node.as_deref()).await?;
     let asked = client.change(|mut node| async move { node.commit_config(request).await });
-    let reply = patiently(Box::pin(asked), "The nodes check it and agree on it …").await;
+    let reply = patiently(Box::pin(asked), "Validating and committing …").await;
     reply.map_err(|failure| {
         if how.dry_run {
             failure
@@ -164,7 +164,8 @@ pub(crate) fn told(
         });
     }
     let what = format!(
-        "{what} is not committed, and nothing was changed: it is based on {}, and the cluster has {}. {way_on}",
+        "{what} is not committed, and nothing was changed: its base revision is {}, but the cluster \
+         is at {}. {way_on}",
         reply.base, reply.revision
     );
     let page = if how.options.json {
@@ -184,7 +185,7 @@ pub(crate) fn told(
 /// What is wrong with a configuration that is called `name`.
 pub(crate) fn invalid(name: &Path, problems: &Problems, json: bool) -> Result<Committed, Failure> {
     let what = format!(
-        "{} is not valid, and nothing was sent: mend it and commit again",
+        "{} is not valid, and nothing was sent: fix the errors and commit again",
         name.display()
     );
     let page = if json {

@@ -1,4 +1,4 @@
-//! What goes wrong between an operator and a node: the thing, the cause, the next step, the status.
+//! CLI errors and their exit codes. Each message names the object, the cause and the next step.
 
 use std::io::{self, Write as _};
 use std::os::unix::fs::FileTypeExt as _;
@@ -24,14 +24,14 @@ pub const EXIT_PARTIAL: u8 = 6;
 /// It was tried, and nobody knows whether it is done.
 pub const EXIT_UNKNOWN: u8 = 7;
 
-/// Why a command of the operator has no answer.
+/// An error that ends a CLI command.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
     /// There is no socket.
     #[error(
-        "nobody listens at {}: is `tandem node` running? Start it with `tandem node --config \
-         /etc/tandem/node.toml`, or name its socket with --socket or TANDEM_SOCKET. A witness has \
-         none: ask a node", path.display()
+        "no API socket at {}: is `tandem node` running? Start it with `tandem node --config \
+         /etc/tandem/node.toml`, or set the path with --socket or TANDEM_SOCKET. A witness has no \
+         API socket; query a node", path.display()
     )]
     NoSocket {
         /// The socket.
@@ -39,8 +39,8 @@ pub enum Failure {
     },
     /// There is a socket, and nobody behind it.
     #[error(
-        "nobody listens at {} any more: its node has stopped. Start it again with `tandem node \
-         --config /etc/tandem/node.toml`, or name another socket with --socket or TANDEM_SOCKET",
+        "connection refused at {}: the node has stopped. Start it again with `tandem node --config \
+         /etc/tandem/node.toml`, or select another socket with --socket or TANDEM_SOCKET",
         path.display()
     )]
     NobodyThere {
@@ -49,8 +49,8 @@ pub enum Failure {
     },
     /// The socket is not ours to use.
     #[error(
-        "permission denied at {}: become the user that runs `tandem node`, or join the socket's \
-         group (`ls -l {}` names both)", path.display(), path.display()
+        "permission denied at {}: run as the user that runs `tandem node`, or join the socket's \
+         group (`ls -l {}` shows both)", path.display(), path.display()
     )]
     Denied {
         /// The socket.
@@ -65,7 +65,7 @@ pub enum Failure {
         cause: io::Error,
     },
     /// The connection ended before the answer.
-    #[error("the node at {} went away before it answered: {cause}. Ask again; its log says why", path.display())]
+    #[error("the node at {} closed the connection before replying: {cause}. Check its log and retry", path.display())]
     Lost {
         /// The socket.
         path: PathBuf,
@@ -73,7 +73,7 @@ pub enum Failure {
         cause: String,
     },
     /// Neither an answer nor an end.
-    #[error("the node at {} did not answer within {waited:?}: its log says what it is busy with", path.display())]
+    #[error("the node at {} did not answer within {waited:?}: check its log", path.display())]
     Silent {
         /// The socket.
         path: PathBuf,
@@ -106,7 +106,7 @@ pub enum Failure {
         reason: String,
     },
     /// The node would do it if it were forced.
-    #[error("the node at {} does not do that: {reason}. If you know better, add --force", path.display())]
+    #[error("the node at {} refused an unsafe request: {reason}. To override, add --force", path.display())]
     NeedsForce {
         /// The socket.
         path: PathBuf,
@@ -115,8 +115,8 @@ pub enum Failure {
     },
     /// The node tried, and cannot tell what came of it.
     #[error(
-        "nobody knows whether it is done: {reason}. Read `{look}` on either node before you try again: it may be \
-         done, or come later"
+        "outcome unknown: {reason}. Check `{look}` on either node before retrying: the request may \
+         have completed or may still complete"
     )]
     OutcomeUnknown {
         /// The socket.
@@ -135,7 +135,7 @@ pub enum Failure {
         cause: ReadError,
     },
     /// Nothing of that name could fail.
-    #[error("there is no {name} of that kind: ask about one of {known}")]
+    #[error("{name} does not match this failure type: expected one of {known}")]
     NothingToFail {
         /// What was asked for.
         name: String,
@@ -143,10 +143,10 @@ pub enum Failure {
         known: String,
     },
     /// The reply could not be turned into JSON.
-    #[error("cannot write the answer as JSON: {0}")]
+    #[error("cannot write the reply as JSON: {0}")]
     Json(#[from] serde_json::Error),
     /// Standard output could not be written.
-    #[error("cannot write the answer: {0}")]
+    #[error("cannot write the output: {0}")]
     Output(#[from] io::Error),
 }
 
@@ -164,7 +164,7 @@ impl Failure {
         if kind == io::ErrorKind::NotFound {
             Self::NoSocket { path }
         } else if kind == io::ErrorKind::ConnectionRefused && is_something_else(&path) {
-            let cause = io::Error::other("it is no socket");
+            let cause = io::Error::other("not a socket");
             Self::Unreachable { path, cause }
         } else if kind == io::ErrorKind::ConnectionRefused {
             Self::NobodyThere { path }
@@ -220,7 +220,7 @@ impl Failure {
         };
         match self {
             Self::Lost { cause, .. } => {
-                unheard(format!("the node went away before it answered ({cause})"))
+                unheard(format!("the node closed the connection before replying ({cause})"))
             }
             Self::Silent { waited, .. } => {
                 unheard(format!("the node did not answer within {waited:?}"))

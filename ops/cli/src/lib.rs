@@ -1,4 +1,4 @@
-//! The operator's client: the shell, `tandem top`, `tandem show …`, `tandem request …`, `tandem configure …` and
+//! Command-line client: the shell, `tandem top`, `tandem show …`, `tandem request …`, `tandem configure …` and
 //! `tandem validate …`.
 //!
 //! ```text
@@ -8,7 +8,7 @@
 //! args ─► validate ─► config                            (validate; needs no node)
 //! ```
 //!
-//! It knows nothing that the API does not say, and decides nothing but how it looks.
+//! All router state comes from the API; this crate only presents it.
 
 mod args;
 mod client;

@@ -1,4 +1,4 @@
-//! `tandem cluster …`, as far as a running node is asked.
+//! The `tandem cluster` commands that call a running node.
 
 use std::process::ExitCode;
 
@@ -16,7 +16,7 @@ use crate::failure::Failure;
 use crate::show::{Page, print, status};
 use crate::view::{Look, View, heading};
 
-/// What a running node is asked about members.
+/// A membership request to a running node.
 #[derive(Clone, Debug)]
 pub enum MembersQuestion {
     /// `tandem cluster token`.

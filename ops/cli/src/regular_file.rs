@@ -1,5 +1,5 @@
-//! Text out of a file that is one. Whoever opens a pipe waits for its other end, and a device has none: that a
-//! name is wrong is no reason to hang, neither for a node that starts nor for an operator's command.
+//! Reads text from regular files only. Opening a FIFO blocks until it has a writer and a device may never
+//! reach EOF, so a wrong path could otherwise hang node startup or a CLI command.
 
 use std::fs::{self, File, FileType};
 use std::os::unix::fs::FileTypeExt;
@@ -42,7 +42,7 @@ pub(crate) fn configuration_in(file: &Path) -> Result<String, Failure> {
     }
     let cannot = |why: String| {
         Failure::Cannot(format!(
-            "{} is no configuration: {why}; see 'tandem configure schema'",
+            "{} is not a valid configuration: {why}; see 'tandem configure schema'",
             file.display()
         ))
     };

@@ -1,4 +1,4 @@
-//! How things look: tables between rules, moments, spans and sizes.
+//! Text formatting for tables, timestamps, durations and sizes.
 
 mod block;
 mod fit;

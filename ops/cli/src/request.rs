@@ -1,4 +1,4 @@
-//! `tandem request`: tell a node to do something, and say what it did.
+//! `tandem request`: sends an operation to a node and prints the result.
 
 use std::io::{self, Write};
 use std::pin::pin;
@@ -117,9 +117,9 @@ fn drill(args: &DrillArgs) -> DrillRequest {
 /// For whoever waits for the end of a drill.
 const fn meanwhile(kind: DrillKind) -> &'static str {
     match kind {
-        DrillKind::Switchover | DrillKind::Link => "The other node has the role for ten seconds …",
+        DrillKind::Switchover | DrillKind::Link => "Making the peer active for ten seconds …",
         DrillKind::Node => {
-            "This node says nothing until the other one takes over, which then has the role for ten seconds …"
+            "Simulating a node failure; the peer will take over for ten seconds …"
         }
     }
 }

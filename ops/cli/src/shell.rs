@@ -1,11 +1,11 @@
-//! The shell: the commands of `tandem show` and `tandem request` without their dashes, and a candidate to edit.
+//! Interactive shell: `tandem show` and `tandem request` without option dashes, and a configuration editor.
 //!
 //! ```text
 //! terminal ─┐                 ┌─ words ─► command ─► the same code as from any other shell ─┐
 //! script  ──┴─ line ─► Shell ─┤                                                             ├─► pipes ─► page
 //!                             └─ words ─► edit ─► the draft ─► commit ─────────────────────┘
 //! ```
-//! The candidate lives in this process. Nobody else sees it, and nobody else can commit it by accident.
+//! The candidate configuration is private to this process, so other users cannot see it or commit it by accident.
 
 mod command;
 mod complete;
@@ -40,31 +40,30 @@ pub(crate) use terminal::Raw;
 const EXIT_USAGE: u8 = 2;
 
 /// What stands below the help of `tandem shell`.
-pub const SHELL_EXAMPLES: &str = "\
-Lines come from the arguments, else from standard input. A script ends at its first mistake, with that line's exit status.
-At a terminal, Tab completes, and a line that ends in ? says what may follow.
+pub const SHELL_EXAMPLES: &str = "Commands are read from the arguments or standard input. A script stops at the first error, with that line's exit status.
+At a terminal, Tab completes, and a trailing ? lists the possible completions.
 
 Examples:
   tandem
   tandem shell 'show sessions service web rows 10 | grep tcp'
-  tandem shell 'config authority tenant guest' 'commit comment \"for the fair\"'
+  tandem shell 'config authority tenant guest' 'commit comment \"guest network\"'
   tandem shell --echo < change.txt";
 
 /// `tandem shell`, or `tandem` alone.
 #[derive(Args, Clone, Debug)]
 pub struct ShellArgs {
-    /// Socket of the node to talk to: `api-socket` in its node.toml.
+    /// API socket of the node (`api-socket` in node.toml).
     #[arg(long, value_name = "PATH", env = "TANDEM_SOCKET", default_value = DEFAULT_SOCKET)]
     pub socket: PathBuf,
-    /// Be this user of the router; the password is asked for.
+    /// Log in as this router user. Prompts for the password.
     #[arg(long, value_name = "NAME")]
     pub user: Option<String>,
-    /// Print each line of a script behind its prompt.
+    /// Echo each script line after its prompt.
     #[arg(long)]
     pub echo: bool,
 }
 
-/// One operator's session.
+/// State of one shell session.
 #[derive(Debug)]
 pub struct Shell {
     socket: PathBuf,
@@ -215,7 +214,7 @@ impl Shell {
             let line = line?;
             if echo {
                 let shown = if config::secrets::may_be_in(&line) {
-                    "(a line that may have a secret)"
+                    "(line hidden: it may contain a secret)"
                 } else {
                     line.trim()
                 };

@@ -1,4 +1,4 @@
-//! `tandem show`: ask once or again and again, print a page or an object.
+//! `tandem show`: queries a node once or repeatedly and prints text or JSON.
 
 mod requests;
 
@@ -27,7 +27,7 @@ use crate::view::{
 /// Moves the cursor home and clears the screen, so that a watched page stays in its place.
 pub(crate) const CLEAR: &str = "\x1b[H\x1b[2J";
 
-/// What a command prints, by stream.
+/// A command's output, by stream.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Page {
     /// For standard output.
@@ -122,7 +122,7 @@ pub(crate) async fn show_each(command: &ShowCommand) -> Result<(Page, u8), Failu
             Err(failure) => {
                 (page.err, exit) = (
                     format!(
-                        "{}tandem: nothing of node {}: {failure}\n",
+                        "{}tandem: no reply from node {}: {failure}\n",
                         page.err, peer.name
                     ),
                     EXIT_PARTIAL,

@@ -1,4 +1,4 @@
-//! How long a person waited.
+//! Measures the elapsed time of a command.
 
 use std::io::IsTerminal as _;
 use std::time::{Duration, Instant};

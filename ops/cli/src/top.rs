@@ -1,4 +1,4 @@
-//! `tandem top`: both nodes on one screen, asked again every few seconds.
+//! `tandem top`: a periodically refreshed dashboard of both nodes.
 
 mod frame;
 
@@ -31,8 +31,7 @@ const EVENTS: u32 = 60;
 
 /// `tandem top`.
 #[derive(Args, Clone, Debug)]
-#[command(after_help = "\
-Keys: q leaves, p pauses, + and - make the interval longer and shorter.
+#[command(after_help = "Keys: q quits, p pauses, + and - change the refresh interval.
 
 Examples:
   tandem top
@@ -42,13 +41,13 @@ pub struct TopArgs {
     /// Socket of the node to ask: `api-socket` in its node.toml.
     #[arg(long, value_name = "PATH", env = "TANDEM_SOCKET", default_value = DEFAULT_SOCKET)]
     pub socket: PathBuf,
-    /// Between two looks.
+    /// Refresh interval.
     #[arg(long, value_name = "SECONDS", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=60))]
     pub interval: u64,
-    /// Print one screen and end, as without a terminal.
+    /// Print one screen and exit. This is the default without a terminal.
     #[arg(long)]
     pub once: bool,
-    /// Print one look as a JSON object and end.
+    /// Print one sample as a JSON object and exit.
     #[arg(long)]
     pub json: bool,
 }

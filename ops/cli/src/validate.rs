@@ -1,4 +1,4 @@
-//! `tandem validate FILE`: every problem at once, numbered, each with its path, value and reason.
+//! `tandem validate FILE`: lists all problems in a file, each with its path, value and reason.
 
 use core::fmt::Write as _;
 use std::ffi::OsStr;
@@ -18,7 +18,7 @@ use crate::show::{Page, print};
 /// Most problems that people are shown: more than anybody mends before asking again.
 const MOST_SHOWN: usize = 100;
 
-/// What became of a file.
+/// Result of validating a file.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Verdict {
     /// Whether it can be used.
@@ -130,7 +130,7 @@ fn check_together(bootstrap: &Bootstrap) -> Vec<Problem> {
         Err(error) => vec![problem(
             Severity::Warning,
             format!("it cannot be read: {error}"),
-            "put the file there before the cluster's first start".to_owned(),
+            "create the file before the cluster's first start".to_owned(),
         )],
     }
 }
@@ -161,7 +161,7 @@ pub(crate) fn people(file: &Path, valid: bool, problems: &Problems) -> String {
     if let Some(more) = all.checked_sub(MOST_SHOWN).filter(|more| *more > 0) {
         let _infallible = writeln!(
             text,
-            "\n… and {more} more: mend these first, then validate again"
+            "\n… and {more} more: fix these first, then validate again"
         );
     }
     text

@@ -1,4 +1,4 @@
-//! What people read of each reply. `--json` prints the reply itself.
+//! Text views of API replies. `--json` prints the reply itself instead.
 
 mod alarms;
 mod cluster;

@@ -26,8 +26,8 @@ async fn a_commit_says_its_revision_and_whether_the_node_runs_it() {
     assert_eq!(done.exit, 0);
     assert!(
         done.page.out.ends_with(
-            "Configuration 4 is committed, based on 3.\nNode b runs it.\nTakes effect when node b is \
-             started again: VRRP is another.\n"
+            "Configuration 4 is committed, based on 3.\nNode b has applied it.\nTakes effect when node b \
+             restarts: VRRP is another.\n"
         ),
         "{}",
         done.page.out
@@ -35,7 +35,7 @@ async fn a_commit_says_its_revision_and_whether_the_node_runs_it() {
     let other = site().replace("vrid  10", "vrid  11");
     let done = commit(&other, "--base 3").await.unwrap();
     assert!(
-        done.page.out.contains("Node b does not run it (yet)"),
+        done.page.out.contains("Node b has not applied it yet"),
         "{}",
         done.page.out
     );
@@ -47,7 +47,7 @@ async fn without_a_base_the_nodes_own_is_taken_and_said() {
     assert!(
         done.page
             .out
-            .ends_with("it is based on 3, the newest that node b knew of when it was asked.\n"),
+            .ends_with("using revision 3, the latest known to node b.\n"),
         "{}",
         done.page.out
     );
@@ -65,7 +65,7 @@ async fn a_stale_base_names_who_has_committed_since() {
     let done = commit(&site(), "--base 1").await.unwrap();
     assert_eq!((done.exit, done.page.out.as_str()), (EXIT_STALE, ""));
     for words in [
-        "it is based on 1, and the cluster has 3",
+        "its base revision is 1, but the cluster is at 3",
         "commit with --base 3",
         "uid 1000",
         "Sat 2026-11-21",
@@ -83,7 +83,7 @@ async fn a_stale_base_names_who_has_committed_since() {
 
     let done = commit(&site(), "--base 0").await.unwrap();
     assert!(
-        done.page.err.contains("1 more, before these"),
+        done.page.err.contains("1 earlier commits"),
         "{}",
         done.page.err
     );
@@ -195,7 +195,7 @@ async fn a_node_that_dies_while_it_is_told_leaves_the_outcome_unknown() {
     let failure = answer.unwrap_err();
     assert_eq!(failure.status(), EXIT_UNKNOWN);
     assert!(
-        failure.to_string().contains("went away before it answered"),
+        failure.to_string().contains("closed the connection before replying"),
         "{failure}"
     );
 }

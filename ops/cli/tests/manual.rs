@@ -1,4 +1,4 @@
-//! The manual tells the truth: every command and every column of a page stands in it.
+//! Checks that the manual documents every command, option and table column.
 
 #![expect(
     clippy::unwrap_used,

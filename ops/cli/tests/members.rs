@@ -18,7 +18,7 @@ async fn a_token_is_shown_once_with_what_it_is_good_for() {
     let page = ask("token --kind witness --life 15m").await.unwrap();
     assert!(
         page.out.contains(
-            "A token for one witness, good once and until Sat 2026-11-21 10:55:12 UTC:\n\n\
+            "Single-use join token for a witness, valid until Sat 2026-11-21 10:55:12 UTC:\n\n\
              tandem1example\n"
         ),
         "{}",
@@ -38,7 +38,7 @@ async fn tokens_are_revoked_by_their_ids_or_all_at_once() {
     for words in ["revoke 5a5a5a5a5a5a", "revoke --all"] {
         let page = ask(words).await.unwrap();
         assert!(
-            page.out.contains("Token 5a5a5a5a5a5a is worthless"),
+            page.out.contains("Token 5a5a5a5a5a5a is revoked"),
             "{}",
             page.out
         );
@@ -52,7 +52,7 @@ async fn tokens_are_revoked_by_their_ids_or_all_at_once() {
 #[tokio::test]
 async fn who_is_replaced_stands_beside_the_token() {
     let page = ask("replace a").await.unwrap();
-    assert!(page.out.contains("takes the place of a"), "{}", page.out);
+    assert!(page.out.contains("to replace a"), "{}", page.out);
 }
 
 #[tokio::test]
@@ -74,8 +74,8 @@ async fn status_names_everybody_with_standing_and_certificate() {
     for words in [
         "Cluster west-4f2a9c",
         "5a5a5a5a5a5a",
-        "in the place of b",
-        "voter (leads)",
+        "to replace b",
+        "voter (leader)",
         "leaving",
         "198.18.0.3:7400",
         "2026-11-21",
@@ -108,6 +108,17 @@ fn what_init_and_join_need_is_asked_for() {
     assert!(missing("cluster init --cluster west").contains("--address"));
     assert!(missing("cluster join --address 198.18.0.2:7400").contains("--token"));
     assert!(missing("cluster token --life 1y").contains("15m"));
+}
+
+#[test]
+fn ttl_and_life_are_the_same_option() {
+    for command in ["token", "replace a"] {
+        let parse = |option: &str| {
+            let words = format!("cluster {command} {option} 15m");
+            format!("{:?}", Line::try_parse_from(words.split(' ')).unwrap())
+        };
+        assert_eq!(parse("--ttl"), parse("--life"));
+    }
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use crate::sample::Sample;
-use clap::Parser;
+use clap::{CommandFactory as _, Parser};
 use cli::{EXIT_COMMAND, EXIT_NEEDS_FORCE, Failure, Page, RequestCommand};
 use runtime::Subsystem;
 use serde_json::Value;
@@ -19,7 +19,7 @@ async fn surviving_while_the_peer_is_heard_needs_force_and_says_where_it_is_hear
     assert_eq!(failure.status(), EXIT_NEEDS_FORCE);
     let text = failure.to_string();
     assert!(
-        text.ends_with("the peer is heard on ha0. If you know better, add --force"),
+        text.ends_with("the peer is heard on ha0. To override, add --force"),
         "{text}"
     );
 }
@@ -29,7 +29,7 @@ async fn a_forced_survivor_says_which_generation_it_has_begun() {
     let page = tell("cluster survive --force").await.unwrap();
     assert!(
         page.out.contains(
-            "Generation 3 of the control group has begun, founded by b with configuration 3.\n"
+            "Generation 3 of the control group was started by b with configuration 3.\n"
         ),
         "{}",
         page.out
@@ -46,9 +46,9 @@ async fn a_forced_survivor_says_which_generation_it_has_begun() {
 #[tokio::test]
 async fn a_switchover_says_who_is_active_and_how_long_it_took() {
     let page = tell("ha switchover --force").await.unwrap();
-    let said = "Node a is active: it took over 312 us after node b had given the role away, with 2 sessions.\n\
-                Packets went on through node b meanwhile.\n\
-                Not as it should be: witness w is not heard. Next: start it.\n";
+    let said = "Node a is active: it took over 312 us after node b released the active role, with 2 sessions.\n\
+                Node b kept forwarding during the switchover.\n\
+                Failed check: witness w is not heard. Next: start it.\n";
     assert!(page.out.ends_with(said), "{}", page.out);
     let page = tell("ha switchover --dry-run").await.unwrap();
     let said = "Node a could take over now, with 2 sessions. Nothing was done.\n";
@@ -65,26 +65,26 @@ async fn maintenance_says_until_when_and_who_serves_meanwhile() {
         .await
         .unwrap();
     let said = "Node b is in maintenance until 1970-01-01 01:30:00 UTC at the latest.\n\
-                Node a took the role over after 312 us; packets went on meanwhile.\n\
-                'tandem request ha maintenance --end' when the work is done.\n";
+                Node a took over after 312 us; forwarding was not interrupted.\n\
+                Run 'tandem request ha maintenance --end' when the work is done.\n";
     assert!(page.out.ends_with(said), "{}", page.out);
     let page = tell("ha maintenance --end").await.unwrap();
-    let said = "Node b is not in maintenance any more.\n";
+    let said = "Node b has left maintenance.\n";
     assert!(page.out.ends_with(said), "{}", page.out);
 }
 
 #[tokio::test]
 async fn a_drill_reports_both_ways() {
     let page = tell("ha drill").await.unwrap();
-    let said = "Node a had the role for 10.4 s, and node b has it again.\n\
-                It took it after 0.312 ms, and gave it back within 1.004 ms.\n\
-                Loss was not measured: that takes 50 packets a second.\n\
+    let said = "Node a was active for 10.4 s, and node b is active again.\n\
+                Takeover took 0.312 ms; failback took 1.004 ms.\n\
+                Loss was not measured: at least 50 packets per second are required.\n\
                 Sessions: 2 before, 3 now.\n";
     assert!(page.out.ends_with(said), "{}", page.out);
     let page = tell("ha drill --kind node").await.unwrap();
-    let said = "Node b said nothing, and node a took over after 0.312 ms: so long nobody would have forwarded if node b had died.\n\
-                Packets went on meanwhile. Node a had the role for 10.4 s, and gave it back within 1.004 ms.\n\
-                Loss was not measured: that takes 50 packets a second.\n\
+    let said = "Node b simulated a failure, and node a took over after 0.312 ms: this is the expected outage if node b fails.\n\
+                Forwarding was not interrupted. Node a was active for 10.4 s; failback took 1.004 ms.\n\
+                Loss was not measured: at least 50 packets per second are required.\n\
                 Sessions: 2 before, 3 now.\n";
     assert!(page.out.ends_with(said), "{}", page.out);
 }
@@ -99,10 +99,25 @@ async fn a_refusal_is_a_command_error_with_the_node_s_own_words() {
 #[tokio::test]
 async fn candidates_are_forgotten_by_their_names() {
     let page = tell("cluster drop-candidate a-r4").await.unwrap();
-    assert!(page.out.ends_with("Candidate a-r4 is forgotten.\n"));
+    assert!(page.out.ends_with("Candidate a-r4 is deleted.\n"));
     let page = tell("cluster drop-candidate a-r5 a-r6").await.unwrap();
-    let both = "Candidate a-r5 is forgotten.\nCandidate a-r6 is forgotten.\n";
+    let both = "Candidate a-r5 is deleted.\nCandidate a-r6 is deleted.\n";
     assert!(page.out.ends_with(both));
+}
+
+#[test]
+fn old_command_names_and_their_abbreviations_still_parse() {
+    let parse = |word: &str| {
+        let line = Line::try_parse_from(["request", "cluster", word]).unwrap();
+        format!("{:?}", line.request)
+    };
+    for (name, old, prefix) in [("force-quorum", "survive", "surv"), ("unfreeze", "thaw", "th")] {
+        assert_eq!(parse(name), parse(old));
+        for word in [name, old, prefix] {
+            let words = ["cluster", word].map(str::to_owned);
+            assert_eq!(cli::with_dashes(&Line::command(), &words), ["cluster", name]);
+        }
+    }
 }
 
 #[derive(Parser)]

@@ -1,4 +1,4 @@
-//! `tandem show` against a real server on a real socket: what people and programs read.
+//! Tests the text and JSON output of `tandem show` against a server on a real socket.
 
 #![expect(
     clippy::unwrap_used,
@@ -65,7 +65,7 @@ async fn config_leaves_standard_output_to_what_can_be_loaded() {
         "{}",
         page.err
     );
-    assert!(!page.err.contains("not in force"), "{}", page.err);
+    assert!(!page.err.contains("not yet applied"), "{}", page.err);
     site.close().await;
 }
 
@@ -213,7 +213,7 @@ async fn a_socket_that_a_dead_node_left_behind_is_not_reachable() {
     let failure = show(&path, "ha").await.unwrap_err();
     assert_eq!(failure.status(), EXIT_NOT_REACHABLE);
     assert!(
-        failure.to_string().contains("its node has stopped"),
+        failure.to_string().contains("the node has stopped"),
         "{failure}"
     );
 }
@@ -227,7 +227,7 @@ async fn a_node_that_dies_while_it_is_asked_is_not_reachable() {
     let (answer, ()) = tokio::join!(show(&path, "ha"), dies);
     let failure = answer.unwrap_err();
     assert_eq!(failure.status(), EXIT_NOT_REACHABLE);
-    assert!(failure.to_string().contains("went away"), "{failure}");
+    assert!(failure.to_string().contains("closed the connection"), "{failure}");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! `tandem validate FILE`: what people and programs read about files that are right and wrong.
+//! Tests the text and JSON output of `tandem validate` for valid and invalid files.
 
 #![expect(
     clippy::unwrap_used,
@@ -227,7 +227,7 @@ fn of_many_problems_a_hundred_are_printed_and_programs_get_a_thousand() {
         "{page}"
     );
     assert!(
-        page.ends_with("\n… and 1134 more: mend these first, then validate again\n"),
+        page.ends_with("\n… and 1134 more: fix these first, then validate again\n"),
         "{page}"
     );
 

@@ -1,4 +1,4 @@
-//! What is left of sessions that have ended.
+//! Counts the sessions, NAT ports and XDP flows that remain after all sessions have expired.
 
 use std::fmt;
 use std::time::Duration;

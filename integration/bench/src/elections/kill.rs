@@ -1,4 +1,4 @@
-//! One kill: the leader dies, another one is elected, the dead one comes back.
+//! One election round: kills the leader, waits for a new one and restarts the killed node.
 
 use std::time::Duration;
 
@@ -129,7 +129,7 @@ impl Ring<'_> {
     ) -> anyhow::Result<Option<Instant>> {
         let operator = self.stage.cluster.operator(survivor);
         while self.stage.clock.now() < deadline {
-            let seen = operator.leadership().context("the survivor is silent")?;
+            let seen = operator.leadership().context("the surviving node does not answer")?;
             if seen.term > before && seen.leader.as_deref() == Some(survivor.name()) {
                 return Ok(Some(self.stage.clock.now()));
             }

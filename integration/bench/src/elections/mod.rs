@@ -1,5 +1,5 @@
-//! `tandem lab bench elections`: the control group's leader is killed again and again while operators commit
-//! at both nodes. How long nothing can be committed, and whether one register explains what they all saw.
+//! `tandem lab bench elections`: repeatedly kills the control group's leader while clients commit on both
+//! nodes. Measures commit unavailability and checks that the history is linearizable.
 
 mod kill;
 mod report;
@@ -24,37 +24,34 @@ use lab::topology::SiteOptions;
 /// Interval of advertisements: nothing here is about them, and a killed leader may be the active node.
 const ADVERTISEMENT_MS: u16 = 50;
 
-/// What is measured.
+/// Benchmark options.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "\
-Clients read the configuration that a node runs and commit another one on it, through both nodes, all the
-time; hosts behind the router open sessions. For each kill two figures are taken, both from the SIGKILL on:
-until the other node says that it leads, and until it acknowledges a commit.
+#[command(after_help = "Clients continuously read and commit configurations on both nodes while hosts open sessions. Two times are
+measured from each SIGKILL: until the other node reports that it leads, and until it acknowledges a commit.
 
-Afterwards the clients' history is checked, without a look at any log. Commits must be linearizable: one
-order of them explains every answer, each taking effect between question and answer, and a commit without an
-answer at any later time or never. What was acknowledged must be there in the end. A node's `show config` is
-no part of that order, because it answers from what the node itself runs and may be late; it must never show
-what nobody has committed, never be ahead, and not go back while the node lives.
+The client history is then checked without using any log. Commits must be linearizable: each takes effect
+between request and reply, or, if unanswered, at any later time or never. No acknowledged commit may be lost.
+`show config` reads local state and may be stale, so it is checked separately: it must never show an
+uncommitted or future revision, nor go backwards while the node runs.
 
 Exit status:
-  0 every election took less than a second, and the history is explained   1 not so, or the lab failed
+  0 every election took under a second and the history is linearizable   1 a check or the lab failed
 
 Examples:
   tandem lab bench elections
   tandem lab bench elections --kills 3 --election-timeout 400 --json")]
 pub struct ElectionsArgs {
-    /// How often the leader is killed.
+    /// Number of times to kill the leader.
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=1_000))]
     pub kills: u16,
     /// Clients that commit, half of them at each node.
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u8).range(2..=32))]
     pub clients: u8,
-    /// `election-timeout-ms` of all members: by the timers alone, a silent leader has a successor after three
-    /// to four times this time.
+    /// `election-timeout-ms` for all members. By timers alone, a silent leader is replaced after three to
+    /// four timeouts.
     #[arg(long, value_name = "MS", default_value_t = 150, value_parser = clap::value_parser!(u16).range(100..=10_000))]
     pub election_timeout: u16,
-    /// Print the figures as one JSON object on the last line.
+    /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
 }
@@ -115,7 +112,7 @@ fn measure(args: &ElectionsArgs, sandbox: &Sandbox) -> anyhow::Result<Outcome> {
     }
     let sessions = clients.stop()?;
     let seconds = (clock.now() - begun).as_secs_f64();
-    progress.step("waiting until both nodes run the same, then checking the history");
+    progress.step("waiting until both nodes run the same revision, then checking the history");
     let history = explain(&notebook, &first, &mut stage, sandbox)?;
     progress.end();
     Ok(Outcome {

@@ -1,4 +1,4 @@
-//! The figures of the elections, for people and for machines.
+//! Formats the election results as text and JSON.
 
 use comfy_table::Table;
 use serde_json::{Value, json};
@@ -13,7 +13,7 @@ const BAR_MS: f64 = 1_000.0;
 /// One kill in a line.
 pub(super) fn line(number: u16, of: u16, kill: &Kill) -> String {
     let needed = if kill.needed_the_dead {
-        " (nobody led before it was back)"
+        " (no leader until it restarted)"
     } else {
         ""
     };
@@ -29,8 +29,8 @@ pub(super) fn print(args: &ElectionsArgs, outcome: &Outcome) -> bool {
     println!("\n{}", table(outcome));
     match &outcome.history {
         Ok(summary) => println!(
-            "the history is explained: {} commits acknowledged, {} told to be stale, {} without an answer (of \
-             which {} were seen to be done), {} surely not done, {} reads, up to revision {}",
+            "the history is linearizable: {} commits acknowledged, {} rejected as stale, {} without an \
+             answer (of which {} took effect), {} failed, {} reads, up to revision {}",
             summary.committed,
             summary.stale,
             summary.unknown,
@@ -39,7 +39,7 @@ pub(super) fn print(args: &ElectionsArgs, outcome: &Outcome) -> bool {
             summary.reads,
             summary.last_revision
         ),
-        Err(violation) => println!("the history is NOT explained: {violation}"),
+        Err(violation) => println!("the history is NOT linearizable: {violation}"),
     }
     println!(
         "{} sessions opened; the witness had {} MiB of memory at most; {:.0} s in all",
@@ -53,8 +53,8 @@ pub(super) fn print(args: &ElectionsArgs, outcome: &Outcome) -> bool {
         let timeout = f64::from(args.election_timeout);
         let ceiling = json!({
             "soonest_ms": 3.0 * timeout, "latest_ms": 4.0 * timeout,
-            "meaning": "when the timers alone let a survivor stand for election after the leader's last sign \
-                of life, which is up to half a timeout before its death",
+            "meaning": "timer-only delay from the leader's last message, sent up to half a timeout before the \
+             kill, to the start of an election",
         });
         println!("{}", object("elections", "ms", &cases, &ceiling));
     }
@@ -68,7 +68,7 @@ fn table(outcome: &Outcome) -> Table {
         ("the other node leads", elections(&outcome.kills)),
         ("it acknowledges a commit", first_commits(&outcome.kills)),
         (
-            "both nodes ready (since the new start)",
+            "both nodes ready (since the restart)",
             returns(&outcome.kills),
         ),
     ] {

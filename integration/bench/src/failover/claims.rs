@@ -1,7 +1,7 @@
-//! Who says on the LAN that it is active, and for how long two do.
+//! Measures dual-active time from the VRRP advertisements on the LAN.
 //!
-//! A host that has nothing else to do hears the advertisements of both routers, as their neighbours do. One router that has
-//! IPv4 while the other one has IPv6 counts as two.
+//! A dedicated host listens to both routers. One router active for IPv4 while the other is active for IPv6
+//! counts as dual-active.
 
 use std::io;
 use std::net::IpAddr;

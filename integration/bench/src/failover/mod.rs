@@ -1,5 +1,5 @@
-//! Failures, put to Tandem and to keepalived with conntrackd: same network, same traffic, same advertisement
-//! interval, the same thing that happens.
+//! `tandem lab bench failover`: compares Tandem against keepalived with conntrackd, using the same network,
+//! traffic, advertisement interval and faults.
 
 mod claims;
 mod scenario;
@@ -29,16 +29,15 @@ use self::trial::{
 };
 use super::steal::Ticks;
 
-/// How the two are compared.
+/// Benchmark options.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "\
-After each failure everything is mended, and what that costs is measured too.
+#[command(after_help = "Each fault is then repaired, and any outage during recovery is measured too.
 
 Exit status:
-  0 of each scenario: Tandem's median outage is not above the peer's, or below one advertisement
-    interval, and over IPv6 no longer; every TCP connection goes on; no two routers are active for
-    longer than an interval; the role moves only with a reason, and hosts find it afterwards
-  1 something of that does not hold, or the lab failed
+  0 in each scenario: Tandem's median outage is not above the peer's, or below one advertisement
+    interval, and over IPv6 no longer; every TCP connection survives; no two routers are active for
+    longer than an interval; there is no spurious failover, and hosts reach the gateway afterwards
+  1 a check failed, or the lab failed
   2 a package is missing
 
 Examples:
@@ -47,16 +46,16 @@ Examples:
   tandem lab bench failover --every-scenario --advertisement-interval 100 --json
   tandem lab bench failover --scenario random --rounds 100 --seed 7")]
 pub struct FailoverArgs {
-    /// What happens; may be given several times.
+    /// Fault to inject. May be repeated.
     #[arg(long, value_enum, default_values_t = [Scenario::Node])]
     pub scenario: Vec<Scenario>,
-    /// Everything that can happen, one after the other.
+    /// Run all scenarios in turn.
     #[arg(long, conflicts_with = "scenario")]
     pub every_scenario: bool,
-    /// How often it happens to each side.
+    /// Rounds per scenario and implementation.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=100))]
     pub rounds: u8,
-    /// Where the random sequences of failures begin; each round has the next one.
+    /// Seed of the first random fault sequence. Each round uses the next seed.
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
     /// TCP connections through the router.
@@ -65,14 +64,14 @@ pub struct FailoverArgs {
     /// Interval of VRRP advertisements in milliseconds, for both.
     #[arg(long, value_name = "MS", default_value_t = 10, value_parser = clap::value_parser!(u16).range(10..=40_950))]
     pub advertisement_interval: u16,
-    /// Print the figures as one JSON object on the last line.
+    /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
-    /// Let the switches flood frames for unknown addresses to the routers: a standby of Linux's own
-    /// forwarding then forwards before it has taken over, and ours drops them as RFC 9568 demands.
+    /// Flood unknown unicast to the routers. A Linux standby then forwards before it has taken over; Tandem
+    /// drops these frames, as RFC 9568 requires.
     #[arg(long)]
     pub flooding: bool,
-    /// Measure one side only; then outages are not compared.
+    /// Measure one implementation only, without comparing outages.
     #[arg(long, value_enum)]
     pub only: Option<Contestant>,
 }
@@ -107,7 +106,7 @@ impl FailoverArgs {
     }
 }
 
-/// One side of the comparison.
+/// Implementation under test.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 pub enum Contestant {
     /// Tandem.
@@ -179,7 +178,7 @@ fn compare(args: &FailoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
                 let why = error.to_string();
                 let why = why.lines().next().unwrap_or_default();
                 progress.step(&format!(
-                    "{} is measured no further after {rounds} rounds: {why}",
+                    "stopped measuring {} after {rounds} rounds: {why}",
                     peer::NAME
                 ));
                 break;
@@ -216,7 +215,7 @@ fn told(args: &FailoverArgs, outcomes: &[Outcome]) -> bool {
     if args.json {
         let ceiling = json!({
             "active_down_interval_ms": 3.6 * f64::from(args.advertisement_interval),
-            "meaning": "what RFC 9568 alone needs to notice, with priority 100",
+            "meaning": "RFC 9568 detection time at priority 100",
         });
         println!("{}", object("failover", "ms", &cases, &ceiling));
     }
@@ -236,13 +235,13 @@ fn misses(args: &FailoverArgs, outcome: &Outcome) -> Vec<&'static str> {
     let has_reason = outcome.scenario.moves_the_role() || rounds.iter().all(|cost| !cost.moved);
     let conditions = [
         (is_short, "the median outage is above the peer's"),
-        (v6_keeps_up(rounds), "it is longer over IPv6 than over IPv4"),
+        (v6_keeps_up(rounds), "the outage is longer over IPv6 than over IPv4"),
         (all_survived(rounds), "a TCP connection has died"),
         (
             both_active <= interval,
-            "two were active for longer than one interval",
+            "both routers were active for longer than one interval",
         ),
-        (has_reason, "the role has moved without a reason"),
+        (has_reason, "a spurious failover occurred"),
         (
             rounds.iter().all(|cost| cost.is_found),
             "hosts did not find the gateway afterwards",
@@ -269,8 +268,8 @@ fn verdict(args: &FailoverArgs, outcome: &Outcome) -> Case {
         peer_name: peer::NAME.to_owned(),
         ratio: compared.map(|(ours, peer)| ours / peer),
         bar: format!(
-            "{} no longer over IPv6, no TCP connection dies, never two active for longer than one interval, the role \
-             moves only with a reason, and is found afterwards",
+            "{} no longer over IPv6, no TCP connection dies, never two active for longer than one \
+             interval, no spurious failover, gateway reachable afterwards",
             peer.map_or(
                 "median outage",
                 |_| "median outage <= the peer's or < one interval,"

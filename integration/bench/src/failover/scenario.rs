@@ -1,5 +1,5 @@
-//! What can happen to a pair of routers, and how it is undone. All of it happens to the network and to whole
-//! machines, so that it is the same for everybody who is compared.
+//! Injects and repairs faults. They act on the network or on whole machines, so they are identical for every
+//! implementation.
 
 use std::process::{Child, Command};
 use std::thread::sleep;
@@ -27,7 +27,7 @@ const BUSY: Duration = Duration::from_mins(1);
 /// Time between the two parts of a double failure.
 const BETWEEN: Duration = Duration::from_secs(1);
 
-/// Something that can happen.
+/// A fault scenario.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 pub enum Scenario {
     /// The active router dies with all its links.
@@ -36,32 +36,33 @@ pub enum Scenario {
     Lan,
     /// The active router's link to the WAN loses its carrier.
     Wan,
-    /// The active router's link to the WAN leads nowhere any more, and keeps its carrier.
+    /// The active router's WAN link drops all frames but keeps its carrier.
     Silent,
-    /// The standby has no link to the LAN, and the active router loses the one to the WAN: together they have both.
+    /// The standby has no LAN link and the active router loses its WAN link.
     Crossed,
-    /// The WAN's switch restarts: both routers are without that link for two seconds. What counts is the time after that.
+    /// The WAN switch restarts: both routers lose the link for two seconds. The outage is measured from its
+    /// return.
     Uplink,
-    /// The LAN's switch falls into two: the standby is alone, and both carriers stay.
+    /// The LAN switch partitions and isolates the standby. Both carriers stay up.
     Split,
-    /// The same with a host on each half: the standby is with the client, which Tandem is told to track, in all
-    /// scenarios of that run.
+    /// Like split, with the client on the standby's side. Tandem then tracks the client in all scenarios of
+    /// the run.
     Halves,
-    /// The standby no longer gets multicast, advertisements among it, and is heard itself.
+    /// The standby stops receiving multicast, including advertisements, but can still send.
     OneWay,
     /// The links between the routers are cut.
     Ha,
-    /// The links between the routers come and go, ten times in two seconds.
+    /// The links between the routers flap ten times in two seconds.
     HaFlapping,
-    /// The witness is cut off; who has none does not notice.
+    /// The witness is isolated. No effect on an implementation without one.
     Witness,
-    /// The witness is cut off, and a second later the active router dies.
+    /// The witness is isolated, and a second later the active router dies.
     Double,
-    /// All processes of the active router stand still for two seconds, and go on.
+    /// All processes of the active router are suspended for two seconds.
     Frozen,
-    /// Other programs want all processors of both routers, for a minute.
+    /// Other processes saturate all CPUs of both routers for a minute.
     Busy,
-    /// A random sequence of failures at one of the routers, another one in each round.
+    /// A random fault sequence on one router, different in each round.
     Random,
 }
 

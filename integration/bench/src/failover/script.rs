@@ -1,5 +1,5 @@
-//! A random sequence of failures at one router, from a seed. The other router lacks nothing meanwhile, so that nothing may be
-//! lost.
+//! Generates a seeded random fault sequence for one router. The other router stays healthy, so no session may
+//! be lost.
 
 use core::fmt;
 use std::thread::sleep;
@@ -136,14 +136,14 @@ impl fmt::Display for Script {
             let what = match blow {
                 Blow::Lan => "LAN link down",
                 Blow::Wan => "WAN link down",
-                Blow::SilentWan => "WAN link leads nowhere",
+                Blow::SilentWan => "WAN link blackholed",
                 Blow::HaLinks => "HA links cut",
-                Blow::Witness => "witness away",
+                Blow::Witness => "witness isolated",
                 Blow::Frozen(time) => {
                     write!(f, " {ms} ms, frozen for {} ms;", time.as_millis())?;
                     continue;
                 }
-                Blow::Mended => "links mended",
+                Blow::Mended => "links restored",
                 Blow::PowerLoss => "power lost",
             };
             write!(f, " {ms} ms, {what};")?;

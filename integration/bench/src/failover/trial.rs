@@ -1,4 +1,4 @@
-//! What a pair of routers is put to, and what it cost.
+//! Runs the rounds of one failover scenario and records outage and loss.
 
 use std::time::Duration;
 
@@ -111,8 +111,7 @@ pub(super) fn measure_into(
         cost.moved = pair.wait_until_ready(copies, progress)? != active;
         cost.both_active_ms = claims.by_both_since(begun, trial.interval * 3);
         progress.step(&format!(
-            "round {number}, {} at router {}: {:.1} ms without an answer, {:.1} ms when it was mended, {} of {} TCP \
-             connections go on",
+            "round {number}, {} at router {}: {:.1} ms outage, {:.1} ms on recovery, {} of {} TCP connections survive",
             trial.scenario.name(),
             active.name(),
             cost.outage_ms,
@@ -199,13 +198,13 @@ pub(crate) fn table(rows: &[(String, &Vec<Cost>)]) -> Table {
         "worst",
         "IPv6 median",
         "worst",
-        "when mended, worst",
+        "on recovery, worst",
         "both active, worst",
         "probes lost, worst",
         "TCP survivors",
         "longest TCP stall",
         "role moved",
-        "found afterwards",
+        "reachable afterwards",
     ]);
     let ms = |figure: Option<f64>| figure.map_or_else(String::new, |ms| format!("{ms:.1} ms"));
     for (name, costs) in rows.iter().filter(|(_, costs)| !costs.is_empty()) {

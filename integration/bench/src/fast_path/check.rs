@@ -1,4 +1,4 @@
-//! Looks at a sample of what arrives, every field of it.
+//! Verifies every field of a sample of received frames.
 
 use std::collections::HashMap;
 use std::io::Read as _;
@@ -68,7 +68,7 @@ fn compare(socket: &Socket, expected: &Expected, stop: &AtomicBool) -> (u64, u64
             compared += 1;
             if !right {
                 if wrong == 0 {
-                    eprintln!("a wrong frame: {frame:02x?}");
+                    eprintln!("unexpected frame: {frame:02x?}");
                 }
                 wrong += 1;
             }

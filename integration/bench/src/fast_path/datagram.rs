@@ -1,4 +1,4 @@
-//! The datagrams of the measured sessions, as their senders make them and as they must arrive.
+//! Builds the benchmark datagrams, as sent and as expected at the sink.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -187,8 +187,8 @@ impl Ends {
                 let datagram = self.datagram(client << 8);
                 ensure!(
                     !datagram.looks_unfinished(*length),
-                    "frames of {length} bytes, and their check sequence, cannot be measured: every checksum from {} would look \
-                     unfinished, and take the long way. Choose a few bytes more or less",
+                    "frames of {length} bytes, and their check sequence, cannot be measured: every checksum \
+                     from {} would look unfinished, and take the slow path. Choose a few bytes more or less",
                     datagram.ends.0
                 );
             }

@@ -1,10 +1,10 @@
-//! How long first packets are under way through a node that is offered four fifths of the sessions that it can open.
+//! Measures first-packet latency at 80% of the node's maximum session setup rate.
 //!
 //! ```text
 //! core 0: one thread sends each datagram when it is due ──► lan0 [ session processor, core 1 ] wan0 ──► counted; some are timed
 //! ```
-//! The node's other threads have what is left of core 0: the one here goes first, and sleeps in between. What the node can open is
-//! found with the carousel, since a packet socket hardly sends faster than a node opens sessions.
+//! The node's other threads share core 0; the sender has priority and sleeps between packets. The maximum rate is
+//! measured with the XDP generator, since a packet socket hardly sends faster than a node opens sessions.
 
 use std::time::Duration;
 

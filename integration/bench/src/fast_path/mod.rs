@@ -1,8 +1,8 @@
-//! `tandem lab bench forwarding`: established sessions with source NAT through one router on one core, which the
-//! generator shares: Tandem's fast path beside the kernel's own forwarding.
+//! `tandem lab bench forwarding`: compares Tandem's fast path with Linux forwarding for established sessions
+//! with source NAT. Router and generator share one core.
 //!
-//! What a packet costs is the time that the core needs for it, less what it needs to make one and to count it with nobody
-//! in between.
+//! The cost per packet is the core's time per packet minus the time to generate and count one without a
+//! router.
 
 pub(super) mod api;
 mod check;
@@ -185,7 +185,7 @@ fn case(traffic: Traffic, [ours, theirs]: [Figures; 2], alone: f64) -> Case {
         peer_name: Router::Linux.name().to_owned(),
         ratio: Some(ratio),
         bar: format!(
-            "{ratio:.2} x as many packets (bar {gross}), each for 1/{costs:.1} of the time (bar 1/{share:.0})"
+            "{ratio:.2} x as many packets (target {gross}), each for 1/{costs:.1} of the time (target 1/{share:.0})"
         ),
         pass: Some(ratio >= gross && costs >= share && right(ours) && right(theirs)),
         details: json!({

@@ -1,4 +1,4 @@
-//! A router between generator and sink that is given first packets alone, as fast as it takes them.
+//! Sends a router only first packets, as fast as it accepts them.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! `tandem lab bench ports`: what a first packet's way to user space and back costs before anything is decided about it.
+//! `tandem lab bench ports`: measures a packet's round trip to user space with no processing.
 //!
-//! That chooses between the kinds of sockets, and it is the ceiling of `bench session-setup`: same generator, same single core,
-//! and the kernel's connection tracking beside it.
+//! The result compares socket types and is the upper bound for `bench session-setup`: it uses the same
+//! generator, single core and conntrack baseline.
 
 mod relay;
 
@@ -34,11 +34,10 @@ const ROUNDS: u32 = 200;
 /// For the kernel to be done with the network of the measurement before.
 const CALM: Duration = Duration::from_secs(1);
 
-/// How it is told.
+/// Benchmark options.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "\
-Exit status:
-  0 it was measured; there is no bar   1 the lab failed
+#[command(after_help = "Exit status:
+  0 it was measured; there is no target   1 the lab failed
 
 Needs root and nftables.
 
@@ -46,10 +45,10 @@ Examples:
   tandem lab bench ports
   tandem lab bench ports --table markdown")]
 pub struct PortsArgs {
-    /// How tables are printed.
+    /// Table format.
     #[arg(long, value_enum, default_value_t)]
     pub table: Layout,
-    /// Print the figures as one JSON object on the last line.
+    /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
 }
@@ -74,11 +73,11 @@ fn perform(args: &PortsArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let theirs = Opening::start(peer, clock, sandbox)?.rate(FRAMES, 1, clock)?;
     let mut table = Table::new();
     table.set_header([
-        "frames come by",
+        "receive method",
         "first packets",
         "each",
         "ratio",
-        "one alone",
+        "single packet",
     ]);
     let row = |name: &str, rate: f64, alone: String| {
         let each = format!("{:.2} us", 1e6 / rate);

@@ -1,4 +1,4 @@
-//! Counts the packets that go round, on one core.
+//! Measures the rate of recirculating packets on one core.
 
 use std::time::Duration;
 
@@ -63,15 +63,15 @@ impl Measurement<'_> {
             if lasted >= wanted {
                 ensure!(
                     rates.iter().any(|it| *it > 0.0),
-                    "the router lost all packets that were under way"
+                    "the router lost all packets that were in flight"
                 );
                 return Ok(rates);
             }
-            eprintln!("packets took another core after {lasted:.1?}, and start anew");
+            eprintln!("packets moved to another core after {lasted:.1?}; restarting");
             // Those that are still under way would keep the next ones on their core.
             all(carousel)?;
         }
-        bail!("packets took another core in each of {TRIES} tries")
+        bail!("packets moved to another core in each of {TRIES} tries")
     }
 
     /// How many packets came back on the laboratory's core, and in which time; `None` if they came on others too.

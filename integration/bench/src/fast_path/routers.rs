@@ -1,4 +1,4 @@
-//! The two that are compared: a node of Tandem, and Linux itself.
+//! Starts and queries the routers under test: a Tandem node and Linux.
 
 use std::path::Path;
 use std::process::Command;
@@ -128,22 +128,22 @@ impl Running {
 
     /// Bytes of the node.
     pub(super) fn memory(&self) -> anyhow::Result<u64> {
-        memory_of(self.0.as_ref().context("Linux is no process")?.0.id())
+        memory_of(self.0.as_ref().context("the Linux router has no process")?.0.id())
     }
 
     /// One of the node's `show stats`.
     pub(super) fn figure(&self, family: &str, metric: &str) -> anyhow::Result<f64> {
-        let (_, observer) = self.0.as_ref().context("Linux has no figures")?;
+        let (_, observer) = self.0.as_ref().context("the Linux router has no metrics")?;
         observer
             .figure(family, metric)?
-            .with_context(|| format!("the node has no figure {metric}"))
+            .with_context(|| format!("the node has no metric {metric}"))
     }
 
     /// An error if the process has ended.
     pub(super) fn check(&mut self) -> anyhow::Result<()> {
         if let Some((node, _)) = &mut self.0 {
             let ended = node.ended()?;
-            ensure!(ended.is_none(), "the node ended: {}", node.last_words(20));
+            ensure!(ended.is_none(), "the node exited: {}", node.last_words(20));
         }
         Ok(())
     }
@@ -181,7 +181,7 @@ impl Running {
         let sessions = sessions.context("the node lists no sessions")?;
         let packets = |session: &Value| session.pointer("/forward/volume/packets")?.as_u64();
         let counted: Option<u64> = sessions.iter().map(packets).sum();
-        let counted = counted.context("a session without its packets")?;
+        let counted = counted.context("a session has no packet counter")?;
         Ok(Some(counted.abs_diff(taken)))
     }
 }
@@ -203,8 +203,9 @@ pub(super) fn room_in_linux() -> anyhow::Result<u32> {
 /// What to do about more `sessions` than there is `room` for.
 pub(super) fn too_many(sessions: u32, room: u32) -> String {
     format!(
-        "this kernel has room to track {room} sessions: as root, outside, write {} to \
-         /proc/sys/net/netfilter/nf_conntrack_max and 1048576 to /sys/module/nf_conntrack/parameters/hashsize",
+        "this kernel can track only {room} sessions: as root on the host, write {} to \
+         /proc/sys/net/netfilter/nf_conntrack_max and 1048576 to \
+         /sys/module/nf_conntrack/parameters/hashsize",
         sessions + SPARE
     )
 }

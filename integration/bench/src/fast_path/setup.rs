@@ -1,6 +1,6 @@
-//! `tandem lab bench session-setup`: first packets alone, each of a session that nobody has seen: Tandem's
-//! policy, FIB, source NAT, session table and replication record beside what connection tracking of the kernel does on one
-//! core; what a second session processor adds; and how long first packets wait.
+//! `tandem lab bench session-setup`: compares Tandem's session setup (policy, FIB, source NAT, session table
+//! and replication record) with Linux conntrack on one core. Also measures scaling to two session processors
+//! and first-packet latency.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -25,11 +25,10 @@ const TWO: f64 = 1.7;
 /// Of 99 first packets in 100, at four fifths of what the node can open.
 const WAIT: Duration = Duration::from_millis(1);
 
-/// What is measured.
+/// Benchmark options.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "\
-Exit status:
-  0 every bar was met   1 a bar was missed
+#[command(after_help = "Exit status:
+  0 every target was met   1 a target was missed
 
 Needs root, nftables and two cores.
 
@@ -40,13 +39,13 @@ pub struct SessionSetupArgs {
     /// Sessions to open.
     #[arg(long, value_name = "N", default_value_t = 200_000, value_parser = clap::value_parser!(u32).range(10_000..=1_000_000))]
     pub sessions: u32,
-    /// How often everything is measured; each bar is judged by its median.
+    /// Number of rounds. Each target applies to the median.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=25))]
     pub rounds: u8,
-    /// How tables are printed.
+    /// Table format.
     #[arg(long, value_enum, default_value_t)]
     pub table: Layout,
-    /// Print the figures as one JSON object on the last line.
+    /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
 }
@@ -147,7 +146,7 @@ fn beside_the_kernel(round: Round, sessions: u32) -> Case {
         peer: Some(theirs),
         peer_name: Router::Conntrack.name().to_owned(),
         ratio: Some(ratio),
-        bar: format!("{ratio:.2} x as many as the kernel tracks (bar 1.0)"),
+        bar: format!("{ratio:.2} x as many as the kernel tracks (target 1.0)"),
         pass: Some(ratio >= 1.0),
         details: json!({ "sessions": sessions }),
     }
@@ -161,7 +160,7 @@ fn with_a_second(Round { one, two, .. }: Round, sessions: u32) -> Case {
         peer: Some(one),
         peer_name: "Tandem, one processor on one core".to_owned(),
         ratio: Some(ratio),
-        bar: format!("{ratio:.2} x as many as one opens (bar {TWO})"),
+        bar: format!("{ratio:.2} x as many as one opens (target {TWO})"),
         pass: Some(ratio >= TWO),
         details: json!({ "sessions": sessions }),
     }
@@ -184,7 +183,7 @@ fn waiting(delays: Delays) -> Case {
         peer_name: "none".to_owned(),
         ratio: None,
         bar: format!(
-            "{} in the median, p99 {} (bar {} ms), worst {:.1} ms, {lost} of {sent} lost",
+            "{} in the median, p99 {} (target {} ms), worst {:.1} ms, {lost} of {sent} lost",
             text(median),
             text(p99),
             millis(WAIT),

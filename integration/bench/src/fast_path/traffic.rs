@@ -1,9 +1,9 @@
-//! Traffic of many sessions: first made by a packet socket, then kept going by a program in the kernel at the other
-//! end, since a packet socket costs several times what is to be measured.
+//! Generates traffic for many sessions. A packet socket injects frames and an XDP program recirculates them from the far
+//! end, since a packet socket costs several times as much as the forwarding under test.
 //!
 //! ```text
 //! offer ──► lan0 ═══ lan0 [ router ] wan0 ═══ wan0 ──► carousel
-//!             ▲                                          │ counts, and starts anew
+//!             ▲                                          │ counts and reinjects
 //!             └──────────────────────────────────────────┘
 //! ```
 
@@ -131,7 +131,7 @@ impl Carousel {
     /// At `device` of `sink`; what starts anew leaves `generator` by `lan0`.
     pub(crate) fn start(sink: &Host, device: &str, generator: &Host) -> anyhow::Result<Self> {
         let mut ebpf = Ebpf::load(OBJECT)
-            .context("the kernel takes no program for the sink: this needs root")?;
+            .context("cannot load the sink's XDP program: run as root")?;
         let map = |ebpf: &mut Ebpf, name| ebpf.take_map(name).context("no such map");
         let orders = Array::try_from(map(&mut ebpf, "orders")?)?;
         let tallies = PerCpuArray::try_from(map(&mut ebpf, "tallies")?)?;
@@ -194,7 +194,7 @@ impl Carousel {
         let mut orders = [0; ORDERS];
         let first = orders
             .get_mut(..bytes.len())
-            .context("orders of another size")?;
+            .context("the generator parameters have an unexpected size")?;
         first.copy_from_slice(bytes);
         Ok(self.orders.set(0, orders, 0)?)
     }

@@ -1,6 +1,6 @@
-//! What a disturbance costs forwarding. A machine's speed drifts by more than any bar, and within seconds. So the disturbance is
-//! switched on and off all the time while the same packets go round, and each fifth of a second with it is held against the calm
-//! on both sides.
+//! Measures the forwarding cost of a competing load. Machine speed drifts within seconds by more than any
+//! target, so the load is toggled under constant traffic and each 200 ms with it is compared with the idle
+//! intervals before and after.
 
 /// Whether the slice with this number is one with the disturbance.
 pub(super) const fn is_disturbed(slice: usize) -> bool {

@@ -1,4 +1,4 @@
-//! What is measured without a node: lookups beside those of `prefix-trie`, and the kernel's own load.
+//! Measurements that need no node: lookups compared with `prefix-trie`, and route loading into the kernel.
 
 use std::hint::black_box;
 use std::io::{self, Read as _};

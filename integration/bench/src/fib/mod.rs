@@ -1,5 +1,5 @@
-//! `tandem lab bench fib`: a full table through FPM into a running pair, beside the kernel's load of the same routes; lookups
-//! beside a published crate's; and a storm of flaps under a probe.
+//! `tandem lab bench fib`: loads a full table into a running pair over FPM and compares with the kernel. Also
+//! compares lookups with `prefix-trie` and probes forwarding during route flaps.
 
 mod alone;
 mod pair;
@@ -21,13 +21,12 @@ use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use pair::Figures;
 
-/// What is measured.
+/// Benchmark options.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "\
-The bench itself is zebra: FRR is not needed, and its time for a full table is not in the figures.
+#[command(after_help = "The benchmark acts as zebra: FRR is not needed, and its time for a full table is not included.
 
 Exit status:
-  0 every bar is met   1 one is not, or the lab failed
+  0 every target is met   1 one is not, or the lab failed
 
 Examples:
   tandem lab bench fib
@@ -42,10 +41,10 @@ pub struct FibArgs {
     /// Seconds for which routes flap.
     #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(2..=600))]
     pub storm: u64,
-    /// How tables are printed.
+    /// Table format.
     #[arg(long, value_enum, default_value_t)]
     pub table: Layout,
-    /// Print the figures as one JSON object on the last line.
+    /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
 }
@@ -64,12 +63,12 @@ fn compare(args: &FibArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     progress.step("starting the witness and both nodes");
     let figures = pair::measure((args, &prefixes), sandbox, clock, &progress)?;
     // Last: the kernel frees them later, on the cores of whatever runs then.
-    progress.step("the table, into the kernel");
+    progress.step("loading the table into the kernel");
     let kernel = alone::kernel_load(&prefixes, clock)?;
     progress.end();
     let cases = cases(&figures, lookups, kernel.as_secs_f64());
     let mut table = Table::new();
-    table.set_header(["", "Tandem", "beside it", ""]);
+    table.set_header(["", "Tandem", "baseline", ""]);
     for case in &cases {
         let [ours, peer] =
             [case.ours, case.peer].map(|it| it.map_or_else(String::new, |it| format!("{it:.2}")));
@@ -146,9 +145,9 @@ fn cases(figures: &Figures, [v4, v6]: [(f64, f64); 2], kernel_s: f64) -> Vec<Cas
         case(
             "p99 of the probe in the storm, ms",
             storm_p99_ms,
-            Some(("in peace", calm_p99_ms)),
+            Some(("without flaps", calm_p99_ms)),
             (
-                "at most twice that in peace, and memory within 5 %",
+                "at most twice that without flaps, and memory within 5 %",
                 is_calm,
             ),
         ),

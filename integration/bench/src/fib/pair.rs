@@ -1,4 +1,4 @@
-//! What is measured on a running pair, whose zebra the bench is, while a probe of 1 kHz passes.
+//! FIB measurements on a running pair under a 1 kHz probe, with the benchmark acting as zebra.
 
 use std::io::Write as _;
 use std::sync::Arc;
@@ -88,7 +88,7 @@ pub(super) fn measure(
     };
     let mut figures = Figures::default();
     let before = run.memory()?;
-    progress.step("the table, through FPM");
+    progress.step("loading the table over FPM");
     let ([loaded, copied], lost) = run.load(prefixes, 11)?;
     (figures.loaded_s, figures.copied_s) = (loaded.as_secs_f64(), copied.as_secs_f64());
     let ([active, standby], [was_active, was_standby]) = (run.memory()?, before);
@@ -96,7 +96,7 @@ pub(super) fn measure(
         active.saturating_sub(was_active),
         standby.saturating_sub(was_standby),
     ];
-    progress.step("another next hop for every route");
+    progress.step("changing the next hop of every route");
     let ([changed, _], lost_again) = run.load(prefixes, 12)?;
     figures.updates_per_s = per_second(prefixes.len(), changed);
     figures.lost_in_load = lost + lost_again;
@@ -144,7 +144,7 @@ impl Run<'_> {
     }
 
     fn storm(&mut self, prefixes: &[IpNet], time: Duration, figures: &mut Figures) -> Result<()> {
-        self.progress.step("the probe in peace");
+        self.progress.step("probing without route flaps");
         let from = unix_nanos();
         std::thread::sleep(CALM);
         figures.calm_p99_ms = self.watched(from).0;
@@ -195,7 +195,7 @@ impl Run<'_> {
                 }
                 ensure!(
                     *time < PATIENCE,
-                    "node {} does not come to have the routes: {fib}",
+                    "node {} did not install the routes in time: {fib}",
                     side.name()
                 );
                 std::thread::sleep(LOOK);

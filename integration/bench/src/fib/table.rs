@@ -1,5 +1,5 @@
-//! A table shaped like the Internet's, within the laboratory's addresses: the same lengths, one byte further down in
-//! `127.0.0.0/8`, and three in `2001:db8::/32`. A tree has a level more for it, and no less.
+//! Generates a table with the Internet's prefix-length distribution, shifted by one byte into `127.0.0.0/8`
+//! and by three into `2001:db8::/32`. The shift makes a trie one level deeper, never shallower.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

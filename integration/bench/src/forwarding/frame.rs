@@ -1,4 +1,4 @@
-//! The frames of the measurement, as they leave the generator and as they must reach the sink.
+//! Builds the benchmark frames, as sent and as expected at the sink.
 
 use std::net::SocketAddrV4;
 

@@ -1,4 +1,4 @@
-//! Offers frames as fast as one core can: a ring of ready ones, many a system call.
+//! Sends prebuilt frames in batches as fast as one core allows.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -49,14 +49,13 @@ pub(super) const LAB_CORE: usize = 0;
 /// The node's core.
 pub(super) const NODE_CORE: usize = 1;
 
-/// What is measured.
+/// Benchmark options.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "\
-Exit status:
-  0 every bar was met, every sampled byte right   1 a bar was missed, or wrong bytes
+#[command(after_help = "Exit status:
+  0 every target was met, all sampled frames were correct   1 a target was missed, or data was corrupt
 
-Needs root and nftables, except with --port, which measures the way without the fast path: at least 150,000
-packets a second on a core of its own.
+Needs root and nftables, except with --port, which measures the slow path: at least 150,000
+packets a second on a dedicated core.
 
 Examples:
   tandem lab bench forwarding
@@ -64,15 +63,14 @@ Examples:
   tandem lab bench forwarding --families ipv6 --table markdown
   tandem lab bench forwarding --port raw --json")]
 pub struct ForwardingArgs {
-    /// Without the fast path: what carries the node's frames instead.
+    /// Disable the fast path and use this packet I/O backend.
     #[arg(long, value_enum)]
     pub port: Option<Port>,
-    /// Sessions that the packets belong to; several numbers are measured one after another, the first one alone
-    /// with --port.
+    /// Session counts to measure in turn. With --port, only the first is used.
     #[arg(long, value_name = "N", value_delimiter = ',', default_values_t = [128, 100_000, 1_000_000], value_parser = clap::value_parser!(u32).range(1..=4_000_000))]
     pub sessions: Vec<u32>,
-    /// Bytes of a frame with its check sequence, or `imix`: 64, 594 and 1518 bytes, seven to four to one. A datagram of
-    /// IPv6 that says what it is has 72 at least.
+    /// Frame size in bytes including the FCS, or `imix`: 64, 594 and 1518 bytes at 7:4:1. IPv6 test frames
+    /// have at least 72 bytes.
     #[arg(
         long,
         value_name = "BYTES",
@@ -81,7 +79,7 @@ pub struct ForwardingArgs {
         conflicts_with = "port"
     )]
     pub frames: Vec<Frames>,
-    /// Whose packets; those of IPv6 are not translated, on either side.
+    /// Address families to measure. Neither implementation translates IPv6.
     #[arg(
         long,
         value_enum,
@@ -90,48 +88,48 @@ pub struct ForwardingArgs {
         conflicts_with = "port"
     )]
     pub families: Vec<Family>,
-    /// Where the fast path runs; the bars are those of the driver.
+    /// XDP mode. The targets are set for native mode.
     #[arg(long, value_enum, default_value = "driver", conflicts_with = "port")]
     pub xdp: Xdp,
-    /// How long it is measured.
+    /// Measurement duration.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=60))]
     pub seconds: u8,
-    /// How tables are printed.
+    /// Table format.
     #[arg(long, value_enum, default_value_t)]
     pub table: Layout,
-    /// Print the figures as one JSON object on the last line.
+    /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
 }
 
-/// What carries a node's frames.
+/// Packet I/O backend.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 pub enum Port {
-    /// Packet sockets, many frames a system call.
+    /// Packet sockets with batched system calls.
     Raw,
     /// The pnet library's sockets.
     Pnet,
 }
 
-/// Where the fast path runs.
+/// XDP attach mode.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 pub enum Xdp {
-    /// In the driver.
+    /// Native XDP.
     Driver,
-    /// Behind it, as on devices whose drivers do not take it.
+    /// Generic XDP, as used when the driver lacks XDP support.
     Generic,
 }
 
-/// Which internet protocol.
+/// Address family.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 pub enum Family {
     /// With source NAT.
     Ipv4,
-    /// With its own addresses.
+    /// Without NAT.
     Ipv6,
 }
 
-/// How long frames are, with their check sequence.
+/// Frame size, including the FCS.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Frames {
     /// All have so many bytes.
@@ -160,7 +158,7 @@ impl FromStr for Frames {
         match text.parse() {
             _ if text == "imix" => Ok(Self::Imix),
             Ok(size @ 64..=1518) => Ok(Self::Of([size])),
-            Ok(_) | Err(_) => Err("neither a size of 64 to 1518 bytes nor imix".to_owned()),
+            Ok(_) | Err(_) => Err("expected a size of 64 to 1518 bytes, or imix".to_owned()),
         }
     }
 }
@@ -231,7 +229,7 @@ fn perform(args: &ForwardingArgs, port: Port, sandbox: &Sandbox) -> anyhow::Resu
     progress.step(&format!("opening {few} UDP sessions through the NAT"));
     let sessions = session::open(&network, few, clock, || {
         let ended = node.ended()?;
-        ensure!(ended.is_none(), "the node ended: {}", node.last_words(20));
+        ensure!(ended.is_none(), "the node exited: {}", node.last_words(20));
         Ok(())
     })?;
     progress.step(&format!("offering 64-byte frames for {} s", args.seconds));

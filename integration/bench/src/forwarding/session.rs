@@ -1,4 +1,4 @@
-//! Opens the sessions with real sockets, and learns what the router made of them.
+//! Opens sessions with real sockets and records their NAT translations.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, UdpSocket};
@@ -132,7 +132,7 @@ fn neighbor(host: &Host, address: Ipv4Addr) -> anyhow::Result<MacAddr> {
     });
     let mac = mac.with_context(|| format!("{} does not know {address}", host.name()))?;
     mac.parse()
-        .with_context(|| format!("{mac} is no MAC address"))
+        .with_context(|| format!("{mac} is not a MAC address"))
 }
 
 /// The MAC address of `device` at `host`.

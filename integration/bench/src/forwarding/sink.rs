@@ -1,4 +1,4 @@
-//! Counts what arrives, and compares a sample of it byte for byte with what must arrive.
+//! Counts received frames and verifies a sample byte for byte.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -87,7 +87,7 @@ fn compare(socket: &Socket, expected: &[Hop], stop: &AtomicBool) -> (u64, u64) {
                 Verdict::Right => compared += 1,
                 Verdict::Wrong => {
                     if wrong == 0 {
-                        eprintln!("a wrong frame: {frame:02x?}");
+                        eprintln!("unexpected frame: {frame:02x?}");
                     }
                     (compared, wrong) = (compared + 1, wrong + 1);
                 }

@@ -1,4 +1,4 @@
-//! A large configuration, checked by both nodes and committed, as long as the operator's command takes.
+//! Measures how long the CLI takes to validate and commit a large configuration on both nodes.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -65,7 +65,7 @@ pub(super) fn measure(
         let Told::Committed { revision, .. } =
             operator.commit(&file, site.revision + u64::from(round))?
         else {
-            bail!("commit {round} was not taken");
+            bail!("commit {round} was rejected");
         };
         for node in &operators {
             while node.config()?.revision < revision {
@@ -83,7 +83,7 @@ pub(super) fn measure(
             &validations,
             300.0,
         ),
-        worst("committed and in force on both, ms", &commits, 1_000.0),
+        worst("committed and applied on both, ms", &commits, 1_000.0),
     ])
 }
 

@@ -1,4 +1,4 @@
-//! `tandem lab bench management`: what operators wait for, and what their history costs.
+//! `tandem lab bench management`: measures commit latency and the cost of metric history.
 
 mod commits;
 mod retention;
@@ -16,13 +16,12 @@ use lab::failure::Audience;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 
-/// What is measured.
+/// Benchmark options.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "\
-The history takes 100 kB of the disk for each series while the bench runs. The bars are those of the defaults.
+#[command(after_help = "The history takes 100 kB of the disk for each series while the bench runs. The targets assume the default options.
 
 Exit status:
-  0 every bar is met   1 one is not, or the lab failed
+  0 every target is met   1 one is not, or the lab failed
 
 Examples:
   tandem lab bench management
@@ -37,10 +36,10 @@ pub struct ManagementArgs {
     /// Where the history is written, and deleted afterwards.
     #[arg(long, value_name = "FOLDER", default_value = "/var/tmp")]
     pub disk: PathBuf,
-    /// How tables are printed.
+    /// Table format.
     #[arg(long, value_enum, default_value_t)]
     pub table: Layout,
-    /// Print the figures as one JSON object on the last line.
+    /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
 }
@@ -63,7 +62,7 @@ fn measure(args: &ManagementArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     cases.extend(kept?);
     progress.end();
     let mut table = Table::new();
-    table.set_header(["", "Tandem", "bar"]);
+    table.set_header(["", "Tandem", "target"]);
     for case in &cases {
         table.add_row([
             case.name.clone(),

@@ -1,7 +1,8 @@
-//! Half a year of history through the product's sampler and store, on a clock of its own.
+//! Writes 180 days of history through the production sampler and store on a virtual clock.
 //!
-//! Three million samples would take a day. So there is one an hour until the last day, one in five minutes until the last hour,
-//! and then each one: every tier is as full as it ever gets, and only the counts in old points are lower.
+//! All three million samples would take a day, so it samples hourly until the last day, every five minutes
+//! until the last hour, then at the full rate. Every tier reaches its maximum size; only the sample counts of
+//! old points are lower.
 
 use std::path::Path;
 use std::time::Duration;
@@ -68,7 +69,7 @@ pub(super) fn measure(
             disk.push(f64::from(u32::try_from(bytes_in(folder)? >> 20)?));
         }
     }
-    progress.step("queries, beside a model that has every sample");
+    progress.step("checking queries against a reference model");
     let queries = query(count, folder, clock)?;
     Ok(vec![
         worst(

@@ -1,5 +1,5 @@
-//! The load: operators who read what runs and commit something else, as fast as they are answered, and
-//! hosts behind the router that open a session after the other.
+//! Load generators: clients that read and commit configurations back to back, and hosts that keep opening
+//! sessions.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::path::PathBuf;
@@ -88,7 +88,7 @@ impl Clients {
     pub(crate) fn check(&mut self) -> anyhow::Result<()> {
         let ended = self.operators.iter().position(JoinHandle::is_finished);
         match ended {
-            Some(at) => joined(self.operators.swap_remove(at)).context("a client has ended"),
+            Some(at) => joined(self.operators.swap_remove(at)).context("a client exited"),
             None => Ok(()),
         }
     }
@@ -104,7 +104,7 @@ impl Clients {
         };
         Ok(hosts
             .join()
-            .map_err(|_| anyhow::anyhow!("the hosts' thread broke"))??)
+            .map_err(|_| anyhow::anyhow!("the session generator thread panicked"))??)
     }
 }
 
@@ -117,7 +117,7 @@ impl Drop for Clients {
 fn joined(thread: JoinHandle<anyhow::Result<()>>) -> anyhow::Result<()> {
     thread
         .join()
-        .map_err(|_| anyhow::anyhow!("its thread broke"))?
+        .map_err(|_| anyhow::anyhow!("its thread panicked"))?
 }
 
 impl Client {

@@ -1,4 +1,4 @@
-//! Operators who commit at both nodes while something fails, and whether one register explains what they all saw.
+//! Runs committing clients on both nodes during a fault and checks their history for linearizability.
 
 mod clients;
 mod notebook;
@@ -33,7 +33,7 @@ pub(super) fn explain(
     let checked = history.check();
     if checked.is_err() {
         let file = sandbox.directory().join("history.log");
-        std::fs::write(&file, format!("{history:#?}\n")).context("the history cannot be kept")?;
+        std::fs::write(&file, format!("{history:#?}\n")).context("cannot save the history")?;
     }
     Ok(checked)
 }
@@ -51,7 +51,7 @@ fn settled(stage: &mut Stage) -> anyhow::Result<Vec<(Side, Shown)>> {
         }
         ensure!(
             stage.clock.now() < deadline,
-            "the nodes do not run the same {DEADLINE:?} after the last commit"
+            "the nodes still run different revisions {DEADLINE:?} after the last commit"
         );
         std::thread::sleep(LOOK);
     }

@@ -1,4 +1,4 @@
-//! What all clients saw, in the order in which they wrote it down.
+//! Records the operations and results of all clients in order.
 
 use std::ops::Range;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The peer's configuration files, as its own manuals recommend them.
+//! Generates the keepalived, conntrackd and nftables configuration, as their manuals recommend.
 
 use std::fmt::Write as _;
 use std::fs;

@@ -1,4 +1,4 @@
-//! The peer: two kernel routers with keepalived (VRRPv3, virtual MACs, one sync group) and conntrackd
+//! The baseline: two kernel routers with keepalived (VRRPv3, virtual MACs, one sync group) and conntrackd
 //! (FT-FW, entries straight into the standby's kernel), nftables for the source NAT.
 
 mod files;
@@ -191,7 +191,7 @@ impl Peer {
         while !file.exists() {
             ensure!(
                 self.clock.now() < deadline,
-                "{} never appears",
+                "timed out waiting for {}",
                 file.display()
             );
             std::thread::sleep(LOOK);
@@ -224,7 +224,7 @@ impl Peer {
             tcp
         } else {
             let count = self.conntrack(side, &["-C"])?;
-            count.trim().parse().context("conntrack gives no number")?
+            count.trim().parse().context("conntrack did not print a count")?
         };
         Ok(Copies {
             tcp,
@@ -322,7 +322,7 @@ impl Pair for Peer {
         for (side, process) in &mut self.processes {
             if process.ended()?.is_some() {
                 bail!(
-                    "{} on {} ended: {}",
+                    "{} on {} exited: {}",
                     process.name(),
                     side.name(),
                     process.last_words(20)

@@ -1,4 +1,4 @@
-//! The disk: a folder on it for one run, and how often it can be synchronised.
+//! Creates a temporary directory on the disk under test and measures its `fdatasync` rate.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -27,7 +27,7 @@ impl Folder {
 impl Drop for Folder {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.0) {
-            eprintln!("{} stays: {error}", self.0.display());
+            eprintln!("cannot remove {}: {error}", self.0.display());
         }
     }
 }

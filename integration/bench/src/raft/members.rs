@@ -65,7 +65,7 @@ impl Members {
             let mut subsystem = Subsystem::default();
             let cluster = raft::start(plan, clock, &mut subsystem)
                 .await
-                .with_context(|| format!("{} does not start", member.name))?;
+                .with_context(|| format!("cannot start {}", member.name))?;
             started.subsystems.push(subsystem);
             if member.kind == MemberKind::Node {
                 started.nodes.push((member.id, cluster));
@@ -104,7 +104,7 @@ impl Members {
             .find(|(id, cluster)| (cluster.control.status().leader == Some(*id)) == leads);
         match found {
             Some((_, cluster)) => Ok(cluster),
-            None => bail!("the nodes do not agree on who leads"),
+            None => bail!("the nodes do not agree on the leader"),
         }
     }
 

@@ -1,5 +1,5 @@
-//! `tandem lab bench raft`: what the durable group agrees on in a second, and how long one proposal
-//! takes. Three members with stores on this disk, connected by the real transport over loopback.
+//! `tandem lab bench raft`: commit throughput and latency of the durable group. Three members with stores on
+//! this disk, connected by the real transport over loopback.
 
 mod disk;
 mod members;
@@ -29,26 +29,25 @@ const IN_MEMORY: f64 = 400_000.0;
 /// How long the disk itself is measured.
 const DISK: Duration = Duration::from_secs(1);
 
-/// What is measured.
+/// Benchmark options.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "\
-Exit status:
-  0 at least 2,000 durable commits a second, and p99 below 20 ms at 100 a second   1 not so
+#[command(after_help = "Exit status:
+  0 at least 2,000 durable commits a second, and p99 below 20 ms at 100 a second   1 a target was missed
 
 Examples:
   tandem lab bench raft
   tandem lab bench raft --seconds 20 --directory /srv --json")]
 pub struct RaftArgs {
-    /// How long each part is measured.
+    /// Duration of each phase.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=120))]
     pub seconds: u8,
-    /// Proposals that are under way at once in the first part.
+    /// Concurrent proposals in the throughput phase.
     #[arg(long, value_name = "N", default_value_t = 256, value_parser = clap::value_parser!(u16).range(1..=4096))]
     pub proposers: u16,
-    /// A folder on the disk in question; what is written there is removed at the end.
+    /// Directory on the disk under test. The benchmark removes its files afterwards.
     #[arg(long, value_name = "DIRECTORY", default_value = "/var/tmp")]
     pub directory: PathBuf,
-    /// Print the figures as one JSON object on the last line.
+    /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
 }
@@ -86,7 +85,7 @@ fn measure(args: &RaftArgs) -> anyhow::Result<Figures> {
     let fdatasyncs = disk::fdatasyncs(folder.path(), DISK, clock).context("the disk")?;
     ensure!(
         fdatasyncs < IN_MEMORY,
-        "{} is in memory, as no disk writes {fdatasyncs:.0} times a second: name a folder on a disk with --directory",
+        "{} appears to be in memory ({fdatasyncs:.0} fdatasync/s): select a directory on a disk with --directory",
         args.directory.display()
     );
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -98,7 +97,7 @@ fn measure(args: &RaftArgs) -> anyhow::Result<Figures> {
         let members = Members::start(folder.path(), clock).await?;
         let length = Duration::from_secs(args.seconds.into());
         progress.step(&format!(
-            "{} proposals under way for {} s",
+            "{} proposals in flight for {} s",
             args.proposers, args.seconds
         ));
         let throughput = rounds::throughput(&members, args.proposers, length, clock).await?;
@@ -126,9 +125,9 @@ fn report(args: &RaftArgs, figures: &Figures) -> bool {
         at_follower,
     } = figures;
     let mut table = Table::new();
-    table.set_header(["durable group", "commits/s", "p50", "p99", "worst", "bar"]);
+    table.set_header(["durable group", "commits/s", "p50", "p99", "worst", "target"]);
     table.add_row([
-        format!("{} proposals under way", args.proposers),
+        format!("{} proposals in flight", args.proposers),
         format!("{:.0}", throughput.commits_per_second),
         format!("{:.1} ms", throughput.latency.p50_ms),
         format!("{:.1} ms", throughput.latency.p99_ms),

@@ -1,4 +1,4 @@
-//! The two parts: many proposals at once, and a hundred a second.
+//! The two phases: throughput with concurrent proposals, and latency at 100 proposals per second.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -67,7 +67,7 @@ pub(super) async fn throughput(
     }
     let mut waits = Vec::new();
     while let Some(ended) = tasks.join_next().await {
-        waits.extend(ended.context("a proposer broke")??);
+        waits.extend(ended.context("a proposer panicked")??);
     }
     let latency = summary(waits, length)?;
     Ok(Throughput {
@@ -98,7 +98,7 @@ pub(super) async fn latency(
     }
     let mut waits = Vec::new();
     while let Some(ended) = tasks.join_next().await {
-        waits.push(ended.context("a proposer broke")??);
+        waits.push(ended.context("a proposer panicked")??);
     }
     summary(waits, length)
 }
@@ -122,7 +122,7 @@ fn summary(mut waits: Vec<Duration>, length: Duration) -> anyhow::Result<Latency
         let place = (count * percent / 100).min(count.saturating_sub(1));
         waits.get(place).map(|wait| wait.as_secs_f64() * 1e3)
     };
-    let nothing = "nothing was agreed on";
+    let nothing = "no proposal was committed";
     Ok(Latency {
         per_second: f64::from(u32::try_from(count)?) / length.as_secs_f64(),
         p50_ms: at(50).context(nothing)?,

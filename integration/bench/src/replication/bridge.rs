@@ -1,5 +1,5 @@
-//! The two bridges of a node: what its data plane did → the state group, and what the group agreed on
-//! → its data plane. Beside the second one a clerk notes when sessions of the other node have arrived.
+//! Publishes data plane changes to the state group and installs committed changes in the data plane. Also
+//! records when the other node's sessions arrive.
 
 use std::sync::Arc;
 use std::time::Duration;

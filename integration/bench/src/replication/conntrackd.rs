@@ -1,4 +1,4 @@
-//! The peer: two kernel routers with conntrackd in its reliable mode, and a generator of first packets.
+//! The baseline: two kernel routers with conntrackd in its reliable mode, and a generator of first packets.
 //!
 //! ```text
 //!  generator ── lan0 ── router 1 (conntrack, source NAT) ── wan0 ── sink
@@ -221,7 +221,7 @@ impl Routers {
             let words = daemon.last_words(6);
             ensure!(
                 self.clock.now() < deadline,
-                "conntrackd does not start: {words}"
+                "cannot start conntrackd: {words}"
             );
             std::thread::sleep(LOOK);
         }
@@ -232,7 +232,7 @@ impl Routers {
     fn held(&mut self) -> anyhow::Result<u64> {
         for daemon in &mut self.daemons {
             let words = daemon.last_words(6);
-            ensure!(daemon.ended()?.is_none(), "conntrackd has ended: {words}");
+            ensure!(daemon.ended()?.is_none(), "conntrackd exited: {words}");
         }
         match self.keeps {
             Keeps::Kernel => in_kernel(&self.standby),
@@ -246,7 +246,7 @@ impl Routers {
                     .lines()
                     .find(|line| line.contains("current active"));
                 let figure = line.and_then(|line| line.split_whitespace().last());
-                Ok(figure.context("the cache does not say its size")?.parse()?)
+                Ok(figure.context("conntrackd did not report the cache size")?.parse()?)
             }
         }
     }

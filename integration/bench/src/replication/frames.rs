@@ -1,4 +1,4 @@
-//! First packets: one template, other endpoints.
+//! Builds first packets from one template by varying the endpoints.
 
 use std::io;
 

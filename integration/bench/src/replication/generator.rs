@@ -1,5 +1,5 @@
-//! First packets at a steady rate, handed to a session processor as a port's frames: everything from
-//! the parser on is the product.
+//! Feeds first packets to a session processor at a constant rate through a synthetic port. Everything from
+//! the parser on is production code.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};

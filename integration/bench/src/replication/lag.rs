@@ -1,4 +1,4 @@
-//! How long sessions took from their first packet on one node to the other one's table.
+//! Measures the lag from a session's first packet on one node to its installation on the other.
 
 use serde::{Deserialize, Serialize};
 

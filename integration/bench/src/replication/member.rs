@@ -1,5 +1,5 @@
-//! One measured member: a process with the product's data plane and Raft groups, the two bridges
-//! between them, and a generator in the place of network cards.
+//! A benchmark member process: the production data plane and Raft groups, the bridges between them, and a
+//! generator instead of NICs.
 
 use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -35,16 +35,16 @@ const ANSWER: Duration = Duration::from_millis(10);
 /// For everything to end.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Which member to be.
+/// Options of a benchmark member process.
 #[derive(Clone, Debug, Args)]
 pub struct MemberArgs {
     /// 1: active node, 2: standby, 3: witness.
     #[arg(long)]
     pub number: u8,
-    /// Where its durable store is.
+    /// Directory of the durable store.
     #[arg(long)]
     pub directory: PathBuf,
-    /// Where everybody's certificates are.
+    /// Directory with the certificates of all members.
     #[arg(long)]
     pub identity: PathBuf,
     /// Session processors.
@@ -108,7 +108,7 @@ impl Running {
         let clock = Clock::start();
         let cluster = raft::start(plan(args), clock, subsystem)
             .await
-            .context("the groups do not start")?;
+            .context("cannot start the Raft groups")?;
         let node = match kind(args.number) {
             MemberKind::Node => Some(Node::start(args, &cluster, clock, subsystem)?),
             MemberKind::Witness => None,

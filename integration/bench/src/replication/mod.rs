@@ -1,11 +1,11 @@
-//! `tandem lab bench replication`: sessions that one node opens until the other one holds them, through
-//! the product's session processors and its state group, beside conntrackd.
+//! `tandem lab bench replication`: measures session replication rate and lag, through
+//! the product's session processors and its state group, compared with conntrackd.
 //!
 //! ```text
 //!  generator ─► SessionProc ─► replicate ─► state group ═══ state group ─► program ─► SessionProc
 //!               (member 1)                      ╚════════ witness           (member 2)
 //! ```
-//! Each member is a process in a network namespace of its own. The peer's routers are kernels in such
+//! Each member is a process in a network namespace of its own. The baseline's routers are kernels in such
 //! namespaces, with the daemons that Debian packages.
 
 mod bridge;
@@ -45,11 +45,10 @@ const WITNESS_RATE: u64 = 100_000;
 /// How often a rate is offered before it is said not to hold: the machine has other work.
 const TRIES: usize = 2;
 
-/// What is measured.
+/// Benchmark options.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "\
-Exit status:
-  0 every bar is met   1 one is not, or the lab failed   2 a package is missing
+#[command(after_help = "Exit status:
+  0 every target is met   1 one is not, or the lab failed   2 a package is missing
 
 Examples:
   tandem lab bench replication
@@ -58,19 +57,19 @@ pub struct ReplicationArgs {
     /// Sessions in the table when memory and resynchronisation are measured; below a million memory is not judged.
     #[arg(long, value_name = "N", default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1_000..=1_100_000))]
     pub sessions: u64,
-    /// New sessions a second, rising; the first that does not hold is the last.
+    /// Increasing session rates per second. Stops at the first rate that is not sustained.
     #[arg(long, value_name = "N", value_delimiter = ',', default_values_t = [50_000, 100_000, 125_000, 150_000, 175_000, 200_000, 250_000, 300_000])]
     pub rates: Vec<u64>,
     /// How long each rate is offered.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=10))]
     pub seconds: u64,
-    /// New sessions a second that are opened by packets through a whole pair, rising likewise.
+    /// Increasing session rates per second for the test with real packets through a full pair.
     #[arg(long, value_name = "N", value_delimiter = ',', default_values_t = [25_000, 50_000, 100_000, 125_000], value_parser = clap::value_parser!(u64).range(1..=150_000))]
     pub packet_rates: Vec<u64>,
-    /// New sessions a second offered to the peer, rising likewise.
+    /// Increasing session rates per second for conntrackd.
     #[arg(long, value_name = "N", value_delimiter = ',', default_values_t = [20_000, 40_000, 60_000, 80_000, 100_000, 120_000])]
     pub peer_rates: Vec<u64>,
-    /// Print the figures as one JSON object on the last line.
+    /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
     /// Measure one side only; then there is no ratio.
@@ -78,7 +77,7 @@ pub struct ReplicationArgs {
     pub only: Option<Contestant>,
 }
 
-/// One side of the comparison.
+/// Implementation under test.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 pub enum Contestant {
     /// Tandem.

@@ -1,4 +1,4 @@
-//! Three hosts on one network, each with its own wire: what a member sends and gets can be counted.
+//! Connects three hosts by separate links so that each member's traffic can be counted.
 
 use std::os::fd::AsFd;
 

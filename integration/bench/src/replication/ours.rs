@@ -1,4 +1,4 @@
-//! Tandem's part: a rising rate of new sessions, then memory and a resynchronisation at full size.
+//! Measures Tandem at increasing session rates, then its memory use and resync time with a full table.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -153,7 +153,7 @@ impl Ours<'_> {
         let witness_mib = mib(trio.witness_peak());
         let count = rate * seconds;
         let is_agreed = |trio: &mut Trio<'_>| Ok(trio.status(ACTIVE)?.agreed >= count);
-        let agreed = trio.wait("all are agreed on", GRACE, is_agreed);
+        let agreed = trio.wait("all sessions are committed", GRACE, is_agreed);
         let took = trio.status(ACTIVE)?.took_ms / 1e3;
         Ok(Alone {
             offered_per_second: rate,
@@ -190,7 +190,7 @@ impl Ours<'_> {
         std::thread::sleep(SETTLE);
         let full = [trio.memory(ACTIVE)?, trio.memory(STANDBY)?];
         self.progress.step(&format!(
-            "{sessions} sessions on both; the standby restarts with nothing"
+            "{sessions} sessions on both; the standby restarts without state"
         ));
         let before = trio.status(ACTIVE)?;
         trio.load(MEANWHILE)?;

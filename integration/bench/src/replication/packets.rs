@@ -1,5 +1,5 @@
-//! The same question asked with packets: a host on the LAN opens sessions through a whole pair, network cards, fast path
-//! and all.
+//! Measures replication end to end: a LAN host opens sessions through a full pair, including interfaces and
+//! the fast path.
 
 use std::time::Duration;
 
@@ -122,6 +122,6 @@ impl Packets {
         };
         let row = rows.into_iter().flatten().find(is_meant);
         let lag = row.and_then(|row| row.get("lag_p99_ms")?.as_f64());
-        lag.with_context(|| format!("node {} tells no lag {way}", side.name()))
+        lag.with_context(|| format!("node {} reports no lag {way}", side.name()))
     }
 }

@@ -1,4 +1,4 @@
-//! What the measurement asks its members, one line of JSON each way.
+//! Control protocol between the benchmark and its members: one JSON line per request and reply.
 
 use std::collections::BTreeMap;
 

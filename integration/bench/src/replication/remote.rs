@@ -1,4 +1,4 @@
-//! A member as the measurement sees it: a process that answers questions, uses memory and time.
+//! Controls a member process and reads its memory and CPU usage.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -69,7 +69,7 @@ impl Remote {
         writeln!(self.questions, "{}", serde_json::to_string(&question)?)?;
         let mut line = String::new();
         self.answers.read_line(&mut line)?;
-        ensure!(!line.is_empty(), "member {} has ended", self.number);
+        ensure!(!line.is_empty(), "member {} exited", self.number);
         Ok(serde_json::from_str(&line)?)
     }
 

@@ -1,4 +1,4 @@
-//! The figures in words, and as cases with bars.
+//! Formats the replication results as tables and as JSON cases with targets.
 
 use comfy_table::Table;
 use serde_json::json;

@@ -1,8 +1,8 @@
-//! What the measured nodes are configured to do, and which session is which.
+//! Configuration and session numbering for the replication benchmark.
 //!
-//! Clients of 198.18.0.0/16 open UDP sessions to servers behind twenty WAN interfaces, each with an
-//! external address of its own: every session gets a port mapping of its own, as TCP connections of
-//! ordinary clients do, and a million of them fit.
+//! Clients of 198.18.0.0/16 open UDP sessions to servers behind twenty WAN interfaces, each with an external
+//! address of its own: every session gets a port mapping of its own, as TCP connections of ordinary clients
+//! do, and a million of them fit.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;

@@ -142,7 +142,7 @@ impl<'a> Trio<'a> {
             if self.clock.now() - begun >= patience {
                 let [active, standby] = [ACTIVE, STANDBY].map(|node| self.status(node).ok());
                 bail!(
-                    "waited {patience:?} in vain: {what}\nactive: {active:?}\nstandby: {standby:?}"
+                    "timed out after {patience:?} waiting until: {what}\nactive: {active:?}\nstandby: {standby:?}"
                 );
             }
             std::thread::sleep(LOOK);

@@ -1,4 +1,4 @@
-//! `--keep`: the lab stays up, and somebody may look around.
+//! `--keep`: leaves the lab running and prints how to access it.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -30,9 +30,9 @@ pub(super) fn stay(
         "\nThe lab stays up until Ctrl-C. Hosts: {}.",
         names.join(", ")
     );
-    println!("A shell inside one of them, from another terminal:");
+    println!("To open a shell on a host, run in another terminal:");
     println!("  {}", sandbox.way_in(&folder.join("client")));
-    println!("The nodes as their operators see them:");
+    println!("To query the nodes:");
     for side in Side::BOTH {
         let socket = stage.cluster.socket(Member::Node(side));
         println!(
@@ -50,7 +50,7 @@ pub(super) fn stay(
         println!("  with the API key {key}");
         more.lines().for_each(|line| println!("{line}"));
     }
-    println!("Their logs and files: {}", sandbox.directory().display());
+    println!("Logs and files: {}", sandbox.directory().display());
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
@@ -59,7 +59,7 @@ pub(super) fn stay(
         .context("cannot wait for Ctrl-C")
 }
 
-/// Types what docs/operate/api.md begins with and these `settings` of the router, and gives the key.
+/// Enables the API as docs/operate/api.md describes, applies the router `settings` and returns the API key.
 pub(super) fn serve_page(
     stage: &Stage,
     sandbox: &Sandbox,
@@ -102,7 +102,7 @@ pub(super) fn serve_page(
         .filter(|_| output.status.success());
     key.map(str::to_owned).with_context(|| {
         format!(
-            "the API cannot be turned on: {}",
+            "cannot enable the API: {}",
             String::from_utf8_lossy(&output.stderr)
         )
     })

@@ -1,9 +1,9 @@
-//! `tandem demo`: a router dies, and no session notices.
+//! `tandem demo`: kills the active router under traffic and checks that all sessions survive.
 //!
 //! ```text
-//! args ─► stage: network, cluster, traffic ─► rounds: fail, watch, bring back ─► report: film, JSON
+//! args ─► testbed: network, cluster, traffic ─► rounds: fail, measure, restore ─► report: timeline, JSON
 //! ```
-//! Everything runs in namespaces of its own ([`crate::sandbox`]) and vanishes with them.
+//! Everything runs in private namespaces ([`crate::sandbox`]) and is removed with them.
 
 mod keep;
 pub mod observe;
@@ -26,10 +26,9 @@ use crate::topology::SiteOptions;
 use report::DemoReport;
 use stage::Stage;
 
-/// What to show.
+/// Command-line options.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "\
-Exit status:
+#[command(after_help = "Exit status:
   0 every session survived   1 a session died, or the lab failed   130 interrupted
 
 Examples:
@@ -37,9 +36,9 @@ Examples:
   tandem demo --connections 2000 --rounds 4
   tandem demo --topology dual-router
   tandem demo --json demo.json
-  tandem demo --keep                 leave the lab up, with instructions how to look around")]
+  tandem demo --keep                 leave the lab running and print how to access it")]
 pub struct DemoArgs {
-    /// What stands between clients and servers.
+    /// HA deployment to demonstrate.
     #[arg(long, value_enum, default_value_t)]
     pub topology: Deployment,
     /// TCP connections through the router, each exchanging checked bytes ten times a second.
@@ -48,10 +47,10 @@ pub struct DemoArgs {
     /// Interval of VRRP advertisements in milliseconds.
     #[arg(long, value_name = "MS", default_value_t = 10, value_parser = clap::value_parser!(u16).range(10..=40_950))]
     pub advertisement_interval: u16,
-    /// How often the active node is killed; every second time it is the one that came back.
+    /// Number of times to kill the active node. The nodes alternate.
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=100))]
     pub rounds: u8,
-    /// Write the figures as one JSON object to FILE as well as to the last line of the output.
+    /// Also write the JSON result, which is the last line of output, to FILE.
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = "-")]
     pub json: Option<PathBuf>,
     /// Leave the lab up afterwards, until Ctrl-C.
@@ -59,13 +58,13 @@ pub struct DemoArgs {
     pub keep: bool,
 }
 
-/// The two ways to be highly available.
+/// HA deployment model.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, ValueEnum)]
 pub enum Deployment {
-    /// One router of two nodes, which keep each other's sessions, and a witness.
+    /// One router with two nodes that replicate sessions, and a witness.
     #[default]
     DualNode,
-    /// Two routers that share nothing but VRRP, and take connections up in mid-flow.
+    /// Two routers that share only VRRP and pick up connections mid-flow.
     DualRouter,
 }
 
@@ -118,7 +117,7 @@ fn perform(args: &DemoArgs, sandbox: &Sandbox) -> anyhow::Result<DemoReport> {
 
 /// The last line of the output is the object; a file gets the same line.
 fn write_json(report: &DemoReport, file: &Path) -> anyhow::Result<()> {
-    let line = serde_json::to_string(&report.object()).context("the report as JSON")?;
+    let line = serde_json::to_string(&report.object()).context("cannot encode the report as JSON")?;
     if file != Path::new("-") {
         std::fs::write(file, format!("{line}\n"))
             .with_context(|| format!("cannot write {}", file.display()))?;

@@ -1,4 +1,4 @@
-//! `tandem lab observe`: the same failure, as a monitoring system sees it. That is Debian's Prometheus, on the witness's host.
+//! `tandem lab observe`: runs a failover while Debian's Prometheus scrapes the pair from the witness host.
 
 mod prometheus;
 
@@ -38,17 +38,16 @@ const QUESTIONS: [(&str, &str, f64); 7] = [
     ("Outage, ms", "1000 * sum without (tandem_failover_cause) (tandem_ha_outage_duration_seconds_sum)", f64::MIN_POSITIVE),
 ];
 
-/// What to show.
+/// Command-line options.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "\
-It needs Prometheus: sudo apt-get install prometheus
+#[command(after_help = "Requires Prometheus: sudo apt-get install prometheus
 
 Exit status:
-  0 Prometheus has seen the failover   1 it has not, or the lab failed   2 it is not installed
+  0 Prometheus recorded the failover   1 it did not, or the lab failed   2 it is not installed
 
 Examples:
   tandem lab observe
-  tandem lab observe --keep          leave it up; the nodes then send traces and logs too, to a collector of yours")]
+  tandem lab observe --keep          keep the lab running and export traces and logs to your collector")]
 pub struct ObserveArgs {
     /// Print one JSON object instead of the table.
     #[arg(long)]
@@ -85,17 +84,18 @@ fn perform(args: &ObserveArgs, sandbox: &Sandbox) -> anyhow::Result<()> {
 
     let traffic = Load::start(stage.cluster.network(), CONNECTIONS, clock, &progress)?;
     let mut rounds = [round::play(&mut stage, &traffic, 1, &progress)?];
-    progress.step("waiting for Prometheus to miss that node");
+    progress.step("waiting for Prometheus to mark the node down");
     answer(&stage, ("Is away", "up == bool 0", 1.0))?;
     round::bring_back(&mut stage, &mut rounds, &progress)?;
-    progress.step("asking Prometheus");
+    progress.step("querying Prometheus");
     let answers = QUESTIONS.map(|question| answer(&stage, question));
     let answers = answers.into_iter().collect::<anyhow::Result<Vec<_>>>()?;
     progress.end();
     print(&answers, args.json);
     if args.keep {
         let more = format!(
-            "Prometheus is at http://{} there. Traces and logs go to {collector}: they wait, the failover's too, until a\n\
+            "Prometheus is at http://{} there. Traces and logs go to {collector}: they are queued, \
+             including the failover's, until a\n\
              collector runs in that shell, such as otel-tui.",
             prometheus::ADDRESS
         );
@@ -113,10 +113,10 @@ fn answer(stage: &Stage, (_, query, least): (&str, &str, f64)) -> anyhow::Result
             Ok([a, b]) if a + b >= least => return Ok([a, b]),
             _ if clock.now() < deadline => std::thread::sleep(LOOK),
             Ok([a, b]) => {
-                bail!("Prometheus answers {a} and {b} to '{query}', also after {READY_DEADLINE:?}")
+                bail!("Prometheus still returns {a} and {b} for '{query}' after {READY_DEADLINE:?}")
             }
             Err(error) => {
-                return Err(error.context(format!("Prometheus has no answer to '{query}'")));
+                return Err(error.context(format!("Prometheus query '{query}' failed")));
             }
         }
     }
@@ -136,5 +136,5 @@ fn print(answers: &[[f64; 2]], is_json: bool) {
         let [a, b] = values.map(|it| ((it * 10.0).round() / 10.0).to_string());
         table.add_row([*words, &a, &b, query]);
     }
-    println!("\nWhat Prometheus has seen:\n{}", table.trim_fmt());
+    println!("\nRecorded by Prometheus:\n{}", table.trim_fmt());
 }

@@ -1,4 +1,4 @@
-//! The film for people and the object for machines.
+//! Formats the demo result as failover timelines and as JSON.
 
 use std::fmt::Write as _;
 
@@ -56,7 +56,7 @@ impl DemoReport {
         }
         if tcp.corrupt + self.ended.udp_corrupt > 0 {
             failures.push(format!(
-                "wrong bytes: {} TCP blocks, {} UDP datagrams",
+                "corrupt data: {} TCP blocks, {} UDP datagrams",
                 tcp.corrupt, self.ended.udp_corrupt
             ));
         }
@@ -79,7 +79,7 @@ impl DemoReport {
             if round.tcp_proven < round.tcp.alive {
                 let silent = round.tcp.alive - round.tcp_proven;
                 failures.push(format!(
-                    "{silent} TCP connections stood still after round {}",
+                    "{silent} TCP connections stalled after round {}",
                     round.number
                 ));
             }
@@ -110,7 +110,7 @@ impl DemoReport {
             };
             let _infallible = write!(
                 text,
-                "\nThe active router died {times}, and no session noticed."
+                "\nThe active router was killed {times}, and all sessions survived."
             );
         }
         for failure in failures {
@@ -145,7 +145,7 @@ impl Round {
             // Writing to a string cannot fail.
             let _infallible = writeln!(text, "         {what:<32} {said}");
         };
-        line(&format!("node {} dies", self.killed), "0.0 ms");
+        line(&format!("node {} killed", self.killed), "0.0 ms");
         let mut phases = self.phases_ms.in_order();
         phases.sort_by(|(_, one), (_, other)| {
             one.partial_cmp(other).unwrap_or(std::cmp::Ordering::Equal)

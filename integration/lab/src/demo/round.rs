@@ -1,4 +1,4 @@
-//! One failure: kill the active node, watch the other one, bring the dead one back.
+//! One demo round: kills the active node, measures the takeover and restarts the node.
 
 use std::time::Duration;
 
@@ -85,7 +85,7 @@ pub(super) fn play(
     let clock = stage.clock;
     let tcp = traffic.watch(clock, progress, || Ok(stage.cluster.check_running()?))?;
     let survivor = active.other();
-    let view = stage.ha(survivor).context("the survivor does not answer")?;
+    let view = stage.ha(survivor).context("the surviving node does not answer")?;
     let film = latest(&view.failovers, &copies.failovers);
     let [
         (udp, udp_lives),
@@ -131,7 +131,7 @@ pub(super) fn bring_back(
         Side::B
     };
     progress.step(&format!(
-        "node {} comes back: links up, process started",
+        "restoring node {}: links up, process started",
         dead.name()
     ));
     let begun = stage.clock.now();
@@ -173,7 +173,7 @@ impl Phases {
         [
             ("loss detected", self.detect),
             ("takeover decided, new epoch", self.decide),
-            ("session processors told", self.program),
+            ("session processors activated", self.program),
             ("first packet forwarded", self.first_packet),
             ("addresses announced (ARP, ND)", self.announce),
         ]

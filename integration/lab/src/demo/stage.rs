@@ -1,4 +1,4 @@
-//! The stage: network, cluster and traffic, and waiting for them with a deadline and an explanation.
+//! Builds the demo's network and cluster and waits for readiness. A timeout reports each node's state.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ pub const READY_DEADLINE: Duration = Duration::from_secs(30);
 /// Time between two looks at a node: each one is a process of its own.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// The network with its cluster.
+/// The lab network and the cluster that runs in it.
 #[derive(Debug)]
 pub struct Stage {
     /// The network and the member processes.
@@ -154,7 +154,7 @@ impl Stage {
         let before = std::mem::replace(&mut self.takeovers, count);
         anyhow::ensure!(
             count >= before,
-            "the epoch has gone back from {before} to {epoch}"
+            "the epoch decreased from {before} to {epoch}"
         );
         Ok(())
     }
@@ -207,7 +207,7 @@ fn told(answers: &[Result<HaView, crate::observe::ObserveError>; 2]) -> String {
         match answer {
             Ok(view) if view.ready && !view.is_whole() => {
                 format!(
-                    "node {name} is {}; not yet: {}",
+                    "node {name} is {}; not ready: {}",
                     view.role,
                     view.failed.join(", ")
                 )

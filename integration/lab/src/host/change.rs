@@ -1,7 +1,7 @@
 //! Changes to a namespace's devices, addresses and routes, by netlink.
 //!
-//! A list of changes is one visit: one thread, one netlink socket. That is what makes cutting all
-//! links of a node a matter of a millisecond.
+//! A batch of changes uses one thread and one netlink socket, so cutting all links of a node takes about a
+//! millisecond.
 
 use std::future::Future;
 use std::io;
@@ -64,7 +64,7 @@ pub enum Change<'a> {
     },
 }
 
-/// What a bridge does at a port with unicast frames for an address that it has not seen anywhere.
+/// How a bridge port handles unknown unicast frames.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Unknown {
     /// Sends them out there as well.
@@ -84,11 +84,11 @@ pub struct VethEnd<'a> {
     pub mac: Option<MacAddr>,
 }
 
-/// Why a change was not made.
+/// A failed netlink change.
 #[derive(Debug, thiserror::Error)]
 pub enum ChangeError {
     /// No netlink socket.
-    #[error("no netlink socket")]
+    #[error("cannot open a netlink socket")]
     Socket(#[source] io::Error),
     /// The socket closed early.
     #[error("the netlink socket closed before the answer came")]
@@ -100,7 +100,7 @@ pub enum ChangeError {
         device: String,
     },
     /// The gateway is of the other family.
-    #[error("the gateway {via} is of another family than {to}")]
+    #[error("gateway {via} and destination {to} have different address families")]
     Families {
         /// The route's prefix.
         to: IpNet,

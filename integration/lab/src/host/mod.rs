@@ -1,4 +1,4 @@
-//! A host of the laboratory: a network namespace with a name, its devices, its processes.
+//! A lab host: a named network namespace with its devices and processes.
 
 mod change;
 
@@ -23,7 +23,7 @@ pub struct Host {
     netns: NetNs,
 }
 
-/// Why a host could not be made or set up.
+/// An error while creating or configuring a host.
 #[derive(Debug, thiserror::Error)]
 pub enum HostError {
     /// It has no namespace.
@@ -36,7 +36,7 @@ pub enum HostError {
         source: NamespaceError,
     },
     /// Its devices, addresses or routes could not be changed.
-    #[error("host {host} refuses a change of its network")]
+    #[error("cannot change the network configuration of host {host}")]
     Change {
         /// The host.
         host: String,

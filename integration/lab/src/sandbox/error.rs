@@ -1,4 +1,4 @@
-//! Why a sandbox could not be had, and what to do about it.
+//! Sandbox setup errors, with hints for fixing them.
 
 use std::io;
 use std::path::Path;
@@ -28,13 +28,13 @@ pub enum EnterError {
     #[error("cannot prepare the mount namespace")]
     Mount(#[source] Errno),
     /// The run's directory could not be made.
-    #[error("cannot make a directory for this run in /tmp")]
+    #[error("cannot create a directory for this run in /tmp")]
     Directory(#[source] io::Error),
     /// A stage was started by hand.
     #[error("the environment names a stage of the sandbox, but no directory")]
     NoDirectory,
     /// The program cannot find its own file.
-    #[error("cannot find this program's own file")]
+    #[error("cannot locate the current executable")]
     Program(#[source] io::Error),
     /// The next stage could not be started or waited for.
     #[error("cannot run the program inside its namespaces")]
@@ -75,8 +75,7 @@ impl Setting {
     }
 }
 
-const NO_SETTING: &str = "no kernel setting explains it, so a container runtime or a security \
-    module does (Docker: --security-opt seccomp=unconfined)";
+const NO_SETTING: &str = "no sysctl forbids them; check the container runtime or security module (Docker: --security-opt seccomp=unconfined)";
 
 const SETTINGS: [Setting; 3] = [
     Setting {

@@ -1,4 +1,4 @@
-//! Logs outlive a run that failed: whoever wants to know why needs what its processes said.
+//! Preserves the process logs of a failed run for diagnosis.
 
 use std::fs;
 use std::io;

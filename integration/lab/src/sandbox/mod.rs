@@ -1,4 +1,4 @@
-//! Namespaces of its own for a command: root inside, nothing outside, gone with the process.
+//! Runs a command as root in private namespaces, without gaining privileges on the host.
 //!
 //! ```text
 //! outer (this process)          unshares (user,) net, mount, pid; forwards signals; removes files
@@ -6,7 +6,7 @@
 //!        └─ inside              runs the command; its exit code is the outer one's
 //! ```
 //! Each stage is this program started again with its own arguments. The kernel kills everything in
-//! a pid namespace when its pid 1 goes, and a network namespace goes with its last process: so there
+//! a pid namespace when its pid 1 exits, and a network namespace ends with its last process: so there
 //! is nothing to clean up even after SIGKILL.
 
 mod error;
@@ -40,7 +40,7 @@ const USERS: &str = "TANDEM_LAB_USERS";
 /// Folder of the run's directory where namespaces may be mounted; unmounted at the end.
 pub(crate) const NETNS: &str = "netns";
 
-/// On which side of the wall a process finds itself after [`enter`].
+/// Whether the process is inside or outside the sandbox after [`enter`].
 #[derive(Debug)]
 pub enum Place {
     /// The copy within: go on with the work.
@@ -49,7 +49,7 @@ pub enum Place {
     Outside(ExitCode),
 }
 
-/// The sandbox, seen from within.
+/// Handle to the sandbox for the process inside it.
 #[derive(Debug)]
 pub struct Sandbox {
     directory: PathBuf,

@@ -1,7 +1,7 @@
-//! A directory for one run, removed by whoever survives.
+//! Temporary directory for one run.
 //!
-//! The outermost process holds a lock on it. A directory whose lock nobody holds belongs to a run
-//! that was killed with its whole tree, and the next run removes it.
+//! The outermost process holds a lock on it. An unlocked directory belongs to a run whose whole process tree
+//! was killed, and the next run removes it.
 
 use std::fs::{self, File};
 use std::io;
@@ -65,7 +65,7 @@ impl Drop for Scratch {
             }
         }
         if let Err(error) = fs::remove_dir_all(&self.path) {
-            tracing::warn!(path = %self.path.display(), %error, "the run's directory stays behind");
+            tracing::warn!(path = %self.path.display(), %error, "cannot remove the run directory");
         }
     }
 }
@@ -80,7 +80,7 @@ fn sweep(parent: &Path) {
             && let Some(_lock) = abandoned_lock(&entry.path())
             && let Err(error) = fs::remove_dir_all(entry.path())
         {
-            tracing::debug!(path = %entry.path().display(), %error, "an abandoned directory stays");
+            tracing::debug!(path = %entry.path().display(), %error, "cannot remove an abandoned run directory");
         }
     }
 }

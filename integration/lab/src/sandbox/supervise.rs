@@ -1,4 +1,4 @@
-//! Waits for a stage: signals go in, the exit code comes out, orphans are reaped on the way.
+//! Supervises a sandbox stage: forwards signals, reaps orphans and returns the exit code.
 
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};

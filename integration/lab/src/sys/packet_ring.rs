@@ -1,6 +1,6 @@
-//! A packet socket that receives into shared memory (`TPACKET_V3`): what `AF_XDP` is compared with.
+//! A packet socket that receives into shared memory (`TPACKET_V3`), the baseline for `AF_XDP`.
 //!
-//! The kernel fills one block after the other, and hands each over when it is full or its time is up.
+//! The kernel fills one block after the other, and hands each over when it is full or times out.
 
 use std::io;
 use std::mem::offset_of;

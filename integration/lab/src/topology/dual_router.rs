@@ -1,5 +1,5 @@
-//! Two routers of one node each, in the places of the pair's nodes. They share nothing but VRRP on both networks: no HA link,
-//! no witness, no session. So nothing is translated, and the server has a route back.
+//! Dual-router topology: two single-node routers that share only VRRP on both networks. There is no HA link,
+//! witness or session replication, so NAT is off and the server has a return route.
 
 use std::path::Path;
 

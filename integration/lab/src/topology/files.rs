@@ -1,6 +1,6 @@
-//! The files of the pair: `node.toml` of each member and the configuration that node a proposes.
+//! Generates each member's `node.toml` and the initial configuration that node a proposes.
 //!
-//! Both speak the operators' own formats; a node reads them as it would anybody's.
+//! The files use the production formats and are loaded by the normal code path.
 
 use std::fmt::Write as _;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -13,7 +13,7 @@ use super::pair_witness::{
 use super::{Groups, Side};
 use crate::cluster::{Member, MemberFile};
 
-/// What may differ from lab to lab.
+/// Options that vary between lab setups.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct SiteOptions {
     /// Interval of VRRP advertisements.
@@ -45,7 +45,7 @@ pub enum Listening {
     OnBothLinks,
 }
 
-/// Who decides what becomes of agreement when a node is gone.
+/// How the cluster handles quorum when a node fails.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Arbiter {
     /// A third member.

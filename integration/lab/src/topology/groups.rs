@@ -1,4 +1,4 @@
-//! The redundancy groups of the pair, in the operators' words.
+//! Generates the pair's redundancy-group configuration.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! The usual shapes: which hosts, which links, which addresses.
+//! Standard lab topologies: hosts, links and addresses.
 
 pub mod dual_router;
 pub mod files;

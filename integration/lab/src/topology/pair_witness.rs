@@ -1,4 +1,4 @@
-//! Two nodes and a witness between a client and a server: the shape of every failover.
+//! Two nodes and a witness between a client and a server: the topology of all failover tests.
 //!
 //! ```text
 //!             lan 192.0.2.0/24                    wan 203.0.113.0/24
@@ -11,7 +11,7 @@
 //!                            │ 198.18.0.0/24
 //!                        [ witness ]
 //! ```
-//! The nodes' `lan0` and `wan0` have no address and no IPv6: the kernel has nothing to answer there.
+//! The nodes' `lan0` and `wan0` have no address and no IPv6: the kernel never replies on them.
 //! IPv6 is routed without translation, so the server has a route back to the LAN.
 
 mod halves;

@@ -1,4 +1,4 @@
-//! One node between a generator and a sink, on direct wires: the shape for measuring forwarding.
+//! One node between a generator and a sink, on direct wires: the topology of the forwarding benchmarks.
 //!
 //! ```text
 //! generator ── lan0 ═══ lan0 [ node ] wan0 ═══ wan0 ── sink

@@ -1,10 +1,10 @@
-//! The pair as a branch, and behind the host on its WAN a hub that is its peer, by two paths.
+//! SVR topology: the pair is a branch that reaches its peer, a hub, over two provider paths.
 //!
 //! ```text
 //! client ── [ a, b ] ── wan0 [ provider ] net0 ═══ 198.51.100.2 [ hub ] lan0 ═══ 198.19.0.10 server
 //!        203.0.113.1      .10             net1 ═══ 198.19.1.2
 //! ```
-//! The provider has no route to either site: what gets through has gone between waypoints.
+//! The provider has no route to either site: only traffic between waypoints gets through.
 
 use std::fmt::Write as _;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -31,7 +31,7 @@ pub const PROVIDER: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
 pub const NAT_RULES: &str = "table ip provider {\n chain out {\n  type nat hook postrouting priority 100\n  \
     oifname net0 masquerade fully-random\n }\n chain through {\n  type filter hook forward priority 0\n  ct state invalid drop\n }\n}\n";
 
-/// What may differ from lab to lab.
+/// Options that vary between lab setups.
 #[derive(Clone, Copy, Debug)]
 pub struct PeerOptions {
     /// `session-recovery-detection mode`; the timeout is a second.

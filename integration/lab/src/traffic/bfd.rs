@@ -1,4 +1,4 @@
-//! A neighbour that speaks BFD with the nodes, as a provider's gateway does: the product's own sessions on the kernel's
+//! Simulates a provider gateway that runs BFD with the nodes, using Tandem's BFD implementation on kernel
 //! sockets.
 
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ use crate::sys;
 /// Shorter than any timer of a session here.
 const GLANCE: Duration = Duration::from_millis(2);
 
-/// The neighbour; dropped, it is silent.
+/// A BFD neighbor that stops on drop.
 #[derive(Debug)]
 pub struct BfdSpeaker {
     stop: Arc<AtomicBool>,

@@ -1,4 +1,4 @@
-//! A server that gives back what it gets, TCP and UDP, IPv4 and IPv6, on one port.
+//! TCP and UDP echo server for IPv4 and IPv6 on one port.
 
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr, UdpSocket};
@@ -24,7 +24,7 @@ pub(super) const GLANCE: Duration = Duration::from_millis(50);
 /// Connections that may wait for their acceptance.
 const BACKLOG: i32 = 2048;
 
-/// The server; dropped, it ends with all its connections.
+/// A running echo server. Dropping it closes all its connections.
 #[derive(Debug)]
 pub struct EchoServer {
     stop_tcp: watch::Sender<bool>,

@@ -1,6 +1,6 @@
 //! Real traffic between hosts: checked TCP connections, a fast UDP probe, pings.
 //!
-//! Each source owns a thread inside its host's namespace and lends out numbers while it runs.
+//! Each source owns a thread inside its host's namespace and exposes counters while it runs.
 
 pub mod bfd;
 pub mod echo;
@@ -33,10 +33,10 @@ pub enum TrafficError {
     #[error("cannot start traffic")]
     Host(#[from] HostError),
     /// The thread could not enter the host.
-    #[error("traffic never reached its host")]
+    #[error("cannot enter the traffic source's namespace")]
     Namespace(#[from] NamespaceError),
     /// A socket or a runtime could not be made.
-    #[error("traffic has no {what}")]
+    #[error("traffic source cannot create its {what}")]
     Socket {
         /// What is missing.
         what: &'static str,

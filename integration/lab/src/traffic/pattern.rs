@@ -1,5 +1,4 @@
-//! The bytes of a block: different for each connection and each turn, so that no mix-up on the way
-//! can look right.
+//! Generates payloads that differ per connection and per block, so that misdelivered data is detected.
 
 /// The longest block.
 pub const LONGEST: usize = 256;

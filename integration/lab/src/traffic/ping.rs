@@ -29,7 +29,7 @@ const SHORTEST: Duration = Duration::from_micros(1);
 const REQUEST_V4: [u8; 8] = [8, 0, 0, 0, 0, 0, 0, 0];
 const REQUEST_V6: [u8; 8] = [128, 0, 0, 0, 0, 0, 0, 0];
 
-/// A running ping; dropped, it ends.
+/// A running ping that stops on drop.
 #[derive(Debug)]
 pub struct Ping {
     timeline: Arc<Timeline>,

@@ -1,4 +1,5 @@
-//! Reading with the kernel's own timestamps, so that a busy machine's late reader does not look like an outage.
+//! Receives datagrams with kernel timestamps, so that scheduling delay in the reader is not counted as an
+//! outage.
 
 use std::io::{self, IoSliceMut};
 use std::os::fd::{AsFd, AsRawFd};

@@ -1,10 +1,10 @@
-//! What the routers themselves do to a probe's datagrams, seen at their ports of the switch.
+//! Captures probe datagrams at the routers' switch ports to measure loss and reordering inside the routers.
 //!
 //! ```text
 //!   switch ──► entered ──► router ──► left ──► switch
 //! ```
-//! The probe's own account has all that happens between two sockets. Hosts and switches of the lab pass a frame on from
-//! whichever core has it, and so change the order of dozens a second: only here can that be told from a router's doing.
+//! The probe itself measures socket to socket. Lab hosts and switches forward a frame on whichever core received it and
+//! reorder dozens per second; only this capture separates that from reordering by a router.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -34,7 +34,7 @@ const UDP_HEADER: usize = 8;
 /// A datagram that so many later ones have passed is not going to leave.
 const PATIENCE: u64 = 2_000;
 
-/// Of all datagrams so far, questions and answers.
+/// Counters over all captured probe requests and replies.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize)]
 pub struct Passage {
     /// Seen on their way into a router, and out of it.
@@ -57,7 +57,7 @@ impl Passage {
     }
 }
 
-/// The listener; dropped, it ends.
+/// A running capture that stops on drop.
 #[derive(Debug)]
 pub struct Tap {
     passage: Arc<Mutex<Passage>>,

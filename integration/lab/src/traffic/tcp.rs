@@ -1,7 +1,7 @@
-//! Many kernel TCP connections that exchange checked bytes for as long as they live.
+//! Runs many kernel TCP connections that exchange verified data.
 //!
-//! Each one sends a block every interval, waits for its echo and compares it byte for byte. It is
-//! dead when the kernel says so (reset, closed, timed out) or when an echo stays out too long.
+//! Each sends a block every interval and compares the echo byte for byte. A connection counts as dead when
+//! the kernel reports a reset, close or timeout, or when an echo misses its deadline.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -55,7 +55,7 @@ impl TcpOptions {
     }
 }
 
-/// What became of the connections.
+/// Connection counters and failures.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize)]
 pub struct TcpReport {
     /// Connections whose handshake succeeded.

@@ -1,11 +1,11 @@
-//! When each probe left and when its answer came: a table without locks, and questions to it.
+//! Lock-free record of probe send and reply times, with loss and gap queries.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde::Serialize;
 
-/// Moments of sending and of answering by sequence number, in nanoseconds of Unix time; zero means
-/// "not yet". One thread sends, one receives, anybody may ask.
+/// Send and reply times by sequence number, in Unix nanoseconds; zero means "not yet". One thread sends, one
+/// receives, and any thread may read.
 #[derive(Debug)]
 pub struct Timeline {
     sent_at: Box<[AtomicU64]>,
@@ -18,7 +18,7 @@ pub struct Timeline {
     overtaken: AtomicU64,
 }
 
-/// What happened to the probes of a window of time.
+/// Probe statistics for a time window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct ProbeReport {
     /// Probes sent.

@@ -1,7 +1,7 @@
-//! A UDP probe of steady pace: a thousand numbered datagrams a second through one session.
+//! Constant-rate UDP probe: 1000 numbered datagrams per second through one session.
 //!
-//! The sender sleeps to absolute moments, so that its pace does not drift; answers carry the
-//! kernel's own timestamps, so that a busy machine's late reader does not look like an outage.
+//! The sender sleeps until absolute deadlines so that the rate does not drift. Replies carry kernel
+//! timestamps so that scheduling delay in the reader is not counted as an outage.
 
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
@@ -29,7 +29,7 @@ const LENGTH: usize = 16;
 /// The longest a probe runs; its table is made for that many datagrams.
 const LONGEST: Duration = Duration::from_mins(15);
 
-/// A running probe; dropped, it ends.
+/// A running probe that stops on drop.
 #[derive(Debug)]
 pub struct UdpProbe {
     mark: u64,
@@ -119,7 +119,7 @@ fn send(socket: &UdpSocket, mark: u64, interval: Duration, timeline: &Timeline, 
     let mut due = Duration::from_nanos(nanos(start));
     while !stop.load(Ordering::Relaxed) {
         let Some(sequence) = timeline.note_sent(unix_nanos()) else {
-            tracing::warn!("the UDP probe has reached its longest time and ends");
+            tracing::warn!("the UDP probe reached its maximum duration; stopping");
             return;
         };
         let words = [mark, sequence].map(u64::to_be_bytes);

@@ -1,4 +1,4 @@
-//! The words after `tandem configure`: what the cluster is to run.
+//! Arguments of `tandem configure`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -7,62 +7,59 @@ use clap::{Args, Subcommand};
 
 use super::RequestOptions;
 
-/// What to do about the configuration of a running cluster.
+/// Change the configuration of a running cluster.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ConfigureCommand {
-    /// Make a file the running configuration of the whole cluster.
+    /// Commit a file as the running configuration of the cluster.
     ///
-    /// The file is checked here first, as `tandem validate` does, and nothing is sent while it has errors.
-    /// The cluster takes it if nobody has committed since the base. Both nodes run it from then on, and
-    /// whoever restarts one does not bring an older one back: the file that `configuration` in node.toml
-    /// names counts only for a cluster that has no configuration at all.
-    #[command(after_help = "\
-Exit status:
+    /// The file is validated locally first, as by `tandem validate`, and is not sent if it has errors. The
+    /// commit succeeds only if the base revision is still the latest. It applies to both nodes and persists
+    /// across restarts: the `configuration` file in node.toml is used only by a cluster that has no
+    /// configuration yet.
+    #[command(after_help = "Exit status:
   0 committed   1 nothing was changed: not valid, not readable, frozen, or no leader with a quorum
   2 usage   3 not reachable   4 not permitted
-  6 nothing was changed: somebody has committed since the base, and is named
-  7 nobody knows whether it is committed: read `tandem show config` before trying again
+  6 nothing was changed: the base revision is stale; the later commits are listed
+  7 outcome unknown: check `tandem show config` before retrying
 
 Examples:
   tandem show config > site.conf; tandem show config --json | jq .revision
   tandem configure commit site.conf --base 4     refused if another commit came after 4
-  tandem configure commit site.conf              based on whatever the node runs at this moment
-  tandem configure commit site.conf --dry-run    what would it change, and disturb?
+  tandem configure commit site.conf              based on the node's latest revision
+  tandem configure commit site.conf --dry-run    preview the changes and their impact
   tandem configure commit site.conf --confirmed 5 --comment 'new provider'
   tandem configure commit site.conf --json | jq '{outcome, revision}'")]
     Commit(CommitArgs),
-    /// Keep the running configuration, which was committed with --confirmed.
+    /// Confirm a commit made with --confirmed, cancelling its automatic rollback.
     #[command(after_help = "Examples:\n  tandem configure confirm")]
     Confirm(RequestOptions),
-    /// Commit again what ran before.
-    #[command(after_help = "\
-Examples:
-  tandem configure rollback              the one before the running one
-  tandem configure rollback 3 --dry-run  what going three commits back would change")]
+    /// Roll back to an earlier configuration.
+    #[command(after_help = "Examples:
+  tandem configure rollback              restore the previous configuration
+  tandem configure rollback 3 --dry-run  preview a rollback of three commits")]
     Rollback {
-        /// How many commits back, as `tandem show config history` counts them.
+        /// Number of commits to go back, as listed by `tandem show config history`.
         #[arg(value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
         back: u32,
-        /// As for a commit.
+        /// Commit options.
         #[command(flatten)]
         how: CommitOptions,
     },
-    /// The lines that make one revision of another.
-    #[command(after_help = "\
-Examples:
-  tandem configure compare         what the last commit has changed
-  tandem configure compare 4       what has changed since revision 4
-  tandem configure compare 7 4     what would undo it")]
+    /// Show the differences between two revisions.
+    #[command(after_help = "Examples:
+  tandem configure compare         changes in the last commit
+  tandem configure compare 4       changes since revision 4
+  tandem configure compare 7 4     changes that revert 7 to 4")]
     Compare {
-        /// Without it, the one before the newest.
+        /// Old revision. Defaults to the one before the latest.
         old: Option<u64>,
-        /// Without it, the newest.
+        /// New revision. Defaults to the latest.
         new: Option<u64>,
-        /// What all orders have in common.
+        /// Options common to all requests.
         #[command(flatten)]
         options: RequestOptions,
     },
-    /// The JSON Schema of a configuration, for files that end in .json.
+    /// Print the JSON Schema for .json configuration files.
     #[command(after_help = "Examples:\n  tandem configure schema > tandem.schema.json")]
     Schema(RequestOptions),
 }
@@ -82,23 +79,22 @@ impl ConfigureCommand {
 /// `tandem configure commit`.
 #[derive(Args, Clone, Debug)]
 pub struct CommitArgs {
-    /// The file with the whole configuration; JSON if it ends in .json.
+    /// Complete configuration file, parsed as JSON if its name ends in .json.
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
-    /// How.
+    /// Commit options.
     #[command(flatten)]
     pub how: CommitOptions,
 }
 
-/// How anything is committed.
+/// Options common to commit and rollback.
 #[derive(Args, Clone, Debug)]
 pub struct CommitOptions {
-    /// The revision that it was made from, as `tandem show config --json` says it. Without this
-    /// option it is the newest one that the node knows of when it is asked, so that a commit of somebody
-    /// else between your reading and your commit is not noticed.
+    /// Revision on which the change is based (see `tandem show config --json`). Defaults to the node's latest
+    /// revision, so a commit made after you read the configuration goes undetected.
     #[arg(long, value_name = "REVISION")]
     pub base: Option<u64>,
-    /// Why, for the history.
+    /// Comment for the commit history.
     #[arg(
         long,
         value_name = "TEXT",
@@ -106,16 +102,16 @@ pub struct CommitOptions {
         hide_default_value = true
     )]
     pub comment: String,
-    /// Roll it back unless somebody confirms it, or commits again, within so many minutes (or 30s, 2h).
+    /// Roll back unless confirmed, or followed by another commit, within this many minutes (or 30s, 2h).
     #[arg(long, value_name = "MINUTES", value_parser = minutes)]
     pub confirmed: Option<Duration>,
-    /// Only have both nodes check it, and say what it would change and disturb.
+    /// Validate on both nodes and show the changes and their impact, without committing.
     #[arg(long)]
     pub dry_run: bool,
-    /// Do not ask the other node whether it suits its machine.
+    /// Skip validation on the peer node.
     #[arg(long)]
     pub validate_local: bool,
-    /// What all orders have in common.
+    /// Options common to all requests.
     #[command(flatten)]
     pub options: RequestOptions,
 }
@@ -124,6 +120,6 @@ fn minutes(text: &str) -> Result<Duration, String> {
     let span = types::retention::parse_span;
     let time = span(&format!("{text}m")).or_else(|| span(text));
     time.ok_or_else(|| {
-        "give minutes, 1 at least; or a number and s, m or h, such as 30s".to_owned()
+        "expected minutes (at least 1), or a number with s, m or h, such as 30s".to_owned()
     })
 }

@@ -1,4 +1,4 @@
-//! The words after `tandem show ha`.
+//! Arguments of `tandem show ha`.
 
 use clap::{Args, Subcommand, ValueEnum};
 
@@ -8,10 +8,10 @@ use super::ShowOptions;
 #[derive(Args, Clone, Debug)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct HaArgs {
-    /// One part of it in full.
+    /// Detailed view to show.
     #[command(subcommand)]
     pub view: Option<HaView>,
-    /// What all views have in common.
+    /// Options common to all `show` commands.
     #[command(flatten)]
     pub options: ShowOptions,
 }
@@ -28,16 +28,16 @@ impl HaArgs {
     }
 }
 
-/// Parts of `tandem show ha` in full.
+/// Detailed views of `tandem show ha`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum HaView {
-    /// Whether the session tables are equal shard by shard, how late changes are, what was mended.
+    /// Show per-shard session consistency, replication lag and repairs.
     #[command(after_help = "\
 Examples:
   tandem show ha drift
   tandem show ha drift --json | jq '.comparisons[] | {by, tables, different}'")]
     Drift(ShowOptions),
-    /// What would happen if a node, an interface, an HA link or the witness failed now.
+    /// Predict the effect of a node, interface, HA link or witness failure.
     #[command(after_help = "\
 Examples:
   tandem show ha explain
@@ -45,13 +45,13 @@ Examples:
   tandem show ha explain what-if link wan              an interface or an HA link
   tandem show ha explain --json | jq '.consequences[] | select(.sessions_lost != 0)'")]
     Explain(ExplainArgs),
-    /// Who took the role and who left it, when, why, and how long it took; both nodes, the newest first.
+    /// Show role changes of both nodes with cause and timing, newest first.
     #[command(after_help = "\
 Examples:
   tandem show ha history
   tandem show ha history --json | jq '.changes[] | select(.change == \"took\") | {name, cause, takeover}'")]
     History(ShowOptions),
-    /// HA links: state, round trip, loss, heartbeats.
+    /// Show HA link state, round-trip time, loss and heartbeat counters.
     #[command(after_help = "\
 Examples:
   tandem show ha links
@@ -62,28 +62,28 @@ Examples:
 /// `tandem show ha explain`.
 #[derive(Args, Clone, Debug)]
 pub struct ExplainArgs {
-    /// Only one failure, which follows.
+    /// Limit the output to one failure type.
     #[arg(value_enum, requires = "event")]
     pub what_if: Option<WhatIf>,
-    /// Which.
+    /// Failure type.
     #[arg(value_enum)]
     pub event: Option<Event>,
-    /// Of which interface or HA link.
+    /// Name of the interface or HA link.
     #[arg(required_if_eq("event", "link"))]
     pub name: Option<String>,
-    /// What all views have in common.
+    /// Options common to all `show` commands.
     #[command(flatten)]
     pub options: ShowOptions,
 }
 
-/// The word in front of a failure.
+/// Keyword that precedes a failure type.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 pub enum WhatIf {
-    /// What would happen.
+    /// Predict the effect of the failure that follows.
     WhatIf,
 }
 
-/// What may fail.
+/// Failure type for `show ha explain`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 pub enum Event {
     /// Either node.

@@ -1,4 +1,4 @@
-//! The words after `tandem cluster`: who is a member.
+//! Arguments of `tandem cluster`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -9,36 +9,36 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use super::DEFAULT_SOCKET;
 
-/// Build a cluster, let machines in, let them go.
+/// Create a cluster and manage its members.
 #[derive(Clone, Debug, Subcommand)]
 #[command(after_help = "\
 Exit status:
-  0 done   1 refused   2 usage   3 not reachable   4 not permitted   5 may do harm, and --force is missing
-  7 nobody knows whether it is done: look before trying again
+  0 done   1 refused   2 usage   3 not reachable   4 not permitted   5 unsafe without --force
+  7 outcome unknown: check the state before retrying
 
 Examples:
   tandem cluster init --cluster west --router branch --node a --address 198.18.0.1:7400 \\
       --ha-link ha0=198.18.0.1:7401,198.18.0.2:7401 --configuration site.conf
-  tandem cluster token                    on a: a token for one more node
+  tandem cluster token                    on a: create a join token for a node
   tandem cluster join --token tandem1… --node b --address 198.18.0.2:7400 \\
       --ha-link ha0=198.18.0.2:7401,198.18.0.1:7401
   tandem cluster token --kind witness
   tandem cluster status")]
 pub enum ClusterCommand {
-    /// Found a cluster: its authority, this node's certificate, the key of the heartbeats, node.toml.
+    /// Create a cluster: CA, node certificate, heartbeat key and node.toml.
     #[command(after_help = "\
-The cluster's id is the name given here and six characters that no other cluster has. Nothing that
-exists is overwritten.
+The cluster ID is the given name plus a unique six-character suffix. Existing files are never
+overwritten.
 
 Examples:
   tandem cluster init --cluster west --router branch --node a --address 198.18.0.1:7400 \\
       --ha-link ha0=198.18.0.1:7401,198.18.0.2:7401 --configuration /etc/tandem/site.conf
   tandem node")]
     Init(InitArgs),
-    /// Become a member, with a token that `tandem cluster token` has printed.
+    /// Join a cluster with a token from `tandem cluster token`.
     #[command(after_help = "\
-The token names where to ask and by which authority to know the cluster. It is good once; asking
-again after a failure is safe as long as nobody else has used it.
+The token holds the cluster's addresses and identifies its CA. It is single-use; a failed join
+can be retried unless another machine has used the token.
 
 Examples:
   tandem cluster join --token tandem1… --node b --address 198.18.0.2:7400 \\
@@ -46,53 +46,49 @@ Examples:
   tandem cluster join --token-file token --node w --address 198.18.0.3:7400
   tandem node                             or, with a witness's token: tandem witness")]
     Join(JoinArgs),
-    /// A one-time token for one more machine.
-    #[command(after_help = "\
-Whoever has the token can become a member: hand it over as you would a password.
+    /// Create a single-use join token.
+    #[command(after_help = "Any machine with the token can join the cluster. Treat it like a password.
 
 Examples:
   tandem cluster token
-  tandem cluster token --kind witness --life 15m
+  tandem cluster token --kind witness --ttl 15m
   tandem cluster token --json | jq -r .token")]
     Token(TokenArgs),
-    /// Make tokens worthless that nobody has used.
-    #[command(after_help = "\
-'tandem cluster status' lists the open tokens with their ids. One that was used already is revoked by removing
-the member that came with it.
+    /// Revoke unused join tokens.
+    #[command(after_help = "'tandem cluster status' lists unused tokens and their IDs. If a token has been used, remove
+the member that joined with it.
 
 Examples:
   tandem cluster revoke 3f2a91c07b5e
   tandem cluster revoke --all")]
     Revoke(RevokeArgs),
-    /// Let a member go; its certificate is not accepted any more.
-    #[command(after_help = "\
-The machine is told, gives its role back and ends with status 8. An active router is removed with --force
-alone. Nodes also hold the key of the cluster's authority: one that was stolen means a new cluster.
+    /// Remove a member and revoke its certificate.
+    #[command(after_help = "The member is notified, releases the active role and exits with status 8. Removing an active node
+requires --force. Nodes hold the cluster's CA key: if one is stolen, create a new cluster.
 
 Examples:
   tandem cluster remove w
-  tandem cluster remove b --force         although b is active")]
+  tandem cluster remove b --force         even if b is active")]
     Remove(RemoveArgs),
-    /// A token for a new machine that takes a member's name and number.
+    /// Create a join token for a replacement machine, which keeps the member's name and ID.
     #[command(after_help = "\
-The old machine's certificate is not accepted any more as soon as the token has been used: if it
-runs, it stops then, and not when the new one is ready.
+The old machine's certificate is revoked as soon as the token is used. If that machine is
+running, it stops without waiting for the replacement to be ready.
 
 Examples:
   tandem cluster replace b
   tandem cluster join --token tandem1… --address 198.18.0.2:7400 \\
       --ha-link ha0=198.18.0.2:7401,198.18.0.1:7401")]
     Replace(ReplaceArgs),
-    /// Renew the certificate of the node that is asked; connections that are there go on.
-    #[command(after_help = "\
-Every member renews its certificate by itself at two thirds of its life; this is for those who
-cannot wait. The old certificate stays valid to its end: if its key has become known to others,
-'tandem cluster replace' makes it worthless.
+    /// Renew this node's certificate. Existing connections stay open.
+    #[command(after_help = "Every member renews its certificate automatically after two thirds of its lifetime; this command
+renews it now. The old certificate stays valid until it expires. If its key is compromised,
+revoke it with 'tandem cluster replace'.
 
 Examples:
   tandem cluster rotate")]
     Rotate(MembersOptions),
-    /// Members: roles, versions, certificates, when they were last heard.
+    /// Show members with their roles, versions, certificate expiry and last contact.
     #[command(after_help = "\
 Examples:
   tandem cluster status
@@ -114,21 +110,21 @@ pub enum UpgradeCommand {
     Finalize(MembersOptions),
 }
 
-/// What the commands have in common that ask a running node.
+/// Options common to the `cluster` commands that call a running node.
 #[derive(Args, Clone, Debug)]
 pub struct MembersOptions {
-    /// Print one JSON object instead of sentences.
+    /// Print one JSON object instead of text.
     #[arg(long)]
     pub json: bool,
-    /// Socket of the node to ask: `api-socket` in its node.toml.
+    /// API socket of the node (`api-socket` in node.toml).
     #[arg(long, value_name = "PATH", env = "TANDEM_SOCKET", default_value = DEFAULT_SOCKET)]
     pub socket: PathBuf,
 }
 
-/// What a machine is, and where it keeps what it is.
+/// Addresses and directories of a new member.
 #[derive(Args, Clone, Debug)]
 pub struct MachineArgs {
-    /// Where this member listens for the others; one for each HA link, best first.
+    /// Listen address for cluster traffic. Repeat for each HA link, in order of preference.
     #[arg(
         long = "address",
         value_name = "IP:PORT",
@@ -136,16 +132,16 @@ pub struct MachineArgs {
         num_args = 1
     )]
     pub addresses: Vec<SocketAddr>,
-    /// A path for heartbeats between the two nodes: our end, the peer's end, perhaps a device.
+    /// Heartbeat link between the nodes: local address, peer address and optional device.
     #[arg(long = "ha-link", value_name = "NAME=IP:PORT,IP:PORT[,DEVICE]")]
     pub ha_links: Vec<HaLinkArg>,
-    /// Where node.toml and the folder `identity` go.
+    /// Directory for node.toml and the `identity` directory.
     #[arg(long, value_name = "PATH", default_value = "/etc/tandem")]
     pub directory: PathBuf,
-    /// Where the member keeps its state.
+    /// Directory for the member's persistent state.
     #[arg(long, value_name = "PATH", default_value = "/var/lib/tandem")]
     pub data_directory: PathBuf,
-    /// Print one JSON object instead of sentences.
+    /// Print one JSON object instead of text.
     #[arg(long)]
     pub json: bool,
 }
@@ -156,16 +152,16 @@ pub struct InitArgs {
     /// The cluster's name: lower-case letters, digits, '-' and '_'.
     #[arg(long, value_name = "NAME")]
     pub cluster: String,
-    /// The router that the cluster is, as the configuration names it.
+    /// Router name, as in the configuration.
     #[arg(long, value_name = "NAME")]
     pub router: String,
-    /// This node, as the configuration names it.
+    /// Name of this node, as in the configuration.
     #[arg(long, value_name = "NAME")]
     pub node: String,
-    /// The configuration to begin with; `tandem validate` checks it.
+    /// Initial configuration file. Check it with `tandem validate`.
     #[arg(long, value_name = "FILE")]
     pub configuration: PathBuf,
-    /// What all machines have in common.
+    /// Addresses and directories of this member.
     #[command(flatten)]
     pub machine: MachineArgs,
 }
@@ -173,7 +169,7 @@ pub struct InitArgs {
 /// `tandem cluster join`.
 #[derive(Args, Clone, Debug)]
 pub struct JoinArgs {
-    /// The token.
+    /// Join token.
     #[arg(
         long,
         value_name = "TOKEN",
@@ -181,13 +177,13 @@ pub struct JoinArgs {
         conflicts_with = "token_file"
     )]
     pub token: Option<String>,
-    /// A file with the token; `-` is standard input.
+    /// Read the token from this file, or from standard input with `-`.
     #[arg(long, value_name = "FILE")]
     pub token_file: Option<PathBuf>,
-    /// This member's name; a token for a replacement carries it.
+    /// Name of this member. Not needed with a replacement token.
     #[arg(long, value_name = "NAME")]
     pub node: Option<String>,
-    /// What all machines have in common.
+    /// Addresses and directories of this member.
     #[command(flatten)]
     pub machine: MachineArgs,
 }
@@ -195,13 +191,13 @@ pub struct JoinArgs {
 /// `tandem cluster token`.
 #[derive(Args, Clone, Debug)]
 pub struct TokenArgs {
-    /// What the machine will be.
+    /// Type of the new member.
     #[arg(long, value_enum, default_value_t = Kind::Node)]
     pub kind: Kind,
-    /// For how long the token is good.
-    #[arg(long, value_name = "TIME", default_value = "1h")]
+    /// Token lifetime.
+    #[arg(long, visible_alias = "ttl", value_name = "TIME", default_value = "1h")]
     pub life: Life,
-    /// What all commands have in common.
+    /// Common options.
     #[command(flatten)]
     pub options: MembersOptions,
 }
@@ -209,13 +205,13 @@ pub struct TokenArgs {
 /// `tandem cluster revoke`.
 #[derive(Args, Clone, Debug)]
 pub struct RevokeArgs {
-    /// The tokens' ids.
+    /// IDs of the tokens to revoke.
     #[arg(value_name = "ID", required_unless_present = "all")]
     pub ids: Vec<String>,
-    /// All that are open.
+    /// Revoke all unused tokens.
     #[arg(long, conflicts_with = "ids")]
     pub all: bool,
-    /// What all commands have in common.
+    /// Common options.
     #[command(flatten)]
     pub options: MembersOptions,
 }
@@ -226,10 +222,10 @@ pub struct RemoveArgs {
     /// The member's name.
     #[arg(value_name = "NAME")]
     pub name: String,
-    /// Although it is the active router: the other node takes over.
+    /// Remove the node even if it is active. The peer takes over.
     #[arg(long)]
     pub force: bool,
-    /// What all commands have in common.
+    /// Common options.
     #[command(flatten)]
     pub options: MembersOptions,
 }
@@ -237,21 +233,21 @@ pub struct RemoveArgs {
 /// `tandem cluster replace`.
 #[derive(Args, Clone, Debug)]
 pub struct ReplaceArgs {
-    /// The name of the member whose machine is replaced.
+    /// Name of the member to replace.
     #[arg(value_name = "NAME")]
     pub name: String,
-    /// Even though it is the active router: its machine stops as soon as the token is used.
+    /// Replace the node even if it is active. It stops as soon as the token is used.
     #[arg(long)]
     pub force: bool,
-    /// For how long the token is good.
-    #[arg(long, value_name = "TIME", default_value = "1h")]
+    /// Token lifetime.
+    #[arg(long, visible_alias = "ttl", value_name = "TIME", default_value = "1h")]
     pub life: Life,
-    /// What all commands have in common.
+    /// Common options.
     #[command(flatten)]
     pub options: MembersOptions,
 }
 
-/// What a machine will be.
+/// Member type.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 pub enum Kind {
     /// Forwards and votes.
@@ -270,7 +266,7 @@ impl Kind {
     }
 }
 
-/// For how long something holds: a number and s, m, h or d.
+/// A validity period: a number followed by s, m, h or d.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Life(pub Duration);
 
@@ -278,7 +274,7 @@ impl FromStr for Life {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let help = || "give a number and s, m, h or d, such as 15m; at most 7d".to_owned();
+        let help = || "expected a number with s, m, h or d, such as 15m; at most 7d".to_owned();
         let split = text.len().checked_sub(1).ok_or_else(help)?;
         let (number, unit) = text.split_at_checked(split).ok_or_else(help)?;
         let factor = match unit {
@@ -298,7 +294,7 @@ impl FromStr for Life {
     }
 }
 
-/// One HA link as it is typed.
+/// The value of `--ha-link`.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct HaLinkArg {
     /// Its name.
@@ -315,7 +311,7 @@ impl FromStr for HaLinkArg {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let help = || "write NAME=IP:PORT,IP:PORT, such as ha0=198.18.0.1:7401,198.18.0.2:7401";
+        let help = || "expected NAME=IP:PORT,IP:PORT, such as ha0=198.18.0.1:7401,198.18.0.2:7401";
         let (name, ends) = text.split_once('=').ok_or_else(help)?;
         let mut parts = ends.split(',');
         let mut end = || parts.next()?.parse().ok();

@@ -1,4 +1,4 @@
-//! The words about figures, alarms and events.
+//! Arguments of the metric, alarm and event commands.
 
 use clap::{Args, Subcommand};
 
@@ -7,19 +7,20 @@ use super::{RequestOptions, ShowOptions, Since};
 /// `tandem show stats`.
 #[derive(Args, Clone, Debug)]
 pub struct StatsArgs {
-    /// The path, then labels with the values that are wanted.
+    /// Metric path, optionally followed by label and value pairs to filter by.
     #[arg(value_name = "WORD")]
     pub words: Vec<String>,
-    /// The history of both nodes over so much time, such as 45m or 7d; or since a time in UTC, or launch. Counters are told as their growth a second.
+    /// Show the history of both nodes for a period (45m, 7d), since a UTC time, or since `launch`. Counters
+    /// are shown as rates per second.
     #[arg(long, value_name = "TIME", requires = "words")]
     pub since: Option<Since>,
-    /// One more figure for that time: avg, rate, min, max, last, or a percentile from p1 to p99.
+    /// Add an aggregate over the period: avg, rate, min, max, last, or a percentile from p1 to p99.
     #[arg(long, value_name = "NAME", requires = "since")]
     pub function: Option<String>,
-    /// Into how many points that time is cut at most.
+    /// Maximum number of data points in the period.
     #[arg(long, value_name = "N", default_value_t = 16, requires = "since")]
     pub points: u32,
-    /// What all views have in common.
+    /// Options common to all `show` commands.
     #[command(flatten)]
     pub options: ShowOptions,
 }
@@ -27,13 +28,13 @@ pub struct StatsArgs {
 /// `tandem show alarms`.
 #[derive(Args, Clone, Debug)]
 pub struct AlarmsArgs {
-    /// Those that are shelved instead, with the reason.
+    /// Show shelved alarms and why they are shelved.
     #[arg(value_name = "shelved", value_parser = ["shelved"], hide_possible_values = true)]
     pub part: Option<String>,
-    /// All about this one; its number is enough.
+    /// Show details of one alarm, by full ID or number.
     #[arg(long, value_name = "ID")]
     pub id: Option<String>,
-    /// What all views have in common.
+    /// Options common to all `show` commands.
     #[command(flatten)]
     pub options: ShowOptions,
 }
@@ -41,13 +42,13 @@ pub struct AlarmsArgs {
 /// `tandem show events`.
 #[derive(Args, Clone, Debug)]
 pub struct EventsArgs {
-    /// Only those about this.
+    /// Only events of this topic.
     #[arg(value_parser = ["alarm", "audit", "config", "ha", "routing", "system"])]
     pub topic: Option<String>,
-    /// Only those of so much time, such as 45m or 7d; or since a time in UTC, or launch.
+    /// Only events within a period (45m, 7d), since a UTC time, or since `launch`.
     #[arg(long, value_name = "TIME")]
     pub since: Option<Since>,
-    /// What all views have in common.
+    /// Options common to all `show` commands.
     #[command(flatten)]
     pub options: ShowOptions,
 }
@@ -55,7 +56,7 @@ pub struct EventsArgs {
 /// Parts of `tandem show metrics`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum MetricsView {
-    /// What is kept of which node, how finely, and what that takes of the disk.
+    /// Show retention tiers per node, with resolution and disk usage.
     #[command(after_help = "Examples:\n  tandem show metrics retention")]
     Retention(ShowOptions),
 }
@@ -63,15 +64,15 @@ pub enum MetricsView {
 /// `tandem request alarms`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum AlarmsRequest {
-    /// Tell the others that somebody has seen alarms. They stay until their cause has gone.
+    /// Acknowledge alarms. An alarm stays active until its cause clears.
     #[command(
-        after_help = "Examples:\n  tandem request alarms acknowledge 41 --comment 'the provider knows'"
+        after_help = "Examples:\n  tandem request alarms acknowledge 41 --comment 'reported to provider'"
     )]
     Acknowledge {
-        /// As `tandem show alarms` has them, or their numbers.
+        /// Alarm IDs or numbers from `tandem show alarms`.
         #[arg(required = true, value_name = "ID")]
         ids: Vec<String>,
-        /// What the others should know.
+        /// Comment to record with the acknowledgement.
         #[arg(
             long,
             value_name = "TEXT",
@@ -79,7 +80,7 @@ pub enum AlarmsRequest {
             hide_default_value = true
         )]
         comment: String,
-        /// What all orders have in common.
+        /// Options common to all requests.
         #[command(flatten)]
         options: RequestOptions,
     },
@@ -88,7 +89,7 @@ pub enum AlarmsRequest {
 /// `tandem request stats`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum StatsRequest {
-    /// Count from 0 in your own `show stats`. Other operators, and the history, see no change.
+    /// Reset the counters in your own `show stats`. Other users and the history are unaffected.
     #[command(
         after_help = "Examples:\n  tandem request stats clear\n  tandem request stats clear --node b"
     )]

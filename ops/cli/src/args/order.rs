@@ -1,4 +1,4 @@
-//! The words after `tandem request`: what a node is told to do.
+//! Arguments of `tandem request`.
 
 use std::path::PathBuf;
 
@@ -6,32 +6,31 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use super::{AlarmsRequest, DEFAULT_SOCKET, Life, RoutingRequest, StatsRequest};
 
-/// What to do on a running node.
+/// Run an operation on a running node.
 #[derive(Clone, Debug, Subcommand)]
-#[command(after_help = "\
-Exit status:
-  0 done   1 refused   2 usage   3 not reachable   4 not permitted   5 may do harm, and --force is missing
-  7 nobody knows whether it is done: look before trying again
+#[command(after_help = "Exit status:
+  0 done   1 refused   2 usage   3 not reachable   4 not permitted   5 unsafe without --force
+  7 outcome unknown: check the state before retrying
 
 Examples:
   tandem request ha switchover --dry-run
   tandem request ha switchover
   tandem request ha maintenance --for 2h
-  tandem request cluster thaw")]
+  tandem request cluster unfreeze")]
 pub enum RequestCommand {
-    /// Who is active.
+    /// Switch over, enter maintenance or test failover.
     #[command(subcommand)]
     Ha(HaRequest),
-    /// The cluster's agreement: going on without the other node, and what was left behind.
+    /// Recover from a lost quorum and delete candidate configurations.
     #[command(subcommand)]
     Cluster(ClusterRequest),
-    /// The routing stack.
+    /// Control the routing stack (FRR).
     #[command(subcommand)]
     Routing(RoutingRequest),
-    /// Alarms.
+    /// Acknowledge alarms.
     #[command(subcommand)]
     Alarms(AlarmsRequest),
-    /// Counters.
+    /// Reset counters.
     #[command(subcommand)]
     Stats(StatsRequest),
 }
@@ -39,36 +38,34 @@ pub enum RequestCommand {
 /// `tandem request ha`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum HaRequest {
-    /// Make the other node the active one.
+    /// Transfer the active role to the peer.
     ///
-    /// Packets go on through this node until the other one has taken over, so that none is lost. Refused on a node that is
-    /// not active, and while the other node might not go on with everything.
-    #[command(after_help = "\
-Examples:
-  tandem request ha switchover --dry-run    could the other node take over now?
-  tandem request ha switchover              before this machine is worked on
-  tandem request ha switchover --group west one of several redundancy groups
+    /// This node keeps forwarding until the peer has taken over, so no packets are lost. Refused if this node
+    /// is not active or the peer is not fully ready.
+    #[command(after_help = "Examples:
+  tandem request ha switchover --dry-run    check that the peer is ready
+  tandem request ha switchover              move all groups active on this node
+  tandem request ha switchover --group west move one redundancy group
   tandem request ha switchover --json | jq .taken_after_us")]
     Switchover(SwitchoverArgs),
-    /// Say that somebody works on this machine: the other node has the role meanwhile.
+    /// Put this node into maintenance mode.
     ///
-    /// An active node gives its role away first, as in a switchover. It serves again only when the other one is gone or lacks a
-    /// link that this one has. The alarms of the pair wait until the work is done, or its time is over.
-    #[command(after_help = "\
-Examples:
+    /// An active node switches over first. During maintenance it becomes active only if the peer fails or
+    /// loses a link that this node still has. The pair's alarms are held until maintenance ends or expires.
+    #[command(after_help = "Examples:
   tandem request ha maintenance                        for an hour
   tandem request ha maintenance --for 3h --why 'new fan'
-  tandem request ha maintenance --end                  the work is done")]
+  tandem request ha maintenance --end                  leave maintenance mode")]
     Maintenance(MaintenanceArgs),
-    /// Lend the role to the other node for ten seconds, and report how it went.
+    /// Test failover: make the peer active for ten seconds and report the result.
     ///
-    /// Packets go on all the time; if too many are missing at the other node, the role is called back at once. Refused on a node
-    /// that is not active, and while the other node might not go on with everything. 'tandem show ha history' keeps the report.
-    #[command(after_help = "\
-Examples:
-  tandem request ha drill                              is the other node really able to?
-  tandem request ha drill --kind node                  and does it notice when this one dies?
-  tandem request ha drill --kind link --interface wan  or loses a link?
+    /// Forwarding continues throughout. If loss on the peer exceeds the limit, this node takes the active
+    /// role back immediately. Refused if this node is not active or the peer is not fully ready. 'tandem show
+    /// ha history' lists past results.
+    #[command(after_help = "Examples:
+  tandem request ha drill                              test a switchover
+  tandem request ha drill --kind node                  simulate a node failure
+  tandem request ha drill --kind link --interface wan  simulate a link failure
   tandem request ha drill --json | jq .taken_after_us")]
     Drill(DrillArgs),
 }
@@ -76,27 +73,26 @@ Examples:
 /// `tandem request cluster`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ClusterRequest {
-    /// Go on without the other node, now.
+    /// Force a quorum on this node without the peer.
     ///
-    /// This node begins the next generation of the control group, with itself as the only member. When
-    /// the other node returns it sees the higher generation, keeps what only it had as candidates, and
-    /// joins. Refused while the other node is heard anywhere.
-    #[command(after_help = "\
-Examples:
-  tandem request cluster survive
-  tandem request cluster survive --force    although the other node is heard")]
+    /// Starts a new generation of the control group with this node as its only member. When the peer returns,
+    /// it detects the higher generation, saves its divergent configurations as candidates and rejoins.
+    /// Refused while the peer is reachable on any link.
+    #[command(after_help = "Examples:
+  tandem request cluster force-quorum
+  tandem request cluster force-quorum --force    even if the peer is reachable")]
+    #[command(name = "force-quorum", visible_alias = "survive")]
     Survive(SurviveArgs),
-    /// End a freeze: confirm that the other node is off.
-    #[command(after_help = "\
-Refused on a node that has not frozen, and while the other node is heard anywhere.
+    /// Unfreeze the cluster by confirming that the peer is down.
+    #[command(after_help = "Refused if this node is not frozen, or while the peer is reachable on any link.
 
 Examples:
-  tandem request cluster thaw")]
+  tandem request cluster unfreeze")]
+    #[command(name = "unfreeze", visible_alias = "thaw")]
     Thaw(RequestOptions),
-    /// Forget candidates that `tandem show cluster` lists.
-    #[command(after_help = "\
-Examples:
-  tandem show config --candidate b-r7 > lost.conf    keep the text first
+    /// Delete candidate configurations listed by `tandem show cluster`.
+    #[command(after_help = "Examples:
+  tandem show config --candidate b-r7 > lost.conf    save a copy first
   tandem request cluster drop-candidate b-r7
   tandem request cluster drop-candidate b-r8 b-r9 b-r10")]
     DropCandidate(CandidateArgs),
@@ -119,16 +115,16 @@ impl RequestCommand {
     }
 }
 
-/// What all orders have in common.
+/// Options common to all requests.
 #[derive(Args, Clone, Debug)]
 pub struct RequestOptions {
-    /// Print one JSON object instead of sentences.
+    /// Print one JSON object instead of text.
     #[arg(long)]
     pub json: bool,
-    /// Socket of the node to tell: `api-socket` in its node.toml.
+    /// API socket of the node (`api-socket` in node.toml).
     #[arg(long, value_name = "PATH", env = "TANDEM_SOCKET", default_value = DEFAULT_SOCKET)]
     pub socket: PathBuf,
-    /// Have this node do it instead.
+    /// Run the request on this node instead of the local one.
     #[arg(long, value_name = "NAME")]
     pub node: Option<String>,
 }
@@ -136,47 +132,47 @@ pub struct RequestOptions {
 /// `tandem request ha drill`.
 #[derive(Args, Clone, Debug)]
 pub struct DrillArgs {
-    /// How the other node comes by the role.
+    /// Event that triggers the failover.
     #[arg(long, value_enum, default_value = "switchover")]
     pub kind: DrillKind,
-    /// With the kind link: the network-interface that seems to be down [default: the first one of the group].
+    /// With --kind link: the network-interface to report as down [default: the group's first].
     #[arg(long, value_name = "NAME")]
     pub interface: Option<String>,
-    /// Call the role back when an interface of the other node lacks more than this share of the packets that it had here.
+    /// Abort if a peer interface receives more than this percentage fewer packets than this node did.
     #[arg(long, value_name = "PERCENT", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub loss_limit: u32,
-    /// The redundancy group to lend; needed where this node is active for several.
+    /// Redundancy group to test. Required if this node is active for several.
     #[arg(long, value_name = "NAME")]
     pub group: Option<String>,
-    /// What all orders have in common.
+    /// Options common to all requests.
     #[command(flatten)]
     pub options: RequestOptions,
 }
 
-/// How the other node comes by the role in a drill.
+/// Event that triggers the failover in a drill.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 pub enum DrillKind {
-    /// This node gives it away.
+    /// Planned switchover.
     Switchover,
-    /// This node says nothing any more, and the other one takes over as from a dead one.
+    /// Simulated node failure: this node stops sending heartbeats and advertisements.
     Node,
-    /// This node behaves as if one of its links were down.
+    /// Simulated link failure on this node.
     Link,
 }
 
 /// `tandem request ha switchover`.
 #[derive(Args, Clone, Debug)]
 pub struct SwitchoverArgs {
-    /// Move this redundancy group only, and not all that this node is active for.
+    /// Move only this redundancy group instead of all groups active on this node.
     #[arg(long, value_name = "NAME")]
     pub group: Option<String>,
-    /// Say what would come of it, and do nothing.
+    /// Check readiness without switching over.
     #[arg(long)]
     pub dry_run: bool,
-    /// Do it although something might be lost.
+    /// Switch over even if sessions or packets may be lost.
     #[arg(long)]
     pub force: bool,
-    /// What all orders have in common.
+    /// Options common to all requests.
     #[command(flatten)]
     pub options: RequestOptions,
 }
@@ -184,10 +180,10 @@ pub struct SwitchoverArgs {
 /// `tandem request ha maintenance`.
 #[derive(Args, Clone, Debug)]
 pub struct MaintenanceArgs {
-    /// It ends by itself after this time.
+    /// End maintenance automatically after this time.
     #[arg(long = "for", value_name = "TIME", default_value = "1h")]
     pub time: Life,
-    /// What for; shown with the verdict.
+    /// Reason to display in `tandem show ha`.
     #[arg(
         long,
         value_name = "TEXT",
@@ -195,24 +191,24 @@ pub struct MaintenanceArgs {
         hide_default_value = true
     )]
     pub why: String,
-    /// The work is done.
+    /// Leave maintenance mode.
     #[arg(long, conflicts_with_all = ["time", "why", "force"])]
     pub end: bool,
-    /// Begin although something might be lost, or nobody else could serve.
+    /// Proceed even if traffic may be lost or the peer cannot take over.
     #[arg(long)]
     pub force: bool,
-    /// What all orders have in common.
+    /// Options common to all requests.
     #[command(flatten)]
     pub options: RequestOptions,
 }
 
-/// `tandem request cluster survive`.
+/// `tandem request cluster force-quorum`, also spelled `survive`.
 #[derive(Args, Clone, Debug)]
 pub struct SurviveArgs {
-    /// Do it although the other node is heard.
+    /// Proceed even if the peer is reachable.
     #[arg(long)]
     pub force: bool,
-    /// What all orders have in common.
+    /// Options common to all requests.
     #[command(flatten)]
     pub options: RequestOptions,
 }
@@ -220,10 +216,10 @@ pub struct SurviveArgs {
 /// `tandem request cluster drop-candidate`.
 #[derive(Args, Clone, Debug)]
 pub struct CandidateArgs {
-    /// The candidates' names.
+    /// Names of the candidates to delete.
     #[arg(value_name = "NAME", required = true)]
     pub names: Vec<String>,
-    /// What all orders have in common.
+    /// Options common to all requests.
     #[command(flatten)]
     pub options: RequestOptions,
 }

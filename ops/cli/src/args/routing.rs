@@ -1,4 +1,4 @@
-//! The words after `tandem show fib`, `rib`, `bgp`, `ospf` and `routing`, and after `tandem request routing`.
+//! Arguments of `tandem show fib`, `rib`, `bgp`, `ospf` and `routing`, and of `tandem request routing`.
 
 use std::net::IpAddr;
 
@@ -10,10 +10,10 @@ use super::{RequestOptions, ShowOptions};
 #[derive(Args, Clone, Debug)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct FibArgs {
-    /// One route of it.
+    /// Optional route lookup.
     #[command(subcommand)]
     pub view: Option<FibView>,
-    /// What all views have in common.
+    /// Options common to all `show` commands.
     #[command(flatten)]
     pub options: ShowOptions,
 }
@@ -21,12 +21,12 @@ pub struct FibArgs {
 /// Parts of `tandem show fib`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum FibView {
-    /// The route that packets to an address follow: from which protocol, since when, stale or not.
+    /// Show the route to an address, with its origin, age and state.
     #[command(after_help = "Examples:\n  tandem show fib lookup 198.51.100.7")]
     Lookup {
-        /// Their destination.
+        /// Destination address.
         address: IpAddr,
-        /// What all views have in common.
+        /// Options common to all `show` commands.
         #[command(flatten)]
         options: ShowOptions,
     },
@@ -44,10 +44,10 @@ impl FibArgs {
 /// `tandem show rib`.
 #[derive(Args, Clone, Debug)]
 pub struct RibArgs {
-    /// The routes of one origin, or only how many each has.
+    /// Filter by origin, or show route counts.
     #[arg(value_enum)]
     pub part: Option<RibPart>,
-    /// What all views have in common.
+    /// Options common to all `show` commands.
     #[command(flatten)]
     pub options: ShowOptions,
 }
@@ -55,22 +55,22 @@ pub struct RibArgs {
 /// Parts of `tandem show rib`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 pub enum RibPart {
-    /// Subnets of the interfaces.
+    /// Connected routes.
     Connected,
-    /// Typed by hand.
+    /// Static routes.
     Static,
-    /// Learnt by BGP.
+    /// BGP routes.
     Bgp,
-    /// Learnt by OSPF.
+    /// OSPF routes.
     Ospf,
-    /// How many routes each origin has.
+    /// Route counts by origin.
     Summary,
 }
 
 /// Parts of `tandem show bgp`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum BgpView {
-    /// The neighbors: state, prefixes, graceful restart.
+    /// Show BGP neighbors: state, prefix counts and graceful restart.
     #[command(after_help = "Examples:\n  tandem show bgp summary")]
     Summary(ShowOptions),
 }
@@ -78,7 +78,7 @@ pub enum BgpView {
 /// Parts of `tandem show ospf`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum OspfView {
-    /// The neighbors of both versions.
+    /// Show OSPFv2 and OSPFv3 neighbors.
     #[command(after_help = "Examples:\n  tandem show ospf neighbors")]
     Neighbors(ShowOptions),
 }
@@ -86,7 +86,7 @@ pub enum OspfView {
 /// Parts of `tandem show routing`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum RoutingView {
-    /// Where the routing stack runs, what each protocol waits for, what was swept.
+    /// Show where FRR runs, convergence per protocol and stale route removals.
     #[command(after_help = "Examples:\n  tandem show routing convergence --watch 1")]
     Convergence(ShowOptions),
 }
@@ -94,10 +94,10 @@ pub enum RoutingView {
 /// `tandem request routing`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum RoutingRequest {
-    /// Start FRR anew, as after a takeover.
+    /// Restart FRR, as after a failover.
     ///
-    /// Packets go on by the routes that there are. Neighbors without graceful restart withdraw this router's meanwhile. Refused on
-    /// a node that does not run the routing stack.
+    /// Forwarding continues on the existing routes. Neighbors without graceful restart withdraw this router's
+    /// routes during the restart. Refused on a node that does not run the routing stack.
     #[command(after_help = "\
 Examples:
   tandem request routing restart

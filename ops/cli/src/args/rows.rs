@@ -1,4 +1,4 @@
-//! The value of `--rows`.
+//! Parses the value of `--rows`.
 
 use std::str::FromStr;
 
@@ -28,7 +28,7 @@ impl FromStr for Rows {
         match text.parse() {
             _ if text == "all" => Ok(Self::All),
             Ok(count) if count > 0 => Ok(Self::At(count)),
-            Ok(_) | Err(_) => Err("give a number from 1, or 'all'".to_owned()),
+            Ok(_) | Err(_) => Err("expected a positive number or 'all'".to_owned()),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! From when on something is wanted (ssr-model 9.1).
+//! Parses the value of `--since`: a period, a UTC time or `launch`.
 
 use core::str::FromStr;
 use std::time::{Duration, UNIX_EPOCH};
@@ -40,7 +40,7 @@ impl FromStr for Since {
         let ago = types::retention::parse_span(text).map(Self::Ago);
         ago.or_else(|| at().map(|time| Self::At(millis(time))))
             .or_else(|| (text == "launch").then_some(Self::Launch))
-            .ok_or("give a number and s, m, h or d, such as 45m; a time in UTC, such as 2026-11-21T10:40:00; or launch")
+            .ok_or("expected a number with s, m, h or d, such as 45m; a time in UTC, such as 2026-11-21T10:40:00; or launch")
     }
 }
 

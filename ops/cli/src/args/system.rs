@@ -1,4 +1,5 @@
-//! The words that operators of session-smart routers know for a node and its ports (ssr-model 9.2).
+//! Arguments of `tandem show system` and `tandem show device-interface`, which follow the Session Smart
+//! Router (SSR) CLI.
 
 use clap::{Args, Subcommand};
 
@@ -8,10 +9,10 @@ use super::ShowOptions;
 #[derive(Args, Clone, Debug)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct SystemArgs {
-    /// What of the system.
+    /// View to show.
     #[command(subcommand)]
     pub view: Option<SystemView>,
-    /// What all views have in common.
+    /// Options common to all `show` commands.
     #[command(flatten)]
     pub options: ShowOptions,
 }
@@ -19,51 +20,51 @@ pub struct SystemArgs {
 /// Parts of `tandem show system`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum SystemView {
-    /// Whether the other node is heard.
+    /// Show connectivity to the peer node.
     #[command(
         after_help = "Examples:\n  tandem show system connectivity\n  tandem show system connectivity internal"
     )]
     Connectivity {
-        /// On which HA link.
+        /// Show each HA link.
         #[arg(value_name = "internal", value_parser = ["internal"], hide_possible_values = true)]
         part: Option<String>,
-        /// What all views have in common.
+        /// Options common to all `show` commands.
         #[command(flatten)]
         options: ShowOptions,
     },
-    /// The node's process, and the routing daemons that it keeps running.
+    /// Show the node process and the routing daemons it supervises.
     #[command(after_help = "Examples:\n  tandem show system processes --node all")]
     Processes(ShowOptions),
-    /// How busy it is.
+    /// Show resource utilization.
     #[command(subcommand)]
     Utilization(UtilizationView),
-    /// Which software it runs.
+    /// Show the software version.
     #[command(after_help = "Examples:\n  tandem show system version --node all")]
     Version(ShowOptions),
 }
 
-/// What has a utilization.
+/// Resources whose utilization can be shown.
 #[derive(Clone, Debug, Subcommand)]
 pub enum UtilizationView {
-    /// The threads that set sessions up, now and at their busiest.
+    /// Show current and peak utilization of the session processor threads.
     #[command(after_help = "\
 Examples:
   tandem show system utilization session-processors
   tandem show system utilization session-processors detail --watch 2")]
     SessionProcessors {
-        /// Whether they have been too busy for too long as well.
+        /// Include the state of the utilization alarm.
         #[arg(value_enum)]
         detail: Option<Detail>,
-        /// What all views have in common.
+        /// Options common to all `show` commands.
         #[command(flatten)]
         options: ShowOptions,
     },
 }
 
-/// The word that asks for more.
+/// The `detail` keyword.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, clap::ValueEnum)]
 pub enum Detail {
-    /// All there is to know.
+    /// Show all details.
     Detail,
 }
 
@@ -84,13 +85,13 @@ impl SystemArgs {
 /// `tandem show device-interface`.
 #[derive(Args, Clone, Debug)]
 pub struct DeviceInterfaceArgs {
-    /// One line for each.
+    /// Show one row per interface.
     #[arg(value_name = "summary", value_parser = ["summary"], hide_possible_values = true)]
     pub part: Option<String>,
-    /// Only this one.
+    /// Only this device-interface.
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
-    /// What all views have in common.
+    /// Options common to all `show` commands.
     #[command(flatten)]
     pub options: ShowOptions,
 }

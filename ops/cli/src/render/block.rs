@@ -1,4 +1,4 @@
-//! One thing with a line for each of its properties, under a title between two rules.
+//! Formats one object as a titled list of properties.
 
 /// `lines` are names and values; the values stand below each other.
 pub(crate) fn block(title: &str, lines: &[(&str, String)]) -> String {

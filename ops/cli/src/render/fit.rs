@@ -1,7 +1,7 @@
-//! A page on a screen that is narrower than its tables.
+//! Reflows tables that are wider than the terminal.
 //!
-//! The terminal would break each line in the middle of a word, and no value would stand below its title. So such a table becomes
-//! a paragraph for each row, with the titles beside the values. This is the last step: pipes, files and scripts get the table.
+//! Line wrapping would separate values from their headings, so each row becomes a paragraph of heading and
+//! value pairs. This is the last output step: pipes, files and scripts get the table.
 
 /// `page` with its tables that are wider than `columns` as paragraphs.
 pub(crate) fn fit(page: &str, columns: usize) -> String {

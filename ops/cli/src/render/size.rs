@@ -1,4 +1,4 @@
-//! Bytes as people read them.
+//! Formats byte counts in binary units.
 
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;

@@ -1,4 +1,4 @@
-//! A table as operators of session-smart routers know it: titles between rules of `=`.
+//! Formats tables in the style of the SSR CLI, with headings between lines of `=`.
 
 use core::fmt::Write as _;
 
@@ -75,7 +75,7 @@ pub(crate) fn render(titles: &[&str], all: &[&[String]], rows: Rows) -> String {
         let (shown, all) = (shown.len(), all.len());
         let _infallible = writeln!(
             text,
-            "{shown} of {all} rows are shown: --rows all shows every one"
+            "{shown} of {all} rows are shown: use --rows all for the rest"
         );
     }
     text
@@ -174,7 +174,7 @@ mod tests {
         let text = sample().render(Rows::At(2));
         assert!(!text.contains("spare"), "{text}");
         assert!(
-            text.ends_with("2 of 3 rows are shown: --rows all shows every one\n"),
+            text.ends_with("2 of 3 rows are shown: use --rows all for the rest\n"),
             "{text}"
         );
     }

@@ -1,4 +1,9 @@
-//! Wall time and spans for people. Always UTC: two nodes' answers must be comparable.
+//! Formats timestamps and durations. Timestamps are always UTC so that output from both nodes is comparable.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+/// The end of the year 9999. `humantime` cannot format later times.
+const MAX_UNIX_MS: u64 = 253_402_300_799_999;
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -7,44 +12,20 @@ const WEEKDAYS: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
 /// `Sat 2026-11-21 10:40:12 UTC`.
 pub fn date_line(unix_ms: u64) -> String {
     // Day 0 of Unix time was a Thursday.
-    let weekday = usize::try_from((unix_ms / DAY_MS + 3) % 7).unwrap_or_default();
+    let weekday = usize::try_from((unix_ms.min(MAX_UNIX_MS) / DAY_MS + 3) % 7).unwrap_or_default();
     let weekday = WEEKDAYS.get(weekday).copied().unwrap_or_default();
     format!("{weekday} {} UTC", moment(unix_ms))
 }
 
-/// `2026-11-21 10:40:12`.
+/// `2026-11-21 10:40:12`. Times after the year 9999 are clamped.
 pub(crate) fn moment(unix_ms: u64) -> String {
-    let (year, month, day) = civil(unix_ms / DAY_MS);
-    let seconds = unix_ms % DAY_MS / 1_000;
-    let (hour, minute, second) = (seconds / 3_600, seconds / 60 % 60, seconds % 60);
-    format!("{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}")
-}
-
-/// Year, month and day of a day of Unix time, in the Gregorian calendar.
-///
-/// Years are counted from March, so that the leap day is a year's last day; 400 of them are always
-/// 146 097 days.
-const fn civil(day: u64) -> (u64, u64, u64) {
-    /// Days from 0000-03-01 to 1970-01-01.
-    const TO_UNIX: u64 = 719_468;
-    let day = day + TO_UNIX;
-    let (era, day) = (day / 146_097, day % 146_097);
-    // The corrections take out the leap days that lie before `day` in the era.
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    // Months from March have 31 and 30 days by turns, but for a hitch that 153 days in five months hit.
-    let month = (5 * day + 2) / 153;
-    let date = day - (153 * month + 2) / 5 + 1;
-    let (carry, month) = if month < 10 {
-        (0, month + 3)
-    } else {
-        (1, month - 9)
-    };
-    (era * 400 + year + carry, month, date)
+    let time = UNIX_EPOCH + Duration::from_millis(unix_ms.min(MAX_UNIX_MS));
+    let text = humantime::format_rfc3339_seconds(time).to_string();
+    text.trim_end_matches('Z').replace('T', " ")
 }
 
 /// As the API has spans.
-pub(crate) fn millis(span: core::time::Duration) -> u64 {
+pub(crate) fn millis(span: Duration) -> u64 {
     span.as_millis().try_into().unwrap_or(u64::MAX)
 }
 
@@ -100,6 +81,7 @@ mod tests {
             (1_709_251_200, "Fri 2024-03-01 00:00:00 UTC"),
             (1_795_257_612, "Sat 2026-11-21 10:40:12 UTC"),
             (4_107_542_400, "Mon 2100-03-01 00:00:00 UTC"),
+            (u64::MAX / 1_000, "Fri 9999-12-31 23:59:59 UTC"),
         ] {
             assert_eq!(date_line(unix_s * 1_000), expected);
         }

@@ -1,4 +1,4 @@
-//! The shell's commands, in the one table that reads, completes and explains them, and what each does.
+//! Defines and dispatches shell commands. One clap table drives parsing, completion and help.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ use crate::configure::{Committed, configure};
 use crate::request::request;
 use crate::show::show_each;
 
-/// Words that a path of the configuration follows.
+/// A configuration path argument.
 #[derive(clap::Args, Debug)]
 pub(super) struct Words {
     #[arg(value_name = "PATH", allow_hyphen_values = true)]
@@ -32,53 +32,54 @@ pub(super) struct Words {
     infer_subcommands = true
 )]
 pub(super) enum Verb {
-    /// Look at the router; in the configuration, at the block that you are in.
+    /// Show router state or, in configuration mode, the current block.
     #[command(subcommand)]
     Show(ShowCommand),
-    /// Tell a node to do something.
+    /// Run an operation on a node.
     #[command(subcommand)]
     Request(RequestCommand),
-    /// Count from 0.
+    /// Reset counters.
     #[command(subcommand)]
     Clear(Clear),
-    /// Enter the configuration, or set one value: config authority tenant guest.
+    /// Enter configuration mode, or set one value: config authority tenant guest.
     #[command(alias = "configure")]
     Config(Words),
-    /// Take a value or a block out of the candidate: delete tenant guest.
+    /// Delete a value or block from the candidate: delete tenant guest.
     Delete(Words),
-    /// Copy an entry of a list: clone service web web2.
+    /// Copy a list entry: clone service web web2.
     Clone(Words),
-    /// Give an entry another place in its list: move service web first|last|before NAME|after NAME.
+    /// Reorder a list entry: move service web first|last|before NAME|after NAME.
     Move(Words),
-    /// Have both nodes check the candidate, and say what it would disturb: validate.
+    /// Validate the candidate on both nodes and show its impact: validate.
     Validate(CommitOptions),
     /// Make the candidate the running configuration: commit confirmed 5 comment "new provider".
     Commit(CommitOptions),
-    /// Keep a configuration that was committed with confirmed: confirm.
+    /// Confirm a commit to cancel its automatic rollback: confirm.
     Confirm(RequestOptions),
-    /// Commit again what ran so many commits ago: rollback 1.
+    /// Roll back a number of commits: rollback 1.
     Rollback {
-        /// As 'show config history' counts them.
+        /// Number of commits to go back, as listed by 'show config history'.
         #[arg(value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
         back: u32,
         #[command(flatten)]
         how: CommitOptions,
     },
-    /// The lines that make one configuration of another: compare, compare config running candidate, compare 4 7.
+    /// Show the differences between two configurations: compare, compare config running candidate, compare 4
+    /// 7.
     Compare {
-        /// Two of running, candidate and revisions.
+        /// Any two of running, candidate or a revision number.
         #[arg(value_name = "OLD NEW")]
         words: Vec<String>,
         #[command(flatten)]
         options: RequestOptions,
     },
-    /// Bring what others have committed into the candidate: update.
+    /// Merge later commits into the candidate: update.
     Update {
-        /// Whose change counts where both have changed the same.
+        /// Side that wins in a conflict.
         #[arg(value_parser = ["mine", "theirs"])]
         winner: Option<String>,
     },
-    /// Give up all that was not committed: restore config running.
+    /// Discard uncommitted changes: restore config running.
     Restore {
         #[arg(value_parser = ["config", "running"])]
         words: Vec<String>,
@@ -92,50 +93,50 @@ pub(super) enum Verb {
         /// JSON if it ends in .json.
         file: PathBuf,
     },
-    /// Make a file the candidate: import config site.conf.
+    /// Replace the candidate with a file: import config site.conf.
     Import {
         #[arg(value_parser = ["config"])]
         config: String,
         /// JSON if it ends in .json.
         file: PathBuf,
     },
-    /// Ask for a user's password, and put its hash into the candidate: set password ann.
+    /// Prompt for a user's password and store its hash in the candidate: set password ann.
     Set {
         #[arg(value_parser = ["password"])]
         what: String,
-        /// Whose.
+        /// User name.
         user: String,
     },
-    /// Make an API key, show it once, and put its hash into the candidate: create api-key backup.
+    /// Create an API key, show it once and store its hash in the candidate: create api-key backup.
     Create {
         #[arg(value_parser = ["api-key"])]
         what: String,
-        /// What to call it.
+        /// Key name.
         name: String,
     },
-    /// Take what 'show config generated' has into the candidate, to change it: override-generated authority router hub.
+    /// Copy generated configuration into the candidate for editing: override-generated authority router hub.
     OverrideGenerated(Words),
-    /// Say which block you are in: where.
+    /// Show the current configuration path: where.
     Where,
-    /// Go to the block around this one: up.
+    /// Go to the parent block: up.
     Up,
-    /// Leave the configuration; the candidate stays: top.
+    /// Leave configuration mode and keep the candidate: top.
     Top,
-    /// Go back to where you were, or leave the shell: exit.
+    /// Return to the previous block, or leave the shell: exit.
     Exit,
-    /// Leave the shell: quit, or quit force with changes that are not committed.
+    /// Leave the shell: quit, or quit force to discard uncommitted changes.
     Quit {
-        /// Although the candidate is lost by that.
+        /// Discard uncommitted changes.
         #[arg(long)]
         force: bool,
     },
-    /// These lines: help.
+    /// List the commands: help.
     Help,
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Clear {
-    /// Your own counters in show stats: clear stats.
+    /// Reset the counters in your own show stats: clear stats.
     Stats(RequestOptions),
 }
 
@@ -227,7 +228,7 @@ impl Shell {
             Verb::Update { winner } => self.update(winner.as_deref()).await,
             Verb::Restore { .. } => {
                 (self.draft, self.context) = (None, Vec::new());
-                said("The candidate is the running configuration again.\n")
+                said("The candidate was reset to the running configuration.\n")
             }
             Verb::Export { which, file, .. } => self.export(&which, &file).await,
             Verb::Import { file, .. } => self.import(&file).await,
@@ -235,7 +236,7 @@ impl Shell {
             Verb::Create { name, .. } => self.create_key(name).await,
             Verb::OverrideGenerated(_) => self.override_generated(&line.words).await,
             Verb::Where => said(self.context.last().map_or_else(
-                || "not in the configuration\n".to_owned(),
+                || "not in configuration mode\n".to_owned(),
                 |it| format!("{it}\n"),
             )),
             Verb::Up => self.up(),
@@ -245,7 +246,7 @@ impl Shell {
             }
             Verb::Exit if self.context.pop().is_some() => said(""),
             Verb::Exit | Verb::Quit { force: false } if self.is_modified() => Err(cannot(
-                "the candidate is not committed: 'commit' it, or lose it with 'quit force'",
+                "the candidate is not committed: 'commit' it, or discard it with 'quit force'",
             )),
             Verb::Exit | Verb::Quit { .. } => {
                 self.is_over = true;

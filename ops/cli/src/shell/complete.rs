@@ -1,5 +1,4 @@
-//! What may follow the beginning of a line: for Tab and for `?`, from the table of commands, the schema, the candidate and the
-//! node.
+//! Completion for Tab and `?`, drawn from the command table, the schema, the candidate and the node.
 
 use std::time::Duration;
 
@@ -67,7 +66,7 @@ impl Shell {
             .iter()
             .map(|(word, help)| format!("  {word:<width$}  {help}").trim_end().to_owned() + "\n");
         Page::from(if offers.is_empty() {
-            "  Nothing can follow.\n".to_owned()
+            "  No completions.\n".to_owned()
         } else {
             lines.collect()
         })
@@ -134,14 +133,14 @@ impl Advisor {
             let places = WHITHER
                 .into_iter()
                 .filter(|_| moves)
-                .map(|it| (it.to_owned(), "Where it goes.".to_owned()));
+                .map(|it| (it.to_owned(), "New position.".to_owned()));
             return places.chain(self.in_tree(&found).await).collect();
         }
         let mut offers = match plain.as_slice() {
             [] | ["show"] if self.context.is_some() => items(&here),
             ["show", "config"] => described(
                 ["running", "candidate", "generated"],
-                "That configuration, or a part of it.",
+                "Configuration to show, optionally followed by a path.",
             ),
             _ => Vec::new(),
         };
@@ -222,7 +221,7 @@ impl Advisor {
             let values: std::collections::BTreeSet<_> = stats
                 .filter_map(|it| it.labels.get(place).cloned())
                 .collect();
-            return (described(values, "Now."), false);
+            return (described(values, "Current value."), false);
         }
         offers.extend(described(
             labels.iter().copied(),
@@ -359,7 +358,7 @@ fn with_values(mut offers: Vec<Offer>, leaf: &Leaf, tree: &Candidate) -> Vec<Off
     let values = format!("{} {}", leaf.kind.describe(), leaf.unit);
     offers.push((
         format!("<{}>", values.trim_end()),
-        format!("{}{default} Disturbs: {}.", leaf.help, leaf.disturbs),
+        format!("{}{default} Impact: {}.", leaf.help, leaf.disturbs),
     ));
     offers
 }

@@ -1,4 +1,4 @@
-//! The candidate, the configuration that it was made from, and what is done with the two.
+//! The shell's candidate configuration and its base revision: commit, merge, compare, import and export.
 
 use std::path::Path;
 
@@ -41,7 +41,7 @@ impl Draft {
             .await?;
         let unreadable = |_| {
             Failure::Cannot(
-                "the node runs a configuration with words that this version of the shell lacks"
+                "the running configuration has settings that this version of the shell does not support"
                     .to_owned(),
             )
         };
@@ -106,7 +106,7 @@ impl Shell {
         let draft = self.draft().await?;
         if !draft.is_modified() && !how.dry_run {
             return said(
-                "There is nothing to commit. A configuration on trial is kept by 'confirm'.\n",
+                "There is nothing to commit. Use 'confirm' to keep an unconfirmed commit.\n",
             );
         }
         let text = config::render(&draft.candidate);
@@ -133,7 +133,7 @@ impl Shell {
             &reply,
             NAME,
             &how,
-            "Your changes are still here: 'update' brings the two together",
+            "Your changes are kept: run 'update' to merge them",
         )?;
         if reply.outcome == "committed" {
             let candidate = draft.candidate.hidden();
@@ -183,7 +183,7 @@ impl Shell {
             let table =
                 Table::with_rows(["Path", "Base", "Yours", "Running"], rows).render(Rows::All);
             return Err(cannot(format!(
-                "both have changed the same: say 'update mine' or 'update theirs'\n{}",
+                "conflicting changes: run 'update mine' or 'update theirs'\n{}",
                 table.trim_end()
             )));
         }
@@ -193,7 +193,7 @@ impl Shell {
         };
         let changes = diff(&draft.original, &draft.candidate).len();
         said(format!(
-            "The candidate is based on revision {} now. Changes of yours: {changes}; 'compare' shows them.\n",
+            "The candidate is based on revision {} now. Uncommitted changes: {changes}; 'compare' shows them.\n",
             draft.base
         ))
     }
@@ -258,7 +258,7 @@ impl Shell {
         std::fs::write(file, text)
             .map_err(|error| cannot(format!("cannot write {}: {error}", file.display())))?;
         said(format!(
-            "The {which} configuration is in {}, without its secrets.\n",
+            "The {which} configuration was written to {}, without secrets.\n",
             file.display()
         ))
     }
@@ -275,7 +275,7 @@ impl Shell {
         draft.candidate = tree;
         let changes = diff(&draft.original, &draft.candidate).len();
         said(format!(
-            "The candidate is {} now. Changes since revision {}: {changes}.\n",
+            "The candidate was loaded from {}. Changes since revision {}: {changes}.\n",
             file.display(),
             draft.base
         ))

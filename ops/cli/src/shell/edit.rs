@@ -1,4 +1,4 @@
-//! Lines that walk the configuration and change the candidate.
+//! Shell commands that navigate the configuration tree and edit the candidate.
 
 use config::edit::{Edit, End, Misread, Path, Reach, Whither};
 use config::schema::Leaf;
@@ -9,7 +9,7 @@ use super::line::Line;
 use super::{Mistake, Outcome, Shell, cannot, said};
 
 /// Why `show config generated` and `override-generated` find nothing.
-const NOTHING_GENERATED: &str = "nothing is generated there: only adjacencies are, from neighborhoods, and not those that are typed";
+const NOTHING_GENERATED: &str = "no generated configuration at this path: only adjacencies derived from neighborhoods are generated";
 
 impl Shell {
     /// Follows a line that begins with a word of the block that was entered, or that shows a part of a configuration.
@@ -92,11 +92,11 @@ impl Shell {
             [value] => Ok(value.clone()),
             [] => Err(Misread {
                 word: used,
-                reason: format!("its value is missing: {what}"),
+                reason: format!("missing value: {what}"),
             }),
             _ => Err(Misread {
                 word: used + 1,
-                reason: "it takes one value; quote one that has blanks".to_owned(),
+                reason: "expected one value; quote a value that contains spaces".to_owned(),
             }),
         };
         match end {
@@ -177,7 +177,7 @@ impl Shell {
             .render_at(&found.path)
             .is_ok_and(|it| it.contains(config::secrets::HIDDEN));
         said(if has_secrets {
-            "Its secrets are not in the copy: type new ones.\n"
+            "Secrets were not copied: set new ones.\n"
         } else {
             ""
         })
@@ -209,7 +209,7 @@ impl Shell {
             .flat_map(|it| ["  ".to_owned(), it.to_string(), "\n".to_owned()])
             .collect();
         said(format!(
-            "These are in the candidate now, and follow their neighborhoods no more until you delete them:\n{lines}"
+            "Copied to the candidate. These entries override their neighborhoods until you delete them:\n{lines}"
         ))
     }
 
@@ -281,7 +281,7 @@ fn whole(path: &Path, end: &End, words: &[String], used: usize) -> Result<(), Mi
         }
         End::Leaf(_) | End::Key(_) => Err(Misread {
             word: used - 1,
-            reason: "name the entry itself, not a word in it".to_owned(),
+            reason: "expected a list entry, not a setting inside it".to_owned(),
         }),
     }
 }
@@ -291,7 +291,7 @@ fn entry(found: &Reach) -> Result<(), Misread> {
     if found.path.branch().keys.is_empty() {
         return Err(Misread {
             word: found.used,
-            reason: "name an entry of a list, such as: service web".to_owned(),
+            reason: "expected a list entry, such as: service web".to_owned(),
         });
     }
     Ok(())
@@ -309,7 +309,7 @@ fn keys_at(found: &Reach, words: &[String], first: usize) -> Result<Vec<String>,
         return Err(Misread {
             word: first,
             reason: format!(
-                "it takes the {} of the other entry here",
+                "expected the {} of the other entry",
                 names.join(" and ")
             ),
         }

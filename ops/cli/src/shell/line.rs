@@ -1,4 +1,4 @@
-//! A line: its words, whether it asks for help, and the pipes that its page goes through.
+//! Parses a shell line into words, a help request and output pipes.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,18 +14,18 @@ use crate::configure::Committed;
 pub(super) const PIPES: [(&str, &str); 11] = [
     (
         "grep",
-        "Only lines in which a regular expression is found; -i ignores case, -v turns it round",
+        "Keep lines that match a regular expression; -i ignores case, -v inverts the match",
     ),
-    ("match", "The same"),
-    ("except", "Only the other lines"),
-    ("count", "How many lines there are"),
-    ("first", "Only so many lines of the beginning"),
-    ("last", "Only so many lines of the end"),
+    ("match", "Alias of grep"),
+    ("except", "Keep lines that do not match"),
+    ("count", "Count the lines"),
+    ("first", "Keep the first N lines"),
+    ("last", "Keep the last N lines"),
     ("json", "One JSON object instead of tables"),
-    ("save", "Into this file"),
-    ("no-more", "Without stopping at the end of the screen"),
-    ("repeat", "Again every so many seconds, until Ctrl-C"),
-    ("refresh", "The same"),
+    ("save", "Write the output to a file"),
+    ("no-more", "Disable paging"),
+    ("repeat", "Repeat every N seconds until Ctrl-C"),
+    ("refresh", "Alias of repeat"),
 ];
 
 /// One line, understood as far as it can be without knowing commands.
@@ -229,7 +229,7 @@ impl Pipe {
         let lines = |count: &str| {
             count
                 .parse()
-                .map_err(|_| wrong("it takes a number of lines"))
+                .map_err(|_| wrong("expected a number of lines"))
         };
         let plain: Vec<_> = words.iter().map(String::as_str).collect();
         match plain.as_slice() {
@@ -240,7 +240,7 @@ impl Pipe {
                     .case_insensitive(flags.contains(&"-i"))
                     .build();
                 let pattern = pattern
-                    .map_err(|error| wrong(&format!("it is no regular expression: {error}")))?;
+                    .map_err(|error| wrong(&format!("invalid regular expression: {error}")))?;
                 Ok(Self::Keep(
                     pattern,
                     (*name == "except") == flags.contains(&"-v"),
@@ -254,12 +254,12 @@ impl Pipe {
             ["save", file] => Ok(Self::Save(file.into())),
             ["repeat" | "refresh", seconds] => pause(seconds)
                 .map(Self::Repeat)
-                .ok_or_else(|| wrong("it takes 1 to 86400 seconds")),
+                .ok_or_else(|| wrong("expected 1 to 86400 seconds")),
             [name @ ("count" | "json" | "no-more"), ..] => {
-                Err(wrong(&format!("nothing can follow {name}")))
+                Err(wrong(&format!("{name} takes no arguments")))
             }
             [name, ..] if PIPES.iter().any(|(known, _)| known == name) => Err(wrong(&format!(
-                "{name} takes one word; quote one that has blanks"
+                "{name} takes one argument; quote it if it contains spaces"
             ))),
             _ => Err(Misread::unknown(
                 words,

@@ -1,5 +1,5 @@
-//! Words against the table of commands. They become its options where they are named like one: `show sessions rows 5` is
-//! `show sessions --rows 5`.
+//! Matches shell words against the command table. A word that names an option becomes that option: `show
+//! sessions rows 5` is `show sessions --rows 5`.
 
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, ArgAction, Command};
@@ -55,15 +55,16 @@ impl<'a> Reading<'a> {
         it
     }
 
-    /// The command in this one that `word` names, or is the beginning of alone.
+    /// The subcommand that `word` names or uniquely abbreviates. Names take precedence over aliases.
     fn inner(&self, word: &str) -> Option<&'a Command> {
-        let mut begun = self
-            .command
-            .get_subcommands()
-            .filter(|it| it.get_name().starts_with(word) && it.get_name() != "help");
-        let only = begun
-            .next()
-            .filter(|_| begun.next().is_none() && !word.is_empty());
+        let all = || self.command.get_subcommands();
+        let mut matches: Vec<_> = all()
+            .filter(|it| it.get_name().starts_with(word) && it.get_name() != "help")
+            .collect();
+        if matches.is_empty() {
+            matches.extend(all().filter(|it| it.get_visible_aliases().any(|alias| alias.starts_with(word))));
+        }
+        let only = matches.pop().filter(|_| matches.is_empty() && !word.is_empty());
         self.command
             .find_subcommand(word)
             .or(only)
@@ -127,7 +128,7 @@ impl<'a> Reading<'a> {
             let known: Vec<_> = reading.offers().into_iter().map(|(word, _)| word).collect();
             Misread::unknown(words, index, known.iter().map(String::as_str))
         };
-        let stranger = words.iter().enumerate().find_map(|(index, word)| {
+        let unexpected = words.iter().enumerate().find_map(|(index, word)| {
             let [before, with] = [index, index + 1]
                 .map(|end| Reading::of(table, words.get(..end).unwrap_or_default()));
             (with.operands.len() > before.operands.len() && !before.takes(word))
@@ -138,7 +139,7 @@ impl<'a> Reading<'a> {
             ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand,
         ]
         .contains(&error.kind());
-        if let Some(misread) = stranger.or_else(|| is_missing.then(|| unknown(self, words.len()))) {
+        if let Some(misread) = unexpected.or_else(|| is_missing.then(|| unknown(self, words.len()))) {
             return misread;
         }
         let kinds = [ContextKind::InvalidValue, ContextKind::InvalidArg];

@@ -1,4 +1,4 @@
-//! Passwords and keys: typed unseen or made here, and only their hashes go anywhere.
+//! Reads passwords without echo and generates API keys. Only their hashes enter the configuration.
 
 use std::io::{self, IsTerminal as _};
 
@@ -27,17 +27,17 @@ impl Shell {
         let password = ask("New password: ").map_err(cannot)?;
         if password.chars().count() < shortest {
             return Err(cannot(format!(
-                "a password has {shortest} characters at least"
+                "the password must have at least {shortest} characters"
             )));
         }
         // In a script too: else a line that was meant as a command would become a password.
-        if ask("Once more: ").map_err(cannot)? != password {
+        if ask("Retype password: ").map_err(cannot)? != password {
             return Err(cannot(
-                "the two are not the same; in a script the next two lines are the password",
+                "passwords do not match; in a script, put the password on each of the next two lines",
             ));
         }
         let hash = access::hash_password(&password, &rand::random())
-            .ok_or_else(|| cannot("it is too long"))?;
+            .ok_or_else(|| cannot("the password is too long"))?;
         self.keep(
             path,
             &PASSWORD_HASH,
@@ -51,7 +51,7 @@ impl Shell {
         let path = within(&["access-management", "api-key", &name])?;
         let (key, hash) = access::new_key(&rand::random());
         let text = format!(
-            "{key}\nThis is the key, and nobody can show it again. Give it a user and a scope, and commit:\n  {path}\n"
+            "{key}\nSave this key: it cannot be shown again. Set its user and scope, then commit:\n  {path}\n"
         );
         self.keep(path, &KEY_HASH, hash, text).await
     }
@@ -88,7 +88,7 @@ pub(super) fn ask(question: &str) -> io::Result<String> {
         return io::stdin()
             .lines()
             .next()
-            .unwrap_or_else(|| Err(io::Error::other("no line with a password follows")));
+            .unwrap_or_else(|| Err(io::Error::other("expected a password on the next line")));
     }
     let (raw, mut typed) = (Raw::begin()?, String::new());
     eprint!("{question}");

@@ -1,4 +1,4 @@
-//! The shell at a terminal: a line editor with completion and history, and pages that stop at the end of the screen.
+//! Terminal front end of the shell: line editor, completion, history and pager.
 
 use std::borrow::Cow;
 use std::io::{self, IsTerminal as _, Write as _};
@@ -31,7 +31,7 @@ const HISTORY: usize = 1_000;
     reason = "Ctrl-C, and signals that the editor may have one day"
 )]
 pub(super) async fn converse(shell: &mut Shell) -> Result<(), Failure> {
-    println!("Tab completes; a line that ends in ? says what may follow.");
+    println!("Tab completes; a trailing ? lists the possible completions.");
     let (mut editor, mut history) = (editor(), History::load());
     for line in &history.lines {
         let _or_forgotten = editor
@@ -51,7 +51,7 @@ pub(super) async fn converse(shell: &mut Shell) -> Result<(), Failure> {
             shown = answer(shell, &text) => shown?,
             _ = tokio::signal::ctrl_c() => {
                 let is_look = text.trim_start().starts_with("show");
-                eprintln!("{}", if is_look { "" } else { "\nInterrupted. An order that was sent may be followed all the same." });
+                eprintln!("{}", if is_look { "" } else { "\nInterrupted. A request that was already sent may still complete." });
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The words of a command as the node is asked.
+//! Converts `show` arguments to API requests.
 
 use proto::ops::{
     QueryStatsRequest, ShowConfigRequest, ShowEventsRequest, ShowFibRequest, ShowRibRequest,

@@ -1,4 +1,4 @@
-//! One screen of `tandem top` as lines of text. It needs no colour, and 80 columns by 24 rows are enough.
+//! Renders one `tandem top` screen as plain text. The layout fits 80 columns by 24 rows and needs no colour.
 
 use proto::ops::{Interface, Processor};
 
@@ -53,7 +53,7 @@ pub(super) fn draw(
             .iter()
             .map(|it| format!("{:<8} {} {}", it.severity, it.source, it.message)),
     );
-    lines.push(rule("Events, the newest first"));
+    lines.push(rule("Events, newest first"));
     lines.extend(look.events.events.iter().rev().map(|it| {
         let words = [it.by.as_ref(), it.change.as_ref()]
             .into_iter()
@@ -89,7 +89,7 @@ fn head(look: &Look, width: usize) -> Vec<String> {
     vec![
         format!("{verdict}{clock:>0$}", width.saturating_sub(verdict.len())),
         look.ha.checks.first().map_or_else(
-            || "Either node may fail now.".to_owned(),
+            || "The pair can tolerate the failure of either node.".to_owned(),
             |worst| worst.found.clone(),
         ),
         format!("HA links: {}", ways.collect::<Vec<_>>().join("   ")),

@@ -1,4 +1,4 @@
-//! `show alarms`, `show events`, and who has seen what.
+//! Renders `show alarms`, `show events` and alarm acknowledgements.
 
 use proto::ops::{AcknowledgeAlarmsReply, Alarm, AlarmsReply, Event, EventsReply};
 
@@ -154,7 +154,7 @@ pub(crate) fn alarm_events(reply: &EventsReply, _: Look) -> String {
 impl View for AcknowledgeAlarmsReply {
     fn body(&self, _: Look) -> String {
         format!(
-            "Acknowledged: {}. An alarm stays until its cause has gone.\n",
+            "Acknowledged: {}. An alarm stays active until its cause clears.\n",
             self.ids.join(", ")
         )
     }
@@ -166,7 +166,7 @@ fn older(reply: &EventsReply) -> String {
         return String::new();
     }
     format!(
-        "The newest {shown} of {} are shown: --rows all shows every one\n",
+        "The newest {shown} of {} are shown: use --rows all for the rest\n",
         reply.matched
     )
 }

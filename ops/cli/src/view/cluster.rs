@@ -1,5 +1,5 @@
-//! `show cluster`: the Raft groups, their members, what the cluster does without a quorum, and what was
-//! left behind where nodes went on apart.
+//! Renders `show cluster`: Raft groups, members, quorum-loss policy, forced quorums and candidate
+//! configurations.
 
 use proto::ops::{Candidate, ClusterReply, QuorumView, RaftGroup, RaftMember, Survival};
 
@@ -12,7 +12,7 @@ impl View for ClusterReply {
             "Group",
             "Leader",
             "Generation",
-            "Founder",
+            "Bootstrap node",
             "Term",
             "Last log",
             "Applied",
@@ -41,16 +41,16 @@ impl View for ClusterReply {
         if !self.survivals.is_empty() {
             let titles = [
                 "Generation",
-                "Founder",
+                "Bootstrap node",
                 "Reason",
                 "By",
-                "Began",
+                "Started",
                 "Revision",
                 "Outcome",
             ];
             let rows = self.survivals.iter().map(survival_row);
             let table = Table::with_rows(titles, rows).render(look.rows);
-            body = body + "\nSurvivals\n" + &table;
+            body = body + "\nForced quorums\n" + &table;
         }
         if !self.candidates.is_empty() {
             let titles = [
@@ -59,7 +59,7 @@ impl View for ClusterReply {
                 "Author",
                 "Committed",
                 "Held by",
-                "Lineage",
+                "Generation",
                 "Bytes",
             ];
             let rows = self.candidates.iter().map(candidate_row);
@@ -95,7 +95,7 @@ fn member_row(group: &RaftGroup, member: &RaftMember) -> [String; 6] {
 
 fn quorum_lines(quorum: &QuorumView) -> String {
     let mut lines = format!(
-        "\nWithout a quorum: {}. Now: {}\n",
+        "\nQuorum-loss policy: {}. State: {}\n",
         quorum.without_quorum, quorum.state
     );
     for reason in &quorum.reasons {
@@ -106,9 +106,9 @@ fn quorum_lines(quorum: &QuorumView) -> String {
 
 fn survival_row(survival: &Survival) -> [String; 7] {
     let outcome = if survival.gave_way {
-        "gave way"
+        "superseded"
     } else {
-        "counts"
+        "retained"
     };
     [
         survival.generation.to_string(),

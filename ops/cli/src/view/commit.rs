@@ -1,4 +1,4 @@
-//! Commits: what became of one, how two differ, which there were.
+//! Renders commit results, configuration differences and the commit history.
 
 use core::fmt::Write as _;
 
@@ -15,7 +15,7 @@ impl View for CommitConfigReply {
         if self.outcome == "stale" {
             return [
                 committed_since(self, look),
-                changes(self, "What that has changed"),
+                changes(self, "Changes in those commits"),
                 conflicts(self, look),
             ]
             .concat();
@@ -24,17 +24,17 @@ impl View for CommitConfigReply {
             let restart = self
                 .after_restart
                 .iter()
-                .flat_map(|what| ["It would take a restart: ", what, ".\n"]);
+                .flat_map(|what| ["Requires a restart: ", what, ".\n"]);
             let verdict = format!(
-                "It is valid, and based on {}. Nothing was committed.\n",
+                "The configuration is valid, based on {}. Nothing was committed.\n",
                 self.base
             );
             return [preview(self), restart.collect(), verdict].concat();
         }
         let runs = if self.in_force {
-            "runs it"
+            "has applied it"
         } else {
-            "does not run it (yet): its log says why, and `tandem show config` when it does"
+            "has not applied it yet: check its log and `tandem show config`"
         };
         let mut lines = format!(
             "Configuration {} is committed, based on {}.\nNode {} {runs}.\n",
@@ -43,20 +43,20 @@ impl View for CommitConfigReply {
         if let Some(active) = &self.cut_off {
             let _infallible = writeln!(
                 lines,
-                "Node {active}, which forwards, does not: nothing passes between the members. See 'tandem show ha'."
+                "Active node {active} has not applied it: the members are partitioned. See 'tandem show ha'."
             );
         }
         for what in &self.after_restart {
             let _infallible = writeln!(
                 lines,
-                "Takes effect when node {} is started again: {what}.",
+                "Takes effect when node {} restarts: {what}.",
                 self.node
             );
         }
         if let Some(until) = self.confirm_by_unix_ms {
             let _infallible = writeln!(
                 lines,
-                "It is rolled back {} unless it is confirmed: 'tandem configure confirm'.",
+                "It will be rolled back on {} unless it is confirmed: 'tandem configure confirm'.",
                 date_line(until)
             );
         }
@@ -66,7 +66,7 @@ impl View for CommitConfigReply {
 
 impl View for ConfirmConfigReply {
     fn body(&self, _: Look) -> String {
-        format!("Configuration {} is confirmed, and stays.\n", self.revision)
+        format!("Configuration {} is confirmed.\n", self.revision)
     }
 }
 
@@ -104,7 +104,7 @@ impl View for ConfigHistoryReply {
             "Revision",
             "Committed",
             "Author",
-            "Trial",
+            "Confirmation",
             "Comment",
         ];
         Table::with_rows(titles, self.commits.iter().enumerate().map(row)).render(look.rows)
@@ -129,7 +129,7 @@ fn changes(reply: &CommitConfigReply, title: &str) -> String {
     }
     let line = |it: &ConfigChange| match it.disturbs.as_str() {
         "none" => format!("  {}\n", it.line),
-        disturbs => format!("  {}  # disturbs: {disturbs}\n", it.line),
+        disturbs => format!("  {}  # impact: {disturbs}\n", it.line),
     };
     let more = reply
         .change_count
@@ -154,7 +154,7 @@ fn conflicts(reply: &CommitConfigReply, look: Look) -> String {
         reply.conflicts.iter().map(row),
     );
     format!(
-        "Where that conflicts with yours:\n{}",
+        "Conflicts with your changes:\n{}",
         table.render(look.rows)
     )
 }
@@ -168,7 +168,7 @@ fn committed_since(reply: &CommitConfigReply, look: Look) -> String {
     let table = Table::with_rows(titles, reply.since.iter().map(row)).render(look.rows);
     let forgotten = first.revision.saturating_sub(reply.base).saturating_sub(1);
     let note = if forgotten > 0 {
-        format!("{forgotten} more, before these, are not kept any more.\n")
+        format!("{forgotten} earlier commits are no longer retained.\n")
     } else {
         String::new()
     };

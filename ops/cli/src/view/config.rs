@@ -1,4 +1,4 @@
-//! `show config`: text that can be loaded again, and nothing else on standard output.
+//! Renders `show config`. Standard output carries only the loadable configuration text.
 
 use core::fmt::Write as _;
 
@@ -14,7 +14,7 @@ impl View for ConfigReply {
         let at = self.at_unix_ms.map(date_line).unwrap_or_default();
         if let Some(name) = &self.candidate {
             return format!(
-                "Candidate {name}: configuration {} where it was committed, by {} {at}. Nothing of it runs\n",
+                "Candidate {name}: originally revision {}, committed by {} {at}. It is not applied\n",
                 self.revision, self.author
             );
         }
@@ -25,7 +25,7 @@ impl View for ConfigReply {
         if self.committed_revision > self.revision {
             let _infallible = writeln!(
                 lines,
-                "Configuration {} is committed and not in force here (yet): the node's log says why",
+                "Configuration {} is committed but not yet applied on this node: check the node's log",
                 self.committed_revision
             );
         }

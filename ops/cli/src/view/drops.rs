@@ -1,4 +1,4 @@
-//! `show drops`: which packets ended here, and why.
+//! Renders `show drops`: dropped packets by reason.
 
 use core::fmt::Write as _;
 
@@ -27,7 +27,7 @@ impl View for DropsReply {
         if idle > 0 {
             let _infallible = writeln!(
                 text,
-                "{idle} of {} reasons have dropped nothing: --all lists them too",
+                "{idle} of {} reasons have no drops: use --all to list them",
                 self.drops.len()
             );
         }

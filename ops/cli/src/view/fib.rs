@@ -1,4 +1,4 @@
-//! `show fib`: the routes that packets follow; `show rib`: all that the node knows.
+//! Renders `show fib` and `show rib`.
 
 use proto::ops::{FibReply, RibReply, Route, RouteSource};
 
@@ -9,7 +9,7 @@ use crate::view::{Look, View};
 impl View for FibReply {
     fn body(&self, _: Look) -> String {
         match (&self.address, self.routes.as_slice()) {
-            (Some(address), []) => format!("No route leads to {address}.\n"),
+            (Some(address), []) => format!("No route to {address}.\n"),
             (Some(_), routes) => table(routes),
             (None, routes) => {
                 let shown = routes.chunk_by(|one, next| one.prefix == next.prefix);
@@ -42,7 +42,7 @@ pub(crate) fn rib_summary(reply: &RibReply, look: Look) -> String {
 
 const fn elsewhere(reply: &RibReply) -> &'static str {
     if reply.is_elsewhere {
-        "The routing stack runs on the active node; 'tandem show fib' has this node's copy of what it has learnt.\n"
+        "The routing stack runs on the active node; 'tandem show fib' shows this node's copy of the learnt routes.\n"
     } else {
         ""
     }
@@ -83,6 +83,6 @@ fn rest(shown: usize, total: u64) -> String {
         return String::new();
     }
     format!(
-        "{shown} of {total} routes are shown: --rows shows more, 'tandem show fib lookup ADDRESS' any one\n"
+        "{shown} of {total} routes are shown: use --rows for more, or 'tandem show fib lookup ADDRESS'\n"
     )
 }

@@ -1,4 +1,4 @@
-//! `show ha`: the verdict, why it is not better, the links, the films.
+//! Renders `show ha`: HA status, failed checks, HA links and failover timelines.
 
 use core::fmt::Write as _;
 
@@ -25,7 +25,7 @@ impl View for HaReply {
         text.push_str("\nSessions\n");
         text.push_str(&sessions(self));
         if let Some(storage) = &self.storage {
-            text.push_str("\nDisk of the store\n");
+            text.push_str("\nStorage\n");
             text.push_str(&disk(storage));
         }
         if !self.links.is_empty() {
@@ -33,7 +33,7 @@ impl View for HaReply {
             text.push_str(&links(&self.links, look.rows));
         }
         if !self.failovers.is_empty() {
-            text.push_str("\nTakeovers by this node, phases since the other one was last heard\n");
+            text.push_str("\nTakeovers by this node (times since the peer was last heard)\n");
             text.push_str(&failovers(&self.failovers, look.rows));
         }
         text
@@ -150,13 +150,13 @@ fn sessions(reply: &HaReply) -> String {
     ]);
     if let Some(agreed) = reply.sessions_agreed {
         let checksum = or_unknown(reply.sessions_agreed_checksum.as_ref());
-        table.push(["agreed by cluster".to_owned(), agreed.to_string(), checksum]);
+        table.push(["committed by cluster".to_owned(), agreed.to_string(), checksum]);
     }
     table.render(Rows::All)
 }
 
 fn disk(storage: &HaStorage) -> String {
-    let mut table = Table::new(["Free", "In all", "Needed to write", "A write waits"]);
+    let mut table = Table::new(["Free", "Total", "Minimum free", "Write blocked for"]);
     table.push([
         size(storage.free_bytes),
         size(storage.total_bytes),

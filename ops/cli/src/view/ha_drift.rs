@@ -1,4 +1,4 @@
-//! `show ha drift`: equality, lateness, repairs.
+//! Renders `show ha drift`: session consistency, replication lag and repairs.
 
 use proto::ops::{DriftRepairs, HaDriftReply, ReplicationDirection, TableComparison};
 
@@ -12,7 +12,7 @@ impl View for HaDriftReply {
             "Tables",
             "Shards",
             "Equal",
-            "In motion",
+            "In flight",
             "Different",
             "Sessions differing",
             "Last verified",
@@ -22,7 +22,7 @@ impl View for HaDriftReply {
 
         let titles = [
             "Node",
-            "Way",
+            "Direction",
             "Lag",
             "Lag p99",
             "Worst lag",
@@ -41,21 +41,22 @@ impl View for HaDriftReply {
             "Unknown",
             "Installed",
             "Removed",
-            "Told again",
-            "Ended again",
-            "No room",
+            "Republished",
+            "Deletes resent",
+            "Table full",
         ];
         let rows = self.repairs.iter().map(repairs);
         let repairs = Table::with_rows(titles, rows).render(look.rows);
         let collisions = match self.collisions {
             0 => String::new(),
             sessions => format!(
-                "\n{sessions} sessions ended here: while the nodes were apart, both had translated to the same ports\n"
+                "\n\
+                 {sessions} sessions were closed on this node: both nodes allocated the same NAT ports \
+                 during a partition\n"
             ),
         };
         format!(
-            "{comparisons}\nReplication\n{directions}\nSessions found to differ, and what became of \
-             them\n{repairs}{collisions}"
+            "{comparisons}\nReplication\n{directions}\nSession differences and repairs\n{repairs}{collisions}"
         )
     }
 }

@@ -1,4 +1,4 @@
-//! `show ha explain`: one line for each thing that may fail.
+//! Renders `show ha explain`: the predicted effect of each failure.
 
 use proto::ops::{HaConsequence, HaExplainReply};
 
@@ -14,7 +14,7 @@ impl View for HaExplainReply {
             let gap = match told.gap_ms {
                 Some(0) => "none".to_owned(),
                 Some(ms) => format!("{ms} ms"),
-                None => "until mended".to_owned(),
+                None => "until repaired".to_owned(),
             };
             [
                 match &told.group {
@@ -28,10 +28,10 @@ impl View for HaExplainReply {
             ]
         };
         let titles = [
-            "If this failed now",
-            "Then",
-            "Gap about",
-            "Sessions lost at most",
+            "Failure",
+            "Effect",
+            "Estimated outage",
+            "Max sessions lost",
         ];
         let table = Table::with_rows(titles, self.consequences.iter().map(row));
         table.render(look.rows) + &complaints(&self.checks)

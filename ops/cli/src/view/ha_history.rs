@@ -1,4 +1,4 @@
-//! `show ha history`: the role's way through the nodes, the newest change first.
+//! Renders `show ha history`: role changes and drills, newest first.
 
 use proto::ops::{DrillReport, HaHistoryReply, LostSessions, RoleChange, Takeover};
 
@@ -8,7 +8,7 @@ use crate::view::{Look, View};
 impl View for HaHistoryReply {
     fn body(&self, look: Look) -> String {
         if self.changes.is_empty() {
-            return "No node has taken a role yet.\n".to_owned();
+            return "No role changes are recorded.\n".to_owned();
         }
         let titles = [
             "Time",
@@ -24,7 +24,7 @@ impl View for HaHistoryReply {
             "Sessions",
             "Lost",
         ];
-        let mut text = "Phases of a takeover since the other node was last heard\n".to_owned();
+        let mut text = "Role changes (takeover times since the peer was last heard)\n".to_owned();
         text.push_str(&Table::with_rows(titles, self.changes.iter().map(row)).render(look.rows));
         let takeovers = self.changes.iter().filter_map(|it| it.takeover.as_ref());
         let mut routing = takeovers.flat_map(|it| it.routing.iter().rev()).peekable();
@@ -35,10 +35,10 @@ impl View for HaHistoryReply {
         if !self.drills.is_empty() {
             let titles = [
                 "Time",
-                "Tried",
+                "Target",
                 "Kind",
                 "By",
-                "Taken after",
+                "Takeover time",
                 "Loss",
                 "Outcome",
             ];
@@ -91,7 +91,7 @@ fn row(change: &RoleChange) -> [String; 12] {
 fn lost(lost: LostSessions) -> String {
     let reasons = [
         (lost.not_replicated, "not replicated"),
-        (lost.no_room, "without room"),
+        (lost.no_room, "by table overflow"),
         (lost.port_collision, "by port collision"),
     ];
     let found = reasons.iter().filter(|(sessions, _)| *sessions > 0);

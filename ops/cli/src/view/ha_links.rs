@@ -1,4 +1,4 @@
-//! `show ha links`: one line a link.
+//! Renders `show ha links`.
 
 use proto::ops::{HaLinkDetail, HaLinksReply};
 
@@ -30,10 +30,10 @@ impl View for HaLinksReply {
             "RTT",
             "Loss",
             "Sent",
-            "Not sent",
-            "Heard",
+            "Send errors",
+            "Received",
             "Lost",
-            "Undecoded",
+            "Invalid",
         ];
         Table::with_rows(titles, self.links.iter().map(row)).render(look.rows)
     }

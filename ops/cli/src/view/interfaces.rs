@@ -1,5 +1,5 @@
-//! `show interfaces`: one line for each network interface. The same in the shapes of ssr-model 9.2: a device-interface has one
-//! network-interface, so its figures are that one's.
+//! Renders `show interfaces` and the SSR-style `show device-interface` and `show network-interface`. A
+//! device-interface has exactly one network-interface, so the two share their counters.
 
 use proto::ops::{Interface, InterfacesReply};
 
@@ -66,7 +66,7 @@ pub(crate) fn of_device(
         .collect();
     if !known.contains(&name.as_str()) {
         return Err(Failure::Cannot(format!(
-            "there is no device-interface {name}; there is: {}",
+            "there is no device-interface {name}; available: {}",
             known.join(", ")
         )));
     }

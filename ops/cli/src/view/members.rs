@@ -1,4 +1,4 @@
-//! `tandem cluster …`: members, and what was done about them.
+//! Renders the replies of `tandem cluster`.
 
 use proto::ops::{
     ClusterMember, InvitationReply, MembersReply, OpenToken, RemovedReply, RevokedReply,
@@ -11,13 +11,14 @@ use crate::view::{Look, View};
 impl View for InvitationReply {
     fn body(&self, _: Look) -> String {
         let name = match &self.name {
-            Some(name) => format!(" that takes the place of {name}"),
+            Some(name) => format!(" to replace {name}"),
             None => String::new(),
         };
         format!(
-            "A token for one {}{name}, good once and until {}:\n\n{}\n\n\
+            "Single-use join token for a {}{name}, valid until {}:\n\n\
+             {}\n\n\
              On the new machine: tandem cluster join --token … (see tandem cluster join --help)\n\
-             If it is not needed after all: tandem cluster revoke {}\n",
+             To revoke it: tandem cluster revoke {}\n",
             self.kind,
             date_line(self.expires_unix_ms),
             self.token,
@@ -29,11 +30,11 @@ impl View for InvitationReply {
 impl View for RevokedReply {
     fn body(&self, _: Look) -> String {
         if self.tokens.is_empty() {
-            return "No token was open.\n".to_owned();
+            return "There are no unused tokens.\n".to_owned();
         }
         let line = |token: &OpenToken| {
             format!(
-                "Token {} is worthless: it was for {}.\n",
+                "Token {} is revoked: it was for {}.\n",
                 token.id,
                 holder(token)
             )
@@ -45,7 +46,7 @@ impl View for RevokedReply {
 /// What the holder of a token becomes.
 fn holder(token: &OpenToken) -> String {
     match &token.replaces {
-        Some(name) => format!("a {} in the place of {name}", token.kind),
+        Some(name) => format!("a {} to replace {name}", token.kind),
         None => format!("a {}", token.kind),
     }
 }
@@ -53,9 +54,9 @@ fn holder(token: &OpenToken) -> String {
 impl View for RemovedReply {
     fn body(&self, _: Look) -> String {
         format!(
-            "Member {} {} is removed: its certificate is not accepted any more, and its number is not \
-             given to another one.\nA node that agreed on configurations with itself alone while it was cut off writes them \
-             into 'configurations' in its data directory when it hears of its removal: they are not in the cluster.\n",
+            "Member {} {} is removed: its certificate is revoked and its ID will not be reused.\n\
+             Configurations that it committed while partitioned are not in the cluster. When it learns \
+             of its removal, it saves them to 'configurations' in its data directory.\n",
             self.id, self.name
         )
     }
@@ -64,7 +65,7 @@ impl View for RemovedReply {
 impl View for RotatedReply {
     fn body(&self, _: Look) -> String {
         format!(
-            "The certificate is renewed: {}\nValid until {}, renewed by itself on {}.\n",
+            "The certificate is renewed: {}\nValid until {}, automatic renewal on {}.\n",
             self.fingerprint,
             date_line(self.valid_until_unix_ms),
             date_line(self.renewal_unix_ms)
@@ -78,12 +79,12 @@ impl View for MembersReply {
             "Id",
             "Member",
             "Kind",
-            "Standing",
+            "Status",
             "Control",
             "State",
             "Version",
-            "Heard",
-            "Certificate until",
+            "Last heard",
+            "Certificate expires",
             "Addresses",
         ];
         let rows = self.members.iter().map(row);
@@ -91,7 +92,7 @@ impl View for MembersReply {
         let how = if self.managed {
             ""
         } else {
-            ": certificates made by hand, members by node.toml"
+            ": manually managed certificates, members listed in node.toml"
         };
         let mut body = format!("Cluster {}{how}\n{table}", self.cluster);
         if !self.tokens.is_empty() {
@@ -100,15 +101,15 @@ impl View for MembersReply {
                 [token.id.clone(), holder(token), until]
             };
             let rows = self.tokens.iter().map(row);
-            let table = Table::with_rows(["Token", "For", "Good until"], rows).render(look.rows);
-            body = body + "\nOpen tokens\n" + &table;
+            let table = Table::with_rows(["Token", "For", "Expires"], rows).render(look.rows);
+            body = body + "\nUnused tokens\n" + &table;
         }
         body
     }
 }
 
 fn row(member: &ClusterMember) -> [String; 10] {
-    let leads = if member.leader { " (leads)" } else { "" };
+    let leads = if member.leader { " (leader)" } else { "" };
     [
         member.id.to_string(),
         member.name.clone(),

@@ -1,4 +1,4 @@
-//! `show neighbors`: who answers for an address.
+//! Renders `show neighbors`: the ARP and Neighbor Discovery table.
 
 use proto::ops::{Neighbor, NeighborsReply};
 

@@ -1,4 +1,4 @@
-//! What a node has done: `tandem request …`.
+//! Renders the replies of `tandem request`.
 
 use proto::ops::{
     DrillReply, DropCandidatesReply, FailedCheck, LineageReply, MaintenanceReply, SwitchoverReply,
@@ -10,8 +10,8 @@ use crate::view::{Look, View};
 impl View for LineageReply {
     fn body(&self, _: Look) -> String {
         format!(
-            "Generation {} of the control group has begun, founded by {} with configuration {}.\n\
-             The other node will join it when it returns; what only it has is kept as candidates.\n",
+            "Generation {} of the control group was started by {} with configuration {}.\n\
+             The peer will rejoin when it returns; its divergent configurations are kept as candidates.\n",
             self.generation, self.founder, self.config_revision
         )
     }
@@ -28,8 +28,9 @@ impl View for SwitchoverReply {
         };
         let done = match self.taken_after_us {
             Some(after) => format!(
-                "Node {to} is active{groups}: it took over {after} us after node {node} had given the role away, with {sessions} \
-                 sessions.\nPackets went on through node {node} meanwhile.\n"
+                "Node {to} is active{groups}: it took over {after} us after node {node} released the active \
+                 role, with {sessions} sessions.\n\
+                 Node {node} kept forwarding during the switchover.\n"
             ),
             None => format!(
                 "Node {to} could take over{groups} now, with {sessions} sessions. Nothing was done.\n"
@@ -43,22 +44,23 @@ impl View for MaintenanceReply {
     fn body(&self, _: Look) -> String {
         let node = &self.node;
         let Some(until) = self.until_unix_ms else {
-            return format!("Node {node} is not in maintenance any more.\n");
+            return format!("Node {node} has left maintenance.\n");
         };
         let role = match (&self.to, self.taken_after_us) {
             (Some(to), Some(after)) if !self.still_active => {
                 format!(
-                    "Node {to} took the role over after {after} us; packets went on meanwhile.\n"
+                    "Node {to} took over after {after} us; forwarding was not interrupted.\n"
                 )
             }
             _ if self.still_active => {
-                "It is still the active node, because no other one could take over: do not stop it yet.\n".to_owned()
+                "It is still the active node, because the peer could not take over: do not stop it yet.\n".to_owned()
             }
             _ => String::new(),
         };
         format!(
-            "Node {node} is in maintenance until {} UTC at the latest.\n{role}'tandem request ha maintenance --end' when the \
-             work is done.\n{}",
+            "Node {node} is in maintenance until {} UTC at the latest.\n\
+             {role}Run 'tandem request ha maintenance --end' when the work is done.\n\
+             {}",
             moment(until),
             complaints(&self.checks)
         )
@@ -78,27 +80,27 @@ impl View for DrillReply {
         let (taken, returned) = (micros(self.taken_after_us), micros(self.returned_after_us));
         let went = if self.played_dead {
             format!(
-                "Node {node} said nothing, and node {to} took over after {taken}: so long nobody would have forwarded if node \
-                 {node} had died.\n\
-                 Packets went on meanwhile. Node {to} had the role for {away}, and gave it back within {returned}.\n"
+                "Node {node} simulated a failure, and node {to} took over after {taken}: this is the \
+                 expected outage if node {node} fails.\n\
+                 Forwarding was not interrupted. Node {to} was active for {away}; failback took {returned}.\n"
             )
         } else {
             format!(
-                "Node {to} had the role for {away}, and node {node} has it again.\n\
-                 It took it after {taken}, and gave it back within {returned}.\n"
+                "Node {to} was active for {away}, and node {node} is active again.\n\
+                 Takeover took {taken}; failback took {returned}.\n"
             )
         };
         let why = self
             .lost_link
             .as_ref()
-            .map(|link| format!("Node {node} said that its link on {link} was down.\n"));
+            .map(|link| format!("Node {node} simulated a link failure on {link}.\n"));
         let why = why.unwrap_or_default();
         let loss = match self.loss_percent {
-            Some(0) => format!("Node {to} got as many packets as node {node} before."),
+            Some(0) => format!("Node {to} received as many packets as node {node} before."),
             Some(loss) => {
-                format!("Node {to} got up to {loss} % fewer packets than node {node} before.")
+                format!("Node {to} received up to {loss} % fewer packets than node {node} before.")
             }
-            None => "Loss was not measured: that takes 50 packets a second.".to_owned(),
+            None => "Loss was not measured: at least 50 packets per second are required.".to_owned(),
         };
         format!(
             "{why}{went}{loss}\nSessions: {sessions_before} before, {sessions_after} now.\n{}",
@@ -110,14 +112,14 @@ impl View for DrillReply {
 pub(super) fn complaints(checks: &[FailedCheck]) -> String {
     checks.iter().fold(String::new(), |text, check| {
         let next = &check.next_step;
-        text + &format!("Not as it should be: {}. Next: {next}.\n", check.found)
+        text + &format!("Failed check: {}. Next: {next}.\n", check.found)
     })
 }
 
 impl View for DropCandidatesReply {
     fn body(&self, _: Look) -> String {
         self.names.iter().fold(String::new(), |text, name| {
-            text + "Candidate " + name + " is forgotten.\n"
+            text + "Candidate " + name + " is deleted.\n"
         })
     }
 }

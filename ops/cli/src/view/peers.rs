@@ -1,4 +1,4 @@
-//! `show peers` and `show sessions recovery`: the paths to other routers, and the sessions on them.
+//! Renders `show peers` and `show sessions recovery`: SVR peer paths and their sessions.
 
 use proto::ops::{PathQuality, PeerPath, PeersReply, Session, SessionsReply};
 
@@ -34,7 +34,7 @@ impl View for PeersReply {
             "Network Interface",
             "Destination",
             "Status",
-            "For",
+            "Duration",
             "Vector",
             "Latency",
             "Jitter",

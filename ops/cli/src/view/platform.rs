@@ -1,4 +1,4 @@
-//! `show platform`: the machine, and what the node makes of it.
+//! Renders `show platform`: hardware, drivers and packet I/O modes.
 
 use proto::ops::{PlatformDevice, PlatformReply};
 

@@ -1,4 +1,4 @@
-//! `show processors`: what each session processor holds and does.
+//! Renders `show processors`: load and counters per session processor.
 
 use core::fmt::Write as _;
 

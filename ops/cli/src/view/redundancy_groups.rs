@@ -1,4 +1,4 @@
-//! `show redundancy-groups`: each group with both nodes, then what it tracks.
+//! Renders `show redundancy-groups`: each group's state on both nodes and its tracked objects.
 
 use core::fmt::Write as _;
 
@@ -40,11 +40,11 @@ impl View for RedundancyGroupsReply {
             );
         }
         if self.groups.iter().any(|group| !group.tracked.is_empty()) {
-            text.push_str("\nNeighbours that this node should reach\n");
+            text.push_str("\nTracked neighbors\n");
             text.push_str(&tracked(&self.groups, look.rows));
         }
         if self.groups.iter().any(|group| !group.conditions.is_empty()) {
-            text.push_str("\nWhat is tracked of this node itself\n");
+            text.push_str("\nTracked local conditions\n");
             let rows = self.groups.iter().flat_map(conditions);
             let table = Table::with_rows(["Group", "Condition", "Weight", "State"], rows);
             text.push_str(&table.render(look.rows));
@@ -121,14 +121,14 @@ fn tracked(groups: &[RedundancyGroup], rows: Rows) -> String {
     Table::with_rows(
         [
             "Group",
-            "Neighbour",
-            "Behind",
+            "Neighbor",
+            "Via",
             "Device",
             "Weight",
             "State",
-            "Asked",
-            "Answered",
-            "Last answer",
+            "Probes",
+            "Replies",
+            "Last reply",
             "BFD",
             "Detection",
         ],

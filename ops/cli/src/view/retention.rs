@@ -1,4 +1,4 @@
-//! `show stats … since` and `show metrics retention`.
+//! Renders `show stats --since` and `show metrics retention`.
 
 use std::time::Duration;
 
@@ -62,7 +62,8 @@ impl View for StatsHistoryReply {
             self.tier
         );
         let lacking = if self.series.is_empty() {
-            "Nothing of this is kept. Without 'since' you see what it is now; a detail is kept if it is in a profile that 'system metrics profile' names.\n".to_owned()
+            "No history is retained for this metric. Omit 'since' for the current value. To retain a \
+             detailed metric, add it to a profile listed in 'system metrics profile'.\n".to_owned()
         } else {
             gaps(&self.series)
         };
@@ -106,11 +107,11 @@ fn gaps(all: &[SeriesHistory]) -> String {
     {
         let (node, earlier) = (&series.node, series.gaps.len().saturating_sub(GAPS));
         lines.extend(
-            (earlier > 0).then(|| format!("Node {node} has {earlier} gaps before these.\n")),
+            (earlier > 0).then(|| format!("Node {node} has {earlier} earlier gaps.\n")),
         );
         for gap in series.gaps.iter().skip(earlier) {
             lines.push(format!(
-                "Gap: nothing of node {node} from {} to {}.\n",
+                "Gap: no data for node {node} from {} to {}.\n",
                 moment(gap.from_unix_ms),
                 moment(gap.to_unix_ms)
             ));
@@ -146,7 +147,7 @@ impl View for RetentionReply {
             [&it.profile, &it.retention, &it.metric, &it.description].map(Clone::clone)
         };
         let kept = if self.kept.is_empty() {
-            "No metrics-profile is in use: only the short tier has anything.\n".to_owned()
+            "No metrics-profile is in use: only the short tier is recorded.\n".to_owned()
         } else {
             Table::with_rows(
                 ["Profile", "Retention", "Metric", "Description"],
@@ -155,7 +156,7 @@ impl View for RetentionReply {
             .render(look.rows)
         };
         format!(
-            "{tiers}A node may have {} series.\n\n{kept}",
+            "{tiers}Limit: {} series per node.\n\n{kept}",
             self.series_budget
         )
     }

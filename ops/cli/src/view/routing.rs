@@ -1,4 +1,4 @@
-//! `show routing convergence`, `show bgp summary`, `show ospf neighbors`: three looks at the routing stack.
+//! Renders `show routing convergence`, `show bgp summary` and `show ospf neighbors`.
 
 use core::fmt::Write as _;
 
@@ -40,7 +40,8 @@ impl View for RoutingReply {
 impl View for RestartRoutingReply {
     fn body(&self, _: Look) -> String {
         format!(
-            "FRR starts anew. Packets go on by {} learnt routes, which are held until their protocols have converged.\n",
+            "Restarting FRR. Forwarding continues on {} learnt routes, which are held until their \
+             protocols converge.\n",
             self.held
         )
     }
@@ -80,7 +81,7 @@ pub(crate) fn bgp_summary(reply: &RoutingReply, look: Look) -> String {
         "Announced",
         "Graceful Restart",
         "End-of-RIB",
-        "Down Because",
+        "Last Reset",
     ];
     let table = Table::with_rows(titles, reply.bgp_neighbors.iter().map(row));
     where_it_runs(reply, || table.render(look.rows))
@@ -118,14 +119,14 @@ fn place(reply: &RoutingReply) -> String {
     let mut text = match (reply.is_here, reply.is_connected) {
         (true, true) => format!("The routing stack runs here (prefer {placement}).\n"),
         (true, false) => format!(
-            "The routing stack is to run here (prefer {placement}); zebra has not connected yet.\n"
+            "The routing stack is starting here (prefer {placement}); zebra has not connected yet.\n"
         ),
         (false, _) => {
-            format!("The routing stack runs on the active node (prefer {placement}): ask there.\n")
+            format!("The routing stack runs on the active node (prefer {placement}): query that node.\n")
         }
     };
     for trouble in &reply.troubles {
-        let _infallible = writeln!(text, "But {trouble}.");
+        let _infallible = writeln!(text, "Warning: {trouble}.");
     }
     if reply.is_here {
         text.push('\n');
@@ -157,7 +158,7 @@ fn daemon(daemon: &RoutingDaemon) -> [String; 5] {
 
 /// The ends of holds, in their order.
 pub(super) fn sweeps<'a>(all: impl IntoIterator<Item = &'a RouteSweep>, look: Look) -> String {
-    let titles = ["Swept At", "Protocol", "Held", "Swept", "Kept", "Why"];
+    let titles = ["Swept At", "Protocol", "Held", "Swept", "Kept", "Reason"];
     Table::with_rows(titles, all.into_iter().map(sweep)).render(look.rows)
 }
 

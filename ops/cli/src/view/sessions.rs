@@ -1,4 +1,4 @@
-//! `show sessions`: one line for each direction.
+//! Renders `show sessions`, one row per direction.
 
 use proto::ops::{Flow, Session, SessionsReply};
 
@@ -78,7 +78,7 @@ pub(crate) fn top_sessions(reply: &SessionsReply, _: Look) -> String {
     ];
     let table = Table::with_rows(titles, reply.sessions.iter().map(line)).render(Rows::All);
     format!(
-        "{table}{} of {} sessions match and carry something on node {}; a standby forwards none\n",
+        "{table}{} of {} sessions match and carry traffic on node {}; a standby forwards none\n",
         reply.matched, reply.total, reply.node
     )
 }

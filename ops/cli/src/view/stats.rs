@@ -1,4 +1,4 @@
-//! `show stats`: a line for each figure.
+//! Renders `show stats` and the metric catalog.
 
 use proto::ops::{ClearStatsReply, Stat, StatsReply};
 use serde_json::json;
@@ -33,7 +33,7 @@ impl View for StatsReply {
         let table = render(&titles.collect::<Vec<_>>(), &rows, look.rows);
         let cleared = self.cleared_unix_ms.map(|at| {
             format!(
-                "Counters are from {} on, when you cleared them.\n",
+                "You last cleared these counters at {}.\n",
                 moment(at)
             )
         });
@@ -44,7 +44,7 @@ impl View for StatsReply {
 impl View for ClearStatsReply {
     fn body(&self, _: Look) -> String {
         format!(
-            "{} counters of node {} count from 0 for you, and for nobody else.\n",
+            "Cleared {} counters of node {} for your user only.\n",
             self.counters, self.node
         )
     }

@@ -1,4 +1,4 @@
-//! `show system` and its parts, in the shapes of ssr-model 9.2. Every node's role is `combo`.
+//! Renders `show system` and its subcommands in the SSR layout. Every node's role is `combo`.
 
 use proto::ops::{HaReply, RoutingDaemon, RoutingReply, VersionReply};
 

@@ -1,4 +1,4 @@
-//! `tandem cluster upgrade …`.
+//! Renders the replies of `tandem cluster upgrade`.
 
 use proto::ops::{UpgradeMember, UpgradeReply};
 

@@ -1,4 +1,4 @@
-//! `show system utilization session-processors`.
+//! Renders `show system utilization session-processors`.
 
 use core::fmt::Write as _;
 use core::time::Duration;

@@ -1,4 +1,4 @@
-//! `show version`: which software runs, and since when.
+//! Renders `show version`.
 
 use proto::ops::VersionReply;
 

@@ -1,4 +1,4 @@
-//! `show vrrp`: one line for each virtual router, or everything about each.
+//! Renders `show vrrp` and `show vrrp detail`.
 
 use core::fmt::Write as _;
 
@@ -94,7 +94,7 @@ fn what_it_is(router: &VirtualRouter) -> [(&'static str, String); 7] {
         ("Device", format!("{}, link {link}", router.device)),
         ("Virtual addresses", router.addresses.join(", ")),
         ("Virtual MAC", router.mac.clone()),
-        ("Own address", router.source.clone()),
+        ("Primary address", router.source.clone()),
         (
             "Priority",
             format!("{priority_configured} configured, {priority_effective} effective"),
@@ -127,7 +127,7 @@ fn what_it_heard(router: &VirtualRouter) -> [(&'static str, String); 7] {
         ),
         ("Invalid", invalid(&router.invalid)),
         (
-            "Other addresses than ours",
+            "Address list mismatches",
             router.other_addresses.to_string(),
         ),
         (

@@ -1,4 +1,5 @@
-//! The shell and `tandem top` at the sample node: transcripts character for character, completion, and lines of nonsense.
+//! Tests the shell and `tandem top` against the sample node: transcript snapshots, completion and invalid
+//! input.
 
 use clap::Subcommand as _;
 use cli::{Shell, TopArgs, top_once};
@@ -7,10 +8,8 @@ use proptest::sample::Index;
 use proptest::test_runner::TestRunner;
 
 use crate::sample::Sample;
-use crate::site::Site;
+use crate::site::{Site, assert_file};
 
-/// Set to write pages instead of comparing them; then read them.
-const UPDATE: &str = "TANDEM_UPDATE_MANUAL";
 
 #[tokio::test]
 async fn alarms_events_and_histories_have_their_pages() {
@@ -113,8 +112,8 @@ async fn orders_and_the_shell_s_own_commands_say_what_they_did() {
         request ha switchover dry-run
         request ha maintenance for 2h why fan
         request ha drill
-        request cluster survive force
-        request cluster thaw
+        request cluster force-quorum force
+        request cluster unfreeze
         request cluster drop-candidate a-r4
         request routing restart
         request stats clear
@@ -327,7 +326,6 @@ fn no_line_makes_it_panic_and_a_mistake_changes_nothing() {
     runtime.block_on(site.close());
 }
 
-/// observability.md O-29.
 #[tokio::test]
 async fn top_fits_80_columns_by_24_rows_and_any_other_terminal() {
     let site = Site::open(Sample::default()).await;
@@ -383,14 +381,3 @@ async fn assert_transcript(name: &str, lines: &str) {
     site.close().await;
 }
 
-fn assert_file(name: &str, text: &str) {
-    let path = format!("{}/tests/pages/{name}.txt", env!("CARGO_MANIFEST_DIR"));
-    if std::env::var_os(UPDATE).is_some() {
-        std::fs::write(&path, text).unwrap();
-    }
-    let expected = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(
-        text == expected,
-        "{name} is\n{text}\ninstead of\n{expected}"
-    );
-}

@@ -1,4 +1,4 @@
-//! Each page, character for character.
+//! Snapshot tests of each `show` page.
 
 use cli::EXIT_COMMAND;
 use serde_json::Value;
@@ -6,26 +6,20 @@ use serde_json::Value;
 use crate::sample::Sample;
 use crate::site::{Site, assert_page};
 
-/// The pages as they were read and found right; a new look is a new file.
-macro_rules! page {
-    ($name:literal) => {
-        include_str!(concat!("../pages/", $name, ".txt"))
-    };
-}
 
 #[tokio::test]
 async fn ha_shows_the_verdict_the_reasons_the_links_and_the_film() {
-    assert_page("ha", page!("ha")).await;
+    assert_page("ha", "ha").await;
 }
 
 #[tokio::test]
 async fn ha_drift_shows_equality_lateness_and_repairs() {
-    assert_page("ha drift", page!("ha_drift")).await;
+    assert_page("ha drift", "ha_drift").await;
 }
 
 #[tokio::test]
 async fn ha_explain_says_what_would_come_of_each_failure() {
-    assert_page("ha explain", page!("ha_explain")).await;
+    assert_page("ha explain", "ha_explain").await;
 }
 
 #[tokio::test]
@@ -46,7 +40,7 @@ async fn one_failure_is_explained_alone() {
     let unknown = site.show("ha explain what-if link dmz").await.unwrap_err();
     assert_eq!(unknown.status(), EXIT_COMMAND);
     assert!(
-        unknown.to_string().contains("ask about one of lan"),
+        unknown.to_string().contains("expected one of lan"),
         "{unknown}"
     );
     site.close().await;
@@ -54,102 +48,102 @@ async fn one_failure_is_explained_alone() {
 
 #[tokio::test]
 async fn ha_history_shows_both_nodes_the_newest_change_first() {
-    assert_page("ha history", page!("ha_history")).await;
+    assert_page("ha history", "ha_history").await;
 }
 
 #[tokio::test]
 async fn ha_links_show_a_line_for_each_link() {
-    assert_page("ha links", page!("ha_links")).await;
+    assert_page("ha links", "ha_links").await;
 }
 
 #[tokio::test]
 async fn vrrp_shows_a_line_or_a_block_for_each_virtual_router() {
-    assert_page("vrrp", page!("vrrp")).await;
-    assert_page("vrrp detail", page!("vrrp_detail")).await;
+    assert_page("vrrp", "vrrp").await;
+    assert_page("vrrp detail", "vrrp_detail").await;
 }
 
 #[tokio::test]
 async fn redundancy_groups_show_both_nodes_and_the_neighbours() {
-    assert_page("redundancy-groups", page!("redundancy_groups")).await;
+    assert_page("redundancy-groups", "redundancy_groups").await;
 }
 
 #[tokio::test]
 async fn interfaces_show_one_address_below_the_other() {
-    assert_page("interfaces", page!("interfaces")).await;
+    assert_page("interfaces", "interfaces").await;
 }
 
 #[tokio::test]
 async fn sessions_show_both_directions() {
-    assert_page("sessions", page!("sessions")).await;
+    assert_page("sessions", "sessions").await;
 }
 
 #[tokio::test]
 async fn sessions_are_chosen_by_the_node() {
     assert_page(
         "sessions --port 40002 --protocol tcp --rows 1",
-        page!("sessions_of_a_port"),
+        "sessions_of_a_port",
     )
     .await;
 }
 
 #[tokio::test]
 async fn cluster_shows_groups_and_members() {
-    assert_page("cluster", page!("cluster")).await;
+    assert_page("cluster", "cluster").await;
 }
 
 #[tokio::test]
 async fn fib_shows_where_packets_go() {
-    assert_page("fib", page!("fib")).await;
-    assert_page("fib lookup 198.18.0.1", page!("fib_lookup")).await;
-    assert_page("fib lookup 2001:db8::1", page!("fib_nowhere")).await;
+    assert_page("fib", "fib").await;
+    assert_page("fib lookup 198.18.0.1", "fib_lookup").await;
+    assert_page("fib lookup 2001:db8::1", "fib_nowhere").await;
 }
 
 #[tokio::test]
 async fn routing_shows_what_is_known_and_what_is_waited_for() {
-    assert_page("rib", page!("rib")).await;
-    assert_page("rib summary", page!("rib_summary")).await;
-    assert_page("bgp summary", page!("bgp_summary")).await;
-    assert_page("ospf neighbors", page!("ospf_neighbors")).await;
-    assert_page("routing convergence", page!("routing_convergence")).await;
+    assert_page("rib", "rib").await;
+    assert_page("rib summary", "rib_summary").await;
+    assert_page("bgp summary", "bgp_summary").await;
+    assert_page("ospf neighbors", "ospf_neighbors").await;
+    assert_page("routing convergence", "routing_convergence").await;
 }
 
 #[tokio::test]
 async fn tables_are_cut_and_say_so() {
-    assert_page("fib --rows 1", page!("fib_cut")).await;
+    assert_page("fib --rows 1", "fib_cut").await;
 }
 
 #[tokio::test]
 async fn drops_hide_what_never_happened() {
-    assert_page("drops", page!("drops")).await;
+    assert_page("drops", "drops").await;
 }
 
 #[tokio::test]
 async fn drops_list_every_reason_when_asked() {
-    assert_page("drops --all", page!("drops_all")).await;
+    assert_page("drops --all", "drops_all").await;
 }
 
 #[tokio::test]
 async fn neighbors_show_who_answers() {
-    assert_page("neighbors", page!("neighbors")).await;
+    assert_page("neighbors", "neighbors").await;
 }
 
 #[tokio::test]
 async fn processors_end_with_their_average() {
-    assert_page("processors", page!("processors")).await;
+    assert_page("processors", "processors").await;
 }
 
 #[tokio::test]
 async fn stats_are_chosen_by_path_and_labels() {
-    assert_page("stats process thread", page!("stats_threads")).await;
+    assert_page("stats process thread", "stats_threads").await;
     let words = "stats traffic-eng internal-application";
-    assert_page(words, page!("stats_application")).await;
+    assert_page(words, "stats_application").await;
 }
 
 #[tokio::test]
 async fn utilization_ends_with_the_average() {
     assert_page(
         "system utilization session-processors",
-        page!("utilization"),
+        "utilization",
     )
     .await;
     let site = Site::open(Sample::default()).await;
@@ -170,16 +164,16 @@ async fn utilization_ends_with_the_average() {
 
 #[tokio::test]
 async fn platform_shows_the_machine_and_what_is_made_of_it() {
-    assert_page("platform", page!("platform")).await;
+    assert_page("platform", "platform").await;
 }
 
 #[tokio::test]
 async fn version_shows_since_when() {
-    assert_page("version", page!("version")).await;
+    assert_page("version", "version").await;
 }
 
 #[tokio::test]
 async fn peers_show_each_path_and_the_sessions_on_them() {
-    assert_page("peers", page!("peers")).await;
-    assert_page("sessions recovery", page!("sessions_recovery")).await;
+    assert_page("peers", "peers").await;
+    assert_page("sessions recovery", "sessions_recovery").await;
 }

@@ -1,4 +1,4 @@
-//! The sample node behind a socket, and the command that asks it.
+//! Test fixture: serves the sample node on a socket and runs commands against it.
 
 #![expect(clippy::unwrap_used, reason = "a failed setup fails the test")]
 
@@ -11,16 +11,13 @@ use runtime::Subsystem;
 
 use crate::sample::Sample;
 
-/// The page, but for how long it took.
-pub(crate) async fn assert_page(words: &str, expected: &str) {
+/// Compares the output of `show WORDS`, without its elapsed time, with a snapshot.
+pub(crate) async fn assert_page(words: &str, name: &str) {
     let site = Site::open(Sample::default()).await;
     let page = site.show(words).await.unwrap();
     let (page, took) = page.out.rsplit_once("Completed in ").unwrap();
     assert!(took.ends_with(" seconds\n"), "{took}");
-    assert!(
-        page == expected,
-        "{words} shows\n{page}\ninstead of\n{expected}"
-    );
+    assert_file(name, page);
     site.close().await;
 }
 
@@ -66,4 +63,17 @@ pub(crate) async fn show(socket: &Path, words: &str) -> Result<Page, Failure> {
     let socket = ["--socket".into(), socket.as_os_str().to_owned()];
     let line = Line::try_parse_from(words.chain(socket)).unwrap();
     cli::show(&line.show).await
+}
+
+/// Compares `text` with a snapshot in `tests/pages`. Set `TANDEM_UPDATE_MANUAL` to rewrite the snapshot.
+pub(crate) fn assert_file(name: &str, text: &str) {
+    let path = format!("{}/tests/pages/{name}.txt", env!("CARGO_MANIFEST_DIR"));
+    if std::env::var_os("TANDEM_UPDATE_MANUAL").is_some() {
+        std::fs::write(&path, text).unwrap();
+    }
+    let expected = std::fs::read_to_string(&path).unwrap_or_default();
+    assert!(
+        text == expected,
+        "{name} is\n{text}\ninstead of\n{expected}"
+    );
 }

@@ -1,4 +1,4 @@
-//! Clients that are idle, restless, mad or stuck, all at once, and a good one among them.
+//! Runs idle, reconnecting, misbehaving and stalled WebSocket clients alongside one well-behaved client.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -24,7 +24,7 @@ const STUCK: Duration = Duration::from_secs(17);
 /// Long answers that are more than the buffers take, and fewer than the requests that a client may make at once.
 const CLOG: usize = 15;
 
-/// Recoveries a second in a steady visit: the pace of case C-62 of websocket-api.md.
+/// Recoveries per second in a steady burst.
 pub(super) const STEADY: u32 = 200;
 
 /// How fast the restless ones come back.

@@ -1,6 +1,8 @@
-//! `tandem lab bench api`: what bad WebSocket clients cost a node. The fast path forwards on one core all the time; on the other
-//! one, which is the node's, a crowd comes and goes. In long rounds it stands still every other fifth of a second, which shows what
-//! its doings cost; then it pays short visits, steady ones and storms, which show what it costs against a node without any client.
+//! `tandem lab bench api`: measures the cost of misbehaving WebSocket clients.
+//!
+//! The fast path forwards continuously on one core while the node and the clients share the other. In long
+//! rounds the clients pause every other 200 ms, which isolates the cost of their activity. Short bursts,
+//! steady or unthrottled, then measure the cost relative to a node without clients.
 
 mod crowd;
 mod talk;
@@ -33,34 +35,34 @@ use visits::Batch;
 /// By so much the node may grow after its second round, when the allocator has seen it all.
 const GROWTH_MIB: f64 = 16.0;
 
-/// What is measured.
+/// Benchmark options.
 #[derive(Args, Clone, Debug)]
-#[command(after_help = "\
-Needs root and two cores, and takes 50 minutes. Few visits leave too much doubt to meet the bar.
+#[command(after_help = "Needs root and two cores, and takes 50 minutes. With few bursts the error margin is too wide to meet the target.
 
 Exit status:
-  0 every bar is met   1 one is not, or the lab failed
+  0 every target is met   1 one is not, or the lab failed
 
 Examples:
   tandem lab bench api
-  tandem lab bench api --reconnects 3000 --rounds 3 --visits 20 --json")]
+  tandem lab bench api --reconnects 3000 --rounds 3 --bursts 20 --json")]
 pub struct ApiArgs {
-    /// Recoveries on a new connection: in all rounds together, and again in the visits of each pace.
+    /// Session recoveries on a new connection: the total for all rounds, and again for the bursts at each
+    /// rate.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(..=10_000_000))]
     pub reconnects: u32,
-    /// Clients that say nothing meanwhile.
+    /// Number of idle clients.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(..=5_000))]
     pub idle: u16,
-    /// How often the crowd comes.
+    /// Number of long rounds.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(3..=100))]
     pub rounds: u32,
-    /// How often at least it comes afterwards for a moment, at each of two paces: more make the figure surer.
-    #[arg(long, default_value_t = 600, value_parser = clap::value_parser!(u16).range(10..=5_000))]
+    /// Minimum number of short bursts at each of two rates. More bursts reduce the error margin.
+    #[arg(long, visible_alias = "bursts", default_value_t = 600, value_parser = clap::value_parser!(u16).range(10..=5_000))]
     pub visits: u16,
-    /// How the table is drawn.
+    /// Table format.
     #[arg(long, value_enum, default_value_t)]
     pub table: Layout,
-    /// Close with one object for programs.
+    /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
 }
@@ -192,7 +194,7 @@ fn round(
         }
         let seen = clients
             .join()
-            .map_err(|_| anyhow!("the clients have ended"))??;
+            .map_err(|_| anyhow!("the client thread exited"))??;
         anyhow::Ok((rates, seen))
     })?;
     Round::of(turns, seen, running)
@@ -202,7 +204,7 @@ impl Measurement<'_> {
     /// Detached sessions, once the node's figures have caught up with the last client's leaving.
     fn left_behind(&self, running: &Running) -> Result<f64> {
         let figure = |name| running.figure("websocket", name);
-        self.until("the clients to be gone", || {
+        self.until("the clients to disconnect", || {
             Ok(figure("sessions attached")? < 1.0)
         })?;
         figure("sessions detached")
@@ -218,7 +220,7 @@ fn means(pairs: impl Iterator<Item = [f64; 2]>) -> [f64; 2] {
 
 const fn name(pace: Pace) -> &'static str {
     match pace {
-        Pace::Steady => "steady visits",
+        Pace::Steady => "steady bursts",
         Pace::Storm => "storms",
     }
 }
@@ -227,8 +229,8 @@ fn table(rounds: &[Round], visits: &[(Pace, Round)]) -> Table {
     let mut table = Table::new();
     table.set_header([
         "",
-        "crowd still or away",
-        "crowd busy",
+        "clients paused or absent",
+        "clients busy",
         "recoveries",
         "slowest pong",
         "memory afterwards",
@@ -255,7 +257,7 @@ fn table(rounds: &[Round], visits: &[(Pace, Round)]) -> Table {
 
 /// What `who` costs of forwarding in these turns, and `against` what.
 fn cost(who: &str, turns: impl Iterator<Item = [f64; 2]>, against: &str) -> Result<Case> {
-    let (cost, doubt) = turns::cost(turns).context("too few turns")?;
+    let (cost, doubt) = turns::cost(turns).context("too few samples")?;
     let name = format!("{who} cost {cost:.1} ± {doubt:.1} % of forwarding, against {against}");
     Ok(case(&name, cost, None, ("within 3", cost + doubt < 3.0)))
 }
@@ -305,7 +307,7 @@ fn of_rounds(rounds: &[Round], visits: &[(Pace, Round)], closed: f64) -> Result<
         .unwrap_or_default();
     let has_closed = closed >= f64::from(u32::try_from(rounds.len())?);
     Ok(vec![
-        cost("the rounds", all, "a crowd that stands still")?,
+        cost("the rounds", all, "paused clients")?,
         case(
             &format!("the node grows by {grown:.1} MiB after the second round"),
             grown,

@@ -1,4 +1,4 @@
-//! One WebSocket to the node, word by word: the reference client would be too well behaved.
+//! Minimal WebSocket client with message-level control. The reference client cannot be made to misbehave.
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::path::Path;
@@ -74,7 +74,7 @@ impl Door {
     pub(super) async fn open(&self) -> Result<Talk> {
         tokio::time::timeout(PATIENCE, self.connect())
             .await
-            .context("the node lets no client in")?
+            .context("the node accepts no clients")?
     }
 
     async fn connect(&self) -> Result<Talk> {
@@ -134,7 +134,7 @@ impl Talk {
         self.say(&request).await?;
         loop {
             let frame = tokio::time::timeout(PATIENCE, self.socket.next()).await?;
-            let Message::Text(text) = frame.context("the node has closed a good client")?? else {
+            let Message::Text(text) = frame.context("the node disconnected a well-behaved client")?? else {
                 continue;
             };
             let message: Value = serde_json::from_str(&text)?;

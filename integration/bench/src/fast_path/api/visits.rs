@@ -1,8 +1,8 @@
-//! The crowd comes for less than a second and leaves again, so that the node has no client at all before and after.
+//! Connects the clients in sub-second bursts, with no clients before or after.
 //!
-//! A core is slower while its neighbour is busy, whatever that does: they share a clock rate, a cache, or a hypervisor that takes
-//! more of their time. A storm keeps the node's core busy, and would be blamed for that. So between storms that core does not sleep
-//! either, as with the kernel's `idle=poll`. Steady visits are held against a machine that is left as it is.
+//! A busy core slows its neighbor through a shared clock rate, cache or hypervisor. To avoid charging that to
+//! a storm, the node's core also spins between storms, as with the kernel's `idle=poll`. Steady bursts are
+//! compared with an unmodified idle machine.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -120,7 +120,7 @@ fn without_sleep<T>(core: usize, work: impl FnOnce() -> T) -> Result<T> {
         is_over.store(true, Ordering::Relaxed);
         filler
             .join()
-            .map_err(|_| anyhow!("the filler has ended"))??;
+            .map_err(|_| anyhow!("the spin thread exited"))??;
         Ok(done.unwrap_or_else(|panic| resume_unwind(panic)))
     })
 }
@@ -134,7 +134,7 @@ impl Visits<'_, '_> {
             drop(stay);
             let seen = thread
                 .join()
-                .map_err(|_| anyhow!("the clients have ended"))??;
+                .map_err(|_| anyhow!("the client thread exited"))??;
             self.seen.add(&seen);
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! A session processor that decides nothing: what comes in by `lan0` leaves by `wan0` as it is.
+//! Stand-in for a session processor that relays frames unchanged from `lan0` to `wan0`.
 
 use anyhow::Context as _;
 use forwarding::port::{Offload, Port as _, RawSocket, RxBatch};

@@ -219,7 +219,7 @@ impl Site {
     /// A figure of `show stats`.
     pub(super) fn figure(&self, family: &str, metric: &str) -> Result<f64> {
         let value = self.observer().figure(family, metric)?;
-        value.with_context(|| format!("{} has no figure {metric}", self.name))
+        value.with_context(|| format!("{} has no metric {metric}", self.name))
     }
 
     /// How many it has forwarded in the session to [`BYSTANDER`].
@@ -228,14 +228,14 @@ impl Site {
         let packets = reply.pointer("/sessions/0/forward/volume/packets");
         packets
             .and_then(serde_json::Value::as_u64)
-            .with_context(|| format!("{} has no session of the bystander", self.name))
+            .with_context(|| format!("{} has no session for service bystander", self.name))
     }
 
     fn threads(&self) -> Result<Vec<(i32, String)>> {
         let id = self
             .process
             .as_ref()
-            .context("the router does not run")?
+            .context("the router is not running")?
             .id();
         let thread = |entry: std::fs::DirEntry| {
             let name = std::fs::read_to_string(entry.path().join("comm")).ok()?;

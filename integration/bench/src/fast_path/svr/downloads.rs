@@ -1,8 +1,8 @@
-//! A router loses its sessions in the middle of downloads: the hub starts without anything, or the other one of a branch's two
-//! routers takes over.
+//! Measures recovery when a router loses its sessions during downloads: the hub restarts without state, or
+//! the second router of a branch takes over.
 //!
-//! A session is *recovered* when that router has it again. Its download *resumes* when the server's TCP next tries, which has
-//! doubled its pauses meanwhile.
+//! A session is *recovered* when that router holds it again. Its download *resumes* at the server's next TCP
+//! retransmission, after exponential backoff.
 
 use std::process::Command;
 use std::time::Duration;
@@ -149,7 +149,7 @@ impl Measurement<'_> {
         let all = all.finish()?;
         let peers = router.show("peers")?;
         let up = peers.get("active_since_unix_ms").and_then(Value::as_u64);
-        let up = up.context("the router does not have the role")? * 1_000_000;
+        let up = up.context("the router is not active")? * 1_000_000;
         let after = |at| {
             Duration::from_nanos(self.clock.unix_nanos(at).saturating_sub(up)).as_secs_f64() * 1e3
         };
@@ -164,14 +164,15 @@ impl Measurement<'_> {
         times.sort_by(f64::total_cmp);
         let (middle, worst) = median(&times)
             .zip(times.last())
-            .context("no download goes on")?;
+            .context("no download resumed")?;
         let (bar, is_in_time) = match options.recovery {
             "packet-based" => ("all resume, median recovery < 50 ms", half < 50.0),
             _ => ("all resume in 1500 ms", *worst < 1_500.0),
         };
         let bar = format!(
-            "up after {outage} ms; from then recovered after {half:.0} ms in the median, all after {whole:.0}; \
-             {} resume when TCP next tries and end byte for byte, median {middle:.0} ms, worst {worst:.0} (bar: {bar})",
+            "up after {outage} ms; from then recovered after {half:.0} ms in the median, all after \
+             {whole:.0}; {} resume when TCP next tries and end byte for byte, median {middle:.0} ms, \
+             worst {worst:.0} (target: {bar})",
             times.len()
         );
         let details = json!({

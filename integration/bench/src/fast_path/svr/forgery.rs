@@ -1,7 +1,8 @@
-//! A flood of forged requests for metadata.
+//! Measures the cost of a flood of forged metadata requests.
 //!
-//! On a virtual wire the receiver's driver runs where the sender does, which cannot be the core that forwards. So the flood goes in
-//! turns to the branch and into a wire that leads nowhere, and what the first takes longer is charged to forwarding.
+//! On a veth link the receive path runs on the sender's core, which cannot be the forwarding core. The flood
+//! therefore alternates between the branch and an unconnected link, and the time difference is charged to
+//! forwarding.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -81,12 +82,12 @@ impl Measurement<'_> {
             is_over.store(true, Ordering::Relaxed);
             anyhow::Ok((
                 rates?,
-                flood.join().map_err(|_| anyhow!("the flood has ended"))??,
+                flood.join().map_err(|_| anyhow!("the flood thread exited"))??,
             ))
         })?;
         let after = refused(branch)?;
         let believed = branch.figure("session-recovery", "received-enable-metadata")?;
-        let slowdown = turns::cost(turns::of(&rates)).context("too few turns")?;
+        let slowdown = turns::cost(turns::of(&rates)).context("too few samples")?;
         let counted = [after[0] - before[0], after[1] - before[1], believed];
         Ok(judge(slowdown, spent, counted))
     }
@@ -143,9 +144,10 @@ fn judge(
     let sent = f64::from(flooded.sent);
     let (cost, rate) = (slowdown + driver, sent / flooded.lasted.as_secs_f64());
     let bar = format!(
-        "{rate:.0} a second cost {cost:.1} ± {doubt:.1} % of a core that forwards (bar 10), {driver:.1} of them at the driver, \
-         and {processor:.1} % of the session processor's; \
-         of {sent}, {forged} are counted for their key and {stale} as replayed or from elsewhere, {believed} believed"
+        "{rate:.0} a second cost {cost:.1} ± {doubt:.1} % of a core that forwards (target 10), \
+         {driver:.1} of them in XDP, and {processor:.1} % of the session processor's; of {sent}, \
+         {forged} are counted for their key and {stale} as replayed or from elsewhere, {believed} \
+         accepted"
     );
     let details = json!({
         "doubt_percent": doubt, "driver_percent": driver, "processor_percent": processor,

@@ -1,6 +1,6 @@
-//! `tandem lab bench svr`: one-way UDP sessions through two routers and on one core, which the generator shares: between
-//! waypoints, plainly forwarded, and in a tunnel of the kernel. Then what forged requests cost, how soon all sessions have left a
-//! path that fails, and how soon downloads go on when a router has lost its state.
+//! `tandem lab bench svr`: compares SVR, plain forwarding and a kernel tunnel for one-way UDP through two
+//! routers, on one core shared with the generator. Also measures the cost of forged requests, path failover
+//! time and download recovery after a router loses its state.
 
 mod chain;
 mod downloads;
@@ -41,7 +41,7 @@ const FRAME: usize = 60;
 /// After so long a responder acknowledges metadata that no packet answers.
 const ONE_WAY: Duration = Duration::from_millis(600);
 
-/// What is measured.
+/// Benchmark options.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "\
 Needs root, two cores, ip and tc (iproute2), and nft (nftables).
@@ -51,10 +51,10 @@ Examples:
   tandem lab bench svr --part path-failure
   tandem lab bench svr --moved 10000 --downloads 100 --json")]
 pub struct SvrArgs {
-    /// Measure only this; may be given several times.
+    /// Run only this part. May be repeated.
     #[arg(long, value_enum)]
     pub part: Vec<Part>,
-    /// How long packets are counted, each time.
+    /// Duration of each packet rate measurement.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=60))]
     pub seconds: u8,
     /// Sessions on the path that fails.
@@ -63,24 +63,24 @@ pub struct SvrArgs {
     /// TCP downloads through a router that loses its state.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(1..=10_000))]
     pub downloads: u16,
-    /// How the table is drawn.
+    /// Table format.
     #[arg(long, value_enum, default_value_t)]
     pub table: Layout,
-    /// Close with one object for programs.
+    /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
 }
 
-/// What can be measured by itself.
+/// A part of the SVR benchmark.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 pub enum Part {
-    /// Packets a second and first packets, beside plain forwarding and the kernel's tunnel.
+    /// Packet rate and first packets, compared with plain forwarding and a kernel tunnel.
     Forwarding,
-    /// What forged requests for metadata cost.
+    /// Cost of forged metadata requests.
     Forgery,
-    /// How soon all sessions have left a path that fails.
+    /// Time to move all sessions off a failed path.
     PathFailure,
-    /// How soon downloads go on when a router has lost its state.
+    /// Time for downloads to resume after a router loses its state.
     Recovery,
 }
 
@@ -173,7 +173,7 @@ fn table(ways: &[Figures]) -> Table {
     table.set_header([
         "two routers, 64 bytes",
         "forwarded",
-        "more in each frame",
+        "overhead per frame",
         "a first packet",
     ]);
     for figures in ways {
@@ -200,7 +200,7 @@ fn case(ours: &Figures, plain: &Figures, tunnel: &Figures) -> Case {
         peer_name: tunnel.name.to_owned(),
         ratio: Some(ratio),
         bar: format!(
-            "{ratio:.2} x the tunnel's packets (bar 2.5), with {:.0} bytes more in each (bar 0)",
+            "{ratio:.2} x the tunnel's packets (target 2.5), with {:.0} bytes more in each (target 0)",
             ours.overhead
         ),
         pass: Some(ratio >= 2.5 && ours.overhead < 0.5),

@@ -1,4 +1,4 @@
-//! A path with many sessions fails.
+//! Measures failover from an SVR path that carries many sessions.
 
 use std::net::UdpSocket;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -59,7 +59,7 @@ impl Measurement<'_> {
                 moves?,
                 talking
                     .join()
-                    .map_err(|_| anyhow!("the talker has ended"))??,
+                    .map_err(|_| anyhow!("the probe thread exited"))??,
             ))
         })?;
         let [branch, hub] = processors()?;
@@ -73,9 +73,9 @@ impl Measurement<'_> {
             queued,
         } = moves;
         let bar = format!(
-            "the hub has {moved} on the other path after {took_s:.2} s (bar: all in 2), for {branch_s:.2} and {hub_s:.2} s of \
-             the two session processors, and the queue has shown {queued}; \
-             {lost} of {sent} packets of {whose} are lost (bar {most})"
+            "the hub has {moved} on the other path after {took_s:.2} s (target: all in 2), for \
+             {branch_s:.2} and {hub_s:.2} s of the two session processors, and the queue has shown \
+             {queued}; {lost} of {sent} packets of {whose} are lost (target {most})"
         );
         let pass = moved >= f64::from(sessions) && took_s < 2.0 && queued > 0.0 && lost <= most;
         let details = json!({ "moved_at_the_hub": moved, "queued": queued, "sent": sent, "lost": lost, "processors_s": [branch_s, hub_s] });
@@ -109,13 +109,14 @@ impl Measurement<'_> {
                 .spawn(|| self.talk((&socket, BYSTANDER), |_| is_over.load(Ordering::Relaxed)));
             let moves = self.cut(&chain, sessions);
             is_over.store(true, Ordering::Relaxed);
-            let sent = talking.join().map_err(|_| anyhow!("the talker has ended"));
+            let sent = talking.join().map_err(|_| anyhow!("the probe thread exited"));
             anyhow::Ok((moves?, sent??))
         })?;
         let lost = u64::from(sent).saturating_sub(chain.hub.packets_of_bystander()? - before);
         let bar = format!(
-            "the hub has {moved} on the other path after {took_s:.2} s (bar: all in 2), beside a generator on the same cores; \
-             {lost} of {sent} packets of a session that was there are lost (bar 0)"
+            "the hub has {moved} on the other path after {took_s:.2} s (target: all in 2), beside a \
+             generator on the same cores; {lost} of {sent} packets of a session that was there are lost \
+             (target 0)"
         );
         let name = format!("a path with {sessions} sessions fails, {BUSY} packets a second on it");
         let pass = moved >= f64::from(sessions) && took_s < 2.0 && lost == 0;

@@ -1,4 +1,4 @@
-//! Downloads that run: each server sends a kilobyte five times a second, its client says nothing, and every byte is compared.
+//! Runs verified downloads: each server sends 1 kB five times per second to a client that sends no data.
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -110,7 +110,7 @@ impl Download {
             .all(|(wanted, it)| wanted == *it);
         ensure!(
             length > 0 && is_right,
-            "a download is wrong behind byte {}",
+            "a download is corrupt after byte {}",
             self.got
         );
         self.got += length;

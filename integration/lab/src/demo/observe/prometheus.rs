@@ -1,4 +1,4 @@
-//! A Prometheus that scrapes the pair, set up as docs/operate/telemetry.md says.
+//! Runs a Prometheus server that scrapes the pair, configured as in docs/operate/telemetry.md.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddrV4, TcpStream};
@@ -82,7 +82,7 @@ impl Prometheus {
         stream.write_all(request.as_bytes())?;
         let mut response = String::new();
         stream.read_to_string(&mut response)?;
-        let (_, body) = response.split_once("\r\n\r\n").context("it has no body")?;
+        let (_, body) = response.split_once("\r\n\r\n").context("the HTTP response has no body")?;
         let reply: Value = serde_json::from_str(body).with_context(|| body.to_owned())?;
         let series = reply.pointer("/data/result").and_then(Value::as_array);
         let of = |side: Side| {

@@ -1,4 +1,4 @@
-//! A LAN whose switch falls in two, with a host on each half.
+//! Partitions the LAN switch, with one host on each side.
 
 use std::net::{Ipv4Addr, UdpSocket};
 
