@@ -1,7 +1,7 @@
 //! `tandem lab bench churn`: opens and expires sessions for half an hour and checks for leaks of memory, NAT
 //! ports, XDP flows and frames.
 
-mod leftovers;
+mod leaks;
 
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -13,17 +13,17 @@ use comfy_table::Table;
 use runtime::Clock;
 use serde_json::{Value, json};
 
-use super::crowd::Crowd;
+use super::background::BackgroundSessions;
 use super::report::{Case, median, object, verdict};
 use lab::cluster::Member;
-use lab::demo::stage::Stage;
+use lab::demo::testbed::Testbed;
 use lab::failure::Audience;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::pair_witness::SERVER;
 use lab::topology::{Side, SiteOptions};
 use lab::traffic::{EchoServer, TcpOptions, TcpTraffic};
-use leftovers::Leftovers;
+use leaks::Leaks;
 
 /// The echo protocol's own port (RFC 862).
 const ECHO: u16 = 7;
@@ -104,9 +104,9 @@ fn perform(args: &ChurnArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         advertisement_ms: ADVERTISEMENTS_MS,
         ..SiteOptions::default()
     };
-    let mut stage = Stage::build(sandbox, options, clock, &progress)?;
+    let mut stage = Testbed::build(sandbox, options, clock, &progress)?;
     let active = stage.wait_until_ready(&progress)?;
-    let crowd = Crowd::gather(stage.cluster.network(), args.rate * PERIOD)?;
+    let crowd = BackgroundSessions::gather(stage.cluster.network(), args.rate * PERIOD)?;
     let mut traffic = Traffic {
         crowd: crowd.context("no background sessions to open")?,
         pace: f64::from(args.rate),
@@ -140,7 +140,7 @@ fn perform(args: &ChurnArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         ));
     }
     progress.step("waiting until the last session has ended");
-    let left = Leftovers::wait_for_none(&mut stage, clock, &progress)?;
+    let left = Leaks::wait_for_none(&mut stage, clock, &progress)?;
     progress.step("sending a burst larger than the frame pool");
     let opened = traffic.last_burst(&mut stage, active, &progress)?;
     progress.end();
@@ -149,7 +149,7 @@ fn perform(args: &ChurnArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
 
 /// Everything that comes and goes.
 struct Traffic {
-    crowd: Crowd,
+    crowd: BackgroundSessions,
     pace: f64,
     server: EchoServer,
     clock: Clock,
@@ -157,7 +157,7 @@ struct Traffic {
 
 impl Traffic {
     /// Datagrams of as many sessions, beside connections that open, talk and close.
-    fn one_period(&mut self, stage: &mut Stage, sessions: u32) -> anyhow::Result<()> {
+    fn one_period(&mut self, stage: &mut Testbed, sessions: u32) -> anyhow::Result<()> {
         let options = TcpOptions::new(SocketAddr::from((SERVER, ECHO)), CONNECTIONS);
         let client = &stage.cluster.network().client;
         let tcp = TcpTraffic::start(client, options, self.clock)?;
@@ -175,7 +175,7 @@ impl Traffic {
     /// How many of some last datagrams have opened a session, once both nodes have nearly all of them or time is up.
     fn last_burst(
         &mut self,
-        stage: &mut Stage,
+        stage: &mut Testbed,
         active: Side,
         progress: &Progress,
     ) -> anyhow::Result<u32> {
@@ -190,7 +190,7 @@ impl Traffic {
     }
 }
 
-fn report(args: &ChurnArgs, memories: &[Memory], left: &Leftovers, opened: u32) -> bool {
+fn report(args: &ChurnArgs, memories: &[Memory], left: &Leaks, opened: u32) -> bool {
     let mut table = Table::new();
     table.set_header(["member", "memory, second quarter", "memory, last quarter"]);
     let mut cases = Vec::new();

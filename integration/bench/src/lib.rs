@@ -2,9 +2,9 @@
 //!
 //! Absolute results vary between machines, so comparisons use the ratio of measurements from the same run.
 
+mod background;
 pub mod churn;
 mod credentials;
-mod crowd;
 pub mod elections;
 pub mod failover;
 mod fast_path;

@@ -13,9 +13,9 @@ use runtime::Clock;
 use serde_json::{Value, json};
 use types::Instant;
 
-use super::operators::{Clients, DEADLINE, LOOK, Notebook, explain};
+use super::operators::{Clients, DEADLINE, LOOK, Recorder, explain};
 use super::report::{Case, median, object, verdict};
-use lab::demo::stage::Stage;
+use lab::demo::testbed::Testbed;
 use lab::failure::Audience;
 use lab::host::Change;
 use lab::link::Cut;
@@ -31,7 +31,8 @@ const WATCH: Duration = Duration::from_millis(700);
 
 /// Benchmark options.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "The pair has two HA links. In turn one of them silently drops every frame, and the other one loses its
+#[command(
+    after_help = "The pair has two HA links. In turn one of them silently drops every frame, and the other one loses its
 carrier; connections are then on the one that fails next. A client on each node commits continuously. For each cut
 the slowest commit (total run time of the CLI) is compared with the slowest one before the cut.
 
@@ -40,7 +41,8 @@ Exit status:
 
 Examples:
   tandem lab bench links
-  tandem lab bench links --cuts 4 --interval 10 --json")]
+  tandem lab bench links --cuts 4 --interval 10 --json"
+)]
 pub struct LinksArgs {
     /// Number of link cuts.
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=1_000))]
@@ -79,10 +81,10 @@ fn measure(args: &LinksArgs, sandbox: &Sandbox) -> anyhow::Result<Outcome> {
         listening: Listening::OnBothLinks,
         ..SiteOptions::default()
     };
-    let mut stage = Stage::build(sandbox, options, clock, &progress)?;
+    let mut stage = Testbed::build(sandbox, options, clock, &progress)?;
     let active = stage.wait_until_ready(&progress)?;
     let first = stage.cluster.operator(active).config()?;
-    let notebook = Arc::new(Notebook::default());
+    let notebook = Arc::new(Recorder::default());
     let clients = Clients::start(&stage.cluster, 2, &first.text, clock, &notebook)?;
     let stood = standing(&stage, active)?;
     let (mut before, mut during) = (Vec::new(), Vec::new());
@@ -128,7 +130,7 @@ fn watch(clock: Clock) -> Range<Instant> {
 }
 
 /// Cuts either link at either node, by `number`, and mends it again; says when.
-fn cut(stage: &Stage, number: u16) -> anyhow::Result<Range<Instant>> {
+fn cut(stage: &Testbed, number: u16) -> anyhow::Result<Range<Instant>> {
     let side = if number % 4 < 2 { Side::B } else { Side::A };
     let network = stage.cluster.network();
     let node = network.node(side);
@@ -146,7 +148,7 @@ fn cut(stage: &Stage, number: u16) -> anyhow::Result<Range<Instant>> {
 
 /// Waits until heartbeats come on both links at both nodes. After a lost ARP request that takes a second, and the next cut
 /// would leave no link at all.
-fn both_carry(stage: &Stage) -> anyhow::Result<()> {
+fn both_carry(stage: &Testbed) -> anyhow::Result<()> {
     let deadline = stage.clock.now() + DEADLINE;
     for side in Side::BOTH {
         let heard = || figures(stage, side, "ha links", ("links", "heard"));
@@ -168,7 +170,7 @@ fn both_carry(stage: &Stage) -> anyhow::Result<()> {
 
 /// One `field` of each entry of a `list` that a node shows.
 fn figures(
-    stage: &Stage,
+    stage: &Testbed,
     side: Side,
     view: &str,
     (list, field): (&str, &str),
@@ -180,7 +182,7 @@ fn figures(
 }
 
 /// All that counts elections and takeovers.
-fn standing(stage: &Stage, side: Side) -> anyhow::Result<String> {
+fn standing(stage: &Testbed, side: Side) -> anyhow::Result<String> {
     let terms = figures(stage, side, "cluster", ("groups", "term"))?;
     Ok(format!(
         "terms {terms:?} and epoch {}",

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use lab::cluster::Cluster;
-use lab::demo::stage::{READY_DEADLINE, Stage};
+use lab::demo::testbed::{READY_DEADLINE, Testbed};
 use lab::progress::Progress;
 use lab::topology::{PairWitness, Side};
 
@@ -46,8 +46,8 @@ impl Copies {
     }
 
     /// How long a router that has just started may take to get them.
-    pub(super) fn patience(self, patience: Duration) -> Duration {
-        patience + Duration::from_micros(COPYING * u64::from(self.all()))
+    pub(super) fn time_limit(self, time_limit: Duration) -> Duration {
+        time_limit + Duration::from_micros(COPYING * u64::from(self.all()))
     }
 }
 
@@ -55,17 +55,17 @@ impl Copies {
 const COPYING: u64 = 50;
 
 /// Tandem as a contestant.
-impl Pair for Stage {
+impl Pair for Testbed {
     fn network(&self) -> &PairWitness {
         Cluster::network(&self.cluster)
     }
 
     fn wait_until_ready(&mut self, copies: Copies, progress: &Progress) -> anyhow::Result<Side> {
-        let patience = copies.patience(READY_DEADLINE);
-        let active = self.wait_until_ready_for(patience, progress)?;
+        let time_limit = copies.time_limit(READY_DEADLINE);
+        let active = self.wait_until_ready_for(time_limit, progress)?;
         self.agree_on_epoch(progress)?;
         if copies.all() > 0 {
-            self.wait_for_copies(active, copies.all().into(), patience, progress)?;
+            self.wait_for_copies(active, copies.all().into(), time_limit, progress)?;
         }
         Ok(active)
     }

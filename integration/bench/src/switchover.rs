@@ -17,12 +17,12 @@ use runtime::Clock;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::failover::Contestant;
+use super::failover::Implementation;
 use super::pair::{Copies, Pair};
 use super::peer::{self, Peer};
 use super::report::{Case, object};
 use super::steal::Ticks;
-use lab::demo::stage::Stage;
+use lab::demo::testbed::Testbed;
 use lab::failure::Audience;
 use lab::host::{Host, Unknown};
 use lab::load::{ECHO, Load};
@@ -31,7 +31,7 @@ use lab::sandbox::{self, Sandbox};
 use lab::sys::on_one_core;
 use lab::topology::pair_witness::{SERVER, SERVER_V6};
 use lab::topology::{PairWitness, SiteOptions};
-use lab::traffic::tap::{Passage, Tap};
+use lab::traffic::tap::{Tap, TapCounts};
 use lab::traffic::{TcpOptions, UdpProbe, unix_nanos};
 
 /// Calm before each switchover.
@@ -48,7 +48,8 @@ const NOTICED: Duration = Duration::from_secs(2);
 
 /// Benchmark options.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "keepalived is stopped to make it release the active role. Both are measured with a probe of
+#[command(
+    after_help = "keepalived is stopped to make it release the active role. Both are measured with a probe of
 each address family. Losses are counted from socket to socket; reordering and loss inside a router
 are measured at its switch ports.
 
@@ -59,7 +60,8 @@ Exit status:
 
 Examples:
   tandem lab bench switchover
-  tandem lab bench switchover --rounds 4 --connections 200 --only ours --json")]
+  tandem lab bench switchover --rounds 4 --connections 200 --only ours --json"
+)]
 pub struct SwitchoverArgs {
     /// Switchovers of each side and address family.
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u8).range(1..=100))]
@@ -75,7 +77,7 @@ pub struct SwitchoverArgs {
     pub json: bool,
     /// Measure one side only.
     #[arg(long, value_enum)]
-    pub only: Option<Contestant>,
+    pub only: Option<Implementation>,
 }
 
 /// What one switchover cost.
@@ -85,7 +87,7 @@ struct Cost {
     lost: u64,
     /// Anywhere between the probe's two sockets.
     overtaken: u64,
-    in_routers: Passage,
+    in_routers: TapCounts,
     longest_gap_ms: f64,
     tcp_before: u64,
     tcp_after: u64,
@@ -121,7 +123,7 @@ impl fmt::Display for Cost {
 /// Runs the comparison; to be called before the process starts any thread.
 pub fn run(args: &SwitchoverArgs) -> ExitCode {
     let audience = Audience::of(args.json);
-    if args.only != Some(Contestant::Ours)
+    if args.only != Some(Implementation::Ours)
         && let Err(missing) = peer::check_installed()
     {
         return audience.told(&missing.to_string(), super::MISSING);
@@ -134,16 +136,16 @@ fn compare(args: &SwitchoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let (progress, before) = (Progress::new(clock), Ticks::now());
     let interval = args.advertisement_interval;
     let (mut ours, mut theirs) = Default::default();
-    if args.only != Some(Contestant::Peer) {
+    if args.only != Some(Implementation::Peer) {
         progress.step("Tandem");
         let options = SiteOptions {
             advertisement_ms: interval,
             ..SiteOptions::default()
         };
-        let mut pair = Stage::build_with(Unknown::Block, sandbox, options, clock, &progress)?;
+        let mut pair = Testbed::build_with(Unknown::Block, sandbox, options, clock, &progress)?;
         ours = in_both_families(&mut pair, args, clock, &progress).context("Tandem")?;
     }
-    if args.only != Some(Contestant::Ours) {
+    if args.only != Some(Implementation::Ours) {
         progress.step(peer::NAME);
         let mut pair = Peer::build(Unknown::Block, sandbox, interval, 0, clock)?;
         theirs = in_both_families(&mut pair, args, clock, &progress).context(peer::NAME)?;
@@ -315,7 +317,7 @@ mod tests {
         sent: 100,
         lost: 0,
         overtaken: 7,
-        in_routers: Passage {
+        in_routers: TapCounts {
             passed: 200,
             reordered: 0,
             swallowed: 0,
@@ -330,7 +332,7 @@ mod tests {
     fn one_packet_or_one_connection_misses_the_bar() {
         assert_eq!(verdict(&[CLEAN], &[]).pass, Some(true));
         let seen = |passed, reordered| Cost {
-            in_routers: Passage {
+            in_routers: TapCounts {
                 passed,
                 reordered,
                 swallowed: 0,

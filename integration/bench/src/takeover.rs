@@ -10,11 +10,11 @@ use runtime::Clock;
 use serde_json::{Value, json};
 
 use super::failover::trial::{Cost, Trial, all_survived, measure, outages, table};
-use super::failover::{Contestant, Scenario};
+use super::failover::{Implementation, Scenario};
 use super::peer::{self, Peer};
 use super::replication::most_connections;
 use super::report::{self, Case, Layout, median, object};
-use lab::demo::stage::Stage;
+use lab::demo::testbed::Testbed;
 use lab::failure::Audience;
 use lab::host::Unknown;
 use lab::progress::Progress;
@@ -61,13 +61,13 @@ pub struct TakeoverArgs {
     pub json: bool,
     /// Measure one side only.
     #[arg(long, value_enum)]
-    pub only: Option<Contestant>,
+    pub only: Option<Implementation>,
 }
 
 /// Runs the measurement; to be called before the process starts any thread.
 pub fn run(args: &TakeoverArgs) -> ExitCode {
     let audience = Audience::of(args.json);
-    if args.only != Some(Contestant::Ours)
+    if args.only != Some(Implementation::Ours)
         && let Err(missing) = peer::check_installed()
     {
         return audience.told(&missing.to_string(), super::MISSING);
@@ -94,17 +94,17 @@ fn compare(args: &TakeoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     };
     let mut costs = [const { Vec::new() }; 4];
     let [ours_few, ours_busy, ours_many, peers] = &mut costs;
-    if args.only != Some(Contestant::Ours) {
+    if args.only != Some(Implementation::Ours) {
         // Before anything is measured in vain.
         check_room(args)?;
     }
-    if args.only != Some(Contestant::Peer) {
+    if args.only != Some(Implementation::Peer) {
         *ours_few = ours(few, sandbox, clock, &progress)?;
         // Tells what the connections cost from what the table does.
         *ours_busy = ours(many(0), sandbox, clock, &progress)?;
         *ours_many = ours(many(args.sessions), sandbox, clock, &progress)?;
     }
-    if args.only != Some(Contestant::Ours) {
+    if args.only != Some(Implementation::Ours) {
         progress.step(peer::NAME);
         let crowd = args.peer_sessions;
         let mut pair = Peer::build(Unknown::Block, sandbox, ADVERTISEMENT_MS, crowd, clock)?;
@@ -157,7 +157,7 @@ fn ours(
         advertisement_ms: ADVERTISEMENT_MS,
         ..SiteOptions::default()
     };
-    let mut pair = Stage::build(sandbox, options, clock, progress)?;
+    let mut pair = Testbed::build(sandbox, options, clock, progress)?;
     measure(&mut pair, trial, clock, progress).context("Tandem")
 }
 

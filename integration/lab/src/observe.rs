@@ -49,7 +49,7 @@ pub struct HaView {
     /// Sessions programmed in its processors.
     pub sessions: u64,
     /// Its takeovers, oldest first.
-    pub failovers: Vec<Film>,
+    pub failovers: Vec<FailoverTimeline>,
 }
 
 impl HaView {
@@ -69,7 +69,7 @@ impl HaView {
 
 /// Timestamps of one takeover in Unix nanoseconds; `None` for a phase that has not occurred.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct Film {
+pub struct FailoverTimeline {
     /// The epoch it claimed.
     pub epoch: String,
     /// Why.
@@ -159,12 +159,12 @@ pub fn ha_view(object: &Value) -> HaView {
             .map(|check| word(check, "name"))
             .collect(),
         sessions: number(object, "sessions").unwrap_or(0),
-        failovers: list(object, "failovers").map(film).collect(),
+        failovers: list(object, "failovers").map(timeline).collect(),
     }
 }
 
-fn film(object: &Value) -> Film {
-    Film {
+fn timeline(object: &Value) -> FailoverTimeline {
+    FailoverTimeline {
         epoch: word(object, "epoch"),
         cause: word(object, "cause"),
         detected: number(object, "detected_unix_ns"),
@@ -219,10 +219,10 @@ mod tests {
         assert_eq!(view.reasons, ["the peer is not heard"]);
         assert_eq!(view.sessions, 204);
         assert_eq!(view.failed, ["witness"]);
-        let film = view.failovers.first().unwrap();
-        assert_eq!(film.detected, Some(1_763_720_000_000_000_001));
+        let timeline = view.failovers.first().unwrap();
+        assert_eq!(timeline.detected, Some(1_763_720_000_000_000_001));
         assert_eq!(
-            (film.decided, film.announced, film.first_packet),
+            (timeline.decided, timeline.announced, timeline.first_packet),
             (Some(5), None, None)
         );
     }

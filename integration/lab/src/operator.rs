@@ -22,7 +22,7 @@ pub struct Operator {
 
 /// A node's running configuration.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Shown {
+pub struct RunningConfig {
     /// Its number.
     pub revision: u64,
     /// The whole text.
@@ -71,12 +71,12 @@ impl Operator {
     }
 
     /// `show config`.
-    pub fn config(&self) -> Result<Shown, ObserveError> {
+    pub fn config(&self) -> Result<RunningConfig, ObserveError> {
         let object = self.observer().show("config")?;
         let revision = object.get("revision").and_then(Value::as_u64);
         let text = object.get("text").and_then(Value::as_str);
         match (revision, text) {
-            (Some(revision), Some(text)) => Ok(Shown {
+            (Some(revision), Some(text)) => Ok(RunningConfig {
                 revision,
                 text: text.to_owned(),
             }),

@@ -11,7 +11,7 @@ mod configure;
 mod ha;
 mod members;
 mod monitoring;
-mod order;
+mod request;
 mod routing;
 mod rows;
 mod since;
@@ -20,15 +20,15 @@ mod system;
 pub use configure::{CommitArgs, CommitOptions, ConfigureCommand};
 pub use ha::{Event, ExplainArgs, HaArgs, HaView, WhatIf};
 pub use members::{
-    ClusterCommand, HaLinkArg, InitArgs, JoinArgs, Kind, Life, MachineArgs, MembersOptions,
-    RemoveArgs, ReplaceArgs, RevokeArgs, TokenArgs, UpgradeCommand,
+    ClusterCommand, HaLinkArg, InitArgs, JoinArgs, Kind, MachineArgs, MembersOptions, RemoveArgs,
+    ReplaceArgs, RevokeArgs, TokenArgs, Ttl, UpgradeCommand,
 };
 pub use monitoring::{AlarmsArgs, AlarmsRequest, EventsArgs, MetricsView, StatsArgs, StatsRequest};
-pub use order::{
-    CandidateArgs, ClusterRequest, HaRequest, MaintenanceArgs, RequestCommand, RequestOptions,
-    SurviveArgs, SwitchoverArgs,
+pub use request::{
+    CandidateArgs, ClusterRequest, ForceQuorumArgs, HaRequest, MaintenanceArgs, RequestCommand,
+    RequestOptions, SwitchoverArgs,
 };
-pub(crate) use order::{DrillArgs, DrillKind};
+pub(crate) use request::{DrillArgs, DrillKind};
 pub use routing::{
     BgpView, FibArgs, FibView, OspfView, RibArgs, RibPart, RoutingRequest, RoutingView,
 };
@@ -136,14 +136,16 @@ Examples:
   tandem show drops --watch 1")]
     Drops(DropsArgs),
     /// Show the running configuration in loadable form.
-    #[command(after_help = "The text goes to standard output, everything else to standard error. Secrets are shown as (hidden); committing
+    #[command(
+        after_help = "The text goes to standard output, everything else to standard error. Secrets are shown as (hidden); committing
 that placeholder keeps the existing secret.
 
 Examples:
   tandem show config > site.conf
   tandem show config --candidate b-r7 > lost.conf
   tandem show config history
-  tandem validate site.conf")]
+  tandem validate site.conf"
+    )]
     Config(ConfigArgs),
     /// Show the neighbor table (ARP and IPv6 Neighbor Discovery).
     #[command(
@@ -337,7 +339,8 @@ pub struct DropsArgs {
 
 /// `tandem validate`.
 #[derive(Args, Clone, Debug)]
-#[command(after_help = "A file that ends in .toml is read as a node.toml, any other file as a configuration.
+#[command(
+    after_help = "A file that ends in .toml is read as a node.toml, any other file as a configuration.
 
 Exit status:
   0 valid, possibly with warnings   1 not valid, or not readable   2 usage
@@ -345,7 +348,8 @@ Exit status:
 Examples:
   tandem validate site.conf
   tandem validate /etc/tandem/node.toml
-  tandem validate site.conf --json | jq '.problems[].path'")]
+  tandem validate site.conf --json | jq '.problems[].path'"
+)]
 pub struct ValidateArgs {
     /// The file to check.
     #[arg(value_name = "FILE")]

@@ -19,7 +19,7 @@ use types::access::Credentials;
 use crate::failure::Failure;
 
 /// Longest wait for an answer; the server gives up on its own parts before that.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Largest reply: a hundred thousand sessions, and room to spare.
 const LARGEST_REPLY: usize = 128 << 20;
@@ -96,7 +96,7 @@ impl<'a> Client<'a> {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        answer(self.socket, PATIENCE, call(self.operator)).await
+        answer(self.socket, TIMEOUT, call(self.operator)).await
     }
 
     /// Makes one call that changes something and waits for its reply, longer than for a view.
@@ -138,13 +138,13 @@ impl<'a> Client<'a> {
 
 async fn answer<T>(
     socket: &Path,
-    patience: Duration,
+    time_limit: Duration,
     asked: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, Failure> {
-    let answered = tokio::time::timeout(patience, asked).await;
+    let answered = tokio::time::timeout(time_limit, asked).await;
     let answered = answered.map_err(|_| Failure::Silent {
         path: socket.to_owned(),
-        waited: patience,
+        waited: time_limit,
     })?;
     answered
         .map(Response::into_inner)
@@ -155,10 +155,10 @@ async fn answer<T>(
 const AGREEMENT: Duration = Duration::from_secs(30);
 
 async fn within<T>(socket: &Path, waiting: impl Future<Output = T>) -> Result<T, Failure> {
-    tokio::time::timeout(PATIENCE, waiting)
+    tokio::time::timeout(TIMEOUT, waiting)
         .await
         .map_err(|_| Failure::Silent {
             path: socket.to_owned(),
-            waited: PATIENCE,
+            waited: TIMEOUT,
         })
 }

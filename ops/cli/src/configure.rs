@@ -15,9 +15,9 @@ use crate::failure::{EXIT_COMMAND, EXIT_STALE, Failure};
 use crate::regular_file::configuration_in;
 use crate::render::millis;
 use crate::show::{Page, print};
-use crate::stopwatch::patiently;
+use crate::stopwatch::with_progress;
 use crate::validate;
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 /// Output and exit status of a `configure` command.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -140,7 +140,7 @@ pub(crate) async fn send(
     let socket = &how.options.socket;
     let client = Client::connect(socket, how.options.node.as_deref()).await?;
     let asked = client.change(|mut node| async move { node.commit_config(request).await });
-    let reply = patiently(Box::pin(asked), "Validating and committing …").await;
+    let reply = with_progress(Box::pin(asked), "Validating and committing …").await;
     reply.map_err(|failure| {
         if how.dry_run {
             failure
@@ -173,7 +173,7 @@ pub(crate) fn told(
     } else {
         Page {
             out: String::new(),
-            err: format!("tandem: {what}\n{}", reply.body(Look::WHOLE)),
+            err: format!("tandem: {what}\n{}", reply.body(ViewOptions::WHOLE)),
         }
     };
     Ok(Committed {

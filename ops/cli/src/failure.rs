@@ -219,9 +219,9 @@ impl Failure {
             look,
         };
         match self {
-            Self::Lost { cause, .. } => {
-                unheard(format!("the node closed the connection before replying ({cause})"))
-            }
+            Self::Lost { cause, .. } => unheard(format!(
+                "the node closed the connection before replying ({cause})"
+            )),
             Self::Silent { waited, .. } => {
                 unheard(format!("the node did not answer within {waited:?}"))
             }

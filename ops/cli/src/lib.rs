@@ -34,12 +34,13 @@ pub use args::{
 };
 pub use args::{
     CandidateArgs, ClusterRequest, CommitArgs, ConfigArgs, ConfigureCommand, DropsArgs, Event,
-    ExplainArgs, HaArgs, HaRequest, HaView, MaintenanceArgs, RequestCommand, RequestOptions, Rows,
-    SessionsArgs, ShowCommand, ShowOptions, SurviveArgs, SwitchoverArgs, ValidateArgs, WhatIf,
+    ExplainArgs, ForceQuorumArgs, HaArgs, HaRequest, HaView, MaintenanceArgs, RequestCommand,
+    RequestOptions, Rows, SessionsArgs, ShowCommand, ShowOptions, SwitchoverArgs, ValidateArgs,
+    WhatIf,
 };
 pub use args::{
-    ClusterCommand, HaLinkArg, InitArgs, JoinArgs, Kind, Life, MachineArgs, MembersOptions,
-    RemoveArgs, ReplaceArgs, RevokeArgs, TokenArgs, UpgradeCommand,
+    ClusterCommand, HaLinkArg, InitArgs, JoinArgs, Kind, MachineArgs, MembersOptions, RemoveArgs,
+    ReplaceArgs, RevokeArgs, TokenArgs, Ttl, UpgradeCommand,
 };
 pub use configure::{Committed, configure, run_configure};
 pub use failure::{

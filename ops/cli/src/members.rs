@@ -14,7 +14,7 @@ use crate::args::{
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::show::{Page, print, status};
-use crate::view::{Look, View, heading};
+use crate::view::{View, ViewOptions, heading};
 
 /// A membership request to a running node.
 #[derive(Clone, Debug)]
@@ -129,7 +129,7 @@ fn page<V: View>(reply: &V, options: &MembersOptions) -> Result<Page, Failure> {
     let out = if options.json {
         serde_json::to_string(reply)? + "\n"
     } else {
-        let look = Look {
+        let look = ViewOptions {
             rows: Rows::All,
             in_full: false,
         };

@@ -118,9 +118,7 @@ fn drill(args: &DrillArgs) -> DrillRequest {
 const fn meanwhile(kind: DrillKind) -> &'static str {
     match kind {
         DrillKind::Switchover | DrillKind::Link => "Making the peer active for ten seconds …",
-        DrillKind::Node => {
-            "Simulating a node failure; the peer will take over for ten seconds …"
-        }
+        DrillKind::Node => "Simulating a node failure; the peer will take over for ten seconds …",
     }
 }
 

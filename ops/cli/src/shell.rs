@@ -12,11 +12,11 @@ mod complete;
 mod draft;
 mod edit;
 mod line;
-mod reading;
+mod parse;
 mod secret;
 mod terminal;
 
-pub use reading::with_dashes;
+pub use parse::with_dashes;
 
 use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
@@ -76,20 +76,20 @@ pub struct Shell {
     is_over: bool,
 }
 
-/// Why a line has no page.
+/// Why a shell line failed.
 #[derive(Debug)]
-enum Mistake {
+enum LineError {
     Word(Misread),
     Failure(Failure),
 }
 
-impl From<Misread> for Mistake {
+impl From<Misread> for LineError {
     fn from(misread: Misread) -> Self {
         Self::Word(misread)
     }
 }
 
-impl From<Failure> for Mistake {
+impl From<Failure> for LineError {
     fn from(failure: Failure) -> Self {
         Self::Failure(failure)
     }
@@ -102,7 +102,7 @@ impl From<Page> for Committed {
 }
 
 /// What a line comes to.
-type Outcome = Result<Committed, Mistake>;
+type Outcome = Result<Committed, LineError>;
 
 /// What is said when something was done.
 #[expect(clippy::unnecessary_wraps, reason = "the last word of what can fail")]
@@ -110,7 +110,7 @@ fn said(text: impl Into<String>) -> Outcome {
     Ok(Page::from(text.into()).into())
 }
 
-fn cannot(why: impl std::fmt::Display) -> Mistake {
+fn cannot(why: impl std::fmt::Display) -> LineError {
     Failure::Cannot(why.to_string()).into()
 }
 
@@ -188,10 +188,10 @@ impl Shell {
         };
         match outcome.and_then(|done| line.pipe(done)) {
             Ok(done) => done,
-            Err(Mistake::Word(Misread { word, reason })) => {
+            Err(LineError::Word(Misread { word, reason })) => {
                 pointing(text, line.column(word), &reason)
             }
-            Err(Mistake::Failure(failure)) => Committed {
+            Err(LineError::Failure(failure)) => Committed {
                 exit: failure.status(),
                 page: Page {
                     out: if line.wants_json() {

@@ -20,8 +20,8 @@ use crate::failure::{EXIT_PARTIAL, Failure};
 use crate::render::fit;
 use crate::stopwatch::Stopwatch;
 use crate::view::{
-    self, Look, Part, View, alarm_events, alarms, bgp_summary, catalog, events, explained, heading,
-    one_alarm, ospf_neighbors, recovery, rib_summary,
+    self, Part, View, ViewOptions, alarm_events, alarms, bgp_summary, catalog, events, explained,
+    heading, one_alarm, ospf_neighbors, recovery, rib_summary,
 };
 
 /// Moves the cursor home and clears the screen, so that a watched page stays in its place.
@@ -51,7 +51,11 @@ impl Page {
         Ok(Self::from(if json {
             serde_json::to_string(reply)? + "\n"
         } else {
-            format!("{}\n{}", heading(reply.stamp()), reply.body(Look::WHOLE))
+            format!(
+                "{}\n{}",
+                heading(reply.stamp()),
+                reply.body(ViewOptions::WHOLE)
+            )
         }))
     }
 }
@@ -328,7 +332,7 @@ fn page<V: View>(reply: &V, command: &ShowCommand, stopwatch: &Stopwatch) -> Res
             err: String::new(),
         });
     }
-    let look = Look {
+    let look = ViewOptions {
         rows: command.options().rows,
         in_full: matches!(command, ShowCommand::Drops(args) if args.all)
             || matches!(command, ShowCommand::Vrrp(args) if args.detail.is_some()),

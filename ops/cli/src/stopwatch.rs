@@ -21,7 +21,7 @@ impl Stopwatch {
 }
 
 /// What `work` comes to; a person at a terminal reads `meanwhile` if it takes more than a second.
-pub(crate) async fn patiently<T>(work: impl Future<Output = T>, meanwhile: &str) -> T {
+pub(crate) async fn with_progress<T>(work: impl Future<Output = T>, meanwhile: &str) -> T {
     let mut work = std::pin::pin!(work);
     if let Ok(done) = tokio::time::timeout(Duration::from_secs(1), &mut work).await {
         return done;

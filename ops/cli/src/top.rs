@@ -25,18 +25,20 @@ use crate::shell::Raw;
 use crate::show::{Page, print, status};
 
 /// For the other node: the screen is wanted most while that one dies.
-const PATIENCE: Duration = Duration::from_millis(800);
+const TIMEOUT: Duration = Duration::from_millis(800);
 /// Most events that any screen has room for.
 const EVENTS: u32 = 60;
 
 /// `tandem top`.
 #[derive(Args, Clone, Debug)]
-#[command(after_help = "Keys: q quits, p pauses, + and - change the refresh interval.
+#[command(
+    after_help = "Keys: q quits, p pauses, + and - change the refresh interval.
 
 Examples:
   tandem top
   tandem top --once                one screen as text
-  tandem top --json | jq '.nodes[].processors.average_percent'")]
+  tandem top --json | jq '.nodes[].processors.average_percent'"
+)]
 pub struct TopArgs {
     /// Socket of the node to ask: `api-socket` in its node.toml.
     #[arg(long, value_name = "PATH", env = "TANDEM_SOCKET", default_value = DEFAULT_SOCKET)]
@@ -52,11 +54,11 @@ pub struct TopArgs {
     pub json: bool,
 }
 
-/// All that one screen is made of.
+/// The data for one screen.
 #[derive(Debug, Serialize)]
-struct Look {
+struct Sample {
     /// Those that have answered, by name.
-    nodes: Vec<NodeLook>,
+    nodes: Vec<NodeSample>,
     /// The one that has not.
     silent: Option<String>,
     /// As the node at the socket has them.
@@ -66,7 +68,7 @@ struct Look {
 }
 
 #[derive(Debug, Serialize)]
-struct NodeLook {
+struct NodeSample {
     ha: HaReply,
     processors: ProcessorsReply,
     interfaces: InterfacesReply,
@@ -136,13 +138,13 @@ async fn live(args: &TopArgs) -> Result<(), Failure> {
     }
 }
 
-async fn look(args: &TopArgs) -> Result<Look, Failure> {
+async fn look(args: &TopArgs) -> Result<Sample, Failure> {
     let client = Client::connect(&args.socket, None).await?;
     let here = Box::pin(look_at(client.clone())).await?;
     let (ha, mut nodes, mut silent) = (here.ha.clone(), vec![here], None);
     if let Some(peer) = &ha.peer {
         let there = async { look_at(Client::connect(&args.socket, Some(&peer.name)).await?).await };
-        match tokio::time::timeout(PATIENCE, Box::pin(there)).await {
+        match tokio::time::timeout(TIMEOUT, Box::pin(there)).await {
             Ok(Ok(there)) => nodes.push(there),
             Ok(Err(_)) | Err(_) => silent = Some(peer.name.clone()),
         }
@@ -158,7 +160,7 @@ async fn look(args: &TopArgs) -> Result<Look, Failure> {
             .manage(|mut node| async move { node.show_alarms(ShowAlarmsRequest::default()).await }),
         client.manage(|mut node| async move { node.show_events(newest).await }),
     )?;
-    Ok(Look {
+    Ok(Sample {
         nodes,
         silent,
         ha,
@@ -167,7 +169,7 @@ async fn look(args: &TopArgs) -> Result<Look, Failure> {
     })
 }
 
-async fn look_at(client: Client<'_>) -> Result<NodeLook, Failure> {
+async fn look_at(client: Client<'_>) -> Result<NodeSample, Failure> {
     let sessions = ShowStatsRequest {
         words: vec!["aggregate-session/node".to_owned()],
     };
@@ -183,7 +185,7 @@ async fn look_at(client: Client<'_>) -> Result<NodeLook, Failure> {
             .ask(|mut node| async move { node.show_interfaces(ShowInterfacesRequest {}).await }),
         client.ask(|mut node| async move { node.show_stats(sessions).await }),
     )?;
-    Ok(NodeLook {
+    Ok(NodeSample {
         ha,
         processors,
         interfaces,

@@ -14,11 +14,11 @@ mod ha_links;
 mod interfaces;
 mod members;
 mod neighbors;
-mod order;
 mod peers;
 mod platform;
 mod processors;
 mod redundancy_groups;
+mod request;
 mod retention;
 mod routing;
 mod sessions;
@@ -46,16 +46,16 @@ pub(crate) use stats::{catalog, figure};
 pub(crate) use system::{connectivity, internal_connectivity, processes, system};
 pub(crate) use utilization::{utilization, utilization_detail};
 
-/// What the operator wants to see of a reply.
+/// Display options for a reply.
 #[derive(Clone, Copy)]
-pub(crate) struct Look {
+pub(crate) struct ViewOptions {
     /// Longest table.
     pub(crate) rows: Rows,
     /// Whether what usually says nothing is wanted as well: reasons that dropped no packet, a virtual router's timers.
     pub(crate) in_full: bool,
 }
 
-impl Look {
+impl ViewOptions {
     /// Every row, and no more than is usual.
     pub(crate) const WHOLE: Self = Self {
         rows: Rows::All,
@@ -84,11 +84,11 @@ pub(crate) trait View: Serialize + Stamped {
     }
 
     /// Its tables, each line complete.
-    fn body(&self, look: Look) -> String;
+    fn body(&self, look: ViewOptions) -> String;
 }
 
 /// A reply of which people read one part, by this function.
-pub(crate) struct Part<R>(pub(crate) R, pub(crate) fn(&R, Look) -> String);
+pub(crate) struct Part<R>(pub(crate) R, pub(crate) fn(&R, ViewOptions) -> String);
 
 impl<R: Serialize> Serialize for Part<R> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -107,7 +107,7 @@ impl<R: Stamped> Stamped for Part<R> {
 }
 
 impl<R: Serialize + Stamped> View for Part<R> {
-    fn body(&self, look: Look) -> String {
+    fn body(&self, look: ViewOptions) -> String {
         self.1(&self.0, look)
     }
 }

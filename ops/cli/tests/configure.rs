@@ -195,7 +195,9 @@ async fn a_node_that_dies_while_it_is_told_leaves_the_outcome_unknown() {
     let failure = answer.unwrap_err();
     assert_eq!(failure.status(), EXIT_UNKNOWN);
     assert!(
-        failure.to_string().contains("closed the connection before replying"),
+        failure
+            .to_string()
+            .contains("closed the connection before replying"),
         "{failure}"
     );
 }

@@ -28,9 +28,8 @@ async fn surviving_while_the_peer_is_heard_needs_force_and_says_where_it_is_hear
 async fn a_forced_survivor_says_which_generation_it_has_begun() {
     let page = tell("cluster survive --force").await.unwrap();
     assert!(
-        page.out.contains(
-            "Generation 3 of the control group was started by b with configuration 3.\n"
-        ),
+        page.out
+            .contains("Generation 3 of the control group was started by b with configuration 3.\n"),
         "{}",
         page.out
     );
@@ -111,11 +110,17 @@ fn old_command_names_and_their_abbreviations_still_parse() {
         let line = Line::try_parse_from(["request", "cluster", word]).unwrap();
         format!("{:?}", line.request)
     };
-    for (name, old, prefix) in [("force-quorum", "survive", "surv"), ("unfreeze", "thaw", "th")] {
+    for (name, old, prefix) in [
+        ("force-quorum", "survive", "surv"),
+        ("unfreeze", "thaw", "th"),
+    ] {
         assert_eq!(parse(name), parse(old));
         for word in [name, old, prefix] {
             let words = ["cluster", word].map(str::to_owned);
-            assert_eq!(cli::with_dashes(&Line::command(), &words), ["cluster", name]);
+            assert_eq!(
+                cli::with_dashes(&Line::command(), &words),
+                ["cluster", name]
+            );
         }
     }
 }

@@ -227,7 +227,10 @@ async fn a_node_that_dies_while_it_is_asked_is_not_reachable() {
     let (answer, ()) = tokio::join!(show(&path, "ha"), dies);
     let failure = answer.unwrap_err();
     assert_eq!(failure.status(), EXIT_NOT_REACHABLE);
-    assert!(failure.to_string().contains("closed the connection"), "{failure}");
+    assert!(
+        failure.to_string().contains("closed the connection"),
+        "{failure}"
+    );
 }
 
 #[test]

@@ -6,9 +6,9 @@ use anyhow::{Context as _, bail};
 use serde::Serialize;
 use types::Instant;
 
-use crate::operators::{Clients, DEADLINE, LOOK, Notebook};
+use crate::operators::{Clients, DEADLINE, LOOK, Recorder};
 use lab::cluster::Member;
-use lab::demo::stage::Stage;
+use lab::demo::testbed::Testbed;
 use lab::operator::Leadership;
 use lab::progress::Progress;
 use lab::topology::Side;
@@ -35,9 +35,9 @@ pub(super) struct Kill {
 
 /// Who takes part.
 pub(super) struct Ring<'a> {
-    pub(super) stage: &'a mut Stage,
+    pub(super) stage: &'a mut Testbed,
     pub(super) clients: &'a mut Clients,
-    pub(super) notebook: &'a Notebook,
+    pub(super) notebook: &'a Recorder,
     pub(super) progress: &'a Progress,
 }
 
@@ -129,7 +129,9 @@ impl Ring<'_> {
     ) -> anyhow::Result<Option<Instant>> {
         let operator = self.stage.cluster.operator(survivor);
         while self.stage.clock.now() < deadline {
-            let seen = operator.leadership().context("the surviving node does not answer")?;
+            let seen = operator
+                .leadership()
+                .context("the surviving node does not answer")?;
             if seen.term > before && seen.leader.as_deref() == Some(survivor.name()) {
                 return Ok(Some(self.stage.clock.now()));
             }

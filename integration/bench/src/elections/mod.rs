@@ -12,10 +12,10 @@ use clap::Args;
 use history::{Summary, Violation};
 use runtime::Clock;
 
-use super::operators::{Clients, Notebook, explain};
+use super::operators::{Clients, Recorder, explain};
 use kill::{Kill, Ring};
 use lab::cluster::Member;
-use lab::demo::stage::Stage;
+use lab::demo::testbed::Testbed;
 use lab::failure::Audience;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
@@ -26,7 +26,8 @@ const ADVERTISEMENT_MS: u16 = 50;
 
 /// Benchmark options.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "Clients continuously read and commit configurations on both nodes while hosts open sessions. Two times are
+#[command(
+    after_help = "Clients continuously read and commit configurations on both nodes while hosts open sessions. Two times are
 measured from each SIGKILL: until the other node reports that it leads, and until it acknowledges a commit.
 
 The client history is then checked without using any log. Commits must be linearizable: each takes effect
@@ -39,7 +40,8 @@ Exit status:
 
 Examples:
   tandem lab bench elections
-  tandem lab bench elections --kills 3 --election-timeout 400 --json")]
+  tandem lab bench elections --kills 3 --election-timeout 400 --json"
+)]
 pub struct ElectionsArgs {
     /// Number of times to kill the leader.
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=1_000))]
@@ -83,14 +85,14 @@ fn measure(args: &ElectionsArgs, sandbox: &Sandbox) -> anyhow::Result<Outcome> {
         election_timeout_ms: Some(args.election_timeout),
         ..SiteOptions::default()
     };
-    let mut stage = Stage::build(sandbox, options, clock, &progress)?;
+    let mut stage = Testbed::build(sandbox, options, clock, &progress)?;
     let active = stage.wait_until_ready(&progress)?;
     let first = stage.cluster.operator(active).config()?;
     progress.step(&format!(
         "{} clients commit at both nodes; {} kills",
         args.clients, args.kills
     ));
-    let notebook = Arc::new(Notebook::default());
+    let notebook = Arc::new(Recorder::default());
     let mut clients = Clients::start(&stage.cluster, args.clients, &first.text, clock, &notebook)?;
     let begun = clock.now();
     let mut kills = Vec::new();

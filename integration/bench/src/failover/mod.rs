@@ -1,7 +1,7 @@
 //! `tandem lab bench failover`: compares Tandem against keepalived with conntrackd, using the same network,
 //! traffic, advertisement interval and faults.
 
-mod claims;
+mod dual_active;
 mod scenario;
 mod script;
 pub(super) mod trial;
@@ -16,7 +16,7 @@ use serde_json::json;
 
 use super::peer::{self, Peer};
 use super::report::{Case, median, object};
-use lab::demo::stage::Stage;
+use lab::demo::testbed::Testbed;
 use lab::failure::Audience;
 use lab::host::Unknown;
 use lab::progress::Progress;
@@ -31,7 +31,8 @@ use super::steal::Ticks;
 
 /// Benchmark options.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "Each fault is then repaired, and any outage during recovery is measured too.
+#[command(
+    after_help = "Each fault is then repaired, and any outage during recovery is measured too.
 
 Exit status:
   0 in each scenario: Tandem's median outage is not above the peer's, or below one advertisement
@@ -44,7 +45,8 @@ Examples:
   tandem lab bench failover
   tandem lab bench failover --scenario lan --scenario wan --rounds 20
   tandem lab bench failover --every-scenario --advertisement-interval 100 --json
-  tandem lab bench failover --scenario random --rounds 100 --seed 7")]
+  tandem lab bench failover --scenario random --rounds 100 --seed 7"
+)]
 pub struct FailoverArgs {
     /// Fault to inject. May be repeated.
     #[arg(long, value_enum, default_values_t = [Scenario::Node])]
@@ -73,7 +75,7 @@ pub struct FailoverArgs {
     pub flooding: bool,
     /// Measure one implementation only, without comparing outages.
     #[arg(long, value_enum)]
-    pub only: Option<Contestant>,
+    pub only: Option<Implementation>,
 }
 
 impl FailoverArgs {
@@ -108,7 +110,7 @@ impl FailoverArgs {
 
 /// Implementation under test.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-pub enum Contestant {
+pub enum Implementation {
     /// Tandem.
     Ours,
     /// keepalived with conntrackd.
@@ -135,7 +137,7 @@ impl Outcome {
 /// Runs the comparison; to be called before the process starts any thread.
 pub fn run(args: &FailoverArgs) -> ExitCode {
     let audience = Audience::of(args.json);
-    if args.only != Some(Contestant::Ours)
+    if args.only != Some(Implementation::Ours)
         && let Err(missing) = peer::check_installed()
     {
         return audience.told(&missing.to_string(), super::MISSING);
@@ -152,7 +154,7 @@ fn compare(args: &FailoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         peer: Vec::new(),
     };
     let mut outcomes: Vec<_> = args.scenarios().iter().map(empty).collect();
-    if args.only != Some(Contestant::Peer) {
+    if args.only != Some(Implementation::Peer) {
         progress.step("Tandem");
         let options = SiteOptions {
             advertisement_ms: args.advertisement_interval,
@@ -160,13 +162,13 @@ fn compare(args: &FailoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
             tracks_client: args.scenarios().contains(&Scenario::Halves),
             ..SiteOptions::default()
         };
-        let mut pair = Stage::build_with(args.unknown(), sandbox, options, clock, &progress)?;
+        let mut pair = Testbed::build_with(args.unknown(), sandbox, options, clock, &progress)?;
         for outcome in &mut outcomes {
             let trial = args.trial(outcome.scenario);
             outcome.ours = measure(&mut pair, trial, clock, &progress).context("Tandem")?;
         }
     }
-    if args.only != Some(Contestant::Ours) {
+    if args.only != Some(Implementation::Ours) {
         progress.step(peer::NAME);
         let interval = args.advertisement_interval;
         let mut pair = Peer::build(args.unknown(), sandbox, interval, 0, clock)?;
@@ -235,7 +237,10 @@ fn misses(args: &FailoverArgs, outcome: &Outcome) -> Vec<&'static str> {
     let has_reason = outcome.scenario.moves_the_role() || rounds.iter().all(|cost| !cost.moved);
     let conditions = [
         (is_short, "the median outage is above the peer's"),
-        (v6_keeps_up(rounds), "the outage is longer over IPv6 than over IPv4"),
+        (
+            v6_keeps_up(rounds),
+            "the outage is longer over IPv6 than over IPv4",
+        ),
         (all_survived(rounds), "a TCP connection has died"),
         (
             both_active <= interval,

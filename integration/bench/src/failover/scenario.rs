@@ -165,7 +165,12 @@ impl Scenario {
     }
 
     /// Undoes it; `active` is the router that was active before it happened.
-    pub(super) fn mend(self, pair: &mut impl Pair, active: Side, seed: u64) -> anyhow::Result<()> {
+    pub(super) fn repair(
+        self,
+        pair: &mut impl Pair,
+        active: Side,
+        seed: u64,
+    ) -> anyhow::Result<()> {
         let network = pair.network();
         let (node, standby) = (network.node(active), network.node(active.other()));
         match self {
@@ -188,7 +193,7 @@ impl Scenario {
                 network.restore_witness()?;
                 return pair.bring_back(active);
             }
-            Self::Random => return Script::of(seed).mend(pair, active),
+            Self::Random => return Script::of(seed).repair(pair, active),
         }
         Ok(())
     }

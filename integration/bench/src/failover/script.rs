@@ -17,9 +17,9 @@ const PAUSE_MS: u64 = 400;
 /// Longest time for which processes stand still.
 const FROZEN_MS: u64 = 1_500;
 
-/// One failure.
+/// One injected fault.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Blow {
+enum Fault {
     /// The link to the LAN loses its carrier.
     Lan,
     /// The link to the WAN loses its carrier.
@@ -50,7 +50,7 @@ enum Victim {
 pub(super) struct Script {
     victim: Victim,
     /// Each after a pause.
-    blows: Vec<(Duration, Blow)>,
+    blows: Vec<(Duration, Fault)>,
 }
 
 impl Script {
@@ -66,7 +66,7 @@ impl Script {
             let pause = Duration::from_millis(random.below(PAUSE_MS));
             let blow = random.blow();
             blows.push((pause, blow));
-            if blow == Blow::PowerLoss {
+            if blow == Fault::PowerLoss {
                 break;
             }
         }
@@ -88,18 +88,18 @@ impl Script {
             let network = pair.network();
             let node = network.node(side);
             match blow {
-                Blow::Lan => network.cut(side, &node.lan, Cut::Carrier)?,
-                Blow::Wan => network.cut(side, &node.wan, Cut::Carrier)?,
-                Blow::SilentWan => network.cut(side, &node.wan, Cut::Silent)?,
-                Blow::HaLinks => network.cut_ha(side)?,
-                Blow::Witness => network.cut_witness()?,
-                Blow::Frozen(time) => {
+                Fault::Lan => network.cut(side, &node.lan, Cut::Carrier)?,
+                Fault::Wan => network.cut(side, &node.wan, Cut::Carrier)?,
+                Fault::SilentWan => network.cut(side, &node.wan, Cut::Silent)?,
+                Fault::HaLinks => network.cut_ha(side)?,
+                Fault::Witness => network.cut_witness()?,
+                Fault::Frozen(time) => {
                     node.host.freeze()?;
                     sleep(*time);
                     node.host.thaw()?;
                 }
-                Blow::Mended => mend_links(network, side)?,
-                Blow::PowerLoss => {
+                Fault::Mended => repair_links(network, side)?,
+                Fault::PowerLoss => {
                     pair.fail(side)?;
                 }
             }
@@ -108,17 +108,17 @@ impl Script {
     }
 
     /// Undoes it.
-    pub(super) fn mend(&self, pair: &mut impl Pair, active: Side) -> anyhow::Result<()> {
+    pub(super) fn repair(&self, pair: &mut impl Pair, active: Side) -> anyhow::Result<()> {
         let side = self.side(active);
         pair.network().restore_witness()?;
-        if self.blows.iter().any(|(_, blow)| *blow == Blow::PowerLoss) {
+        if self.blows.iter().any(|(_, blow)| *blow == Fault::PowerLoss) {
             return pair.bring_back(side);
         }
-        Ok(mend_links(pair.network(), side)?)
+        Ok(repair_links(pair.network(), side)?)
     }
 }
 
-fn mend_links(network: &PairWitness, side: Side) -> Result<(), HostError> {
+fn repair_links(network: &PairWitness, side: Side) -> Result<(), HostError> {
     let node = network.node(side);
     network.restore_ha(side)?;
     network.restore(side, &node.lan)?;
@@ -134,17 +134,17 @@ impl fmt::Display for Script {
         for (pause, blow) in &self.blows {
             let ms = pause.as_millis();
             let what = match blow {
-                Blow::Lan => "LAN link down",
-                Blow::Wan => "WAN link down",
-                Blow::SilentWan => "WAN link blackholed",
-                Blow::HaLinks => "HA links cut",
-                Blow::Witness => "witness isolated",
-                Blow::Frozen(time) => {
+                Fault::Lan => "LAN link down",
+                Fault::Wan => "WAN link down",
+                Fault::SilentWan => "WAN link blackholed",
+                Fault::HaLinks => "HA links cut",
+                Fault::Witness => "witness isolated",
+                Fault::Frozen(time) => {
                     write!(f, " {ms} ms, frozen for {} ms;", time.as_millis())?;
                     continue;
                 }
-                Blow::Mended => "links restored",
-                Blow::PowerLoss => "power lost",
+                Fault::Mended => "links restored",
+                Fault::PowerLoss => "power lost",
             };
             write!(f, " {ms} ms, {what};")?;
         }
@@ -164,16 +164,16 @@ impl Random {
         (mixed ^ (mixed >> 31)) % end
     }
 
-    fn blow(&mut self) -> Blow {
+    fn blow(&mut self) -> Fault {
         match self.below(9) {
-            0 => Blow::Lan,
-            1 => Blow::Wan,
-            2 => Blow::SilentWan,
-            3 => Blow::HaLinks,
-            4 => Blow::Witness,
-            5 => Blow::Frozen(Duration::from_millis(1 + self.below(FROZEN_MS))),
-            6 | 7 => Blow::Mended,
-            _ => Blow::PowerLoss,
+            0 => Fault::Lan,
+            1 => Fault::Wan,
+            2 => Fault::SilentWan,
+            3 => Fault::HaLinks,
+            4 => Fault::Witness,
+            5 => Fault::Frozen(Duration::from_millis(1 + self.below(FROZEN_MS))),
+            6 | 7 => Fault::Mended,
+            _ => Fault::PowerLoss,
         }
     }
 }
@@ -191,7 +191,7 @@ mod tests {
             let [before @ .., (_, last)] = script.blows.as_slice() else {
                 panic!("seed {seed} does nothing");
             };
-            assert!(before.iter().all(|(_, blow)| *blow != Blow::PowerLoss));
+            assert!(before.iter().all(|(_, blow)| *blow != Fault::PowerLoss));
             kinds.insert(std::mem::discriminant(last));
         }
         assert_eq!(kinds.len(), 8, "each kind of failure comes");

@@ -6,10 +6,10 @@ use comfy_table::Table;
 use runtime::Clock;
 use serde::Serialize;
 
-use super::claims::Claims;
+use super::dual_active::AdvertMonitor;
 use super::scenario::Scenario;
 use super::script::Script;
-use crate::crowd::Crowd;
+use crate::background::BackgroundSessions;
 use crate::pair::{Copies, Pair};
 use crate::report::median;
 use lab::load::Load;
@@ -85,9 +85,9 @@ pub(super) fn measure_into(
     progress: &Progress,
 ) -> anyhow::Result<()> {
     pair.wait_until_ready(Copies::default(), progress)?;
-    let claims = Claims::listen(pair.network())?;
+    let claims = AdvertMonitor::listen(pair.network())?;
     let load = Load::start(pair.network(), trial.connections, clock, progress)?;
-    let mut crowd = Crowd::gather(pair.network(), trial.crowd)?;
+    let mut crowd = BackgroundSessions::gather(pair.network(), trial.crowd)?;
     for number in 1..=trial.rounds {
         let copies = Copies {
             tcp: u32::try_from(load.tcp.report().alive).unwrap_or(u32::MAX),
@@ -145,7 +145,7 @@ fn once(
     let survivors = load.tcp.proven().min(after.alive);
     let [(probe, _), (v6, _), ..] = load.since(begun);
     let mended = lab::traffic::unix_nanos();
-    trial.scenario.mend(pair, active, trial.seed)?;
+    trial.scenario.repair(pair, active, trial.seed)?;
     load.tcp.demand_proof();
     let whole = load.watch(clock, progress, || pair.check_running())?;
     let probes @ [(again, _), ..] = load.since(mended);

@@ -17,7 +17,7 @@ use wire::packet::{Frame, parse};
 
 use super::all;
 use super::datagram::before_label;
-use super::opening::{LENGTH, Opening};
+use super::first_packets::{LENGTH, Opening};
 use super::routers::Router;
 use super::traffic::sender;
 use crate::forwarding::{LAB_CORE, pin};

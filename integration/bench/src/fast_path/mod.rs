@@ -8,14 +8,14 @@ pub(super) mod api;
 mod check;
 pub(super) mod datagram;
 mod delay;
-mod opening;
+mod first_packets;
+mod interleave;
 pub(super) mod ports;
 mod rate;
 mod routers;
 pub(super) mod setup;
 pub(super) mod svr;
 pub(super) mod traffic;
-mod turns;
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

@@ -15,7 +15,7 @@ use runtime::Clock;
 use serde_json::{Value, json};
 
 use super::DEADLINE;
-use super::opening::{LENGTH, Opening, ends};
+use super::first_packets::{LENGTH, Opening, ends};
 use super::rate::BATCHES;
 use super::routers::{Router, check_linux};
 use super::traffic::{Carousel, Offer, sender};
@@ -25,7 +25,7 @@ use lab::failure::Audience;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::Single;
-use relay::{Relay, Way};
+use relay::{Relay, RxMode};
 
 /// Frames that are timed, each of a new session.
 const FRAMES: u32 = 200_000;
@@ -90,7 +90,7 @@ fn perform(args: &PortsArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         ]
     };
     let mut cases = Vec::new();
-    for way in Way::ALL {
+    for way in RxMode::ALL {
         progress.step(way.name());
         let times = measure(way, clock)?;
         let ours = times.among_many.as_secs_f64().recip();
@@ -116,7 +116,7 @@ fn perform(args: &PortsArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     Ok(true)
 }
 
-fn measure(way: Way, clock: Clock) -> anyhow::Result<Times> {
+fn measure(way: RxMode, clock: Clock) -> anyhow::Result<Times> {
     let network = Single::build()?;
     let ends = ends(&network)?;
     let mut carousel = Carousel::start(&network.sink, "wan0", &network.generator)?;

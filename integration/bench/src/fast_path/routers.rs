@@ -128,7 +128,13 @@ impl Running {
 
     /// Bytes of the node.
     pub(super) fn memory(&self) -> anyhow::Result<u64> {
-        memory_of(self.0.as_ref().context("the Linux router has no process")?.0.id())
+        memory_of(
+            self.0
+                .as_ref()
+                .context("the Linux router has no process")?
+                .0
+                .id(),
+        )
     }
 
     /// One of the node's `show stats`.

@@ -12,7 +12,7 @@ use runtime::Clock;
 use serde_json::{Value, json};
 
 use super::delay::{self, Delays};
-use super::opening::Opening;
+use super::first_packets::Opening;
 use super::routers::{Router, check_linux};
 use crate::forwarding::check_cores;
 use crate::report::{Case, Layout, object, verdict};

@@ -130,8 +130,8 @@ pub(crate) struct Carousel {
 impl Carousel {
     /// At `device` of `sink`; what starts anew leaves `generator` by `lan0`.
     pub(crate) fn start(sink: &Host, device: &str, generator: &Host) -> anyhow::Result<Self> {
-        let mut ebpf = Ebpf::load(OBJECT)
-            .context("cannot load the sink's XDP program: run as root")?;
+        let mut ebpf =
+            Ebpf::load(OBJECT).context("cannot load the sink's XDP program: run as root")?;
         let map = |ebpf: &mut Ebpf, name| ebpf.take_map(name).context("no such map");
         let orders = Array::try_from(map(&mut ebpf, "orders")?)?;
         let tallies = PerCpuArray::try_from(map(&mut ebpf, "tallies")?)?;

@@ -1,8 +1,8 @@
 //! `tandem lab bench fib`: loads a full table into a running pair over FPM and compares with the kernel. Also
 //! compares lookups with `prefix-trie` and probes forwarding during route flaps.
 
-mod alone;
 mod pair;
+mod standalone;
 mod table;
 
 use std::net::{IpAddr, Ipv6Addr};
@@ -23,14 +23,16 @@ use pair::Figures;
 
 /// Benchmark options.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "The benchmark acts as zebra: FRR is not needed, and its time for a full table is not included.
+#[command(
+    after_help = "The benchmark acts as zebra: FRR is not needed, and its time for a full table is not included.
 
 Exit status:
   0 every target is met   1 one is not, or the lab failed
 
 Examples:
   tandem lab bench fib
-  tandem lab bench fib --ipv4 100000 --ipv6 20000 --storm 10 --json")]
+  tandem lab bench fib --ipv4 100000 --ipv6 20000 --storm 10 --json"
+)]
 pub struct FibArgs {
     /// IPv4 routes.
     #[arg(long, value_name = "N", default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1_000..=2_000_000))]
@@ -59,12 +61,12 @@ fn compare(args: &FibArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let progress = Progress::new(clock);
     progress.step("lookups: ours and those of prefix-trie");
     let prefixes = table::prefixes(args.ipv4 as usize, args.ipv6 as usize);
-    let lookups = alone::lookups(&prefixes, clock)?;
+    let lookups = standalone::lookups(&prefixes, clock)?;
     progress.step("starting the witness and both nodes");
     let figures = pair::measure((args, &prefixes), sandbox, clock, &progress)?;
     // Last: the kernel frees them later, on the cores of whatever runs then.
     progress.step("loading the table into the kernel");
-    let kernel = alone::kernel_load(&prefixes, clock)?;
+    let kernel = standalone::kernel_load(&prefixes, clock)?;
     progress.end();
     let cases = cases(&figures, lookups, kernel.as_secs_f64());
     let mut table = Table::new();

@@ -15,7 +15,7 @@ use wire::fpm::Message;
 use super::{FibArgs, gateway, per_second};
 use lab::cluster::{Cluster, Member, MemberFile};
 use lab::demo::Deployment;
-use lab::demo::stage::Stage;
+use lab::demo::testbed::Testbed;
 use lab::progress::Progress;
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::SERVER;
@@ -27,7 +27,7 @@ const ECHO: u16 = 7;
 /// Between two questions to a node; each is a process.
 const LOOK: Duration = Duration::from_millis(100);
 /// For a table to arrive.
-const PATIENCE: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 /// Routes that flap, and half of the time from one flap to the next.
 const FLAPPING: usize = 10_000;
 const HALF_A_FLAP: Duration = Duration::from_millis(50);
@@ -104,7 +104,7 @@ pub(super) fn measure(
     Ok(figures)
 }
 
-fn start(sandbox: &Sandbox, clock: Clock) -> Result<Stage> {
+fn start(sandbox: &Sandbox, clock: Clock) -> Result<Testbed> {
     // It is not about failover, and both cores will be busy.
     let options = SiteOptions {
         advertisement_ms: 200,
@@ -125,7 +125,7 @@ fn start(sandbox: &Sandbox, clock: Clock) -> Result<Stage> {
     for member in Member::ALL {
         cluster.start(member)?;
     }
-    Ok(Stage {
+    Ok(Testbed {
         cluster,
         clock,
         deployment: Deployment::DualNode,
@@ -194,7 +194,7 @@ impl Run<'_> {
                     break;
                 }
                 ensure!(
-                    *time < PATIENCE,
+                    *time < TIMEOUT,
                     "node {} did not install the routes in time: {fib}",
                     side.name()
                 );

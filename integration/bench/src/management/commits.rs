@@ -10,14 +10,14 @@ use super::worst;
 use crate::report::Case;
 use lab::cluster::{Cluster, Member};
 use lab::demo::Deployment;
-use lab::demo::stage::Stage;
+use lab::demo::testbed::Testbed;
 use lab::operator::Told;
 use lab::progress::Progress;
 use lab::sandbox::Sandbox;
 use lab::topology::{PairWitness, Side, SiteOptions, files};
 
 const ROUNDS: u32 = 10;
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) fn measure(
     lines: u32,
@@ -40,7 +40,7 @@ pub(super) fn measure(
     for member in Member::ALL {
         cluster.start(member)?;
     }
-    let mut stage = Stage {
+    let mut stage = Testbed {
         cluster,
         clock,
         deployment: Deployment::DualNode,
@@ -70,7 +70,7 @@ pub(super) fn measure(
         for node in &operators {
             while node.config()?.revision < revision {
                 ensure!(
-                    clock.now() - begun < PATIENCE,
+                    clock.now() - begun < TIMEOUT,
                     "a node does not run revision {revision}"
                 );
             }

@@ -18,14 +18,16 @@ use lab::sandbox::{self, Sandbox};
 
 /// Benchmark options.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "The history takes 100 kB of the disk for each series while the bench runs. The targets assume the default options.
+#[command(
+    after_help = "The history takes 100 kB of the disk for each series while the bench runs. The targets assume the default options.
 
 Exit status:
   0 every target is met   1 one is not, or the lab failed
 
 Examples:
   tandem lab bench management
-  tandem lab bench management --series 2000 --lines 1000 --json")]
+  tandem lab bench management --series 2000 --lines 1000 --json"
+)]
 pub struct ManagementArgs {
     /// Lines of the configuration.
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(..=60_000))]

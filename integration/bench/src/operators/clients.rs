@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use runtime::Clock;
 
-use super::notebook::{Notebook, Span, digest};
+use super::recorder::{Recorder, Span, digest};
 use lab::cluster::{Cluster, Member};
 use lab::netns::NamespaceError;
 use lab::operator::{Operator, Told};
@@ -46,7 +46,7 @@ struct Client {
     file: PathBuf,
     text: String,
     clock: Clock,
-    notebook: Arc<Notebook>,
+    notebook: Arc<Recorder>,
     stop: Arc<AtomicBool>,
 }
 
@@ -57,7 +57,7 @@ impl Clients {
         count: u8,
         text: &str,
         clock: Clock,
-        notebook: &Arc<Notebook>,
+        notebook: &Arc<Recorder>,
     ) -> anyhow::Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
         let mut clients = Self {

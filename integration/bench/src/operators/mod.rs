@@ -1,20 +1,20 @@
 //! Runs committing clients on both nodes during a fault and checks their history for linearizability.
 
 mod clients;
-mod notebook;
+mod recorder;
 
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use history::{Summary, Violation};
 
-use lab::demo::stage::Stage;
-use lab::operator::Shown;
+use lab::demo::testbed::Testbed;
+use lab::operator::RunningConfig;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
 pub(super) use clients::Clients;
-pub(super) use notebook::Notebook;
+pub(super) use recorder::Recorder;
 
 /// For everything that only needs a leader, or two nodes that are well.
 pub(super) const DEADLINE: Duration = Duration::from_secs(30);
@@ -24,9 +24,9 @@ pub(super) const LOOK: Duration = Duration::from_millis(2);
 /// Checks the history that began with `first`, after the clients have stopped. One that nothing explains is kept with the
 /// logs of the run, which say the other half.
 pub(super) fn explain(
-    notebook: &Notebook,
-    first: &Shown,
-    stage: &mut Stage,
+    notebook: &Recorder,
+    first: &RunningConfig,
+    stage: &mut Testbed,
     sandbox: &Sandbox,
 ) -> anyhow::Result<Result<Summary, Violation>> {
     let history = notebook.history(first, &settled(stage)?);
@@ -39,7 +39,7 @@ pub(super) fn explain(
 }
 
 /// Waits until both nodes run the same, with everybody silent; gives what it is.
-fn settled(stage: &mut Stage) -> anyhow::Result<Vec<(Side, Shown)>> {
+fn settled(stage: &mut Testbed) -> anyhow::Result<Vec<(Side, RunningConfig)>> {
     let deadline = stage.clock.now() + DEADLINE;
     loop {
         stage.cluster.check_running()?;

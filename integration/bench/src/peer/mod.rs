@@ -224,7 +224,10 @@ impl Peer {
             tcp
         } else {
             let count = self.conntrack(side, &["-C"])?;
-            count.trim().parse().context("conntrack did not print a count")?
+            count
+                .trim()
+                .parse()
+                .context("conntrack did not print a count")?
         };
         Ok(Copies {
             tcp,
@@ -256,8 +259,8 @@ impl Pair for Peer {
     }
 
     fn wait_until_ready(&mut self, wanted: Copies, progress: &Progress) -> anyhow::Result<Side> {
-        let patience = wanted.patience(READY_DEADLINE);
-        let deadline = self.clock.now() + patience;
+        let time_limit = wanted.time_limit(READY_DEADLINE);
+        let deadline = self.clock.now() + time_limit;
         loop {
             self.check_running()?;
             let active = self.active();
@@ -285,7 +288,7 @@ impl Pair for Peer {
                     format!("\n{} on {}:\n{last}", process.name(), side.name())
                 });
                 let words: String = words.collect();
-                bail!("the routers did not become ready within {patience:?}: {told}{words}");
+                bail!("the routers did not become ready within {time_limit:?}: {told}{words}");
             }
             std::thread::sleep(LOOK);
         }

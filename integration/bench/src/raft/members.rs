@@ -17,7 +17,7 @@ const DEADLINE: Duration = Duration::from_secs(20);
 /// Between two looks.
 const LOOK: Duration = Duration::from_millis(20);
 /// For the members to end.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The members that can propose, and everything that runs.
 pub(super) struct Members {
@@ -111,7 +111,7 @@ impl Members {
     /// Ends all of them.
     pub(super) async fn stop(self) {
         for subsystem in self.subsystems {
-            subsystem.stop(PATIENCE).await;
+            subsystem.stop(TIMEOUT).await;
         }
     }
 }

@@ -125,7 +125,14 @@ fn report(args: &RaftArgs, figures: &Figures) -> bool {
         at_follower,
     } = figures;
     let mut table = Table::new();
-    table.set_header(["durable group", "commits/s", "p50", "p99", "worst", "target"]);
+    table.set_header([
+        "durable group",
+        "commits/s",
+        "p50",
+        "p99",
+        "worst",
+        "target",
+    ]);
     table.add_row([
         format!("{} proposals in flight", args.proposers),
         format!("{:.0}", throughput.commits_per_second),

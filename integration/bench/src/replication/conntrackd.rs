@@ -19,7 +19,7 @@ use serde::Serialize;
 use super::super::forwarding::session::own_mac;
 use super::super::peer::{Missing, check_programs, finish, program};
 use super::frames::{FRAME, Frames};
-use super::ours::{NEARLY, count_f64};
+use super::tandem::{NEARLY, count_f64};
 use lab::host::{Change, Host};
 use lab::link::Wire;
 use lab::process::Process;
@@ -49,16 +49,16 @@ const PAUSE: Duration = Duration::from_millis(1);
 const WAN: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
 const SINK: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 10);
 
-/// Where the standby keeps what it is told.
+/// Where the standby stores replicated entries.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize)]
-pub(super) enum Keeps {
+pub(super) enum CacheMode {
     /// In the daemon's external cache, until a takeover commits it.
     Cache,
     /// In the kernel at once: the only mode in which a takeover copies nothing, as with ours.
     Kernel,
 }
 
-impl Keeps {
+impl CacheMode {
     pub(super) const fn words(self) -> &'static str {
         match self {
             Self::Cache => "external cache",
@@ -70,7 +70,7 @@ impl Keeps {
 /// One rate and what came of it.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct PeerStep {
-    pub(super) keeps: Keeps,
+    pub(super) keeps: CacheMode,
     pub(super) offered_per_second: u64,
     pub(super) created_per_second: f64,
     pub(super) created: u64,
@@ -93,7 +93,7 @@ pub(crate) fn most_connections() -> anyhow::Result<u64> {
 /// Offers `count` new connections, `rate` a second, to routers of their own.
 pub(super) fn step(
     home: PathBuf,
-    keeps: Keeps,
+    keeps: CacheMode,
     (rate, count): (u64, u64),
     clock: Clock,
     progress: &Progress,
@@ -156,14 +156,14 @@ struct Routers {
     active: Host,
     standby: Host,
     _sink: Host,
-    keeps: Keeps,
+    keeps: CacheMode,
     home: PathBuf,
     clock: Clock,
     daemons: Vec<Process>,
 }
 
 impl Routers {
-    fn start(home: PathBuf, keeps: Keeps, clock: Clock) -> anyhow::Result<Self> {
+    fn start(home: PathBuf, keeps: CacheMode, clock: Clock) -> anyhow::Result<Self> {
         let [generator, active, standby, sink] = [
             Host::new("generator")?,
             Host::new("router-1")?,
@@ -235,8 +235,8 @@ impl Routers {
             ensure!(daemon.ended()?.is_none(), "conntrackd exited: {words}");
         }
         match self.keeps {
-            Keeps::Kernel => in_kernel(&self.standby),
-            Keeps::Cache => {
+            CacheMode::Kernel => in_kernel(&self.standby),
+            CacheMode::Cache => {
                 let file = self.home(2).join("conntrackd.conf");
                 let mut command = Command::new(program("conntrackd")?);
                 command.arg("-C").arg(file).arg("-s");
@@ -246,7 +246,9 @@ impl Routers {
                     .lines()
                     .find(|line| line.contains("current active"));
                 let figure = line.and_then(|line| line.split_whitespace().last());
-                Ok(figure.context("conntrackd did not report the cache size")?.parse()?)
+                Ok(figure
+                    .context("conntrackd did not report the cache size")?
+                    .parse()?)
             }
         }
     }
@@ -315,12 +317,12 @@ fn nat() -> String {
 }
 
 /// Sizes are for what is offered; everything else as in the failover benchmark.
-fn configuration(home: &Path, number: u8, keeps: Keeps) -> String {
+fn configuration(home: &Path, number: u8, keeps: CacheMode) -> String {
     let (local, remote) = (ha_address(number), ha_address(3 - number));
     let home = home.display();
     let external = match keeps {
-        Keeps::Cache => "Off",
-        Keeps::Kernel => "On",
+        CacheMode::Cache => "Off",
+        CacheMode::Kernel => "On",
     };
     format!(
         "Sync {{

@@ -20,7 +20,7 @@ use types::{Epoch, EpochGate, Name, NodeId};
 
 use super::bridge::{self, Lags};
 use super::generator::{Generated, Load};
-use super::protocol::{Question, Status};
+use super::protocol::{Request, Status};
 use super::site;
 use crate::credentials;
 
@@ -33,7 +33,7 @@ const EVENTS: usize = 256;
 /// among the packets that may wait for a neighbour.
 const ANSWER: Duration = Duration::from_millis(10);
 /// For everything to end.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Options of a benchmark member process.
 #[derive(Clone, Debug, Args)]
@@ -83,7 +83,7 @@ fn serve(args: &MemberArgs) -> anyhow::Result<()> {
         let mut subsystem = Subsystem::default();
         let member = Running::start(args, &mut subsystem).await?;
         member.answer().await?;
-        subsystem.stop(PATIENCE).await;
+        subsystem.stop(TIMEOUT).await;
         anyhow::Ok(())
     });
     runtime.shutdown_background();
@@ -120,8 +120,8 @@ impl Running {
         let mut lines = BufReader::new(tokio::io::stdin()).lines();
         while let Some(line) = lines.next_line().await? {
             match serde_json::from_str(&line)? {
-                Question::Status => {}
-                Question::Load(offer) => {
+                Request::Status => {}
+                Request::Load(offer) => {
                     let node = self.node.as_ref().context("a witness has no load")?;
                     node.load
                         .start(offer.new_rate, offer.count, offer.known_rate)?;

@@ -11,30 +11,30 @@
 mod bridge;
 mod conntrackd;
 pub(super) use conntrackd::most_connections;
+mod cluster;
 mod frames;
 mod generator;
 mod lag;
 mod member;
 mod network;
-mod ours;
 mod packets;
 mod protocol;
 mod remote;
 mod report;
 mod site;
-mod trio;
+mod tandem;
 
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
 use runtime::Clock;
 
-use conntrackd::{Keeps, PeerStep};
+use conntrackd::{CacheMode, PeerStep};
 use lab::progress::Progress;
 use lab::sandbox::{self, Place, Sandbox};
 use network::Network;
-use ours::{Alone, Full, Ours, Step};
 use packets::{PacketStep, Packets};
+use tandem::{Alone, Full, Ours, Step};
 
 pub use member::{MemberArgs, run as run_member};
 
@@ -74,12 +74,12 @@ pub struct ReplicationArgs {
     pub json: bool,
     /// Measure one side only; then there is no ratio.
     #[arg(long, value_enum)]
-    pub only: Option<Contestant>,
+    pub only: Option<Implementation>,
 }
 
 /// Implementation under test.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-pub enum Contestant {
+pub enum Implementation {
     /// Tandem.
     Ours,
     /// conntrackd.
@@ -88,7 +88,7 @@ pub enum Contestant {
 
 /// Runs the comparison; to be called before the process starts any thread.
 pub fn run(args: &ReplicationArgs) -> ExitCode {
-    if args.only != Some(Contestant::Ours)
+    if args.only != Some(Implementation::Ours)
         && let Err(missing) = conntrackd::check_installed()
     {
         eprintln!("error: {missing}");
@@ -113,10 +113,10 @@ fn compare(args: &ReplicationArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let mut figures = Figures::default();
-    if args.only != Some(Contestant::Ours) {
+    if args.only != Some(Implementation::Ours) {
         figures.peer = measure_peer(args, sandbox, clock, &progress)?;
     }
-    if args.only != Some(Contestant::Peer) {
+    if args.only != Some(Implementation::Peer) {
         let network = Network::build()?;
         let ours = Ours {
             network: &network,
@@ -187,7 +187,7 @@ fn measure_peer(
     // The kernel's table must not be what ends the race.
     let most = conntrackd::most_connections()? / 10 * 9;
     let mut steps = Vec::new();
-    for keeps in [Keeps::Cache, Keeps::Kernel] {
+    for keeps in [CacheMode::Cache, CacheMode::Kernel] {
         rising(&args.peer_rates, |rate, turn| {
             let count = (rate * args.seconds).min(most);
             let home = sandbox.directory().join(format!("{keeps:?}-{rate}-{turn}"));

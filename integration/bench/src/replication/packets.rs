@@ -8,10 +8,10 @@ use runtime::Clock;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::ours::{BAR_LAG_MS, GRACE};
 use super::report::ROUNDING;
-use crate::crowd::Crowd;
-use lab::demo::stage::Stage;
+use super::tandem::{BAR_LAG_MS, GRACE};
+use crate::background::BackgroundSessions;
+use lab::demo::testbed::Testbed;
 use lab::progress::Progress;
 use lab::sandbox::Sandbox;
 use lab::topology::{Side, SiteOptions};
@@ -40,8 +40,8 @@ pub(super) struct PacketStep {
 
 /// A pair that forwards, and a host that opens sessions through it.
 pub(super) struct Packets {
-    stage: Stage,
-    crowd: Crowd,
+    stage: Testbed,
+    crowd: BackgroundSessions,
     active: Side,
     clock: Clock,
 }
@@ -58,9 +58,10 @@ impl Packets {
             advertisement_ms: ADVERTISEMENTS_MS,
             ..SiteOptions::default()
         };
-        let mut stage = Stage::build(sandbox, options, clock, progress)?;
+        let mut stage = Testbed::build(sandbox, options, clock, progress)?;
         let active = stage.wait_until_ready(progress)?;
-        let crowd = Crowd::gather(stage.cluster.network(), u32::try_from(sessions)? + FIRST)?;
+        let crowd =
+            BackgroundSessions::gather(stage.cluster.network(), u32::try_from(sessions)? + FIRST)?;
         let mut crowd = crowd.context("no sessions to open")?;
         crowd.pass_the_switches(stage.cluster.network(), active)?;
         crowd.come_and_go(FIRST, FIRST.into(), clock)?;

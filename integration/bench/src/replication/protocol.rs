@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::lag::Lag;
 
-/// A question; each is answered by a [`Status`].
+/// A request to a member, answered by a [`Status`].
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
-pub(super) enum Question {
+pub(super) enum Request {
     /// How is it?
     Status,
     /// From now on offer this.

@@ -7,7 +7,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
 use anyhow::{Context as _, ensure};
 
-use super::protocol::{Offer, Question, Status};
+use super::protocol::{Offer, Request, Status};
 use lab::host::Host;
 use lab::process::memory_of;
 
@@ -58,14 +58,14 @@ impl Remote {
     }
 
     pub(super) fn status(&mut self) -> anyhow::Result<Status> {
-        self.ask(Question::Status)
+        self.ask(Request::Status)
     }
 
     pub(super) fn load(&mut self, offer: Offer) -> anyhow::Result<Status> {
-        self.ask(Question::Load(offer))
+        self.ask(Request::Load(offer))
     }
 
-    fn ask(&mut self, question: Question) -> anyhow::Result<Status> {
+    fn ask(&mut self, question: Request) -> anyhow::Result<Status> {
         writeln!(self.questions, "{}", serde_json::to_string(&question)?)?;
         let mut line = String::new();
         self.answers.read_line(&mut line)?;

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::super::report::{Case, object};
 use super::conntrackd::{self, PeerStep};
-use super::ours::{Alone, BAR_LAG_MS, Full, Step};
+use super::tandem::{Alone, BAR_LAG_MS, Full, Step};
 use super::{Figures, ReplicationArgs};
 
 /// Sessions a second that the standby must keep up with.

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use anyhow::Context as _;
 use nix::mount::{MsFlags, mount};
 
-use super::stage::Stage;
+use super::testbed::Testbed;
 use crate::cluster::Member;
 use crate::host::Host;
 use crate::sandbox::{NETNS, Sandbox};
@@ -15,7 +15,7 @@ use crate::topology::Side;
 
 /// Prints how to look around and waits for Ctrl-C. If there is a `page`: its API key, and what else there is to say of it.
 pub(super) fn stay(
-    stage: &Stage,
+    stage: &Testbed,
     sandbox: &Sandbox,
     page: Option<(&str, &str)>,
 ) -> anyhow::Result<()> {
@@ -61,7 +61,7 @@ pub(super) fn stay(
 
 /// Enables the API as docs/operate/api.md describes, applies the router `settings` and returns the API key.
 pub(super) fn serve_page(
-    stage: &Stage,
+    stage: &Testbed,
     sandbox: &Sandbox,
     settings: &[String],
 ) -> anyhow::Result<String> {

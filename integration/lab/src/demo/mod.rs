@@ -9,7 +9,7 @@ mod keep;
 pub mod observe;
 mod report;
 mod round;
-pub mod stage;
+pub mod testbed;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -24,7 +24,7 @@ use crate::progress::Progress;
 use crate::sandbox::{self, Sandbox};
 use crate::topology::SiteOptions;
 use report::DemoReport;
-use stage::Stage;
+use testbed::Testbed;
 
 /// Command-line options.
 #[derive(Clone, Debug, Args)]
@@ -83,8 +83,8 @@ fn perform(args: &DemoArgs, sandbox: &Sandbox) -> anyhow::Result<DemoReport> {
         ..SiteOptions::default()
     };
     let mut stage = match args.topology {
-        Deployment::DualNode => Stage::build(sandbox, options, clock, &progress)?,
-        Deployment::DualRouter => Stage::of_two_routers(sandbox, options, clock, &progress)?,
+        Deployment::DualNode => Testbed::build(sandbox, options, clock, &progress)?,
+        Deployment::DualRouter => Testbed::of_two_routers(sandbox, options, clock, &progress)?,
     };
     stage.wait_until_ready(&progress)?;
     let network = stage.cluster.network();
@@ -92,7 +92,7 @@ fn perform(args: &DemoArgs, sandbox: &Sandbox) -> anyhow::Result<DemoReport> {
     let mut rounds = Vec::new();
     for number in 1..=args.rounds {
         let round = round::play(&mut stage, &traffic, number, &progress)?;
-        progress.note(&round.film());
+        progress.note(&round.timeline());
         rounds.push(round);
         // Who stays to look around finds a whole pair.
         if number < args.rounds || args.keep {
@@ -117,7 +117,8 @@ fn perform(args: &DemoArgs, sandbox: &Sandbox) -> anyhow::Result<DemoReport> {
 
 /// The last line of the output is the object; a file gets the same line.
 fn write_json(report: &DemoReport, file: &Path) -> anyhow::Result<()> {
-    let line = serde_json::to_string(&report.object()).context("cannot encode the report as JSON")?;
+    let line =
+        serde_json::to_string(&report.object()).context("cannot encode the report as JSON")?;
     if file != Path::new("-") {
         std::fs::write(file, format!("{line}\n"))
             .with_context(|| format!("cannot write {}", file.display()))?;

@@ -11,7 +11,7 @@ use comfy_table::{Table, presets};
 use runtime::Clock;
 use serde_json::json;
 
-use super::stage::{READY_DEADLINE, Stage};
+use super::testbed::{READY_DEADLINE, Testbed};
 use super::{keep, round};
 use crate::failure::Audience;
 use crate::failure::MISSING;
@@ -69,7 +69,7 @@ pub fn run(args: &ObserveArgs) -> ExitCode {
 fn perform(args: &ObserveArgs, sandbox: &Sandbox) -> anyhow::Result<()> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
-    let mut stage = Stage::build(sandbox, SiteOptions::default(), clock, &progress)?;
+    let mut stage = Testbed::build(sandbox, SiteOptions::default(), clock, &progress)?;
     stage.wait_until_ready(&progress)?;
     progress.step("starting Prometheus, which scrapes both nodes each second");
     let collector = format!("http://{WITNESS}:4318");
@@ -105,7 +105,7 @@ fn perform(args: &ObserveArgs, sandbox: &Sandbox) -> anyhow::Result<()> {
 }
 
 /// Of both nodes, as soon as Prometheus has caught up with what has happened.
-fn answer(stage: &Stage, (_, query, least): (&str, &str, f64)) -> anyhow::Result<[f64; 2]> {
+fn answer(stage: &Testbed, (_, query, least): (&str, &str, f64)) -> anyhow::Result<[f64; 2]> {
     let clock = stage.clock;
     let deadline = clock.now() + READY_DEADLINE;
     loop {

@@ -139,7 +139,7 @@ impl DemoReport {
 
 impl Round {
     /// The round as a film for people.
-    pub(super) fn film(&self) -> String {
+    pub(super) fn timeline(&self) -> String {
         let mut text = String::new();
         let mut line = |what: &str, said: &str| {
             // Writing to a string cannot fail.

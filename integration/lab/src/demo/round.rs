@@ -5,9 +5,9 @@ use std::time::Duration;
 use anyhow::Context as _;
 use serde::Serialize;
 
-use super::stage::{READY_DEADLINE, Stage};
+use super::testbed::{READY_DEADLINE, Testbed};
 use crate::load::Load;
-use crate::observe::Film;
+use crate::observe::FailoverTimeline;
 use crate::progress::Progress;
 use crate::topology::Side;
 use crate::traffic::timeline::milliseconds;
@@ -63,7 +63,7 @@ pub(super) struct Phases {
 
 /// Kills the active node and watches what becomes of the traffic.
 pub(super) fn play(
-    stage: &mut Stage,
+    stage: &mut Testbed,
     traffic: &Load,
     number: u8,
     progress: &Progress,
@@ -85,8 +85,10 @@ pub(super) fn play(
     let clock = stage.clock;
     let tcp = traffic.watch(clock, progress, || Ok(stage.cluster.check_running()?))?;
     let survivor = active.other();
-    let view = stage.ha(survivor).context("the surviving node does not answer")?;
-    let film = latest(&view.failovers, &copies.failovers);
+    let view = stage
+        .ha(survivor)
+        .context("the surviving node does not answer")?;
+    let timeline = latest(&view.failovers, &copies.failovers);
     let [
         (udp, udp_lives),
         _,
@@ -108,17 +110,19 @@ pub(super) fn play(
             standby_before: copies.sessions,
             after: view.sessions,
         },
-        phases_ms: film
-            .map(|film| Phases::since(failed_at, film))
+        phases_ms: timeline
+            .map(|timeline| Phases::since(failed_at, timeline))
             .unwrap_or_default(),
-        cause: film.map(|film| film.cause.clone()).unwrap_or_default(),
+        cause: timeline
+            .map(|timeline| timeline.cause.clone())
+            .unwrap_or_default(),
         return_ms: None,
     })
 }
 
 /// Brings the node back that the last round killed, and waits until it says that it is ready.
 pub(super) fn bring_back(
-    stage: &mut Stage,
+    stage: &mut Testbed,
     rounds: &mut [Round],
     progress: &Progress,
 ) -> anyhow::Result<()> {
@@ -150,21 +154,24 @@ pub(super) fn bring_back(
 }
 
 /// The film that was not there before.
-fn latest<'a>(films: &'a [Film], before: &[Film]) -> Option<&'a Film> {
+fn latest<'a>(
+    films: &'a [FailoverTimeline],
+    before: &[FailoverTimeline],
+) -> Option<&'a FailoverTimeline> {
     let newest = films.last()?;
     (before.last() != Some(newest)).then_some(newest)
 }
 
 impl Phases {
-    fn since(failed_at: u64, film: &Film) -> Self {
+    fn since(failed_at: u64, timeline: &FailoverTimeline) -> Self {
         // A phase of before the failure would be a wrong film; it shows as zero.
         let since = |moment: Option<u64>| Some(milliseconds(moment?.saturating_sub(failed_at)));
         Self {
-            detect: since(film.detected),
-            decide: since(film.decided),
-            program: since(film.programmed),
-            announce: since(film.announced),
-            first_packet: since(film.first_packet),
+            detect: since(timeline.detected),
+            decide: since(timeline.decided),
+            program: since(timeline.programmed),
+            announce: since(timeline.announced),
+            first_packet: since(timeline.first_packet),
         }
     }
 

@@ -38,7 +38,7 @@ pub enum EnterError {
     Program(#[source] io::Error),
     /// The next stage could not be started or waited for.
     #[error("cannot run the program inside its namespaces")]
-    Stage(#[source] io::Error),
+    Testbed(#[source] io::Error),
 }
 
 impl EnterError {

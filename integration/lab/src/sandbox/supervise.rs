@@ -27,7 +27,7 @@ pub(super) fn supervise(mut command: Command) -> Result<ExitCode, EnterError> {
     let child = command
         .process_group(0)
         .spawn()
-        .map_err(EnterError::Stage)?;
+        .map_err(EnterError::Testbed)?;
     let child = Pid::from_raw(child.id().cast_signed());
     loop {
         let signal = waited.wait().map_err(stage_error)?;
@@ -66,5 +66,5 @@ fn reap(watched: Pid) -> Result<Option<ExitCode>, EnterError> {
 }
 
 fn stage_error(errno: Errno) -> EnterError {
-    EnterError::Stage(errno.into())
+    EnterError::Testbed(errno.into())
 }

@@ -101,9 +101,9 @@ fn send(socket: &Socket, header: [u8; 8], timeline: &Timeline) {
 }
 
 /// Takes in answers for `patience`; false when it is over.
-fn receive(socket: &Socket, patience: Duration, timeline: &Timeline) -> bool {
+fn receive(socket: &Socket, time_limit: Duration, timeline: &Timeline) -> bool {
     // The kernel counts in microseconds, and none of them would mean to wait for ever.
-    if patience < SHORTEST || socket.set_read_timeout(Some(patience)).is_err() {
+    if time_limit < SHORTEST || socket.set_read_timeout(Some(time_limit)).is_err() {
         return false;
     }
     let mut bytes = [0; 64];

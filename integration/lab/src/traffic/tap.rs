@@ -32,11 +32,11 @@ const REST: Duration = Duration::from_millis(1);
 const LENGTH: usize = 128;
 const UDP_HEADER: usize = 8;
 /// A datagram that so many later ones have passed is not going to leave.
-const PATIENCE: u64 = 2_000;
+const TIMEOUT: u64 = 2_000;
 
 /// Counters over all captured probe requests and replies.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize)]
-pub struct Passage {
+pub struct TapCounts {
     /// Seen on their way into a router, and out of it.
     pub passed: u64,
     /// Those of them that left behind one that had entered later, the same router or the other one.
@@ -45,7 +45,7 @@ pub struct Passage {
     pub swallowed: u64,
 }
 
-impl Passage {
+impl TapCounts {
     /// What has been added to `earlier`.
     #[must_use]
     pub const fn since(self, earlier: Self) -> Self {
@@ -60,7 +60,7 @@ impl Passage {
 /// A running capture that stops on drop.
 #[derive(Debug)]
 pub struct Tap {
-    passage: Arc<Mutex<Passage>>,
+    passage: Arc<Mutex<TapCounts>>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<Result<(), NamespaceError>>>,
 }
@@ -81,7 +81,7 @@ impl Tap {
         };
         let (socket, ports) = switch.run(open)?.map_err(socket_error("packet socket"))?;
         let (passage, stop) = (
-            Arc::<Mutex<Passage>>::default(),
+            Arc::<Mutex<TapCounts>>::default(),
             Arc::<AtomicBool>::default(),
         );
         let (sum, flag) = (Arc::clone(&passage), Arc::clone(&stop));
@@ -116,7 +116,7 @@ impl Tap {
     }
 
     /// What it has seen so far.
-    pub fn passage(&self) -> Passage {
+    pub fn passage(&self) -> TapCounts {
         *self.passage.lock()
     }
 }
@@ -170,7 +170,7 @@ struct Ledger {
     turns: u64,
     /// The latest turn that has left either router, for questions and for answers.
     latest: BTreeMap<bool, u64>,
-    passage: Passage,
+    passage: TapCounts,
 }
 
 impl Ledger {
@@ -178,7 +178,7 @@ impl Ledger {
         self.turns += 1;
         self.inside.insert((number, lane), self.turns);
         while let Some(oldest) = self.inside.first_entry()
-            && oldest.key().0 + PATIENCE < number
+            && oldest.key().0 + TIMEOUT < number
         {
             oldest.remove();
             self.passage.swallowed += 1;
@@ -211,7 +211,7 @@ mod tests {
         for (lane, number) in left {
             ledger.leave(*lane, *number);
         }
-        ledger.enter(NEW, 10 + PATIENCE);
+        ledger.enter(NEW, 10 + TIMEOUT);
         let seen = ledger.passage;
         [seen.passed, seen.reordered, seen.swallowed]
     }

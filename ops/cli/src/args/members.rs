@@ -47,28 +47,34 @@ Examples:
   tandem node                             or, with a witness's token: tandem witness")]
     Join(JoinArgs),
     /// Create a single-use join token.
-    #[command(after_help = "Any machine with the token can join the cluster. Treat it like a password.
+    #[command(
+        after_help = "Any machine with the token can join the cluster. Treat it like a password.
 
 Examples:
   tandem cluster token
   tandem cluster token --kind witness --ttl 15m
-  tandem cluster token --json | jq -r .token")]
+  tandem cluster token --json | jq -r .token"
+    )]
     Token(TokenArgs),
     /// Revoke unused join tokens.
-    #[command(after_help = "'tandem cluster status' lists unused tokens and their IDs. If a token has been used, remove
+    #[command(
+        after_help = "'tandem cluster status' lists unused tokens and their IDs. If a token has been used, remove
 the member that joined with it.
 
 Examples:
   tandem cluster revoke 3f2a91c07b5e
-  tandem cluster revoke --all")]
+  tandem cluster revoke --all"
+    )]
     Revoke(RevokeArgs),
     /// Remove a member and revoke its certificate.
-    #[command(after_help = "The member is notified, releases the active role and exits with status 8. Removing an active node
+    #[command(
+        after_help = "The member is notified, releases the active role and exits with status 8. Removing an active node
 requires --force. Nodes hold the cluster's CA key: if one is stolen, create a new cluster.
 
 Examples:
   tandem cluster remove w
-  tandem cluster remove b --force         even if b is active")]
+  tandem cluster remove b --force         even if b is active"
+    )]
     Remove(RemoveArgs),
     /// Create a join token for a replacement machine, which keeps the member's name and ID.
     #[command(after_help = "\
@@ -81,12 +87,14 @@ Examples:
       --ha-link ha0=198.18.0.2:7401,198.18.0.1:7401")]
     Replace(ReplaceArgs),
     /// Renew this node's certificate. Existing connections stay open.
-    #[command(after_help = "Every member renews its certificate automatically after two thirds of its lifetime; this command
+    #[command(
+        after_help = "Every member renews its certificate automatically after two thirds of its lifetime; this command
 renews it now. The old certificate stays valid until it expires. If its key is compromised,
 revoke it with 'tandem cluster replace'.
 
 Examples:
-  tandem cluster rotate")]
+  tandem cluster rotate"
+    )]
     Rotate(MembersOptions),
     /// Show members with their roles, versions, certificate expiry and last contact.
     #[command(after_help = "\
@@ -196,7 +204,7 @@ pub struct TokenArgs {
     pub kind: Kind,
     /// Token lifetime.
     #[arg(long, visible_alias = "ttl", value_name = "TIME", default_value = "1h")]
-    pub life: Life,
+    pub life: Ttl,
     /// Common options.
     #[command(flatten)]
     pub options: MembersOptions,
@@ -241,7 +249,7 @@ pub struct ReplaceArgs {
     pub force: bool,
     /// Token lifetime.
     #[arg(long, visible_alias = "ttl", value_name = "TIME", default_value = "1h")]
-    pub life: Life,
+    pub life: Ttl,
     /// Common options.
     #[command(flatten)]
     pub options: MembersOptions,
@@ -268,9 +276,9 @@ impl Kind {
 
 /// A validity period: a number followed by s, m, h or d.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Life(pub Duration);
+pub struct Ttl(pub Duration);
 
-impl FromStr for Life {
+impl FromStr for Ttl {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -335,7 +343,7 @@ mod tests {
 
     #[test]
     fn times_have_a_unit_and_end_at_a_week() {
-        let life = |text: &str| text.parse::<Life>().map(|life| life.0.as_secs());
+        let life = |text: &str| text.parse::<Ttl>().map(|life| life.0.as_secs());
         assert_eq!(life("15m"), Ok(900));
         assert_eq!(life("7d"), Ok(604_800));
         for wrong in [

@@ -78,7 +78,7 @@ pub enum BgpView {
 /// Parts of `tandem show ospf`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum OspfView {
-    /// Show OSPFv2 and OSPFv3 neighbors.
+    /// Show OSPF neighbors (versions 2 and 3).
     #[command(after_help = "Examples:\n  tandem show ospf neighbors")]
     Neighbors(ShowOptions),
 }

@@ -8,8 +8,8 @@ use clap::{Command, CommandFactory as _, FromArgMatches as _, Parser, Subcommand
 use config::edit::Misread;
 
 use super::line::Line;
-use super::reading::Reading;
-use super::{Mistake, Outcome, Shell, cannot, said};
+use super::parse::ParsedLine;
+use super::{LineError, Outcome, Shell, cannot, said};
 use crate::args::{
     CommitOptions, ConfigureCommand, RequestCommand, RequestOptions, ShowCommand, StatsRequest,
 };
@@ -156,9 +156,9 @@ impl Shell {
     }
 
     /// The command, or the help that was asked for.
-    fn verb(&self, line: &Line) -> Result<Result<Verb, String>, Mistake> {
+    fn verb(&self, line: &Line) -> Result<Result<Verb, String>, LineError> {
         let table = Verb::command();
-        let reading = Reading::of(&table, &line.words);
+        let reading = ParsedLine::of(&table, &line.words);
         if reading.command.get_name().is_empty() {
             let items = self
                 .context

@@ -14,32 +14,32 @@ use super::command::Verb;
 use super::draft::Draft;
 use super::edit::{WHITHER, reach};
 use super::line::{Line, PIPES, groups};
-use super::reading::Reading;
+use super::parse::ParsedLine;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::show::{ALL, Page};
 
 /// For the node to tell its values: a person waits with a finger on a key.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A word and its help. One in angle brackets stands for what has to be typed.
 pub(super) type Offer = (String, String);
 
-/// What of a session completion needs.
+/// The session state that completion needs.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Advisor {
+pub(super) struct CompletionContext {
     socket: std::path::PathBuf,
     context: Option<Path>,
     candidate: Option<Candidate>,
 }
 
 impl Shell {
-    pub(super) fn advisor(&self) -> Advisor {
+    pub(super) fn advisor(&self) -> CompletionContext {
         let kept = self
             .draft
             .as_ref()
             .filter(|draft| draft.is_modified() || !self.context.is_empty());
-        Advisor {
+        CompletionContext {
             socket: self.socket.clone(),
             context: self.context.last().cloned(),
             candidate: kept.map(|it| it.candidate.clone()),
@@ -73,7 +73,7 @@ impl Shell {
     }
 }
 
-impl Advisor {
+impl CompletionContext {
     /// What may stand in the place of the last word of `text`, or behind it if a blank follows.
     pub(super) async fn offers(&self, text: &str) -> Vec<Offer> {
         let Ok(mut groups) = groups(text) else {
@@ -150,7 +150,7 @@ impl Advisor {
 
     async fn of_command(&self, words: &[String]) -> Vec<Offer> {
         let table = Verb::command();
-        let reading = Reading::of(&table, words);
+        let reading = ParsedLine::of(&table, words);
         let is_stats = words
             .first()
             .is_some_and(|first| "show".starts_with(first.as_str()))
@@ -308,7 +308,7 @@ impl Advisor {
 
 /// A node that does not answer in time offers nothing.
 async fn soon<T: Default>(asked: impl Future<Output = Result<T, Failure>>) -> T {
-    tokio::time::timeout(PATIENCE, asked)
+    tokio::time::timeout(TIMEOUT, asked)
         .await
         .ok()
         .and_then(Result::ok)

@@ -21,7 +21,7 @@ use crate::validate;
 /// What problems call it.
 const NAME: &str = "the candidate";
 
-/// Secrets are in it only as far as they were typed here.
+/// The candidate configuration and the revision it is based on.
 #[derive(Clone, Debug)]
 pub(super) struct Draft {
     base: u64,

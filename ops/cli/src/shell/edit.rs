@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::draft::Draft;
 use super::line::Line;
-use super::{Mistake, Outcome, Shell, cannot, said};
+use super::{LineError, Outcome, Shell, cannot, said};
 
 /// Why `show config generated` and `override-generated` find nothing.
 const NOTHING_GENERATED: &str = "no generated configuration at this path: only adjacencies derived from neighborhoods are generated";
@@ -298,7 +298,7 @@ fn entry(found: &Reach) -> Result<(), Misread> {
 }
 
 /// The keys of another entry of the list that `found` is in: all words from the `first` on.
-fn keys_at(found: &Reach, words: &[String], first: usize) -> Result<Vec<String>, Mistake> {
+fn keys_at(found: &Reach, words: &[String], first: usize) -> Result<Vec<String>, LineError> {
     entry(found)?;
     let (leaves, keys) = (
         found.path.branch().keys,
@@ -308,10 +308,7 @@ fn keys_at(found: &Reach, words: &[String], first: usize) -> Result<Vec<String>,
         let names: Vec<_> = leaves.iter().map(|leaf| leaf.name).collect();
         return Err(Misread {
             word: first,
-            reason: format!(
-                "expected the {} of the other entry",
-                names.join(" and ")
-            ),
+            reason: format!("expected the {} of the other entry", names.join(" and ")),
         }
         .into());
     }

@@ -8,7 +8,7 @@ use config::schema::access::{KEY_HASH, MINIMUM_LENGTH, PASSWORD_HASH};
 use crossterm::event::{KeyCode, KeyModifiers};
 
 use super::terminal::{Raw, key};
-use super::{Mistake, Outcome, Shell, cannot, said};
+use super::{LineError, Outcome, Shell, cannot, said};
 
 impl Shell {
     pub(super) async fn set_password(&mut self, user: String) -> Outcome {
@@ -69,7 +69,7 @@ impl Shell {
 }
 
 /// The block at these words below the authority; the name among them is the third word of the line.
-fn within(words: &[&str]) -> Result<Path, Mistake> {
+fn within(words: &[&str]) -> Result<Path, LineError> {
     let words: Vec<_> = ["authority"]
         .iter()
         .chain(words)

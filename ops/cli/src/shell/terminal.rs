@@ -15,7 +15,7 @@ use reedline::{
 };
 
 use super::Shell;
-use super::complete::Advisor;
+use super::complete::CompletionContext;
 use super::line::Line;
 use crate::failure::Failure;
 use crate::render::fit;
@@ -163,7 +163,7 @@ pub(super) fn key() -> io::Result<KeyEvent> {
     }
 }
 
-impl Completer for Advisor {
+impl Completer for CompletionContext {
     fn complete(&mut self, line: &str, position: usize) -> CompletionResult {
         let text = line.get(..position).unwrap_or(line);
         // The editor calls in the middle of the runtime's own thread, which cannot wait twice.

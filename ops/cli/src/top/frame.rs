@@ -2,14 +2,14 @@
 
 use proto::ops::{Interface, Processor};
 
-use super::{Look, NodeLook};
+use super::{NodeSample, Sample};
 use crate::render::{UNKNOWN, micros, moment, or_unknown};
 use crate::view::figure;
 
 /// The lines for a terminal of this size, with the `footer` last. What has no room is left out, the oldest events first.
 pub(super) fn draw(
-    look: &Look,
-    before: Option<&Look>,
+    look: &Sample,
+    before: Option<&Sample>,
     (columns, rows): (u16, u16),
     footer: &str,
 ) -> Vec<String> {
@@ -75,7 +75,7 @@ pub(super) fn draw(
         .collect()
 }
 
-fn head(look: &Look, width: usize) -> Vec<String> {
+fn head(look: &Sample, width: usize) -> Vec<String> {
     let verdict = format!("{}: {}", look.ha.router, look.ha.verdict.to_uppercase());
     let clock = format!("{} UTC at {}", moment(look.ha.unix_ms), look.ha.node);
     let ways = look.ha.links.iter().map(|it| {
@@ -96,7 +96,12 @@ fn head(look: &Look, width: usize) -> Vec<String> {
     ]
 }
 
-fn pane(node: &NodeLook, earlier: Option<&NodeLook>, width: usize, threads: usize) -> Vec<String> {
+fn pane(
+    node: &NodeSample,
+    earlier: Option<&NodeSample>,
+    width: usize,
+    threads: usize,
+) -> Vec<String> {
     let stat = |name| {
         or_unknown(
             node.sessions

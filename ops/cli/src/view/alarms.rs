@@ -4,12 +4,12 @@ use proto::ops::{AcknowledgeAlarmsReply, Alarm, AlarmsReply, Event, EventsReply}
 
 use crate::args::Rows;
 use crate::render::{Table, moment, render};
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 /// Longest line of a message in a table.
 const MESSAGE: usize = 64;
 
-pub(crate) fn alarms(reply: &AlarmsReply, look: Look) -> String {
+pub(crate) fn alarms(reply: &AlarmsReply, look: ViewOptions) -> String {
     let row = |it: &Alarm| {
         let seen = it
             .acknowledged_by
@@ -48,7 +48,7 @@ pub(crate) fn alarms(reply: &AlarmsReply, look: Look) -> String {
     format!("{table}\nThere are {} shelved alarms\n", reply.shelved)
 }
 
-pub(crate) fn one_alarm(reply: &AlarmsReply, _: Look) -> String {
+pub(crate) fn one_alarm(reply: &AlarmsReply, _: ViewOptions) -> String {
     let block = |it: &Alarm| {
         let lines = [
             ("ID", Some(it.id.clone())),
@@ -88,7 +88,7 @@ pub(crate) fn one_alarm(reply: &AlarmsReply, _: Look) -> String {
     reply.alarms.iter().map(block).collect()
 }
 
-pub(crate) fn events(reply: &EventsReply, _: Look) -> String {
+pub(crate) fn events(reply: &EventsReply, _: ViewOptions) -> String {
     let row = |it: &Event| {
         let change = it
             .change
@@ -114,7 +114,7 @@ pub(crate) fn events(reply: &EventsReply, _: Look) -> String {
     Table::with_rows(titles, reply.events.iter().map(row)).render(Rows::All) + &older(reply)
 }
 
-pub(crate) fn alarm_events(reply: &EventsReply, _: Look) -> String {
+pub(crate) fn alarm_events(reply: &EventsReply, _: ViewOptions) -> String {
     let row = |it: &Event| {
         let [change, source, category, shelved] =
             [&it.change, &it.source, &it.category, &it.shelved]
@@ -152,7 +152,7 @@ pub(crate) fn alarm_events(reply: &EventsReply, _: Look) -> String {
 }
 
 impl View for AcknowledgeAlarmsReply {
-    fn body(&self, _: Look) -> String {
+    fn body(&self, _: ViewOptions) -> String {
         format!(
             "Acknowledged: {}. An alarm stays active until its cause clears.\n",
             self.ids.join(", ")

@@ -4,10 +4,10 @@
 use proto::ops::{Candidate, ClusterReply, QuorumView, RaftGroup, RaftMember, Survival};
 
 use crate::render::{Table, date_line, or_unknown, span};
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 impl View for ClusterReply {
-    fn body(&self, look: Look) -> String {
+    fn body(&self, look: ViewOptions) -> String {
         let titles = [
             "Group",
             "Leader",

@@ -8,10 +8,10 @@ use proto::ops::{
 };
 
 use crate::render::{Table, date_line, moment};
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 impl View for CommitConfigReply {
-    fn body(&self, look: Look) -> String {
+    fn body(&self, look: ViewOptions) -> String {
         if self.outcome == "stale" {
             return [
                 committed_since(self, look),
@@ -65,13 +65,13 @@ impl View for CommitConfigReply {
 }
 
 impl View for ConfirmConfigReply {
-    fn body(&self, _: Look) -> String {
+    fn body(&self, _: ViewOptions) -> String {
         format!("Configuration {} is confirmed.\n", self.revision)
     }
 }
 
 impl View for CompareConfigReply {
-    fn body(&self, _: Look) -> String {
+    fn body(&self, _: ViewOptions) -> String {
         let lines = self.changes.iter().flat_map(|change| [&change.line, "\n"]);
         format!(
             "# From revision {} to {}: {} changes\n{}",
@@ -84,7 +84,7 @@ impl View for CompareConfigReply {
 }
 
 impl View for ConfigHistoryReply {
-    fn body(&self, look: Look) -> String {
+    fn body(&self, look: ViewOptions) -> String {
         let row = |(back, it): (usize, &ConfigVersion)| {
             let until = it
                 .confirm_by_unix_ms
@@ -144,7 +144,7 @@ fn changes(reply: &CommitConfigReply, title: &str) -> String {
     format!("{title}:\n{}", lines.collect::<String>())
 }
 
-fn conflicts(reply: &CommitConfigReply, look: Look) -> String {
+fn conflicts(reply: &CommitConfigReply, look: ViewOptions) -> String {
     if reply.conflicts.is_empty() {
         return String::new();
     }
@@ -153,14 +153,11 @@ fn conflicts(reply: &CommitConfigReply, look: Look) -> String {
         ["Path", "Base", "Yours", "Running"],
         reply.conflicts.iter().map(row),
     );
-    format!(
-        "Conflicts with your changes:\n{}",
-        table.render(look.rows)
-    )
+    format!("Conflicts with your changes:\n{}", table.render(look.rows))
 }
 
 /// Those whose work the refused text does not know.
-fn committed_since(reply: &CommitConfigReply, look: Look) -> String {
+fn committed_since(reply: &CommitConfigReply, look: ViewOptions) -> String {
     let Some(first) = reply.since.first() else {
         return format!("There is no configuration {} yet.\n", reply.base);
     };

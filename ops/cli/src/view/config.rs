@@ -5,7 +5,7 @@ use core::fmt::Write as _;
 use proto::ops::ConfigReply;
 
 use crate::render::date_line;
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 impl View for ConfigReply {
     const LOADABLE: bool = true;
@@ -32,7 +32,7 @@ impl View for ConfigReply {
         lines
     }
 
-    fn body(&self, _: Look) -> String {
+    fn body(&self, _: ViewOptions) -> String {
         let end = if self.text.ends_with('\n') || self.text.is_empty() {
             ""
         } else {
@@ -42,6 +42,6 @@ impl View for ConfigReply {
     }
 }
 
-pub(crate) fn config_version(reply: &ConfigReply, _: Look) -> String {
+pub(crate) fn config_version(reply: &ConfigReply, _: ViewOptions) -> String {
     reply.beside()
 }

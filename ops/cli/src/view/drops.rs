@@ -5,10 +5,10 @@ use core::fmt::Write as _;
 use proto::ops::{Drop as DropLine, DropsReply};
 
 use crate::render::Table;
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 impl View for DropsReply {
-    fn body(&self, look: Look) -> String {
+    fn body(&self, look: ViewOptions) -> String {
         let listed: Vec<_> = self
             .drops
             .iter()

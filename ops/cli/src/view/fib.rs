@@ -4,10 +4,10 @@ use proto::ops::{FibReply, RibReply, Route, RouteSource};
 
 use crate::args::Rows;
 use crate::render::{Table, moment, or_unknown};
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 impl View for FibReply {
-    fn body(&self, _: Look) -> String {
+    fn body(&self, _: ViewOptions) -> String {
         match (&self.address, self.routes.as_slice()) {
             (Some(address), []) => format!("No route to {address}.\n"),
             (Some(_), routes) => table(routes),
@@ -20,7 +20,7 @@ impl View for FibReply {
 }
 
 impl View for RibReply {
-    fn body(&self, _: Look) -> String {
+    fn body(&self, _: ViewOptions) -> String {
         let is_one = |one: &Route, next: &Route| {
             (&one.prefix, &one.origin, one.distance) == (&next.prefix, &next.origin, next.distance)
         };
@@ -30,7 +30,7 @@ impl View for RibReply {
 }
 
 /// `show rib summary`.
-pub(crate) fn rib_summary(reply: &RibReply, look: Look) -> String {
+pub(crate) fn rib_summary(reply: &RibReply, look: ViewOptions) -> String {
     let row = |source: &RouteSource| {
         let [routes, in_fib, stale] =
             [source.routes, source.in_fib, source.stale].map(|it| it.to_string());

@@ -6,10 +6,10 @@ use proto::ops::{FailedCheck, Failover, HaGroup, HaLink, HaPeer, HaReply, HaStor
 
 use crate::args::Rows;
 use crate::render::{Table, UNKNOWN, elapsed_ns, moment, or_unknown, size, span};
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 impl View for HaReply {
-    fn body(&self, look: Look) -> String {
+    fn body(&self, look: ViewOptions) -> String {
         let mut text = verdict(self);
         text.push_str(&nodes(self));
         if !self.reasons.is_empty() {
@@ -150,7 +150,11 @@ fn sessions(reply: &HaReply) -> String {
     ]);
     if let Some(agreed) = reply.sessions_agreed {
         let checksum = or_unknown(reply.sessions_agreed_checksum.as_ref());
-        table.push(["committed by cluster".to_owned(), agreed.to_string(), checksum]);
+        table.push([
+            "committed by cluster".to_owned(),
+            agreed.to_string(),
+            checksum,
+        ]);
     }
     table.render(Rows::All)
 }

@@ -3,10 +3,10 @@
 use proto::ops::{DriftRepairs, HaDriftReply, ReplicationDirection, TableComparison};
 
 use crate::render::{Table, moment, or_unknown, span};
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 impl View for HaDriftReply {
-    fn body(&self, look: Look) -> String {
+    fn body(&self, look: ViewOptions) -> String {
         let titles = [
             "Compared by",
             "Tables",

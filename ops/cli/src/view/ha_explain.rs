@@ -5,11 +5,11 @@ use proto::ops::{HaConsequence, HaExplainReply};
 use crate::args::{Event, ExplainArgs};
 use crate::failure::Failure;
 use crate::render::Table;
-use crate::view::order::complaints;
-use crate::view::{Look, View};
+use crate::view::request::complaints;
+use crate::view::{View, ViewOptions};
 
 impl View for HaExplainReply {
-    fn body(&self, look: Look) -> String {
+    fn body(&self, look: ViewOptions) -> String {
         let row = |told: &HaConsequence| {
             let gap = match told.gap_ms {
                 Some(0) => "none".to_owned(),
@@ -27,12 +27,7 @@ impl View for HaExplainReply {
                     .map_or_else(|| "unknown".to_owned(), |lost| lost.to_string()),
             ]
         };
-        let titles = [
-            "Failure",
-            "Effect",
-            "Estimated outage",
-            "Max sessions lost",
-        ];
+        let titles = ["Failure", "Effect", "Estimated outage", "Max sessions lost"];
         let table = Table::with_rows(titles, self.consequences.iter().map(row));
         table.render(look.rows) + &complaints(&self.checks)
     }

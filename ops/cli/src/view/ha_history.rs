@@ -3,10 +3,10 @@
 use proto::ops::{DrillReport, HaHistoryReply, LostSessions, RoleChange, Takeover};
 
 use crate::render::{Table, UNKNOWN, micros, moment, or_unknown};
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 impl View for HaHistoryReply {
-    fn body(&self, look: Look) -> String {
+    fn body(&self, look: ViewOptions) -> String {
         if self.changes.is_empty() {
             return "No role changes are recorded.\n".to_owned();
         }

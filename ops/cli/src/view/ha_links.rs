@@ -3,10 +3,10 @@
 use proto::ops::{HaLinkDetail, HaLinksReply};
 
 use crate::render::{Table, or_unknown};
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 impl View for HaLinksReply {
-    fn body(&self, look: Look) -> String {
+    fn body(&self, look: ViewOptions) -> String {
         let row = |link: &HaLinkDetail| {
             [
                 link.name.clone(),

@@ -5,10 +5,10 @@ use proto::ops::{Interface, InterfacesReply};
 
 use crate::failure::Failure;
 use crate::render::{Table, UNKNOWN, block};
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 impl View for InterfacesReply {
-    fn body(&self, look: Look) -> String {
+    fn body(&self, look: ViewOptions) -> String {
         let row = |interface: &Interface| {
             [
                 format!("{}:{}", self.node, interface.name),
@@ -74,7 +74,7 @@ pub(crate) fn of_device(
     Ok(reply)
 }
 
-pub(crate) fn device_summary(reply: &InterfacesReply, look: Look) -> String {
+pub(crate) fn device_summary(reply: &InterfacesReply, look: ViewOptions) -> String {
     let row = |it: &Interface| {
         let name = format!("{}:{}", reply.node, it.device_interface);
         [&name, &it.admin, &it.oper, &it.redundancy, &it.mac].map(String::clone)
@@ -89,7 +89,7 @@ pub(crate) fn device_summary(reply: &InterfacesReply, look: Look) -> String {
     Table::with_rows(titles, reply.interfaces.iter().map(row)).render(look.rows)
 }
 
-pub(crate) fn devices(reply: &InterfacesReply, _: Look) -> String {
+pub(crate) fn devices(reply: &InterfacesReply, _: ViewOptions) -> String {
     let one = |it: &Interface| {
         let lines = [
             ("Type", "ethernet".to_owned()),
@@ -117,7 +117,7 @@ pub(crate) fn devices(reply: &InterfacesReply, _: Look) -> String {
 }
 
 /// The columns that have one value are those of leaves that may have no other.
-pub(crate) fn network_interfaces(reply: &InterfacesReply, look: Look) -> String {
+pub(crate) fn network_interfaces(reply: &InterfacesReply, look: ViewOptions) -> String {
     let row = |it: &Interface| {
         let gateways = Some(it.gateways.join("\n")).filter(|it| !it.is_empty());
         [

@@ -6,10 +6,10 @@ use proto::ops::{
 };
 
 use crate::render::{Table, date_line, or_unknown, span};
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 impl View for InvitationReply {
-    fn body(&self, _: Look) -> String {
+    fn body(&self, _: ViewOptions) -> String {
         let name = match &self.name {
             Some(name) => format!(" to replace {name}"),
             None => String::new(),
@@ -28,7 +28,7 @@ impl View for InvitationReply {
 }
 
 impl View for RevokedReply {
-    fn body(&self, _: Look) -> String {
+    fn body(&self, _: ViewOptions) -> String {
         if self.tokens.is_empty() {
             return "There are no unused tokens.\n".to_owned();
         }
@@ -52,7 +52,7 @@ fn holder(token: &OpenToken) -> String {
 }
 
 impl View for RemovedReply {
-    fn body(&self, _: Look) -> String {
+    fn body(&self, _: ViewOptions) -> String {
         format!(
             "Member {} {} is removed: its certificate is revoked and its ID will not be reused.\n\
              Configurations that it committed while partitioned are not in the cluster. When it learns \
@@ -63,7 +63,7 @@ impl View for RemovedReply {
 }
 
 impl View for RotatedReply {
-    fn body(&self, _: Look) -> String {
+    fn body(&self, _: ViewOptions) -> String {
         format!(
             "The certificate is renewed: {}\nValid until {}, automatic renewal on {}.\n",
             self.fingerprint,
@@ -74,7 +74,7 @@ impl View for RotatedReply {
 }
 
 impl View for MembersReply {
-    fn body(&self, look: Look) -> String {
+    fn body(&self, look: ViewOptions) -> String {
         let titles = [
             "Id",
             "Member",

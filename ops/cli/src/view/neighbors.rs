@@ -3,10 +3,10 @@
 use proto::ops::{Neighbor, NeighborsReply};
 
 use crate::render::Table;
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 impl View for NeighborsReply {
-    fn body(&self, look: Look) -> String {
+    fn body(&self, look: ViewOptions) -> String {
         let row = |neighbor: &Neighbor| {
             [
                 neighbor.interface.clone(),

@@ -5,10 +5,10 @@ use proto::ops::{PathQuality, PeerPath, PeersReply, Session, SessionsReply};
 use crate::args::Rows;
 use crate::render::{Table, micros, or_unknown, uptime};
 use crate::view::sessions::sum;
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 impl View for PeersReply {
-    fn body(&self, look: Look) -> String {
+    fn body(&self, look: ViewOptions) -> String {
         if self.paths.is_empty() {
             return "This node has no peers: none of its network-interfaces has an adjacency.\n"
                 .to_owned();
@@ -46,7 +46,7 @@ impl View for PeersReply {
     }
 }
 
-pub(crate) fn recovery(reply: &SessionsReply, _: Look) -> String {
+pub(crate) fn recovery(reply: &SessionsReply, _: ViewOptions) -> String {
     let row = |session: &Session| {
         let peer = session.peer.clone()?;
         Some([

@@ -3,10 +3,10 @@
 use proto::ops::{PlatformDevice, PlatformReply};
 
 use crate::render::{Table, UNKNOWN, size};
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 impl View for PlatformReply {
-    fn body(&self, look: Look) -> String {
+    fn body(&self, look: ViewOptions) -> String {
         let cores = if self.cores == 1 { "core" } else { "cores" };
         let facts = [
             ("System", known(&self.system)),

@@ -5,10 +5,10 @@ use core::fmt::Write as _;
 use proto::ops::{Processor, ProcessorsReply};
 
 use crate::render::{Table, or_unknown};
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 impl View for ProcessorsReply {
-    fn body(&self, look: Look) -> String {
+    fn body(&self, look: ViewOptions) -> String {
         let row = |processor: &Processor| {
             [
                 self.node.clone(),

@@ -6,10 +6,10 @@ use proto::ops::{GroupMember, RedundancyGroup, RedundancyGroupsReply, TrackedNei
 
 use crate::args::Rows;
 use crate::render::{Table, moment, or_unknown};
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 impl View for RedundancyGroupsReply {
-    fn body(&self, look: Look) -> String {
+    fn body(&self, look: ViewOptions) -> String {
         let mut text = Table::with_rows(
             [
                 "Group",

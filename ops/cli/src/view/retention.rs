@@ -9,7 +9,7 @@ use types::retention::span_words;
 
 use super::stats::{capital, figure, titled};
 use crate::render::{Table, moment, or_unknown, render, size};
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 /// From nothing to the highest value.
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
@@ -17,7 +17,7 @@ const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█']
 const GAPS: usize = 5;
 
 impl View for StatsHistoryReply {
-    fn body(&self, look: Look) -> String {
+    fn body(&self, look: ViewOptions) -> String {
         let row = |it: &SeriesHistory| {
             let whole = it.whole.unwrap_or_default();
             let figures = [
@@ -106,9 +106,7 @@ fn gaps(all: &[SeriesHistory]) -> String {
         .filter_map(|node| all.iter().filter(|it| it.node == *node).min_by_key(lacking))
     {
         let (node, earlier) = (&series.node, series.gaps.len().saturating_sub(GAPS));
-        lines.extend(
-            (earlier > 0).then(|| format!("Node {node} has {earlier} earlier gaps.\n")),
-        );
+        lines.extend((earlier > 0).then(|| format!("Node {node} has {earlier} earlier gaps.\n")));
         for gap in series.gaps.iter().skip(earlier) {
             lines.push(format!(
                 "Gap: no data for node {node} from {} to {}.\n",
@@ -121,7 +119,7 @@ fn gaps(all: &[SeriesHistory]) -> String {
 }
 
 impl View for RetentionReply {
-    fn body(&self, look: Look) -> String {
+    fn body(&self, look: ViewOptions) -> String {
         let span = |ms: Option<u64>| or_unknown(ms.map(|ms| span_words(Duration::from_millis(ms))));
         let tier = |it: &RetentionTier| {
             let (enabled, since) = (

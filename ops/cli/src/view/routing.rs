@@ -8,10 +8,10 @@ use proto::ops::{
 };
 
 use crate::render::{Table, UNKNOWN, moment, or_unknown, span, uptime};
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 impl View for RoutingReply {
-    fn body(&self, look: Look) -> String {
+    fn body(&self, look: ViewOptions) -> String {
         let mut text = place(self);
         if self.is_here {
             let titles = [
@@ -38,7 +38,7 @@ impl View for RoutingReply {
 }
 
 impl View for RestartRoutingReply {
-    fn body(&self, _: Look) -> String {
+    fn body(&self, _: ViewOptions) -> String {
         format!(
             "Restarting FRR. Forwarding continues on {} learnt routes, which are held until their \
              protocols converge.\n",
@@ -48,7 +48,7 @@ impl View for RestartRoutingReply {
 }
 
 /// `show bgp summary`.
-pub(crate) fn bgp_summary(reply: &RoutingReply, look: Look) -> String {
+pub(crate) fn bgp_summary(reply: &RoutingReply, look: ViewOptions) -> String {
     let row = |neighbor: &BgpNeighbor| {
         let said = |is_so| match neighbor.uptime_ms {
             None => UNKNOWN,
@@ -88,7 +88,7 @@ pub(crate) fn bgp_summary(reply: &RoutingReply, look: Look) -> String {
 }
 
 /// `show ospf neighbors`.
-pub(crate) fn ospf_neighbors(reply: &RoutingReply, look: Look) -> String {
+pub(crate) fn ospf_neighbors(reply: &RoutingReply, look: ViewOptions) -> String {
     let row = |neighbor: &OspfNeighbor| {
         [
             neighbor.router_id.clone(),
@@ -122,7 +122,9 @@ fn place(reply: &RoutingReply) -> String {
             "The routing stack is starting here (prefer {placement}); zebra has not connected yet.\n"
         ),
         (false, _) => {
-            format!("The routing stack runs on the active node (prefer {placement}): query that node.\n")
+            format!(
+                "The routing stack runs on the active node (prefer {placement}): query that node.\n"
+            )
         }
     };
     for trouble in &reply.troubles {
@@ -157,7 +159,10 @@ fn daemon(daemon: &RoutingDaemon) -> [String; 5] {
 }
 
 /// The ends of holds, in their order.
-pub(super) fn sweeps<'a>(all: impl IntoIterator<Item = &'a RouteSweep>, look: Look) -> String {
+pub(super) fn sweeps<'a>(
+    all: impl IntoIterator<Item = &'a RouteSweep>,
+    look: ViewOptions,
+) -> String {
     let titles = ["Swept At", "Protocol", "Held", "Swept", "Kept", "Reason"];
     Table::with_rows(titles, all.into_iter().map(sweep)).render(look.rows)
 }

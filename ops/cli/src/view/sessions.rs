@@ -5,11 +5,11 @@ use proto::ops::{Flow, Session, SessionsReply};
 use crate::args::Rows;
 use crate::failure::Failure;
 use crate::render::{Table, UNKNOWN, block, or_unknown, uptime};
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 impl View for SessionsReply {
     /// The request was limited already, and it counts sessions, not lines.
-    fn body(&self, _: Look) -> String {
+    fn body(&self, _: ViewOptions) -> String {
         let lines = self.sessions.iter().flat_map(|session| {
             [
                 line(session, "fwd", session.forward.as_ref()),
@@ -39,7 +39,7 @@ impl View for SessionsReply {
     }
 }
 
-pub(crate) fn top_sessions(reply: &SessionsReply, _: Look) -> String {
+pub(crate) fn top_sessions(reply: &SessionsReply, _: ViewOptions) -> String {
     let end = |ip: &str, port| {
         if ip.contains(':') {
             format!("[{ip}]:{port}")
@@ -107,7 +107,7 @@ pub(crate) fn found(reply: SessionsReply, id: &str) -> Result<SessionsReply, Fai
     Ok(reply)
 }
 
-pub(crate) fn one_session(reply: &SessionsReply, _: Look) -> String {
+pub(crate) fn one_session(reply: &SessionsReply, _: ViewOptions) -> String {
     let one = |it: &Session| {
         let redundancy = match it.version {
             0 => "LOCAL".to_owned(),

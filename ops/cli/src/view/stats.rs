@@ -6,10 +6,10 @@ use types::stat::{Family, Metric};
 
 use crate::args::Rows;
 use crate::render::{Table, moment, render};
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 impl View for StatsReply {
-    fn body(&self, look: Look) -> String {
+    fn body(&self, look: ViewOptions) -> String {
         let values: Vec<_> = self.stats.iter().map(|stat| figure(stat.value)).collect();
         let width = values.iter().map(String::len).max().unwrap_or(0);
         let cells = |(stat, value): (&Stat, &String)| {
@@ -31,18 +31,15 @@ impl View for StatsReply {
             .chain(labels)
             .chain(["Value"]);
         let table = render(&titles.collect::<Vec<_>>(), &rows, look.rows);
-        let cleared = self.cleared_unix_ms.map(|at| {
-            format!(
-                "You last cleared these counters at {}.\n",
-                moment(at)
-            )
-        });
+        let cleared = self
+            .cleared_unix_ms
+            .map(|at| format!("You last cleared these counters at {}.\n", moment(at)));
         titled(&self.title, &(table + &cleared.unwrap_or_default()))
     }
 }
 
 impl View for ClearStatsReply {
-    fn body(&self, _: Look) -> String {
+    fn body(&self, _: ViewOptions) -> String {
         format!(
             "Cleared {} counters of node {} for your user only.\n",
             self.counters, self.node

@@ -3,11 +3,11 @@
 use proto::ops::{HaReply, RoutingDaemon, RoutingReply, VersionReply};
 
 use crate::render::{Table, block, uptime};
-use crate::view::Look;
+use crate::view::ViewOptions;
 
 const ROLE: &str = "combo";
 
-pub(crate) fn system(reply: &VersionReply, _: Look) -> String {
+pub(crate) fn system(reply: &VersionReply, _: ViewOptions) -> String {
     let lines = [
         ("Status", "running".to_owned()),
         ("Version", reply.version.clone()),
@@ -28,7 +28,7 @@ fn ends(reply: &HaReply) -> [String; 2] {
     ]
 }
 
-pub(crate) fn connectivity(reply: &HaReply, look: Look) -> String {
+pub(crate) fn connectivity(reply: &HaReply, look: ViewOptions) -> String {
     let state = match &reply.peer {
         None => "unconfigured",
         Some(_) if reply.links.iter().any(|it| it.state == "up") => "connected",
@@ -39,7 +39,7 @@ pub(crate) fn connectivity(reply: &HaReply, look: Look) -> String {
     Table::with_rows(["Local Node", "Remote Node", "State"], [row]).render(look.rows)
 }
 
-pub(crate) fn internal_connectivity(reply: &HaReply, look: Look) -> String {
+pub(crate) fn internal_connectivity(reply: &HaReply, look: ViewOptions) -> String {
     let rows = reply.links.iter().map(|link| {
         let [local, remote] = ends(reply);
         let service = format!("heartbeats on {}", link.name);
@@ -56,7 +56,7 @@ pub(crate) fn internal_connectivity(reply: &HaReply, look: Look) -> String {
 }
 
 /// Only the routing stack has a place that is decided between the nodes.
-pub(crate) fn processes(reply: &RoutingReply, look: Look) -> String {
+pub(crate) fn processes(reply: &RoutingReply, look: ViewOptions) -> String {
     let row = |process: &str, status: &str, primary: &str| {
         [&reply.node, process, status, primary, ROLE].map(str::to_owned)
     };

@@ -3,10 +3,10 @@
 use proto::ops::{UpgradeMember, UpgradeReply};
 
 use crate::render::Table;
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 impl View for UpgradeReply {
-    fn body(&self, look: Look) -> String {
+    fn body(&self, look: ViewOptions) -> String {
         let titles = ["Member", "Kind", "Software", "Supported versions"];
         let table = Table::with_rows(titles, self.members.iter().map(row)).render(look.rows);
         let next = match &self.next_step {

@@ -6,9 +6,9 @@ use core::time::Duration;
 use proto::ops::{Processor, ProcessorsReply};
 
 use crate::render::{Table, UNKNOWN, or_unknown};
-use crate::view::Look;
+use crate::view::ViewOptions;
 
-pub(crate) fn utilization(reply: &ProcessorsReply, look: Look) -> String {
+pub(crate) fn utilization(reply: &ProcessorsReply, look: ViewOptions) -> String {
     let row = |processor: &Processor| {
         [
             format!("{}.{}", reply.node, reply.router),
@@ -23,7 +23,7 @@ pub(crate) fn utilization(reply: &ProcessorsReply, look: Look) -> String {
     Table::with_rows(["Node", "Thread", "Utilization", "peakUsage"], rows).render(look.rows)
 }
 
-pub(crate) fn utilization_detail(reply: &ProcessorsReply, _: Look) -> String {
+pub(crate) fn utilization_detail(reply: &ProcessorsReply, _: ViewOptions) -> String {
     let title = format!(" Node: {}.{}", reply.node, reply.router);
     let rule = "=".repeat(title.len() + 1);
     let state = reply

@@ -3,10 +3,10 @@
 use proto::ops::VersionReply;
 
 use crate::render::{Table, uptime};
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 impl View for VersionReply {
-    fn body(&self, look: Look) -> String {
+    fn body(&self, look: ViewOptions) -> String {
         let row = [
             self.router.clone(),
             self.node.clone(),

@@ -5,10 +5,10 @@ use core::fmt::Write as _;
 use proto::ops::{InvalidAdverts, VirtualRouter, VrrpReply};
 
 use crate::render::{Table, micros, moment, or_unknown, span};
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 impl View for VrrpReply {
-    fn body(&self, look: Look) -> String {
+    fn body(&self, look: ViewOptions) -> String {
         if look.in_full {
             let blocks: Vec<_> = self.virtual_routers.iter().map(block).collect();
             return blocks.join("\n");
@@ -83,7 +83,7 @@ fn what_it_is(router: &VirtualRouter) -> [(&'static str, String); 7] {
     } = router;
     let since = or_unknown(router.last_change_unix_ms.map(moment));
     let link = if router.link_up { "up" } else { "down" };
-    let patience = micros(router.down_interval_us);
+    let time_limit = micros(router.down_interval_us);
     let taken = match transitions {
         0 => "never active".to_owned(),
         1 => "once active".to_owned(),
@@ -101,7 +101,7 @@ fn what_it_is(router: &VirtualRouter) -> [(&'static str, String); 7] {
         ),
         (
             "Interval",
-            format!("{interval_ms} ms, takes over after {patience}"),
+            format!("{interval_ms} ms, takes over after {time_limit}"),
         ),
     ]
 }

@@ -10,7 +10,6 @@ use proptest::test_runner::TestRunner;
 use crate::sample::Sample;
 use crate::site::{Site, assert_file};
 
-
 #[tokio::test]
 async fn alarms_events_and_histories_have_their_pages() {
     let lines = "
@@ -380,4 +379,3 @@ async fn assert_transcript(name: &str, lines: &str) {
     );
     site.close().await;
 }
-

@@ -6,7 +6,6 @@ use serde_json::Value;
 use crate::sample::Sample;
 use crate::site::{Site, assert_page};
 
-
 #[tokio::test]
 async fn ha_shows_the_verdict_the_reasons_the_links_and_the_film() {
     assert_page("ha", "ha").await;
@@ -141,11 +140,7 @@ async fn stats_are_chosen_by_path_and_labels() {
 
 #[tokio::test]
 async fn utilization_ends_with_the_average() {
-    assert_page(
-        "system utilization session-processors",
-        "utilization",
-    )
-    .await;
+    assert_page("system utilization session-processors", "utilization").await;
     let site = Site::open(Sample::default()).await;
     let page = site
         .show("system utilization session-processors detail")

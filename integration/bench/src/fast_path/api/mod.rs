@@ -4,9 +4,9 @@
 //! rounds the clients pause every other 200 ms, which isolates the cost of their activity. Short bursts,
 //! steady or unthrottled, then measure the cost relative to a node without clients.
 
-mod crowd;
-mod talk;
-mod visits;
+mod bursts;
+mod clients;
+mod connection;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -18,33 +18,36 @@ use runtime::Clock;
 use serde_json::json;
 use tokio::sync::watch;
 
+use super::interleave::is_disturbed;
 use super::routers::Running;
 use super::traffic::{Carousel, Offer};
-use super::{FEW, Measurement, Traffic, begin, turns};
+use super::{FEW, Measurement, Traffic, begin, interleave};
 use crate::forwarding::session::own_mac;
 use crate::forwarding::{Family, Frames, NODE_CORE, check_cores, pin};
 use crate::report::{Case, Layout, case, object, verdict};
-use crowd::{Crowd, Pace, Seen};
+use bursts::Batch;
+use clients::{ClientMix, Pace, Seen};
+use connection::Connector;
 use lab::failure::Audience;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::Single;
-use talk::Door;
-use visits::Batch;
 
 /// By so much the node may grow after its second round, when the allocator has seen it all.
 const GROWTH_MIB: f64 = 16.0;
 
 /// Benchmark options.
 #[derive(Args, Clone, Debug)]
-#[command(after_help = "Needs root and two cores, and takes 50 minutes. With few bursts the error margin is too wide to meet the target.
+#[command(
+    after_help = "Needs root and two cores, and takes 50 minutes. With few bursts the error margin is too wide to meet the target.
 
 Exit status:
   0 every target is met   1 one is not, or the lab failed
 
 Examples:
   tandem lab bench api
-  tandem lab bench api --reconnects 3000 --rounds 3 --bursts 20 --json")]
+  tandem lab bench api --reconnects 3000 --rounds 3 --bursts 20 --json"
+)]
 pub struct ApiArgs {
     /// Session recoveries on a new connection: the total for all rounds, and again for the bursts at each
     /// rate.
@@ -105,13 +108,13 @@ fn perform(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
     progress.step("starting the node");
     let network = Single::build()?;
     let mut carousel = Carousel::start(&network.sink, "wan0", &network.generator)?;
-    let mut running =
-        Running::tandem(&network, sandbox, (&[NODE_CORE], 1), &talk::configuration())?;
+    let config = connection::configuration();
+    let mut running = Running::tandem(&network, sandbox, (&[NODE_CORE], 1), &config)?;
     let mut offer = offer(&network)?;
     begin(&mut offer, &carousel, &mut running, clock)?;
     bench.establish(&mut offer, FEW)?;
-    let crowd = Crowd {
-        door: Door::of(&sandbox.directory().join("a"))?,
+    let crowd = ClientMix {
+        door: Connector::of(&sandbox.directory().join("a"))?,
         idle: args.idle.into(),
         reconnects: args.reconnects.div_ceil(args.rounds),
         clock,
@@ -121,7 +124,7 @@ fn perform(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
     for number in 1..=args.rounds {
         progress.step(&format!("round {number} of {}", args.rounds));
         let switch = |slice| {
-            crowd.stands_still.send_replace(!turns::is_disturbed(slice));
+            crowd.stands_still.send_replace(!is_disturbed(slice));
             Ok(())
         };
         let slices = || bench.slices((&mut offer, &mut carousel), FEW, switch);
@@ -176,7 +179,7 @@ fn offer(network: &Single) -> Result<Offer> {
 fn round(
     network: &Single,
     running: &Running,
-    crowd: &Crowd,
+    crowd: &ClientMix,
     mut slices: impl FnMut() -> Result<Vec<f64>>,
 ) -> Result<Round> {
     let (turns, seen) = std::thread::scope(|scope| {
@@ -190,7 +193,7 @@ fn round(
             let counted = slices();
             crowd.stands_still.send_replace(false);
             // Those in which the crowd has left would flatter the node.
-            rates.extend(turns::of(&counted?).filter(|_| !clients.is_finished()));
+            rates.extend(interleave::of(&counted?).filter(|_| !clients.is_finished()));
         }
         let seen = clients
             .join()
@@ -257,7 +260,7 @@ fn table(rounds: &[Round], visits: &[(Pace, Round)]) -> Table {
 
 /// What `who` costs of forwarding in these turns, and `against` what.
 fn cost(who: &str, turns: impl Iterator<Item = [f64; 2]>, against: &str) -> Result<Case> {
-    let (cost, doubt) = turns::cost(turns).context("too few samples")?;
+    let (cost, doubt) = interleave::cost(turns).context("too few samples")?;
     let name = format!("{who} cost {cost:.1} ± {doubt:.1} % of forwarding, against {against}");
     Ok(case(&name, cost, None, ("within 3", cost + doubt < 3.0)))
 }
@@ -265,8 +268,8 @@ fn cost(who: &str, turns: impl Iterator<Item = [f64; 2]>, against: &str) -> Resu
 fn of_visits(pace: Pace, batches: &[Batch], seen: &Seen, detached: f64) -> Result<[Case; 2]> {
     let [calm, busy] = means(batches.iter().map(|it| it.stolen)).map(|it| it * 100.0);
     let (awake, least) = match pace {
-        Pace::Steady => ("", crowd::STEADY * 9 / 10),
-        Pace::Storm => (" whose core is kept awake", 2 * crowd::STEADY),
+        Pace::Steady => ("", clients::STEADY * 9 / 10),
+        Pace::Storm => (" whose core is kept awake", 2 * clients::STEADY),
     };
     let against = format!(
         "a node without clients{awake} (the machine's host took {busy:.1} % beside them, {calm:.1} % without)"

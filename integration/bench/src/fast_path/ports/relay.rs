@@ -13,9 +13,9 @@ use lab::sys::PacketRing;
 const FLOWS: u32 = 2_000_000;
 const FRAMES: u32 = 8_192;
 
-/// How frames come in.
+/// How frames are received.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Way {
+pub(super) enum RxMode {
     Socket,
     Ring,
     Driver,
@@ -23,7 +23,7 @@ pub(super) enum Way {
     DriverAndMap,
 }
 
-impl Way {
+impl RxMode {
     pub(super) const ALL: [Self; 4] = [Self::Socket, Self::Ring, Self::Driver, Self::DriverAndMap];
 
     pub(super) const fn name(self) -> &'static str {
@@ -36,7 +36,7 @@ impl Way {
     }
 }
 
-enum Entrance {
+enum RxSocket {
     Socket(RawSocket),
     Ring(PacketRing),
     Driver(Receiver),
@@ -44,7 +44,7 @@ enum Entrance {
 
 /// Whichever way frames come, they have passed the fast path's program, and they leave as a node's do.
 pub(super) struct Relay {
-    entrance: Entrance,
+    entrance: RxSocket,
     exit: RawSocket,
     batch: RxBatch,
     flows: Option<Flows>,
@@ -54,7 +54,7 @@ pub(super) struct Relay {
 
 impl Relay {
     /// For frames to `mac`, in the namespace of the calling thread.
-    pub(super) fn open(way: Way, mac: MacAddr) -> anyhow::Result<Self> {
+    pub(super) fn open(way: RxMode, mac: MacAddr) -> anyhow::Result<Self> {
         let lan = if_nametoindex("lan0")?;
         let (mut program, control, _next_hops) = Program::load(FLOWS)?;
         let device = program.attach(lan, Mode::Driver)?;
@@ -63,18 +63,18 @@ impl Relay {
         gate.open(Epoch(1));
         program.take_for(lan, [mac; 3])?;
         let entrance = match way {
-            Way::Socket => Entrance::Socket(RawSocket::open(lan, None)?),
-            Way::Ring => Entrance::Ring(PacketRing::open("lan0")?),
-            Way::Driver | Way::DriverAndMap => {
+            RxMode::Socket => RxSocket::Socket(RawSocket::open(lan, None)?),
+            RxMode::Ring => RxSocket::Ring(PacketRing::open("lan0")?),
+            RxMode::Driver | RxMode::DriverAndMap => {
                 let receiver = program.receiver(lan, 0, FRAMES)?;
-                Entrance::Driver(receiver.context("the device has no receive queue")?)
+                RxSocket::Driver(receiver.context("the device has no receive queue")?)
             }
         };
         Ok(Self {
             entrance,
             exit: RawSocket::open_send_only(if_nametoindex("wan0")?)?,
             batch: RxBatch::default(),
-            flows: (way == Way::DriverAndMap)
+            flows: (way == RxMode::DriverAndMap)
                 .then(|| program.flows())
                 .transpose()?,
             device,
@@ -87,11 +87,11 @@ impl Relay {
         let batch = &mut self.batch;
         batch.clear();
         match &mut self.entrance {
-            Entrance::Socket(socket) => socket.receive(batch)?,
-            Entrance::Ring(ring) => ring.receive(|frame| {
+            RxSocket::Socket(socket) => socket.receive(batch)?,
+            RxSocket::Ring(ring) => ring.receive(|frame| {
                 batch.push(frame, Offload::None);
             })?,
-            Entrance::Driver(receiver) => {
+            RxSocket::Driver(receiver) => {
                 receiver.receive(|frame| batch.push(frame, Offload::None));
             }
         }

@@ -17,7 +17,7 @@ use wire::svr::{Attributes, Control, Header, IV_LEN, Key, Numbers, Period, View,
 use super::chain::{Chain, Site};
 use super::{Loaded, SESSIONS, alone};
 use crate::fast_path::traffic::sender;
-use crate::fast_path::{Measurement, turns};
+use crate::fast_path::{Measurement, interleave};
 use crate::forwarding::session::own_mac;
 use crate::forwarding::{NODE_CORE, pin};
 use crate::report::Case;
@@ -73,7 +73,7 @@ impl Measurement<'_> {
             ..*self
         };
         let switch = |slice| {
-            is_on.store(turns::is_disturbed(slice), Ordering::Relaxed);
+            is_on.store(interleave::is_disturbed(slice), Ordering::Relaxed);
             Ok(())
         };
         let (rates, spent) = std::thread::scope(|scope| {
@@ -82,12 +82,14 @@ impl Measurement<'_> {
             is_over.store(true, Ordering::Relaxed);
             anyhow::Ok((
                 rates?,
-                flood.join().map_err(|_| anyhow!("the flood thread exited"))??,
+                flood
+                    .join()
+                    .map_err(|_| anyhow!("the flood thread exited"))??,
             ))
         })?;
         let after = refused(branch)?;
         let believed = branch.figure("session-recovery", "received-enable-metadata")?;
-        let slowdown = turns::cost(turns::of(&rates)).context("too few samples")?;
+        let slowdown = interleave::cost(interleave::of(&rates)).context("too few samples")?;
         let counted = [after[0] - before[0], after[1] - before[1], believed];
         Ok(judge(slowdown, spent, counted))
     }

@@ -30,7 +30,7 @@ use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::pair_witness::SERVER;
 use lab::topology::svr_peers::PeerOptions;
-use path_failure::Talker;
+use path_failure::ProbeSession;
 
 /// Sessions while packets are counted.
 const SESSIONS: u32 = 8_192;
@@ -134,7 +134,7 @@ fn perform(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
         cases.push(bench.forged(&mut loaded)?);
     }
     if wants(Part::PathFailure) {
-        for talker in [Talker::Beside, Talker::Among] {
+        for talker in [ProbeSession::Beside, ProbeSession::Among] {
             progress.step(&format!(
                 "a path with {} sessions fails, {}",
                 args.moved,

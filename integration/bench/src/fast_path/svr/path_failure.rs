@@ -27,7 +27,7 @@ const STALL: Duration = Duration::from_secs(1);
 
 /// The one session that has a packet each millisecond, while all others are idle.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Talker {
+pub(super) enum ProbeSession {
     /// It is on the path that stays, and is to lose nothing.
     Beside,
     /// It is the last one on the path that fails, and is not to wait for its turn.
@@ -36,13 +36,13 @@ pub(super) enum Talker {
 
 impl Measurement<'_> {
     /// From the cut until the hub has all sessions on the other path, without a packet of any of them; BFD takes 0.3 s of it.
-    pub(super) fn path_failure(&self, sessions: u32, talker: Talker) -> Result<Case> {
+    pub(super) fn path_failure(&self, sessions: u32, talker: ProbeSession) -> Result<Case> {
         let loaded = self.on_first_path(sessions)?;
         let socket = loaded
             .chain
             .generator
             .run(|| UdpSocket::bind("0.0.0.0:0"))??;
-        let port = BYSTANDER + u16::from(talker == Talker::Among);
+        let port = BYSTANDER + u16::from(talker == ProbeSession::Among);
         self.talk((&socket, port), |sent| sent == OPENING)?;
         let (before, is_over) = (all(&loaded.carousel)?, AtomicBool::new(false));
         let processors = || {
@@ -109,7 +109,9 @@ impl Measurement<'_> {
                 .spawn(|| self.talk((&socket, BYSTANDER), |_| is_over.load(Ordering::Relaxed)));
             let moves = self.cut(&chain, sessions);
             is_over.store(true, Ordering::Relaxed);
-            let sent = talking.join().map_err(|_| anyhow!("the probe thread exited"));
+            let sent = talking
+                .join()
+                .map_err(|_| anyhow!("the probe thread exited"));
             anyhow::Ok((moves?, sent??))
         })?;
         let lost = u64::from(sent).saturating_sub(chain.hub.packets_of_bystander()? - before);
@@ -188,7 +190,7 @@ impl Measurement<'_> {
     }
 }
 
-impl Talker {
+impl ProbeSession {
     /// Who it is, and how many packets it may lose.
     const fn bar(self) -> (&'static str, u32) {
         match self {

@@ -10,7 +10,7 @@ use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 
 use crate::cluster::Member;
-use crate::demo::stage::{READY_DEADLINE, Stage};
+use crate::demo::testbed::{READY_DEADLINE, Testbed};
 use crate::host::Host;
 use crate::process::Process;
 use crate::topology::Side;
@@ -19,7 +19,7 @@ use crate::topology::pair_witness::WITNESS;
 const PROGRAM: &str = "/usr/bin/prometheus";
 pub(super) const ADDRESS: SocketAddrV4 = SocketAddrV4::new(WITNESS, 9090);
 /// For one answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// It ends when this is dropped.
 pub(super) struct Prometheus {
@@ -36,7 +36,7 @@ pub(super) fn check_installed() -> anyhow::Result<()> {
 
 impl Prometheus {
     /// With its files in `home`, and the API key `key`.
-    pub(super) fn start(stage: &Stage, home: &Path, key: &str) -> anyhow::Result<Self> {
+    pub(super) fn start(stage: &Testbed, home: &Path, key: &str) -> anyhow::Result<Self> {
         let certificate = |side: Side| {
             let data = stage.cluster.home(Member::Node(side)).join("data");
             data.join(format!("api-{}.crt", side.ha0()))
@@ -47,7 +47,7 @@ impl Prometheus {
                 stage.clock.now() < deadline,
                 "the nodes do not serve their API"
             );
-            std::thread::sleep(PATIENCE / 50);
+            std::thread::sleep(TIMEOUT / 50);
         }
         let job = |side: Side| {
             json!({
@@ -70,9 +70,9 @@ impl Prometheus {
     }
 
     /// The value of `query` for each node.
-    pub(super) fn ask(stage: &Stage, query: &str) -> anyhow::Result<[f64; 2]> {
+    pub(super) fn ask(stage: &Testbed, query: &str) -> anyhow::Result<[f64; 2]> {
         let mut stream = host(stage).run(|| TcpStream::connect(ADDRESS))??;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         let query = format!("sum by (job) ({query})");
         let escaped: Vec<_> = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
         let request = format!(
@@ -82,7 +82,9 @@ impl Prometheus {
         stream.write_all(request.as_bytes())?;
         let mut response = String::new();
         stream.read_to_string(&mut response)?;
-        let (_, body) = response.split_once("\r\n\r\n").context("the HTTP response has no body")?;
+        let (_, body) = response
+            .split_once("\r\n\r\n")
+            .context("the HTTP response has no body")?;
         let reply: Value = serde_json::from_str(body).with_context(|| body.to_owned())?;
         let series = reply.pointer("/data/result").and_then(Value::as_array);
         let of = |side: Side| {
@@ -95,6 +97,6 @@ impl Prometheus {
     }
 }
 
-fn host(stage: &Stage) -> &Host {
+fn host(stage: &Testbed) -> &Host {
     &stage.cluster.network().witness
 }

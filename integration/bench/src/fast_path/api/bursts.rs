@@ -11,10 +11,10 @@ use std::thread::{Scope, ScopedJoinHandle};
 
 use anyhow::{Result, anyhow, ensure};
 
-use super::crowd::{Crowd, Pace, Seen};
+use super::clients::{ClientMix, Pace, Seen};
 use super::means;
 use crate::fast_path::traffic::{Carousel, Offer};
-use crate::fast_path::{FEW, Measurement, turns};
+use crate::fast_path::{FEW, Measurement, interleave};
 use crate::forwarding::{LAB_CORE, NODE_CORE, pin};
 use crate::steal::Ticks;
 use lab::sys;
@@ -30,10 +30,10 @@ pub(super) struct Batch {
 }
 
 /// Lets the crowd in and out.
-struct Visits<'scope, 'env> {
+struct Bursts<'scope, 'env> {
     scope: &'scope Scope<'scope, 'env>,
     network: &'env Single,
-    crowd: &'env Crowd,
+    crowd: &'env ClientMix,
     pace: Pace,
     /// The crowd's thread, which stays as long as the sender.
     present: Option<(ScopedJoinHandle<'scope, Result<Seen>>, SyncSender<()>)>,
@@ -45,7 +45,7 @@ impl Measurement<'_> {
     pub(super) fn visits(
         &self,
         network: &Single,
-        (crowd, pace, seen): (&Crowd, Pace, &mut Seen),
+        (crowd, pace, seen): (&ClientMix, Pace, &mut Seen),
         packets: (&mut Offer, &mut Carousel),
     ) -> Result<Batch> {
         // Coming and leaving take over a second: at its pace a steady visit has to be longer to be worth that. A batch ends calm.
@@ -57,7 +57,7 @@ impl Measurement<'_> {
         let before = seen.recoveries;
         let visit = || {
             std::thread::scope(|scope| {
-                let mut visits = Visits {
+                let mut visits = Bursts {
                     scope,
                     network,
                     crowd,
@@ -80,12 +80,12 @@ impl Measurement<'_> {
                     Ok(())
                 };
                 let slices = bench.slices(packets, FEW, |slice| {
-                    switch(turns::is_disturbed(slice / stretch))
+                    switch(interleave::is_disturbed(slice / stretch))
                 })?;
                 switch(false)?;
                 let mean = |rates: &[f64]| means(rates.iter().map(|it| [*it; 2]))[0];
                 let slices: Vec<_> = slices.chunks_exact(stretch).map(mean).collect();
-                let turns: Vec<_> = turns::of(&slices).collect();
+                let turns: Vec<_> = interleave::of(&slices).collect();
                 Ok(Batch {
                     visits: turns.len(),
                     rates: means(turns.iter().copied()),
@@ -125,7 +125,7 @@ fn without_sleep<T>(core: usize, work: impl FnOnce() -> T) -> Result<T> {
     })
 }
 
-impl Visits<'_, '_> {
+impl Bursts<'_, '_> {
     /// Returns when all clients are connected, or when the last one has gone. What fails in a visit is the error of its end.
     fn are_there(&mut self, wanted: bool) -> Result<()> {
         if wanted && self.present.is_none() {

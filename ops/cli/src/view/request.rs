@@ -5,10 +5,10 @@ use proto::ops::{
 };
 
 use crate::render::{micros, moment};
-use crate::view::{Look, View};
+use crate::view::{View, ViewOptions};
 
 impl View for LineageReply {
-    fn body(&self, _: Look) -> String {
+    fn body(&self, _: ViewOptions) -> String {
         format!(
             "Generation {} of the control group was started by {} with configuration {}.\n\
              The peer will rejoin when it returns; its divergent configurations are kept as candidates.\n",
@@ -18,7 +18,7 @@ impl View for LineageReply {
 }
 
 impl View for SwitchoverReply {
-    fn body(&self, _: Look) -> String {
+    fn body(&self, _: ViewOptions) -> String {
         let Self {
             node, to, sessions, ..
         } = self;
@@ -41,7 +41,7 @@ impl View for SwitchoverReply {
 }
 
 impl View for MaintenanceReply {
-    fn body(&self, _: Look) -> String {
+    fn body(&self, _: ViewOptions) -> String {
         let node = &self.node;
         let Some(until) = self.until_unix_ms else {
             return format!("Node {node} has left maintenance.\n");
@@ -68,7 +68,7 @@ impl View for MaintenanceReply {
 }
 
 impl View for DrillReply {
-    fn body(&self, _: Look) -> String {
+    fn body(&self, _: ViewOptions) -> String {
         let Self {
             node,
             to,
@@ -100,7 +100,9 @@ impl View for DrillReply {
             Some(loss) => {
                 format!("Node {to} received up to {loss} % fewer packets than node {node} before.")
             }
-            None => "Loss was not measured: at least 50 packets per second are required.".to_owned(),
+            None => {
+                "Loss was not measured: at least 50 packets per second are required.".to_owned()
+            }
         };
         format!(
             "{why}{went}{loss}\nSessions: {sessions_before} before, {sessions_after} now.\n{}",
@@ -117,7 +119,7 @@ pub(super) fn complaints(checks: &[FailedCheck]) -> String {
 }
 
 impl View for DropCandidatesReply {
-    fn body(&self, _: Look) -> String {
+    fn body(&self, _: ViewOptions) -> String {
         self.names.iter().fold(String::new(), |text, name| {
             text + "Candidate " + name + " is deleted.\n"
         })

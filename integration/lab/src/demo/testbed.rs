@@ -21,7 +21,7 @@ const LOOK: Duration = Duration::from_millis(100);
 
 /// The lab network and the cluster that runs in it.
 #[derive(Debug)]
-pub struct Stage {
+pub struct Testbed {
     /// The network and the member processes.
     pub cluster: Cluster,
     /// The clock for deadlines.
@@ -32,7 +32,7 @@ pub struct Stage {
     pub takeovers: u64,
 }
 
-impl Stage {
+impl Testbed {
     /// Builds the network and starts all members.
     pub fn build(
         sandbox: &Sandbox,
@@ -109,14 +109,14 @@ impl Stage {
     /// The same with another deadline.
     pub fn wait_until_ready_for(
         &mut self,
-        patience: Duration,
+        time_limit: Duration,
         progress: &Progress,
     ) -> anyhow::Result<Side> {
         let is_whole = match self.deployment {
             Deployment::DualNode => HaView::is_whole,
             Deployment::DualRouter => |view: &HaView| view.ready,
         };
-        self.wait(patience, progress, |views| {
+        self.wait(time_limit, progress, |views| {
             let active = Side::BOTH
                 .into_iter()
                 .find(|side| view(views, *side).is_active())?;
@@ -131,11 +131,11 @@ impl Stage {
         &mut self,
         active: Side,
         sessions: u64,
-        patience: Duration,
+        time_limit: Duration,
         progress: &Progress,
     ) -> anyhow::Result<[HaView; 2]> {
         let gets_none = self.deployment == Deployment::DualRouter;
-        self.wait(patience, progress, |views| {
+        self.wait(time_limit, progress, |views| {
             let (active, standby) = (view(views, active), view(views, active.other()));
             let same =
                 active.sessions >= sessions && (gets_none || standby.sessions >= active.sessions);
@@ -162,11 +162,11 @@ impl Stage {
     /// Looks at both nodes until `wanted` finds in their answers what it wants.
     fn wait<T>(
         &mut self,
-        patience: Duration,
+        time_limit: Duration,
         progress: &Progress,
         wanted: impl Fn(&[HaView; 2]) -> Option<T>,
     ) -> anyhow::Result<T> {
-        let deadline = self.clock.now() + patience;
+        let deadline = self.clock.now() + time_limit;
         loop {
             self.cluster.check_running()?;
             let answers = Side::BOTH.map(|side| self.cluster.ha(side));
@@ -178,7 +178,7 @@ impl Stage {
                 return Ok(found);
             }
             if self.clock.now() >= deadline {
-                bail!("the nodes did not become ready within {patience:?}: {told}");
+                bail!("the nodes did not become ready within {time_limit:?}: {told}");
             }
             std::thread::sleep(LOOK);
         }

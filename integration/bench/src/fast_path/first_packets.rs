@@ -21,7 +21,7 @@ pub(super) const LENGTH: usize = 60;
 /// Between two looks at how many there are.
 const LOOK: Duration = Duration::from_millis(2);
 /// For all of them.
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The router, and what is around it.
 pub(super) struct Opening {
@@ -61,8 +61,8 @@ impl Opening {
         while opened < u64::from(sessions) {
             self.running.check()?;
             ensure!(
-                clock.now() - begun < PATIENCE,
-                "only {opened} sessions were opened within {PATIENCE:?}"
+                clock.now() - begun < TIMEOUT,
+                "only {opened} sessions were opened within {TIMEOUT:?}"
             );
             std::thread::sleep(LOOK);
             opened = self.carousel.total()? - before;

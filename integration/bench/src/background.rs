@@ -30,8 +30,8 @@ const PACE: f64 = 25_000.0;
 /// The same for sessions that are there.
 const PACE_AGAIN: f64 = 100_000.0;
 
-/// Somebody who speaks for all of them.
-pub(super) struct Crowd {
+/// Opens and refreshes the background sessions.
+pub(super) struct BackgroundSessions {
     sessions: u32,
     pace: f64,
     offer: Offer,
@@ -41,7 +41,7 @@ pub(super) struct Crowd {
     hosts: [Host; 2],
 }
 
-impl Crowd {
+impl BackgroundSessions {
     /// Plugs two more hosts into `network`; nobody speaks yet. `None` for a crowd of nobody.
     pub(super) fn gather(network: &PairWitness, sessions: u32) -> anyhow::Result<Option<Self>> {
         if sessions == 0 {

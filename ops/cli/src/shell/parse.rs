@@ -6,8 +6,8 @@ use clap::{Arg, ArgAction, Command};
 use config::edit::Misread;
 use types::stat::Family;
 
-/// Words, read as far as the table's commands and options go.
-pub(super) struct Reading<'a> {
+/// A line parsed as far as it matches the command table.
+pub(super) struct ParsedLine<'a> {
     /// The innermost command that they name.
     pub(super) command: &'a Command,
     /// The option whose value has to come next.
@@ -20,10 +20,10 @@ pub(super) struct Reading<'a> {
 
 /// `words` with two dashes before each that names an option of its command in `table`, as the shell reads them.
 pub fn with_dashes(table: &Command, words: &[String]) -> Vec<String> {
-    Reading::of(table, words).arguments
+    ParsedLine::of(table, words).arguments
 }
 
-impl<'a> Reading<'a> {
+impl<'a> ParsedLine<'a> {
     pub(super) fn of(table: &'a Command, words: &[String]) -> Self {
         let mut it = Self {
             command: table,
@@ -62,9 +62,14 @@ impl<'a> Reading<'a> {
             .filter(|it| it.get_name().starts_with(word) && it.get_name() != "help")
             .collect();
         if matches.is_empty() {
-            matches.extend(all().filter(|it| it.get_visible_aliases().any(|alias| alias.starts_with(word))));
+            matches.extend(all().filter(|it| {
+                it.get_visible_aliases()
+                    .any(|alias| alias.starts_with(word))
+            }));
         }
-        let only = matches.pop().filter(|_| matches.is_empty() && !word.is_empty());
+        let only = matches
+            .pop()
+            .filter(|_| matches.is_empty() && !word.is_empty());
         self.command
             .find_subcommand(word)
             .or(only)
@@ -124,13 +129,13 @@ impl<'a> Reading<'a> {
         words: &[String],
         error: &clap::Error,
     ) -> Misread {
-        let unknown = |reading: &Reading<'_>, index| {
+        let unknown = |reading: &ParsedLine<'_>, index| {
             let known: Vec<_> = reading.offers().into_iter().map(|(word, _)| word).collect();
             Misread::unknown(words, index, known.iter().map(String::as_str))
         };
         let unexpected = words.iter().enumerate().find_map(|(index, word)| {
             let [before, with] = [index, index + 1]
-                .map(|end| Reading::of(table, words.get(..end).unwrap_or_default()));
+                .map(|end| ParsedLine::of(table, words.get(..end).unwrap_or_default()));
             (with.operands.len() > before.operands.len() && !before.takes(word))
                 .then(|| unknown(&before, index))
         });
@@ -139,7 +144,8 @@ impl<'a> Reading<'a> {
             ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand,
         ]
         .contains(&error.kind());
-        if let Some(misread) = unexpected.or_else(|| is_missing.then(|| unknown(self, words.len()))) {
+        if let Some(misread) = unexpected.or_else(|| is_missing.then(|| unknown(self, words.len())))
+        {
             return misread;
         }
         let kinds = [ContextKind::InvalidValue, ContextKind::InvalidArg];

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::{AlarmsRequest, DEFAULT_SOCKET, Life, RoutingRequest, StatsRequest};
+use super::{AlarmsRequest, DEFAULT_SOCKET, RoutingRequest, StatsRequest, Ttl};
 
 /// Run an operation on a running node.
 #[derive(Clone, Debug, Subcommand)]
@@ -82,12 +82,14 @@ pub enum ClusterRequest {
   tandem request cluster force-quorum
   tandem request cluster force-quorum --force    even if the peer is reachable")]
     #[command(name = "force-quorum", visible_alias = "survive")]
-    Survive(SurviveArgs),
+    Survive(ForceQuorumArgs),
     /// Unfreeze the cluster by confirming that the peer is down.
-    #[command(after_help = "Refused if this node is not frozen, or while the peer is reachable on any link.
+    #[command(
+        after_help = "Refused if this node is not frozen, or while the peer is reachable on any link.
 
 Examples:
-  tandem request cluster unfreeze")]
+  tandem request cluster unfreeze"
+    )]
     #[command(name = "unfreeze", visible_alias = "thaw")]
     Thaw(RequestOptions),
     /// Delete candidate configurations listed by `tandem show cluster`.
@@ -182,7 +184,7 @@ pub struct SwitchoverArgs {
 pub struct MaintenanceArgs {
     /// End maintenance automatically after this time.
     #[arg(long = "for", value_name = "TIME", default_value = "1h")]
-    pub time: Life,
+    pub time: Ttl,
     /// Reason to display in `tandem show ha`.
     #[arg(
         long,
@@ -204,7 +206,7 @@ pub struct MaintenanceArgs {
 
 /// `tandem request cluster force-quorum`, also spelled `survive`.
 #[derive(Args, Clone, Debug)]
-pub struct SurviveArgs {
+pub struct ForceQuorumArgs {
     /// Proceed even if the peer is reachable.
     #[arg(long)]
     pub force: bool,

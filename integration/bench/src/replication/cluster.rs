@@ -24,7 +24,7 @@ const DEADLINE: Duration = Duration::from_secs(30);
 const LOOK: Duration = Duration::from_millis(50);
 
 /// Three running members.
-pub(super) struct Trio<'a> {
+pub(super) struct BenchCluster<'a> {
     network: &'a Network,
     program: PathBuf,
     folder: PathBuf,
@@ -33,7 +33,7 @@ pub(super) struct Trio<'a> {
     witness_peak: u64,
 }
 
-impl<'a> Trio<'a> {
+impl<'a> BenchCluster<'a> {
     /// Starts all three in a new folder and waits until they agree.
     pub(super) fn start(
         network: &'a Network,
@@ -87,7 +87,7 @@ impl<'a> Trio<'a> {
         self.member(number).memory()
     }
 
-    /// The most memory that the witness had at any look since [`Trio::watch_witness`]: it gives some back every few seconds.
+    /// The most memory that the witness had at any look since [`BenchCluster::watch_witness`]: it gives some back every few seconds.
     pub(super) const fn witness_peak(&self) -> u64 {
         self.witness_peak
     }
@@ -130,7 +130,7 @@ impl<'a> Trio<'a> {
     pub(super) fn wait(
         &mut self,
         what: &str,
-        patience: Duration,
+        time_limit: Duration,
         mut holds: impl FnMut(&mut Self) -> anyhow::Result<bool>,
     ) -> anyhow::Result<Duration> {
         let begun = self.clock.now();
@@ -139,10 +139,10 @@ impl<'a> Trio<'a> {
             if holds(self)? {
                 return Ok(self.clock.now() - begun);
             }
-            if self.clock.now() - begun >= patience {
+            if self.clock.now() - begun >= time_limit {
                 let [active, standby] = [ACTIVE, STANDBY].map(|node| self.status(node).ok());
                 bail!(
-                    "timed out after {patience:?} waiting until: {what}\nactive: {active:?}\nstandby: {standby:?}"
+                    "timed out after {time_limit:?} waiting until: {what}\nactive: {active:?}\nstandby: {standby:?}"
                 );
             }
             std::thread::sleep(LOOK);

@@ -9,31 +9,31 @@ use aya::maps::{HashMap, Map, MapData, loaded_maps};
 use runtime::Clock;
 use serde_json::{Value, json};
 
-use lab::demo::stage::Stage;
+use lab::demo::testbed::Testbed;
 use lab::progress::Progress;
 use lab::topology::Side;
 
 /// A closed connection stays for four minutes (RFC 5382 REQ-5), and its port for some seconds more.
-const PATIENCE: Duration = Duration::from_mins(6);
+const TIMEOUT: Duration = Duration::from_mins(6);
 /// Between two looks.
 const LOOK: Duration = Duration::from_secs(2);
 
 /// Sums over both nodes.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Leftovers {
+pub(super) struct Leaks {
     sessions: u32,
     ports: u32,
     flows: u32,
 }
 
-impl Leftovers {
+impl Leaks {
     /// Looks until nothing is left, or for as long as anything may be.
     pub(super) fn wait_for_none(
-        stage: &mut Stage,
+        stage: &mut Testbed,
         clock: Clock,
         progress: &Progress,
     ) -> anyhow::Result<Self> {
-        let deadline = clock.now() + PATIENCE;
+        let deadline = clock.now() + TIMEOUT;
         loop {
             stage.cluster.check_running()?;
             let left = Self::look(stage)?;
@@ -45,7 +45,7 @@ impl Leftovers {
         }
     }
 
-    fn look(stage: &Stage) -> anyhow::Result<Self> {
+    fn look(stage: &Testbed) -> anyhow::Result<Self> {
         let mut left = Self {
             flows: flows()?,
             ..Self::default()
@@ -67,7 +67,7 @@ impl Leftovers {
     }
 }
 
-impl fmt::Display for Leftovers {
+impl fmt::Display for Leaks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             sessions,

@@ -8,15 +8,15 @@ use parking_lot::Mutex;
 use raft_state::Checksum;
 use types::Instant;
 
-use lab::operator::{Shown, Told};
+use lab::operator::{RunningConfig, Told};
 use lab::topology::Side;
 
 /// Everything that will be put to the proof, and what the benchmark itself wants to know of it.
 #[derive(Debug, Default)]
-pub(crate) struct Notebook(Mutex<Pages>);
+pub(crate) struct Recorder(Mutex<Records>);
 
 #[derive(Debug, Default)]
-struct Pages {
+struct Records {
     commits: Vec<(Side, Commit)>,
     reads: Vec<Read>,
     told: Vec<Version>,
@@ -33,14 +33,14 @@ pub(crate) struct Span {
     pub(crate) answered: Instant,
 }
 
-impl Notebook {
+impl Recorder {
     /// `side` is about to be started again.
     pub(crate) fn started(&self, side: Side, at: Instant) {
         self.0.lock().starts.push((side, moment(at)));
     }
 
     /// `side` was asked what it runs.
-    pub(crate) fn read(&self, side: Side, span: Span, shown: &Shown) {
+    pub(crate) fn read(&self, side: Side, span: Span, shown: &RunningConfig) {
         let read = read(side, span, version(shown));
         self.0.lock().reads.push(read);
     }
@@ -128,7 +128,7 @@ impl Notebook {
     }
 
     /// The whole history, which began with `first` and ended with what each node shows now.
-    pub(crate) fn history(&self, first: &Shown, last: &[(Side, Shown)]) -> History {
+    pub(crate) fn history(&self, first: &RunningConfig, last: &[(Side, RunningConfig)]) -> History {
         let pages = self.0.lock();
         History {
             first: version(first),
@@ -150,7 +150,7 @@ impl Notebook {
     }
 }
 
-impl Pages {
+impl Records {
     /// An answer is of the life that began last before it: the one before was dead by then.
     fn in_its_life(&self, mut read: Read) -> Read {
         let began = |(side, at): &&(Side, Moment)| {
@@ -167,7 +167,7 @@ pub(crate) fn digest(text: &str) -> u64 {
     Checksum::of_bytes(0, text.as_bytes()).0
 }
 
-fn version(shown: &Shown) -> Version {
+fn version(shown: &RunningConfig) -> Version {
     Version {
         revision: shown.revision,
         digest: digest(&shown.text),
@@ -198,14 +198,14 @@ mod tests {
         Instant::from_nanos(nanos)
     }
 
-    fn shown() -> Shown {
-        Shown {
+    fn shown() -> RunningConfig {
+        RunningConfig {
             revision: 1,
             text: String::new(),
         }
     }
 
-    fn committed(notebook: &Notebook, side: Side, asked: u64, answered: u64, revision: u64) {
+    fn committed(notebook: &Recorder, side: Side, asked: u64, answered: u64, revision: u64) {
         let span = Span {
             asked: at(asked),
             answered: at(answered),
@@ -219,7 +219,7 @@ mod tests {
 
     #[test]
     fn an_acknowledgement_of_the_dead_leader_is_not_the_new_ones() {
-        let notebook = Notebook::default();
+        let notebook = Recorder::default();
         // Asked before the death at 100, answered before anybody else was elected at 200.
         committed(&notebook, Side::B, 90, 101, 2);
         assert_eq!(notebook.first_commit(Side::B, at(100), at(200)), None);
@@ -236,7 +236,7 @@ mod tests {
 
     #[test]
     fn an_answer_belongs_to_the_life_that_gave_it() {
-        let notebook = Notebook::default();
+        let notebook = Recorder::default();
         for (side, at_ns) in [(Side::A, 100), (Side::B, 150), (Side::A, 200)] {
             notebook.started(side, at(at_ns));
         }
@@ -255,7 +255,7 @@ mod tests {
 
     #[test]
     fn what_was_surely_not_done_is_no_part_of_the_history() {
-        let notebook = Notebook::default();
+        let notebook = Recorder::default();
         committed(&notebook, Side::A, 1, 2, 2);
         let span = Span {
             asked: at(3),

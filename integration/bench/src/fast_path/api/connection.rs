@@ -27,7 +27,7 @@ const KEY: (&str, &str) = (
 /// Of the kernel and of the library: a client that does not read is noticed soon, and a thousand take little.
 const BUFFER: u16 = 4_096;
 /// For any answer.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// What lets the node serve the crowd, which has one address and one key.
 pub(super) fn configuration() -> String {
@@ -51,16 +51,16 @@ pub(super) fn configuration() -> String {
 }
 
 /// The way in.
-pub(super) struct Door(TlsConnector);
+pub(super) struct Connector(TlsConnector);
 
-/// A connection of a recoverable session. Dropped, it ends without a word.
-pub(super) struct Talk {
+/// A connection of a recoverable session. Dropping it sends no close frame.
+pub(super) struct Connection {
     pub(super) socket: WebSocketStream<TlsStream<TcpStream>>,
     token: Value,
     last: u64,
 }
 
-impl Door {
+impl Connector {
     /// To the node that has its files in `home`, and has made its certificate.
     pub(super) fn of(home: &Path) -> Result<Self> {
         let file = home.join(format!("data/api-{}.crt", ADDRESS.ip()));
@@ -71,13 +71,13 @@ impl Door {
     }
 
     /// A connection on which nothing has been said.
-    pub(super) async fn open(&self) -> Result<Talk> {
-        tokio::time::timeout(PATIENCE, self.connect())
+    pub(super) async fn open(&self) -> Result<Connection> {
+        tokio::time::timeout(TIMEOUT, self.connect())
             .await
             .context("the node accepts no clients")?
     }
 
-    async fn connect(&self) -> Result<Talk> {
+    async fn connect(&self) -> Result<Connection> {
         let socket = TcpSocket::new_v4()?;
         socket.set_recv_buffer_size(BUFFER.into())?;
         let stream = socket.connect(ADDRESS).await?;
@@ -87,7 +87,7 @@ impl Door {
         let small = WebSocketConfig::default().read_buffer_size(BUFFER.into());
         let (socket, _) =
             tokio_tungstenite::client_async_with_config(url, stream, Some(small)).await?;
-        Ok(Talk {
+        Ok(Connection {
             socket,
             token: Value::Null,
             last: 0,
@@ -95,7 +95,7 @@ impl Door {
     }
 
     /// A new session.
-    pub(super) async fn session(&self) -> Result<Talk> {
+    pub(super) async fn session(&self) -> Result<Connection> {
         let mut talk = self.open().await?;
         talk.ask(json!({ "type": "auth", "api_key": KEY.0 }))
             .await?;
@@ -107,14 +107,14 @@ impl Door {
     /// Drops a connection, and goes on with its session on another one.
     pub(super) async fn recover(
         &self,
-        Talk {
+        Connection {
             socket,
             token,
             last,
-        }: Talk,
-    ) -> Result<Talk> {
+        }: Connection,
+    ) -> Result<Connection> {
         drop(socket);
-        let mut talk = Talk {
+        let mut talk = Connection {
             last,
             ..self.open().await?
         };
@@ -124,7 +124,7 @@ impl Door {
     }
 }
 
-impl Talk {
+impl Connection {
     pub(super) async fn say(&mut self, request: &Value) -> Result<()> {
         Ok(self.socket.send(Message::text(request.to_string())).await?)
     }
@@ -133,8 +133,10 @@ impl Talk {
     pub(super) async fn ask(&mut self, request: Value) -> Result<()> {
         self.say(&request).await?;
         loop {
-            let frame = tokio::time::timeout(PATIENCE, self.socket.next()).await?;
-            let Message::Text(text) = frame.context("the node disconnected a well-behaved client")?? else {
+            let frame = tokio::time::timeout(TIMEOUT, self.socket.next()).await?;
+            let Message::Text(text) =
+                frame.context("the node disconnected a well-behaved client")??
+            else {
                 continue;
             };
             let message: Value = serde_json::from_str(&text)?;
@@ -155,7 +157,7 @@ impl Talk {
     /// Ends the session, and reads all that has waited, until the node closes.
     pub(super) async fn catch_up_and_leave(mut self) -> Result<()> {
         self.say(&json!({ "type": "logout" })).await?;
-        while let Some(Ok(_)) = tokio::time::timeout(PATIENCE, self.socket.next()).await? {}
+        while let Some(Ok(_)) = tokio::time::timeout(TIMEOUT, self.socket.next()).await? {}
         Ok(())
     }
 

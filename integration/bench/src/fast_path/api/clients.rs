@@ -12,7 +12,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 
-use super::talk::{ADDRESS, Door, Talk};
+use super::connection::{ADDRESS, Connection, Connector};
 
 /// Clients that connect at a time.
 const AT_ONCE: u32 = 10;
@@ -36,9 +36,9 @@ pub(super) enum Pace {
     Storm,
 }
 
-/// Who comes in each round.
-pub(super) struct Crowd {
-    pub(super) door: Door,
+/// The clients of each round.
+pub(super) struct ClientMix {
+    pub(super) door: Connector,
     pub(super) idle: usize,
     pub(super) reconnects: u32,
     pub(super) clock: Clock,
@@ -64,7 +64,7 @@ impl Seen {
     }
 }
 
-impl Crowd {
+impl ClientMix {
     /// On this thread, until the restless ones have had enough and the stuck one has been closed.
     pub(super) fn come_and_go(&self) -> Result<Seen> {
         let each = self.reconnects.div_ceil(AT_ONCE);
@@ -125,7 +125,7 @@ impl Crowd {
     /// They read, which answers the node's pings, and say nothing.
     async fn beside_idle<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         let coming = futures::stream::iter(0..self.idle).map(|_| self.door.session());
-        let mut all: Vec<Talk> = coming.buffered(AT_ONCE as usize).try_collect().await?;
+        let mut all: Vec<Connection> = coming.buffered(AT_ONCE as usize).try_collect().await?;
         let mut heard = futures::stream::select_all(all.iter_mut().map(|it| &mut it.socket));
         let listening = async {
             while heard.next().await.is_some() {}
@@ -138,7 +138,7 @@ impl Crowd {
         drop(heard);
         let leaving = futures::stream::iter(all).map(Ok);
         leaving
-            .try_for_each_concurrent(AT_ONCE as usize, Talk::leave)
+            .try_for_each_concurrent(AT_ONCE as usize, Connection::leave)
             .await?;
         Ok(done)
     }
@@ -167,7 +167,7 @@ impl Crowd {
     }
 
     /// Has asked for long answers, and read none.
-    async fn clogged(&self) -> Result<Talk> {
+    async fn clogged(&self) -> Result<Connection> {
         let mut talk = self.door.session().await?;
         let wide =
             |count| json!({ "channel": "events", "query": { "types": vec!["system"; count] } });
@@ -207,7 +207,7 @@ impl Crowd {
         }
     }
 
-    async fn ping(&self, talk: &mut Talk, slowest: &mut Duration) -> Result<Infallible> {
+    async fn ping(&self, talk: &mut Connection, slowest: &mut Duration) -> Result<Infallible> {
         loop {
             let begun = self.clock.now();
             talk.ask(json!({ "type": "ping" })).await?;

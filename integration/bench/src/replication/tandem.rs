@@ -6,11 +6,11 @@ use std::time::Duration;
 use runtime::Clock;
 use serde::Serialize;
 
+use super::cluster::{ACTIVE, BenchCluster, STANDBY, WITNESS};
 use super::lag::Lag;
 use super::network::Network;
 use super::protocol::{Offer, Status};
 use super::site::MOST_SESSIONS;
-use super::trio::{ACTIVE, STANDBY, Trio, WITNESS};
 use lab::progress::Progress;
 use lab::sandbox::Sandbox;
 
@@ -34,7 +34,7 @@ const MEANWHILE: Offer = Offer {
     known_rate: 20_000,
 };
 /// A resynchronisation that takes longer has failed.
-const RESYNC_PATIENCE: Duration = Duration::from_secs(90);
+const RESYNC_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// One rate and what came of it.
 #[derive(Clone, Debug, Serialize)]
@@ -94,7 +94,7 @@ pub(super) struct Ours<'a> {
 impl Ours<'_> {
     /// Offers `rate` new sessions a second for `seconds`, to a cluster of its own.
     pub(super) fn step(&self, name: &str, rate: u64, seconds: u64) -> anyhow::Result<Step> {
-        let mut trio = Trio::start(self.network, self.sandbox, name, self.clock)?;
+        let mut trio = BenchCluster::start(self.network, self.sandbox, name, self.clock)?;
         let count = rate * seconds;
         let used_before = trio.processor_times()?;
         let witness_kbit_per_second = self.offer(&mut trio, rate, seconds)?;
@@ -147,12 +147,12 @@ impl Ours<'_> {
     pub(super) fn alone(&self, rate: u64, seconds: u64) -> anyhow::Result<Alone> {
         self.progress
             .step(&format!("{rate} sessions/s without a standby"));
-        let mut trio = Trio::start(self.network, self.sandbox, "alone", self.clock)?;
+        let mut trio = BenchCluster::start(self.network, self.sandbox, "alone", self.clock)?;
         trio.kill_standby()?;
         let witness_kbit_per_second = self.offer(&mut trio, rate, seconds)?;
         let witness_mib = mib(trio.witness_peak());
         let count = rate * seconds;
-        let is_agreed = |trio: &mut Trio<'_>| Ok(trio.status(ACTIVE)?.agreed >= count);
+        let is_agreed = |trio: &mut BenchCluster<'_>| Ok(trio.status(ACTIVE)?.agreed >= count);
         let agreed = trio.wait("all sessions are committed", GRACE, is_agreed);
         let took = trio.status(ACTIVE)?.took_ms / 1e3;
         Ok(Alone {
@@ -164,7 +164,7 @@ impl Ours<'_> {
     }
 
     /// Offers `rate` new sessions a second for `seconds`; says how many kbit/s the witness sent and got meanwhile.
-    fn offer(&self, trio: &mut Trio<'_>, rate: u64, seconds: u64) -> anyhow::Result<f64> {
+    fn offer(&self, trio: &mut BenchCluster<'_>, rate: u64, seconds: u64) -> anyhow::Result<f64> {
         lead_in(trio);
         let count = rate * seconds;
         let (bytes_before, begun) = (trio.bytes(WITNESS)?, self.clock.now());
@@ -173,9 +173,9 @@ impl Ours<'_> {
             count,
             known_rate: 0,
         })?;
-        let patience = Duration::from_secs(seconds * 3 + 5);
-        let all_offered = |trio: &mut Trio<'_>| Ok(trio.status(ACTIVE)?.offered >= count);
-        trio.wait("all sessions are created", patience, all_offered)?;
+        let time_limit = Duration::from_secs(seconds * 3 + 5);
+        let all_offered = |trio: &mut BenchCluster<'_>| Ok(trio.status(ACTIVE)?.offered >= count);
+        trio.wait("all sessions are created", time_limit, all_offered)?;
         let passed = (self.clock.now() - begun).as_secs_f64();
         let witness_bytes = trio.bytes(WITNESS)? - bytes_before;
         Ok(count_f64(witness_bytes) * 8.0 / 1e3 / passed)
@@ -183,7 +183,7 @@ impl Ours<'_> {
 
     /// Fills a cluster with `sessions`, then restarts its standby while the active node goes on.
     pub(super) fn full(&self, sessions: u64) -> anyhow::Result<Full> {
-        let mut trio = Trio::start(self.network, self.sandbox, "full", self.clock)?;
+        let mut trio = BenchCluster::start(self.network, self.sandbox, "full", self.clock)?;
         lead_in(&mut trio);
         let empty = [trio.memory(ACTIVE)?, trio.memory(STANDBY)?];
         fill(&mut trio, sessions)?;
@@ -196,7 +196,7 @@ impl Ours<'_> {
         trio.load(MEANWHILE)?;
         let begun = self.clock.now();
         trio.restart_standby()?;
-        let resync = trio.wait("the standby has caught up", RESYNC_PATIENCE, |trio| {
+        let resync = trio.wait("the standby has caught up", RESYNC_TIMEOUT, |trio| {
             Ok(trio.status(STANDBY)?.sessions >= sessions)
         })?;
         let passed = (self.clock.now() - begun).as_secs_f64();
@@ -230,8 +230,8 @@ impl Ours<'_> {
 
 /// Opens sessions until both nodes hold `sessions`. Where the machine is slower than the load, some first packets are
 /// shed: as many more are offered then.
-fn fill(trio: &mut Trio<'_>, sessions: u64) -> anyhow::Result<()> {
-    let patience = Duration::from_secs(20 + 5 * sessions / FILL_RATE);
+fn fill(trio: &mut BenchCluster<'_>, sessions: u64) -> anyhow::Result<()> {
+    let time_limit = Duration::from_secs(20 + 5 * sessions / FILL_RATE);
     loop {
         let held = trio.status(ACTIVE)?;
         let lacking = sessions.saturating_sub(held.opened);
@@ -246,7 +246,7 @@ fn fill(trio: &mut Trio<'_>, sessions: u64) -> anyhow::Result<()> {
         let all = held.offered + lacking;
         trio.wait(
             "the standby holds what the active node does",
-            patience,
+            time_limit,
             |trio| {
                 let (active, standby) = (trio.status(ACTIVE)?, trio.status(STANDBY)?);
                 Ok(active.offered >= all && standby.sessions == active.sessions)
@@ -255,7 +255,7 @@ fn fill(trio: &mut Trio<'_>, sessions: u64) -> anyhow::Result<()> {
     }
 }
 
-fn lead_in(trio: &mut Trio<'_>) {
+fn lead_in(trio: &mut BenchCluster<'_>) {
     std::thread::sleep(LEAD_IN);
     trio.watch_witness();
 }

@@ -30,7 +30,7 @@ const LENGTH: usize = 256;
 
 /// One advertisement.
 #[derive(Clone, Copy, Debug)]
-struct Claim {
+struct Advert {
     /// In nanoseconds of Unix time.
     at: u64,
     by: Side,
@@ -38,15 +38,15 @@ struct Claim {
     gives_up: bool,
 }
 
-/// The listener; dropped, it ends.
-pub(super) struct Claims {
-    heard: Arc<Mutex<Vec<Claim>>>,
+/// Captures VRRP advertisements until dropped.
+pub(super) struct AdvertMonitor {
+    heard: Arc<Mutex<Vec<Advert>>>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<Result<(), NamespaceError>>>,
     _host: Host,
 }
 
-impl Claims {
+impl AdvertMonitor {
     /// Plugs a listener into the LAN.
     pub(super) fn listen(network: &PairWitness) -> anyhow::Result<Self> {
         let host = Host::new("listener")?;
@@ -87,14 +87,14 @@ impl Claims {
 
     /// For how long both routers have said since `from` that they are active. A router that has been silent for
     /// `patience` has stopped to say it.
-    pub(super) fn by_both_since(&self, from: u64, patience: Duration) -> f64 {
+    pub(super) fn by_both_since(&self, from: u64, time_limit: Duration) -> f64 {
         let heard = self.heard.lock();
         let since: Vec<_> = heard.iter().filter(|claim| claim.at >= from).collect();
-        milliseconds(overlap(&since, patience))
+        milliseconds(overlap(&since, time_limit))
     }
 }
 
-impl Drop for Claims {
+impl Drop for AdvertMonitor {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         // A panic there has been printed, and shows as silence.
@@ -103,7 +103,7 @@ impl Drop for Claims {
 }
 
 /// The advertisement in `frame`, if it is one of our two routers'.
-fn read(frame: &[u8], at: u64) -> Option<Claim> {
+fn read(frame: &[u8], at: u64) -> Option<Advert> {
     let Ok(Frame::Ip(packet)) = wire::packet::parse(frame) else {
         return None;
     };
@@ -123,12 +123,12 @@ fn read(frame: &[u8], at: u64) -> Option<Claim> {
     };
     let is_of = |side: &Side| packet.src == side.lan() || packet.src == side.mac(1).link_local();
     let (by, gives_up) = (Side::BOTH.into_iter().find(is_of)?, header.priority == 0);
-    Some(Claim { at, by, gives_up })
+    Some(Advert { at, by, gives_up })
 }
 
 /// Nanoseconds during which both have a claim that stands.
-fn overlap(claims: &[&Claim], patience: Duration) -> u64 {
-    let [ours, theirs] = Side::BOTH.map(|side| spans(claims, side, patience));
+fn overlap(claims: &[&Advert], time_limit: Duration) -> u64 {
+    let [ours, theirs] = Side::BOTH.map(|side| spans(claims, side, time_limit));
     let pairs = ours
         .iter()
         .flat_map(|one| theirs.iter().map(move |other| (one, other)));
@@ -137,13 +137,13 @@ fn overlap(claims: &[&Claim], patience: Duration) -> u64 {
 }
 
 /// From the first to the last advertisement of each time in which `side` was never silent for `patience`.
-fn spans(claims: &[&Claim], side: Side, patience: Duration) -> Vec<(u64, u64)> {
-    let patience = u64::try_from(patience.as_nanos()).unwrap_or(u64::MAX);
+fn spans(claims: &[&Advert], side: Side, time_limit: Duration) -> Vec<(u64, u64)> {
+    let time_limit = u64::try_from(time_limit.as_nanos()).unwrap_or(u64::MAX);
     let mut spans: Vec<(u64, u64)> = Vec::new();
     let mut stands = false;
     for claim in claims.iter().filter(|claim| claim.by == side) {
         match spans.last_mut() {
-            Some((_, last)) if stands && claim.at.saturating_sub(*last) <= patience => {
+            Some((_, last)) if stands && claim.at.saturating_sub(*last) <= time_limit => {
                 *last = claim.at;
             }
             Some(_) | None if claim.gives_up => {}
@@ -159,10 +159,10 @@ mod tests {
     use super::*;
 
     const MS: u64 = 1_000_000;
-    const PATIENCE: Duration = Duration::from_millis(30);
+    const TIMEOUT: Duration = Duration::from_millis(30);
 
-    fn said(by: Side, moments: impl IntoIterator<Item = u64>) -> Vec<Claim> {
-        let claims = moments.into_iter().map(|at| Claim {
+    fn said(by: Side, moments: impl IntoIterator<Item = u64>) -> Vec<Advert> {
+        let claims = moments.into_iter().map(|at| Advert {
             at: at * MS,
             by,
             gives_up: false,
@@ -170,8 +170,8 @@ mod tests {
         claims.collect()
     }
 
-    fn both(claims: &[Claim]) -> u64 {
-        overlap(&claims.iter().collect::<Vec<_>>(), PATIENCE) / MS
+    fn both(claims: &[Advert]) -> u64 {
+        overlap(&claims.iter().collect::<Vec<_>>(), TIMEOUT) / MS
     }
 
     #[test]
@@ -198,13 +198,13 @@ mod tests {
     #[test]
     fn who_gives_up_has_no_claim_from_then_on() {
         let mut claims = said(Side::A, [0, 10, 20]);
-        claims.push(Claim {
+        claims.push(Advert {
             at: 25 * MS,
             by: Side::A,
             gives_up: true,
         });
         claims.extend(said(Side::B, [30, 40, 50]));
-        claims.push(Claim {
+        claims.push(Advert {
             at: 35 * MS,
             by: Side::A,
             gives_up: true,
