@@ -240,7 +240,7 @@ fn unsafe_code_lives_only_where_the_architecture_says() {
         "forwarding/src/device/ethtool.rs",
         "forwarding/src/device/now.rs",
         "forwarding/xdp/src/layout.rs",
-        "node/runtime/src/scheduling.rs",
+        "proto/runtime/src/scheduling.rs",
         "forwarding/xdp/src/receiver.rs",
         "forwarding/xdp/src/syscall.rs",
         "vrrp/src/socket.rs",
