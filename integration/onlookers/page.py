@@ -103,9 +103,9 @@ def login(page, node):
 
 def overview(page, active):
     expect(page.locator(".verdict h1")).to_have_text("protected")
-    expect(page.locator("#what-if")).to_contain_text(f"If node {active} died now: node {lab.other(active)} takes over")
+    expect(page.locator("#what-if")).to_contain_text(f"If node {active} failed now: node {lab.other(active)} takes over")
     expect(page.get_by_role("heading", name=f"Node {lab.other(active)}")).to_contain_text("standby")
-    expect(page.locator("svg.topology")).to_contain_text("the witness is heard")
+    expect(page.locator("svg.topology")).to_contain_text("the witness is reachable")
     expect(page.locator(".chart canvas")).to_have_count(2)
     shoot(page, "overview")
 
@@ -145,7 +145,7 @@ def reports(page):
 
 def retention(page):
     go(page, "m", "retention")
-    page.get_by_label("Profile, new or known").fill("threads")
+    page.get_by_label("Profile (new or existing)").fill("threads")
     press(page, "Add…")
     commit(page, "system metrics profile threads retention long")
     expect(page.get_by_role("cell", name="threads", exact=True)).to_be_visible()
@@ -161,7 +161,7 @@ def configuration(page):
     editor = page.get_by_label("Configuration")
     editor.fill(editor.input_value() + "config authority tenant guests\n")
     press(page, "Check and commit…")
-    page.get_by_label("Why").fill("<b>for visitors</b>")
+    page.get_by_label("Reason").fill("<b>for visitors</b>")
     shoot(page, "commit")
     commit(page, "authority tenant guests")
     expect(page.get_by_role("cell", name="<b>for visitors</b>")).to_be_visible()
@@ -179,7 +179,7 @@ def others(page):
     lab.until("a protected pair", lambda: all(lab.get(it, "/ha")["verdict"] == "protected" for it in "ab"))
     press(page, "Drill…")
     press(page, "Begin")
-    expect(page.get_by_role("dialog")).to_contain_text("The drill is over")
+    expect(page.get_by_role("dialog")).to_contain_text("Drill complete")
     press(page, "Close")
     expect(page.locator("main")).to_contain_text("passed")
     expect(page.locator(".film").first).to_contain_text("Programmed")
@@ -232,7 +232,7 @@ def o25_death(page):
     go(page, "o", "overview")
     expect(page.locator(".verdict h1")).to_have_text("unprotected")
     expect(page.get_by_role("heading", name=f"Node {active}")).to_contain_text("silent")
-    expect(page.locator("#what-if")).to_contain_text(f"If node {lab.other(active)} died now: nobody")
+    expect(page.locator("#what-if")).to_contain_text(f"If node {lab.other(active)} failed now: nobody")
     expect(page.locator(".chart canvas")).to_have_count(2)
     shoot(page, "overview-after-failover")
     go(page, "a", "alarms")
@@ -249,7 +249,7 @@ def narrow(page):
     for key, view in zip("afpsnermco", "alarms failovers processing sessions network events reports retention config overview".split()):
         go(page, key, view)
         expect(page.locator("main .card").first).to_be_visible()
-        expect(page.locator("main")).not_to_contain_text("Asking…")
+        expect(page.locator("main")).not_to_contain_text("Loading…")
         shoot(page, f"narrow-{view}")
         assert page.evaluate("[...document.querySelectorAll('.scroll')].every((it) => it.scrollWidth <= it.clientWidth)"), f"{view} hides columns"
 

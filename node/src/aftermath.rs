@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use forwarding::Counts;
 use raft::Cluster;
-use raft_state::{Aftermath, ControlCommand, LostSessions};
+use raft_state::{ControlCommand, FailoverImpact, LostSessions};
 use runtime::Clock;
 use tokio::sync::watch;
 use types::{Epoch, Instant};
@@ -85,7 +85,7 @@ impl Assessor {
         }
     }
 
-    fn end(&self, begun: &Begun) -> Aftermath {
+    fn end(&self, begun: &Begun) -> FailoverImpact {
         let (before, now) = (&begun.counts, self.data_plane.counts());
         let lacking = self
             .cluster
@@ -93,7 +93,7 @@ impl Assessor {
             .total()
             .sessions
             .saturating_sub(now.sessions);
-        Aftermath {
+        FailoverImpact {
             group: self.group.name.clone(),
             epoch: begun.epoch,
             clock_ahead_us: begun.clock_ahead_us,
@@ -106,7 +106,7 @@ impl Assessor {
     }
 
     /// As far as there is a quorum.
-    async fn tell(&self, untold: &mut Vec<Aftermath>) {
+    async fn tell(&self, untold: &mut Vec<FailoverImpact>) {
         while let Some(first) = untold.first() {
             let command = ControlCommand::RecordAftermath(first.clone());
             if let Err(error) = self.cluster.control.propose(command).await {

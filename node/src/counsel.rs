@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use alarms::{Entry, Knowledge};
+use alarms::{Entry, VersionVector};
 use archive::Wanted;
 use futures::StreamExt as _;
-use ops::{Place, Relayed};
-use raft::Consultation;
+use ops::{NodeSlot, Relayed};
+use raft::PeerRequest;
 use raft::seam::Failure;
 use raft_state::Versioned;
 use runtime::Mailbox;
@@ -29,13 +29,13 @@ pub(crate) enum Question {
     /// Does this configuration suit you? `Option<String>`, what speaks against it.
     Objections(String),
     /// [`Question::Journal`] of a node that knows no [`alarms::Change`].
-    JournalInWords(Knowledge),
-    /// Your metrics beyond these: [`archive::Shipment`].
+    JournalInWords(VersionVector),
+    /// Your metrics beyond these: [`archive::FrameBatch`].
     Metrics(Wanted),
     /// A letter about WebSocket sessions: the bytes of its answer.
     Sessions(bytes::Bytes),
     /// What has happened beyond this? `Vec<`[`Entry`]`>`.
-    Journal(Knowledge),
+    Journal(VersionVector),
 }
 
 /// A question or an answer on its way.
@@ -75,7 +75,7 @@ impl Desk {
     /// What the other node's journal has beyond `known`. One that runs an earlier version has no answer to the first question.
     pub(crate) async fn their_journal(
         &self,
-        known: Knowledge,
+        known: VersionVector,
         patience: Duration,
     ) -> Result<Vec<Entry>, Failure> {
         match self
@@ -91,10 +91,10 @@ impl Desk {
     }
 
     /// Answers the other node's questions for as long as they come.
-    pub(crate) async fn counsel(&self, questions: Mailbox<Consultation>, place: &Place) {
+    pub(crate) async fn counsel(&self, questions: Mailbox<PeerRequest>, place: &NodeSlot) {
         let questions =
             futures::stream::unfold(questions, async |mut all| Some((all.next().await?, all)));
-        let answer = async |Consultation { question, answer }| {
+        let answer = async |PeerRequest { question, answer }| {
             if let Some(bytes) = self.answer(&question, place).await {
                 let _gone = answer.send(bytes.into());
             }
@@ -102,7 +102,7 @@ impl Desk {
         questions.for_each_concurrent(AT_ONCE, answer).await;
     }
 
-    async fn answer(&self, question: &[u8], place: &Place) -> Option<Vec<u8>> {
+    async fn answer(&self, question: &[u8], place: &NodeSlot) -> Option<Vec<u8>> {
         let Letter(question) = Letter::decode(question).ok()?;
         let beyond = |known| self.oversight.board.borrow().journal.beyond(known, ENTRIES);
         match question {

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use recovery::Cursor;
 use runtime::Subsystem;
-use telemetry::{Figure, Resource, Span, Worth};
+use telemetry::{ExportPriority, MetricValue, Resource, Span};
 use types::Instant;
 
 use crate::operator::{Desk, exact};
@@ -77,7 +77,7 @@ async fn follow_configuration(desk: &Desk) {
                     "config.apply",
                     time,
                 )],
-                Worth::Rare,
+                ExportPriority::Rare,
             );
         }
         if running.changed().await.is_err() {
@@ -88,7 +88,7 @@ async fn follow_configuration(desk: &Desk) {
 
 /// How far the journal is read, and the picture in which that was looked up.
 #[derive(Default)]
-struct Reader(Cursor, Arc<alarms::Picture>);
+struct Reader(Cursor, Arc<alarms::JournalView>);
 
 impl Reader {
     /// Shows `take` what this node has put on record in this life, and is not read yet.
@@ -204,10 +204,10 @@ impl Desk {
         }
     }
 
-    pub(crate) fn figures(&self) -> Vec<Figure> {
+    pub(crate) fn figures(&self) -> Vec<MetricValue> {
         self.readings()
             .into_iter()
-            .map(|(metric, it)| Figure {
+            .map(|(metric, it)| MetricValue {
                 metric,
                 labels: it.series.labels,
                 value: it.value,

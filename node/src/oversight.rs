@@ -22,9 +22,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alarms::{Condition, Fact, Journal, Picture};
+use alarms::{Condition, Fact, Journal, JournalView};
 use anyhow::Context as _;
-use ops::{Place, Unanswered};
+use ops::{ApiError, NodeSlot};
 use parking_lot::Mutex;
 use recovery::{Cursor, Position};
 use runtime::mailbox::mailbox;
@@ -77,7 +77,7 @@ pub(crate) struct Oversight {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Board {
     pub(crate) journal: Arc<Journal>,
-    pub(crate) picture: Arc<Picture>,
+    pub(crate) picture: Arc<JournalView>,
     /// What this node finds wrong now, for long enough or not.
     pub(crate) conditions: Arc<[Condition]>,
     /// Entries that this node has added to the audit trail since its start.
@@ -160,19 +160,19 @@ impl Oversight {
     }
 
     /// Puts `fact` into the journal, and waits until it is on the board.
-    pub(crate) async fn write(&self, fact: Fact) -> Result<(), Unanswered> {
+    pub(crate) async fn write(&self, fact: Fact) -> Result<(), ApiError> {
         let (done, written) = oneshot::channel();
         let _or_dropped = self.posts.send(Post::Own(fact, Some(done))).await;
         written
             .await
-            .map_err(|_| Unanswered::NotRunning { part: "journal" })
+            .map_err(|_| ApiError::NotRunning { part: "journal" })
     }
 
     /// What `work` makes of the files, on their thread. Cancelled, it may not be done.
     pub(crate) async fn vault<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Vault) -> T + Send + 'static,
-    ) -> Result<T, Unanswered> {
+    ) -> Result<T, ApiError> {
         let (done, result) = oneshot::channel();
         let job: Job = Box::new(move |vault| {
             // Who has given up waiting is owed nothing.
@@ -183,13 +183,13 @@ impl Oversight {
         let _or_dropped = self.jobs.send(job).await;
         result
             .await
-            .map_err(|_| Unanswered::NotRunning { part: "archive" })
+            .map_err(|_| ApiError::NotRunning { part: "archive" })
     }
 }
 
 /// The events of `picture` that `cursor` has not passed, each with its position; it has passed them afterwards.
 pub(crate) fn news<'a>(
-    picture: &'a Picture,
+    picture: &'a JournalView,
     cursor: &mut Cursor,
 ) -> Vec<(&'a alarms::Event, Position)> {
     let mut strands = BTreeMap::new();
@@ -216,7 +216,7 @@ pub(crate) fn news<'a>(
 pub(crate) fn start(
     desk: &Desk,
     ends: Ends,
-    place: Place,
+    place: NodeSlot,
     directory: PathBuf,
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<()> {

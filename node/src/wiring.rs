@@ -32,7 +32,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use config::bootstrap::Bootstrap;
-use ops::Place;
+use ops::NodeSlot;
 use raft::Cluster;
 use runtime::mailbox::mailbox;
 use runtime::{Clock, Subsystem};
@@ -69,7 +69,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     let seeds = keep_members(file.to_owned(), bootstrap.local, cluster.control.clone());
     subsystem.spawn("node.toml", seeds);
     tracing::info!(cluster = %bootstrap.cluster, node = site.node, "waiting for a configuration");
-    let operators = Place::empty(lobby::waits_for(site.clone(), cluster.control.clone()));
+    let operators = NodeSlot::empty(lobby::waits_for(site.clone(), cluster.control.clone()));
     ops::serve(&bootstrap.api_socket, operators.clone(), &mut subsystem)
         .await
         .context("operators cannot be served")?;
@@ -111,7 +111,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
 fn look_in(
     desk: &Desk,
     ends: oversight::Ends,
-    operators: &Place,
+    operators: &NodeSlot,
     directory: PathBuf,
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<()> {

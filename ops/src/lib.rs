@@ -18,9 +18,10 @@ pub mod web;
 pub use backend::management::{EventFilter, HistoryQuery, ManagementPort, Relayed, RelayedReply};
 pub use backend::members::{MembersPort, Removal};
 pub use backend::ports::{
-    self, Answer, Commit, Drill, DrillKind, GoOn, Header, Maintain, Node, SwitchOver, Unanswered,
+    self, Answer, ApiError, Commit, Drill, DrillKind, Header, Maintain, Node, QuorumRecovery,
+    SwitchOver,
 };
-pub use backend::slot::Place;
+pub use backend::slot::NodeSlot;
 pub use query::view::{FibFilter, RibFilter, SessionFilter};
 pub use query::{stats, view};
 pub use rpc::error::is_unseen;

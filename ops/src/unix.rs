@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use runtime::Subsystem;
 
-use crate::backend::slot::Place;
+use crate::backend::slot::NodeSlot;
 use crate::rpc::dispatch;
 use socket::ServeError;
 
@@ -25,7 +25,7 @@ const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
 /// The socket exists, with its permissions, when this returns. It is removed at the end.
 pub async fn serve(
     path: &Path,
-    place: impl Into<Place>,
+    place: impl Into<NodeSlot>,
     subsystem: &mut Subsystem,
 ) -> Result<(), ServeError> {
     let place = place.into();

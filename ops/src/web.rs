@@ -31,7 +31,7 @@ use recovery::Census;
 use runtime::{Clock, Shutdown, Subsystem};
 use tokio::sync::{oneshot, watch};
 
-use crate::backend::slot::Place;
+use crate::backend::slot::NodeSlot;
 use context::{Calls, Context, DriverMessage, Status};
 pub use port::{Served, Settings, WebPort};
 pub use rest::openapi::openapi;
@@ -74,7 +74,7 @@ impl Web {
     pub fn start(
         &self,
         port: impl WebPort,
-        place: Place,
+        place: NodeSlot,
         (clock, directory): (Clock, PathBuf),
         subsystem: &mut Subsystem,
     ) -> std::io::Result<()> {
@@ -100,7 +100,7 @@ impl Web {
 struct Supervisor {
     web: Web,
     port: Arc<dyn WebPort>,
-    place: Place,
+    place: NodeSlot,
     clock: Clock,
     directory: PathBuf,
 }

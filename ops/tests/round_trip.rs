@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
-use ops::{Place, ServeError, Unanswered};
+use ops::{ApiError, NodeSlot, ServeError};
 use proto::ops::operator_client::OperatorClient;
 use proto::ops::{CommitConfigRequest, ShowClusterRequest, ShowHaRequest, ShowSessionsRequest};
 use runtime::Subsystem;
@@ -69,7 +69,7 @@ async fn a_filter_reaches_the_node() {
 
 #[tokio::test]
 async fn a_part_that_is_gone_is_named() {
-    let broken = Unanswered::NotRunning {
+    let broken = ApiError::NotRunning {
         part: "control group",
     };
     let site = Site::open(Sample {
@@ -162,7 +162,7 @@ async fn who_asks_before_there_is_a_node_hears_what_it_waits_for() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("tandem.sock");
     let mut parts = Subsystem::default();
-    let place = Place::empty(|| "it waits for b".to_owned());
+    let place = NodeSlot::empty(|| "it waits for b".to_owned());
     ops::serve(&path, place.clone(), &mut parts).await.unwrap();
     let site = Site { parts, folder };
     let mut client = site.client().await;

@@ -52,7 +52,7 @@ function scope(signal, argument) {
       run();
     },
     /** An element that `draw` fills by asking the router; what it had stays while that fails. */
-    asked(draw, element = h("div.stack", h("p.faint", "Asking…"))) {
+    asked(draw, element = h("div.stack", h("p.faint", "Loading…"))) {
       const trouble = h("p.bad");
       element.classList.add("live");
       element.refresh = () => draw().then((content) => fill(element, content), (error) => (fill(trouble, error.message), element.prepend(trouble)));

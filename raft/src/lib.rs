@@ -60,13 +60,13 @@ pub use membership::maintenance::RenewError;
 pub use network::peer_rpc::PeerRpc;
 pub use peers::removal::Dismissed;
 pub use peers::roster::View;
-pub use peers::rpc_handler::Consultation;
-pub use peers::stats::Effort;
+pub use peers::rpc_handler::PeerRequest;
+pub use peers::stats::RaftStats;
 pub use plan::{
     Applicant, ClusterPlan, GroupTiming, HasPlace, Issuing, Limits, Listen, Member, MemberKind,
     Pace, StoreKind, Timing, TlsFiles,
 };
-pub use recovery::lineage::{LineageView, SurviveError};
+pub use recovery::lineage::{ForceQuorumError, LineageView};
 pub use replication::changes::{Changes, Committed};
 pub use startup::start::{check_identity, damaged_stores, start};
 pub use store::{Headroom, NoRoom, StorageHealth};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use raft::{Cluster, Health, ProposeError, SurviveError};
+use raft::{Cluster, ForceQuorumError, Health, ProposeError};
 use raft_state::{ControlCommand, ControlLineage, ControlOutcome, SurvivalReason};
 use types::{Name, Revision};
 
@@ -28,7 +28,7 @@ pub(crate) async fn survive(cluster: &Cluster) -> ControlLineage {
     for _ in 0..200 {
         match order().await {
             Ok(lineage) => return lineage,
-            Err(SurviveError::HasQuorum) => {
+            Err(ForceQuorumError::HasQuorum) => {
                 tokio::time::sleep(std::time::Duration::from_millis(50)).await;
             }
             Err(error) => panic!("{error}"),
@@ -72,7 +72,7 @@ async fn a_node_that_lost_its_peer_goes_on_alone_and_the_peer_joins_it_when_it_r
         .cluster(A)
         .control
         .survive(SurvivalReason::Operator, "root".to_owned());
-    assert_eq!(refused.await, Err(SurviveError::HasQuorum));
+    assert_eq!(refused.await, Err(ForceQuorumError::HasQuorum));
     lab.stop(B).await;
 
     let left = lab.cluster(A).clone();
@@ -328,7 +328,7 @@ async fn a_witness_follows_the_survivor_and_can_be_none() {
             control.survive(SurvivalReason::Operator, by).await
         }
     };
-    assert_eq!(order(lab.cluster(W)).await, Err(SurviveError::Witness));
+    assert_eq!(order(lab.cluster(W)).await, Err(ForceQuorumError::Witness));
     lab.stop(W).await;
 
     lab.start(B).await;

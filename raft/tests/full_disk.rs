@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use raft::seam::Key;
-use raft::{Health, Limits, ProposeError, SurviveError};
+use raft::{ForceQuorumError, Health, Limits, ProposeError};
 use raft_state::{ControlCommand, ControlOutcome, SurvivalReason};
 use runtime::Clock;
 use types::{NodeId, Revision};
@@ -256,7 +256,7 @@ async fn nobody_goes_on_alone_with_a_full_disk() {
     // Nothing need be written before somebody is to be elected.
     let refused = tokio::time::timeout(SOON, order()).await.unwrap();
     assert!(
-        matches!(&refused, Err(SurviveError::Stopped(why)) if why.contains("no room")),
+        matches!(&refused, Err(ForceQuorumError::Stopped(why)) if why.contains("no room")),
         "{refused:?}"
     );
     room.empty(full);
@@ -285,7 +285,7 @@ async fn nobody_goes_on_alone_with_room_for_less_than_everything() {
     let order = || control.survive(SurvivalReason::Operator, "test".to_owned());
     let refused = tokio::time::timeout(SOON, order()).await.unwrap();
     assert!(
-        matches!(&refused, Err(SurviveError::Stopped(why)) if why.contains("no room")),
+        matches!(&refused, Err(ForceQuorumError::Stopped(why)) if why.contains("no room")),
         "{refused:?}"
     );
     assert_eq!(control.status().health, Health::NoQuorum, "it runs on");

@@ -31,7 +31,7 @@ pub struct RunningConfig {
 
 /// Outcome of a commit, as reported to the client.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum Told {
+pub enum CommitOutcome {
     /// It runs under this number; here as well, if the node says so.
     Committed {
         /// The number.
@@ -92,7 +92,7 @@ impl Operator {
     }
 
     /// `configure commit` of a file, based on `base`.
-    pub fn commit(&self, file: &Path, base: u64) -> Result<Told, ObserveError> {
+    pub fn commit(&self, file: &Path, base: u64) -> Result<CommitOutcome, ObserveError> {
         let output = Command::new(&self.program)
             .args(["configure", "commit"])
             .arg(file)
@@ -103,7 +103,7 @@ impl Operator {
             .map_err(ObserveError::Run)?;
         match output.status.code() {
             // Somebody killed the client: what it had sent is on its way.
-            None => Ok(Told::Unknown),
+            None => Ok(CommitOutcome::Unknown),
             Some(exit) => told(exit, &last_object(&output.stdout)?),
         }
     }
@@ -161,22 +161,22 @@ fn leadership(object: &Value) -> Leadership {
     }
 }
 
-fn told(exit: i32, object: &Value) -> Result<Told, ObserveError> {
+fn told(exit: i32, object: &Value) -> Result<CommitOutcome, ObserveError> {
     let revision = object.get("revision").and_then(Value::as_u64);
     match (exit, revision) {
-        (COMMITTED, Some(revision)) => Ok(Told::Committed {
+        (COMMITTED, Some(revision)) => Ok(CommitOutcome::Committed {
             revision,
             in_force: object.get("in_force") == Some(&Value::from(true)),
         }),
-        (STALE, Some(revision)) => Ok(Told::Stale {
+        (STALE, Some(revision)) => Ok(CommitOutcome::Stale {
             revision,
             since: since(object),
         }),
-        (UNKNOWN, _) => Ok(Told::Unknown),
+        (UNKNOWN, _) => Ok(CommitOutcome::Unknown),
         (COMMITTED | STALE, None) => Err(ObserveError::NotJson {
             line: object.to_string(),
         }),
-        (_, _) => Ok(Told::NotDone(
+        (_, _) => Ok(CommitOutcome::NotDone(
             object
                 .pointer("/error/what")
                 .and_then(Value::as_str)
@@ -211,7 +211,7 @@ mod tests {
         let told = |exit, object: &Value| told(exit, object).unwrap();
         assert_eq!(
             told(0, &committed),
-            Told::Committed {
+            CommitOutcome::Committed {
                 revision: 4,
                 in_force: true
             }
@@ -222,14 +222,17 @@ mod tests {
         });
         assert_eq!(
             told(6, &stale),
-            Told::Stale {
+            CommitOutcome::Stale {
                 revision: 9,
                 since: vec![(9, 255)]
             }
         );
         let error = json!({ "error": { "what": "no leader", "exit": 1 } });
-        assert_eq!(told(1, &error), Told::NotDone("no leader".to_owned()));
-        assert_eq!(told(7, &error), Told::Unknown);
+        assert_eq!(
+            told(1, &error),
+            CommitOutcome::NotDone("no leader".to_owned())
+        );
+        assert_eq!(told(7, &error), CommitOutcome::Unknown);
     }
 
     #[test]

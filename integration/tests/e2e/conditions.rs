@@ -132,7 +132,7 @@ fn the_role_leaves_a_node_without_its_uplink_and_stops_flapping(sandbox: &Sandbo
     let commit = |below: &str, lines: &[&str]| {
         let line = |line: &&str| ["config authority router pair ", below, line, "\n"].concat();
         let text = pair.runs(first)? + &lines.iter().map(line).collect::<String>();
-        pair.commit(first, &text)?.did("runs it")
+        pair.commit(first, &text)?.did("has applied it")
     };
     let interface = [
         "interface-name up0",

@@ -42,9 +42,9 @@ fn a_frozen_node_goes_on_by_an_operators_word_and_says_whose(sandbox: &Sandbox) 
 
     // Nothing is missing.
     pair.tell(first, &SURVIVE)?
-        .is(REFUSED, &["nothing to survive"])?;
+        .is(REFUSED, &["has a quorum already"])?;
     pair.tell(first, &FORCE)?
-        .is(REFUSED, &["nothing to survive"])?;
+        .is(REFUSED, &["has a quorum already"])?;
     pair.tell(first, &THAW)?.is(REFUSED, &["has not frozen"])?;
 
     pair.kill(Member::Node(second))?;
@@ -62,7 +62,7 @@ fn a_frozen_node_goes_on_by_an_operators_word_and_says_whose(sandbox: &Sandbox) 
         .did("Configuration 2 is committed")?;
     // Once is enough.
     pair.tell(first, &SURVIVE)?
-        .is(REFUSED, &["nothing to survive"])?;
+        .is(REFUSED, &["has a quorum already"])?;
     pair.tell(first, &THAW)?.is(REFUSED, &["has not frozen"])?;
     load.everything_goes_on()?;
 
@@ -177,7 +177,7 @@ fn who_gave_way_to_a_node_that_died_goes_on_with_what_it_had(sandbox: &Sandbox) 
     ensure!(pair.runs(loser)? == own);
     frozen(&pair, loser)?;
     pair.tell(loser, &SURVIVE)?
-        .did("has begun, founded by b with configuration 2.")?;
+        .did("was started by b with configuration 2.")?;
     ensure!(pair.runs(loser)? == own);
     let text = pair.with_tenant("after-all")?;
     pair.commit(loser, &text)?
@@ -214,7 +214,7 @@ fn after_a_power_cut_that_cost_a_store_both_nodes_say_what_to_do(sandbox: &Sandb
 
     wait::until("the one without a store to say what it waits for", || {
         let told = pair.tell(active, &["show", "ha"])?;
-        let waits = format!("waiting to be taken in by {}", whole.name());
+        let waits = format!("waiting to be added by {}", whole.name());
         told.is(REFUSED, &["has no configuration yet", &waits])?;
         Ok(Some(()))
     })?;

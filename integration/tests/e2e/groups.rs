@@ -157,7 +157,7 @@ fn groups_move_one_by_one_and_nothing_is_lost(sandbox: &Sandbox) -> Result<()> {
     order(Side::B, &["drill"])?.is(1, &["name one of them with --group"])?;
     order(Side::B, &["switchover", "--group", "wan"])?.did("Node a is active for wan:")?;
     protected(&pair, [Side::B, Side::A])?;
-    order(Side::A, &["maintenance"])?.did("Node b took the role over")?;
+    order(Side::A, &["maintenance"])?.did("Node b took over after")?;
     placed(&pair, Side::B, [Side::B; 2])?;
 
     load.everything_goes_on()?;

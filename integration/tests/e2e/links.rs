@@ -12,7 +12,7 @@ use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Change;
 use lab::link::{Cut, Wire};
-use lab::operator::{Operator, Told};
+use lab::operator::{CommitOutcome, Operator};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::net;
@@ -273,13 +273,15 @@ impl Commits {
                     let told = operator.commit(&file, base)?;
                     slowest = slowest.max(clock.now() - asked);
                     base = match told {
-                        Told::Committed { revision, .. } => {
+                        CommitOutcome::Committed { revision, .. } => {
                             done.fetch_add(1, Ordering::Relaxed);
                             revision
                         }
                         // The other one was quicker.
-                        Told::Stale { revision, .. } => revision,
-                        Told::Unknown | Told::NotDone(_) => bail!("node {}: {told:?}", side.name()),
+                        CommitOutcome::Stale { revision, .. } => revision,
+                        CommitOutcome::Unknown | CommitOutcome::NotDone(_) => {
+                            bail!("node {}: {told:?}", side.name())
+                        }
                     };
                 }
                 Ok(slowest)

@@ -63,7 +63,7 @@ fn the_number_of_processors_changes_while_connections_go_on(sandbox: &Sandbox) -
         let committed = pair.commit(first, &with_processors(&text, count))?;
         committed.did("is committed")?;
         ensure!(
-            !committed.text.contains("is started again"),
+            !committed.text.contains("Takes effect when node"),
             "{}",
             committed.text
         );

@@ -158,7 +158,7 @@ fn of_two_survivors_one_wins_and_what_the_other_committed_is_kept(sandbox: &Sand
     ensure!(pair.ready()? == owner, "the role has moved");
 
     let drop = ["request", "cluster", "drop-candidate", &name];
-    pair.tell(first, &drop)?.did("is forgotten")?;
+    pair.tell(first, &drop)?.did("is deleted")?;
     protected(&pair)?;
     ensure!(pair.settled()?.candidates.is_empty());
     pair.copied(0)?;

@@ -116,7 +116,7 @@ fn packets_pass_while_the_role_moves_on_request(sandbox: &Sandbox) -> Result<()>
 fn a_drill_brings_the_role_back(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active, load, probe) = under_load(sandbox)?;
     let told = pair.tell(active, &DRILL)?;
-    told.did(&format!("node {} has it again", active.name()))?;
+    told.did(&format!("node {} is active again", active.name()))?;
     ensure!(pair.ready()? == active);
     load.everything_goes_on()?;
     nothing_was_missed(probe)?;
@@ -127,7 +127,7 @@ fn who_plays_dead_is_replaced_and_nothing_is_lost(sandbox: &Sandbox) -> Result<(
     let (mut pair, active, load, probe) = under_load(sandbox)?;
     let order = [&DRILL[..], &["--kind", "node"]].concat();
     let told = pair.tell(active, &order)?;
-    told.did("so long nobody would have forwarded")?;
+    told.did("this is the expected outage")?;
     ensure!(pair.ready()? == active);
     let history = pair.show(active, "ha history")?.to_string();
     ensure!(
@@ -153,7 +153,7 @@ fn who_feigns_a_lost_link_is_replaced_and_the_report_is_kept(sandbox: &Sandbox) 
         pair.tell(active, &[&DRILL[..], &link].concat())
     };
     order("dmz")?.is(1, &["it has lan, wan"])?;
-    order("wan")?.did("said that its link on wan was down")?;
+    order("wan")?.did("simulated a link failure on wan")?;
     ensure!(pair.ready()? == active);
     let report = report(&pair, active.other())?;
     let told = ["/kind", "/outcome"].map(|at| report.pointer(at).and_then(Value::as_str));
@@ -226,7 +226,7 @@ fn maintenance_keeps_the_role_away_but_not_from_the_last_node(sandbox: &Sandbox)
     let (mut pair, first, load, probe) = under_load(sandbox)?;
     let second = first.other();
     let told = pair.tell(first, &[&MAINTENANCE[..], &["--why", "new fan"]].concat())?;
-    told.did(&format!("Node {} took the role over", second.name()))?;
+    told.did(&format!("Node {} took over after", second.name()))?;
     nothing_was_missed(probe)?;
     wait::until_true("both nodes to say who works where", || {
         let [a, b] = Side::BOTH.map(|side| pair.show(side, "ha"));
@@ -251,7 +251,7 @@ fn maintenance_keeps_the_role_away_but_not_from_the_last_node(sandbox: &Sandbox)
     pair.active(second)?;
     load.everything_goes_on()?;
     pair.tell(first, &[&MAINTENANCE[..], &["--end"]].concat())?
-        .did("is not in maintenance any more")?;
+        .did("has left maintenance")?;
     ensure!(pair.ready()? == second, "nothing gives the role back");
     load.stop_unharmed()
 }

@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use ha::timeline::Reason;
-use raft_state::{Aftermath, ControlState, Convergence, RoleChange, TakeoverPhases};
-use telemetry::{Record, Span, TraceId, Worth};
+use raft_state::{ControlState, Convergence, FailoverImpact, RoleChange, TakeoverPhases};
+use telemetry::{ExportPriority, Record, Span, TraceId};
 use types::alarm::Severity;
 
 use crate::operator::{Desk, exact};
@@ -59,7 +59,7 @@ impl Film<'_> {
         let mut spans: Vec<_> = parts.into_iter().filter_map(part).collect();
         let Range { start: begun, end } = whole(spans.iter().map(|it| &it.time));
         spans.push(transition);
-        self.desk.telemetry.spans(spans, Worth::Failure);
+        self.desk.telemetry.spans(spans, ExportPriority::Failure);
         let body = format!("node {node} is to take {}: {}", taken.group, taken.cause);
         self.log("tandem.ha.failover.started", begun, body);
         self.log(
@@ -95,10 +95,12 @@ impl Film<'_> {
             self.marked(root, "total"),
             (reason(self.desk, taken), &taken.cause),
         );
-        self.desk.telemetry.spans(vec![root], Worth::Failure);
+        self.desk
+            .telemetry
+            .spans(vec![root], ExportPriority::Failure);
     }
 
-    pub(super) fn aftermath(&self) -> Option<&Aftermath> {
+    pub(super) fn aftermath(&self) -> Option<&FailoverImpact> {
         self.state
             .aftermaths()
             .of(&self.taken.group, self.taken.epoch)
@@ -126,7 +128,7 @@ impl Film<'_> {
             nanos(begun)..nanos(last),
         );
         let span = self.marked(span.with("tandem.ws.sessions.adopted", count), "ops");
-        desk.telemetry.spans(vec![span], Worth::Failure);
+        desk.telemetry.spans(vec![span], ExportPriority::Failure);
         Some(())
     }
 
@@ -147,7 +149,7 @@ impl Film<'_> {
         span.is_error = !protocol.awaited.is_empty();
         self.desk
             .telemetry
-            .spans(vec![self.marked(span, "control")], Worth::Failure);
+            .spans(vec![self.marked(span, "control")], ExportPriority::Failure);
     }
 
     pub(super) fn died(&self, back_ms: u64) {
@@ -161,7 +163,9 @@ impl Film<'_> {
         let at = left.at_unix_ms;
         self.left(at..at, (reason(self.desk, left), &left.cause));
         let transition = self.transition(nanos(at)..nanos(at), "backup");
-        self.desk.telemetry.spans(vec![transition], Worth::Failure);
+        self.desk
+            .telemetry
+            .spans(vec![transition], ExportPriority::Failure);
     }
 
     fn left(&self, unix_ms: Range<u64>, why @ (_, cause): (Option<Reason>, &str)) {
@@ -175,7 +179,7 @@ impl Film<'_> {
         );
         self.desk
             .telemetry
-            .spans(vec![explained(span, why)], Worth::Failure);
+            .spans(vec![explained(span, why)], ExportPriority::Failure);
         self.log(
             "tandem.ha.demoted",
             start,
@@ -196,7 +200,7 @@ impl Film<'_> {
             attributes,
             trace: Some(self.trace(self.taken)),
         };
-        self.desk.telemetry.record(record, Worth::Failure);
+        self.desk.telemetry.record(record, ExportPriority::Failure);
     }
 }
 

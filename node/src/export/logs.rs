@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, UNIX_EPOCH};
 
 use alarms::{Change, Topic};
-use telemetry::{Attribute, Record, Worth};
+use telemetry::{Attribute, ExportPriority, Record};
 use types::Instant;
 use types::alarm::Severity;
 
@@ -26,9 +26,9 @@ impl Told {
         self.journal.each(desk, |event| {
             let is_wanted = matches!(event.topic, Topic::Alarm | Topic::Ha);
             let worth = if is_wanted {
-                Worth::Failure
+                ExportPriority::Failure
             } else {
-                Worth::Rare
+                ExportPriority::Rare
             };
             desk.telemetry.record(record(desk, event), worth);
         });
@@ -65,7 +65,7 @@ fn tell_now(
         attributes: process(desk).into_iter().chain(more).collect(),
         trace: None,
     };
-    desk.telemetry.record(record, Worth::Failure);
+    desk.telemetry.record(record, ExportPriority::Failure);
 }
 
 /// Not in the resource, where each restart would end all series.

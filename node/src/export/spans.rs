@@ -7,7 +7,7 @@ use forwarding::lives::{Lives, Sample};
 use ops::web::Served;
 use recovery::Attempt;
 use telemetry::kinds::{RECOVERIES, RECOVERY, REPLAYED, REQUEST};
-use telemetry::{Span, TraceId, Worth};
+use telemetry::{ExportPriority, Span, TraceId};
 use types::{Instant, Revision};
 
 use super::measures;
@@ -29,7 +29,7 @@ impl Desk {
                 span.with("tandem.config.revision", revision.0)
                     .with("user.name", by),
             ],
-            Worth::Rare,
+            ExportPriority::Rare,
         );
     }
 
@@ -43,7 +43,8 @@ impl Desk {
         ];
         let span =
             |(name, time)| Span::child(self.commit_trace(revision), &self.site.node, name, time);
-        self.telemetry.spans(stages.map(span).into(), Worth::Rare);
+        self.telemetry
+            .spans(stages.map(span).into(), ExportPriority::Rare);
     }
 
     /// One in ten of the calls by the socket, and each that fails or is slow.
@@ -54,7 +55,7 @@ impl Desk {
         span.is_error = status != 0;
         if span.is_chosen() || span.is_error || took > SLOW {
             let span = span.with("rpc.grpc.status_code", u64::from(status));
-            self.telemetry.spans(vec![span], Worth::Common);
+            self.telemetry.spans(vec![span], ExportPriority::Common);
         }
     }
 
@@ -77,7 +78,7 @@ impl Desk {
                 .with("network.transport", transport.as_str())
                 .with("outcome", outcome);
             span.is_error = !is_opened;
-            self.telemetry.spans(vec![span], Worth::Common);
+            self.telemetry.spans(vec![span], ExportPriority::Common);
         }
     }
 
@@ -102,7 +103,7 @@ impl Desk {
                 .with("url.scheme", "https");
             self.telemetry.spans(
                 vec![span.with("http.response.status_code", u64::from(call.status))],
-                Worth::Common,
+                ExportPriority::Common,
             );
         }
     }
@@ -128,7 +129,7 @@ impl Desk {
                 Ok(replayed) => span.with("tandem.ws.replayed", replayed),
                 Err(code) => span.with("error.type", code),
             };
-            self.telemetry.spans(vec![span], Worth::Common);
+            self.telemetry.spans(vec![span], ExportPriority::Common);
         }
     }
 

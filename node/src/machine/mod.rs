@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
-use cli::{ClusterCommand, MachineArgs, MembersQuestion};
+use cli::{ClusterCommand, MachineArgs, MembersAction};
 use identity::{MemberKey, files};
 use serde_json::{Value, json};
 
@@ -45,13 +45,13 @@ pub(crate) fn run(command: ClusterCommand) -> ExitCode {
         ClusterCommand::Join(args) => {
             return report(crate::client_runtime(join::run(&args)), args.machine.json);
         }
-        ClusterCommand::Token(args) => MembersQuestion::Token(args),
-        ClusterCommand::Revoke(args) => MembersQuestion::Revoke(args),
-        ClusterCommand::Remove(args) => MembersQuestion::Remove(args),
-        ClusterCommand::Replace(args) => MembersQuestion::Replace(args),
-        ClusterCommand::Rotate(options) => MembersQuestion::Rotate(options),
-        ClusterCommand::Status(options) => MembersQuestion::Status(options),
-        ClusterCommand::Upgrade(command) => MembersQuestion::Upgrade(command),
+        ClusterCommand::Token(args) => MembersAction::Token(args),
+        ClusterCommand::Revoke(args) => MembersAction::Revoke(args),
+        ClusterCommand::Remove(args) => MembersAction::Remove(args),
+        ClusterCommand::Replace(args) => MembersAction::Replace(args),
+        ClusterCommand::Rotate(options) => MembersAction::Rotate(options),
+        ClusterCommand::Status(options) => MembersAction::Status(options),
+        ClusterCommand::Upgrade(command) => MembersAction::Upgrade(command),
     };
     crate::client(cli::run_members(asked))
 }

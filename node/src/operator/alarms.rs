@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alarms::{Definition, Fact, Key, Shelves, Topic};
 use config::Valid;
-use ops::{EventFilter, Unanswered};
+use ops::{ApiError, EventFilter};
 use proto::ops::{AcknowledgeAlarmsReply, Alarm, AlarmsReply, Event, EventsReply};
 
 use super::Desk;
@@ -17,7 +17,7 @@ impl Desk {
         &self,
         shelved: bool,
         id: Option<&str>,
-    ) -> Result<AlarmsReply, Unanswered> {
+    ) -> Result<AlarmsReply, ApiError> {
         let all = self.all_alarms();
         let count = all.iter().filter(|(_, it)| it.shelved.is_some()).count();
         let alarms = match id {
@@ -47,7 +47,7 @@ impl Desk {
         ids: Vec<String>,
         comment: String,
         by: String,
-    ) -> Result<AcknowledgeAlarmsReply, Unanswered> {
+    ) -> Result<AcknowledgeAlarmsReply, ApiError> {
         check_comment(&comment)?;
         let all = self.all_alarms();
         let meant = ids
@@ -67,10 +67,10 @@ impl Desk {
         Ok(reply)
     }
 
-    pub(super) fn answer_events(&self, filter: &EventFilter) -> Result<EventsReply, Unanswered> {
+    pub(super) fn answer_events(&self, filter: &EventFilter) -> Result<EventsReply, ApiError> {
         let topic = filter.topic.as_deref();
         if topic == Some(Topic::Audit.as_str()) && !filter.with_audit {
-            return Err(Unanswered::Denied {
+            return Err(ApiError::Denied {
                 reason: "reading the audit trail takes config-read".to_owned(),
             });
         }
@@ -175,7 +175,7 @@ impl Desk {
 }
 
 /// The alarm with this id, or the only one with this number.
-fn find<'a>(all: &'a [(Key, Alarm)], id: &str) -> Result<&'a (Key, Alarm), Unanswered> {
+fn find<'a>(all: &'a [(Key, Alarm)], id: &str) -> Result<&'a (Key, Alarm), ApiError> {
     let mut found = all
         .iter()
         .filter(|(_, it)| it.id == id || it.id.rsplit(':').next() == Some(id));

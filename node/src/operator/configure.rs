@@ -7,7 +7,7 @@ use std::time::Duration;
 use ::ha::Reason;
 use config::secrets::HIDDEN;
 use config::{Candidate, Valid};
-use ops::{Commit, Unanswered};
+use ops::{ApiError, Commit};
 use proto::ops::{CommitConfigReply, ConfigReply};
 use raft::{MemberKind, ProposeError};
 use raft_state::{ConfigRecord, ControlCommand, ControlOutcome, ControlState, Remark, Trial};
@@ -33,7 +33,7 @@ impl Desk {
         &self,
         commit: Commit,
         author: String,
-    ) -> Result<CommitConfigReply, Unanswered> {
+    ) -> Result<CommitConfigReply, ApiError> {
         let begun = self.clock.now();
         if let Some(base) = commit
             .base
@@ -75,22 +75,22 @@ impl Desk {
                 let known = self.agreed(current).await;
                 if known.revision() < current {
                     let reason = self.is_behind(known.revision(), current);
-                    return Err(Unanswered::Refused { reason });
+                    return Err(ApiError::Refused { reason });
                 }
                 aside(move || Ok(proposal.stale(&known))).await
             }
-            Ok(refused) => Err(Unanswered::Refused {
+            Ok(refused) => Err(ApiError::Refused {
                 reason: refused.to_string(),
             }),
             Err(ProposeError::NoLeader { .. }) if let Some(reason) = self.standstill() => {
-                Err(Unanswered::Refused { reason })
+                Err(ApiError::Refused { reason })
             }
             Err(error) => Err(because(&error)),
         }
     }
 
     /// All that both nodes can say of `proposal`. Each of the three parts reads a whole configuration, so they go side by side.
-    async fn examine(&self, proposal: &Arc<Proposal>) -> Result<CommitConfigReply, Unanswered> {
+    async fn examine(&self, proposal: &Arc<Proposal>) -> Result<CommitConfigReply, ApiError> {
         let (desk, [checked, compared]) = (self.clone(), [proposal; 2].map(Arc::clone));
         let (effects, reply, unchecked) = tokio::join!(
             aside(move || {
@@ -106,7 +106,7 @@ impl Desk {
         );
         let (impact, after_restart) = effects?;
         if let Some(reason) = self.standstill().filter(|_| !proposal.commit.dry_run) {
-            return Err(Unanswered::Refused { reason });
+            return Err(ApiError::Refused { reason });
         }
         let reply = reply?;
         if proposal.is_stale() {
@@ -121,9 +121,9 @@ impl Desk {
     }
 
     /// The newest configuration that is agreed on, whether it runs here or not.
-    pub(super) fn answer_committed(&self) -> Result<ConfigReply, Unanswered> {
+    pub(super) fn answer_committed(&self) -> Result<ConfigReply, ApiError> {
         let agreed = self.cluster.control.state();
-        let record = agreed.config().ok_or(Unanswered::NotYet {
+        let record = agreed.config().ok_or(ApiError::NotYet {
             missing: "committed configuration",
         })?;
         Ok(shown(record, record.revision))
@@ -135,7 +135,7 @@ impl Desk {
         proposal: &Proposal,
         author: &str,
         at_unix_ms: u64,
-    ) -> Result<Option<u64>, Unanswered> {
+    ) -> Result<Option<u64>, ApiError> {
         let Commit {
             comment,
             confirm_within,
@@ -168,7 +168,7 @@ impl Desk {
 
     /// Refuses what the other node objects to. One that does not answer objects to nothing, for a configuration may be needed
     /// most when it is away: gives why it has not.
-    async fn ask_for_objections(&self, proposal: &Proposal) -> Result<Option<String>, Unanswered> {
+    async fn ask_for_objections(&self, proposal: &Proposal) -> Result<Option<String>, ApiError> {
         let is_asked = !proposal.commit.validate_local && !proposal.is_stale();
         let Some(peer) = self.site.peer().filter(|_| is_asked) else {
             return Ok(None);
@@ -190,13 +190,13 @@ impl Desk {
     }
 
     /// The operator's own check has said all this already; another caller's has not.
-    pub(crate) fn check(&self, text: &str) -> Result<Valid, Unanswered> {
+    pub(crate) fn check(&self, text: &str) -> Result<Valid, ApiError> {
         self.check_tree(&config::parse(text).unwrap_or_default(), text)
     }
 
     /// The same for `text` that was read as `tree`, which is empty if that could not be done.
-    fn check_tree(&self, tree: &Candidate, text: &str) -> Result<Valid, Unanswered> {
-        let refused = |reason| Unanswered::Refused { reason };
+    fn check_tree(&self, tree: &Candidate, text: &str) -> Result<Valid, ApiError> {
+        let refused = |reason| ApiError::Refused { reason };
         let valid = tree
             .validate()
             .or_else(|_| config::check(text))
@@ -225,7 +225,7 @@ impl Desk {
     }
 
     /// Refuses what would put an interface out of service. One that is so already is no reason to refuse the rest.
-    fn has_devices_of(&self, next: &Valid) -> Result<(), Unanswered> {
+    fn has_devices_of(&self, next: &Valid) -> Result<(), ApiError> {
         let mut obstacles = devices::obstacles(next, &self.site);
         if obstacles.is_empty() {
             return Ok(());
@@ -245,7 +245,7 @@ impl Desk {
             self.site.node,
             devices::sentence(&obstacles)
         );
-        Err(Unanswered::Refused { reason })
+        Err(ApiError::Refused { reason })
     }
 
     /// The other node, if it forwards and does not hear what is agreed on.
@@ -303,13 +303,13 @@ impl Desk {
     }
 
     /// `show config`: what runs, or a candidate.
-    pub(super) fn answer_config(&self, candidate: Option<&str>) -> Result<ConfigReply, Unanswered> {
+    pub(super) fn answer_config(&self, candidate: Option<&str>) -> Result<ConfigReply, ApiError> {
         let agreed = self.cluster.control.state();
         let committed = agreed.revision();
         if let Some(name) = candidate {
             let missing = "candidate of this name";
             let found = agreed.candidates().get(name);
-            let record = &found.ok_or(Unanswered::NotYet { missing })?.record;
+            let record = &found.ok_or(ApiError::NotYet { missing })?.record;
             return Ok(ConfigReply {
                 candidate: Some(name.to_owned()),
                 ..shown(record, committed)
@@ -321,10 +321,10 @@ impl Desk {
 
 /// Does `work` on a thread that may take its time: a configuration may have four megabytes.
 pub(super) async fn aside<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, Unanswered> + Send + 'static,
-) -> Result<T, Unanswered> {
+    work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
+) -> Result<T, ApiError> {
     let done = tokio::task::spawn_blocking(work).await;
-    done.unwrap_or(Err(Unanswered::NotRunning {
+    done.unwrap_or(Err(ApiError::NotRunning {
         part: "thread for long work",
     }))
 }
@@ -341,15 +341,15 @@ fn shown(record: &ConfigRecord, committed: Revision) -> ConfigReply {
 }
 
 /// Why nothing came of it, and what that means for the cluster's configuration.
-pub(super) fn because(error: &ProposeError) -> Unanswered {
+pub(super) fn because(error: &ProposeError) -> ApiError {
     match error {
-        ProposeError::NoLeader { .. } | ProposeError::Frozen { .. } => Unanswered::Refused {
+        ProposeError::NoLeader { .. } | ProposeError::Frozen { .. } => ApiError::Refused {
             reason: format!("{error}; nothing was changed. See 'tandem show cluster'"),
         },
-        ProposeError::Stopped { .. } => Unanswered::Refused {
+        ProposeError::Stopped { .. } => ApiError::Refused {
             reason: format!("{error}; nothing was changed. Ask the other node"),
         },
-        ProposeError::Unknown { .. } => Unanswered::OutcomeUnknown {
+        ProposeError::Unknown { .. } => ApiError::OutcomeUnknown {
             reason: error.to_string(),
         },
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ::ha::verdict::Check;
 use ::vrrp::{GroupStatus, REHEARSAL};
-use ops::{Drill, DrillKind, Unanswered};
+use ops::{ApiError, Drill, DrillKind};
 use proto::ops::DrillReply;
 use tokio::sync::oneshot;
 
@@ -19,11 +19,7 @@ const LONGEST_SILENCE: Duration = Duration::from_secs(8);
 
 impl Desk {
     /// Lends the role. The drill goes on when the future is dropped.
-    pub(super) async fn lend_role(
-        &self,
-        order: Drill,
-        by: String,
-    ) -> Result<DrillReply, Unanswered> {
+    pub(super) async fn lend_role(&self, order: Drill, by: String) -> Result<DrillReply, ApiError> {
         let role = self.only(order.group.as_deref())?;
         if role.is_lent() {
             return Err(refused(
@@ -45,7 +41,7 @@ impl Desk {
             _turn: turn,
         };
         let (reply, ended) = oneshot::channel();
-        let stopped = || Unanswered::NotRunning { part: "drill" };
+        let stopped = || ApiError::NotRunning { part: "drill" };
         self.drills.offer((order, reply)).map_err(|_| stopped())?;
         let figures = ended.await.map_err(|_| stopped())?;
         let figures = figures.map_err(|setback| refused(setback.to_string()))?;
@@ -74,7 +70,7 @@ impl Desk {
     }
 
     /// A drill is of one group.
-    fn only(&self, group: Option<&str>) -> Result<&Role, Unanswered> {
+    fn only(&self, group: Option<&str>) -> Result<&Role, ApiError> {
         match self.meant(group)?.as_slice() {
             [role] => Ok(role),
             several => Err(refused(format!(
@@ -85,7 +81,7 @@ impl Desk {
     }
 
     /// What is to be rehearsed, if this group can.
-    fn rehearsal(&self, kind: &DrillKind, status: &GroupStatus) -> Result<Rehearsal, Unanswered> {
+    fn rehearsal(&self, kind: &DrillKind, status: &GroupStatus) -> Result<Rehearsal, ApiError> {
         match kind {
             DrillKind::Switchover => Ok(Rehearsal::Switchover),
             DrillKind::NodeFailure if status.interval * REHEARSAL > LONGEST_SILENCE => {
@@ -117,19 +113,19 @@ impl Desk {
     }
 }
 
-const fn refused(reason: String) -> Unanswered {
-    Unanswered::Refused { reason }
+const fn refused(reason: String) -> ApiError {
+    ApiError::Refused { reason }
 }
 
 /// A drill is not forced.
-fn for_good(error: Unanswered) -> Unanswered {
+fn for_good(error: ApiError) -> ApiError {
     match error {
-        Unanswered::NeedsForce { reason } => Unanswered::Refused { reason },
-        other @ (Unanswered::NotRunning { .. }
-        | Unanswered::Late { .. }
-        | Unanswered::NotYet { .. }
-        | Unanswered::Refused { .. }
-        | Unanswered::Denied { .. }
-        | Unanswered::OutcomeUnknown { .. }) => other,
+        ApiError::NeedsForce { reason } => ApiError::Refused { reason },
+        other @ (ApiError::NotRunning { .. }
+        | ApiError::Late { .. }
+        | ApiError::NotYet { .. }
+        | ApiError::Refused { .. }
+        | ApiError::Denied { .. }
+        | ApiError::OutcomeUnknown { .. }) => other,
     }
 }

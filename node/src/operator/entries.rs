@@ -1,6 +1,6 @@
 //! Events of the journal as the WebSocket's channels carry them: each on `events`, and on the channel of what it is about.
 
-use alarms::{Change, Event, Group, Picture, Topic};
+use alarms::{Change, Event, Group, JournalView, Topic};
 use recovery::{Channel, Cursor, Entry, Position, Role};
 use serde_json::{Value, json};
 
@@ -8,7 +8,7 @@ use super::Desk;
 
 impl Desk {
     /// The events of `picture` that `cursor` has not passed yet.
-    pub(super) fn entries(&self, picture: &Picture, cursor: &mut Cursor) -> Vec<Entry> {
+    pub(super) fn entries(&self, picture: &JournalView, cursor: &mut Cursor) -> Vec<Entry> {
         let valid = self.valid();
         let shelves = self.shelves(&valid);
         let entry = |(event, position): (&Event, Position)| {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use ::ha::Reason;
 use ::ha::explain::{Consequence, Part, Site, Timers, explain};
 use ::vrrp::GroupStatus;
-use ops::Unanswered;
+use ops::ApiError;
 use proto::ops::{HaConsequence, HaExplainReply};
 use types::Name;
 
@@ -14,7 +14,7 @@ use crate::anchors::Neighbour;
 use crate::plan;
 
 impl Desk {
-    pub(super) async fn answer_explain(&self) -> Result<HaExplainReply, Unanswered> {
+    pub(super) async fn answer_explain(&self) -> Result<HaExplainReply, ApiError> {
         let peer = self
             .verdict
             .borrow()
@@ -39,12 +39,12 @@ impl Desk {
         self.consequences(None).unwrap_or_default()
     }
 
-    fn consequences(&self, answers_on: Option<&Name>) -> Result<Vec<HaConsequence>, Unanswered> {
+    fn consequences(&self, answers_on: Option<&Name>) -> Result<Vec<HaConsequence>, ApiError> {
         let missing = "shared interface, and so nobody who could take over";
-        self.roles.first().ok_or(Unanswered::NotYet { missing })?;
+        self.roles.first().ok_or(ApiError::NotYet { missing })?;
         let verdict = self.verdict.borrow().clone();
         let missing = "verdict";
-        let pair = verdict.pair.ok_or(Unanswered::NotYet { missing })?;
+        let pair = verdict.pair.ok_or(ApiError::NotYet { missing })?;
         let is_unheard = verdict
             .assessment
             .reasons

@@ -145,7 +145,7 @@ fn phases(phases: TakeoverPhases) -> Takeover {
 
 #[cfg(test)]
 mod tests {
-    use raft_state::{Aftermath, ControlCommand};
+    use raft_state::{ControlCommand, FailoverImpact};
     use types::{Epoch, NodeId};
 
     use super::*;
@@ -191,7 +191,7 @@ mod tests {
             9,
             Some(phases),
         )));
-        state.apply(&ControlCommand::RecordAftermath(Aftermath {
+        state.apply(&ControlCommand::RecordAftermath(FailoverImpact {
             group: "pair".into(),
             epoch: taken.epoch,
             clock_ahead_us: Some(3_000_000),

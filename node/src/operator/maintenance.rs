@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ops::{Maintain, Unanswered};
+use ops::{ApiError, Maintain};
 use proto::ops::MaintenanceReply;
 use raft_state::{ControlCommand, Maintenance, Maintenances};
 use tokio::sync::OwnedMutexGuard;
@@ -22,7 +22,7 @@ impl Desk {
         &self,
         order: Maintain,
         by: String,
-    ) -> Result<MaintenanceReply, Unanswered> {
+    ) -> Result<MaintenanceReply, ApiError> {
         let Maintain::Begin { time, why, force } = order else {
             self.announce(None).await?;
             self.see_maintenance(false).await;
@@ -31,12 +31,12 @@ impl Desk {
         let time = crate::words::millis(time);
         if !(1..=Maintenances::LONGEST_MS).contains(&time) {
             let reason = "maintenance lasts for seven days at most".to_owned();
-            return Err(Unanswered::Refused { reason });
+            return Err(ApiError::Refused { reason });
         }
         if why.len() > Maintenances::MAX_TEXT || why.contains(ops::is_unseen) {
             // Others read it on their terminals.
             let reason = format!("say why in {} bytes and one line", Maintenances::MAX_TEXT);
-            return Err(Unanswered::Refused { reason });
+            return Err(ApiError::Refused { reason });
         }
         let (ways, _turn) = self.may_leave_it_to_the_other(force)?;
         tracing::info!(by, why, time, "maintenance of this node begins");
@@ -65,7 +65,7 @@ impl Desk {
     }
 
     /// One that preempts takes over when it has not heard a better priority for three advertisements.
-    async fn await_another_router(&self, begun: Instant, force: bool) -> Result<(), Unanswered> {
+    async fn await_another_router(&self, begun: Instant, force: bool) -> Result<(), ApiError> {
         for role in self.roles.iter().filter(|role| role.is_ours()) {
             let patience = (role.redundancy.status().interval * 4 + KNOWN * 2).min(KNOWN * 6);
             role.watch(begun, patience, |_| role.is_ours()).await;
@@ -76,7 +76,7 @@ impl Desk {
         self.announce(None).await?;
         self.see_maintenance(false).await;
         let reason = "this router has no second node, and no other router has taken over: see whether one runs, and lacks nothing";
-        Err(Unanswered::NeedsForce {
+        Err(ApiError::NeedsForce {
             reason: reason.to_owned(),
         })
     }
@@ -94,7 +94,7 @@ impl Desk {
         way: Way,
         begun: Instant,
         reply: MaintenanceReply,
-    ) -> Result<MaintenanceReply, Unanswered> {
+    ) -> Result<MaintenanceReply, ApiError> {
         // Else the better node would take it back at once where `preempt` is on.
         way.role.redundancy.maintain(true);
         match successor(&way.role.redundancy.status()) {
@@ -109,7 +109,7 @@ impl Desk {
                 checks: way.checks,
                 ..reply
             }),
-            Err(error) => Err(Unanswered::OutcomeUnknown {
+            Err(error) => Err(ApiError::OutcomeUnknown {
                 reason: format!("this node is in maintenance now, but {error}"),
             }),
         }
@@ -119,11 +119,11 @@ impl Desk {
     fn may_leave_it_to_the_other(
         &self,
         force: bool,
-    ) -> Result<(Vec<Way>, Option<OwnedMutexGuard<()>>), Unanswered> {
+    ) -> Result<(Vec<Way>, Option<OwnedMutexGuard<()>>), ApiError> {
         if self.roles.first().is_none() {
             let reason = "this router shares no addresses with another node: 'maintenance-mode' in the configuration says \
                           that somebody works on it";
-            return Err(Unanswered::Refused {
+            return Err(ApiError::Refused {
                 reason: reason.to_owned(),
             });
         }
@@ -142,9 +142,9 @@ impl Desk {
             match self.way(role, force) {
                 Ok(way) => ways.push(way),
                 // The role stays until somebody can take it.
-                Err(Unanswered::Refused { .. }) if force => {}
-                Err(Unanswered::Refused { reason }) => {
-                    return Err(Unanswered::NeedsForce { reason });
+                Err(ApiError::Refused { .. }) if force => {}
+                Err(ApiError::Refused { reason }) => {
+                    return Err(ApiError::NeedsForce { reason });
                 }
                 Err(other) => return Err(other),
             }
@@ -153,7 +153,7 @@ impl Desk {
     }
 
     /// On the other node.
-    pub(super) fn nobody_works_there(&self) -> Result<(), Unanswered> {
+    pub(super) fn nobody_works_there(&self) -> Result<(), ApiError> {
         let state = self.cluster.control.state();
         let now = self.clock.unix_millis();
         let peer = self.site.peer();
@@ -162,10 +162,10 @@ impl Desk {
             return Ok(());
         };
         let reason = format!("node {name} is in maintenance, by {}", work.by);
-        Err(Unanswered::NeedsForce { reason })
+        Err(ApiError::NeedsForce { reason })
     }
 
-    async fn announce(&self, work: Option<Maintenance>) -> Result<(), Unanswered> {
+    async fn announce(&self, work: Option<Maintenance>) -> Result<(), ApiError> {
         let node = self.site.id;
         let told = ControlCommand::Maintain { node, work };
         let begins = matches!(&told, ControlCommand::Maintain { work: Some(_), .. });

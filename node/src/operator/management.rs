@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use access::{Denied, Doorkeeper};
+use access::{Authenticator, Denied};
 use alarms::{Note, Topic};
-use ops::{Answer, EventFilter, HistoryQuery, ManagementPort, Relayed, RelayedReply, Unanswered};
+use ops::{Answer, ApiError, EventFilter, HistoryQuery, ManagementPort, Relayed, RelayedReply};
 use proto::ops::{
     AcknowledgeAlarmsReply, AlarmsReply, CompareConfigReply, ConfigHistoryReply, ConfigReply,
     ConfirmConfigReply, EventsReply, Report, RetentionReply, StatsHistoryReply,
@@ -85,7 +85,7 @@ impl ManagementPort for Desk {
             self.consult(Question::Relay(call), RELAY)
                 .await
                 .map_err(|failure| match failure {
-                    Failure::Late(_) | Failure::Broken(_) => Unanswered::OutcomeUnknown {
+                    Failure::Late(_) | Failure::Broken(_) => ApiError::OutcomeUnknown {
                         reason: format!("node {node} was asked and did not answer ({failure})"),
                     },
                     Failure::Unsent(_)
@@ -164,10 +164,10 @@ impl Desk {
 
     pub(super) async fn check_password(
         &self,
-        door: &Arc<Mutex<Doorkeeper>>,
+        door: &Arc<Mutex<Authenticator>>,
         uid: u32,
         (user, password): (String, String),
-    ) -> Result<Caller, Unanswered> {
+    ) -> Result<Caller, ApiError> {
         let (desk, mut door) = (self.clone(), Arc::clone(door).lock_owned().await);
         aside(move || {
             let valid = desk.valid();
@@ -183,8 +183,8 @@ impl Desk {
     }
 }
 
-fn denied(why: &Denied) -> Unanswered {
-    Unanswered::Denied {
+fn denied(why: &Denied) -> ApiError {
+    ApiError::Denied {
         reason: why.to_string(),
     }
 }

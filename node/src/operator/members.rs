@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ops::{Answer, MembersPort, Removal, Unanswered};
+use ops::{Answer, ApiError, MembersPort, Removal};
 use proto::ops::{
     ClusterMember, InvitationReply, MembersReply, RemovedReply, RevokedReply, RotatedReply,
     UpgradeReply,
@@ -39,7 +39,7 @@ impl MembersPort for Desk {
                     "{name} is the active router, and its machine stops as soon as the token is used: 'tandem request ha \
                      switchover' gives the role to the other node first"
                 );
-                return Err(Unanswered::NeedsForce { reason });
+                return Err(ApiError::NeedsForce { reason });
             }
             let invited = membership.replace(&name, life).await;
             invited.map(invitation).map_err(|error| because(&error))
@@ -67,10 +67,10 @@ impl MembersPort for Desk {
                     "{name} is the active router: 'tandem request ha switchover' gives the role to the other \
                      node first"
                 );
-                return Err(Unanswered::NeedsForce { reason });
+                return Err(ApiError::NeedsForce { reason });
             }
             if !force && let Some(reason) = self.strands_witness(&name) {
-                return Err(Unanswered::NeedsForce { reason });
+                return Err(ApiError::NeedsForce { reason });
             }
             let removed = membership.remove(&name, &by).await;
             let id = removed.map_err(|error| because(&error))?;
@@ -113,7 +113,7 @@ impl MembersPort for Desk {
 const SILENT: Duration = Duration::from_secs(2);
 
 impl Desk {
-    fn membership(&self) -> Result<&Membership, Unanswered> {
+    fn membership(&self) -> Result<&Membership, ApiError> {
         self.cluster.membership.as_ref().ok_or_else(|| {
             refused(
                 "this cluster has no certificates (insecure-lab): its members stand in node.toml",
@@ -123,10 +123,10 @@ impl Desk {
 
     /// The same for what is agreed on: without a quorum it would be written down, and take effect when
     /// nobody expects it any more.
-    fn changing(&self) -> Result<&Membership, Unanswered> {
+    fn changing(&self) -> Result<&Membership, ApiError> {
         let membership = self.membership()?;
         match self.standstill() {
-            Some(reason) => Err(Unanswered::Refused { reason }),
+            Some(reason) => Err(ApiError::Refused { reason }),
             None => Ok(membership),
         }
     }
@@ -246,14 +246,14 @@ fn invitation(from: Invitation) -> InvitationReply {
 }
 
 /// With its cause: the operator sees one line.
-fn because(error: &MembersError) -> Unanswered {
+fn because(error: &MembersError) -> ApiError {
     let reason = match std::error::Error::source(error) {
         Some(cause) => format!("{error}: {cause}"),
         None => error.to_string(),
     };
     match error {
         MembersError::Unknown(_) | MembersError::StillThere { .. } => {
-            Unanswered::OutcomeUnknown { reason }
+            ApiError::OutcomeUnknown { reason }
         }
         MembersError::CannotSign
         | MembersError::NoRandomness
@@ -265,8 +265,8 @@ fn because(error: &MembersError) -> Unanswered {
     }
 }
 
-pub(super) fn refused(reason: &str) -> Unanswered {
-    Unanswered::Refused {
+pub(super) fn refused(reason: &str) -> ApiError {
+    ApiError::Refused {
         reason: reason.to_owned(),
     }
 }

@@ -42,7 +42,10 @@ use std::sync::Arc;
 use ::ha::Timeline;
 use config::Valid;
 use ops::ports::Answer;
-use ops::{Commit, Drill, FibFilter, GoOn, Header, Maintain, RibFilter, SessionFilter, SwitchOver};
+use ops::{
+    Commit, Drill, FibFilter, Header, Maintain, QuorumRecovery, RibFilter, SessionFilter,
+    SwitchOver,
+};
 use proto::ops::{
     ClusterReply, CommitConfigReply, ConfigReply, DrillReply, DropCandidatesReply, DropsReply,
     FibReply, HaDriftReply, HaExplainReply, HaHistoryReply, HaLinksReply, HaReply, InterfacesReply,
@@ -108,7 +111,7 @@ pub(crate) struct Desk {
     pub(crate) machine: watch::Sender<Vec<telemetry::Measure>>,
     /// One password is checked at a time: each takes memory, and counts before the next one is looked at.
     /// The socket has one and the network another, so that nobody there can lock an operator out of the shell.
-    pub(crate) doorkeepers: [Arc<tokio::sync::Mutex<access::Doorkeeper>>; 2],
+    pub(crate) doorkeepers: [Arc<tokio::sync::Mutex<access::Authenticator>>; 2],
     pub(crate) pair_key: wire::PairKey,
 }
 
@@ -258,7 +261,7 @@ impl ops::Node for Desk {
         })
     }
 
-    fn go_on(&self, order: GoOn, by: String) -> Answer<'_, LineageReply> {
+    fn go_on(&self, order: QuorumRecovery, by: String) -> Answer<'_, LineageReply> {
         Box::pin(self.go_on_alone(order, by))
     }
 

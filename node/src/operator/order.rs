@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ha::verdict::Quorum;
-use ops::{GoOn, Unanswered};
+use ops::{ApiError, QuorumRecovery};
 use proto::ops::{DropCandidatesReply, LineageReply};
 use raft::ProposeError;
 use raft_state::{ControlCommand, ControlOutcome, SurvivalReason};
@@ -20,11 +20,11 @@ impl Desk {
     /// Goes on alone, unless something speaks against it that the operator has not overruled.
     pub(super) async fn go_on_alone(
         &self,
-        order: GoOn,
+        order: QuorumRecovery,
         by: String,
-    ) -> Result<LineageReply, Unanswered> {
+    ) -> Result<LineageReply, ApiError> {
         let reason = self.may_go_on(order)?;
-        let refused = |error: raft::SurviveError| Unanswered::Refused {
+        let refused = |error: raft::ForceQuorumError| ApiError::Refused {
             reason: error.to_string(),
         };
         let mut verdict = self.verdict.clone();
@@ -52,17 +52,21 @@ impl Desk {
         })
     }
 
-    fn may_go_on(&self, order: GoOn) -> Result<SurvivalReason, Unanswered> {
+    fn may_go_on(&self, order: QuorumRecovery) -> Result<SurvivalReason, ApiError> {
         let Some(view) = self.survivor.borrow().clone() else {
             return self.may_go_on_unwatched(order);
         };
-        let gives_up = order != GoOn::Thaw && self.cluster.control.is_outdone();
+        let gives_up = order != QuorumRecovery::Thaw && self.cluster.control.is_outdone();
         if self.has_quorum() && !gives_up {
             let reason = match order {
-                GoOn::Survive | GoOn::SurviveForced => raft::SurviveError::HasQuorum.to_string(),
-                GoOn::Thaw => "this node has not frozen: the control group has a quorum".to_owned(),
+                QuorumRecovery::Survive | QuorumRecovery::SurviveForced => {
+                    raft::ForceQuorumError::HasQuorum.to_string()
+                }
+                QuorumRecovery::Thaw => {
+                    "this node has not frozen: the control group has a quorum".to_owned()
+                }
             };
-            return Err(Unanswered::Refused { reason });
+            return Err(ApiError::Refused { reason });
         }
         let heard: Vec<_> = view.heard_on.iter().map(Name::as_str).collect();
         let heard =
@@ -87,22 +91,24 @@ impl Desk {
                 .to_owned()
         });
         match (order, lost.or(heard).or(majority)) {
-            (GoOn::SurviveForced, _) | (GoOn::Survive, None) => Ok(SurvivalReason::Operator),
-            (GoOn::Survive, Some(reason)) => Err(Unanswered::NeedsForce { reason }),
-            (GoOn::Thaw, Some(heard)) if is_on => Err(Unanswered::Refused {
+            (QuorumRecovery::SurviveForced, _) | (QuorumRecovery::Survive, None) => {
+                Ok(SurvivalReason::Operator)
+            }
+            (QuorumRecovery::Survive, Some(reason)) => Err(ApiError::NeedsForce { reason }),
+            (QuorumRecovery::Thaw, Some(heard)) if is_on => Err(ApiError::Refused {
                 reason: format!("{heard}: it is not off"),
             }),
-            (GoOn::Thaw, Some(majority)) => Err(Unanswered::Refused {
+            (QuorumRecovery::Thaw, Some(majority)) => Err(ApiError::Refused {
                 reason: format!(
                     "{majority}. If you know that the others are off, 'tandem request cluster survive --force' goes on without \
                      them"
                 ),
             }),
-            (GoOn::Thaw, None) => match &view.verdict {
+            (QuorumRecovery::Thaw, None) => match &view.verdict {
                 ha::survivor::Verdict::Frozen => Ok(SurvivalReason::Thaw),
                 other @ (ha::survivor::Verdict::Settled
                 | ha::survivor::Verdict::Waiting(_)
-                | ha::survivor::Verdict::Surviving) => Err(Unanswered::Refused {
+                | ha::survivor::Verdict::Surviving) => Err(ApiError::Refused {
                     reason: format!(
                         "this node has not frozen: it is {other}. If the other node is off, 'tandem \
                          request cluster survive' goes on without it"
@@ -113,28 +119,27 @@ impl Desk {
     }
 
     /// There is no other node that could be heard anywhere; perhaps a witness.
-    fn may_go_on_unwatched(&self, order: GoOn) -> Result<SurvivalReason, Unanswered> {
+    fn may_go_on_unwatched(&self, order: QuorumRecovery) -> Result<SurvivalReason, ApiError> {
         let (members, _) = self.cluster.control.roster();
         let has_others = members.iter().any(|member| member.id != self.site.id);
         let refused = |reason: &str| {
-            Err(Unanswered::Refused {
+            Err(ApiError::Refused {
                 reason: reason.to_owned(),
             })
         };
         match order {
-            GoOn::Survive | GoOn::SurviveForced if has_others => Ok(SurvivalReason::Operator),
-            GoOn::Survive | GoOn::SurviveForced => {
+            QuorumRecovery::Survive | QuorumRecovery::SurviveForced if has_others => {
+                Ok(SurvivalReason::Operator)
+            }
+            QuorumRecovery::Survive | QuorumRecovery::SurviveForced => {
                 refused("a router of one node has nobody to survive")
             }
-            GoOn::Thaw => refused("a router of one node does not freeze"),
+            QuorumRecovery::Thaw => refused("a router of one node does not freeze"),
         }
     }
 
     /// Forgets candidates, up to the first one that cannot be.
-    pub(super) async fn forget(
-        &self,
-        names: Vec<String>,
-    ) -> Result<DropCandidatesReply, Unanswered> {
+    pub(super) async fn forget(&self, names: Vec<String>) -> Result<DropCandidatesReply, ApiError> {
         for (done, name) in names.iter().enumerate() {
             if names.iter().take(done).any(|before| before == name) {
                 continue;
@@ -152,9 +157,9 @@ impl Desk {
                 Some(forgotten) => format!("{why}; forgotten before: {}", forgotten.join(", ")),
             };
             return Err(if is_open {
-                Unanswered::OutcomeUnknown { reason }
+                ApiError::OutcomeUnknown { reason }
             } else {
-                Unanswered::Refused { reason }
+                ApiError::Refused { reason }
             });
         }
         Ok(DropCandidatesReply {

@@ -2,7 +2,7 @@
 
 use config::Candidate;
 use config::edit::{Change, diff};
-use ops::Unanswered;
+use ops::ApiError;
 use proto::ops::{
     CompareConfigReply, ConfigChange, ConfigHistoryReply, ConfigVersion, ConfirmConfigReply,
 };
@@ -45,7 +45,7 @@ impl Desk {
         &self,
         old: Option<Revision>,
         new: Option<Revision>,
-    ) -> Result<CompareConfigReply, Unanswered> {
+    ) -> Result<CompareConfigReply, ApiError> {
         let agreed = self.cluster.control.state();
         let new = new.unwrap_or_else(|| agreed.revision());
         let old = old.unwrap_or(Revision(new.0.saturating_sub(1)));
@@ -66,12 +66,9 @@ impl Desk {
         })
     }
 
-    pub(super) async fn confirm_config(
-        &self,
-        by: Caller,
-    ) -> Result<ConfirmConfigReply, Unanswered> {
+    pub(super) async fn confirm_config(&self, by: Caller) -> Result<ConfirmConfigReply, ApiError> {
         if let Some(reason) = self.standstill() {
-            return Err(Unanswered::Refused { reason });
+            return Err(ApiError::Refused { reason });
         }
         let known = self.cluster.control.state();
         check_trial(&known, &by.name, by.resources.is_some())?;
@@ -100,7 +97,7 @@ impl Desk {
 }
 
 /// The record of `revision`, or which ones there are.
-pub(super) fn kept(agreed: &ControlState, revision: Revision) -> Result<&ConfigRecord, Unanswered> {
+pub(super) fn kept(agreed: &ControlState, revision: Revision) -> Result<&ConfigRecord, ApiError> {
     agreed.history().get(revision).ok_or_else(|| {
         let oldest = agreed.history().iter().next().map_or(0, |it| it.revision.0);
         refused(&format!(
@@ -111,7 +108,7 @@ pub(super) fn kept(agreed: &ControlState, revision: Revision) -> Result<&ConfigR
     })
 }
 
-pub(super) fn tree(record: &ConfigRecord) -> Result<Candidate, Unanswered> {
+pub(super) fn tree(record: &ConfigRecord) -> Result<Candidate, ApiError> {
     let unreadable = |_| {
         refused(&format!(
             "configuration {} is of a version with words that this one lacks",
@@ -133,14 +130,14 @@ pub(super) fn check_trial(
     known: &ControlState,
     by: &str,
     is_confined: bool,
-) -> Result<(), Unanswered> {
+) -> Result<(), ApiError> {
     let is_on_trial = matches!(known.trial(), Some(Trial::Open { .. } | Trial::Lapsed));
     let name = |author: &str| author.split(' ').next().map(str::to_owned);
     match known
         .config()
         .filter(|record| is_confined && is_on_trial && name(&record.author) != name(by))
     {
-        Some(record) => Err(Unanswered::Denied {
+        Some(record) => Err(ApiError::Denied {
             reason: format!(
                 "the commit of {} is on trial, and this would confirm it: wait until that is over",
                 record.author
@@ -151,7 +148,7 @@ pub(super) fn check_trial(
 }
 
 /// Other operators' terminals will show it.
-pub(super) fn check_comment(comment: &str) -> Result<(), Unanswered> {
+pub(super) fn check_comment(comment: &str) -> Result<(), ApiError> {
     if comment.len() > Remark::MAX_COMMENT || comment.contains(ops::is_unseen) {
         return Err(refused(&format!(
             "a comment is one plain line of {} bytes at most",

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::env::consts::ARCH;
 
 use forwarding::{Driver, Way};
-use ops::Unanswered;
+use ops::ApiError;
 use proto::ops::{PlatformDevice, PlatformReply};
 
 use super::Desk;
@@ -12,7 +12,7 @@ use crate::plan;
 use crate::plan::forwarding::{cores, why_so_many};
 
 impl Desk {
-    pub(super) async fn answer_platform(&self) -> Result<PlatformReply, Unanswered> {
+    pub(super) async fn answer_platform(&self) -> Result<PlatformReply, ApiError> {
         let mut devices = self.devices();
         // The kernel may take its time, and keeps files for what it says of itself.
         let asking = tokio::task::spawn_blocking(move || {
@@ -28,7 +28,7 @@ impl Desk {
             machine(devices.into_values().collect())
         });
         let part = "thread that asks the kernel";
-        let machine = asking.await.map_err(|_| Unanswered::NotRunning { part })?;
+        let machine = asking.await.map_err(|_| ApiError::NotRunning { part })?;
         let cores = cores();
         let processors = self.data_plane.processors().len();
         Ok(PlatformReply {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use config::Candidate;
 use config::edit::{Change, Edit, conflicts, diff};
 use config::secrets::{HIDDEN, hide, restore};
-use ops::{Commit, Unanswered};
+use ops::{ApiError, Commit};
 use proto::ops::{CommitConfigReply, ConfigCommit, ConfigConflict};
 use raft_state::{Checksum, ControlState, Trial};
 use types::Revision;
@@ -37,7 +37,7 @@ impl Proposal {
         mut commit: Commit,
         author: &str,
         agreed: Arc<ControlState>,
-    ) -> Result<Self, Unanswered> {
+    ) -> Result<Self, ApiError> {
         let known = &*agreed;
         check_comment(&commit.comment)?;
         check_time_on_trial(&commit, known)?;
@@ -53,7 +53,7 @@ impl Proposal {
                 "this node does not know revision {}: try again, or commit on the other node",
                 base.0
             );
-            return Err(Unanswered::Refused { reason });
+            return Err(ApiError::Refused { reason });
         }
         let (base, typed) = (
             commit.base.unwrap_or_else(|| known.revision()),
@@ -105,7 +105,7 @@ impl Proposal {
     }
 
     /// What it changes of its base, if its author may change that.
-    pub(super) fn preview(&self) -> Result<CommitConfigReply, Unanswered> {
+    pub(super) fn preview(&self) -> Result<CommitConfigReply, ApiError> {
         let known = &self.known;
         let changes = kept(known, self.base)
             .and_then(tree)
@@ -122,7 +122,7 @@ impl Proposal {
                         change.edit,
                         resources.join(", ")
                     );
-                    return Err(Unanswered::Denied { reason });
+                    return Err(ApiError::Denied { reason });
                 }
                 changes
             }
@@ -173,7 +173,7 @@ impl Proposal {
     }
 }
 
-fn check_time_on_trial(commit: &Commit, known: &ControlState) -> Result<(), Unanswered> {
+fn check_time_on_trial(commit: &Commit, known: &ControlState) -> Result<(), ApiError> {
     if commit
         .confirm_within
         .is_some_and(|time| !TRIALS.contains(&time))
@@ -193,7 +193,7 @@ fn check_time_on_trial(commit: &Commit, known: &ControlState) -> Result<(), Unan
 }
 
 /// The text that `lines` make of `tree`. A line is named by its number: it may hold a secret.
-fn edited(mut tree: Candidate, lines: &[String]) -> Result<String, Unanswered> {
+fn edited(mut tree: Candidate, lines: &[String]) -> Result<String, ApiError> {
     if lines.len() > LISTED {
         return Err(refused(&format!(
             "more than {LISTED} edits are too many: send the whole text"

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use metrics::{Function, History, Point};
-use ops::{HistoryQuery, Unanswered};
+use ops::{ApiError, HistoryQuery};
 use proto::ops::{
     Gap, KeptMetric, RetentionReply, RetentionTier, SeriesHistory, StatPoint, StatsHistoryReply,
 };
@@ -33,9 +33,9 @@ impl Desk {
     pub(super) async fn answer_stats_history(
         &self,
         query: HistoryQuery,
-    ) -> Result<StatsHistoryReply, Unanswered> {
+    ) -> Result<StatsHistoryReply, ApiError> {
         let function = query.function.as_deref().map(str::parse).transpose();
-        let function = function.map_err(|reason| Unanswered::Refused { reason })?;
+        let function = function.map_err(|reason| ApiError::Refused { reason })?;
         let tiers = self.tiers();
         let covering = tiers
             .iter()
@@ -71,7 +71,7 @@ impl Desk {
         Ok(StatsHistoryReply { series, ..reply })
     }
 
-    pub(super) async fn answer_retention(&self) -> Result<RetentionReply, Unanswered> {
+    pub(super) async fn answer_retention(&self) -> Result<RetentionReply, ApiError> {
         let enabled = self.tiers();
         let usage = move |vault: &mut Vault| {
             let each = Tier::ALL
@@ -117,7 +117,7 @@ impl Desk {
 }
 
 impl Search {
-    fn run(&self, vault: &Vault) -> Result<Vec<SeriesHistory>, Unanswered> {
+    fn run(&self, vault: &Vault) -> Result<Vec<SeriesHistory>, ApiError> {
         let HistoryQuery {
             selection,
             node: wanted,

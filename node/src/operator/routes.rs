@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use fib::{Fib, Origin, Path, Target};
 use ipnet::IpNet;
-use ops::ports::Unanswered;
+use ops::ports::ApiError;
 use ops::{FibFilter, RibFilter};
 use proto::ops::{FibReply, RibReply, Route, RouteSource, Stat};
 use routing::{StaticRoute, StaticTarget};
@@ -84,10 +84,10 @@ impl Desk {
     pub(super) async fn read_routes<T: Send + 'static>(
         &self,
         read: impl FnOnce(&Routes) -> T + Send + 'static,
-    ) -> Result<T, Unanswered> {
+    ) -> Result<T, ApiError> {
         let routes = self.routes();
         let reading = tokio::task::spawn_blocking(move || read(&routes));
-        reading.await.map_err(|_| Unanswered::NotRunning {
+        reading.await.map_err(|_| ApiError::NotRunning {
             part: "routing actor",
         })
     }

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use config::valid::{OspfVersion, Placement};
 use ha::verdict::RoutingLack;
-use ops::ports::Unanswered;
+use ops::ports::ApiError;
 use proto::ops::{
     Absence, BgpNeighbor, OspfNeighbor, RestartRoutingReply, RouteSweep, RoutingDaemon,
     RoutingProtocol, RoutingReply,
@@ -55,9 +55,9 @@ impl Desk {
         }
     }
 
-    pub(super) fn start_routing_anew(&self, by: &str) -> Result<RestartRoutingReply, Unanswered> {
+    pub(super) fn start_routing_anew(&self, by: &str) -> Result<RestartRoutingReply, ApiError> {
         let view = self.routing.borrow().clone();
-        let refused = |reason: &str| Unanswered::Refused {
+        let refused = |reason: &str| ApiError::Refused {
             reason: reason.to_owned(),
         };
         if view.intent.protocols.is_none() {

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use forwarding::{Stopped, Volumes};
 use ops::view::Selection;
-use ops::{SessionFilter, Unanswered};
+use ops::{ApiError, SessionFilter};
 use proto::ops::{SessionsReply, Stat};
 use types::stat::Family;
 use types::{Direction, Giid, Name};
@@ -17,8 +17,8 @@ impl Desk {
     pub(super) async fn answer_sessions(
         &self,
         filter: SessionFilter,
-    ) -> Result<SessionsReply, Unanswered> {
-        let stopped = |_: Stopped| Unanswered::NotRunning { part: "data plane" };
+    ) -> Result<SessionsReply, ApiError> {
+        let stopped = |_: Stopped| ApiError::NotRunning { part: "data plane" };
         let mut selection = Selection::new(filter);
         let listed = self
             .data_plane

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use alarms::Definition;
 use proto::ops::{HaConsequence, Interface, PeerPath, Stat, VirtualRouter};
-use raft::{Effort, GroupStatus};
+use raft::{GroupStatus, RaftStats};
 use telemetry::Signal;
 use types::DropReason;
 use types::alarm::Severity;
@@ -134,7 +134,7 @@ impl Desk {
         stats(&[], figures)
     }
 
-    fn of_group(&self, group: &GroupStatus, effort: &Effort) -> Vec<Stat> {
+    fn of_group(&self, group: &GroupStatus, effort: &RaftStats) -> Vec<Stat> {
         let figures = [
             ("append-failures", count(effort.append_failures)),
             ("applied-index", count(group.applied)),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ::ha::verdict::{Check, Failed};
 use ::vrrp::GroupStatus;
-use ops::{SwitchOver, Unanswered};
+use ops::{ApiError, SwitchOver};
 use proto::ops::{FailedCheck, SwitchoverReply};
 use tokio::sync::OwnedMutexGuard;
 use types::{Instant, NodeId, Parting, PeerState};
@@ -38,7 +38,7 @@ impl Desk {
         &self,
         order: SwitchOver,
         by: String,
-    ) -> Result<SwitchoverReply, Unanswered> {
+    ) -> Result<SwitchoverReply, ApiError> {
         let _turn = self.take_turn()?;
         let mut ways = Vec::new();
         for role in self.meant(order.group.as_deref())? {
@@ -68,8 +68,8 @@ impl Desk {
     }
 
     /// The roles that an order is about: that of the `group` that it names, else all that are here. One at least.
-    pub(super) fn meant(&self, group: Option<&str>) -> Result<Vec<&Role>, Unanswered> {
-        let refused = |reason: String| Unanswered::Refused { reason };
+    pub(super) fn meant(&self, group: Option<&str>) -> Result<Vec<&Role>, ApiError> {
+        let refused = |reason: String| ApiError::Refused { reason };
         let first = self.roles.first();
         let first = first.ok_or_else(|| refused(NOTHING_SHARED.to_owned()))?;
         let is_meant =
@@ -87,17 +87,17 @@ impl Desk {
     }
 
     /// For whoever wants the role to move: nobody else does until what this returns is dropped.
-    pub(super) fn take_turn(&self) -> Result<OwnedMutexGuard<()>, Unanswered> {
+    pub(super) fn take_turn(&self) -> Result<OwnedMutexGuard<()>, ApiError> {
         let turn = Arc::clone(&self.turn).try_lock_owned();
-        turn.map_err(|_taken| Unanswered::Refused {
+        turn.map_err(|_taken| ApiError::Refused {
             reason: BUSY.to_owned(),
         })
     }
 
     /// Whether there is a role here that somebody would take, and nothing is lost by it, or it is forced.
-    pub(super) fn way(&self, role: &Role, force: bool) -> Result<Way, Unanswered> {
+    pub(super) fn way(&self, role: &Role, force: bool) -> Result<Way, ApiError> {
         let status = role.redundancy.status();
-        let heir = heir(&status).map_err(|obstacle| Unanswered::Refused {
+        let heir = heir(&status).map_err(|obstacle| ApiError::Refused {
             reason: self.obstacle(obstacle, &status),
         })?;
         let failed = self.verdict.borrow().judgement.failed.clone();
@@ -123,8 +123,8 @@ impl Desk {
         way: &Way,
         begun: Instant,
         parting: Parting,
-    ) -> Result<u64, Unanswered> {
-        let refused = |reason: String| Unanswered::Refused { reason };
+    ) -> Result<u64, ApiError> {
+        let refused = |reason: String| ApiError::Refused { reason };
         let to = self.site.name(way.to);
         let outcome = way.role.hand_over_since(begun, parting, PATIENCE).await;
         if matches!(outcome, Outcome::Taken(_)) {
@@ -138,7 +138,7 @@ impl Desk {
                 "node {to} has not kept the role, and this one has it again; packets went on meanwhile"
             ))),
             Outcome::Overtaken => Err(refused(OVERTAKEN.to_owned())),
-            Outcome::Open => Err(Unanswered::OutcomeUnknown {
+            Outcome::Open => Err(ApiError::OutcomeUnknown {
                 reason: format!(
                     "node {to} has not taken the role within {PATIENCE:?}; packets go on through this node, and 'tandem \
                      show ha' says who has it"
@@ -181,7 +181,7 @@ pub(super) fn names<'a>(roles: impl Iterator<Item = &'a Role>) -> String {
 }
 
 /// An order has failed after these groups had `moved`.
-fn in_part(error: Unanswered, moved: &[String]) -> Unanswered {
+fn in_part(error: ApiError, moved: &[String]) -> ApiError {
     if moved.is_empty() {
         return error;
     }
@@ -189,11 +189,11 @@ fn in_part(error: Unanswered, moved: &[String]) -> Unanswered {
         "{} has moved, and the next group has not: {error}",
         moved.join(" and ")
     );
-    Unanswered::OutcomeUnknown { reason }
+    ApiError::OutcomeUnknown { reason }
 }
 
 /// A node that takes the role from whoever has less weight would have it again at once.
-pub(super) fn may_stay_there(status: &GroupStatus) -> Result<(), Unanswered> {
+pub(super) fn may_stay_there(status: &GroupStatus) -> Result<(), ApiError> {
     let Some(theirs) = worth_there(status) else {
         return Ok(());
     };
@@ -201,21 +201,21 @@ pub(super) fn may_stay_there(status: &GroupStatus) -> Result<(), Unanswered> {
     if ours.links_down < theirs.links_down {
         let reason = "the other node lacks a link that this one has: see 'tandem show interfaces' there. Forced, the role stays \
                       there";
-        return Err(Unanswered::NeedsForce {
+        return Err(ApiError::NeedsForce {
             reason: reason.to_owned(),
         });
     }
     if ours.reaches_more_than(theirs) {
         let reason = "the other node does not reach tracked neighbours, and would give the role back: see 'tandem show \
                       redundancy-groups' there. Forced, it stays there";
-        return Err(Unanswered::NeedsForce {
+        return Err(ApiError::NeedsForce {
             reason: reason.to_owned(),
         });
     }
     if status.preempt && status.effective_priority > theirs.priority {
         let reason = "this node would take the role back after a moment: it has the higher priority, and 'preempt' is on \
                       in the configuration";
-        return Err(Unanswered::NeedsForce {
+        return Err(ApiError::NeedsForce {
             reason: reason.to_owned(),
         });
     }
@@ -223,12 +223,12 @@ pub(super) fn may_stay_there(status: &GroupStatus) -> Result<(), Unanswered> {
 }
 
 /// All that speaks against it, and what to do about the worst.
-fn loses_nothing(grave: &[Failed]) -> Result<(), Unanswered> {
+fn loses_nothing(grave: &[Failed]) -> Result<(), ApiError> {
     let Some(worst) = grave.first() else {
         return Ok(());
     };
     let found: Vec<_> = grave.iter().map(|failed| failed.found.as_str()).collect();
     let (found, next) = (found.join("; "), &worst.next_step);
     let reason = format!("something might be lost: {found}. Next: {next}");
-    Err(Unanswered::NeedsForce { reason })
+    Err(ApiError::NeedsForce { reason })
 }

@@ -1,14 +1,14 @@
 //! `tandem cluster upgrade …`, and the version check of a commit.
 
 use config::Candidate;
-use ops::Unanswered;
+use ops::ApiError;
 use proto::ops::{UpgradeMember, UpgradeReply};
 use raft::{Control, FinalizeError, MemberBuild, UpgradeStatus};
 
 use super::configure::because;
 use super::members::refused;
 
-pub(super) async fn finalize(control: &Control) -> Result<UpgradeReply, Unanswered> {
+pub(super) async fn finalize(control: &Control) -> Result<UpgradeReply, ApiError> {
     match control.finalize_upgrade().await {
         Ok(status) => Ok(reply(&status)),
         Err(error @ FinalizeError::Blocked(_)) => Err(refused(&error.to_string())),
@@ -38,7 +38,7 @@ pub(super) fn reply(status: &UpgradeStatus) -> UpgradeReply {
 pub(super) async fn check_settings(
     control: &Control,
     candidate: &Candidate,
-) -> Result<(), Unanswered> {
+) -> Result<(), ApiError> {
     let version = control.state().cluster_version();
     let Some((setting, required)) = candidate.newer_than(version) else {
         return Ok(());

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::Realm;
-use alarms::Picture;
+use alarms::JournalView;
 use config::Valid;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use ops::web::{Served, Settings, WebPort};
-use ops::{Answer, ManagementPort as _, Unanswered};
+use ops::{Answer, ApiError, ManagementPort as _};
 use raft::{GroupStatus, Health, MemberRole, MemberStatus};
 use recovery::{Attempt, Cursor, Entry, Peer};
 use types::access::Holder;
@@ -125,7 +125,7 @@ impl WebPort for Desk {
             let answer = self
                 .consult::<bytes::Bytes>(Question::Sessions(letter.into()), LETTER)
                 .await;
-            answer.map(Vec::from).map_err(|_| Unanswered::NotRunning {
+            answer.map(Vec::from).map_err(|_| ApiError::NotRunning {
                 part: "other node's API",
             })
         })
@@ -133,7 +133,7 @@ impl WebPort for Desk {
 
     fn log(&self) -> BoxStream<'static, Vec<Entry>> {
         let start = (self.clone(), Cursor::default(), Arc::default());
-        let next = async |(mut desk, mut cursor, seen): (Self, Cursor, Arc<Picture>)| {
+        let next = async |(mut desk, mut cursor, seen): (Self, Cursor, Arc<JournalView>)| {
             let picture = Arc::clone(
                 &desk
                     .oversight

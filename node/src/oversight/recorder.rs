@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use archive::Shipment;
+use archive::FrameBatch;
 use metrics::{Reading, Sampler, Series};
 use tokio::sync::watch;
 use types::retention::Tier;
@@ -151,7 +151,7 @@ async fn fetch(desk: &Desk) -> Option<bool> {
         .vault(move |vault| vault.store(node.as_str()).wanted(now, &kept))
         .await
         .ok()?;
-    let shipment: Shipment = desk
+    let shipment: FrameBatch = desk
         .consult(Question::Metrics(wanted), PATIENCE)
         .await
         .ok()?;

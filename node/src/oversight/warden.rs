@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alarms::{Author, Entry, Fact, Journal, Lane, Note, Picture, Sentry, Topic};
+use alarms::{
+    AlarmEvaluator, Author, Entry, Fact, Journal, JournalView, Note, SequenceParity, Topic,
+};
 use runtime::Mailbox;
 use tokio::sync::{oneshot, watch};
 use types::Instant;
@@ -35,7 +37,7 @@ struct Warden<'a> {
     journal: Journal,
     /// The board has an older one.
     is_changed: bool,
-    sentry: Sentry,
+    sentry: AlarmEvaluator,
     states: States,
     losses: Losses,
     peer_heard_at: Instant,
@@ -59,7 +61,7 @@ pub(super) async fn run(
             node: desk.site.node.clone(),
             life: desk.clock.unix_nanos(now),
         },
-        sentry: Sentry::new(&desk.site.node, &Picture::of(&journal), now),
+        sentry: AlarmEvaluator::new(&desk.site.node, &JournalView::of(&journal), now),
         journal,
         is_changed: false,
         states: States::default(),
@@ -172,7 +174,7 @@ impl Warden<'_> {
     fn write(&mut self, fact: Fact) {
         self.audited += u64::from(matches!(&fact, Fact::Noted(note) if note.topic == Topic::Audit));
         let peer = self.desk.site.peer();
-        let lane = Lane::of(&self.author.node, peer.as_ref().map(|it| it.name.as_str()));
+        let lane = SequenceParity::of(&self.author.node, peer.as_ref().map(|it| it.name.as_str()));
         self.journal
             .write(&self.author, lane, self.desk.clock.unix_millis(), fact);
         self.is_changed = true;
@@ -182,7 +184,7 @@ impl Warden<'_> {
         if std::mem::take(&mut self.is_changed) {
             let next = (
                 Arc::new(self.journal.clone()),
-                Arc::new(Picture::of(&self.journal)),
+                Arc::new(JournalView::of(&self.journal)),
             );
             board.send_modify(|board| {
                 (board.journal, board.picture) = next;

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use config::valid::{self, Api, Authority, Graph, OtlpProtocol, Router};
 use ops::web::Settings;
 use proto::ops::{Report, ReportGraph};
-use recovery::{Limits, Replication, Room, Site};
+use recovery::{BufferLimits, Limits, Replication, Site};
 use telemetry::Collector;
 
 /// The API over HTTPS of `node`, beside its `peer`; `None` if that has no api-address.
@@ -43,7 +43,7 @@ fn limits(api: &Api) -> Limits {
     Limits {
         offers_recovery: api.recovery,
         ttl: api.recovery_ttl,
-        room: Room {
+        room: BufferLimits {
             messages: api.recovery_messages.into(),
             bytes: bytes(api.recovery_kib),
             soft: bytes(api.queue_soft_kib),

@@ -196,7 +196,7 @@ fn the_websocket_has_its_own_defaults_until_it_is_told_others() {
         recoveries-per-address 5,ping-interval 6,pong-timeout 7,queue-soft-limit 88,queue-hard-limit 999";
     let wanted = recovery::Limits {
         offers_recovery: false,
-        room: recovery::Room {
+        room: recovery::BufferLimits {
             messages: 111,
             bytes: 2_222 << 10,
             soft: 88 << 10,

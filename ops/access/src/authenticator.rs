@@ -70,12 +70,12 @@ pub(crate) fn of_key(access: &Access, key: &ApiKey, how: &str) -> Option<Caller>
 
 /// Checks passwords for one node.
 #[derive(Debug, Default)]
-pub struct Doorkeeper {
+pub struct Authenticator {
     /// Wrong passwords in a row, and when the last one came; of configured users only.
     failures: BTreeMap<Name, (u16, Instant)>,
 }
 
-impl Doorkeeper {
+impl Authenticator {
     /// Who the account `uid` is that shows a user's name and password. It computes for some tens of milliseconds.
     pub fn admit(
         &mut self,
@@ -228,7 +228,7 @@ pub(crate) mod tests {
 
     #[test]
     fn too_many_wrong_passwords_in_a_row_lock_out_for_a_time() {
-        let (team, mut door) = (team(), Doorkeeper::default());
+        let (team, mut door) = (team(), Authenticator::default());
         let mut admit = |second, password: &str| {
             door.admit(
                 &team,

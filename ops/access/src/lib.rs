@@ -12,6 +12,6 @@ mod authenticator;
 mod bearer;
 mod secret;
 
-pub use authenticator::{Denied, Doorkeeper, recognize};
+pub use authenticator::{Authenticator, Denied, recognize};
 pub use bearer::Realm;
 pub use secret::{hash_password, new_key};

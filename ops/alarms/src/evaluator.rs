@@ -10,7 +10,7 @@ use types::Instant;
 
 use crate::catalog::Definition;
 use crate::journal::{Fact, Key, line};
-use crate::view::Picture;
+use crate::view::JournalView;
 use crate::window::{Reading, State, Window};
 
 /// A fault condition that is currently present.
@@ -28,15 +28,15 @@ pub struct Condition {
 
 /// Evaluates the alarm conditions of one node.
 #[derive(Debug)]
-pub struct Sentry {
+pub struct AlarmEvaluator {
     node: String,
     /// With the last message.
     windows: BTreeMap<Key, (Window, String)>,
 }
 
-impl Sentry {
+impl AlarmEvaluator {
     /// For `node`, which goes on with what it held in its last life.
-    pub fn new(node: &str, picture: &Picture, now: Instant) -> Self {
+    pub fn new(node: &str, picture: &JournalView, now: Instant) -> Self {
         let held = picture
             .alarms
             .iter()
@@ -53,7 +53,7 @@ impl Sentry {
     pub fn look(
         &mut self,
         conditions: &[Condition],
-        picture: &Picture,
+        picture: &JournalView,
         vouched: Option<&str>,
         now: Instant,
     ) -> Vec<Fact> {

@@ -24,14 +24,14 @@ pub struct Author {
 
 /// Whether a node uses odd or even sequence numbers.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Lane {
+pub enum SequenceParity {
     /// 1, 3, 5 …
     Odd,
     /// 2, 4, 6 …
     Even,
 }
 
-impl Lane {
+impl SequenceParity {
     /// That of `node` beside its `peer`: never the same for both.
     pub fn of(node: &str, peer: Option<&str>) -> Self {
         if peer.is_some_and(|peer| peer < node) {
@@ -188,7 +188,7 @@ impl Topic {
 
 /// The latest entry that a journal holds from each author.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Knowledge {
+pub struct VersionVector {
     newest: BTreeMap<Author, u64>,
     /// It is full, and would forget at once what comes before this.
     floor: u64,
@@ -210,7 +210,7 @@ impl Journal {
     }
 
     /// Adds what `author` has seen just now.
-    pub fn write(&mut self, author: &Author, lane: Lane, unix_ms: u64, fact: Fact) {
+    pub fn write(&mut self, author: &Author, lane: SequenceParity, unix_ms: u64, fact: Fact) {
         let sequence = lane.after(self.entries.last().map_or(0, |last| last.sequence));
         self.entries.push(Arc::new(Entry {
             sequence,
@@ -239,13 +239,13 @@ impl Journal {
     }
 
     /// What to tell another journal, to be sent the rest.
-    pub fn knowledge(&self) -> Knowledge {
+    pub fn knowledge(&self) -> VersionVector {
         let newest: BTreeMap<_, _> = self.entries().map(|it| (&it.author, it.sequence)).collect();
         let oldest = self
             .entries
             .first()
             .filter(|_| self.entries.len() >= Self::CAPACITY);
-        Knowledge {
+        VersionVector {
             newest: newest
                 .into_iter()
                 .map(|(author, at)| (author.clone(), at))
@@ -255,7 +255,7 @@ impl Journal {
     }
 
     /// The first `most` entries that a journal with that knowledge lacks.
-    pub fn beyond(&self, known: &Knowledge, most: usize) -> Vec<Entry> {
+    pub fn beyond(&self, known: &VersionVector, most: usize) -> Vec<Entry> {
         let is_new = |it: &&Entry| {
             it.sequence
                 > known

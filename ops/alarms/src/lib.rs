@@ -18,8 +18,8 @@ mod window;
 
 pub use catalog::{CATALOG, Definition};
 pub use change::{Change, Group, VirtualRouter};
-pub use evaluator::{Condition, Sentry};
-pub use journal::{Author, Entry, Fact, Journal, Key, Knowledge, Lane, Note, Topic};
+pub use evaluator::{AlarmEvaluator, Condition};
+pub use journal::{Author, Entry, Fact, Journal, Key, Note, SequenceParity, Topic, VersionVector};
 pub use shelving::Shelves;
-pub use view::{Alarm, Event, Picture};
+pub use view::{Alarm, Event, JournalView};
 pub use window::{Reading, State, Window};

@@ -72,14 +72,14 @@ impl Event {
 
 /// The active alarms and the event log. Equal journals give equal views.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct Picture {
+pub struct JournalView {
     /// Active now.
     pub alarms: BTreeMap<Key, Alarm>,
     /// Oldest first. That a second node sees an alarm too, or one of two no more, is no event.
     pub events: Vec<Event>,
 }
 
-impl Picture {
+impl JournalView {
     /// Goes through `journal`.
     pub fn of(journal: &Journal) -> Self {
         let mut picture = Self::default();

@@ -3,7 +3,8 @@
 use core::time::Duration;
 
 use alarms::{
-    Author, Condition, Fact, Journal, Key, Lane, Note, Picture, Reading, Sentry, Shelves, Topic,
+    AlarmEvaluator, Author, Condition, Fact, Journal, JournalView, Key, Note, Reading,
+    SequenceParity, Shelves, Topic,
 };
 use proptest::prelude::*;
 use types::Instant;
@@ -39,7 +40,7 @@ fn an_alarm_and_its_acknowledgement_outlive_a_restart() {
     let [a, b] = &mut pair.nodes;
     b.journal.write(
         &b.author,
-        Lane::Even,
+        SequenceParity::Even,
         0,
         Fact::Acknowledged {
             key: key(),
@@ -56,9 +57,9 @@ fn an_alarm_and_its_acknowledgement_outlive_a_restart() {
 fn a_full_journal_forgets_its_oldest_entries_and_is_not_sent_them_again() {
     let (mut full, mut old) = (Journal::default(), Journal::default());
     let note = || Note::new(Topic::System, "x").into();
-    old.write(&author("b", 1), Lane::Even, 0, note());
+    old.write(&author("b", 1), SequenceParity::Even, 0, note());
     for _ in 0..Journal::CAPACITY + 5 {
-        full.write(&author("a", 1), Lane::Odd, 0, note());
+        full.write(&author("a", 1), SequenceParity::Odd, 0, note());
     }
     assert_eq!(full.entries().next().map(|it| it.sequence), Some(11));
     assert_eq!(old.beyond(&full.knowledge(), 9), []);
@@ -70,9 +71,19 @@ fn what_two_nodes_write_while_they_are_apart_has_numbers_of_its_own() {
     let [mut a, mut b] = [Journal::default(), Journal::default()];
     for round in 0..3 {
         for _ in 0..=round {
-            a.write(&author("a", 1), Lane::of("a", Some("b")), 0, note());
+            a.write(
+                &author("a", 1),
+                SequenceParity::of("a", Some("b")),
+                0,
+                note(),
+            );
         }
-        b.write(&author("b", 1), Lane::of("b", Some("a")), 0, note());
+        b.write(
+            &author("b", 1),
+            SequenceParity::of("b", Some("a")),
+            0,
+            note(),
+        );
         a.merge(b.entries().cloned());
         b.merge(a.entries().cloned());
     }
@@ -169,12 +180,12 @@ fn author(node: &str, life: u64) -> Author {
 struct Node {
     author: Author,
     journal: Journal,
-    sentry: Sentry,
+    sentry: AlarmEvaluator,
 }
 
 impl Node {
     fn new(name: &str, life: u64, journal: Journal) -> Self {
-        let sentry = Sentry::new(name, &Picture::of(&journal), Instant::START);
+        let sentry = AlarmEvaluator::new(name, &JournalView::of(&journal), Instant::START);
         Self {
             author: author(name, life),
             journal,
@@ -211,11 +222,13 @@ impl Pair {
                 };
                 let conditions = Vec::from_iter(sees.then_some(condition));
                 let heard = (!self.is_cut).then_some(other);
-                for fact in
-                    node.sentry
-                        .look(&conditions, &Picture::of(&node.journal), heard, self.now)
-                {
-                    let lane = Lane::of(&node.author.node, Some("a"));
+                for fact in node.sentry.look(
+                    &conditions,
+                    &JournalView::of(&node.journal),
+                    heard,
+                    self.now,
+                ) {
+                    let lane = SequenceParity::of(&node.author.node, Some("a"));
                     node.journal.write(&node.author, lane, 0, fact);
                 }
             }
@@ -229,8 +242,10 @@ impl Pair {
         }
     }
 
-    fn pictures(&self) -> [Picture; 2] {
-        self.nodes.each_ref().map(|node| Picture::of(&node.journal))
+    fn pictures(&self) -> [JournalView; 2] {
+        self.nodes
+            .each_ref()
+            .map(|node| JournalView::of(&node.journal))
     }
 
     fn changes(&self) -> Vec<&'static str> {

@@ -100,7 +100,7 @@ mod tests {
                 };
                 journal.write(
                     &author,
-                    alarms::Lane::Odd,
+                    alarms::SequenceParity::Odd,
                     0,
                     Note::new(Topic::System, message).into(),
                 );

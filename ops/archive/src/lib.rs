@@ -14,4 +14,4 @@ mod store;
 mod tier;
 
 pub use journal::JournalFile;
-pub use store::{Shipment, Store, Usage, Wanted};
+pub use store::{FrameBatch, Store, Usage, Wanted};

@@ -34,7 +34,7 @@ pub struct Wanted {
 
 /// A batch of frames sent to a replica.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Shipment {
+pub struct FrameBatch {
     series: Vec<Series>,
     frames: Vec<Frame>,
     /// More is waiting.
@@ -178,8 +178,8 @@ impl Store {
     }
 
     /// What a copy lacks, oldest first, as far as about `most` bytes go.
-    pub fn ship(&self, wanted: Wanted, most: usize) -> Shipment {
-        let (mut shipment, mut bytes) = (Shipment::default(), 0);
+    pub fn ship(&self, wanted: Wanted, most: usize) -> FrameBatch {
+        let (mut shipment, mut bytes) = (FrameBatch::default(), 0);
         let lacking = self
             .shelves
             .iter()
@@ -208,7 +208,7 @@ impl Store {
     }
 
     /// Adds what was shipped, as far as it is new and makes sense.
-    pub fn receive(&mut self, shipment: &Shipment, tiers: &[Retention]) -> io::Result<()> {
+    pub fn receive(&mut self, shipment: &FrameBatch, tiers: &[Retention]) -> io::Result<()> {
         self.name(shipment.series.iter())?;
         for frame in &shipment.frames {
             let fits = frame.is_well_formed() && frame.ids.len() <= Segment::MAX_WIDTH;

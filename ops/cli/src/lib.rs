@@ -47,7 +47,7 @@ pub use failure::{
     EXIT_COMMAND, EXIT_NEEDS_FORCE, EXIT_NOT_PERMITTED, EXIT_NOT_REACHABLE, EXIT_PARTIAL,
     EXIT_STALE, EXIT_UNKNOWN, Failure,
 };
-pub use members::{MembersQuestion, members, run_members};
+pub use members::{MembersAction, members, run_members};
 pub use regular_file::text_of;
 pub use render::date_line;
 pub use request::{request, run_request};

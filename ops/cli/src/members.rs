@@ -18,7 +18,7 @@ use crate::view::{View, ViewOptions, heading};
 
 /// A membership request to a running node.
 #[derive(Clone, Debug)]
-pub enum MembersQuestion {
+pub enum MembersAction {
     /// `tandem cluster token`.
     Token(TokenArgs),
     /// `tandem cluster revoke`.
@@ -35,7 +35,7 @@ pub enum MembersQuestion {
     Upgrade(UpgradeCommand),
 }
 
-impl MembersQuestion {
+impl MembersAction {
     const fn options(&self) -> &MembersOptions {
         match self {
             Self::Token(args) => &args.options,
@@ -52,14 +52,14 @@ impl MembersQuestion {
 }
 
 /// Asks, and says how it went.
-pub async fn run_members(question: MembersQuestion) -> ExitCode {
+pub async fn run_members(question: MembersAction) -> ExitCode {
     let done = members(&question).await.and_then(|page| print(&page));
     status(done, question.options().json)
 }
 
 /// Asks, and returns what to print.
 #[expect(clippy::too_many_lines, reason = "a table with a row for each command")]
-pub async fn members(question: &MembersQuestion) -> Result<Page, Failure> {
+pub async fn members(question: &MembersAction) -> Result<Page, Failure> {
     /// One call, one reply, one page: the calls differ in their types alone.
     macro_rules! ask {
         ($call:ident, $request:expr) => {{
@@ -69,44 +69,43 @@ pub async fn members(question: &MembersQuestion) -> Result<Page, Failure> {
             let asked = client
                 .ask_on(|channel| async move { MembersClient::new(channel).$call(request).await });
             let reply = asked.await.map_err(|failure| match question {
-                MembersQuestion::Status(_)
-                | MembersQuestion::Upgrade(UpgradeCommand::Status(_)) => failure,
-                MembersQuestion::Upgrade(UpgradeCommand::Finalize(_)) => {
+                MembersAction::Status(_) | MembersAction::Upgrade(UpgradeCommand::Status(_)) => {
+                    failure
+                }
+                MembersAction::Upgrade(UpgradeCommand::Finalize(_)) => {
                     failure.of_a_change(socket, "tandem cluster upgrade status")
                 }
-                MembersQuestion::Token(_)
-                | MembersQuestion::Revoke(_)
-                | MembersQuestion::Remove(_)
-                | MembersQuestion::Replace(_)
-                | MembersQuestion::Rotate(_) => {
-                    failure.of_a_change(socket, "tandem cluster status")
-                }
+                MembersAction::Token(_)
+                | MembersAction::Revoke(_)
+                | MembersAction::Remove(_)
+                | MembersAction::Replace(_)
+                | MembersAction::Rotate(_) => failure.of_a_change(socket, "tandem cluster status"),
             })?;
             page(&reply, question.options())
         }};
     }
     match question {
-        MembersQuestion::Token(args) => ask!(
+        MembersAction::Token(args) => ask!(
             invite,
             InviteRequest {
                 kind: args.kind.word().to_owned(),
                 life_s: args.life.0.as_secs(),
             }
         ),
-        MembersQuestion::Revoke(args) => ask!(
+        MembersAction::Revoke(args) => ask!(
             revoke,
             RevokeRequest {
                 ids: args.ids.clone(),
             }
         ),
-        MembersQuestion::Remove(args) => ask!(
+        MembersAction::Remove(args) => ask!(
             remove,
             RemoveRequest {
                 name: args.name.clone(),
                 force: args.force,
             }
         ),
-        MembersQuestion::Replace(args) => ask!(
+        MembersAction::Replace(args) => ask!(
             replace,
             ReplaceRequest {
                 name: args.name.clone(),
@@ -114,12 +113,12 @@ pub async fn members(question: &MembersQuestion) -> Result<Page, Failure> {
                 force: args.force,
             }
         ),
-        MembersQuestion::Rotate(_) => ask!(rotate, RotateRequest {}),
-        MembersQuestion::Status(_) => ask!(show_members, ShowMembersRequest {}),
-        MembersQuestion::Upgrade(UpgradeCommand::Status(_)) => {
+        MembersAction::Rotate(_) => ask!(rotate, RotateRequest {}),
+        MembersAction::Status(_) => ask!(show_members, ShowMembersRequest {}),
+        MembersAction::Upgrade(UpgradeCommand::Status(_)) => {
             ask!(show_upgrade, ShowUpgradeRequest {})
         }
-        MembersQuestion::Upgrade(UpgradeCommand::Finalize(_)) => {
+        MembersAction::Upgrade(UpgradeCommand::Finalize(_)) => {
             ask!(finalize_upgrade, FinalizeUpgradeRequest {})
         }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::sample::Sample;
 use clap::Parser;
-use cli::{ClusterCommand, EXIT_COMMAND, Failure, MembersQuestion, Page};
+use cli::{ClusterCommand, EXIT_COMMAND, Failure, MembersAction, Page};
 use runtime::Subsystem;
 use serde_json::Value;
 
@@ -151,13 +151,13 @@ async fn ask(words: &str) -> Result<Page, Failure> {
         .unwrap();
     let line = format!("cluster {words} --socket {}", socket.display());
     let question = match Line::parse_from(line.split(' ')).command {
-        ClusterCommand::Token(args) => MembersQuestion::Token(args),
-        ClusterCommand::Revoke(args) => MembersQuestion::Revoke(args),
-        ClusterCommand::Remove(args) => MembersQuestion::Remove(args),
-        ClusterCommand::Replace(args) => MembersQuestion::Replace(args),
-        ClusterCommand::Rotate(options) => MembersQuestion::Rotate(options),
-        ClusterCommand::Status(options) => MembersQuestion::Status(options),
-        ClusterCommand::Upgrade(command) => MembersQuestion::Upgrade(command),
+        ClusterCommand::Token(args) => MembersAction::Token(args),
+        ClusterCommand::Revoke(args) => MembersAction::Revoke(args),
+        ClusterCommand::Remove(args) => MembersAction::Remove(args),
+        ClusterCommand::Replace(args) => MembersAction::Replace(args),
+        ClusterCommand::Rotate(options) => MembersAction::Rotate(options),
+        ClusterCommand::Status(options) => MembersAction::Status(options),
+        ClusterCommand::Upgrade(command) => MembersAction::Upgrade(command),
         ClusterCommand::Init(_) | ClusterCommand::Join(_) => unreachable!("they ask no node"),
     };
     let page = cli::members(&question).await;

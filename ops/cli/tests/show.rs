@@ -12,7 +12,7 @@ use crate::sample::{NOW_MS, Sample};
 use crate::site::{Line, Site, show};
 use clap::Parser;
 use cli::{EXIT_COMMAND, EXIT_NOT_REACHABLE};
-use ops::Unanswered;
+use ops::ApiError;
 use serde_json::Value;
 use tokio::net::UnixListener;
 
@@ -135,7 +135,7 @@ async fn a_large_table_arrives_whole() {
 
 #[tokio::test]
 async fn a_part_that_does_not_answer_is_a_command_error() {
-    let broken = Unanswered::NotRunning {
+    let broken = ApiError::NotRunning {
         part: "control group",
     };
     let site = Site::open(Sample {
@@ -159,16 +159,13 @@ async fn a_refusal_is_told_from_a_node_that_could_not_answer() {
     let reason = || "there is nothing to survive".to_owned();
     let waited = std::time::Duration::from_secs(2);
     let kinds = [
+        (ApiError::Refused { reason: reason() }, "refused: there is"),
         (
-            Unanswered::Refused { reason: reason() },
-            "refused: there is",
-        ),
-        (
-            Unanswered::NotYet { missing: "list" },
+            ApiError::NotYet { missing: "list" },
             "could not answer: there is no list",
         ),
         (
-            Unanswered::Late {
+            ApiError::Late {
                 part: "control group",
                 waited,
             },

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::encoder::opening;
-use crate::{Role, Room};
+use crate::{BufferLimits, Role};
 
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Message {
@@ -78,7 +78,7 @@ impl Cache {
     }
 
     /// Forgets the oldest while there is too much, but none behind `seq`.
-    pub(crate) fn trim(&mut self, room: Room, seq: u64) {
+    pub(crate) fn trim(&mut self, room: BufferLimits, seq: u64) {
         while (self.messages.len() > room.messages || self.bytes > room.bytes) && self.floor() < seq
         {
             self.pop();

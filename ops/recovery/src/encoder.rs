@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::request::Head;
-use crate::{Channel, Moment, Room};
+use crate::{BufferLimits, Channel, Moment};
 
 /// Counters since startup.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -66,14 +66,14 @@ impl Digest {
 #[derive(Debug)]
 pub(crate) struct Encoder {
     pub(crate) now: Moment,
-    pub(crate) room: Room,
+    pub(crate) room: BufferLimits,
     pub(crate) counts: Counts,
     key: hmac::Key,
     drawn: u64,
 }
 
 impl Encoder {
-    pub(crate) fn new(seed: &[u8; 32], room: Room, now: Moment) -> Self {
+    pub(crate) fn new(seed: &[u8; 32], room: BufferLimits, now: Moment) -> Self {
         Self {
             now,
             room,

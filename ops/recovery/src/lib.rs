@@ -30,7 +30,7 @@ pub use event::{Action, Attempt, ConnectionId, Event, Moment, Peer, Principal, R
 pub use feed::{Cursor, Entry, Names, Position, Row};
 pub use history::{Backfill, BackfillQuery};
 pub use hub::{Census, Hub, Wanted};
-pub use limits::{Bucket, Limits, Replication, Room, network_of};
+pub use limits::{Bucket, BufferLimits, Limits, Replication, network_of};
 pub use peer_message::{Answer, PeerRequest};
 pub use request::{Credential, Request};
 

@@ -15,7 +15,7 @@ pub struct Limits {
     /// For how long a session outlives its connection.
     pub ttl: Duration,
     /// What it holds.
-    pub room: Room,
+    pub room: BufferLimits,
     /// When the other node gets that.
     pub replication: Replication,
     /// For the owner to answer, or for a quorum to do without it.
@@ -38,7 +38,7 @@ pub struct Limits {
 
 /// The buffer limits of one session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Room {
+pub struct BufferLimits {
     /// Most messages in its cache.
     pub messages: usize,
     /// Their most bytes.
@@ -65,7 +65,7 @@ impl Default for Limits {
         Self {
             offers_recovery: true,
             ttl: Duration::from_secs(30),
-            room: Room {
+            room: BufferLimits {
                 messages: 1_000,
                 bytes: 4 << 20,
                 soft: 512 << 10,

@@ -2,7 +2,7 @@
 
 use types::access::{Caller, Capability};
 
-use crate::backend::ports::Unanswered;
+use crate::backend::ports::ApiError;
 
 /// The capabilities that an authenticated caller needs for a call.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -37,13 +37,13 @@ impl Requirement {
         }
     }
 
-    pub(crate) fn check(self, caller: &Caller) -> Result<(), Unanswered> {
+    pub(crate) fn check(self, caller: &Caller) -> Result<(), ApiError> {
         let is_met = match self {
             Self::Nothing => true,
             Self::One(capability) => caller.may(capability),
             Self::Everything => caller.is_administrator(),
         };
-        is_met.then_some(()).ok_or_else(|| Unanswered::Denied {
+        is_met.then_some(()).ok_or_else(|| ApiError::Denied {
             reason: format!(
                 "{caller} is not authorized: this request requires {}",
                 self.as_str()

@@ -21,7 +21,7 @@ use super::members::MembersPort;
 use crate::query::view::{FibFilter, RibFilter, SessionFilter};
 
 /// A pending reply. Boxed, so that [`Node`] is dyn compatible.
-pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, Unanswered>> + Send + 'a>>;
+pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, ApiError>> + Send + 'a>>;
 
 /// The fields common to all replies.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -96,7 +96,7 @@ pub trait Node: Send + Sync + 'static {
     /// Which software runs, and since when.
     fn version(&self) -> Answer<'_, VersionReply>;
     /// Goes on without the other node, in the name of `by`.
-    fn go_on(&self, order: GoOn, by: String) -> Answer<'_, LineageReply>;
+    fn go_on(&self, order: QuorumRecovery, by: String) -> Answer<'_, LineageReply>;
     /// Gives the role to the other node, in the name of `by`.
     fn switch_over(&self, order: SwitchOver, by: String) -> Answer<'_, SwitchoverReply>;
     /// Begins or ends maintenance of this node, in the name of `by`.
@@ -197,7 +197,7 @@ pub enum DrillKind {
 
 /// How an operator recovers from a lost quorum.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum GoOn {
+pub enum QuorumRecovery {
     /// If the other node is not heard anywhere.
     Survive,
     /// Even if it is.
@@ -208,7 +208,7 @@ pub enum GoOn {
 
 /// Why the node failed or refused a request.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
-pub enum Unanswered {
+pub enum ApiError {
     /// The actor that knows has ended or was never started.
     #[error("the {part} is not running")]
     NotRunning {

@@ -13,13 +13,13 @@ use crate::query::baselines::Baselines;
 /// The slot for the node that answers API calls. While it is empty, calls fail with the reason that startup
 /// is waiting.
 #[derive(Clone)]
-pub struct Place {
+pub struct NodeSlot {
     node: Arc<OnceLock<Arc<dyn Node>>>,
     waits_for: Arc<dyn Fn() -> String + Send + Sync>,
     pub(crate) cleared: Baselines,
 }
 
-impl fmt::Debug for Place {
+impl fmt::Debug for NodeSlot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let is_taken = self.node.get().is_some();
         f.debug_struct("Place")
@@ -28,7 +28,7 @@ impl fmt::Debug for Place {
     }
 }
 
-impl Place {
+impl NodeSlot {
     /// Nobody stands there yet; `waits_for` says why, and what an operator can do about it.
     pub fn empty(waits_for: impl Fn() -> String + Send + Sync + 'static) -> Self {
         Self {
@@ -57,7 +57,7 @@ impl Place {
     }
 }
 
-impl<N: Node> From<N> for Place {
+impl<N: Node> From<N> for NodeSlot {
     fn from(node: N) -> Self {
         let place = Self::empty(String::new);
         place.take(node);

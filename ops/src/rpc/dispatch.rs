@@ -22,17 +22,17 @@ use super::relay::{self, LARGEST_REPLY, whole};
 use crate::auth::audit::AuditDetails;
 use crate::auth::authorize::Requirement;
 use crate::backend::management::{ManagementPort, Relayed, RelayedReply};
-use crate::backend::ports::Unanswered;
-use crate::backend::slot::Place;
+use crate::backend::ports::ApiError;
+use crate::backend::slot::NodeSlot;
 
 /// Answers a call that has come by the socket.
-pub(crate) async fn pass(place: Place, request: Request<Body>) -> Response<Body> {
+pub(crate) async fn pass(place: NodeSlot, request: Request<Body>) -> Response<Body> {
     admit(&place, request)
         .await
         .unwrap_or_else(Status::into_http)
 }
 
-async fn admit(place: &Place, request: Request<Body>) -> Result<Response<Body>, Status> {
+async fn admit(place: &NodeSlot, request: Request<Body>) -> Result<Response<Body>, Status> {
     let connection = request.extensions().get::<UdsConnectInfo>();
     let account = connection.and_then(|connection| connection.peer_cred);
     let uid = account
@@ -62,7 +62,7 @@ async fn admit(place: &Place, request: Request<Body>) -> Result<Response<Body>, 
 
 /// Answers the call of somebody who was let in, if they may make it: here, or at `node`.
 pub(crate) async fn follow(
-    place: &Place,
+    place: &NodeSlot,
     caller: Caller,
     node: Option<String>,
     request: Request<Body>,
@@ -92,7 +92,7 @@ fn denied(
     port: &dyn ManagementPort,
     by: &str,
     request: &Request<Body>,
-    error: &Unanswered,
+    error: &ApiError,
 ) -> Status {
     port.audit_stray(by, &method(request), Some(&error.to_string()));
     error::status(error)
@@ -100,7 +100,7 @@ fn denied(
 
 /// Answers a call of somebody who may make it.
 pub(crate) async fn serve(
-    place: &Place,
+    place: &NodeSlot,
     caller: Caller,
     mut request: Request<Body>,
 ) -> Response<Body> {
@@ -162,7 +162,7 @@ impl Drop for Record<'_> {
 }
 
 /// All services, for calls that are authorized.
-fn routes(place: &Place) -> Routes {
+fn routes(place: &NodeSlot) -> Routes {
     let api = || Api {
         place: place.clone(),
     };
@@ -175,7 +175,7 @@ fn routes(place: &Place) -> Routes {
 
 impl Relayed {
     /// Executes the call locally. The relaying node has already authorized the caller.
-    pub async fn answer(self, place: &Place) -> RelayedReply {
+    pub async fn answer(self, place: &NodeSlot) -> RelayedReply {
         let answered = async {
             let request = Request::post(self.path).header("content-type", "application/grpc");
             let request = request.body(Body::new(Full::new(Bytes::from(self.body))));

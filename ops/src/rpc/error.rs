@@ -7,7 +7,7 @@ use std::fmt::Display;
 
 use tonic::Status;
 
-use crate::backend::ports::Unanswered;
+use crate::backend::ports::ApiError;
 
 /// Longest text in bytes. It travels in a header, where a byte may take three, and clients hang up at 16 KiB of them.
 const LONGEST: usize = 4 * 1024;
@@ -18,18 +18,18 @@ pub(crate) fn invalid(error: &impl Display) -> Status {
 }
 
 /// Each kind has a code of its own: clients tell a refusal from a node that could not answer.
-pub(crate) fn status(error: &Unanswered) -> Status {
+pub(crate) fn status(error: &ApiError) -> Status {
     let text = readable(&error.to_string());
     match error {
-        Unanswered::NotRunning { .. } => Status::unavailable(text),
-        Unanswered::Late { .. } => Status::deadline_exceeded(text),
-        Unanswered::NotYet { .. } => Status::not_found(text),
-        Unanswered::Refused { .. } => Status::failed_precondition(text),
-        Unanswered::Denied { .. } => Status::permission_denied(text),
+        ApiError::NotRunning { .. } => Status::unavailable(text),
+        ApiError::Late { .. } => Status::deadline_exceeded(text),
+        ApiError::NotYet { .. } => Status::not_found(text),
+        ApiError::Refused { .. } => Status::failed_precondition(text),
+        ApiError::Denied { .. } => Status::permission_denied(text),
         // The one code by which a caller learns that it may be done.
-        Unanswered::OutcomeUnknown { .. } => Status::unknown(text),
+        ApiError::OutcomeUnknown { .. } => Status::unknown(text),
         // A code of its own, because the client's exit status says so, too.
-        Unanswered::NeedsForce { .. } => Status::aborted(text),
+        ApiError::NeedsForce { .. } => Status::aborted(text),
     }
 }
 

@@ -15,15 +15,15 @@ use types::MAX_TOKEN_LIFE;
 use super::error;
 use crate::auth::audit::order;
 use crate::backend::members::{MembersPort, Removal};
-use crate::backend::ports::{Answer, Unanswered};
-use crate::backend::slot::Place;
+use crate::backend::ports::{Answer, ApiError};
+use crate::backend::slot::NodeSlot;
 
 /// Longest that a change of members may take: several agreements, one after the other.
 const TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Implements the `Members` service.
 pub(crate) struct MembersApi {
-    pub(crate) place: Place,
+    pub(crate) place: NodeSlot,
 }
 
 impl MembersApi {
@@ -34,7 +34,7 @@ impl MembersApi {
     }
 
     async fn answer<T: Stamped>(&self, asked: Answer<'_, T>) -> Result<Response<T>, Status> {
-        let late = |_| Unanswered::Late {
+        let late = |_| ApiError::Late {
             part: "cluster",
             waited: TIMEOUT,
         };
@@ -44,14 +44,14 @@ impl MembersApi {
 
     /// The answer to an order: too late is not too little.
     async fn follow<T: Stamped>(&self, order: Answer<'_, T>) -> Result<Response<T>, Status> {
-        let late = |_| Unanswered::OutcomeUnknown {
+        let late = |_| ApiError::OutcomeUnknown {
             reason: format!("the cluster did not answer within {TIMEOUT:?}"),
         };
         let answered = tokio::time::timeout(TIMEOUT, order).await;
         self.reply(answered.map_err(late).flatten())
     }
 
-    fn reply<T: Stamped>(&self, answered: Result<T, Unanswered>) -> Result<Response<T>, Status> {
+    fn reply<T: Stamped>(&self, answered: Result<T, ApiError>) -> Result<Response<T>, Status> {
         let mut reply = answered.map_err(|error| error::status(&error))?;
         reply.set_stamp(self.place.node()?.header().stamp());
         Ok(Response::new(reply))

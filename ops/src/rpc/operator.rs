@@ -23,8 +23,8 @@ use types::{MAX_CONFIGURATION_BYTES, Revision};
 
 use super::error;
 use crate::auth::audit::{AuditDetails, caller, order};
-use crate::backend::ports::{Answer, Commit, GoOn, Maintain, Node, SwitchOver, Unanswered};
-use crate::backend::slot::Place;
+use crate::backend::ports::{Answer, ApiError, Commit, Maintain, Node, QuorumRecovery, SwitchOver};
+use crate::backend::slot::NodeSlot;
 use crate::query::stats::Selection;
 use crate::query::view::{FibFilter, SessionFilter};
 
@@ -45,7 +45,7 @@ pub(crate) const LARGEST_REQUEST: usize = MAX_CONFIGURATION_BYTES + 64 * 1024;
 pub(crate) type Reply<T> = Result<Response<T>, Status>;
 
 pub(crate) struct Api {
-    pub(crate) place: Place,
+    pub(crate) place: NodeSlot,
 }
 
 impl Api {
@@ -54,7 +54,7 @@ impl Api {
     }
 
     pub(crate) async fn answer<T: Stamped>(&self, asked: Answer<'_, T>) -> Reply<T> {
-        let late = |_| Unanswered::Late {
+        let late = |_| ApiError::Late {
             part: "node",
             waited: TIMEOUT,
         };
@@ -71,14 +71,14 @@ impl Api {
         timeout: Duration,
         asked: Answer<'_, T>,
     ) -> Reply<T> {
-        let late = |_| Unanswered::OutcomeUnknown {
+        let late = |_| ApiError::OutcomeUnknown {
             reason: format!("the node did not report the outcome within {timeout:?}"),
         };
         let answered = tokio::time::timeout(timeout, asked).await;
         self.reply(answered.map_err(late).flatten())
     }
 
-    fn reply<T: Stamped>(&self, answered: Result<T, Unanswered>) -> Reply<T> {
+    fn reply<T: Stamped>(&self, answered: Result<T, ApiError>) -> Reply<T> {
         let mut reply = answered.map_err(|error| error::status(&error))?;
         reply.set_stamp(self.node()?.header().stamp());
         Ok(Response::new(reply))
@@ -187,11 +187,9 @@ impl Operator for Api {
                 self.place
                     .cleared
                     .subtract(&by.name, selection.family, &mut stats);
-            let reply = selection
-                .reply(stats)
-                .map_err(|error| Unanswered::Refused {
-                    reason: error.to_string(),
-                })?;
+            let reply = selection.reply(stats).map_err(|error| ApiError::Refused {
+                reason: error.to_string(),
+            })?;
             Ok(StatsReply {
                 cleared_unix_ms,
                 ..reply
@@ -213,9 +211,9 @@ impl Operator for Api {
         request: Request<SurviveClusterRequest>,
     ) -> Reply<LineageReply> {
         let what = if request.get_ref().force {
-            GoOn::SurviveForced
+            QuorumRecovery::SurviveForced
         } else {
-            GoOn::Survive
+            QuorumRecovery::Survive
         };
         let asked = self.node()?.go_on(what, order(&request)?);
         self.answer_within(MUTATION_TIMEOUT, asked).await
@@ -223,7 +221,7 @@ impl Operator for Api {
 
     async fn thaw_cluster(&self, request: Request<ThawClusterRequest>) -> Reply<LineageReply> {
         let by = order(&request)?;
-        let asked = self.node()?.go_on(GoOn::Thaw, by);
+        let asked = self.node()?.go_on(QuorumRecovery::Thaw, by);
         self.answer_within(MUTATION_TIMEOUT, asked).await
     }
 

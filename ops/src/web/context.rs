@@ -8,7 +8,7 @@ use runtime::{Clock, Outlet};
 use tokio::sync::{oneshot, watch};
 
 use super::port::{Settings, WebPort};
-use crate::backend::slot::Place;
+use crate::backend::slot::NodeSlot;
 
 /// Each REST call subscribes while it is answered.
 pub(super) type Calls = watch::Sender<()>;
@@ -24,7 +24,7 @@ pub(super) struct Status {
 /// State shared by all tasks of the HTTPS server.
 pub(super) struct Context {
     pub(super) port: Arc<dyn WebPort>,
-    pub(super) place: Place,
+    pub(super) place: NodeSlot,
     pub(super) clock: Clock,
     pub(super) settings: watch::Receiver<Arc<Settings>>,
     pub(super) driver: Outlet<DriverMessage>,

@@ -10,7 +10,9 @@ use types::{Durations, Instant};
 use crate::kinds;
 use crate::queue::{ITEMS, Queue, QueuedRequest};
 use crate::transport::Outcome;
-use crate::{Collector, Counts, Figure, Measure, Record, Resource, Signal, Span, Worth};
+use crate::{
+    Collector, Counts, ExportPriority, Measure, MetricValue, Record, Resource, Signal, Span,
+};
 
 /// For more to come that can go in the same request.
 const BATCH_DELAY: Duration = Duration::from_millis(500);
@@ -47,20 +49,20 @@ impl Exporter {
     }
 
     /// Queues `spans`.
-    pub fn spans(&self, spans: Vec<Span>, worth: Worth) {
+    pub fn spans(&self, spans: Vec<Span>, worth: ExportPriority) {
         self.push(Signal::Traces, worth, |resource| {
             (spans.len(), resource.spans(spans))
         });
     }
 
     /// Queues `record`.
-    pub fn record(&self, record: Record, worth: Worth) {
+    pub fn record(&self, record: Record, worth: ExportPriority) {
         self.push(Signal::Logs, worth, |resource| (1, resource.record(record)));
     }
 
     /// Queues `figures` and `measures`, as of that nanosecond of Unix time.
-    pub fn figures(&self, figures: &[Figure], measures: &[Measure], unix_ns: u64) {
-        self.push(Signal::Metrics, Worth::Common, |resource| {
+    pub fn figures(&self, figures: &[MetricValue], measures: &[Measure], unix_ns: u64) {
+        self.push(Signal::Metrics, ExportPriority::Common, |resource| {
             let (bytes, points) = resource.figures(figures, measures, unix_ns);
             (points, bytes)
         });
@@ -164,7 +166,7 @@ impl Exporter {
     fn push(
         &self,
         signal: Signal,
-        worth: Worth,
+        worth: ExportPriority,
         encode: impl FnOnce(&Resource) -> (usize, Vec<u8>),
     ) {
         let Some(aim) = self.0.state.lock().aim.clone() else {

@@ -20,9 +20,9 @@ mod transport;
 
 pub use exporter::Exporter;
 pub use measure::{Buckets, Measure, Tally, Value};
-pub use names::{Figure, Instrument, Shape};
+pub use names::{Instrument, MetricValue, Shape};
 pub use otlp::{Attribute, Record, Resource, instance_id};
 pub use prometheus::exposition;
-pub use queue::{Counts, Signal, Worth};
+pub use queue::{Counts, ExportPriority, Signal};
 pub use trace::{Span, TraceId};
 pub use transport::Collector;

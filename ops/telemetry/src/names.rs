@@ -10,7 +10,7 @@ use crate::measure::Value;
 
 /// The current value of one registry series.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Figure {
+pub struct MetricValue {
     /// Of which metric.
     pub metric: Metric,
     /// A value for each label of its family.
@@ -221,7 +221,7 @@ pub(crate) type Point<'a> = (Vec<(&'static str, &'a str)>, Value);
 
 /// All by instrument, each with a description.
 pub(crate) fn instruments<'a>(
-    figures: &'a [Figure],
+    figures: &'a [MetricValue],
     measures: &'a [Measure],
 ) -> Vec<(Instrument, String, Vec<Point<'a>>)> {
     let mut all = of_registry(figures);
@@ -249,7 +249,7 @@ pub(crate) fn instruments<'a>(
     all
 }
 
-fn of_registry(figures: &[Figure]) -> Vec<(Instrument, String, Vec<Point<'_>>)> {
+fn of_registry(figures: &[MetricValue]) -> Vec<(Instrument, String, Vec<Point<'_>>)> {
     let mut all: Vec<(Instrument, String, Vec<Point<'_>>)> = Vec::new();
     for (metric, instrument) in
         Metric::all().filter_map(|metric| Some((metric, Instrument::of(metric)?)))

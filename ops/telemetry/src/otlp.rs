@@ -14,7 +14,7 @@ use types::alarm::Severity;
 
 use crate::measure::Value;
 use crate::names::{Point, instruments};
-use crate::{Figure, Measure, Shape, Span, TraceId};
+use crate::{Measure, MetricValue, Shape, Span, TraceId};
 
 /// The version of the conventions that names follow.
 const SCHEMA: &str = "https://opentelemetry.io/schemas/1.44.0";
@@ -193,7 +193,7 @@ impl Resource {
     /// The request, and how many data points it has.
     pub(crate) fn figures(
         &self,
-        figures: &[Figure],
+        figures: &[MetricValue],
         measures: &[Measure],
         unix_ns: u64,
     ) -> (Vec<u8>, usize) {

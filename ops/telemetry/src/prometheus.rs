@@ -4,10 +4,10 @@ use std::fmt::{Display, Write as _};
 
 use crate::measure::{Buckets, Value};
 use crate::names::instruments;
-use crate::{Figure, Instrument, Measure, Resource, Shape};
+use crate::{Instrument, Measure, MetricValue, Resource, Shape};
 
 /// `figures`, `measures`, and `resource` as `target_info`.
-pub fn exposition(resource: &Resource, figures: &[Figure], measures: &[Measure]) -> String {
+pub fn exposition(resource: &Resource, figures: &[MetricValue], measures: &[Measure]) -> String {
     let mut text = "# HELP target_info Target metadata.\n# TYPE target_info gauge\n".to_owned();
     sample(
         &mut text,
@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn every_label_of_the_registry_gets_a_name_that_prometheus_takes() {
-        let figure = |metric: Metric| Figure {
+        let figure = |metric: Metric| MetricValue {
             metric,
             labels: vec![String::new(); metric.family.table().labels.len()],
             value: 0.0,
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn o22_units_are_base_units_and_names_say_them() {
-        let figure = |path, labels: &[&str], value| Figure {
+        let figure = |path, labels: &[&str], value| MetricValue {
             metric: Metric::find(path).unwrap(),
             labels: labels.iter().map(ToString::to_string).collect(),
             value,

@@ -36,7 +36,7 @@ impl Signal {
 
 /// Determines which items a full queue drops first.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub enum Worth {
+pub enum ExportPriority {
     /// There will be more of it: metrics, calls.
     Common,
     /// It has happened once: events.
@@ -80,7 +80,7 @@ impl Counts {
 #[derive(Debug)]
 pub(crate) struct QueuedRequest {
     pub(crate) signal: Signal,
-    pub(crate) worth: Worth,
+    pub(crate) worth: ExportPriority,
     pub(crate) items: u64,
     pub(crate) bytes: Vec<u8>,
 }
@@ -175,7 +175,7 @@ impl Queue {
 mod tests {
     use super::*;
 
-    fn piece(signal: Signal, worth: Worth, mark: u8, bytes: usize) -> QueuedRequest {
+    fn piece(signal: Signal, worth: ExportPriority, mark: u8, bytes: usize) -> QueuedRequest {
         QueuedRequest {
             signal,
             worth,
@@ -188,7 +188,7 @@ mod tests {
     fn small_spans_have_a_limit_of_their_own() {
         let mut queue = Queue::default();
         for _ in 0..2_000 {
-            queue.push(piece(Signal::Traces, Worth::Common, 0, 1));
+            queue.push(piece(Signal::Traces, ExportPriority::Common, 0, 1));
         }
         queue.take();
         let Counts {
@@ -203,9 +203,14 @@ mod tests {
     #[test]
     fn o19_a_flood_costs_the_oldest_metrics_and_never_the_failover() {
         let mut queue = Queue::default();
-        queue.push(piece(Signal::Traces, Worth::Failure, 0, 1_000));
+        queue.push(piece(Signal::Traces, ExportPriority::Failure, 0, 1_000));
         for mark in 1..=100 {
-            queue.push(piece(Signal::Metrics, Worth::Common, mark, 1 << 20));
+            queue.push(piece(
+                Signal::Metrics,
+                ExportPriority::Common,
+                mark,
+                1 << 20,
+            ));
             let tried = queue.take();
             queue.put_back(tried);
         }

@@ -1,7 +1,7 @@
 //! Sample alarms and history: the provider link failed a minute ago, and node a sends heartbeats but answers
 //! no API calls.
 
-use ops::{Answer, EventFilter, HistoryQuery, ManagementPort, Relayed, RelayedReply, Unanswered};
+use ops::{Answer, ApiError, EventFilter, HistoryQuery, ManagementPort, Relayed, RelayedReply};
 use proto::ops::{
     AcknowledgeAlarmsReply, Alarm, AlarmsReply, CompareConfigReply, ConfigChange,
     ConfigHistoryReply, ConfigVersion, ConfirmConfigReply, Event, EventsReply, Gap, KeptMetric,
@@ -28,7 +28,7 @@ impl ManagementPort for Sample {
 
     fn relay(&self, node: String, _: Relayed) -> Answer<'_, RelayedReply> {
         Box::pin(async move {
-            Err(Unanswered::Refused {
+            Err(ApiError::Refused {
                 reason: format!("node {node} cannot be asked"),
             })
         })

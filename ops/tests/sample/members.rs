@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ops::{Answer, MembersPort, Removal, Unanswered};
+use ops::{Answer, ApiError, MembersPort, Removal};
 use proto::ops::{
     ClusterMember, InvitationReply, MembersReply, OpenToken, RemovedReply, RevokedReply,
     RotatedReply, UpgradeMember, UpgradeReply,
@@ -50,7 +50,7 @@ impl MembersPort for Sample {
         Box::pin(async move {
             if let Some(unknown) = ids.into_iter().find(|id| *id != open.id) {
                 let reason = format!("there is no open token {unknown}");
-                return Err(Unanswered::Refused { reason });
+                return Err(ApiError::Refused { reason });
             }
             Ok(RevokedReply {
                 tokens: vec![open],
@@ -64,15 +64,15 @@ impl MembersPort for Sample {
             let Removal { name, force } = removal;
             if name == "a" && !force {
                 let reason = "a is the active router".to_owned();
-                return Err(Unanswered::NeedsForce { reason });
+                return Err(ApiError::NeedsForce { reason });
             }
             if !by.starts_with("uid ") {
                 let reason = format!("{by} is nobody");
-                return Err(Unanswered::Refused { reason });
+                return Err(ApiError::Refused { reason });
             }
             if name == "b" {
                 let reason = "b is this member: remove it on another node".to_owned();
-                return Err(Unanswered::Refused { reason });
+                return Err(ApiError::Refused { reason });
             }
             Ok(RemovedReply {
                 name,
@@ -101,7 +101,7 @@ impl MembersPort for Sample {
 
     fn finalize_upgrade(&self) -> Answer<'_, UpgradeReply> {
         let reason = "member b does not answer".to_owned();
-        Box::pin(std::future::ready(Err(Unanswered::Refused { reason })))
+        Box::pin(std::future::ready(Err(ApiError::Refused { reason })))
     }
 
     fn rotate(&self) -> Answer<'_, RotatedReply> {

@@ -10,8 +10,8 @@ mod redundancy;
 mod routing;
 
 use ops::{
-    Answer, Commit, Drill, GoOn, Header, Maintain, Node, SessionFilter, SwitchOver, Unanswered,
-    view,
+    Answer, ApiError, Commit, Drill, Header, Maintain, Node, QuorumRecovery, SessionFilter,
+    SwitchOver, view,
 };
 use proto::ops::{
     ClusterReply, CommitConfigReply, ConfigReply, DrillReply, DropCandidatesReply, DropsReply,
@@ -31,7 +31,7 @@ pub(crate) const NOW_MS: u64 = 1_795_257_612_000;
 /// The node.
 pub(crate) struct Sample {
     /// What the cluster view says instead of answering.
-    pub(crate) cluster: Option<Unanswered>,
+    pub(crate) cluster: Option<ApiError>,
     /// Sessions in its table, at most as many as there are ports.
     pub(crate) sessions: u16,
 }
@@ -182,7 +182,7 @@ impl Node for Sample {
             Some("a-r4") => (4, "lost"),
             Some(_) => {
                 let missing = "candidate of this name";
-                return Box::pin(async move { Err(Unanswered::NotYet { missing }) });
+                return Box::pin(async move { Err(ApiError::NotYet { missing }) });
             }
         };
         let text = format!("config\n    authority\n        name {name}\n    exit\nexit\n");
@@ -224,10 +224,10 @@ impl Node for Sample {
                 after_restart: vec!["VRRP is another".to_owned()],
                 ..reply
             }),
-            99 => Err(Unanswered::OutcomeUnknown {
+            99 => Err(ApiError::OutcomeUnknown {
                 reason: "the control group did not answer within 5s".to_owned(),
             }),
-            98 => Err(Unanswered::Refused {
+            98 => Err(ApiError::Refused {
                 reason: "the control group takes nothing; nothing was changed".to_owned(),
             }),
             _ => Ok(CommitConfigReply {
@@ -243,18 +243,18 @@ impl Node for Sample {
         Box::pin(async { answer })
     }
 
-    fn go_on(&self, order: GoOn, by: String) -> Answer<'_, LineageReply> {
+    fn go_on(&self, order: QuorumRecovery, by: String) -> Answer<'_, LineageReply> {
         let answer = match order {
-            GoOn::SurviveForced if by.starts_with("uid ") => Ok(LineageReply {
+            QuorumRecovery::SurviveForced if by.starts_with("uid ") => Ok(LineageReply {
                 generation: 3,
                 founder: "b".to_owned(),
                 config_revision: 3,
                 ..LineageReply::default()
             }),
-            GoOn::SurviveForced | GoOn::Thaw => Err(Unanswered::Refused {
+            QuorumRecovery::SurviveForced | QuorumRecovery::Thaw => Err(ApiError::Refused {
                 reason: "this node has not frozen".to_owned(),
             }),
-            GoOn::Survive => Err(Unanswered::NeedsForce {
+            QuorumRecovery::Survive => Err(ApiError::NeedsForce {
                 reason: "the peer is heard on ha0".to_owned(),
             }),
         };
@@ -278,7 +278,7 @@ impl Node for Sample {
                 ..SwitchoverReply::default()
             })
         } else {
-            Err(Unanswered::NeedsForce {
+            Err(ApiError::NeedsForce {
                 reason: "something would be lost: node a lacks sessions. Next: wait".to_owned(),
             })
         };
@@ -288,7 +288,7 @@ impl Node for Sample {
     fn maintain(&self, order: Maintain, by: String) -> Answer<'_, MaintenanceReply> {
         let answer = match order {
             Maintain::End => Ok(MaintenanceReply::default()),
-            Maintain::Begin { force: false, .. } => Err(Unanswered::NeedsForce {
+            Maintain::Begin { force: false, .. } => Err(ApiError::NeedsForce {
                 reason: "node a is in maintenance, by uid 0".to_owned(),
             }),
             Maintain::Begin { time, .. } => Ok(MaintenanceReply {

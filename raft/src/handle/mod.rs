@@ -27,10 +27,10 @@ use crate::group::{ControlGroup, GroupName, MemoryGroup};
 use crate::peers::local::Local;
 use crate::peers::removal::Dismissed;
 use crate::peers::roster::View;
-use crate::peers::stats::Effort;
+use crate::peers::stats::RaftStats;
 use crate::plan::Member;
 use crate::protocol::transport::Peers;
-use crate::recovery::lineage::{ForceQuorum, LineageView, SurviveError};
+use crate::recovery::lineage::{ForceQuorum, ForceQuorumError, LineageView};
 use crate::replication::changes::{Changes, Hub};
 use crate::replication::pending::Pending;
 use crate::store::StorageHealth;
@@ -66,7 +66,7 @@ impl Control {
         &self,
         reason: SurvivalReason,
         by: String,
-    ) -> Result<ControlLineage, SurviveError> {
+    ) -> Result<ControlLineage, ForceQuorumError> {
         // To go on alone is a write, of all that is held here. It would be made as soon as there is room, perhaps long
         // after the other node is back.
         let mut bytes = self.state().encode().map_or(0, |state| state.len());
@@ -77,9 +77,9 @@ impl Control {
         let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
         let storage = self.storage();
         if let Some(reason) = storage.trouble_with(bytes, self.local.clock.now()) {
-            return Err(SurviveError::Stopped(reason));
+            return Err(ForceQuorumError::Stopped(reason));
         }
-        let stopped = || SurviveError::Stopped("this member is shutting down".to_owned());
+        let stopped = || ForceQuorumError::Stopped("this member is shutting down".to_owned());
         let (done, answer) = oneshot::channel();
         let order = ForceQuorum { reason, by, done };
         self.orders.send(order).await.map_err(|_| stopped())?;
@@ -100,7 +100,7 @@ impl Control {
     }
 
     /// What the group has taken of this member.
-    pub fn effort(&self) -> Effort {
+    pub fn effort(&self) -> RaftStats {
         *self.local.efforts.of(GroupName::Control)
     }
 
@@ -280,7 +280,7 @@ impl StateGroup {
     }
 
     /// What the group has taken of this member.
-    pub fn effort(&self) -> Effort {
+    pub fn effort(&self) -> RaftStats {
         *self.local.efforts.of(GroupName::State)
     }
 

@@ -13,7 +13,7 @@ use types::NodeId;
 use super::grpc::Grpc;
 use crate::protocol::transport::Failure;
 
-use crate::peers::rpc_handler::Consultation;
+use crate::peers::rpc_handler::PeerRequest;
 
 /// Questions that wait to be taken; one more is refused, and who asked hears so.
 const BOUND: usize = 32;
@@ -34,7 +34,7 @@ impl PeerRpc {
     }
 
     /// The other node's questions from now on, for the first who calls; until then they are refused.
-    pub fn listen(&self) -> Mailbox<Consultation> {
+    pub fn listen(&self) -> Mailbox<PeerRequest> {
         let (outlet, questions) = mailbox(BOUND);
         let _first = self.0.local().rpc_handler.0.set(outlet);
         questions

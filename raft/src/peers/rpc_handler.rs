@@ -21,7 +21,7 @@ impl Failure {
 
 /// An RPC from the other node.
 #[derive(Debug)]
-pub struct Consultation {
+pub struct PeerRequest {
     /// What it asks.
     pub question: Bytes,
     /// Dropped, it tells the other node that there is no answer.
@@ -30,7 +30,7 @@ pub struct Consultation {
 
 /// Forwards peer RPCs to the node once it listens.
 #[derive(Debug, Default)]
-pub(crate) struct RpcHandler(pub(crate) OnceLock<Outlet<Consultation>>);
+pub(crate) struct RpcHandler(pub(crate) OnceLock<Outlet<PeerRequest>>);
 
 impl RpcHandler {
     pub(crate) async fn answer(&self, question: Bytes) -> Result<Bytes, Failure> {
@@ -40,7 +40,7 @@ impl RpcHandler {
             .get()
             .ok_or_else(|| refused("it does not run a configuration yet"))?;
         let (answer, answered) = oneshot::channel();
-        let offered = outlet.offer(Consultation { question, answer });
+        let offered = outlet.offer(PeerRequest { question, answer });
         offered.map_err(|_| refused("it has too many pending requests, or is stopping"))?;
         answered
             .await

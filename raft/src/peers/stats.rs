@@ -12,7 +12,7 @@ const SMOOTHED: u32 = 8;
 
 /// The Raft counters of one group since process start.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Effort {
+pub struct RaftStats {
     /// Proposals of this member that have had their outcome.
     pub proposals: u64,
     /// Those that it has given up.
@@ -33,7 +33,7 @@ pub struct Effort {
     reign: Option<(u64, u64)>,
 }
 
-impl Effort {
+impl RaftStats {
     pub(crate) fn proposed(&mut self, bytes: usize, took: Duration) {
         let before = if self.proposals == 0 {
             took
@@ -55,12 +55,12 @@ impl Effort {
 /// The counters of both groups.
 #[derive(Debug, Default)]
 pub(crate) struct StatsByGroup {
-    control: Mutex<Effort>,
-    state: Mutex<Effort>,
+    control: Mutex<RaftStats>,
+    state: Mutex<RaftStats>,
 }
 
 impl StatsByGroup {
-    pub(crate) fn of(&self, group: GroupName) -> MutexGuard<'_, Effort> {
+    pub(crate) fn of(&self, group: GroupName) -> MutexGuard<'_, RaftStats> {
         match group {
             GroupName::Control => self.control.lock(),
             GroupName::State => self.state.lock(),
@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn the_first_leader_is_no_change_and_the_first_proposal_is_the_mean() {
-        let mut effort = Effort::default();
+        let mut effort = RaftStats::default();
         for (generation, term) in [(1, 1), (1, 1), (1, 4), (2, 4)] {
             effort.is_led_in(generation, term);
         }

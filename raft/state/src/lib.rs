@@ -16,13 +16,13 @@ pub use cluster::{
     StateCommand, StateOutcome,
 };
 pub use control::{
-    Aftermath, Aftermaths, Candidate, Candidates, CertificateRecord, CertificateStatus,
-    Certificates, ConfigRecord, ControlCommand, ControlLineage, ControlOutcome, ControlState,
-    Convergence, Convergences, Dismissal, DismissalCause, DrillOutcome, DrillReport, DrillReports,
-    History, JoiningMember, Lineage, LostSessions, Maintenance, Maintenances, MemberRecord,
-    MemberStanding, Members, MembersCommand, MembersOutcome, PortBlocks, Remark, Remarks, Role,
-    RoleChange, RoleChanges, Standing, Survival, SurvivalReason, Survivals, TakeoverPhases,
-    TokenRecord, TokenRefusal, TokenUse, Trial, candidates_of, forgotten, port_claims_of,
-    survivals_of, yielding,
+    Candidate, Candidates, CertificateRecord, CertificateStatus, Certificates, ConfigRecord,
+    ControlCommand, ControlLineage, ControlOutcome, ControlState, Convergence, Convergences,
+    Dismissal, DismissalCause, DrillOutcome, DrillReport, DrillReports, FailoverImpact,
+    FailoverImpacts, History, JoiningMember, Lineage, LostSessions, Maintenance, Maintenances,
+    MemberRecord, MemberStanding, Members, MembersCommand, MembersOutcome, PortBlocks, Remark,
+    Remarks, Role, RoleChange, RoleChanges, Standing, Survival, SurvivalReason, Survivals,
+    TakeoverPhases, TokenRecord, TokenRefusal, TokenUse, Trial, candidates_of, forgotten,
+    port_claims_of, survivals_of, yielding,
 };
 pub use snapshot::{SnapshotError, Versioned};

@@ -11,7 +11,7 @@ use crate::report::Case;
 use lab::cluster::{Cluster, Member};
 use lab::demo::Deployment;
 use lab::demo::testbed::Testbed;
-use lab::operator::Told;
+use lab::operator::CommitOutcome;
 use lab::progress::Progress;
 use lab::sandbox::Sandbox;
 use lab::topology::{PairWitness, Side, SiteOptions, files};
@@ -62,7 +62,7 @@ pub(super) fn measure(
         validations.push(since(begun));
 
         let begun = clock.now();
-        let Told::Committed { revision, .. } =
+        let CommitOutcome::Committed { revision, .. } =
             operator.commit(&file, site.revision + u64::from(round))?
         else {
             bail!("commit {round} was rejected");

@@ -14,7 +14,7 @@ use runtime::Clock;
 use super::recorder::{Recorder, Span, digest};
 use lab::cluster::{Cluster, Member};
 use lab::netns::NamespaceError;
-use lab::operator::{Operator, Told};
+use lab::operator::{CommitOutcome, Operator};
 use lab::topology::pair_witness::SERVER;
 use lab::topology::{PairWitness, Side};
 
@@ -157,8 +157,10 @@ impl Client {
         self.notebook
             .commit(self.side, span, base, digest(&text), &told);
         Ok(match told {
-            Told::Committed { revision, .. } | Told::Stale { revision, .. } => Some(revision),
-            Told::Unknown | Told::NotDone(_) => None,
+            CommitOutcome::Committed { revision, .. } | CommitOutcome::Stale { revision, .. } => {
+                Some(revision)
+            }
+            CommitOutcome::Unknown | CommitOutcome::NotDone(_) => None,
         })
     }
 

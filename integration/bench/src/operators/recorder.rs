@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use raft_state::Checksum;
 use types::Instant;
 
-use lab::operator::{RunningConfig, Told};
+use lab::operator::{CommitOutcome, RunningConfig};
 use lab::topology::Side;
 
 /// Everything that will be put to the proof, and what the benchmark itself wants to know of it.
@@ -46,10 +46,17 @@ impl Recorder {
     }
 
     /// `side` was told to commit a text.
-    pub(crate) fn commit(&self, side: Side, span: Span, base: u64, digest: u64, told: &Told) {
+    pub(crate) fn commit(
+        &self,
+        side: Side,
+        span: Span,
+        base: u64,
+        digest: u64,
+        told: &CommitOutcome,
+    ) {
         let mut pages = self.0.lock();
         let answer = match told {
-            Told::Committed { revision, in_force } => {
+            CommitOutcome::Committed { revision, in_force } => {
                 if *in_force {
                     // It runs this one or a later one: the later one is not named, so only this is taken
                     // down, which no later read of this node may fall behind.
@@ -59,7 +66,7 @@ impl Recorder {
                 }
                 Answer::Committed(*revision)
             }
-            Told::Stale { revision, since } => {
+            CommitOutcome::Stale { revision, since } => {
                 let versions = since.iter().map(|(revision, digest)| Version {
                     revision: *revision,
                     digest: *digest,
@@ -67,8 +74,8 @@ impl Recorder {
                 pages.told.extend(versions);
                 Answer::Stale(*revision)
             }
-            Told::Unknown => Answer::Unknown,
-            Told::NotDone(_) => {
+            CommitOutcome::Unknown => Answer::Unknown,
+            CommitOutcome::NotDone(_) => {
                 pages.not_done += 1;
                 return;
             }
@@ -210,7 +217,7 @@ mod tests {
             asked: at(asked),
             answered: at(answered),
         };
-        let told = Told::Committed {
+        let told = CommitOutcome::Committed {
             revision,
             in_force: true,
         };
@@ -261,7 +268,7 @@ mod tests {
             asked: at(3),
             answered: at(4),
         };
-        notebook.commit(Side::B, span, 2, 7, &Told::NotDone(String::new()));
+        notebook.commit(Side::B, span, 2, 7, &CommitOutcome::NotDone(String::new()));
         let history = notebook.history(&shown(), &[]);
         assert_eq!((history.commits.len(), notebook.not_done()), (1, 1));
         assert_eq!(history.reads.len(), 1);

@@ -247,9 +247,9 @@ pub(crate) fn users_and_keys_may_what_their_roles_say_and_no_secret_comes_out(
     );
     let too_short =
         format!("config authority password-policy minimum-length 28\nset password ann\n{CANARY}\n");
-    end(begin(&pair, Side::A, &too_short)?, "")?.is(REFUSED, &["28 characters at least"])?;
+    end(begin(&pair, Side::A, &too_short)?, "")?.is(REFUSED, &["at least 28 characters"])?;
     let forgotten = "set password ann\nconfig authority tenant guest\ncommit\n";
-    end(begin(&pair, Side::A, forgotten)?, "")?.is(REFUSED, &["not the same"])?;
+    end(begin(&pair, Side::A, forgotten)?, "")?.is(REFUSED, &["passwords do not match"])?;
     let made = end(begin(&pair, Side::A, &lines)?, "")?;
     made.did("is committed")?;
     let key = made.text.lines().next().context("the key")?;
@@ -277,7 +277,7 @@ pub(crate) fn users_and_keys_may_what_their_roles_say_and_no_secret_comes_out(
         &["config authority name hers", "commit node a"],
     )?
     .is(NOT_PERMITTED, &["outside of what you may change"])?;
-    by(&ann(CANARY), &["request ha switchover"])?.is(NOT_PERMITTED, &["it takes provisioning"])?;
+    by(&ann(CANARY), &["request ha switchover"])?.is(NOT_PERMITTED, &["requires provisioning"])?;
     let watch = [("TANDEM_API_KEY", key)];
     by(&watch, &["show ha node a"])?.did("Answered by a.pair")?;
     for line in [
@@ -289,8 +289,8 @@ pub(crate) fn users_and_keys_may_what_their_roles_say_and_no_secret_comes_out(
         by(&watch, &[line])?.is(NOT_PERMITTED, &[])?;
     }
     for (password, why) in [
-        ("guess", "is wrong"),
-        ("guess", "is wrong"),
+        ("guess", "wrong user name or password"),
+        ("guess", "wrong user name or password"),
         (CANARY, "locked out"),
     ] {
         by(&ann(password), &["show ha"])?.is(NOT_PERMITTED, &[why])?;
@@ -306,10 +306,7 @@ pub(crate) fn users_and_keys_may_what_their_roles_say_and_no_secret_comes_out(
         Ok(has("ann (uid", "committed, revision 4")
             && has("at node b", "outside")
             && has("key watch", "Switchover failed")
-            && has(
-                "uid",
-                "Login as ann failed: the user's name or the password is wrong",
-            )
+            && has("uid", "Login as ann failed: wrong user name or password")
             && has("ann", "is locked out for 1800 s"))
     })?;
     let everything = shell(

@@ -87,7 +87,7 @@ pub(crate) fn the_seed_s_examples_give_the_seed_s_shapes(sandbox: &Sandbox) -> R
     };
     wait::until_true("a hundred heartbeats", || Ok(sent()? > 100.0))?;
     let before = sent()?;
-    shell(&pair, active, &["clear stats"])?.did("count from 0 for you")?;
+    shell(&pair, active, &["clear stats"])?.did("for your user only")?;
     ensure!(sent()? < before, "the counter goes on");
     pair.check_running()
 }
@@ -207,7 +207,8 @@ pub(crate) fn history_and_events_outlive_their_node_and_are_whole_when_it_is_bac
             matches!(values.collect::<Vec<_>>()[..], [1.0, detected, all, ..] if 0.0 < detected && detected < all),
         )
     })?;
-    shell(&pair, second, &["show version node all"])?.is(6, &["Answered by", "nothing of node"])?;
+    shell(&pair, second, &["show version node all"])?
+        .is(6, &["Answered by", "no reply from node"])?;
     let kinds = |pair: &Pair, view| -> Result<Vec<_>> {
         Ok(rows(pair, second, view, "alarms")?
             .iter()

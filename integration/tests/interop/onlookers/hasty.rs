@@ -15,7 +15,7 @@ use integration::api::PORT;
 use lab::host::Host;
 use lab::topology::pair_witness::WITNESS;
 use ops::web::{Served, Settings, Web, WebPort};
-use ops::{Answer, Place, Unanswered};
+use ops::{Answer, ApiError, NodeSlot};
 use recovery::{Attempt, Entry, Peer, Site};
 use runtime::{Clock, Subsystem};
 use tokio::sync::Semaphore;
@@ -43,7 +43,7 @@ impl Hasty {
             let runtime = tokio::runtime::Builder::new_current_thread().build()?;
             let (_inside, mut subsystem) = (runtime.enter(), Subsystem::default());
             let (place, home) = (
-                Place::empty(String::new),
+                NodeSlot::empty(String::new),
                 (Clock::start(), directory.to_owned()),
             );
             Web::default().start(leaps.clone(), place, home, &mut subsystem)?;
@@ -88,7 +88,7 @@ impl WebPort for Leaps {
     }
 
     fn login(&self, _: String, _: String, _: IpAddr) -> Answer<'_, String> {
-        Box::pin(async { Err(Unanswered::NotRunning { part: "router" }) })
+        Box::pin(async { Err(ApiError::NotRunning { part: "router" }) })
     }
 
     fn peer(&self) -> Peer {
@@ -100,7 +100,7 @@ impl WebPort for Leaps {
     }
 
     fn post(&self, _: Vec<u8>) -> Answer<'_, Vec<u8>> {
-        Box::pin(async { Err(Unanswered::NotRunning { part: "router" }) })
+        Box::pin(async { Err(ApiError::NotRunning { part: "router" }) })
     }
 
     /// It is waited for on the API's own thread, whose clock this is.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alarms::{CATALOG, Definition, Event, Picture};
+use alarms::{CATALOG, Definition, Event, JournalView};
 use recovery::{Attempt, Census};
 use telemetry::{Measure, kinds};
 use types::alarm::Severity;
@@ -79,7 +79,7 @@ fn of_sockets(now: &Census) -> Vec<Measure> {
 }
 
 /// Each kind of alarm has its series before it is raised.
-fn of_journal(picture: &Picture) -> Vec<Measure> {
+fn of_journal(picture: &JournalView) -> Vec<Measure> {
     let class = |it: &Definition| (it.severity.as_str(), it.category.as_str());
     let mut alarms: BTreeMap<_, u64> = CATALOG.iter().map(|it| (class(it), 0)).collect();
     for key in picture.alarms.keys() {

@@ -13,7 +13,7 @@ use types::access::Caller;
 
 use super::json;
 use crate::auth::authorize::Requirement;
-use crate::backend::slot::Place;
+use crate::backend::slot::NodeSlot;
 use crate::rpc::relay::{LARGEST_REPLY, whole};
 use crate::rpc::{dispatch, error};
 
@@ -141,7 +141,7 @@ pub(in crate::web) fn described(name: &str) -> Result<&'static MethodDescriptor,
 
 /// Makes the call `name` with these `fields` for `caller`, here or at `node`.
 pub(in crate::web) async fn call(
-    place: &Place,
+    place: &NodeSlot,
     (caller, node): (Caller, Option<String>),
     name: &str,
     fields: &Map<String, Value>,

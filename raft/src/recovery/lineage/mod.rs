@@ -23,5 +23,5 @@ mod task;
 
 pub(crate) use instance::Publisher;
 pub(crate) use request::{ForceQuorum, YieldRequest};
-pub use request::{LineageView, SurviveError};
+pub use request::{ForceQuorumError, LineageView};
 pub(crate) use supervisor::{Channels, Supervisor};

@@ -9,7 +9,7 @@ use types::NodeId;
 pub(crate) struct ForceQuorum {
     pub(crate) reason: SurvivalReason,
     pub(crate) by: String,
-    pub(crate) done: oneshot::Sender<Result<ControlLineage, SurviveError>>,
+    pub(crate) done: oneshot::Sender<Result<ControlLineage, ForceQuorumError>>,
 }
 
 /// Another member's request to step down in favour of this lineage.
@@ -20,7 +20,7 @@ pub(crate) struct YieldRequest {
 
 /// The reason why quorum cannot be forced.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
-pub enum SurviveError {
+pub enum ForceQuorumError {
     /// There is a quorum: nothing is missing.
     #[error("cannot force quorum: the control group has a quorum already")]
     HasQuorum,

@@ -7,7 +7,7 @@ use raft_state::{ControlLineage, Survival};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::instance::{Instance, Publisher};
-use super::request::{ForceQuorum, LineageView, SurviveError, YieldRequest};
+use super::request::{ForceQuorum, ForceQuorumError, LineageView, YieldRequest};
 use super::task::{End, LineageTask, heard_of};
 use crate::consensus::propose::Proposer;
 use crate::group::{ControlGroup, MemberId};
@@ -41,7 +41,7 @@ pub(crate) struct Supervisor {
 }
 
 /// A force-quorum request that completes when the next instance runs.
-type PendingReply = Option<oneshot::Sender<Result<ControlLineage, SurviveError>>>;
+type PendingReply = Option<oneshot::Sender<Result<ControlLineage, ForceQuorumError>>>;
 
 impl Supervisor {
     /// Runs until it is dropped, or the group can run here no more.
@@ -52,7 +52,7 @@ impl Supervisor {
             self.control.seat.stop(reason.clone());
         }
         while let Some(order) = channels.orders.recv().await {
-            let stopped = SurviveError::Stopped(reason.clone());
+            let stopped = ForceQuorumError::Stopped(reason.clone());
             // Whoever ordered it may have gone.
             let _unheard = order.done.send(Err(stopped));
         }
@@ -133,7 +133,7 @@ impl Supervisor {
             tokio::select! {
                 biased;
                 Some(order) = channels.orders.recv() => {
-                    let _unheard = order.done.send(Err(SurviveError::Empty));
+                    let _unheard = order.done.send(Err(ForceQuorumError::Empty));
                 }
                 // Dropping the question says that there is no answer.
                 Some(_nothing_to_say) = channels.questions.recv() => {}

@@ -15,7 +15,7 @@ use types::{Edition, Instant, NodeId};
 
 use super::instance::Instance;
 use super::quarantine::{HandedOver, caught_up, hand_over, room};
-use super::request::{ForceQuorum, LineageView, SurviveError, YieldRequest};
+use super::request::{ForceQuorum, ForceQuorumError, LineageView, YieldRequest};
 use super::supervisor::{Channels, Supervisor};
 use crate::consensus::health::Health;
 use crate::consensus::instance::Running;
@@ -204,17 +204,17 @@ impl<'a> LineageTask<'a> {
         let patience = local.timing.control.election_max * 2;
         let health = self.keeper.control.seat.health(local.clock.now(), patience);
         let refused = if local.is_witness() {
-            SurviveError::Witness
+            ForceQuorumError::Witness
         } else if !self.has_something() {
-            SurviveError::Empty
+            ForceQuorumError::Empty
         } else if health == Health::Ok
             && !self.machine.is_frozen()
             && !local.is_too_early(self.lineage)
         {
             if self.running.is_voter() {
-                SurviveError::HasQuorum
+                ForceQuorumError::HasQuorum
             } else {
-                SurviveError::NotTakenIn
+                ForceQuorumError::NotTakenIn
             }
         } else {
             return Some(End::Survive(order));

@@ -7,7 +7,7 @@ use types::{Epoch, Name, NodeId, Revision};
 use super::candidate::{Candidate, Kept};
 use super::command::{ControlCommand, ControlOutcome};
 use super::convergence::Convergence;
-use super::failover_impact::Aftermath;
+use super::failover_impact::FailoverImpact;
 use super::forced_quorum::Survival;
 use super::lineage::ControlLineage;
 use super::remark::{Remark, Trial};
@@ -165,7 +165,7 @@ impl ControlState {
         }
     }
 
-    fn record_aftermath(&mut self, aftermath: &Aftermath) -> ControlOutcome {
+    fn record_aftermath(&mut self, aftermath: &FailoverImpact) -> ControlOutcome {
         self.aftermaths.change(|kept| kept.record(aftermath));
         ControlOutcome::RoleChangeRecorded
     }

@@ -12,7 +12,7 @@ use types::{ClusterVersion, Epoch, Name, NodeId, Revision};
 use super::candidate::Candidate;
 use super::convergence::Convergence;
 use super::drill::DrillReport;
-use super::failover_impact::Aftermath;
+use super::failover_impact::FailoverImpact;
 use super::forced_quorum::Survival;
 use super::maintenance::Maintenance;
 use super::members::{MembersCommand, MembersOutcome};
@@ -119,7 +119,7 @@ pub enum ControlCommand {
     /// Keep how a drill went.
     RecordDrill(DrillReport),
     /// Keep what came of a takeover.
-    RecordAftermath(Aftermath),
+    RecordAftermath(FailoverImpact),
     /// A routing protocol is back after a takeover.
     RecordConvergence(Convergence),
     /// Keep what is said about the commit that follows.

@@ -9,7 +9,7 @@ use super::role_change::RoleChanges;
 
 /// The failover results that the new active node reports later.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Aftermath {
+pub struct FailoverImpact {
     /// The redundancy group.
     pub group: Name,
     /// The epoch that began.
@@ -33,18 +33,18 @@ pub struct LostSessions {
 
 /// The results of the most recent failovers.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Aftermaths(VecDeque<Aftermath>);
+pub struct FailoverImpacts(VecDeque<FailoverImpact>);
 
-impl Aftermaths {
+impl FailoverImpacts {
     /// That of one takeover.
-    pub fn of(&self, group: &Name, epoch: Epoch) -> Option<&Aftermath> {
+    pub fn of(&self, group: &Name, epoch: Epoch) -> Option<&FailoverImpact> {
         self.0
             .iter()
             .find(|it| it.epoch == epoch && it.group == *group)
     }
 
     /// Adds one; a second word about the same takeover is nothing new.
-    pub(super) fn record(&mut self, aftermath: &Aftermath) {
+    pub(super) fn record(&mut self, aftermath: &FailoverImpact) {
         if self.of(&aftermath.group, aftermath.epoch).is_none() {
             self.0.push_back(aftermath.clone());
         }

@@ -28,7 +28,7 @@ pub use convergence::{Convergence, Convergences};
 pub use divergence::{candidates_of, port_claims_of, survivals_of};
 pub use drill::{DrillOutcome, DrillReport, DrillReports};
 pub use evicted::forgotten;
-pub use failover_impact::{Aftermath, Aftermaths, LostSessions};
+pub use failover_impact::{FailoverImpact, FailoverImpacts, LostSessions};
 pub use forced_quorum::{Survival, SurvivalReason, Survivals};
 pub use hashed::Hashed;
 pub use history::History;

@@ -10,7 +10,7 @@ use types::{ClusterVersion, Epoch, Name, NodeId, Revision};
 use super::candidate::Candidates;
 use super::convergence::Convergences;
 use super::drill::DrillReports;
-use super::failover_impact::Aftermaths;
+use super::failover_impact::FailoverImpacts;
 use super::forced_quorum::Survivals;
 use super::hashed::Hashed;
 use super::history::History;
@@ -96,7 +96,7 @@ pub struct ControlState {
     pub(super) maintenances: Maintenances,
     pub(super) given_way: Survivals,
     pub(super) drills: Hashed<DrillReports>,
-    pub(super) aftermaths: Hashed<Aftermaths>,
+    pub(super) aftermaths: Hashed<FailoverImpacts>,
     pub(super) convergences: Hashed<Convergences>,
     pub(super) remarks: Hashed<Remarks>,
     // The fields from here on are extensions.
@@ -159,7 +159,7 @@ impl ControlState {
     }
 
     /// What came of the last takeovers.
-    pub fn aftermaths(&self) -> &Aftermaths {
+    pub fn aftermaths(&self) -> &FailoverImpacts {
         &self.aftermaths
     }
 
