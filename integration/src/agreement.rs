@@ -1,5 +1,4 @@
-//! What a node says about agreement, and what operators tell it: `show cluster`, `configure commit`,
-//! `request cluster …`, read as an operator's program reads them.
+//! Runs `show cluster`, `configure commit` and `request cluster …` on a node and reads the results.
 
 use std::process::Output;
 

@@ -1,4 +1,4 @@
-//! What was on a wire, as somebody else reads it.
+//! Packet capture and decoding with tshark.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};

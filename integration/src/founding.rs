@@ -1,5 +1,4 @@
-//! A cluster as its operators build it: `cluster init` on one machine, `cluster join` on the other, with the certificates
-//! that these make.
+//! Builds a cluster with `cluster init` and `cluster join`, including its certificates.
 
 use std::process::Command;
 

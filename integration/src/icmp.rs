@@ -1,6 +1,4 @@
-//! What a host is told by ICMP, byte by byte.
-//!
-//! Read here by hand, not by the product's own parser: that one is under test.
+//! Receives ICMP on a host. It has its own parser, because the product's is under test.
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;

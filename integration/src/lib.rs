@@ -1,8 +1,5 @@
-//! Proof on real kernels: what the tests of this folder share.
-//!
-//! The tests themselves are targets of the `node` package, because they drive its binary; here is how
-//! they start a [`Pair`] of nodes, wait for what must come ([`wait`]), ask about agreement ([`agreement`])
-//! and hear what the kernels at both ends say ([`sockets`], [`icmp`]).
+//! Support for the end-to-end tests: a [`Pair`] of nodes, polling ([`wait`]), cluster commands ([`consensus`]) and traffic
+//! ([`sockets`], [`icmp`]). The tests are targets of the `node` package, because they run its binary.
 
 pub mod agreement;
 pub mod api;

@@ -1,4 +1,4 @@
-//! A machine whose memory goes wrong.
+//! Corrupts the memory of a running process.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;

@@ -1,4 +1,4 @@
-//! Programs of other people, which Debian packages bring.
+//! Finds programs that Debian packages install.
 
 use std::path::{Path, PathBuf};
 

@@ -1,7 +1,4 @@
-//! Two nodes and a witness as running processes of the program under test.
-//!
-//! Like the demonstration's cluster, with what only tests do: members that are asked to stop, that are
-//! paused, that have other files than usual.
+//! Runs two nodes and a witness, and stops, pauses or reconfigures them.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};

@@ -1,4 +1,4 @@
-//! Nodes that lose sight of each other while all carriers stay up.
+//! Partitions the nodes while all carriers stay up.
 
 use anyhow::Result;
 use lab::link::{Cut, Port};

@@ -1,4 +1,4 @@
-//! What nodes say of their routes, and a host that only a route leads to.
+//! Reads the routes of a node, and probes a host behind a gateway.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Ordinary sockets of the kernels at both ends: they say what really arrives.
+//! Sends and checks traffic with the kernel sockets of the client and the server.
 
 use std::io::{Read as _, Write as _};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};

@@ -1,4 +1,4 @@
-//! A branch and its hub as running processes, and what clients do through both.
+//! Runs a branch router and its hub, with client traffic through both.
 
 use std::io::{Read as _, Write as _};
 use std::net::{IpAddr, TcpStream};

@@ -1,4 +1,4 @@
-//! Waiting for a condition with a deadline, and never for a time.
+//! Polls for a condition until a deadline.
 
 use std::time::Duration;
 

@@ -1,7 +1,4 @@
-//! The arrows between crates, as ARCHITECTURE.md draws them: vocabulary ← machines ← shells ← node.
-//!
-//! Reads the manifests themselves, so a new dependency in the wrong direction fails here before
-//! anybody has to notice it in a review.
+//! Checks the dependencies between crates against the layers of ARCHITECTURE.md.
 
 #![expect(
     clippy::expect_used,
@@ -309,7 +306,7 @@ fn is_ours(name: &str) -> bool {
     name == COMPOSITION || ARROWS.iter().any(|(known, _)| *known == name)
 }
 
-fn root() -> PathBuf {
+pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
         .expect("integration/ has a parent")
@@ -364,7 +361,7 @@ fn read_toml(path: &Path) -> toml::Table {
         .unwrap_or_else(|e| panic!("{}: {e}", path.display()))
 }
 
-fn visit(folder: &Path, see: &mut impl FnMut(&Path)) {
+pub(crate) fn visit(folder: &Path, see: &mut impl FnMut(&Path)) {
     for entry in std::fs::read_dir(folder).expect("a folder of the workspace is readable") {
         let path = entry.expect("a directory entry is readable").path();
         let name = path

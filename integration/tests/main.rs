@@ -2,3 +2,5 @@
 
 mod architecture;
 mod manual;
+mod pages;
+mod subsystems;

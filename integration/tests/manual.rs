@@ -1,4 +1,4 @@
-//! The manual tells the truth: what operators can see in the product stands in docs/operate.
+//! Checks the manual's tables against the code.
 
 use std::path::Path;
 

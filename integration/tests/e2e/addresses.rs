@@ -1,4 +1,4 @@
-//! By which MAC address a site answers: whatever it is, hosts find the gateway after a takeover.
+//! Hosts find the gateway after a takeover, with each kind of MAC address.
 
 use std::io;
 use std::net::IpAddr;

@@ -1,4 +1,4 @@
-//! What is tracked of a node itself moves the role like a neighbour that is lost.
+//! Tracked processes and interfaces move the active role.
 
 use std::process::Command;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `tandem configure commit` on a running pair: who may, what becomes of it, and what a restart does.
+//! `tandem configure commit` on a running pair: permissions, effects and restarts.
 
 use std::process::{Command, Output};
 

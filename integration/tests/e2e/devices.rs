@@ -1,5 +1,4 @@
-//! Network devices under a router that runs: one that goes takes the role with it, one that comes is taken up, and an
-//! interface may move to another one.
+//! Network devices that disappear, appear or are replaced under a running node.
 
 use std::time::Duration;
 

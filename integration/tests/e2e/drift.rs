@@ -1,8 +1,6 @@
-//! Session tables that differ for good are found and mended, and the pair says so.
+//! Session drift is detected, reported and repaired.
 //!
-//! The differences are real ones: the active node loses its quorum while sessions begin, so many that
-//! the queue to the cluster refuses some of them (`replication-queue` is tiny here). Packets go on
-//! meanwhile. What was refused lives on its node alone until somebody looks.
+//! The active node loses its quorum and overflows a small `replication-queue`, so some sessions exist only there.
 
 use std::net::{IpAddr, TcpStream};
 use std::sync::mpsc;

@@ -1,4 +1,4 @@
-//! Two routers that share nothing: what becomes of a connection that one of them meets in mid-flow.
+//! Mid-flow connections at two routers that share no state.
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;

@@ -1,6 +1,4 @@
-//! The leader of the control group dies a few times under load, and what all clients were told is explained
-//! by one register. The benchmark does the work; this holds it to what must be true on any machine, which the
-//! time of an election is not.
+//! The control group stays linearizable while its leader is killed under load. Election times are left to the benchmark.
 
 use anyhow::{Context as _, Result};
 use lab::harness::{Case, case};

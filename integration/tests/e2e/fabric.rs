@@ -1,4 +1,4 @@
-//! Neither node has all links, but both together have: nothing ends.
+//! Traffic continues over the fabric when each node has lost a different link.
 
 use std::net::IpAddr;
 

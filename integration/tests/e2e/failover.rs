@@ -1,7 +1,6 @@
-//! Failures of the active node, one at a time, under traffic that notices everything.
+//! Failures of the active node under verified traffic.
 //!
-//! Each case has a pair of its own. The nodes are debug builds on a machine that does other things, so
-//! they advertise slowly (see `integration::Files`): what counts here is what survives, not when.
+//! Each case has its own pair. Debug builds advertise slowly (see `integration::Files`), so the cases check what survives, not how fast.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What the record of a takeover says of its cost.
+//! The timeline and session loss in the record of a takeover.
 
 use anyhow::{Result, ensure};
 use integration::{ALONE_ON_THE_LAN_MS, Files, Pair, wait};

@@ -1,6 +1,4 @@
-//! The reference client against a running pair: the part of the API's tests that needs nothing but Rust.
-//!
-//! See `failover.rs` for the rules of the house, and `onlookers.rs` for the rest.
+//! The reference client against a running pair. API tests with other clients are in `interop/onlookers.rs`.
 
 use anyhow::{Result, bail, ensure};
 use client::{Client, Ended, News};

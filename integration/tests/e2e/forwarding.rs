@@ -1,6 +1,4 @@
-//! What happens to packets on their way through the gateway, seen by the kernels at both ends.
-//!
-//! Their own TCP, UDP and ICMP compute every checksum again, so a datagram that arrives is a right one.
+//! Forwarding between two Linux hosts, whose kernels verify every checksum.
 
 use std::io::{Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};

@@ -1,6 +1,4 @@
-//! Two nodes without a witness that leave it to an operator, and the operator who takes over.
-//!
-//! Each case has a pair of its own; see `failover.rs` for the rules of the house.
+//! A pair without a witness that freezes its configuration until an operator forces a quorum.
 
 use std::net::UdpSocket;
 

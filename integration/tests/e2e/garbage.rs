@@ -1,4 +1,4 @@
-//! A neighbour that speaks nonsense at every door of a running pair.
+//! Malformed input on every socket and link of a running pair.
 
 use std::io::Write as _;
 use std::net::{SocketAddr, TcpStream, UdpSocket};

@@ -1,4 +1,4 @@
-//! Several HA links at once: the loss of all but one is not felt, by heartbeats or by agreement.
+//! Heartbeats and Raft continue while at least one HA link works.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;

@@ -1,6 +1,4 @@
-//! The operator's plane on a running pair: the shell, alarms under real load, histories through a node's death, access.
-//!
-//! Each case has a pair of its own; see `failover.rs` for the rules of the house.
+//! The shell, alarms, histories and access control on a running pair.
 
 mod commits;
 mod load;

@@ -1,6 +1,4 @@
-//! A cluster as its operators build it, with certificates, and a member that is let go for good.
-//!
-//! Each case has a pair of its own; see `failover.rs` for the rules of the house.
+//! Removing a member from a cluster with certificates.
 
 use std::net::UdpSocket;
 

@@ -1,5 +1,4 @@
-//! A cluster as docs/operate/cluster.md builds it: founded, joined, replaced and taken apart by the commands of
-//! an operator, with certificates on every connection.
+//! The procedures of docs/operate/cluster.md: init, join, replace and remove, over mutual TLS.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,4 @@
-//! Something else under the name of a file: neither a node that starts nor an operator's command waits for the
-//! other end of a pipe or for the end of a device.
+//! Neither a node nor a command blocks on a pipe or device in place of a file.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};

@@ -1,4 +1,4 @@
-//! The operator's commands against a running pair: what people read and what programs read.
+//! The text and JSON output of commands against a running pair.
 
 use std::process::{Command, Output};
 

@@ -1,5 +1,4 @@
-//! Nonsense at the operators' own door: every question and every order that the schema knows, filled with words and
-//! numbers that fit badly, and changed byte by byte.
+//! Every RPC of the operator API, with invalid values and mutated bytes.
 
 use std::collections::BTreeMap;
 

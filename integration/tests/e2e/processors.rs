@@ -1,7 +1,4 @@
-//! Sessions that are spread over several session processors: through takeovers, and while the number of processors
-//! changes.
-//!
-//! Each case has a pair of its own; see `failover.rs` for the rules of the house.
+//! Sessions on several session processors, across takeovers and changes of their number.
 
 use anyhow::{Context as _, Result, ensure};
 use integration::{Files, Pair, wait};

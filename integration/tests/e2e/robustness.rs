@@ -1,4 +1,4 @@
-//! What must not lose a configuration: kills at any moment, torn stores, a full disk.
+//! The configuration survives kills, torn writes and a full disk.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};

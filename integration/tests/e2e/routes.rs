@@ -1,4 +1,4 @@
-//! Learnt routes on a pair without FRR, whose zebra the test is; and static routes that depend on something.
+//! Learned routes, with the test in place of zebra, and tracked and recursive static routes.
 
 use std::io::{Read as _, Write as _};
 use std::time::Duration;

@@ -1,6 +1,4 @@
-//! Two active nodes at once, and what is left when they find each other again.
-//!
-//! Each case has a pair of its own; see `failover.rs` for the rules of the house.
+//! Dual-active periods and their resolution.
 
 use std::time::Duration;
 

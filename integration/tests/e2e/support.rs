@@ -1,5 +1,4 @@
-//! The traffic of the tests that take a node away: TCP connections with checked bytes, a UDP probe,
-//! and the verdict on both.
+//! Verified TCP connections and a UDP probe for the failover tests.
 
 use std::net::SocketAddr;
 use std::time::Duration;

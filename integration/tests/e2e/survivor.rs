@@ -1,6 +1,4 @@
-//! Two nodes without a witness, of which one goes on alone by the evidence, on real links.
-//!
-//! Each case has a pair of its own; see `failover.rs` for the rules of the house.
+//! A pair without a witness in which the remaining node forces a quorum automatically.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Sessions between a branch and its hub, with real kernels at both ends: what arrives, and what outlives which failure.
+//! Sessions between a branch and its hub, and their recovery from failures.
 
 use std::time::Duration;
 

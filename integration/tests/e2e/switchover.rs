@@ -1,4 +1,4 @@
-//! The active role moves because somebody wants it to: packets go on, and whoever asks in vain hears why.
+//! Requested switchovers under traffic, and the reasons for refusing one.
 
 use std::net::SocketAddr;
 use std::process::Stdio;

@@ -1,4 +1,4 @@
-//! Neighbours that the active node should reach: a link that leads nowhere moves the role, a neighbour that is gone does not.
+//! A tracked neighbour moves the active role only if the other node reaches it.
 
 mod web_server;
 

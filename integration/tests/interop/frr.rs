@@ -1,4 +1,4 @@
-//! FRR as the provider's gateway: its bfdd and our nodes find each other, agree on a pace, and part in peace.
+//! BFD with FRR's bfdd: session setup, timer negotiation and shutdown.
 
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

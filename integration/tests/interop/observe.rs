@@ -1,4 +1,4 @@
-//! `tandem lab observe`: Debian's Prometheus scrapes a pair through a failover, and tells of it afterwards.
+//! `tandem lab observe`: Prometheus scrapes a pair through a failover.
 
 use anyhow::{Context as _, Result};
 use lab::harness::{Case, case};

@@ -1,6 +1,6 @@
-//! The API, its WebSocket, the web page and the telemetry, tried by other people's clients: the scripts of `integration/onlookers`.
+//! Runs the scripts of `integration/onlookers`, which test the API, web page and telemetry with third-party clients.
 //!
-//! Each has a router of its own, runs on the witness's host, and says on a socket what is to happen to the nodes.
+//! Each script has its own router, runs on the witness's host, and requests node failures over a socket.
 
 mod hasty;
 

@@ -1,4 +1,4 @@
-//! Others judge our frames: tshark reads them, keepalived and FRR share a virtual router with us.
+//! VRRP interoperability with tshark, keepalived and FRR.
 
 mod other_router;
 

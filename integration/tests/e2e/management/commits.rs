@@ -1,4 +1,4 @@
-//! Commits: of two at once, on trial, among deaths, and by those who may not.
+//! Concurrent, confirmed and unauthorized commits, and commits during node failures.
 
 use std::io::Write as _;
 use std::process::{Child, Stdio};

@@ -1,4 +1,4 @@
-//! Figures, alarms and events.
+//! Metrics, alarms and events.
 
 use std::collections::BTreeSet;
 

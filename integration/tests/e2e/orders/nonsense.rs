@@ -1,4 +1,4 @@
-//! Messages of a schema, filled with words and numbers that fit badly.
+//! Generates protobuf messages with invalid values.
 
 use anyhow::{Result, bail};
 use prost::Message as _;

@@ -1,4 +1,4 @@
-//! gRPC calls whose messages are bytes, whatever they mean.
+//! gRPC calls with arbitrary bytes as messages.
 
 use std::path::Path;
 use std::time::Duration;

@@ -28,7 +28,7 @@ pub(crate) const CASES: &[Case] = &[
 
 /// TCP connections per second, and as many DNS queries.
 const RATE: u32 = 2_000;
-const THREADS: u32 = 16;
+const THREADS: u32 = 64;
 
 /// The client and the server of request `number`: one of 100 and one of 20.
 fn ends(number: u32) -> (Ipv4Addr, Ipv4Addr) {

@@ -1,7 +1,6 @@
-//! The API over HTTPS as a node runs it, but on a clock that leaps: a day of a session takes seconds.
+//! The HTTPS API on a simulated clock, for sessions that last a day.
 //!
-//! A whole node cannot have that, for its threads wait by the kernel's clock. So no router stands behind this one, and its log
-//! stays empty.
+//! A whole node needs the kernel's clock, so this server has no router and an empty log.
 
 use std::net::IpAddr;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Somebody else's router on the LAN, with our virtual router of both families: each side in each role.
+//! A third-party router shares our virtual routers, in both families and both roles.
 
 mod keepalived;
 mod vrrpd;

@@ -1,4 +1,4 @@
-//! Each node, or each of two routers, speaks for itself.
+//! Routing protocols that run on both nodes, or on each of two routers.
 
 use anyhow::{Result, ensure};
 use integration::routes::{FAR, Probe};
