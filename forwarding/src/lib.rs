@@ -16,78 +16,41 @@
 //! vanishes without a [`types::DropReason`], and any knowledge of VRRP or Raft. The gate says whether
 //! this node forwards, and one load of it a batch is all that a takeover takes.
 
-mod audit;
-mod claims;
-mod command;
-mod crew;
-mod device;
-mod driver;
-mod error;
-mod event;
+mod control;
 mod fabric;
 mod fast_path;
-mod first_packets;
-mod fragments;
-mod handle;
-mod inbox;
-mod io;
-mod limiter;
-mod listing;
-mod modifying;
-mod moving;
+pub mod io;
+pub mod model;
 mod neighbors;
-mod offload;
-mod opening;
-mod orphans;
 mod peers;
-mod pending;
 mod pipeline;
-mod pool;
-mod premiere;
-mod reconfigure;
-mod resharding;
-mod routing;
-mod start;
-mod status;
-mod step;
-mod timers;
-mod twin;
-mod upkeep;
-mod waker;
+pub mod shard;
+pub mod state;
+pub mod stats;
 mod worker;
 
-pub mod counters;
-pub mod lives;
-pub mod outbox;
-pub mod plan;
-pub mod port;
-pub mod ports;
-pub mod shard;
-pub mod shared;
-pub mod steering;
-
-pub use audit::{Asked, RepairCounts, TableReport};
-pub use claims::Claim;
-pub use device::{
+pub use shard::replicate::{Asked, RepairCounts, TableReport};
+pub use neighbors::conflicts::Claim;
+pub use io::device::{
     Device, DeviceError, Driver, LinkState, bytes_at, check as check_device, driver, speed,
 };
-pub use error::{StartError, Stopped};
-pub use event::Event;
+pub use model::error::{StartError, Stopped};
+pub use model::event::Event;
 pub use fabric::{FabricLink, FabricPlan};
 pub use fast_path::{Shortcut, Way};
-pub use handle::Handle;
-pub use listing::{Listed, Volumes};
-pub use neighbors::NeighborMap;
+pub use control::handle::Handle;
+pub use shard::reader::{Listed, Volumes};
+pub use neighbors::table::NeighborMap;
 pub use peers::{Count, KnownPath, Peers, RECOVERY_BOUNDS, Tally};
-pub use pending::NeighborKey;
+pub use state::unresolved::NeighborKey;
 pub use pipeline::Outcome;
-pub use plan::{InterfacePlan, Plan, Vlans};
-pub use port::PortKind;
-pub use reconfigure::ReconfigureError;
-pub use routing::{NextHops, Routing, Speaker};
-pub use start::{start, start_on};
-pub use status::{
+pub use model::plan::{InterfacePlan, Plan, Vlans};
+pub use io::port::PortKind;
+pub use control::reconfigure::ReconfigureError;
+pub use model::routing::{NextHops, Routing, Speaker};
+pub use control::start::{start, start_on};
+pub use control::reports::{
     Counts, DropCount, InterfaceRole, InterfaceStatus, MAX_NEIGHBORS, PORTS_OF_AN_ADDRESS,
     ProcessorStatus, Traffic, Work,
 };
-pub use twin::Twin;
+pub use control::punt::Twin;

@@ -130,7 +130,7 @@ impl Packet {
         }
     }
 
-    const fn ingress(&self) -> forwarding::plan::PortIndex {
+    const fn ingress(&self) -> forwarding::model::plan::PortIndex {
         match self.which {
             1 | 3 | 5 => WAN,
             7 | 9 | 11 => DMZ,

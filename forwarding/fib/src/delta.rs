@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::node::{NOTHING, Node};
 use crate::path::{NextHop, Path};
-use crate::place::Trail;
+use crate::position::Trail;
 use crate::table::Fib;
 
 /// Routes that are set or taken away. Applying it twice changes nothing more.

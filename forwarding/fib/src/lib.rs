@@ -7,7 +7,7 @@
 mod delta;
 mod node;
 mod path;
-mod place;
+mod position;
 mod sparse;
 mod table;
 mod walk;

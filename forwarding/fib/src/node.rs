@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use crate::path::Path;
-use crate::place::slot;
+use crate::position::slot;
 use crate::sparse::Sparse;
 
 /// Shared between versions of a table, and copied by the first one that changes it. Only a root is ever empty.

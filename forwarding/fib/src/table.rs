@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::delta::Delta;
 use crate::node::{Match, Node};
 use crate::path::{Origin, Path, hash, then};
-use crate::place::{Trail, network};
+use crate::position::{Trail, network};
 use crate::walk::Walk;
 
 /// Longest-prefix match over IPv4 and IPv6. A clone is cheap, and stays as it is.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::node::Node;
 use crate::path::Path;
-use crate::place::{Trail, span};
+use crate::position::{Trail, span};
 use crate::table::Route;
 
 /// What is still to be visited, the next one last.

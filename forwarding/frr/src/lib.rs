@@ -14,18 +14,18 @@
 
 mod daemon;
 mod fpm;
-mod leave;
+mod shutdown;
 mod namespace;
 mod observation;
 mod plan;
 mod stack;
-mod twins;
+mod punt_interfaces;
 mod vty;
 
 pub use daemon::{Daemon, DaemonState, missing};
-pub use leave::take_leave;
+pub use shutdown::take_leave;
 pub use namespace::{Namespace, NamespaceError, THREAD};
 pub use observation::{BgpSession, Observation, OspfAdjacency};
 pub use plan::{Plan, Setting, Twin};
 pub use stack::{Orders, Stack, Status};
-pub use twins::Ends;
+pub use punt_interfaces::Ends;

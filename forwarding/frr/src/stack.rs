@@ -15,11 +15,11 @@ use types::{Giid, Instant};
 
 use crate::daemon::{Daemon, DaemonState, Supervised};
 use crate::fpm::{Manager, News};
-use crate::leave::take_leave;
+use crate::shutdown::take_leave;
 use crate::namespace::{Namespace, NamespaceError};
 use crate::observation::Observation;
 use crate::plan::{Plan, Twin, changes};
-use crate::twins::{Ends, Twins};
+use crate::punt_interfaces::{Ends, Twins};
 use crate::vty::{Vty, VtyError};
 
 /// Between two looks at the processes.

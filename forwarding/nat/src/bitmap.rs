@@ -1,6 +1,6 @@
 //! Which ports of a block are free, and a search that takes the same time however full it is.
 
-use crate::block::Block;
+use crate::port_block::Block;
 use crate::random::Random;
 
 const WORDS: usize = Block::PORTS as usize / 64;

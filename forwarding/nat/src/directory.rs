@@ -10,9 +10,9 @@ use std::sync::{Arc, OnceLock};
 
 use types::{Endpoint, FlowKey, Protocol};
 
-use crate::block::Block;
-use crate::shared::SharedFlows;
-use crate::space::SpaceKind;
+use crate::port_block::Block;
+use crate::shared_ports::SharedFlows;
+use crate::port_space::SpaceKind;
 
 /// From outside endpoint to inside endpoint, read without a lock by any thread.
 #[derive(Debug, Default)]

@@ -10,15 +10,15 @@
 //! ```
 
 mod bitmap;
-mod block;
+mod port_block;
 mod directory;
-mod insides;
+mod inside_index;
 mod nat;
 mod random;
-mod shared;
-mod space;
+mod shared_ports;
+mod port_space;
 
-pub use block::Block;
+pub use port_block::Block;
 pub use directory::Directory;
 pub use nat::{Mapping, Nat, Settings};
-pub use space::Reserved;
+pub use port_space::Reserved;

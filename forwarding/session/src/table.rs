@@ -13,21 +13,21 @@
 
 mod audit;
 mod changes;
-mod ending;
+mod removal;
 mod flows;
-mod graves;
+mod tombstones;
 mod hosts;
 mod install;
-mod moving;
-mod offer;
+mod migration;
+mod group_transfer;
 mod peered;
-mod pressure;
+mod eviction;
 mod session;
-mod survey;
-mod tally;
-mod taught;
-mod tenure;
-mod warmth;
+mod traffic_scan;
+mod accounting;
+mod offload;
+mod ownership;
+mod prefetch;
 
 use types::{
     Digest, Direction, DropReason, Epoch, FlowKey, Instant, NodeId, PerGroup, SessionId,
@@ -41,19 +41,19 @@ use crate::tcp_state::{self, Segment};
 
 pub use audit::{Held, Repair, Repaired};
 pub use install::Installed;
-pub use moving::Moving;
+pub use migration::Moving;
 pub use peered::Peered;
-pub use pressure::Shortage;
+pub use eviction::Shortage;
 pub use session::{Hops, NewSession, Session};
-pub use survey::Traffic;
-pub use tally::Share;
-pub use taught::{Repeated, Untaught};
+pub use traffic_scan::Traffic;
+pub use accounting::Share;
+pub use offload::{Repeated, Untaught};
 
 use changes::Changes;
-use graves::Graves;
-use survey::Survey;
-use tally::Tally;
-use tenure::Tenure;
+use tombstones::Graves;
+use traffic_scan::Survey;
+use accounting::Tally;
+use ownership::Tenure;
 
 /// More sessions than this do not fit into the index of one table.
 const MOST_SESSIONS: usize = 1 << 29;
@@ -108,7 +108,7 @@ pub struct Table {
     hasher: ahash::RandomState,
     limits: SessionLimits,
     hosts: hosts::HostCounts,
-    scans: pressure::Scans,
+    scans: eviction::Scans,
     tenures: PerGroup<Tenure>,
     digest: Digest,
     tally: Tally,
@@ -134,7 +134,7 @@ impl Table {
             tally: Tally::new(hasher.clone()),
             survey: Survey::new(),
             hosts: hosts::HostCounts::new(hasher.clone()),
-            scans: pressure::Scans::default(),
+            scans: eviction::Scans::default(),
             hasher,
             limits: SessionLimits::of_size(limit),
             tenures: PerGroup::default(),
@@ -223,7 +223,7 @@ impl Table {
             return Touched::default();
         }
         if !session.is_settled() {
-            taught::unteach(session, &mut self.untaught);
+            offload::unteach(session, &mut self.untaught);
         }
         let deadline = now + session.idle_timeout_under(&self.limits);
         self.changes.mark(hit.slot.0);
@@ -245,7 +245,7 @@ impl Table {
         let moves = session.hops() != hops;
         if moves {
             // The fast path repeats the former way, and knows packets by where they arrived before.
-            taught::unteach(session, &mut self.untaught);
+            offload::unteach(session, &mut self.untaught);
             self.tally.follow(session, |it| it.set_hops(hops, now));
             self.changes.mark(slot.0);
         }

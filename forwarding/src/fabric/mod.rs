@@ -14,10 +14,9 @@
 //!
 //! What is deliberately absent: any decision about the role. A node that has all links has it anyway.
 
-mod attendant;
-mod choice;
+pub(crate) mod link_selection;
+pub(crate) mod negotiation;
 mod port;
-mod terms;
 
 use core::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::collections::BTreeSet;
@@ -33,13 +32,13 @@ use types::{Giid, Instant, NodeId};
 use wire::PairKey;
 use wire::fabric::{Codec, Errand, MAX_FRAME};
 
-use crate::counters::InterfaceCounters;
-use crate::handle::Handle;
-use crate::port::{Offload, VnetHeader};
-use crate::waker::Waker;
-use attendant::Attendant;
+use crate::stats::counters::InterfaceCounters;
+use crate::control::handle::Handle;
+use crate::io::port::{Offload, VnetHeader};
+use crate::io::waker::Waker;
+use crate::control::fabric_agent::Attendant;
 pub(crate) use port::Reach;
-pub(crate) use terms::Use;
+pub(crate) use negotiation::Use;
 
 /// Frames come in bursts, and the thread that takes them has others beside it.
 const BUFFER: usize = 4 << 20;

@@ -10,7 +10,7 @@ use wire::{Payload, packet};
 use xdp::Receiver;
 
 use super::{Fabric, Lane, Use};
-use crate::port::{Fanout, Flushed, Offload, Port, RxBatch};
+use crate::io::port::{Fanout, Flushed, Offload, Port, RxBatch};
 
 const ARP: [u8; 2] = [0x08, 0x06];
 

@@ -12,11 +12,9 @@
 //! Without rights, or on a kernel that has no such thing, there is none: everything works, slower, and operators
 //! read why.
 
-mod directory;
-mod keeper;
-mod member;
-mod reception;
-mod teacher;
+mod attachment;
+mod next_hops;
+mod receive_mode;
 
 use std::io;
 use std::net::IpAddr;
@@ -30,17 +28,17 @@ use runtime::Clock;
 use types::{Epoch, FlowKey, Gates, Giid, GroupId, MacAddr};
 use xdp::{Control, DevicePlace, Flows, Groups, LoadError, Mode, Program, Takes, Traffic};
 
-use crate::device::Device;
-use crate::error::why;
+use crate::io::device::Device;
+use crate::model::error::why;
 use crate::fabric::Fabric;
-use crate::neighbors::NeighborMap;
-use crate::pending::NeighborKey;
-use crate::plan::{Interface, Topology, Vlans};
-use directory::Directory;
-pub(crate) use keeper::Keeper;
-use member::Member;
-use reception::Reception;
-pub(crate) use teacher::Teacher;
+use crate::neighbors::table::NeighborMap;
+use crate::state::unresolved::NeighborKey;
+use crate::model::plan::{Interface, Topology, Vlans};
+use next_hops::Directory;
+pub(crate) use crate::control::xdp_monitor::Keeper;
+use attachment::Member;
+use receive_mode::Reception;
+pub(crate) use crate::worker::flow_installer::Teacher;
 
 /// Flows of a session: one for each direction.
 const DIRECTIONS: usize = 2;
@@ -212,7 +210,7 @@ impl FastPath {
         directory.renew(neighbors, &self.members.load());
     }
 
-    /// See [`Outbox::divert`](crate::outbox::Outbox::divert).
+    /// See [`Outbox::divert`](crate::state::outbox::Outbox::divert).
     pub(crate) fn divert(&self, paths: &[(Giid, IpAddr)], neighbors: &ArcSwap<NeighborMap>) {
         let mut directory = self.directory.lock();
         directory.diverted = paths.iter().copied().collect();

@@ -6,11 +6,9 @@
 //! BFD between peers runs where packets do, so it says whether they would pass. The node that stands by speaks none: the
 //! waypoint is the address that moves.
 
-mod attendance;
-mod early;
-mod heritage;
-mod tally;
-mod window;
+mod counters;
+pub(crate) mod move_window;
+mod restart;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -20,11 +18,11 @@ use types::peering::PathId;
 use types::{Endpoint, Giid, Instant};
 use wire::svr::PORT;
 
-use crate::handle::Handle;
+use crate::control::handle::Handle;
 
-pub(crate) use attendance::Attendance;
-pub(crate) use heritage::Heritage;
-pub use tally::{Count, RECOVERY_BOUNDS, Tally};
+pub(crate) use crate::state::svr::Attendance;
+pub(crate) use restart::Heritage;
+pub use counters::{Count, RECOVERY_BOUNDS, Tally};
 
 /// One version.
 #[derive(Debug, Default)]

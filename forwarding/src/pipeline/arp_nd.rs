@@ -12,9 +12,9 @@ use wire::ndp::{AdvertisementFlags, Message};
 use wire::{IpPacket, arp, build, ndp};
 
 use super::{Outcome, Pipeline};
-use crate::claims::Claim;
-use crate::outbox::Outbox;
-use crate::plan::{Interface, OwnRole};
+use crate::neighbors::conflicts::Claim;
+use crate::state::outbox::Outbox;
+use crate::model::plan::{Interface, OwnRole};
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Any ARP packet has done its work here.

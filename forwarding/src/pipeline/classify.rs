@@ -17,9 +17,9 @@ use wire::icmp::Cause;
 use super::decision::{SessionDecision, SessionPath};
 use super::ingress::check_martian;
 use super::{Packet, Pipeline};
-use crate::lives::{Setup, Transport};
-use crate::outbox::{Outbox, OwnedParcel, Stage};
-use crate::plan::Interface;
+use crate::stats::sessions::{Setup, Transport};
+use crate::state::outbox::{Outbox, OwnedParcel, Stage};
+use crate::model::plan::Interface;
 
 /// How a session's packets arrive and leave.
 pub(super) struct Wiring {

@@ -6,7 +6,7 @@ use session::table::Hops;
 use session::{Ingress, Route, Verdict};
 use types::{DropReason, FlowKey, GroupId, Hop};
 
-use crate::plan::Interface;
+use crate::model::plan::Interface;
 use crate::shard::Env;
 
 /// What happens to a flow that policy allows.

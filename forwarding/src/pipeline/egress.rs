@@ -11,11 +11,11 @@ use wire::icmp::Cause;
 use wire::{Payload, build, rewrite};
 
 use super::{Outcome, Packet, Pipeline};
-use crate::offload::seed_checksum;
-use crate::outbox::{Outbox, Stage};
-use crate::pending::{First, Held, NeighborKey};
-use crate::plan::PortIndex;
-use crate::port::Offload;
+use crate::io::gso::seed_checksum;
+use crate::state::outbox::{Outbox, Stage};
+use crate::state::unresolved::{First, Held, NeighborKey};
+use crate::model::plan::PortIndex;
+use crate::io::port::Offload;
 
 /// How a packet goes on.
 #[derive(Clone, Copy)]

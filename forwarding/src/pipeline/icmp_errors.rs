@@ -8,7 +8,7 @@ use wire::build;
 use wire::icmp::Cause;
 
 use super::{Packet, Pipeline};
-use crate::outbox::Outbox;
+use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Sends an ICMP error about `packet`, which is as it arrived, if one is allowed.

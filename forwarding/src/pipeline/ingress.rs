@@ -6,8 +6,8 @@ use types::DropReason;
 use wire::{IpPacket, Payload};
 
 use super::Pipeline;
-use crate::outbox::Outbox;
-use crate::plan::{Interface, Own, OwnRole};
+use crate::state::outbox::Outbox;
+use crate::model::plan::{Interface, Own, OwnRole};
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Refuses frames for other stations, and on standby those for the virtual router (RFC 9568

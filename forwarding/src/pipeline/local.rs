@@ -9,9 +9,9 @@ use wire::icmp::Cause;
 use wire::{Payload, build, rewrite};
 
 use super::{Outcome, Packet, Pipeline};
-use crate::outbox::Outbox;
-use crate::plan::{Interface, Own, OwnRole};
-use crate::port::Offload;
+use crate::state::outbox::Outbox;
+use crate::model::plan::{Interface, Own, OwnRole};
+use crate::io::port::Offload;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// A packet to the address `own`, which belongs to no session.

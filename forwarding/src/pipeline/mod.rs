@@ -21,31 +21,31 @@
 mod admission;
 mod arp_nd;
 mod classify;
-mod cross;
+mod cross_node;
 mod decision;
 mod egress;
 mod icmp_errors;
 mod ingress;
 mod local;
-mod modify;
-mod moving;
-mod nat;
-mod protocols;
+mod migrate;
+mod offload;
+mod punt;
+mod revalidate;
 mod session_lookup;
+mod source_nat;
 mod steer;
 mod svr;
-mod teach;
 
 use types::DropReason;
 use wire::packet::{Frame, parse};
 use wire::{IpPacket, Payload, rewrite};
 
-use crate::outbox::{Outbox, Parcel, Stage};
-use crate::plan::{Interface, PortIndex};
-use crate::port::Offload;
+use crate::state::outbox::{Outbox, Parcel, Stage};
+use crate::model::plan::{Interface, PortIndex};
+use crate::io::port::Offload;
 use crate::shard::{Env, State};
 
-pub(crate) use modify::Fate;
+pub(crate) use revalidate::Fate;
 
 /// What became of a packet that was not dropped.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

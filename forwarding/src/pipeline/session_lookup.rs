@@ -6,8 +6,8 @@ use types::{DropReason, FlowKey, Protocol};
 use wire::{IpPacket, Payload};
 
 use super::{Fate, Outcome, Packet, Pipeline};
-use crate::outbox::Outbox;
-use crate::plan::Interface;
+use crate::state::outbox::Outbox;
+use crate::model::plan::Interface;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// A packet of the flow `key`, at the shard that owns it.

@@ -9,11 +9,11 @@ use session::fragment::{First, Later};
 use types::{DropReason, FlowKey};
 
 use super::{Outcome, Packet, Pipeline};
-use crate::fragments::HeldFragment;
-use crate::outbox::{Outbox, Parcel, Stage};
-use crate::plan::Interface;
-use crate::port::Offload;
-use crate::steering::{Arrival, ShardIndex};
+use crate::state::fragments::HeldFragment;
+use crate::state::outbox::{Outbox, Parcel, Stage};
+use crate::model::plan::Interface;
+use crate::io::port::Offload;
+use crate::state::steering::{Arrival, ShardIndex};
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// A packet of the flow `key`, wherever it is now: on to the flow's owner, and there to its session.
@@ -97,7 +97,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         match self.out.hand_over(to, &parcel) {
             Ok(()) => Ok(Some(Outcome::HandedOver)),
-            Err(crate::outbox::Full) => Err(DropReason::QueueFull),
+            Err(crate::state::outbox::Full) => Err(DropReason::QueueFull),
         }
     }
 

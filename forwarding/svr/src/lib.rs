@@ -8,9 +8,9 @@
 //! A [`Sequence`] numbers those that go two ways.
 //! The protocol is docs/protocol/svr-metadata.md, the reasons are ADR 34.
 
-mod choice;
+mod path_selection;
 pub mod dialogue;
-mod knock;
+mod hole_punch;
 mod link_test;
 pub mod path;
 mod plan;
@@ -18,7 +18,7 @@ mod security;
 mod sequence;
 pub mod waypoint;
 
-pub use choice::{Preference, Resiliency, Sla};
+pub use path_selection::{Preference, Resiliency, Sla};
 pub use dialogue::Dialogue;
 pub use link_test::Quality;
 pub use path::{PathState, PeerPath, Status};

@@ -16,7 +16,7 @@ use types::digest::mix;
 use types::{Endpoint, Instant};
 use wire::svr::{Capabilities, PORT, Probe, Speaker};
 
-use crate::knock::Knock;
+use crate::hole_punch::Knock;
 use crate::link_test::{LinkTest, Quality};
 use crate::plan::PathPlan;
 

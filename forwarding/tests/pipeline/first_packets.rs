@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use forwarding::Outcome;
-use forwarding::plan::{PortIndex, Topology};
+use forwarding::model::plan::{PortIndex, Topology};
 use types::{DropReason, Name, NodeId};
 
 use crate::support::frames::Build;

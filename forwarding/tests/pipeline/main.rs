@@ -8,16 +8,16 @@
     reason = "a test that panics has failed, which is what it is for"
 )]
 
-mod apart;
+mod active_active;
 mod asymmetric;
 mod capacity;
 mod first_packets;
 mod fragments;
 mod listing;
-mod lives;
+mod session_stats;
 mod local;
-mod modify;
-mod moving;
+mod revalidation;
+mod migration;
 mod nat;
 mod next_hops;
 mod path;
@@ -27,7 +27,7 @@ mod steering;
 mod support;
 mod svr;
 mod takeover;
-mod taught;
+mod offload;
 mod tcp;
-mod waiting;
+mod unresolved;
 mod workers;

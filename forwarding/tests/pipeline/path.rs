@@ -1,7 +1,7 @@
 //! A packet's way when all is well with it, and each way to end: time, size, routes, policy.
 
 use forwarding::Outcome;
-use forwarding::port::{Offload, VnetHeader};
+use forwarding::io::port::{Offload, VnetHeader};
 use types::{DropReason, MacAddr};
 
 use crate::support::frames::{Build, quoted};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use fib::{Fib, Origin, Path, Target};
-use forwarding::outbox::{Parcel, Stage};
-use forwarding::port::Offload;
+use forwarding::state::outbox::{Parcel, Stage};
+use forwarding::io::port::Offload;
 use forwarding::{Outcome, Routing, Speaker};
 use types::{DropReason, Giid, MacAddr};
 

@@ -1,8 +1,8 @@
 //! Several shards: whichever receives a frame, the session's owner decides, and there is only one.
 
 use forwarding::Outcome;
-use forwarding::port::Offload;
-use forwarding::steering::{Arrival, ShardIndex, Steering};
+use forwarding::io::port::Offload;
+use forwarding::state::steering::{Arrival, ShardIndex, Steering};
 use nat::{Block, Nat, Settings};
 use proptest::prelude::*;
 use types::{DropReason, Endpoint, FlowKey, Instant, NodeId, Protocol};
@@ -159,11 +159,11 @@ fn a_frame_that_waited_too_long_between_shards_is_dropped() {
     let (to, mut parcel) = (20_000..20_100)
         .find_map(|port| {
             let mut frame = from_client(SERVER).udp(port, 53, b"x");
-            let parcel = forwarding::outbox::Parcel {
+            let parcel = forwarding::state::outbox::Parcel {
                 ingress: LAN,
                 frame: &mut frame,
                 offload: Offload::None,
-                stage: forwarding::outbox::Stage::Arrived,
+                stage: forwarding::state::outbox::Stage::Arrived,
             };
             let _sent_or_handed = bench.shards[0].process(parcel, &mut bench.out);
             match bench.out.handed.pop_front()? {

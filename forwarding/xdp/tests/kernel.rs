@@ -8,13 +8,13 @@
     reason = "helpers of a test may fail it"
 )]
 
-mod driver;
+mod af_xdp;
 mod groups;
 #[path = "../../../proto/wire/tests/naive/mod.rs"]
 mod naive;
 mod owner;
 mod partial;
-mod recall;
+mod eviction;
 mod rig;
 
 use std::time::Duration;

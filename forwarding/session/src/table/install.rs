@@ -100,7 +100,7 @@ impl Table {
             };
             if let Some(ended) = ended.as_ref().filter(is_ours_to_end) {
                 self.changes.removed(ended);
-                if let Some(offer) = offer::correction(ended, record) {
+                if let Some(offer) = group_transfer::correction(ended, record) {
                     self.changes.offer(offer);
                 }
             }
@@ -179,12 +179,12 @@ impl Table {
         };
         if session.hops() != hops {
             // The fast path knows its packets by where they arrived until now.
-            taught::unteach(session, &mut self.untaught);
+            offload::unteach(session, &mut self.untaught);
         }
         self.tally
             .follow(session, |it| it.update(record.clone(), now));
         if !session.is_settled() {
-            taught::unteach(session, &mut self.untaught);
+            offload::unteach(session, &mut self.untaught);
         }
         self.digest.remove(record.id, old);
         self.digest.add(record.id, session.fingerprint());

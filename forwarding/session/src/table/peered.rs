@@ -78,7 +78,7 @@ impl Table {
         let dialogue = self.dialogue(slot);
         let step = dialogue.map(|dialogue| dialogue.handle(event, now));
         if let Some(session) = self.sessions.get_mut(slot.0).filter(|it| !it.is_plain()) {
-            taught::unteach(session, &mut self.untaught);
+            offload::unteach(session, &mut self.untaught);
         }
         step.unwrap_or_default()
     }
@@ -144,7 +144,7 @@ impl Table {
         self.keys
             .insert(self.hash_key(&new), pack(slot.0, direction));
         if let Some(session) = self.sessions.get_mut(slot.0) {
-            taught::unteach(session, &mut self.untaught);
+            offload::unteach(session, &mut self.untaught);
             self.tally.follow(session, |it| {
                 it.set_keys(forward, reverse, hops);
                 it.set_hops(hops, now);

@@ -10,7 +10,7 @@ use types::{
 use super::Stamp;
 use super::flows::{Flows, Wide};
 use super::peered::Peered;
-use super::taught::Taught;
+use super::offload::Taught;
 use crate::policy::Timeouts;
 use crate::tcp_state::{self, Segment};
 

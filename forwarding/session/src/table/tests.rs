@@ -1,13 +1,13 @@
 //! One table by itself: states, ages, ranks and limits.
 
 mod groups;
-mod hearing;
+mod install;
 mod lifetime;
 mod lookup;
-mod moving;
-mod survey;
-mod taught;
-mod telling;
+mod migration;
+mod traffic_scan;
+mod offload;
+mod publish;
 
 use core::time::Duration;
 

@@ -10,17 +10,17 @@ use types::peering::View;
 use types::{Direction, DropReason, End, Endpoint, FlowKey, Hop, Name, Peering, Protocol};
 
 use super::GLOBAL;
-use super::say::numbers;
-use super::word::Word;
-use crate::lives::Ending;
-use crate::outbox::Outbox;
+use super::send::numbers;
+use super::message::Word;
+use crate::stats::sessions::Ending;
+use crate::state::outbox::Outbox;
 use crate::peers::Count;
 use crate::pipeline::classify::{Wiring, answers};
 use crate::pipeline::decision::ingress;
 use crate::pipeline::ingress::check_addresses;
 use crate::pipeline::session_lookup::segment;
 use crate::pipeline::{Packet, Pipeline};
-use crate::plan::Interface;
+use crate::model::plan::Interface;
 
 /// A session as a peer's word has it, seen from here.
 struct Told {

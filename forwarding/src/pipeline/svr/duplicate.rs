@@ -10,9 +10,9 @@ use types::peering::PathId;
 use types::{DropReason, FlowKey, Hop, Protocol};
 use wire::svr::{Capabilities, Numbers};
 
-use super::carry::is_whole;
-use super::say::Channel;
-use crate::outbox::Outbox;
+use super::encapsulate::is_whole;
+use super::send::Channel;
+use crate::state::outbox::Outbox;
 use crate::peers::{Count, KnownPath};
 use crate::pipeline::{Outcome, Packet, Pipeline};
 

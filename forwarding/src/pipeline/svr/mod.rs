@@ -11,15 +11,15 @@
 //! A packet without metadata of a known session takes none of these ways: it is translated like any other.
 
 mod accept;
-mod carry;
-mod choose;
+mod encapsulate;
+mod select_path;
 mod duplicate;
-mod enable;
-mod hear;
+mod enable_metadata;
+mod receive;
 mod paths;
-mod say;
-mod watch;
-mod word;
+mod send;
+mod monitor;
+mod message;
 
 use core::time::Duration;
 
@@ -30,9 +30,9 @@ use types::{FlowKey, Hop, Peering};
 use wire::svr::Header;
 
 use super::Pipeline;
-use crate::outbox::Outbox;
+use crate::state::outbox::Outbox;
 use crate::peers::{KnownPath, Peers};
-use crate::plan::Interface;
+use crate::model::plan::Interface;
 
 /// For so long after it has got the role a router expects its peers to tell it of sessions that it does not know.
 const AWAITED: Duration = Duration::from_secs(5);

@@ -11,11 +11,11 @@ use types::digest::mix;
 use types::{DropReason, Endpoint, FlowKey, GroupId, Name};
 use wire::svr::{Attributes, Block, Capabilities, Header, Speaker, has_cookie};
 
-use crate::outbox::{Outbox, Stage};
+use crate::state::outbox::{Outbox, Stage};
 use crate::peers::{Count, KnownPath, Peers, Tally};
 use crate::pipeline::{Outcome, Packet, Pipeline};
-use crate::plan::Interface;
-use crate::steering::ShardIndex;
+use crate::model::plan::Interface;
+use crate::state::steering::ShardIndex;
 
 /// By then a hundred thousand sessions have left a failed path, if they may; the packets of the others are not to cost a session processor.
 const DIVERTED: Duration = Duration::from_secs(5);

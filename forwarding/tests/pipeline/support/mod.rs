@@ -10,13 +10,13 @@ pub(crate) mod plan;
 use std::sync::Arc;
 use std::time::Duration;
 
-use forwarding::counters::WorkerCounters;
-use forwarding::outbox::{Parcel, Stage};
-use forwarding::plan::{PortIndex, Topology};
-use forwarding::port::Offload;
+use forwarding::stats::counters::WorkerCounters;
+use forwarding::state::outbox::{Parcel, Stage};
+use forwarding::model::plan::{PortIndex, Topology};
+use forwarding::io::port::Offload;
 use forwarding::shard::{Moment, Shard};
-use forwarding::shared::Shared;
-use forwarding::steering::ShardIndex;
+use forwarding::state::shared::Shared;
+use forwarding::state::steering::ShardIndex;
 use forwarding::{NeighborMap, Outcome, Plan, Shortcut};
 use frames::Build;
 use nat::{Block, Nat};
@@ -330,7 +330,7 @@ impl Bench {
                 let owner = next
                     .shared
                     .steering
-                    .shard(&record.context(), forwarding::steering::Arrival::Inside);
+                    .shard(&record.context(), forwarding::state::steering::Arrival::Inside);
                 next.shards[owner.0].install(&[change], &mut next.out);
             }
         }

@@ -2,10 +2,10 @@
 
 use std::collections::VecDeque;
 
-use forwarding::outbox::{Full, Outbox, OwnedParcel, Parcel};
-use forwarding::plan::PortIndex;
-use forwarding::port::Offload;
-use forwarding::steering::ShardIndex;
+use forwarding::state::outbox::{Full, Outbox, OwnedParcel, Parcel};
+use forwarding::model::plan::PortIndex;
+use forwarding::io::port::Offload;
+use forwarding::state::steering::ShardIndex;
 use forwarding::{Claim, Shortcut};
 use session::table::{Moving, Repeated, Untaught};
 use types::{Epoch, FlowKey, Giid, GroupId, Instant};

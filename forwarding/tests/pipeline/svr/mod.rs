@@ -1,7 +1,7 @@
 //! Two routers on the bench, peers of each other: a branch with the client, a hub with the server, and two paths between them.
 
 mod attacks;
-mod carriage;
+mod metadata;
 mod duplication;
 mod paths;
 mod recovery;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use forwarding::Count;
-use forwarding::lives::Modification;
+use forwarding::stats::sessions::Modification;
 use session::table::Repeated;
 use svr::{Recovery, Resiliency, Sla, Status};
 use types::{Direction, DropReason, Volume};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use forwarding::plan::PortIndex;
+use forwarding::model::plan::PortIndex;
 use forwarding::{Count, Plan};
 use svr::Status;
 use types::{DropReason, Endpoint, FlowKey};
@@ -113,7 +113,7 @@ impl World {
                 let owner = next
                     .shared
                     .steering
-                    .shard(&record.context(), forwarding::steering::Arrival::Inside);
+                    .shard(&record.context(), forwarding::state::steering::Arrival::Inside);
                 next.shards[owner.0].install(std::slice::from_ref(change), &mut next.out);
             }
         }

@@ -4,8 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, Ordering};
 
-use forwarding::port::{FakeWire, Fanout, Port};
-use forwarding::ports::Devices;
+use forwarding::io::port::{FakeWire, Fanout, Port};
+use forwarding::io::backend::Devices;
 use forwarding::{Device, DeviceError, InterfacePlan, LinkState, PortKind};
 use types::MacAddr;
 

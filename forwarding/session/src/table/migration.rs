@@ -1,0 +1,125 @@
+//! Sessions that go from one table of a node to another, when the number of its session processors changes.
+//!
+//! How large a table is and which flows are its processor's belong together. So each processor begins a new table, and
+//! the former one is emptied, whenever there is time. A session goes as it stands: counters, what the cluster has not been
+//! told yet, and what the fast path repeats.
+
+use types::{Direction, Epoch, FlowKey, GroupId, Instant, PerGroup, SessionRecord};
+
+use super::session::Session;
+use super::traffic_scan::Mark;
+use super::{Slot, Table};
+
+/// A session between two tables.
+#[derive(Debug)]
+pub struct Moving {
+    session: Session,
+    /// The cluster has something to hear of it.
+    is_changed: bool,
+    mark: Mark,
+}
+
+impl Moving {
+    /// The key with which its opener's packets are sent.
+    pub fn key(&self) -> FlowKey {
+        self.session.context()
+    }
+}
+
+impl Table {
+    /// Begins anew, for up to `max_sessions`, and returns the table that there was, whose sessions are to go elsewhere.
+    /// The role and the ends of sessions that the cluster has not been told stay here. `epochs` are those of this node's open
+    /// gates: other processors may have spoken under them of sessions that are this one's now.
+    #[must_use]
+    pub fn begin_anew(
+        &mut self,
+        max_sessions: usize,
+        epochs: PerGroup<Option<Epoch>>,
+        now: Instant,
+    ) -> Self {
+        let mut next = Self::new(max_sessions, self.hasher.clone());
+        next.tenures = self.tenures;
+        for group in GroupId::ALL {
+            next.tenures[group].epoch = epochs[group];
+        }
+        if self.owns_any() {
+            next.wheel.resume(now);
+        }
+        next.changes.inherit(&mut self.changes);
+        core::mem::swap(&mut next.graves, &mut self.graves);
+        core::mem::swap(&mut next.untaught, &mut self.untaught);
+        core::mem::replace(self, next)
+    }
+
+    /// Takes out the session that `key` belongs to, to go elsewhere.
+    pub fn give(&mut self, key: &FlowKey) -> Option<Moving> {
+        let Slot(place) = self.lookup(key)?.slot;
+        self.give_place(place)
+    }
+
+    /// Takes out the session at `place`, if there is one.
+    pub fn give_place(&mut self, place: u32) -> Option<Moving> {
+        let is_changed = self.changes.is_marked(place);
+        let session = self.detach(place)?;
+        Some(Moving {
+            session,
+            is_changed,
+            mark: self.survey.take(place),
+        })
+    }
+
+    /// How many places there are to look at for [`Table::give_place`].
+    pub fn places(&self) -> u32 {
+        self.sessions.places()
+    }
+
+    /// Takes a session over; returns its place. Records that leave the table for it are appended to `gone`: its own too, if
+    /// there is no room, and then the cluster is told that it has ended.
+    pub fn take_over(
+        &mut self,
+        moving: Moving,
+        now: Instant,
+        gone: &mut Vec<SessionRecord>,
+    ) -> Option<u32> {
+        let Moving {
+            mut session,
+            is_changed,
+            mark,
+        } = moving;
+        // Flows never spread evenly, and what is known shall stay: the index has room for more than the limit.
+        if self.sessions.len() >= self.limits.max_sessions + self.limits.max_sessions / 8 {
+            super::offload::unteach(&mut session, &mut self.untaught);
+            let record = session.record();
+            self.bury(&record);
+            gone.push(record);
+            return None;
+        }
+        for direction in [Direction::Forward, Direction::Reverse] {
+            // Nobody opens a session whose keys are another's: whoever did all the same has the younger one.
+            if let Some(hit) = self.lookup(&session.key(direction)) {
+                let record = self.take_out(hit.slot.0);
+                if let Some(record) = &record {
+                    self.bury(record);
+                }
+                gone.extend(record);
+            }
+        }
+        let since = self.tenure(session.id()).since;
+        let deadline = session.last_seen().max(since) + session.idle_timeout_under(&self.limits);
+        let slot = self.insert(session, now);
+        self.survey.put(slot.0, mark);
+        self.wheel.arm(slot.0, deadline, now);
+        if is_changed {
+            self.changes.mark(slot.0);
+        }
+        Some(slot.0)
+    }
+
+    /// Tells the cluster that a session has ended, unless it is for another node to say.
+    fn bury(&mut self, record: &SessionRecord) {
+        if self.owns(record.id) {
+            self.changes.removed(record);
+            self.graves.bury(record);
+        }
+    }
+}

@@ -1,0 +1,364 @@
+//! The thread at this node's end of the fabric: it agrees with the other node on who uses which link, and takes what that one
+//! sends.
+
+use core::sync::atomic::Ordering;
+use std::io;
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ahash::HashMap;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use runtime::Shutdown;
+use types::{DropReason, Giid, Instant, Part, PerGroup};
+use wire::fabric::{Errand, Message, OFFLOAD_LEN, Seen, Terms};
+use wire::{arp, build, ndp};
+
+use crate::fabric::link_selection::Choice;
+use crate::fabric::negotiation::{Facts, HOLDS, Link, Others};
+use crate::fabric::{Use, Way};
+use crate::io::device::Device;
+use crate::control::handle::{Handle, Live};
+use crate::state::outbox::Stage;
+use crate::model::plan::Interface;
+use crate::io::port::{Offload, Port, VnetHeader};
+
+/// Between two looks at links and role while a link is borrowed or lent. Otherwise news come by themselves.
+const LOOK: Duration = Duration::from_millis(50);
+const CALM: Duration = Duration::from_secs(1);
+/// While this node leaves the role: its own links are needed as soon as it has.
+const LEAVING: Duration = Duration::from_millis(5);
+/// The longest wait: the stop of the node is noticed within it.
+const LONGEST_WAIT: Duration = Duration::from_millis(100);
+/// Messages taken from one link before the others have their turn.
+const BATCH: usize = 64;
+/// Looks at which hosts beyond a borrowed link are told where the virtual addresses are, counted from the first.
+const ANNOUNCED: [u32; 4] = [0, 2, 10, 100];
+
+/// The thread's state.
+pub(super) struct Attendant {
+    handle: Handle,
+    /// Which of the other node's messages have come.
+    seen: Seen,
+    /// What the other node said last, and when.
+    heard: Option<(Terms, Instant)>,
+    choice: Choice,
+    /// Whether the other node has been told something that it should not believe for ever.
+    has_spoken: bool,
+    next_look_at: Instant,
+    /// Looks since each borrowed link was first used.
+    borrowed: HashMap<Giid, u32>,
+    /// The devices of lent links, or why they cannot be used.
+    lent: HashMap<Giid, Lent>,
+    datagram: Vec<u8>,
+}
+
+struct Lent {
+    device: Device,
+    port: io::Result<Box<dyn Port>>,
+}
+
+impl Attendant {
+    pub(super) fn new(handle: Handle, links: usize) -> Self {
+        Self {
+            handle,
+            seen: Seen::default(),
+            heard: None,
+            choice: Choice::among(links),
+            has_spoken: false,
+            next_look_at: Instant::START,
+            borrowed: HashMap::default(),
+            lent: HashMap::default(),
+            datagram: Vec::new(),
+        }
+    }
+
+    /// Until the subsystem stops.
+    pub(super) fn run(mut self, shutdown: &Shutdown) {
+        let shared = Arc::clone(&self.handle.0.shared);
+        let Some(way) = shared.fabric.way.get() else {
+            return;
+        };
+        let mut buffer = vec![0; 1 << 16];
+        while !shutdown.is_requested() {
+            let now = self.now();
+            if way.is_news.swap(false, Ordering::AcqRel) || now >= self.next_look_at {
+                self.look(way, now);
+            }
+            self.wait(way);
+            if way.is_news.load(Ordering::Acquire) {
+                // What has arrived may belong to a link that is this node's own again.
+                continue;
+            }
+            for (place, link) in way.links.iter().enumerate() {
+                for _ in 0..BATCH {
+                    let Ok((length, from)) = link.socket.recv_from(&mut buffer) else {
+                        break;
+                    };
+                    let datagram = buffer.get(..length).filter(|_| from == link.remote);
+                    match datagram.map(|datagram| way.codec.decode(datagram)) {
+                        Some(Ok((mark, message))) if self.seen.is_new(mark) => {
+                            self.take(message, place, way);
+                        }
+                        Some(Ok(_) | Err(_)) | None => self.count(DropReason::NotForUs, 1),
+                    }
+                }
+            }
+            self.flush();
+        }
+    }
+
+    fn now(&self) -> Instant {
+        self.handle.0.outfit.clock.now()
+    }
+
+    fn wait(&self, way: &Way) {
+        let rest = self.next_look_at.saturating_since(self.now());
+        let timeout = rest.min(LONGEST_WAIT).as_millis() + 1;
+        let timeout = u16::try_from(timeout).unwrap_or(u16::MAX);
+        let sockets = way.links.iter().map(|link| link.socket.as_fd());
+        let mut polled: Vec<_> = core::iter::once(way.attendant.as_fd())
+            .chain(sockets)
+            .map(|fd| PollFd::new(fd, PollFlags::POLLIN))
+            .collect();
+        way.attendant.falls_asleep();
+        if !way.is_news.load(Ordering::Acquire) {
+            // An interrupted wait is a short wait, and any other error shows up at the sockets.
+            let _ready = poll(&mut polled, PollTimeout::from(timeout));
+        }
+        way.attendant.is_awake();
+    }
+
+    /// What ends here is counted beside what ends at the first session processor.
+    fn count(&self, reason: DropReason, frames: u64) {
+        let crew = self.handle.0.crew.load();
+        if let Some(worker) = crew.workers.first() {
+            for _ in 0..frames {
+                worker.counters.drops.count(reason);
+            }
+        }
+    }
+
+    fn take(&mut self, message: Message<'_>, place: usize, way: &Way) {
+        let now = self.now();
+        match message {
+            Message::Terms { terms, hears_us } => {
+                self.choice.hear(way, place, hears_us, now);
+                let before = self.heard.replace((terms.clone(), now));
+                if before.is_none_or(|(before, _)| before != terms) {
+                    self.look(way, now);
+                }
+            }
+            Message::Frame {
+                errand,
+                interface,
+                offload,
+                frame,
+            } => self.pass_on((errand, interface), (frame, offload), now),
+        }
+    }
+
+    /// Towards the network, or towards the session processors.
+    fn pass_on(
+        &mut self,
+        (errand, interface): (Errand, Giid),
+        (frame, offload): (&[u8], [u8; OFFLOAD_LEN]),
+        now: Instant,
+    ) {
+        let offload = VnetHeader::from_peer(offload).offload();
+        let stage = match (errand, self.lent.get_mut(&interface)) {
+            (Errand::Session, _) => Stage::Crossed,
+            (Errand::Link, Some(Lent { port: Ok(port), .. })) => return port.queue(frame, offload),
+            (Errand::Link, _) if self.borrowed.contains_key(&interface) => Stage::Arrived,
+            // The last ones of a link that is not used any more.
+            (Errand::Link, _) => return self.count(DropReason::EgressDown, 1),
+        };
+        self.handle
+            .carry_in((interface, stage), (frame, offload), now);
+    }
+
+    /// Hands what the other node has sent to the devices of lent links.
+    fn flush(&mut self) {
+        let (mut refused, mut down) = (0, 0);
+        for (interface, lent) in &mut self.lent {
+            if let Ok(port) = &mut lent.port {
+                let flushed = port.flush();
+                let lane = self.handle.0.shared.fabric.lane(*interface);
+                lane.counters.tx_packets.add(flushed.packets);
+                lane.counters.tx_bytes.add(flushed.bytes);
+                lane.counters.tx_drops.add(flushed.refused + flushed.down);
+                refused += flushed.refused;
+                down += flushed.down;
+            }
+        }
+        self.count(DropReason::EgressFull, refused);
+        self.count(DropReason::EgressDown, down);
+    }
+
+    /// Decides about every shared interface, and tells the other node what follows for it.
+    fn look(&mut self, way: &Way, now: Instant) {
+        let live = self.handle.0.live.load_full();
+        let parts = self.handle.0.gates.parts();
+        if way.is_contested.swap(false, Ordering::AcqRel) {
+            self.borrowed.values_mut().for_each(|looks| *looks = 0);
+        }
+        let terms = self.decide(&live, &parts, now);
+        // Where groups may be apart, the nodes have to know at any time whether packets could cross.
+        let is_silent = terms == Terms::default() && !self.handle.0.gates.are_several();
+        if !is_silent || self.has_spoken {
+            self.choice.tell(way, &terms, &mut self.datagram, now);
+        }
+        self.has_spoken = !is_silent;
+        self.choice.choose(way, now);
+        let is_busy = !is_silent || !self.lent.is_empty() || !self.borrowed.is_empty();
+        let is_leaving = parts.any(|part| matches!(part, Part::Leaving(_)));
+        self.next_look_at = now
+            + match (is_leaving, is_busy) {
+                (true, _) => LEAVING,
+                (false, true) => LOOK,
+                (false, false) => CALM,
+            };
+    }
+
+    fn decide(&mut self, live: &Live, parts: &PerGroup<Part>, now: Instant) -> Terms {
+        let heard = self.heard.as_ref();
+        let heard = heard.filter(|(_, at)| now.saturating_since(*at) < HOLDS);
+        let heard = heard.map(|(terms, _)| terms.clone()).unwrap_or_default();
+        let is_shared = |id: &Giid| {
+            let found = live.topology.by_giid(*id);
+            found.is_some_and(|interface| interface.plan.shared)
+        };
+        // The configuration may have changed.
+        self.lent.retain(|id, _| is_shared(id));
+        self.borrowed.retain(|id, _| is_shared(id));
+        self.handle.0.shared.fabric.forget_all_but(is_shared);
+        let others = match (self.handle.0.gates.are_several(), parts.has_role()) {
+            (false, _) => Others::None,
+            (true, false) => Others::Elsewhere,
+            (true, true) => Others::Here,
+        };
+        let mut terms = Terms::default();
+        for (interface, device) in live.topology.interfaces.iter().zip(&live.found.devices) {
+            let id = interface.plan.giid;
+            if !interface.plan.shared {
+                continue;
+            }
+            let is_wanted = heard.wants.contains(&id);
+            let is_of_interest = parts.has_role() || is_wanted;
+            let inner = &self.handle.0;
+            let has_link = is_of_interest
+                && *device != Device::NONE
+                && inner.devices.link_state(&interface.plan).oper_up;
+            let facts = Facts {
+                part: parts[interface.plan.group],
+                others,
+                link: match (has_link, inner.shared.fabric.deaf.lock().contains(&id)) {
+                    (true, false) => Link::Up,
+                    (true, true) => Link::Deaf,
+                    (false, _) => Link::Down,
+                },
+                is_wanted,
+                is_offered: heard.lends.contains(&id),
+            };
+            // Without a MAC address that moves with the role, switches would not find the way.
+            if facts.wants() && has_moving_mac(interface) {
+                terms.wants.push(id);
+            }
+            if self.follow(interface, *device, facts).is_offered() {
+                terms.lends.push(id);
+            }
+        }
+        terms
+    }
+
+    /// Uses an interface from now on as the facts want it, if it can.
+    fn follow(&mut self, interface: &Interface, device: Device, facts: Facts) -> Use {
+        let (id, wanted) = (interface.plan.giid, facts.decide());
+        let is_refused = wanted.is_offered() && !self.lends(interface, device);
+        let usage = if is_refused { Use::Own } else { wanted };
+        if !wanted.is_offered() {
+            self.lent.remove(&id);
+        }
+        let shared = &self.handle.0.shared;
+        if shared.fabric.lane(id).set(usage) {
+            tell(interface, usage);
+            if let Some(fast_path) = shared.fast_path() {
+                fast_path.look_again(&shared.neighbors.load(), &shared.fabric);
+            }
+        }
+        if usage == Use::Borrowed {
+            let looks = self.borrowed.entry(id).or_default();
+            let has_role = facts.part.has_role();
+            let is_due = has_role && ANNOUNCED.contains(looks);
+            *looks = if has_role { looks.saturating_add(1) } else { 0 };
+            if is_due {
+                self.announce(interface);
+            }
+        } else {
+            self.borrowed.remove(&id);
+        }
+        usage
+    }
+
+    /// Whether the other node's frames can leave by this interface.
+    fn lends(&mut self, interface: &Interface, device: Device) -> bool {
+        let id = interface.plan.giid;
+        if self.lent.get(&id).is_none_or(|lent| lent.device != device) {
+            let port = self.handle.0.devices.open_sender(&interface.plan, device);
+            if let Err(error) = &port {
+                let name = &interface.plan.name;
+                tracing::warn!(interface = %name, %error, "the other node cannot use this link");
+            }
+            self.lent.insert(id, Lent { device, port });
+        }
+        self.lent.get(&id).is_some_and(|lent| lent.port.is_ok())
+    }
+
+    /// Tells hosts and switches at the other node's link that the virtual addresses are there now.
+    fn announce(&mut self, interface: &Interface) {
+        let mut frame = Vec::new();
+        for address in &interface.plan.addresses {
+            let Some(mac) = interface.plan.virtual_mac(address.ip) else {
+                continue;
+            };
+            match address.ip {
+                std::net::IpAddr::V4(ip) => {
+                    build::gratuitous_arp(&mut frame, arp::Station { mac, ip });
+                }
+                std::net::IpAddr::V6(ip) => {
+                    build::unsolicited_na(&mut frame, ndp::Station { mac, ip });
+                }
+            }
+            let whole = (&*frame, Offload::None);
+            let fabric = &self.handle.0.shared.fabric;
+            // It is said again.
+            let _lost = fabric.carry(
+                (Errand::Link, interface.plan.giid),
+                whole,
+                &mut self.datagram,
+            );
+        }
+    }
+}
+
+fn tell(interface: &Interface, usage: Use) {
+    let interface = &interface.plan.name;
+    match usage {
+        Use::Own => tracing::info!(%interface, "the fabric is not needed any more"),
+        Use::Borrowed => {
+            tracing::warn!(event = "fabric", %interface, "no link here: frames go through the other node");
+        }
+        Use::Lent | Use::Shared => {
+            tracing::warn!(event = "fabric", %interface, "the active node has no link there, and uses this one's");
+        }
+    }
+}
+
+/// Whether all its addresses are answered for by a MAC address that is not the device's.
+fn has_moving_mac(interface: &Interface) -> bool {
+    let mut addresses = interface.plan.addresses.iter();
+    addresses.all(|address| {
+        let mac = interface.plan.virtual_mac(address.ip);
+        mac.is_some_and(|mac| mac != interface.mac)
+    })
+}

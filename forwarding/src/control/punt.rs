@@ -1,0 +1,118 @@
+//! The way between a network-interface and its twin, the device by which the routing stack knows it.
+//!
+//! ```text
+//!  session processors ──BGP, OSPF, BFD──► queue ──► twin ──► the kernel of the routing stack's namespace
+//!  first session processor ◄── hand-over ◄────────── twin ◄──┘
+//! ```
+//! Both queues drop the newest as `queue-full`: the protocols send again, and no flood of them keeps a packet waiting.
+
+use std::io;
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+
+use runtime::mailbox::mailbox;
+use runtime::{Mailbox, Outlet};
+use tokio::io::Interest;
+use tokio::net::UnixDatagram;
+use types::Giid;
+
+use crate::control::handle::Handle;
+use crate::state::outbox::Stage;
+use crate::io::port::{BATCH, Offload, Port, RawSocket, RxBatch};
+
+/// Frames that may wait for a twin: more than a TCP window of a full table.
+const FRAMES: usize = 1024;
+
+/// The way into a twin's queue.
+pub(crate) type ToTwin = Outlet<(Vec<u8>, Offload)>;
+
+/// Our end of a twin.
+pub struct Twin {
+    interface: Giid,
+    port: RawSocket,
+    /// The port's socket once more, to wait for.
+    socket: OwnedFd,
+}
+
+impl Twin {
+    /// Opens the device `ifindex` of the calling thread's network namespace, whose other end stands for `interface`.
+    pub fn open(interface: Giid, ifindex: u32) -> io::Result<Self> {
+        let port = RawSocket::open(ifindex, None)?;
+        let mut sockets = Vec::new();
+        port.poll_fds(&mut sockets);
+        let socket = sockets.first().ok_or(io::ErrorKind::NotFound)?;
+        Ok(Self {
+            interface,
+            socket: socket.try_clone_to_owned()?,
+            port,
+        })
+    }
+}
+
+impl Handle {
+    /// Carries frames to `twin` and from it, until this is dropped or the interface has another one.
+    pub async fn serve(self, twin: Twin) -> io::Result<()> {
+        let Twin {
+            interface,
+            mut port,
+            socket,
+        } = twin;
+        // The runtime has no type for packet sockets; nothing is asked of this one but when to read.
+        let socket = std::os::unix::net::UnixDatagram::from(socket);
+        socket.set_nonblocking(true)?;
+        let socket = UnixDatagram::from_std(socket)?;
+        let (outlet, mut frames) = mailbox(FRAMES);
+        self.0.shared.twins.rcu(|twins| {
+            let mut twins = Arc::unwrap_or_clone(Arc::clone(twins));
+            twins.insert(interface, outlet.clone());
+            twins
+        });
+        drop(outlet);
+        let mut batch = RxBatch::default();
+        loop {
+            // Cancel safe: both only wait, and a frame is taken when its branch wins.
+            tokio::select! {
+                frame = frames.next() => match frame {
+                    Some(first) => deliver(first, &mut frames, &mut port),
+                    None => return Ok(()),
+                },
+                fetched = socket.async_io(Interest::READABLE, || fetch(&mut port, &mut batch)) => {
+                    fetched?;
+                    self.send_on(interface, &mut batch);
+                }
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    fn send_on(&self, interface: Giid, batch: &mut RxBatch) {
+        let now = self.0.outfit.clock.now();
+        for index in 0..batch.len() {
+            if let Some((frame, offload)) = batch.frame(index) {
+                self.carry_in((interface, Stage::Spoken), (frame, offload), now);
+            }
+        }
+        batch.clear();
+    }
+}
+
+/// A twin that is set down says so once, by an error that ends nothing.
+fn fetch(port: &mut RawSocket, batch: &mut RxBatch) -> io::Result<()> {
+    if port.receive(batch).is_ok() && batch.is_empty() {
+        return Err(io::ErrorKind::WouldBlock.into());
+    }
+    Ok(())
+}
+
+fn deliver(
+    first: (Vec<u8>, Offload),
+    rest: &mut Mailbox<(Vec<u8>, Offload)>,
+    port: &mut RawSocket,
+) {
+    let rest = core::iter::from_fn(|| rest.try_next());
+    for (frame, offload) in core::iter::once(first).chain(rest).take(BATCH) {
+        port.queue(&frame, offload);
+    }
+    // What a twin without a carrier refuses is lost as on a cable.
+    let _counted_nowhere = port.flush();
+}

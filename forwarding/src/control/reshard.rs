@@ -1,0 +1,227 @@
+//! More session processors, or fewer, while packets go on: who does what, in which order. What becomes of the sessions is
+//! told in [`crate::shard::migrate`].
+//!
+//! ```text
+//!  1 new workers open their sockets and start       (nothing belongs to them yet)
+//!  2 all workers get to know each other
+//!  3 the flows are cut anew, sessions move          (nobody but packets tells of sessions)
+//!  4 queues at the drivers are dealt out anew       (meanwhile frames come through the kernel)
+//!  5 workers that are too many leave                (once nothing waits for them)
+//! ```
+//!
+//! What fails, fails in the first step, and changes nothing.
+
+use core::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+use xdp::Receiver;
+
+use crate::worker::command::Command;
+use crate::control::workers::{Crew, Hire, WorkerHandle};
+use crate::io::device::Device;
+use crate::worker::neighbor_actor::Message;
+use crate::model::error::{StartError, Stopped};
+use crate::control::handle::{Handle, Live};
+use crate::worker::inbox::Peer;
+use crate::control::devices::{Opening, fanout};
+use crate::model::plan::Interface;
+use crate::control::reconfigure::ReconfigureError;
+use crate::shard::QUEUE_LIMIT;
+use crate::worker::reshard::Step;
+
+/// Between two looks whether sessions are still on their way.
+const LOOK: Duration = Duration::from_millis(1);
+
+impl Handle {
+    /// Starts the workers that `all` lacks. Until the flows are cut anew they give all frames to the others.
+    async fn hire(&self, all: &mut Crew, wanted: usize) -> Result<(), ReconfigureError> {
+        let missing = all.workers.len()..wanted;
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let live = self.0.live.load_full();
+        self.share_devices(all, &live).await?;
+        let mut peers = all.peers();
+        for _ in missing.clone() {
+            peers.push(Peer::new().map_err(StartError::Thread)?);
+        }
+        for index in missing {
+            let hired = self.hire_one(index, &peers, &live).await?;
+            all.workers.push(hired);
+        }
+        Ok(())
+    }
+
+    /// Starts the worker number `index` of `peers`.
+    async fn hire_one(
+        &self,
+        index: usize,
+        peers: &[Peer],
+        live: &Live,
+    ) -> Result<WorkerHandle, ReconfigureError> {
+        let inner = &self.0;
+        let opening = Opening {
+            devices: inner.devices.as_ref(),
+            plan: &live.topology.plan,
+            fast_path: inner.outfit.shared.fast_path(),
+            fabric: &inner.outfit.shared.fabric,
+            worker: index,
+            is_shared: true,
+            dealt_to: None,
+        };
+        let ports = opening.all(live)?;
+        let made = inner.outfit.worker(index, peers, &live.topology, ports);
+        let (worker, handle) = made.map_err(StartError::Thread)?;
+        let (started, answer) = oneshot::channel();
+        let thread = handle.thread;
+        let hire = Hire {
+            thread,
+            worker,
+            started,
+        };
+        inner.hires.send(hire).await.map_err(|_| Stopped)?;
+        let started = answer.await.map_err(|_| Stopped)?;
+        started.map_err(StartError::Thread)?;
+        Ok(handle)
+    }
+
+    /// Lets the kernel spread frames over more sockets than those of `crew`.
+    async fn share_devices(&self, crew: &Crew, live: &Live) -> Result<(), ReconfigureError> {
+        let groups: Vec<_> = live.found.devices.iter().copied().map(fanout).collect();
+        for worker in &crew.workers {
+            let (reply, answer) = oneshot::channel();
+            let groups = groups.clone();
+            let share = Step::Share { groups, reply };
+            worker.send(Command::Step(share)).await?;
+            let joined = answer.await.map_err(|_| Stopped)?;
+            joined.map_err(StartError::Share)?;
+        }
+        Ok(())
+    }
+
+    /// Lets `wanted` workers share the flows from now on. Sessions stay; frames on their way between two workers arrive.
+    pub(crate) async fn reshard(&self, wanted: usize) -> Result<(), ReconfigureError> {
+        let inner = &self.0;
+        let mut all = Crew::clone(&inner.crew.load());
+        let running = all.workers.len();
+        if let Err(error) = self.hire(&mut all, wanted).await {
+            leave(all.workers.get(running..).unwrap_or_default()).await?;
+            return Err(match error {
+                ReconfigureError::Start(cause) => ReconfigureError::Workers {
+                    wanted,
+                    running,
+                    cause,
+                },
+                other @ (ReconfigureError::OutOfService { .. }
+                | ReconfigureError::Workers { .. }
+                | ReconfigureError::Stopped(_)) => other,
+            });
+        }
+        let listeners = all.workers.iter().take(wanted);
+        let message = Message::Workers(listeners.map(WorkerHandle::listener).collect());
+        inner.neighbors.send(message).await.map_err(|_| Stopped)?;
+        inner.shared.set_late(true);
+        let alone = inner.moving.write().await;
+        self.move_all(&all, wanted).await?;
+        let leaving = all.workers.split_off(wanted.min(all.workers.len()));
+        let counters = leaving.iter().map(|worker| Arc::clone(&worker.counters));
+        all.left.extend(counters);
+        let staying = Arc::new(all);
+        inner.crew.store(Arc::clone(&staying));
+        drop(alone);
+        self.deal_out_queues(&staying.workers, &leaving).await?;
+        // A frame that still goes by the former number may be on its way there and back. Then there may be another one.
+        tokio::time::sleep(QUEUE_LIMIT * 2).await;
+        inner.shared.set_late(false);
+        leave(&leaving).await?;
+        tracing::info!(number = wanted, left = leaving.len(), "session processors");
+        Ok(())
+    }
+
+    /// Cuts the flows anew and waits until every session is where it belongs.
+    async fn move_all(&self, all: &Crew, wanted: usize) -> Result<(), Stopped> {
+        let shared = &self.0.outfit.shared;
+        for worker in &all.workers {
+            let (reply, answer) = oneshot::channel();
+            let peers = all.peers();
+            let meet = Step::Meet { peers, reply };
+            worker.send(Command::Step(meet)).await?;
+            answer.await.map_err(|_| Stopped)?;
+        }
+        shared.steering.cut_anew(wanted);
+        let mut empty = Vec::new();
+        for worker in &all.workers {
+            let (reply, answer) = oneshot::channel();
+            worker.send(Command::Step(Step::Empty(reply))).await?;
+            empty.push(answer);
+        }
+        for answer in empty {
+            let table = answer.await.map_err(|_| Stopped)?;
+            tokio::task::spawn_blocking(move || drop(table));
+        }
+        while shared.on_their_way.load(Ordering::SeqCst) > 0 {
+            if all.workers.iter().any(|worker| worker.commands.is_closed()) {
+                return Err(Stopped);
+            }
+            tokio::time::sleep(LOOK).await;
+        }
+        shared.steering.settle();
+        Ok(())
+    }
+
+    /// Deals the drivers' queues out to the workers that stay.
+    async fn deal_out_queues(
+        &self,
+        staying: &[WorkerHandle],
+        leaving: &[WorkerHandle],
+    ) -> Result<(), Stopped> {
+        let shared = Arc::clone(&self.0.outfit.shared);
+        let live = self.0.live.load_full();
+        let Some(fast_path) = shared.fast_path() else {
+            return Ok(());
+        };
+        fast_path.leave_frames(&live.topology, &live.found.devices);
+        let mut taken = Vec::new();
+        for worker in staying.iter().chain(leaving) {
+            let (reply, answer) = oneshot::channel();
+            worker
+                .send(Command::Step(Step::LeaveDrivers(reply)))
+                .await?;
+            taken.extend(answer.await.map_err(|_| Stopped)?);
+        }
+        // The kernel takes its time, to close such sockets and to open them.
+        let (shared, workers) = (Arc::clone(&shared), staying.len());
+        let dealing = tokio::task::spawn_blocking(move || {
+            drop(taken);
+            let Some(fast_path) = shared.fast_path() else {
+                return Vec::new();
+            };
+            let dealt = (0..workers).map(|worker| {
+                let devices = live.topology.interfaces.iter().zip(&live.found.devices);
+                let of = |(interface, device): (&Interface, &Device)| {
+                    fast_path.receivers(&interface.plan, *device, (worker, workers))
+                };
+                devices.map(of).collect()
+            });
+            let dealt = dealt.collect();
+            fast_path.take_frames(&live.topology, &live.found.devices);
+            dealt
+        });
+        let dealt: Vec<Vec<Vec<Receiver>>> = dealing.await.map_err(|_| Stopped)?;
+        for (worker, receivers) in staying.iter().zip(dealt) {
+            let step = Step::TakeAtDrivers(receivers);
+            worker.send(Command::Step(step)).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Tells `workers` that they are too many.
+async fn leave(workers: &[WorkerHandle]) -> Result<(), Stopped> {
+    for worker in workers {
+        worker.send(Command::Step(Step::Leave)).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,169 @@
+//! How session processors come by what the fast path does not forward: at the driver where that serves, else through the
+//! kernel, and operators read why.
+
+use std::time::Duration;
+
+use ahash::HashMap;
+use parking_lot::Mutex;
+use types::MacAddr;
+use xdp::{LoadError, Receiver};
+
+use super::FastPath;
+use crate::io::device::{Device, has_vlans, receive_queues, strips_tags};
+use crate::model::error::why;
+use crate::model::plan::{Interface, InterfacePlan, Topology};
+
+/// Frames that may wait for all queues of a device together: 16 MiB, and 100 ms at 150 kpps.
+const FRAMES: u32 = 8_192;
+/// And for each.
+const LEAST: u32 = 1_024;
+/// How often a queue is asked for that is somebody else's, and the time in between.
+const TRIES: usize = 40;
+const BETWEEN_TRIES: Duration = Duration::from_millis(5);
+
+/// By the devices' numbers.
+#[derive(Default)]
+pub(super) struct Reception {
+    /// Devices whose drivers do not take the program.
+    refused: Mutex<HashMap<u32, String>>,
+    /// Whether frames are taken at the driver.
+    taken: Mutex<HashMap<u32, Result<(), String>>>,
+}
+
+impl Reception {
+    /// From now on these devices, and no others, are known not to take the program.
+    pub(super) fn refuse(&self, refused: HashMap<u32, String>) {
+        *self.refused.lock() = refused;
+    }
+
+    /// Whether `device` is known not to take the program.
+    pub(super) fn has_refused(&self, device: Device) -> bool {
+        self.refused.lock().contains_key(&device.ifindex)
+    }
+}
+
+impl FastPath {
+    /// Sockets at the driver for what the program does not forward, one for each receive queue of `device` that belongs to
+    /// the session processor `worker` of `workers`. Without any, frames come through the kernel.
+    pub(crate) fn receivers(
+        &self,
+        interface: &InterfacePlan,
+        device: Device,
+        (worker, workers): (usize, usize),
+    ) -> Vec<Receiver> {
+        if device == Device::NONE {
+            return Vec::new();
+        }
+        let opened = self.open_receivers(interface, device, (worker, workers));
+        let mut taken = self.reception.taken.lock();
+        let before = taken.get(&device.ifindex);
+        let is_known = worker > 0 && before.is_some_and(Result::is_err);
+        if !is_known {
+            if let Err(why) = &opened {
+                let device = &interface.device;
+                tracing::info!(
+                    device,
+                    why,
+                    "frames come to session processors by packet sockets"
+                );
+            }
+            let result = opened.as_ref().map(drop).map_err(String::clone);
+            taken.insert(device.ifindex, result);
+        }
+        opened.unwrap_or_default()
+    }
+
+    fn open_receivers(
+        &self,
+        interface: &InterfacePlan,
+        device: Device,
+        (worker, workers): (usize, usize),
+    ) -> Result<Vec<Receiver>, String> {
+        if let Some(why) = self.reception.refused.lock().get(&device.ifindex) {
+            return Err(why.clone());
+        }
+        if strips_tags(&interface.device) {
+            return Err("the device takes VLAN tags off, and cannot be told not to".to_owned());
+        }
+        if has_vlans(&interface.device) {
+            return Err("VLAN devices on it take their frames from the kernel".to_owned());
+        }
+        let queues = receive_queues(&interface.device);
+        if usize::try_from(queues).is_ok_and(|queues| queues < workers) {
+            // The kernel spreads frames over packet sockets, and not over these.
+            return Err(format!(
+                "{queues} receive queues are too few for {workers} session processors"
+            ));
+        }
+        let frames = (FRAMES / queues.next_power_of_two()).max(LEAST);
+        let own = (0..queues).skip(worker).step_by(workers);
+        let opened = own.map(|queue| self.open_receiver(device, queue, frames));
+        let opened: Result<Vec<_>, _> = opened.collect();
+        let opened = opened.map_err(|error| why(&error))?;
+        Ok(opened.into_iter().flatten().collect())
+    }
+
+    /// The kernel keeps a queue for its former socket until a moment after that was closed.
+    fn open_receiver(
+        &self,
+        device: Device,
+        queue: u32,
+        frames: u32,
+    ) -> Result<Option<Receiver>, LoadError> {
+        let mut tries = 0..TRIES;
+        loop {
+            let opened = self.program.lock().receiver(device.ifindex, queue, frames);
+            let is_busy = matches!(&opened, Err(LoadError::Receive(error))
+                if error.raw_os_error() == Some(libc::EBUSY));
+            if !is_busy || tries.next().is_none() {
+                return opened;
+            }
+            std::thread::sleep(BETWEEN_TRIES);
+        }
+    }
+
+    /// Says whose frames are taken: those of the interfaces of `topology`, on the devices that take the program.
+    pub(crate) fn take_frames(&self, topology: &Topology, found: &[Device]) {
+        self.take_for(topology, found, macs);
+    }
+
+    /// Lets all frames come through the kernel, until they are taken again.
+    pub(crate) fn leave_frames(&self, topology: &Topology, found: &[Device]) {
+        self.take_for(topology, found, |_| [MacAddr::ZERO; 3]);
+    }
+
+    fn take_for(
+        &self,
+        topology: &Topology,
+        found: &[Device],
+        macs: impl Fn(&Interface) -> [MacAddr; 3],
+    ) {
+        let mut program = self.program.lock();
+        for (interface, device) in topology.interfaces.iter().zip(found) {
+            let is_member = self.member(interface.plan.giid).is_some();
+            if is_member && let Err(error) = program.take_for(device.ifindex, macs(interface)) {
+                tracing::warn!(
+                    device = interface.plan.device,
+                    error = %why(&error),
+                    "frames are not taken at the driver"
+                );
+            }
+        }
+    }
+
+    /// Whether session processors take frames of the device `ifindex` at the driver, or why not.
+    pub(crate) fn taken(&self, ifindex: u32) -> Result<(), String> {
+        if let Some(why) = self.reception.refused.lock().get(&ifindex) {
+            return Err(why.clone());
+        }
+        let known = self.reception.taken.lock().get(&ifindex).cloned();
+        known.unwrap_or_else(|| Err("it is not part of the fast path".to_owned()))
+    }
+}
+
+/// The addresses that an interface answers for.
+fn macs(interface: &Interface) -> [MacAddr; 3] {
+    let own = interface.mac;
+    let (v4, v6) = (interface.plan.virtual_mac_v4, interface.plan.virtual_mac_v6);
+    [own, v4.unwrap_or(own), v6.unwrap_or(own)]
+}

@@ -1,0 +1,9 @@
+//! The `io` subsystem.
+
+pub mod backend;
+pub(crate) mod device;
+pub(crate) mod gso;
+pub(crate) mod pool;
+pub mod port;
+pub(crate) mod waker;
+

@@ -1,0 +1,7 @@
+//! The `model` subsystem.
+
+pub(crate) mod error;
+pub(crate) mod event;
+pub mod plan;
+pub(crate) mod routing;
+

@@ -1,0 +1,155 @@
+//! What changes without a commit: the routes of the moment, and whom the routing stack speaks with. Swapped whole, and read
+//! once a batch.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use fib::Fib;
+use types::{FlowKey, Giid, Hop, Protocol};
+use wire::{IpPacket, Payload};
+
+use crate::control::handle::Handle;
+
+/// RFC 4271 §8.2.1.
+const BGP: u16 = 179;
+
+/// One version.
+#[derive(Clone, Debug, Default)]
+pub struct Routing {
+    /// Routes beside those of the plan; of both, packets take the longer prefix, then the lower distance.
+    pub fib: Fib,
+    /// `None` while the routing stack does not run here.
+    pub speaker: Option<Arc<Speaker>>,
+    /// Which next hops are usable.
+    pub next_hops: Arc<NextHops>,
+}
+
+impl Routing {
+    /// The next hop of the flow `key` towards `destination`, on an interface that `suits`.
+    ///
+    /// A dead next hop yields to a live one of the same prefix, never to a shorter prefix: traffic for a private network must
+    /// not follow the default route.
+    pub fn hop(
+        &self,
+        configured: &Fib,
+        destination: IpAddr,
+        key: &FlowKey,
+        suits: impl Fn(Giid) -> bool,
+    ) -> Option<Hop> {
+        let path = configured.path_with(&self.fib, destination)?;
+        let is_usable = |hop: Hop| suits(hop.interface) && self.next_hops.is_live(hop);
+        let backup = || {
+            let backup = self
+                .next_hops
+                .live_routes
+                .lookup_with(&self.fib, destination)?;
+            let primary = configured.lookup_with(&self.fib, destination)?;
+            let is_down = !path.target().hops().is_empty()
+                && path
+                    .hop_where(destination, key, |hop| self.next_hops.is_live(hop))
+                    .is_none();
+            backup
+                .path
+                .hop_where(destination, key, is_usable)
+                .filter(|_| is_down && backup.prefix == primary.prefix)
+        };
+        path.hop_where(destination, key, is_usable)
+            .or_else(backup)
+            .or_else(|| path.hop(destination, key, &suits))
+    }
+}
+
+/// The state of next hops, from links, neighbour probes and tracked addresses.
+#[derive(Clone, Debug, Default)]
+pub struct NextHops {
+    /// The gateways that the neighbour actor probes; see [`Handle::silent_gateways`].
+    pub probed: BTreeSet<Hop>,
+    /// Gateways that do not answer or lead nowhere.
+    pub dead: BTreeSet<Hop>,
+    /// Interfaces without a link.
+    pub links_down: BTreeSet<Giid>,
+    /// The configured routes whose next hops are live.
+    pub live_routes: Fib,
+}
+
+impl NextHops {
+    /// Whether no failure of `hop` is known.
+    #[must_use]
+    pub fn is_live(&self, hop: Hop) -> bool {
+        !self.links_down.contains(&hop.interface) && !self.dead.contains(&hop)
+    }
+}
+
+impl PartialEq for NextHops {
+    fn eq(&self, other: &Self) -> bool {
+        (
+            &self.probed,
+            &self.dead,
+            &self.links_down,
+            self.live_routes.checksum(),
+        ) == (
+            &other.probed,
+            &other.dead,
+            &other.links_down,
+            other.live_routes.checksum(),
+        )
+    }
+}
+
+/// What reaches the routing stack. Nothing else does, whoever asks.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct Speaker {
+    /// BGP of these hosts.
+    pub bgp: BTreeSet<IpAddr>,
+    /// BFD of these.
+    pub bfd: BTreeSet<IpAddr>,
+    /// OSPF on these interfaces.
+    pub ospf: BTreeSet<Giid>,
+}
+
+impl Speaker {
+    /// Whether it wants what has come in by `interface`, if that is for this router.
+    pub(crate) fn hears(&self, interface: Giid, ip: &IpPacket) -> bool {
+        match ip.payload {
+            Payload::Tcp {
+                src_port, dst_port, ..
+            } => (src_port == BGP || dst_port == BGP) && self.bgp.contains(&ip.src),
+            Payload::Udp { .. } => wire::bfd::is_control(ip) && self.bfd.contains(&ip.src),
+            Payload::Other | Payload::LaterFragment => {
+                ip.protocol == Protocol::OSPF && self.ospf.contains(&interface)
+            }
+            // For the path's MTU.
+            Payload::IcmpError(error) => {
+                let FlowKey { src, dst, protocol } = error.embedded.key;
+                let is_bgp = protocol == Protocol::TCP && (src.port == BGP || dst.port == BGP);
+                is_bgp && src.ip == ip.dst && self.bgp.contains(&dst.ip)
+            }
+            Payload::Echo { .. } | Payload::Ndp(_) | Payload::OtherIcmp | Payload::Vrrp => false,
+        }
+    }
+}
+
+impl Handle {
+    /// Puts a version in force; known sessions follow it. Gives the one before: who keeps that until nobody else does spares
+    /// the session processors the work of freeing it.
+    pub fn route(&self, routing: Routing) -> Arc<Routing> {
+        let before = self.0.shared.routing.swap(Arc::new(routing));
+        for worker in &self.0.crew.load().workers {
+            worker.peer.waker.wake();
+        }
+        before
+    }
+
+    /// Those of [`NextHops::probed`] that have stopped answering ARP or neighbour solicitations.
+    #[must_use]
+    pub fn silent_gateways(&self) -> BTreeSet<Hop> {
+        self.0.shared.silent_gateways.lock().clone()
+    }
+
+    /// The routes in force: those of the plan, and those of the moment.
+    pub fn fib(&self) -> [Fib; 2] {
+        let configured = Fib::clone(&self.0.live.load().topology.plan.fib);
+        [configured, self.0.shared.routing.load().fib.clone()]
+    }
+}

@@ -1,0 +1,92 @@
+//! Sends IGMP and MLD reports, so that snooping switches deliver neighbour solicitations, VRRP and OSPF.
+//!
+//! Both nodes report, from the device's own MAC address: the standby needs the groups at the moment of a takeover.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::time::Duration;
+
+use types::net::solicited_node;
+use types::{Giid, Instant};
+use wire::membership::{igmp_report, mld_report};
+
+use crate::model::plan::Interface;
+use crate::io::port::{Offload, Port};
+
+/// Between unsolicited reports. A switch forgets the groups of a port that goes down, and may not query for minutes.
+const REFRESH: Duration = Duration::from_secs(10);
+/// The shortest time between two answers to queries.
+const GAP: Duration = Duration::from_millis(250);
+/// The last byte of the groups of OSPF and VRRP, in 224.0.0.0/24 and `ff02::/16`.
+const ROUTER_GROUPS: [u8; 3] = [5, 6, 18];
+
+/// When each interface last reported, and how long it waits from then.
+#[derive(Default)]
+pub(super) struct Reports(BTreeMap<Giid, (Instant, Duration)>);
+
+impl Reports {
+    pub(super) fn queried(&mut self, interface: Giid) {
+        if let Some((_, wait)) = self.0.get_mut(&interface) {
+            *wait = GAP;
+        }
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        self.0.values().map(|(sent, wait)| *sent + *wait).min()
+    }
+
+    /// Queues the reports of `interface` if they are due.
+    pub(super) fn send_due(&mut self, interface: &Interface, port: &mut dyn Port, now: Instant) {
+        let wait = match self.0.get(&interface.plan.giid) {
+            Some((sent, wait)) if now < *sent + *wait => return,
+            Some(_) => REFRESH,
+            // The first report is repeated, in case it is lost.
+            None => GAP,
+        };
+        self.0.insert(interface.plan.giid, (now, wait));
+        let source = interface
+            .plan
+            .addresses
+            .iter()
+            .find_map(|it| match it.utility? {
+                IpAddr::V4(ip) => Some(ip),
+                IpAddr::V6(_) => None,
+            });
+        let mut frame = Vec::new();
+        for group in groups(interface) {
+            match group {
+                IpAddr::V4(group) => igmp_report(
+                    &mut frame,
+                    interface.mac,
+                    source.unwrap_or(Ipv4Addr::UNSPECIFIED),
+                    group,
+                ),
+                IpAddr::V6(group) => mld_report(&mut frame, interface.mac, group),
+            }
+            port.queue(&frame, Offload::None);
+        }
+    }
+}
+
+fn groups(interface: &Interface) -> BTreeSet<IpAddr> {
+    let mut groups = BTreeSet::new();
+    for address in interface
+        .plan
+        .addresses
+        .iter()
+        .flat_map(|it| [Some(it.ip), it.utility])
+        .flatten()
+    {
+        match address {
+            IpAddr::V4(_) => groups.extend(ROUTER_GROUPS.map(|it| IpAddr::from([224, 0, 0, it]))),
+            IpAddr::V6(ip) => {
+                groups.insert(solicited_node(ip).into());
+                groups.extend(
+                    ROUTER_GROUPS
+                        .map(|it| IpAddr::V6(Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, it.into()))),
+                );
+            }
+        }
+    }
+    groups
+}

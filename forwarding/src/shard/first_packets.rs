@@ -1,0 +1,59 @@
+//! First packets that let known sessions go before them.
+
+use types::DropReason;
+
+use super::Shard;
+use crate::state::first_packets::PATIENCE;
+use crate::stats::sessions::{Setup, Transport};
+use crate::state::outbox::{Outbox, OwnedParcel, Stage};
+use crate::pipeline::Outcome;
+
+impl Shard {
+    /// Whether `more` frames wait than are about to be processed. Then, and while others wait already, first packets are
+    /// set aside, and known sessions go before them.
+    pub fn crowd(&mut self, more: bool) {
+        self.state.is_crowded = more || !self.state.first_packets.is_empty();
+    }
+
+    /// How many first packets wait for their turn.
+    pub(crate) const fn first_packets(&self) -> usize {
+        self.state.first_packets.len()
+    }
+
+    /// The first packet whose turn it is, if any waits; it belongs to [`Shard::process_first`].
+    pub fn next_first(&mut self) -> Option<OwnedParcel> {
+        let next = self.state.first_packets.next();
+        let waiting = self.state.first_packets.len() as u64;
+        self.env.counters.first_packets.set(waiting);
+        next
+    }
+
+    /// Opens the session of a frame that [`Shard::next_first`] gave, unless it has waited for too long.
+    pub fn process_first(
+        &mut self,
+        parcel: &mut OwnedParcel,
+        out: &mut impl Outbox,
+    ) -> Result<Outcome, DropReason> {
+        let waited = self.env.now.saturating_since(parcel.queued_at);
+        self.env.counters.waited_longer(waited);
+        if waited > PATIENCE {
+            if let Stage::Home(key) = parcel.stage {
+                self.state.setups.push(Setup {
+                    transport: Transport::of(key.protocol),
+                    is_opened: false,
+                    since: parcel.queued_at,
+                });
+            }
+            self.env.counters.drops.count(DropReason::QueueTimeout);
+            return Err(DropReason::QueueTimeout);
+        }
+        self.state.is_crowded = false;
+        let before = self.state.setups.len();
+        let result = self.run_counted(parcel.lend(), out);
+        if let Some(setup) = self.state.setups.get_mut(before) {
+            setup.since = parcel.queued_at;
+        }
+        self.drain_next(out);
+        result
+    }
+}

@@ -1,0 +1,184 @@
+//! What all shards of a node share.
+//!
+//! Only one thing has a lock that packets take: NAT's mappings, because endpoint-independent mapping
+//! (RFC 4787 REQ-1) gives one inside endpoint the same outside one for peers of every shard. Its lock
+//! is taken when a session begins or ends, never for a packet of a known session. Steering, routes and the
+//! neighbour map are read by swapping in whole values.
+
+use core::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU64, AtomicUsize, Ordering};
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
+use ::nat::Nat;
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+use types::{Coverage, Epoch, Giid, GroupId, Instant, PerGroup, SessionRecord};
+
+use crate::neighbors::conflicts::Claims;
+use crate::fabric::Fabric;
+use crate::fast_path::{FastPath, Way};
+use crate::neighbors::table::NeighborMap;
+use crate::peers::{Heritage, Peers};
+use crate::io::pool::BufferPool;
+use crate::io::backend::WorkerPort;
+use crate::model::routing::Routing;
+use crate::state::steering::Steering;
+use crate::control::punt::ToTwin;
+
+/// Shared by workers, handle and neighbour actor.
+pub struct Shared {
+    /// Port mappings.
+    pub nat: Mutex<Nat>,
+    /// Which shard owns a flow.
+    pub steering: Steering,
+    /// Known neighbours, as the actor last published them.
+    pub neighbors: ArcSwap<NeighborMap>,
+    /// Routes and routing protocols, as the node last published them.
+    pub routing: ArcSwap<Routing>,
+    /// The paths to peers, as the first shard last published them.
+    pub peers: ArcSwap<Peers>,
+    /// Tells this start from all others, for peers.
+    pub(crate) boot: u64,
+    /// Whose sessions it has from before it got the role.
+    pub(crate) heritage: Heritage,
+    /// The ways to the routing stack.
+    pub(crate) twins: ArcSwap<BTreeMap<Giid, ToTwin>>,
+    /// See [`Handle::reached_from_there`](crate::Handle::reached_from_there).
+    pub reached_from_there: Mutex<Vec<Giid>>,
+    /// Probed gateways that do not answer.
+    pub(crate) silent_gateways: Mutex<std::collections::BTreeSet<types::Hop>>,
+    /// Buffers for frames between workers.
+    pub pool: BufferPool,
+    /// Who else says that it has our addresses.
+    pub(crate) claims: Mutex<Claims>,
+    /// The highest epoch whose first packet has been reported.
+    first_packet: PerGroup<AtomicU64>,
+    /// [`Coverage`], as [`code`] numbers it.
+    coverage: PerGroup<AtomicU8>,
+    /// Set once at the start: the fast path, or why there is none.
+    fast_path: OnceLock<Result<FastPath, String>>,
+    /// The way over the other node's links.
+    pub(crate) fabric: Arc<Fabric>,
+    /// Ports that nobody needs any more.
+    retired: Mutex<Vec<WorkerPort>>,
+    /// Shards since the start.
+    shards: AtomicU16,
+    /// While session processors come and go, what the cluster says of sessions waits.
+    is_late: AtomicBool,
+    /// Parcels of sessions between two shards.
+    pub(crate) on_their_way: AtomicUsize,
+}
+
+impl Shared {
+    /// Nothing known yet.
+    pub fn new(nat: Nat, seed: u64, shards: usize) -> Self {
+        let steering = Steering::new(seed, shards, nat.directory());
+        Self {
+            nat: Mutex::new(nat),
+            steering,
+            neighbors: ArcSwap::default(),
+            routing: ArcSwap::default(),
+            peers: ArcSwap::default(),
+            boot: rand::random(),
+            heritage: Heritage::default(),
+            twins: ArcSwap::default(),
+            reached_from_there: Mutex::default(),
+            pool: BufferPool::default(),
+            claims: Mutex::default(),
+            silent_gateways: Mutex::default(),
+            first_packet: PerGroup::default(),
+            coverage: PerGroup::from_fn(|_| AtomicU8::new(code(Coverage::default()))),
+            fast_path: OnceLock::new(),
+            fabric: Arc::default(),
+            retired: Mutex::default(),
+            shards: AtomicU16::new(0),
+            is_late: AtomicBool::new(false),
+            on_their_way: AtomicUsize::new(0),
+        }
+    }
+
+    /// A number that no shard has had since the start, for what must differ between them.
+    pub(crate) fn count_shard(&self) -> u16 {
+        self.shards.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// From now on there is a fast path, or it is known why there is none; the first word counts.
+    pub(crate) fn set_fast_path(&self, fast_path: Result<FastPath, String>) {
+        let _once = self.fast_path.set(fast_path);
+    }
+
+    /// The fast path, if there is one.
+    pub(crate) fn fast_path(&self) -> Option<&FastPath> {
+        self.fast_path.get()?.as_ref().ok()
+    }
+
+    /// Closes `ports` soon, and not on a session processor's thread: the kernel lets whoever closes a socket at the driver
+    /// wait for all its processors.
+    pub(crate) fn retire(&self, ports: impl Iterator<Item = WorkerPort>) {
+        // Without a fast path nobody looks after them, and there is no such socket.
+        if self.fast_path().is_some() {
+            self.retired.lock().extend(ports);
+        }
+    }
+
+    /// Closes them.
+    pub(crate) fn close_retired(&self) {
+        let ports = std::mem::take(&mut *self.retired.lock());
+        drop(ports);
+    }
+
+    /// How an interface's packets go.
+    pub(crate) fn path(&self, interface: Giid) -> Way {
+        match self.fast_path.get() {
+            Some(Ok(fast_path)) => fast_path.path(interface),
+            Some(Err(why)) => Way::Slow(why.clone()),
+            None => Way::Slow("the data plane is starting".to_owned()),
+        }
+    }
+
+    /// Whether the caller is the one to report the first packet of `group` under `epoch`.
+    pub fn claim_first_packet(&self, group: GroupId, epoch: Epoch) -> bool {
+        self.first_packet[group].fetch_max(epoch.0, Ordering::Relaxed) < epoch.0
+    }
+
+    /// From now on the tables hold this much of what the cluster knows of `group`.
+    pub fn cover(&self, group: GroupId, coverage: Coverage) {
+        self.coverage[group].store(code(coverage), Ordering::Relaxed);
+    }
+
+    /// From now on the tables are behind what the cluster knows, or not any more.
+    pub(crate) fn set_late(&self, is_late: bool) {
+        self.is_late.store(is_late, Ordering::Relaxed);
+    }
+
+    /// How much of what the cluster knows of `group` the tables hold.
+    pub fn coverage(&self, group: GroupId) -> Coverage {
+        match self.coverage[group].load(Ordering::Relaxed) {
+            0 if self.is_late.load(Ordering::Relaxed) => Coverage::CatchingUp,
+            0 => Coverage::Complete,
+            1 => Coverage::CatchingUp,
+            _ => Coverage::Severed,
+        }
+    }
+
+    /// Gives the mappings of ended sessions back and empties `gone`.
+    pub fn release(&self, gone: &mut Vec<SessionRecord>, now: Instant) {
+        if gone.iter().any(|record| record.source_nat().is_some()) {
+            let mut nat = self.nat.lock();
+            for record in gone.iter() {
+                if let Some(outside) = record.source_nat() {
+                    nat.release_flow(&record.context(), outside, now);
+                }
+            }
+        }
+        gone.clear();
+    }
+}
+
+const fn code(coverage: Coverage) -> u8 {
+    match coverage {
+        Coverage::Complete => 0,
+        Coverage::CatchingUp => 1,
+        Coverage::Severed => 2,
+    }
+}

@@ -1,0 +1,51 @@
+//! Datagrams that have overtaken the metadata which was sent just before them. A transport that sends again does not need
+//! this; the first datagram of a session may be its only one.
+//!
+//! The queue (128 frames) refuses the newest, which ends as `unknown-waypoint` like those whose metadata does not come.
+
+use core::time::Duration;
+use std::collections::VecDeque;
+
+use types::{FlowKey, Instant};
+
+use crate::state::outbox::{OwnedParcel, Stage};
+
+/// Two datagrams of the largest size, in fragments.
+const FRAMES: usize = 128;
+/// As long as a first packet may wait for its turn.
+const PATIENCE: Duration = crate::state::first_packets::PATIENCE;
+
+/// One shard's, the oldest first.
+#[derive(Default)]
+pub(crate) struct Early(VecDeque<OwnedParcel>);
+
+impl Early {
+    pub(crate) fn has_room(&self) -> bool {
+        self.0.len() < FRAMES
+    }
+
+    /// Its stage is [`Stage::Home`] with its key.
+    pub(crate) fn hold(&mut self, parcel: OwnedParcel) {
+        self.0.push_back(parcel);
+    }
+
+    /// Appends those of the flow `key` to `next`.
+    pub(crate) fn release(&mut self, key: &FlowKey, next: &mut VecDeque<OwnedParcel>) {
+        while let Some(place) = self.0.iter().position(|it| it.stage == Stage::Home(*key)) {
+            next.extend(self.0.remove(place));
+        }
+    }
+
+    /// One that has waited in vain.
+    pub(crate) fn next_overdue(&mut self, now: Instant) -> Option<OwnedParcel> {
+        self.0.pop_front_if(|it| it.queued_at + PATIENCE <= now)
+    }
+
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut OwnedParcel> {
+        self.0.iter_mut()
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        self.0.front().map(|it| it.queued_at + PATIENCE)
+    }
+}

@@ -1,0 +1,6 @@
+//! The `stats` subsystem.
+
+pub mod counters;
+pub(crate) mod orphans;
+pub mod sessions;
+

@@ -1,0 +1,321 @@
+//! A worker's hands: its ports, the other workers, the neighbour actor.
+//!
+//! This is the [`Outbox`] that shards run with outside of tests. It counts what goes in and out.
+
+use core::sync::atomic::Ordering;
+use std::os::fd::BorrowedFd;
+use std::sync::Arc;
+
+use runtime::Outlet;
+use session::table::{Moving, Repeated, Untaught};
+use types::{DropReason, Epoch, FlowKey, Giid, GroupId, Instant};
+use wire::fabric::Errand;
+
+use crate::neighbors::conflicts::Claim;
+use crate::stats::counters::WorkerCounters;
+use crate::worker::neighbor_actor::Message;
+use crate::fast_path::{FastPath, Shortcut, Teacher};
+use crate::control::handle::Handle;
+use crate::worker::inbox::{HandOver, Peer};
+use crate::state::outbox::{Full, Outbox, OwnedParcel, Parcel, Stage};
+use crate::model::plan::PortIndex;
+use crate::io::port::{Offload, RxBatch};
+use crate::io::backend::{PortChange, WorkerPort};
+use crate::worker::first_forwarded::Premieres;
+use crate::state::shared::Shared;
+use crate::state::steering::ShardIndex;
+
+/// Everything a worker's shard acts through.
+pub(crate) struct WorkerIo {
+    pub(crate) ports: Vec<WorkerPort>,
+    pub(crate) peers: Vec<Peer>,
+    pub(crate) neighbors: Outlet<Message>,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) counters: Arc<WorkerCounters>,
+    pub(crate) now: Instant,
+    pub(crate) premieres: Premieres,
+    /// Memory to write what crosses the fabric in.
+    pub(crate) datagram: Vec<u8>,
+    /// The way to the fast path, if there is one.
+    pub(crate) teacher: Option<Teacher>,
+    /// Peers that got frames since the last flush.
+    pub(crate) to_wake: Vec<bool>,
+}
+
+impl Handle {
+    /// Gives the first session processor a frame of `interface` that did not come by its port.
+    pub(crate) fn carry_in(
+        &self,
+        (interface, stage): (Giid, Stage),
+        (frame, offload): (&[u8], Offload),
+        now: Instant,
+    ) {
+        let inner = &self.0;
+        let crew = inner.crew.load();
+        let Some(worker) = crew.workers.first() else {
+            return;
+        };
+        let parcel = OwnedParcel {
+            // It goes by the plan that the session processor has by then.
+            ingress: PortIndex(usize::MAX),
+            frame: inner.shared.pool.copy(frame),
+            offload,
+            stage,
+            queued_at: now,
+        };
+        let carried = HandOver::Carried(interface, parcel);
+        if !worker.peer.has_room(frame, now) || worker.peer.queue.push(carried).is_err() {
+            worker.counters.drops.count(DropReason::QueueFull);
+        }
+        worker.peer.waker.wake();
+    }
+}
+
+impl WorkerIo {
+    /// A batch begins.
+    pub(crate) const fn begin(&mut self, now: Instant) {
+        self.now = now;
+    }
+
+    /// The configuration under which the fast path is taught, if there is one.
+    pub(crate) fn generation(&self) -> Option<u16> {
+        self.shared.fast_path().map(FastPath::generation)
+    }
+
+    /// Fetches what waits at a port.
+    pub(crate) fn receive(&mut self, port: PortIndex, batch: &mut RxBatch) {
+        batch.clear();
+        if let Some(entry) = self.ports.get_mut(port.0)
+            && let Err(error) = entry.port.receive(batch)
+        {
+            batch.clear();
+            tracing::debug!(port = port.0, %error, "the port gave no frames");
+        }
+    }
+
+    /// Hands everything queued to the devices, and wakes the workers that got frames.
+    pub(crate) fn flush(&mut self) {
+        for entry in &mut self.ports {
+            let flushed = entry.port.flush();
+            if flushed == crate::io::port::Flushed::default() {
+                continue;
+            }
+            entry.counters.tx_packets.add(flushed.packets);
+            entry.counters.tx_bytes.add(flushed.bytes);
+            entry.counters.tx_drops.add(flushed.refused + flushed.down);
+            for _ in 0..flushed.refused {
+                self.counters.drops.count(DropReason::EgressFull);
+            }
+            for _ in 0..flushed.down {
+                self.counters.drops.count(DropReason::EgressDown);
+            }
+        }
+        // Behind the packets: those that the fast path sends must not come before them.
+        if let Some(teacher) = &mut self.teacher {
+            teacher.flush();
+        }
+        for (peer, wanted) in self.peers.iter().zip(&mut self.to_wake) {
+            if std::mem::take(wanted) {
+                peer.waker.wake();
+            }
+        }
+    }
+
+    /// From now on these are the workers.
+    pub(crate) fn meet(&mut self, peers: Vec<Peer>) {
+        self.to_wake.resize(peers.len(), false);
+        self.peers = peers;
+    }
+
+    fn wake(&mut self, to: ShardIndex) {
+        if let Some(wanted) = self.to_wake.get_mut(to.0) {
+            *wanted = true;
+        }
+    }
+
+    /// Puts the ports into the order of a new plan; those it does not name are closed.
+    pub(crate) fn change_ports(&mut self, changes: Vec<PortChange>) {
+        let mut old: Vec<_> = self.ports.drain(..).map(Some).collect();
+        for change in changes {
+            let entry = match change {
+                PortChange::Open(entry) => Some(entry),
+                PortChange::Keep { old: index, accept } => old
+                    .get_mut(index.0)
+                    .and_then(Option::take)
+                    .map(|mut entry| {
+                        for mac in accept {
+                            if let Err(error) = entry.port.accept(mac) {
+                                tracing::warn!(%mac, %error, "the device does not accept the address");
+                            }
+                        }
+                        entry
+                    }),
+            };
+            self.ports.extend(entry);
+        }
+        self.shared.retire(old.into_iter().flatten());
+    }
+
+    /// A frame's memory comes back.
+    pub(crate) fn give_back(&self, buffer: Vec<u8>) {
+        self.shared.pool.give_back(buffer);
+    }
+
+    /// Counts what a port received.
+    pub(crate) fn count_received(&self, port: PortIndex, packets: u64, bytes: u64) {
+        if let Some(entry) = self.ports.get(port.0)
+            && packets > 0
+        {
+            entry.counters.rx_packets.add(packets);
+            entry.counters.rx_bytes.add(bytes);
+        }
+    }
+
+    /// Counts a received frame that was dropped.
+    pub(crate) fn count_rx_drop(&self, port: PortIndex) {
+        if let Some(entry) = self.ports.get(port.0) {
+            entry.counters.rx_drops.add(1);
+        }
+    }
+
+    /// Counts frames that the kernel threw away.
+    pub(crate) fn count_missed(&mut self) {
+        for entry in &mut self.ports {
+            let missed = entry.port.missed();
+            entry.counters.rx_drops.add(missed);
+            self.counters.missed.add(missed);
+            self.counters.drops.add(DropReason::ReceiveOverrun, missed);
+        }
+    }
+
+    /// What to wait for.
+    pub(crate) fn poll_fds(&self) -> Vec<BorrowedFd<'_>> {
+        let mut all = Vec::new();
+        for entry in &self.ports {
+            entry.port.poll_fds(&mut all);
+        }
+        all
+    }
+}
+
+impl Outbox for WorkerIo {
+    fn transmit(&mut self, egress: PortIndex, frame: &[u8], offload: Offload) {
+        match self.ports.get_mut(egress.0) {
+            Some(entry) => entry.port.queue(frame, offload),
+            None => self.counters.drops.count(DropReason::EgressDown),
+        }
+    }
+
+    fn hand_over(&mut self, to: ShardIndex, parcel: &Parcel<'_>) -> Result<(), Full> {
+        let peer = self.peers.get(to.0).ok_or(Full)?;
+        if !peer.has_room(parcel.frame, self.now) {
+            return Err(Full);
+        }
+        let owned = OwnedParcel {
+            ingress: parcel.ingress,
+            frame: self.shared.pool.copy(parcel.frame),
+            offload: parcel.offload,
+            stage: parcel.stage,
+            queued_at: self.now,
+        };
+        if let Err(refused) = peer.queue.push(HandOver::Frame(owned)) {
+            if let HandOver::Frame(refused) = refused {
+                self.shared.pool.give_back(refused.frame);
+            }
+            return Err(Full);
+        }
+        self.counters.handed_over.add(1);
+        self.wake(to);
+        Ok(())
+    }
+
+    fn cross(&mut self, ingress: Giid, frame: &[u8], offload: Offload) -> bool {
+        let errand = (Errand::Session, ingress);
+        let fabric = &self.shared.fabric;
+        fabric.carry(errand, (frame, offload), &mut self.datagram)
+    }
+
+    fn punt(&mut self, ingress: Giid, frame: &[u8], offload: Offload) -> Result<(), Full> {
+        let twins = self.shared.twins.load();
+        let twin = twins.get(&ingress).ok_or(Full)?;
+        twin.offer((frame.to_vec(), offload)).map_err(|_| Full)
+    }
+
+    fn hand_sessions(&mut self, to: ShardIndex, sessions: Vec<Moving>) -> Result<(), Vec<Moving>> {
+        // The other one may have something else to say to the fast path, and that must be the last word.
+        if let Some(teacher) = &mut self.teacher {
+            teacher.flush();
+        }
+        let Some(peer) = self.peers.get(to.0) else {
+            return Err(sessions);
+        };
+        self.shared.on_their_way.fetch_add(1, Ordering::SeqCst);
+        match peer.queue.push(HandOver::Sessions(sessions)) {
+            Ok(()) => {
+                self.wake(to);
+                Ok(())
+            }
+            Err(refused) => {
+                self.shared.on_their_way.fetch_sub(1, Ordering::SeqCst);
+                match refused {
+                    HandOver::Sessions(sessions) => Err(sessions),
+                    HandOver::Frame(_) | HandOver::Carried(..) => Ok(()),
+                }
+            }
+        }
+    }
+
+    fn tell_neighbors(&mut self, event: neighbor::Event) {
+        // Refused when the actor is busy, and counted there: the next packet tells it again.
+        let _told_again = self.neighbors.offer(Message::Event(event));
+    }
+
+    fn membership_queried(&mut self, interface: Giid) {
+        let _reported_periodically = self.neighbors.offer(Message::MembershipQuery(interface));
+    }
+
+    fn wake_all(&mut self) {
+        for peer in &self.peers {
+            peer.waker.wake();
+        }
+    }
+
+    fn claimed(&mut self, claim: Claim) {
+        self.shared.claims.lock().hear(claim);
+    }
+
+    fn first_packet(&mut self, group: GroupId, epoch: Epoch) {
+        self.premieres.queued(group, epoch);
+    }
+
+    fn teach(&mut self, shortcut: &Shortcut) {
+        if let Some(teacher) = &mut self.teacher {
+            teacher.teach(shortcut);
+        }
+    }
+
+    fn unteach(&mut self, ingress: Giid, key: &FlowKey) {
+        if let Some(teacher) = &mut self.teacher {
+            teacher.unteach(ingress, key);
+        }
+    }
+
+    fn divert(&mut self, paths: &[(Giid, std::net::IpAddr)]) {
+        if let Some(fast_path) = self.shared.fast_path() {
+            fast_path.divert(paths, &self.shared.neighbors);
+        }
+    }
+
+    fn recall(&mut self, flows: &[Untaught], credit: impl FnMut(&Untaught, Repeated)) {
+        if let Some(teacher) = &mut self.teacher {
+            teacher.recall(flows, self.now, credit);
+        }
+    }
+
+    fn repeated(&self, ingress: Giid, key: &FlowKey) -> Repeated {
+        let teacher = self.teacher.as_ref();
+        teacher.map_or_else(Repeated::default, |teacher| {
+            teacher.repeated(ingress, key, self.now)
+        })
+    }
+}

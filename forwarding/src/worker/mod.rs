@@ -1,0 +1,371 @@
+//! One session processor's thread: frames in, shard, frames out.
+//!
+//! ```text
+//!  ports ──► RxBatch ─┐                       ┌─► TxQueue of each port ─► device
+//!  inbox (handle) ────┼─► Shard (decides) ────┼─► other workers' inboxes
+//!  hand-overs ────────┘   begin, process,     ├─► neighbour actor
+//!                         expire, replicate   └─► events ─► node
+//! ```
+//!
+//! A turn looks at everything once and never waits; a turn that found nothing is followed by a sleep
+//! in `ppoll` over all sockets and the waker, until the next timer. Queues and their policies:
+//! hand-overs (4096 frames) drop the newest as `queue-full`, hellos last; first packets of a processor that does not keep up
+//! are held to equal shares of their tenants beyond 16384; commands (256) make the sender wait; events refuse, and
+//! the worker offers again.
+
+pub(crate) mod command;
+pub(crate) mod first_forwarded;
+pub(crate) mod flow_installer;
+pub(crate) mod inbox;
+pub(crate) mod io;
+pub(crate) mod neighbor_actor;
+pub(crate) mod reshard;
+pub(crate) mod timers;
+
+use core::sync::atomic::Ordering;
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crossbeam_queue::ArrayQueue;
+use nix::poll::{PollFd, PollFlags, ppoll};
+use nix::sys::time::TimeSpec;
+use runtime::{Clock, Mailbox, Outlet, Shutdown};
+use session::table::Table;
+use tokio::sync::oneshot;
+use types::{DropReason, Gates, Giid, Instant};
+
+use crate::worker::command::Command;
+use crate::model::event::Event;
+use crate::worker::inbox::HandOver;
+use crate::worker::io::WorkerIo;
+use crate::state::outbox::{OwnedParcel, Parcel, Stage};
+use crate::model::plan::PortIndex;
+use crate::io::port::{BATCH, RxBatch};
+use crate::shard::{Moment, Shard};
+use crate::worker::timers::Timers;
+use crate::io::waker::Waker;
+
+/// Hand-overs in one turn, so that a busy peer cannot keep our own ports waiting.
+const HAND_OVERS_A_TURN: usize = 4 * BATCH;
+/// Sessions that are opened in each turn while first packets wait, however many frames of known sessions there are. What
+/// those leave of a batch is added: opened by themselves, sessions would cost a turn's system calls for every few.
+const OPENINGS_A_TURN: usize = 16;
+/// Commands in one turn: an installation of 512 sessions takes about half a millisecond.
+const COMMANDS_A_TURN: usize = 4;
+/// Installations that are timed between two reports, which are a second apart; further ones are not.
+const LAGS: usize = 4_096;
+/// Between two replication batches, so that a burst of sessions travels together.
+const REPLICATION_INTERVAL: Duration = Duration::from_millis(2);
+/// Between two questions to the kernel for frames it threw away.
+const MISSED_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest sleep: the stop of the node is noticed within it.
+const LONGEST_SLEEP: Duration = Duration::from_millis(100);
+
+/// A worker, ready to run on its thread.
+pub(crate) struct Worker {
+    pub(crate) shard: Shard,
+    pub(crate) io: WorkerIo,
+    pub(crate) batch: RxBatch,
+    pub(crate) commands: Mailbox<Command>,
+    pub(crate) handed_over: Arc<ArrayQueue<HandOver>>,
+    pub(crate) waker: Waker,
+    pub(crate) gates: Gates,
+    pub(crate) clock: Clock,
+    pub(crate) events: Outlet<Event>,
+    pub(crate) timers: Timers,
+    /// Who waits for the former table to be empty.
+    pub(crate) emptied: Option<oneshot::Sender<Table>>,
+    /// How long installations took since the last report, waiting included.
+    pub(crate) lags: Vec<Duration>,
+    /// It is one too many.
+    pub(crate) leaves: bool,
+}
+
+impl Worker {
+    /// Until the subsystem stops, or the worker has left. What is queued then is sent; what arrives later is the peer's.
+    pub(crate) fn run(mut self, shutdown: &Shutdown) {
+        while !shutdown.is_requested() && !self.has_left() {
+            if !self.turn() {
+                self.sleep();
+            }
+        }
+        self.io.flush();
+    }
+
+    /// One look at everything; whether there was anything.
+    pub(crate) fn turn(&mut self) -> bool {
+        let now = self.look_around();
+        self.io.premieres.notice(&self.gates, &self.io.shared, now);
+        let mut busy = self.take_commands();
+        let before = self.shard.first_packets();
+        let mut frames = self.take_hand_overs();
+        for index in 0..self.io.ports.len() {
+            frames += self.take_frames(PortIndex(index));
+        }
+        let set_aside = self.shard.first_packets().saturating_sub(before);
+        let left = BATCH.saturating_sub(frames.saturating_sub(set_aside));
+        busy |= frames > 0;
+        busy |= self.open_sessions(left.max(OPENINGS_A_TURN));
+        busy |= self.move_sessions();
+        busy |= self.shard.modify_some(&mut self.io);
+        busy |= self.run_timers(now);
+        self.io.flush();
+        self.report();
+        if busy || self.shard.has_setups() {
+            let end = self.clock.now();
+            self.io.counters.worked(frames, end.saturating_since(now));
+            self.shard.time_setups(end);
+        }
+        busy
+    }
+
+    /// Takes over time, role and neighbours as they are now. Done behind every batch that was fetched: a frame
+    /// is never judged by what was true before it came.
+    pub(crate) fn look_around(&mut self) -> Instant {
+        let now = self.clock.now();
+        let moment = Moment {
+            now,
+            unix_ms: self.clock.unix_millis(),
+            parts: self.gates.parts(),
+            generation: self.io.generation(),
+        };
+        self.io.begin(now);
+        self.shard.begin(moment, &mut self.io);
+        now
+    }
+
+    fn take_commands(&mut self) -> bool {
+        let mut taken = 0;
+        while taken < COMMANDS_A_TURN
+            && let Some(command) = self.commands.try_next()
+        {
+            self.obey(command);
+            taken += 1;
+        }
+        taken > 0
+    }
+
+    fn obey(&mut self, command: Command) {
+        match command {
+            Command::Install { changes, agreed_at } => {
+                self.shard.install(&changes, &mut self.io);
+                if self.lags.len() < LAGS {
+                    self.lags.push(self.clock.now().saturating_since(agreed_at));
+                }
+            }
+            Command::Reconfigure { topology, ports } => {
+                self.io.flush();
+                self.io.change_ports(ports);
+                self.io.counters.plans.add(1);
+                self.shard.reconfigure(topology);
+            }
+            Command::NeighborFailed(neighbor) => {
+                self.shard.neighbor_failed(neighbor, &mut self.io);
+            }
+            Command::Sessions { from, reply } => {
+                // The requester may have given up: nobody wants the answer then.
+                let _unwanted = reply.send(self.shard.records(from));
+            }
+            Command::Volumes { sessions, reply } => {
+                let _unwanted = reply.send(self.shard.volumes(&sessions, &self.io));
+            }
+            Command::Shares { reply } => {
+                let _unwanted = reply.send(self.shard.state.table.take_shares());
+            }
+            Command::Digest { reply } => {
+                let mut report = self.shard.report();
+                report.lags = std::mem::take(&mut self.lags);
+                let _unwanted = reply.send(report);
+            }
+            Command::List {
+                shards,
+                from,
+                reply,
+            } => {
+                let _unwanted = reply.send(self.shard.held(&shards, from));
+            }
+            Command::Repair { repairs, reply } => {
+                let _unwanted = reply.send(self.shard.repair(&repairs, &mut self.io));
+            }
+            Command::Step(step) => self.take(step),
+        }
+    }
+
+    fn take_hand_overs(&mut self) -> usize {
+        let waiting = self.handed_over.len();
+        if waiting == 0 {
+            return 0;
+        }
+        self.look_around();
+        self.shard.crowd(waiting >= BATCH);
+        let mut taken = 0;
+        while taken < waiting.min(HAND_OVERS_A_TURN)
+            && let Some(handed_over) = self.handed_over.pop()
+        {
+            // Whoever handed it over may go by a new plan already, which waits here since before.
+            self.take_commands();
+            match handed_over {
+                HandOver::Frame(parcel) => self.take_parcel(parcel),
+                HandOver::Carried(interface, parcel) => self.take_carried(interface, parcel),
+                HandOver::Sessions(sessions) => {
+                    self.shard.take_over(sessions, &mut self.io);
+                    self.io.shared.on_their_way.fetch_sub(1, Ordering::SeqCst);
+                }
+            }
+            taken += 1;
+        }
+        taken
+    }
+
+    /// As if it had come in here.
+    fn take_carried(&mut self, interface: Giid, mut parcel: OwnedParcel) {
+        let Some(port) = self.shard.port_of(interface) else {
+            self.io.counters.drops.count(DropReason::NotForUs);
+            return self.io.give_back(parcel.frame);
+        };
+        parcel.ingress = port;
+        // What has crossed to its session was counted where it came in.
+        if parcel.stage == Stage::Arrived {
+            self.io.count_received(port, 1, parcel.frame.len() as u64);
+        }
+        self.take_parcel(parcel);
+    }
+
+    fn take_parcel(&mut self, mut parcel: OwnedParcel) {
+        let ingress = parcel.ingress;
+        let waited = self.io.now.saturating_since(parcel.queued_at);
+        self.io.counters.waited(1, waited);
+        let result = self.shard.process_handed_over(&mut parcel, &mut self.io);
+        if result.is_err() {
+            self.io.count_rx_drop(ingress);
+        }
+        self.io.give_back(parcel.frame);
+    }
+
+    /// How many there were.
+    pub(crate) fn take_frames(&mut self, port: PortIndex) -> usize {
+        self.io.receive(port, &mut self.batch);
+        let count = self.batch.len();
+        if count == 0 {
+            return 0;
+        }
+        self.look_around();
+        self.shard.crowd(count >= BATCH);
+        // Of the others it is not known: they came behind the first one, and soon.
+        if let Some(waited) = self.batch.waited() {
+            self.io.counters.waited(count, waited);
+        }
+        self.shard.prefetch(self.batch.frames());
+        let mut bytes = 0;
+        for index in 0..count {
+            let Some((frame, offload)) = self.batch.frame(index) else {
+                break;
+            };
+            bytes += frame.len() as u64;
+            let parcel = Parcel {
+                ingress: port,
+                frame,
+                offload,
+                stage: Stage::Arrived,
+            };
+            if self.shard.process(parcel, &mut self.io).is_err() {
+                self.io.count_rx_drop(port);
+            }
+        }
+        self.io.count_received(port, count as u64, bytes);
+        count
+    }
+
+    /// First packets that had to let others go before, so many at most.
+    fn open_sessions(&mut self, most: usize) -> bool {
+        let mut opened = 0;
+        while opened < most
+            && let Some(mut parcel) = self.shard.next_first()
+        {
+            let ingress = parcel.ingress;
+            if self.shard.process_first(&mut parcel, &mut self.io).is_err() {
+                self.io.count_rx_drop(ingress);
+            }
+            self.io.give_back(parcel.frame);
+            opened += 1;
+        }
+        opened > 0
+    }
+
+    fn run_timers(&mut self, now: Instant) -> bool {
+        let mut more = false;
+        let due = self.shard.next_deadline().is_some_and(|at| at <= now);
+        if due || now >= self.timers.expire {
+            more = self.shard.expire(&mut self.io);
+            self.timers.expired(now, more);
+        }
+        if self.shard.is_dirty() && now >= self.timers.replicate {
+            let events = &self.events;
+            self.shard.replicate(|changes| {
+                events
+                    .offer(Event::Sessions(changes))
+                    .map_err(|refused| match refused {
+                        Event::Sessions(changes) => changes,
+                        Event::Neighbors(_)
+                        | Event::NatBlocksLow { .. }
+                        | Event::FirstPacket { .. } => Vec::new(),
+                    })
+            });
+            self.timers.replicate = now + REPLICATION_INTERVAL;
+        }
+        if now >= self.timers.survey {
+            self.timers.survey = self.shard.survey(&self.io);
+        }
+        if now >= self.timers.missed {
+            self.io.count_missed();
+            self.timers.missed = now + MISSED_INTERVAL;
+        }
+        more
+    }
+
+    /// Tells the node what it should know soon, after the packets have gone.
+    fn report(&mut self) {
+        let events = &self.events;
+        self.shard
+            .report_low_blocks(|address| events.offer(Event::NatBlocksLow { address }).is_ok());
+        let offer = |event| events.offer(event).is_ok();
+        self.io.premieres.report(|| self.clock.now(), offer);
+    }
+
+    /// Until a frame, a message or a timer.
+    fn sleep(&mut self) {
+        self.waker.falls_asleep();
+        // Looks once more: who sent before the flag was set has not woken us.
+        if let Some(command) = self.commands.try_next() {
+            self.obey(command);
+        } else if self.handed_over.is_empty() {
+            let timeout = TimeSpec::from_duration(self.sleep_time());
+            let wakes = |fd| PollFd::new(fd, PollFlags::POLLIN);
+            let mut descriptors = vec![wakes(self.waker.as_fd())];
+            descriptors.extend(self.io.poll_fds().into_iter().map(wakes));
+            // Interrupted or not, the next turn looks at everything.
+            let _readable = ppoll(&mut descriptors, Some(timeout), None);
+        }
+        self.waker.is_awake();
+    }
+
+    fn sleep_time(&self) -> Duration {
+        let now = self.clock.now();
+        let until = |at: Instant| at.saturating_since(now);
+        let mut time = LONGEST_SLEEP;
+        if !self.shard.table().is_empty() {
+            time = time.min(until(self.timers.expire.min(self.timers.survey)));
+        }
+        if let Some(deadline) = self.shard.next_deadline() {
+            time = time.min(until(deadline));
+        }
+        if self.shard.is_dirty() {
+            time = time.min(until(self.timers.replicate));
+        }
+        if let Some(due) = self.shard.modifies_at() {
+            time = time.min(until(due));
+        }
+        time
+    }
+}

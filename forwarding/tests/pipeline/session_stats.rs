@@ -1,0 +1,72 @@
+//! What is counted of sessions' beginnings and ends.
+
+use std::time::Duration;
+
+use forwarding::stats::sessions::{Ending, Transport};
+
+use crate::support::{Bench, LAN, SERVER, WAN, from_client, from_server, source_port};
+
+const FIN: u8 = 0x01;
+const SYN: u8 = 0x02;
+const RST: u8 = 0x04;
+const ACK: u8 = 0x10;
+
+#[test]
+fn each_session_ends_for_one_reason() {
+    let mut bench = Bench::active();
+    // The client's flags, and the server's answer to each.
+    let talks: [&[(u8, u8)]; 3] = [
+        &[(SYN, RST | ACK)],
+        &[(SYN, SYN | ACK), (ACK, ACK)],
+        &[
+            (SYN, SYN | ACK),
+            (ACK, ACK),
+            (FIN | ACK, FIN | ACK),
+            (ACK, ACK),
+        ],
+    ];
+    for (port, talk) in (40_000..).zip(talks) {
+        for (asked, answered) in talk {
+            let frame = from_client(SERVER).tcp((port, 443), *asked, 1, 1, b"");
+            bench.receive(LAN, frame).unwrap();
+            let external = source_port(&bench.only_sent().1);
+            let frame = from_server().tcp((443, external), *answered, 1, 1, b"");
+            bench.receive(WAN, frame).unwrap();
+            bench.sent();
+        }
+    }
+    bench.advance(Duration::from_hours(3));
+    while bench.shards[0].expire(&mut bench.out) {}
+    let lives = &bench.counters[0].lives;
+    assert_eq!(Ending::ALL.map(|it| lives.ended(it)), [1, 1, 1, 0, 0, 0, 0]);
+    assert_eq!(lives.spans().sum, Duration::from_hours(9));
+}
+
+#[test]
+fn a_setup_lasts_until_the_end_of_its_turn_and_includes_the_wait_for_it() {
+    let (mut bench, ms) = (Bench::active(), Duration::from_millis);
+    let stray = from_client(SERVER).tcp((40_000, 443), ACK, 1, 1, b"");
+    bench.receive(LAN, stray).unwrap_err();
+    bench.shards[0].time_setups(bench.now + ms(1));
+    bench.shards[0].crowd(true);
+    bench
+        .receive(LAN, from_client(SERVER).udp(5_000, 53, b"?"))
+        .unwrap();
+    bench.advance(ms(7));
+    let mut parcel = bench.shards[0].next_first().unwrap();
+    bench.shards[0]
+        .process_first(&mut parcel, &mut bench.out)
+        .unwrap();
+    bench.shards[0].time_setups(bench.now + ms(1));
+    let lives = &bench.counters[0].lives;
+    let found = [
+        (Transport::Tcp, false),
+        (Transport::Udp, true),
+        (Transport::Udp, false),
+    ]
+    .map(|(it, is_opened)| lives.setups(it, is_opened));
+    assert_eq!(
+        found.map(|it| (it.count(), it.sum)),
+        [(1, ms(1)), (1, ms(8)), (0, ms(0))]
+    );
+}
