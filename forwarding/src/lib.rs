@@ -29,28 +29,39 @@ pub mod state;
 pub mod stats;
 mod worker;
 
-pub use shard::replicate::{Asked, RepairCounts, TableReport};
-pub use neighbors::conflicts::Claim;
+pub use shard::replicate::{ RepairCounts, TableReport};
+pub use neighbors::conflicts::AddressConflict;
 pub use io::device::{
     Device, DeviceError, Driver, LinkState, bytes_at, check as check_device, driver, speed,
 };
 pub use model::error::{StartError, Stopped};
 pub use model::event::Event;
 pub use fabric::{FabricLink, FabricPlan};
-pub use fast_path::{Shortcut, Way};
+pub use fast_path::{FlowEntry, FastPathState};
 pub use control::handle::Handle;
-pub use shard::reader::{Listed, Volumes};
+pub use shard::reader::{SessionRow, Volumes};
 pub use neighbors::table::NeighborMap;
-pub use peers::{Count, KnownPath, Peers, RECOVERY_BOUNDS, Tally};
-pub use state::unresolved::NeighborKey;
+pub use peers::{Count, KnownPath, Peers, RECOVERY_BOUNDS, PathCounters};
+pub use neighbors::table::NeighborKey;
 pub use pipeline::Outcome;
 pub use model::plan::{InterfacePlan, Plan, Vlans};
 pub use io::port::PortKind;
-pub use control::reconfigure::ReconfigureError;
+pub use model::error::ReconfigureError;
 pub use model::routing::{NextHops, Routing, Speaker};
 pub use control::start::{start, start_on};
 pub use control::reports::{
     Counts, DropCount, InterfaceRole, InterfaceStatus, MAX_NEIGHBORS, PORTS_OF_AN_ADDRESS,
     ProcessorStatus, Traffic, Work,
 };
-pub use control::punt::Twin;
+pub use control::punt::PuntPort;
+pub use control::sessions::SessionsHandle;
+pub use control::replication::ReplicationHandle;
+pub use control::nat_ports::NatPortsHandle;
+pub use control::routes::RoutesHandle;
+pub use control::status::StatusHandle;
+pub use control::interfaces::InterfacesHandle;
+pub use control::fabric::FabricHandle;
+pub use control::reconfigure::ConfigHandle;
+pub use control::punt::PuntHandle;
+pub use control::replication::PendingReport;
+pub use shard::reader::TableReader;

@@ -20,7 +20,7 @@ mod support;
 
 use std::cell::{Cell, RefCell};
 
-use forwarding::{NeighborKey, Outcome, Shortcut};
+use forwarding::{NeighborKey, Outcome, FlowEntry};
 use nix::sched::{CloneFlags, unshare};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
@@ -68,9 +68,9 @@ impl Kernel {
     }
 
     /// As the data plane does it for its workers.
-    fn learn(&mut self, taught: &[Shortcut]) {
-        for (place, shortcut) in Place::all().zip(taught) {
-            let NeighborKey { interface, ip } = shortcut.neighbor;
+    fn learn(&mut self, offloaded: &[FlowEntry]) {
+        for (place, entry) in Place::all().zip(offloaded) {
+            let NeighborKey { interface, ip } = entry.neighbor;
             let (dst, src, mtu) = match (interface.0, ip.is_ipv6()) {
                 (1, false) => (CLIENT_MAC, LAN_VIRTUAL, 1500),
                 (1, true) => (CLIENT_MAC, LAN_VIRTUAL_V6, 1500),
@@ -89,12 +89,12 @@ impl Kernel {
             self.next_hops.set(place, Some(next_hop));
             self.flows.put(&Flow {
                 ingress: self.device,
-                mac: shortcut.mac,
-                arrives: shortcut.arrives,
-                leaves: shortcut.leaves,
+                mac: entry.mac,
+                arrives: entry.arrives,
+                leaves: entry.leaves,
                 next_hop: place,
                 generation: 1,
-                groups: shortcut.groups,
+                groups: entry.groups,
             });
         }
         self.flows.flush().unwrap();
@@ -214,7 +214,7 @@ fn a_packet_that_is_cut_off_at_any_length_passes_on_neither_path() {
     let mut bench = Bench::active();
     let ports = open_sessions(&mut bench);
     let mut kernel = Kernel::new();
-    kernel.learn(&bench.taught());
+    kernel.learn(&bench.offloaded());
     for which in 0..KINDS {
         let packet = Packet {
             data: vec![7; 100],
@@ -267,13 +267,13 @@ fn the_fast_path_sends_what_its_session_processor_would_send() {
     let mut bench = Bench::active();
     let ports = open_sessions(&mut bench);
     let mut kernel = Kernel::new();
-    let taught = bench.taught();
+    let offloaded = bench.offloaded();
     assert_eq!(
-        taught.len(),
+        offloaded.len(),
         KINDS,
-        "each direction of each session: {taught:#?}"
+        "each direction of each session: {offloaded:#?}"
     );
-    kernel.learn(&taught);
+    kernel.learn(&offloaded);
 
     let (bench, fast) = (RefCell::new(bench), Cell::new(0_u32));
     let case = |packet: Packet| {

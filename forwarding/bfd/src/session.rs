@@ -25,7 +25,7 @@ use types::bfd::{Control, Diagnostic, State};
 
 use crate::timers::{IDLE, jittered};
 
-/// What an operator decides about a session.
+/// The configuration of a BFD session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
     /// Our name for the session; other sessions of this system have others.
@@ -42,7 +42,7 @@ pub struct Plan {
     pub seed: u64,
 }
 
-/// What can happen to a session.
+/// An input to a session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Event {
     /// A valid control packet of the other system.
@@ -53,7 +53,7 @@ pub enum Event {
     Disable,
 }
 
-/// What a session wants done.
+/// An output of a session, for the caller to perform.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Action {
     /// Send this to the other system.
@@ -96,7 +96,7 @@ impl Remote {
     };
 }
 
-/// The figures that operators read.
+/// The operational state of a session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Status {
     /// Our state.
@@ -111,7 +111,7 @@ pub struct Status {
     pub detection_time: Option<Duration>,
 }
 
-/// One session.
+/// A BFD session.
 #[derive(Clone, Debug)]
 pub struct Session {
     plan: Plan,

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::node::{NOTHING, Node};
 use crate::path::{NextHop, Path};
-use crate::position::Trail;
+use crate::position::NodePath;
 use crate::table::Fib;
 
 /// Routes that are set or taken away. Applying it twice changes nothing more.
@@ -44,7 +44,7 @@ impl Fib {
         let mut writer = Writer::new(most, turn);
         let mut roots = [(&self.v4, &wanted.v4), (&self.v6, &wanted.v6)]
             .into_iter()
-            .zip(Trail::ROOTS)
+            .zip(NodePath::ROOTS)
             .cycle()
             .skip(usize::from(turn % 2))
             .take(2);
@@ -93,7 +93,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Whether there was room for all that differs.
-    fn compare(&mut self, trail: Trail, known: &Node, wanted: &'a Node) -> bool {
+    fn compare(&mut self, trail: NodePath, known: &Node, wanted: &'a Node) -> bool {
         if known.sum == wanted.sum {
             return true;
         }

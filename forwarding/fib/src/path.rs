@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use types::digest::mix;
 use types::{FlowKey, Giid, Hop};
 
-/// Where packets go, who says so, and since when.
+/// The target, origin and age of a route.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 #[serde(from = "Written", into = "Written")]
 pub struct Path {
@@ -31,7 +31,7 @@ pub enum Target {
     Blackhole,
 }
 
-/// One way out.
+/// A next hop of a route.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct NextHop {
     /// Egress network-interface.

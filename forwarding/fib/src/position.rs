@@ -6,15 +6,15 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::IpNet;
 
-/// The way from a root to a node.
+/// The path from a root to a node.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Trail {
+pub(crate) struct NodePath {
     is_v6: bool,
     bytes: [u8; 16],
     depth: u8,
 }
 
-impl Trail {
+impl NodePath {
     /// To the roots of IPv4 and of IPv6.
     pub(crate) const ROOTS: [Self; 2] = [Self::root(false), Self::root(true)];
 

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::delta::Delta;
 use crate::node::{Match, Node};
 use crate::path::{Origin, Path, hash, then};
-use crate::position::{Trail, network};
+use crate::position::{NodePath, network};
 use crate::walk::Walk;
 
 /// Longest-prefix match over IPv4 and IPv6. A clone is cheap, and stays as it is.
@@ -84,7 +84,7 @@ impl Fib {
 
     /// The path of exactly this prefix.
     pub fn get(&self, prefix: IpNet) -> Option<&Arc<Path>> {
-        let (trail, slot) = Trail::to(prefix);
+        let (trail, slot) = NodePath::to(prefix);
         let root = match prefix {
             IpNet::V4(_) => &self.v4,
             IpNet::V6(_) => &self.v6,
@@ -107,7 +107,7 @@ impl Fib {
             change = change.wrapping_add(fingerprint(prefix, path));
             self.count(path.origin(), 1);
         }
-        let (trail, slot) = Trail::to(prefix);
+        let (trail, slot) = NodePath::to(prefix);
         let root = match prefix {
             IpNet::V4(_) => &mut self.v4,
             IpNet::V6(_) => &mut self.v6,
@@ -132,7 +132,7 @@ impl Fib {
 
     /// All routes, IPv4 first, each family in the order of its prefixes.
     pub fn iter(&self) -> impl Iterator<Item = Route<'_>> {
-        let [v4, v6] = Trail::ROOTS;
+        let [v4, v6] = NodePath::ROOTS;
         Walk::new(v4, &self.v4).chain(Walk::new(v6, &self.v6))
     }
 

@@ -5,23 +5,23 @@ use std::sync::Arc;
 
 use crate::node::Node;
 use crate::path::Path;
-use crate::position::{Trail, span};
+use crate::position::{NodePath, span};
 use crate::table::Route;
 
 /// What is still to be visited, the next one last.
 pub(crate) struct Walk<'a>(Vec<Stop<'a>>);
 
 enum Stop<'a> {
-    Route(Trail, usize, &'a Arc<Path>),
-    Node(Trail, &'a Node),
+    Route(NodePath, usize, &'a Arc<Path>),
+    Node(NodePath, &'a Node),
 }
 
 impl<'a> Walk<'a> {
-    pub(crate) fn new(trail: Trail, root: &'a Node) -> Self {
+    pub(crate) fn new(trail: NodePath, root: &'a Node) -> Self {
         Self(vec![Stop::Node(trail, root)])
     }
 
-    fn enter(&mut self, trail: Trail, node: &'a Node) {
+    fn enter(&mut self, trail: NodePath, node: &'a Node) {
         let routes = node.routes.iter();
         let routes = routes.map(|(slot, path)| (span(slot), Stop::Route(trail, slot, path)));
         // What lies below a byte is longer than every route that ends in it.

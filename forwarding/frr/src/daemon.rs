@@ -23,7 +23,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
 /// One that has not answered for so long hangs. FRR's own watchman waits as long: a full table keeps them busy.
-const HANGS: Duration = Duration::from_secs(90);
+const HANG_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The daemons that are used, in the order in which they start.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -42,7 +42,7 @@ pub enum Daemon {
     Ospf6,
 }
 
-/// How one of them is.
+/// The state of a daemon.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct DaemonState {
     /// Its process and since when it runs; `None` while it does not.
@@ -183,9 +183,9 @@ impl Supervised {
         if has_answered {
             process.heard_at = now;
         }
-        let hangs = now - process.heard_at > HANGS;
+        let hangs = now - process.heard_at > HANG_TIMEOUT;
         if hangs {
-            self.fail(daemon, format!("has not answered for {HANGS:?}"), now);
+            self.fail(daemon, format!("has not answered for {HANG_TIMEOUT:?}"), now);
         }
         hangs
     }

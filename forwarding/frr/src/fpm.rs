@@ -11,8 +11,8 @@ use crate::namespace::{Namespace, NamespaceError, during};
 /// Bytes that are read at once: some thousand routes, and more than the longest frame.
 const BUFFER: usize = 128 << 10;
 
-/// What has happened.
-pub(crate) enum News {
+/// An event on zebra's FPM connection.
+pub(crate) enum FpmEvent {
     Connected,
     /// Whole frames.
     Said(Vec<Message>),
@@ -48,7 +48,7 @@ impl Manager {
     }
 
     /// Cancel safe: what is read stays in the buffer until it is given.
-    pub(crate) async fn next(&mut self) -> News {
+    pub(crate) async fn next(&mut self) -> FpmEvent {
         let Self {
             listener,
             connection,
@@ -64,17 +64,17 @@ impl Manager {
             news = hear => news,
             Ok((stream, _)) = listener.accept() => {
                 self.connection = Some((stream, Vec::with_capacity(BUFFER)));
-                return News::Connected;
+                return FpmEvent::Connected;
             }
         };
-        if matches!(news, News::Closed(_)) {
+        if matches!(news, FpmEvent::Closed(_)) {
             self.close();
         }
         news
     }
 }
 
-async fn hear(stream: &mut TcpStream, buffer: &mut Vec<u8>) -> News {
+async fn hear(stream: &mut TcpStream, buffer: &mut Vec<u8>) -> FpmEvent {
     loop {
         let (mut messages, mut done) = (Vec::new(), 0);
         let end = loop {
@@ -87,10 +87,10 @@ async fn hear(stream: &mut TcpStream, buffer: &mut Vec<u8>) -> News {
         buffer.drain(..done);
         // What came before a malformed frame counts, and that one is met again.
         if !messages.is_empty() {
-            return News::Said(messages);
+            return FpmEvent::Said(messages);
         }
         if end.is_some() || !stream.read_buf(buffer).await.is_ok_and(|count| count > 0) {
-            return News::Closed(end);
+            return FpmEvent::Closed(end);
         }
     }
 }

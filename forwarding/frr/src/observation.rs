@@ -19,7 +19,7 @@ const WITHOUT_MARKER: Duration = Duration::from_secs(5);
 /// The state of a session that is not wanted.
 const SHUTDOWN: &str = "Shutdown";
 
-/// One look at all daemons.
+/// The result of polling all daemons.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Observation {
     /// Of BGP.

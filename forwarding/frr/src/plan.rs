@@ -42,7 +42,7 @@ pub struct Setting<'a> {
     pub stands_by: bool,
 }
 
-/// Which daemons run, what each is told, and who is waited for.
+/// The daemons to run, their configuration, and the neighbours that convergence waits for.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Plan {
     pub(crate) texts: BTreeMap<Daemon, Vec<Stanza>>,

@@ -26,14 +26,14 @@ pub struct Ends {
     pub outer: u32,
 }
 
-/// All of them.
-pub(crate) struct Twins {
+/// The punt interfaces in FRR's namespace.
+pub(crate) struct PuntInterfaces {
     pub(crate) ends: Vec<Ends>,
     netlink: Handle,
     _connection: JoinSet<()>,
 }
 
-impl Twins {
+impl PuntInterfaces {
     pub(crate) async fn make(
         namespace: &Namespace,
         twins: &[Twin],

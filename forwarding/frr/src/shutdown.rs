@@ -9,9 +9,9 @@ use crate::daemon::Daemon;
 use crate::vty::Vty;
 
 /// For a daemon to take the order.
-const PATIENCE: Duration = Duration::from_millis(500);
+const COMMAND_TIMEOUT: Duration = Duration::from_millis(500);
 /// For its last words to leave.
-const LAST_WORDS: Duration = Duration::from_millis(200);
+const SHUTDOWN_DELAY: Duration = Duration::from_millis(200);
 
 /// Has `daemons`, whose sockets are in `home`, end their sessions: BGP by a Cease (RFC 4486 §4), OSPF by flushing its LSAs
 /// (RFC 2328 §14.1). Of one that does not answer the neighbours learn by their timers.
@@ -26,12 +26,12 @@ pub async fn take_leave(home: &Path, daemons: &[Daemon], clock: Clock) {
         };
         let lines: Vec<_> = lines.iter().map(|&line| line.to_owned()).collect();
         let told = async { Vty::open(home, daemon).await?.configure(&lines).await };
-        match tokio::time::timeout(PATIENCE, told).await {
+        match tokio::time::timeout(COMMAND_TIMEOUT, told).await {
             Ok(Ok(())) => has_spoken = true,
             failure => tracing::warn!(?failure, "{daemon} takes no leave of its neighbours"),
         }
     }
     if has_spoken {
-        clock.wait_until(Some(clock.now() + LAST_WORDS)).await;
+        clock.wait_until(Some(clock.now() + SHUTDOWN_DELAY)).await;
     }
 }

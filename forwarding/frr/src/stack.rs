@@ -14,23 +14,23 @@ use tokio::task::JoinSet;
 use types::{Giid, Instant};
 
 use crate::daemon::{Daemon, DaemonState, Supervised};
-use crate::fpm::{Manager, News};
+use crate::fpm::{Manager, FpmEvent};
 use crate::shutdown::take_leave;
 use crate::namespace::{Namespace, NamespaceError};
 use crate::observation::Observation;
 use crate::plan::{Plan, Twin, changes};
-use crate::punt_interfaces::{Ends, Twins};
+use crate::punt_interfaces::{Ends, PuntInterfaces};
 use crate::vty::{Vty, VtyError};
 
 /// Between two looks at the processes.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Between two questions to the daemons while a protocol converges, and afterwards.
 const EAGER: Duration = Duration::from_millis(250);
 const CALM: Duration = Duration::from_millis(500);
 /// For a daemon to read its file and answer.
 const START: Duration = Duration::from_secs(5);
 
-/// What the stack is to be.
+/// The desired state of the routing stack.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Orders {
     /// Which daemons run, and how.
@@ -41,7 +41,7 @@ pub struct Orders {
     pub converging: Vec<Origin>,
 }
 
-/// What it is.
+/// The observed state of the routing stack.
 #[derive(Clone, Debug, Default)]
 pub struct Status {
     /// Each daemon of the plan.
@@ -53,7 +53,7 @@ pub struct Status {
 /// FRR's namespaces, and everything in them. Dropped, they are gone.
 pub struct Stack {
     namespace: Namespace,
-    twins: Twins,
+    twins: PuntInterfaces,
     manager: Manager,
     programs: PathBuf,
     home: PathBuf,
@@ -77,7 +77,7 @@ impl Stack {
     ) -> Result<Self, NamespaceError> {
         let namespace = Namespace::new(home).await?;
         Ok(Self {
-            twins: Twins::make(&namespace, twins).await?,
+            twins: PuntInterfaces::make(&namespace, twins).await?,
             manager: Manager::listen(&namespace).await?,
             namespace,
             programs: programs.to_owned(),
@@ -116,7 +116,7 @@ impl Stack {
                     let orders = orders.borrow().clone();
                     self.follow(orders).await;
                     status.send_replace(self.status());
-                    look_at = self.clock.now() + LOOK;
+                    look_at = self.clock.now() + POLL_INTERVAL;
                 }
             }
             for event in std::mem::take(&mut self.events) {
@@ -127,20 +127,20 @@ impl Stack {
         }
     }
 
-    fn hear(&mut self, news: News) {
+    fn hear(&mut self, news: FpmEvent) {
         let event = match news {
-            News::Connected => {
+            FpmEvent::Connected => {
                 let devices = self.twins.ends.iter().map(|ends| (ends.inner, ends.giid));
                 Event::Connected(devices.collect())
             }
-            News::Said(messages) => {
+            FpmEvent::Said(messages) => {
                 // Zebra withdraws the routes of a daemon that has ended: the RIB has to know of that first.
                 self.bury();
                 let second = u32::try_from(self.clock.unix_millis() / 1000);
                 Event::Told(messages, second.unwrap_or(u32::MAX))
             }
-            News::Closed(None) => Event::Disconnected,
-            News::Closed(Some(why)) => {
+            FpmEvent::Closed(None) => Event::Disconnected,
+            FpmEvent::Closed(Some(why)) => {
                 tracing::warn!(event = "fpm-malformed", %why, "zebra's connection is closed; the FIB stays");
                 Event::Disconnected
             }

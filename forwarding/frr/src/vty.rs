@@ -13,7 +13,7 @@ use tokio::net::UnixStream;
 use crate::daemon::Daemon;
 
 /// For one command. A daemon with a full table may be busy for seconds.
-const PATIENCE: Duration = Duration::from_secs(20);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
 /// Bytes of an answer; some kilobytes for each neighbour are asked for.
 const LONGEST: usize = 16 << 20;
 
@@ -64,7 +64,7 @@ impl Vty {
     }
 
     async fn tell(&mut self, command: &str) -> Result<String, VtyError> {
-        let exchange = tokio::time::timeout(PATIENCE, self.exchange(command)).await;
+        let exchange = tokio::time::timeout(COMMAND_TIMEOUT, self.exchange(command)).await;
         let (answer, status) = exchange.map_err(io::Error::from)??;
         // 1 is a warning, as of what is so already.
         if status <= 1 {

@@ -11,15 +11,15 @@ const EMPTY: u16 = 0;
 /// Slots of the first table.
 const FIRST: usize = 64;
 
-/// From inside endpoint to port. Whoever asks says who holds a port; what is in here must be held.
+/// Maps inside endpoints to ports. The caller supplies each port's holder, and every indexed port must have one.
 #[derive(Debug)]
-pub(crate) struct Insides {
+pub(crate) struct InsideIndex {
     slots: Vec<u16>,
     len: usize,
     hasher: RandomState,
 }
 
-impl Insides {
+impl InsideIndex {
     pub(crate) const fn new(hasher: RandomState) -> Self {
         Self {
             slots: Vec::new(),
@@ -145,7 +145,7 @@ mod tests {
         /// Against a map: inside endpoints come, change their port and go.
         #[test]
         fn it_is_a_map(steps in prop::collection::vec((0_u16..40, 1_u16..60, any::<bool>()), 0..400)) {
-            let mut insides = Insides::new(RandomState::with_seeds(1, 2, 3, 4));
+            let mut insides = InsideIndex::new(RandomState::with_seeds(1, 2, 3, 4));
             let mut holders = HashMap::<u16, Endpoint>::new();
             let mut model = HashMap::<Endpoint, u16>::new();
             for (number, port, comes) in steps {

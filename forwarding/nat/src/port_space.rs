@@ -11,14 +11,14 @@ use types::{Endpoint, FlowKey, Instant};
 
 use crate::bitmap::Parity;
 use crate::port_block::Block;
-use crate::inside_index::Insides;
+use crate::inside_index::InsideIndex;
 use crate::random::Random;
 
 use grants::Grants;
 use holders::{Holder, Holders};
 pub(crate) use kind::SpaceKind;
 
-/// What reserving did.
+/// The result of reserving a port.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Reserved {
     /// A mapping that nobody held.
@@ -39,7 +39,7 @@ pub enum Reserved {
 pub(crate) struct Space {
     holders: Holders,
     /// The port of each inside endpoint (RFC 4787 REQ-1).
-    by_inside: Insides,
+    by_inside: InsideIndex,
     /// Further ports of an inside, which only replication brings: both nodes were active at once. One of
     /// them takes over when the port above has no session left. Nearly always empty.
     spare: HashMap<Endpoint, Vec<u16>, ahash::RandomState>,
@@ -58,7 +58,7 @@ impl Space {
     pub(crate) fn new(hasher: ahash::RandomState) -> Self {
         Self {
             holders: Holders::none(),
-            by_inside: Insides::new(hasher.clone()),
+            by_inside: InsideIndex::new(hasher.clone()),
             spare: HashMap::with_hasher(hasher),
             grants: Grants::default(),
             free: 0,

@@ -32,7 +32,7 @@ impl Default for Settings {
     }
 }
 
-/// What happened.
+/// An input to the neighbour cache.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Event {
     /// A packet wants to go there and its sender knows no MAC address.
@@ -81,7 +81,7 @@ pub enum Heard {
     Gratuitous,
 }
 
-/// What to do.
+/// An output of the neighbour cache, for the caller to perform.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Action {
     /// Ask for the address.

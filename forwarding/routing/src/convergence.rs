@@ -12,7 +12,7 @@ use core::time::Duration;
 use fib::Origin;
 use types::Instant;
 
-/// How far a protocol is.
+/// The convergence state of a protocol.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Convergence {
     /// Its stale routes are held.

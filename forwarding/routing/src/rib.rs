@@ -14,9 +14,9 @@ use types::{Giid, Instant};
 use wire::fpm::Message;
 
 use crate::convergence::{Convergence, Progress, Sweep, SweepCause};
-use crate::selected::{Advice, Selected, origin};
+use crate::selected::{RouteAttributes, Selected, origin};
 
-/// What happens to the RIB.
+/// An input to the RIB.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Event {
     /// These protocols are spoken from now on, and stale routes held for so long at most.
@@ -37,7 +37,7 @@ pub enum Event {
     Tick,
 }
 
-/// The machine.
+/// The routing information base, with stale-route retention.
 #[derive(Debug, Default)]
 pub struct Rib {
     /// `None` without a connection.
@@ -179,7 +179,7 @@ impl Rib {
                 } => match origin(protocol) {
                     None => self.withdraw(&mut selected, prefix),
                     Some(origin) => {
-                        let advice = Advice {
+                        let advice = RouteAttributes {
                             origin,
                             life: self.life(origin),
                             is_v6: prefix.addr().is_ipv6(),
@@ -206,7 +206,7 @@ impl Rib {
     }
 
     /// Whether a daemon has said this that has ended since, and whose successor has not converged.
-    fn is_orphan(&self, advice: &Advice) -> bool {
+    fn is_orphan(&self, advice: &RouteAttributes) -> bool {
         advice.life < self.life(advice.origin) && self.holds(advice.origin)
     }
 

@@ -12,9 +12,9 @@ use wire::fpm::{Hop, Object, Protocol, Via};
 /// Next hops of one route that are used; the most that FRR is built for.
 const MOST_HOPS: usize = 256;
 
-/// What many routes have in common.
+/// The attributes that many routes share.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub(crate) struct Advice {
+pub(crate) struct RouteAttributes {
     pub(crate) origin: Origin,
     /// How often a daemon of that protocol had ended before.
     pub(crate) life: u32,
@@ -25,13 +25,13 @@ pub(crate) struct Advice {
 #[derive(Debug, Default)]
 pub(crate) struct Selected {
     devices: BTreeMap<u32, Giid>,
-    routes: BTreeMap<IpNet, Arc<Advice>>,
+    routes: BTreeMap<IpNet, Arc<RouteAttributes>>,
     counts: BTreeMap<Origin, usize>,
     objects: BTreeMap<u32, Object>,
     /// Objects that are not what they were when routes were last resolved.
     changed: BTreeSet<u32>,
     /// Every advice once, with its path if that was made in this second.
-    advices: BTreeMap<Arc<Advice>, Option<Arc<Path>>>,
+    advices: BTreeMap<Arc<RouteAttributes>, Option<Arc<Path>>>,
     unix_s: u32,
 }
 
@@ -60,7 +60,7 @@ impl Selected {
     }
 
     /// Takes a route; gives its path, if it leads anywhere.
-    pub(crate) fn insert(&mut self, prefix: IpNet, advice: Advice) -> Option<Arc<Path>> {
+    pub(crate) fn insert(&mut self, prefix: IpNet, advice: RouteAttributes) -> Option<Arc<Path>> {
         let known = self.advices.get_key_value(&advice);
         let advice = known.map_or_else(|| Arc::new(advice), |(known, _)| Arc::clone(known));
         *self.counts.entry(advice.origin).or_default() += 1;
@@ -69,7 +69,7 @@ impl Selected {
         self.path(&advice)
     }
 
-    pub(crate) fn get(&self, prefix: IpNet) -> Option<&Advice> {
+    pub(crate) fn get(&self, prefix: IpNet) -> Option<&RouteAttributes> {
         self.routes.get(&prefix).map(Arc::as_ref)
     }
 
@@ -79,13 +79,13 @@ impl Selected {
         self.path(&advice)
     }
 
-    pub(crate) fn remove(&mut self, prefix: IpNet) -> Option<Arc<Advice>> {
+    pub(crate) fn remove(&mut self, prefix: IpNet) -> Option<Arc<RouteAttributes>> {
         let before = self.routes.remove(&prefix);
         self.uncount(before.as_deref());
         before
     }
 
-    fn uncount(&mut self, advice: Option<&Advice>) {
+    fn uncount(&mut self, advice: Option<&RouteAttributes>) {
         if let Some(count) = advice.and_then(|advice| self.counts.get_mut(&advice.origin)) {
             *count -= 1;
         }
@@ -129,7 +129,7 @@ impl Selected {
         again.collect()
     }
 
-    fn path(&mut self, advice: &Arc<Advice>) -> Option<Arc<Path>> {
+    fn path(&mut self, advice: &Arc<RouteAttributes>) -> Option<Arc<Path>> {
         if let Some(Some(path)) = self.advices.get(advice) {
             return Some(Arc::clone(path));
         }
@@ -138,7 +138,7 @@ impl Selected {
         path
     }
 
-    fn resolve(&self, advice: &Advice) -> Option<Arc<Path>> {
+    fn resolve(&self, advice: &RouteAttributes) -> Option<Arc<Path>> {
         let hops = match &advice.via {
             Via::Blackhole => None,
             Via::Hops(hops) => Some(hops.clone()),
@@ -170,7 +170,7 @@ impl Selected {
     }
 
     /// By an interface of ours, to a neighbour of the route's own family.
-    fn usable(&self, hop: &Hop, advice: &Advice) -> Option<NextHop> {
+    fn usable(&self, hop: &Hop, advice: &RouteAttributes) -> Option<NextHop> {
         let suits = hop.gateway.is_none_or(|it| it.is_ipv6() == advice.is_v6);
         suits.then_some(NextHop {
             interface: *self.devices.get(&hop.device)?,

@@ -39,7 +39,7 @@ pub struct Ingress<'a> {
     pub tenant: Option<&'a Name>,
 }
 
-/// What a first packet's session is to be like.
+/// The policy result for a first packet.
 #[derive(Clone, Copy, Debug)]
 pub struct Verdict<'a> {
     /// The service that was asked for.

@@ -47,13 +47,13 @@ pub use eviction::Shortage;
 pub use session::{Hops, NewSession, Session};
 pub use traffic_scan::Traffic;
 pub use accounting::Share;
-pub use offload::{Repeated, Untaught};
+pub use offload::{OffloadUsage, EvictedFlow};
 
 use changes::Changes;
-use tombstones::Graves;
-use traffic_scan::Survey;
-use accounting::Tally;
-use ownership::Tenure;
+use tombstones::Tombstones;
+use traffic_scan::TrafficScan;
+use accounting::Accounting;
+use ownership::Ownership;
 
 /// More sessions than this do not fit into the index of one table.
 const MOST_SESSIONS: usize = 1 << 29;
@@ -104,17 +104,17 @@ pub struct Table {
     ids: Index,
     wheel: Wheel,
     changes: Changes,
-    graves: Graves,
+    tombstones: Tombstones,
     hasher: ahash::RandomState,
     limits: SessionLimits,
     hosts: hosts::HostCounts,
     scans: eviction::Scans,
-    tenures: PerGroup<Tenure>,
+    ownerships: PerGroup<Ownership>,
     digest: Digest,
-    tally: Tally,
-    survey: Survey,
+    tally: Accounting,
+    survey: TrafficScan,
     /// Flows that the fast path must not repeat any more, not yet told.
-    untaught: Vec<Untaught>,
+    evicted_flows: Vec<EvictedFlow>,
     collisions: u64,
     moves_in: u64,
 }
@@ -130,16 +130,16 @@ impl Table {
             ids: Index::new(limit),
             wheel: Wheel::new(),
             changes: Changes::new(limit),
-            graves: Graves::new(hasher.clone()),
-            tally: Tally::new(hasher.clone()),
-            survey: Survey::new(),
+            tombstones: Tombstones::new(hasher.clone()),
+            tally: Accounting::new(hasher.clone()),
+            survey: TrafficScan::new(),
             hosts: hosts::HostCounts::new(hasher.clone()),
             scans: eviction::Scans::default(),
             hasher,
             limits: SessionLimits::of_size(limit),
-            tenures: PerGroup::default(),
+            ownerships: PerGroup::default(),
             digest: Digest::default(),
-            untaught: Vec::new(),
+            evicted_flows: Vec::new(),
             collisions: 0,
             moves_in: 0,
         }
@@ -223,7 +223,7 @@ impl Table {
             return Touched::default();
         }
         if !session.is_settled() {
-            offload::unteach(session, &mut self.untaught);
+            offload::evict_offloaded(session, &mut self.evicted_flows);
         }
         let deadline = now + session.idle_timeout_under(&self.limits);
         self.changes.mark(hit.slot.0);
@@ -245,7 +245,7 @@ impl Table {
         let moves = session.hops() != hops;
         if moves {
             // The fast path repeats the former way, and knows packets by where they arrived before.
-            offload::unteach(session, &mut self.untaught);
+            offload::evict_offloaded(session, &mut self.evicted_flows);
             self.tally.follow(session, |it| it.set_hops(hops, now));
             self.changes.mark(slot.0);
         }

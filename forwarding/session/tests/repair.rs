@@ -57,7 +57,7 @@ proptest! {
 
         for _ in 0..ROUNDS {
             for table in [&mut active, &mut standby] {
-                mend(table, &agreed);
+                apply_repair(table, &agreed);
             }
             for change in take(&mut active) {
                 merge(&mut agreed, &change);
@@ -74,7 +74,7 @@ proptest! {
 }
 
 /// Compares the whole table and mends every difference.
-fn mend(table: &mut Table, agreed: &BTreeMap<SessionId, SessionRecord>) {
+fn apply_repair(table: &mut Table, agreed: &BTreeMap<SessionId, SessionRecord>) {
     let all: ShardSet = (0..DIGEST_SHARDS).collect();
     let mut held: Vec<Held> = Vec::new();
     table.held(&all, 0, u32::MAX, &mut held);

@@ -1,34 +1,39 @@
 //! Devices and sockets for a plan: the part that starting and reconfiguring have in common.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc};
 
-use ahash::HashMap;
+use ahash::{HashMap};
 use types::{Giid, MacAddr, Name};
 
-use crate::stats::counters::InterfaceCounters;
-use crate::io::device::Device;
-use crate::model::error::StartError;
-use crate::fabric::{Fabric, Reach};
-use crate::fast_path::FastPath;
-use crate::control::handle::Live;
+use crate::stats::counters::{InterfaceCounters};
+use crate::io::device::{Device};
+use crate::model::error::{StartError};
+use crate::fabric::{Fabric, FabricPort};
+use crate::fast_path::{FastPath};
 use crate::model::plan::{InterfacePlan, Plan, Topology};
-use crate::io::port::{AtDriver, Fanout, NoPort, Port};
+use crate::io::port::{AfXdpPort, Fanout, NoPort, Port};
 use crate::io::backend::{Devices, WorkerPort, accepted_macs};
 
-/// What became of the devices of a plan.
+
+
+
+/// The devices of a plan, and why any of them are unusable.
 #[derive(Debug, Default)]
-pub(crate) struct Found {
+pub(crate) struct PreparedDevices {
     /// In the order of the plan's interfaces; [`Device::NONE`] for an interface that is out of service.
     pub(crate) devices: Vec<Device>,
     /// Why those are.
     pub(crate) obstacles: HashMap<Giid, String>,
 }
 
-impl Found {
+impl PreparedDevices {
+/// The MTU of each device, in plan order.
+pub(crate) fn mtus(&self) -> impl Iterator<Item = u16> { self.devices.iter().map(|device| device.mtu) }
+
     /// Takes all devices of `plan` from the kernel, as far as that is possible. What runs on one that is `before` and still
     /// there goes on, whatever has come up against it since.
-    pub(crate) fn prepare(devices: &dyn Devices, plan: &Plan, before: Option<&Live>) -> Self {
+    pub(crate) fn prepare(devices: &dyn Devices, plan: &Plan, before: Option<&RunningPlan>) -> Self {
         let mut found = Self::default();
         for interface in &plan.interfaces {
             let device = devices.prepare(interface).unwrap_or_else(|error| {
@@ -51,7 +56,7 @@ impl Found {
     }
 
     /// An interface that runs now and would be out of service, and why.
-    pub(crate) fn stops(&self, plan: &Plan, before: &Live) -> Option<(Name, String)> {
+    pub(crate) fn stops(&self, plan: &Plan, before: &RunningPlan) -> Option<(Name, String)> {
         let mut stopped = plan.interfaces.iter().filter_map(|interface| {
             let why = self.obstacles.get(&interface.giid)?;
             let runs = !before.found.obstacles.contains_key(&interface.giid);
@@ -62,7 +67,7 @@ impl Found {
     }
 
     /// Says what is out of service and was not `before`, or for another reason, and which devices take less than configured.
-    pub(crate) fn tell(&self, plan: &Plan, before: Option<&Live>) {
+    pub(crate) fn tell(&self, plan: &Plan, before: Option<&RunningPlan>) {
         for (interface, device) in plan.interfaces.iter().zip(&self.devices) {
             let is_known = before.is_some_and(|before| before.has_mtus(interface, *device));
             if device.mtu < interface.mtu && !is_known {
@@ -112,8 +117,8 @@ pub(crate) fn new_counters(workers: usize) -> Vec<Arc<InterfaceCounters>> {
     (0..workers).map(|_| Arc::default()).collect()
 }
 
-/// One worker's ports.
-pub(crate) struct Opening<'a> {
+/// Opens the ports of one worker.
+pub(crate) struct PortOpener<'a> {
     pub(crate) devices: &'a dyn Devices,
     pub(crate) plan: &'a Plan,
     pub(crate) fast_path: Option<&'a FastPath>,
@@ -125,9 +130,9 @@ pub(crate) struct Opening<'a> {
     pub(crate) dealt_to: Option<usize>,
 }
 
-impl Opening<'_> {
+impl PortOpener<'_> {
     /// All ports of a plan.
-    pub(crate) fn all(&self, live: &Live) -> Result<Vec<WorkerPort>, StartError> {
+    pub(crate) fn all(&self, live: &RunningPlan) -> Result<Vec<WorkerPort>, StartError> {
         let interfaces = live.topology.interfaces.iter().zip(&live.found.devices);
         interfaces
             .zip(&live.counters)
@@ -164,7 +169,7 @@ impl Opening<'_> {
                 let workers = (self.worker, workers);
                 fast_path.receivers(interface, device, workers)
             });
-            port = Box::new(AtDriver::new(port, receivers.unwrap_or_default()));
+            port = Box::new(AfXdpPort::new(port, receivers.unwrap_or_default()));
         }
         port = with_reach(port, interface, self.fabric);
         for mac in accepted_macs(interface) {
@@ -184,7 +189,7 @@ fn with_reach(
     fabric: &Arc<Fabric>,
 ) -> Box<dyn Port> {
     if interface.shared {
-        Box::new(Reach::new(port, interface.giid, fabric))
+        Box::new(FabricPort::new(port, interface.giid, fabric))
     } else {
         port
     }
@@ -222,3 +227,34 @@ pub(crate) fn fanout(device: Device) -> Fanout {
         group: u16::try_from(number).unwrap_or_default(),
     }
 }
+
+/// The running plan with its devices and interface counters.
+pub(crate) struct RunningPlan {
+    pub(crate) topology: Arc<Topology>,
+    pub(crate) found: PreparedDevices,
+    /// By interface, then by worker.
+    pub(crate) counters: Vec<Vec<Arc<InterfaceCounters>>>,
+}
+
+
+impl RunningPlan {
+    /// Whether `interface` had this MTU on a device with that of `device`.
+    pub(crate) fn has_mtus(&self, interface: &InterfacePlan, device: Device) -> bool {
+        let plans = self.topology.plan.interfaces.iter();
+        let mut known = plans.zip(&self.found.devices);
+        known.any(|(plan, found)| {
+            (plan.giid, plan.mtu, found.mtu) == (interface.giid, interface.mtu, device.mtu)
+        })
+    }
+
+    /// The device that `interface` runs on; `None` while it is out of service.
+    pub(crate) fn device(&self, interface: &InterfacePlan) -> Option<Device> {
+        let running = self.topology.interfaces.iter().zip(&self.found.devices);
+        let is_its =
+            |plan: &InterfacePlan| (plan.giid, &plan.device) == (interface.giid, &interface.device);
+        let mut running = running.filter(|(running, _)| is_its(&running.plan));
+        let (_, device) = running.next()?;
+        (*device != Device::NONE).then_some(*device)
+    }
+}
+

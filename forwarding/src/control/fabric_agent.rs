@@ -1,31 +1,35 @@
 //! The thread at this node's end of the fabric: it agrees with the other node on who uses which link, and takes what that one
 //! sends.
 
-use core::sync::atomic::Ordering;
+use core::sync::atomic::{Ordering};
 use std::io;
-use std::os::fd::AsFd;
-use std::sync::Arc;
-use std::time::Duration;
+use std::os::fd::{AsFd};
+use std::sync::{Arc};
+use std::time::{Duration};
 
-use ahash::HashMap;
+use ahash::{HashMap};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use runtime::Shutdown;
+use runtime::{Shutdown};
 use types::{DropReason, Giid, Instant, Part, PerGroup};
 use wire::fabric::{Errand, Message, OFFLOAD_LEN, Seen, Terms};
 use wire::{arp, build, ndp};
 
-use crate::fabric::link_selection::Choice;
+use crate::control::context::{Context};
+use crate::fabric::link_selection::{LinkSelector};
 use crate::fabric::negotiation::{Facts, HOLDS, Link, Others};
-use crate::fabric::{Use, Way};
-use crate::io::device::Device;
-use crate::control::handle::{Handle, Live};
-use crate::state::outbox::Stage;
-use crate::model::plan::Interface;
+use crate::fabric::{Use, PeerChannel};
+use crate::io::device::{Device};
+use crate::control::devices::{RunningPlan};
+use crate::state::outbox::{Stage};
+use crate::model::plan::{Interface};
 use crate::io::port::{Offload, Port, VnetHeader};
 
+
+
+
 /// Between two looks at links and role while a link is borrowed or lent. Otherwise news come by themselves.
-const LOOK: Duration = Duration::from_millis(50);
-const CALM: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// While this node leaves the role: its own links are needed as soon as it has.
 const LEAVING: Duration = Duration::from_millis(5);
 /// The longest wait: the stop of the node is noticed within it.
@@ -35,14 +39,14 @@ const BATCH: usize = 64;
 /// Looks at which hosts beyond a borrowed link are told where the virtual addresses are, counted from the first.
 const ANNOUNCED: [u32; 4] = [0, 2, 10, 100];
 
-/// The thread's state.
-pub(super) struct Attendant {
-    handle: Handle,
+/// The state of the fabric thread.
+pub(super) struct FabricAgent {
+    context: Arc<Context>,
     /// Which of the other node's messages have come.
     seen: Seen,
     /// What the other node said last, and when.
     heard: Option<(Terms, Instant)>,
-    choice: Choice,
+    choice: LinkSelector,
     /// Whether the other node has been told something that it should not believe for ever.
     has_spoken: bool,
     next_look_at: Instant,
@@ -58,13 +62,13 @@ struct Lent {
     port: io::Result<Box<dyn Port>>,
 }
 
-impl Attendant {
-    pub(super) fn new(handle: Handle, links: usize) -> Self {
+impl FabricAgent {
+    pub(super) fn new(context: Arc<Context>, links: usize) -> Self {
         Self {
-            handle,
+            context,
             seen: Seen::default(),
             heard: None,
-            choice: Choice::among(links),
+            choice: LinkSelector::among(links),
             has_spoken: false,
             next_look_at: Instant::START,
             borrowed: HashMap::default(),
@@ -75,30 +79,30 @@ impl Attendant {
 
     /// Until the subsystem stops.
     pub(super) fn run(mut self, shutdown: &Shutdown) {
-        let shared = Arc::clone(&self.handle.0.shared);
-        let Some(way) = shared.fabric.way.get() else {
+        let shared = Arc::clone(&self.context.shared);
+        let Some(channel) = shared.fabric.channel.get() else {
             return;
         };
         let mut buffer = vec![0; 1 << 16];
         while !shutdown.is_requested() {
             let now = self.now();
-            if way.is_news.swap(false, Ordering::AcqRel) || now >= self.next_look_at {
-                self.look(way, now);
+            if channel.is_news.swap(false, Ordering::AcqRel) || now >= self.next_look_at {
+                self.look(channel, now);
             }
-            self.wait(way);
-            if way.is_news.load(Ordering::Acquire) {
+            self.wait(channel);
+            if channel.is_news.load(Ordering::Acquire) {
                 // What has arrived may belong to a link that is this node's own again.
                 continue;
             }
-            for (place, link) in way.links.iter().enumerate() {
+            for (place, link) in channel.links.iter().enumerate() {
                 for _ in 0..BATCH {
                     let Ok((length, from)) = link.socket.recv_from(&mut buffer) else {
                         break;
                     };
                     let datagram = buffer.get(..length).filter(|_| from == link.remote);
-                    match datagram.map(|datagram| way.codec.decode(datagram)) {
+                    match datagram.map(|datagram| channel.codec.decode(datagram)) {
                         Some(Ok((mark, message))) if self.seen.is_new(mark) => {
-                            self.take(message, place, way);
+                            self.take(message, place, channel);
                         }
                         Some(Ok(_) | Err(_)) | None => self.count(DropReason::NotForUs, 1),
                     }
@@ -109,44 +113,44 @@ impl Attendant {
     }
 
     fn now(&self) -> Instant {
-        self.handle.0.outfit.clock.now()
+        self.context.factory.clock.now()
     }
 
-    fn wait(&self, way: &Way) {
+    fn wait(&self, channel: &PeerChannel) {
         let rest = self.next_look_at.saturating_since(self.now());
         let timeout = rest.min(LONGEST_WAIT).as_millis() + 1;
         let timeout = u16::try_from(timeout).unwrap_or(u16::MAX);
-        let sockets = way.links.iter().map(|link| link.socket.as_fd());
-        let mut polled: Vec<_> = core::iter::once(way.attendant.as_fd())
+        let sockets = channel.links.iter().map(|link| link.socket.as_fd());
+        let mut polled: Vec<_> = core::iter::once(channel.agent.as_fd())
             .chain(sockets)
             .map(|fd| PollFd::new(fd, PollFlags::POLLIN))
             .collect();
-        way.attendant.falls_asleep();
-        if !way.is_news.load(Ordering::Acquire) {
+        channel.agent.falls_asleep();
+        if !channel.is_news.load(Ordering::Acquire) {
             // An interrupted wait is a short wait, and any other error shows up at the sockets.
             let _ready = poll(&mut polled, PollTimeout::from(timeout));
         }
-        way.attendant.is_awake();
+        channel.agent.is_awake();
     }
 
     /// What ends here is counted beside what ends at the first session processor.
     fn count(&self, reason: DropReason, frames: u64) {
-        let crew = self.handle.0.crew.load();
-        if let Some(worker) = crew.workers.first() {
+        let pool = self.context.pool.load();
+        if let Some(worker) = pool.workers.first() {
             for _ in 0..frames {
                 worker.counters.drops.count(reason);
             }
         }
     }
 
-    fn take(&mut self, message: Message<'_>, place: usize, way: &Way) {
+    fn take(&mut self, message: Message<'_>, place: usize, channel: &PeerChannel) {
         let now = self.now();
         match message {
             Message::Terms { terms, hears_us } => {
-                self.choice.hear(way, place, hears_us, now);
+                self.choice.hear(channel, place, hears_us, now);
                 let before = self.heard.replace((terms.clone(), now));
                 if before.is_none_or(|(before, _)| before != terms) {
-                    self.look(way, now);
+                    self.look(channel, now);
                 }
             }
             Message::Frame {
@@ -173,8 +177,8 @@ impl Attendant {
             // The last ones of a link that is not used any more.
             (Errand::Link, _) => return self.count(DropReason::EgressDown, 1),
         };
-        self.handle
-            .carry_in((interface, stage), (frame, offload), now);
+        self.context
+            .inject((interface, stage), (frame, offload), now);
     }
 
     /// Hands what the other node has sent to the devices of lent links.
@@ -183,7 +187,7 @@ impl Attendant {
         for (interface, lent) in &mut self.lent {
             if let Ok(port) = &mut lent.port {
                 let flushed = port.flush();
-                let lane = self.handle.0.shared.fabric.lane(*interface);
+                let lane = self.context.shared.fabric.lane(*interface);
                 lane.counters.tx_packets.add(flushed.packets);
                 lane.counters.tx_bytes.add(flushed.bytes);
                 lane.counters.tx_drops.add(flushed.refused + flushed.down);
@@ -196,31 +200,31 @@ impl Attendant {
     }
 
     /// Decides about every shared interface, and tells the other node what follows for it.
-    fn look(&mut self, way: &Way, now: Instant) {
-        let live = self.handle.0.live.load_full();
-        let parts = self.handle.0.gates.parts();
-        if way.is_contested.swap(false, Ordering::AcqRel) {
+    fn look(&mut self, channel: &PeerChannel, now: Instant) {
+        let live = self.context.live.load_full();
+        let parts = self.context.gates.parts();
+        if channel.is_contested.swap(false, Ordering::AcqRel) {
             self.borrowed.values_mut().for_each(|looks| *looks = 0);
         }
         let terms = self.decide(&live, &parts, now);
         // Where groups may be apart, the nodes have to know at any time whether packets could cross.
-        let is_silent = terms == Terms::default() && !self.handle.0.gates.are_several();
+        let is_silent = terms == Terms::default() && !self.context.gates.are_several();
         if !is_silent || self.has_spoken {
-            self.choice.tell(way, &terms, &mut self.datagram, now);
+            self.choice.tell(channel, &terms, &mut self.datagram, now);
         }
         self.has_spoken = !is_silent;
-        self.choice.choose(way, now);
+        self.choice.choose(channel, now);
         let is_busy = !is_silent || !self.lent.is_empty() || !self.borrowed.is_empty();
         let is_leaving = parts.any(|part| matches!(part, Part::Leaving(_)));
         self.next_look_at = now
             + match (is_leaving, is_busy) {
                 (true, _) => LEAVING,
-                (false, true) => LOOK,
-                (false, false) => CALM,
+                (false, true) => POLL_INTERVAL,
+                (false, false) => IDLE_INTERVAL,
             };
     }
 
-    fn decide(&mut self, live: &Live, parts: &PerGroup<Part>, now: Instant) -> Terms {
+    fn decide(&mut self, live: &RunningPlan, parts: &PerGroup<Part>, now: Instant) -> Terms {
         let heard = self.heard.as_ref();
         let heard = heard.filter(|(_, at)| now.saturating_since(*at) < HOLDS);
         let heard = heard.map(|(terms, _)| terms.clone()).unwrap_or_default();
@@ -231,8 +235,8 @@ impl Attendant {
         // The configuration may have changed.
         self.lent.retain(|id, _| is_shared(id));
         self.borrowed.retain(|id, _| is_shared(id));
-        self.handle.0.shared.fabric.forget_all_but(is_shared);
-        let others = match (self.handle.0.gates.are_several(), parts.has_role()) {
+        self.context.shared.fabric.forget_all_but(is_shared);
+        let others = match (self.context.gates.are_several(), parts.has_role()) {
             (false, _) => Others::None,
             (true, false) => Others::Elsewhere,
             (true, true) => Others::Here,
@@ -245,7 +249,7 @@ impl Attendant {
             }
             let is_wanted = heard.wants.contains(&id);
             let is_of_interest = parts.has_role() || is_wanted;
-            let inner = &self.handle.0;
+            let inner = &self.context;
             let has_link = is_of_interest
                 && *device != Device::NONE
                 && inner.devices.link_state(&interface.plan).oper_up;
@@ -279,11 +283,11 @@ impl Attendant {
         if !wanted.is_offered() {
             self.lent.remove(&id);
         }
-        let shared = &self.handle.0.shared;
+        let shared = &self.context.shared;
         if shared.fabric.lane(id).set(usage) {
             tell(interface, usage);
             if let Some(fast_path) = shared.fast_path() {
-                fast_path.look_again(&shared.neighbors.load(), &shared.fabric);
+                fast_path.refresh(&shared.neighbors.load(), &shared.fabric);
             }
         }
         if usage == Use::Borrowed {
@@ -304,7 +308,7 @@ impl Attendant {
     fn lends(&mut self, interface: &Interface, device: Device) -> bool {
         let id = interface.plan.giid;
         if self.lent.get(&id).is_none_or(|lent| lent.device != device) {
-            let port = self.handle.0.devices.open_sender(&interface.plan, device);
+            let port = self.context.devices.open_sender(&interface.plan, device);
             if let Err(error) = &port {
                 let name = &interface.plan.name;
                 tracing::warn!(interface = %name, %error, "the other node cannot use this link");
@@ -330,7 +334,7 @@ impl Attendant {
                 }
             }
             let whole = (&*frame, Offload::None);
-            let fabric = &self.handle.0.shared.fabric;
+            let fabric = &self.context.shared.fabric;
             // It is said again.
             let _lost = fabric.carry(
                 (Errand::Link, interface.plan.giid),
@@ -362,3 +366,4 @@ fn has_moving_mac(interface: &Interface) -> bool {
         mac.is_some_and(|mac| mac != interface.mac)
     })
 }
+

@@ -1,14 +1,21 @@
 //! The `control` subsystem.
 
+mod context;
 mod devices;
-pub(crate) mod fabric_agent;
+pub(crate) mod fabric;
+mod fabric_agent;
 pub(crate) mod handle;
-mod nat_ports;
+pub(crate) mod interfaces;
+pub(crate) mod nat_ports;
 pub(crate) mod punt;
 pub(crate) mod reconfigure;
+pub(crate) mod replication;
 pub(crate) mod reports;
 pub(crate) mod reshard;
+pub(crate) mod routes;
+pub(crate) mod sessions;
 pub(crate) mod start;
+pub(crate) mod status;
 mod workers;
-pub(crate) mod xdp_monitor;
+mod xdp_monitor;
 

@@ -7,34 +7,35 @@
 //! Both queues drop the newest as `queue-full`: the protocols send again, and no flood of them keeps a packet waiting.
 
 use std::io;
-use std::os::fd::OwnedFd;
-use std::sync::Arc;
+use std::os::fd::{OwnedFd};
+use std::sync::{Arc};
 
-use runtime::mailbox::mailbox;
-use runtime::{Mailbox, Outlet};
-use tokio::io::Interest;
-use tokio::net::UnixDatagram;
-use types::Giid;
+use runtime::mailbox::{mailbox};
+use runtime::{Mailbox};
+use tokio::io::{Interest};
+use tokio::net::{UnixDatagram};
+use types::{Giid};
 
-use crate::control::handle::Handle;
-use crate::state::outbox::Stage;
+use crate::control::context::{Context};
+use crate::state::outbox::{Stage};
 use crate::io::port::{BATCH, Offload, Port, RawSocket, RxBatch};
+
+
+
 
 /// Frames that may wait for a twin: more than a TCP window of a full table.
 const FRAMES: usize = 1024;
 
-/// The way into a twin's queue.
-pub(crate) type ToTwin = Outlet<(Vec<u8>, Offload)>;
 
-/// Our end of a twin.
-pub struct Twin {
+/// The data plane's end of a punt interface.
+pub struct PuntPort {
     interface: Giid,
     port: RawSocket,
     /// The port's socket once more, to wait for.
     socket: OwnedFd,
 }
 
-impl Twin {
+impl PuntPort {
     /// Opens the device `ifindex` of the calling thread's network namespace, whose other end stands for `interface`.
     pub fn open(interface: Giid, ifindex: u32) -> io::Result<Self> {
         let port = RawSocket::open(ifindex, None)?;
@@ -49,23 +50,26 @@ impl Twin {
     }
 }
 
-impl Handle {
+/// Exchanges routing protocol packets with FRR. It is owned, so that it can move into a task.
+pub struct PuntHandle(pub(super) Arc<Context>);
+
+impl PuntHandle {
     /// Carries frames to `twin` and from it, until this is dropped or the interface has another one.
-    pub async fn serve(self, twin: Twin) -> io::Result<()> {
-        let Twin {
+    pub async fn serve(self, punt_port: PuntPort) -> io::Result<()> {
+        let PuntPort {
             interface,
             mut port,
             socket,
-        } = twin;
+        } = punt_port;
         // The runtime has no type for packet sockets; nothing is asked of this one but when to read.
         let socket = std::os::unix::net::UnixDatagram::from(socket);
         socket.set_nonblocking(true)?;
         let socket = UnixDatagram::from_std(socket)?;
         let (outlet, mut frames) = mailbox(FRAMES);
-        self.0.shared.twins.rcu(|twins| {
-            let mut twins = Arc::unwrap_or_clone(Arc::clone(twins));
-            twins.insert(interface, outlet.clone());
-            twins
+        self.0.shared.punt_queues.rcu(|punt_queues| {
+            let mut punt_queues = Arc::unwrap_or_clone(Arc::clone(punt_queues));
+            punt_queues.insert(interface, outlet.clone());
+            punt_queues
         });
         drop(outlet);
         let mut batch = RxBatch::default();
@@ -86,10 +90,10 @@ impl Handle {
     }
 
     fn send_on(&self, interface: Giid, batch: &mut RxBatch) {
-        let now = self.0.outfit.clock.now();
+        let now = self.0.factory.clock.now();
         for index in 0..batch.len() {
             if let Some((frame, offload)) = batch.frame(index) {
-                self.carry_in((interface, Stage::Spoken), (frame, offload), now);
+                self.0.inject((interface, Stage::Spoken), (frame, offload), now);
             }
         }
         batch.clear();
@@ -116,3 +120,4 @@ fn deliver(
     // What a twin without a carrier refuses is lost as on a cable.
     let _counted_nowhere = port.flush();
 }
+

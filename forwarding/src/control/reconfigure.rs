@@ -1,91 +1,68 @@
 //! Changing the plan of a running data plane: everything is prepared first, then swapped in, so a plan that would take an
 //! interface out of service changes nothing. Devices that go by themselves do.
 
-use std::sync::Arc;
+use std::sync::{Arc};
 
-use types::Name;
-
-use crate::worker::command::Command;
-use crate::stats::counters::InterfaceCounters;
-use crate::io::device::Device;
-use crate::worker::neighbor_actor::Message;
-use crate::model::error::{StartError, Stopped};
-use crate::fabric::Fabric;
-use crate::fast_path::FastPath;
-use crate::control::handle::{Handle, Live};
-use crate::control::devices::{Found, Opening, open_senders};
+use crate::control::context::{Context};
+use crate::control::reshard::{Resharder};
+use crate::model::error::{ReconfigureError, StartError, Stopped};
+use crate::worker::command::{Command};
+use crate::stats::counters::{InterfaceCounters};
+use crate::io::device::{Device};
+use crate::worker::neighbor_actor::{Message};
+use crate::fabric::{Fabric};
+use crate::fast_path::{FastPath};
+use crate::control::devices::{RunningPlan, PreparedDevices, PortOpener, open_senders};
 use crate::model::plan::{InterfacePlan, Plan, PortIndex, Topology};
 use crate::io::backend::{Devices, PortChange, accepted_macs};
 
-/// Why a running data plane did not take a new plan, or not all of it.
-#[derive(Debug, thiserror::Error)]
-pub enum ReconfigureError {
-    /// An interface that runs would do so no more. The old plan goes on.
-    #[error("network-interface '{interface}' would be out of service: {why}")]
-    OutOfService {
-        /// The interface.
-        interface: Name,
-        /// What is wrong with its device.
-        why: String,
-    },
-    /// Sockets could not be opened. The old plan goes on.
-    #[error(transparent)]
-    Start(#[from] StartError),
-    /// The new plan is in force, but the number of session processors is what it was.
-    #[error("there are still {running} session processors instead of {wanted}")]
-    Workers {
-        /// What the plan asks for.
-        wanted: usize,
-        /// How many there are.
-        running: usize,
-        /// What the system refused.
-        #[source]
-        cause: StartError,
-    },
-    /// There is nobody left to take it.
-    #[error(transparent)]
-    Stopped(#[from] Stopped),
-}
 
-impl Handle {
+
+
+
+/// Applies configuration and device changes.
+#[derive(Clone, Copy)]
+pub struct ConfigHandle<'a>(pub(super) &'a Context);
+
+impl ConfigHandle<'_> {
     /// Puts a new plan in force: policy, FIB, addresses, interfaces, the number of session processors.
     /// Sessions stay. Ports of devices that both plans name stay open, so no frame is lost on them; a frame
     /// that is being handed from one worker to another at that moment may be.
-    pub async fn reconfigure(&self, plan: Plan) -> Result<(), ReconfigureError> {
-        let inner = &self.0;
+    pub async fn apply(self, plan: Plan) -> Result<(), ReconfigureError> {
+        let inner = self.0;
         let _one_at_a_time = inner.reconfiguring.lock().await;
         let live = inner.live.load_full();
-        let found = Found::prepare(inner.devices.as_ref(), &plan, Some(&live));
+        let found = PreparedDevices::prepare(inner.devices.as_ref(), &plan, Some(&live));
         if let Some((interface, why)) = found.stops(&plan, &live) {
             return Err(ReconfigureError::OutOfService { interface, why });
         }
-        self.put_in_force(plan, found).await
+        self.activate(plan, found).await
     }
 
     /// Takes devices into service that have come or were made again, and interfaces out of it whose device is gone. Says
     /// whether there were any.
-    pub async fn follow_devices(&self) -> Result<bool, ReconfigureError> {
-        let inner = &self.0;
+    pub async fn refresh_devices(self) -> Result<bool, ReconfigureError> {
+        let inner = self.0;
         let _one_at_a_time = inner.reconfiguring.lock().await;
         let live = inner.live.load_full();
         let plan = &live.topology.plan;
         if live.found.is_still_so(inner.devices.as_ref(), plan) {
             return Ok(false);
         }
-        let found = Found::prepare(inner.devices.as_ref(), plan, Some(&live));
-        self.put_in_force(plan.clone(), found).await.map(|()| true)
+        let found = PreparedDevices::prepare(inner.devices.as_ref(), plan, Some(&live));
+        self.activate(plan.clone(), found).await.map(|()| true)
     }
 
-    async fn put_in_force(&self, plan: Plan, found: Found) -> Result<(), ReconfigureError> {
-        let inner = &self.0;
+    async fn activate(self, plan: Plan, found: PreparedDevices) -> Result<(), ReconfigureError> {
+        let inner = self.0;
         if plan.workers == 0 {
             return Err(StartError::NoWorkers.into());
         }
         let wanted = plan.workers;
         let old = inner.live.load_full();
-        let crew = inner.crew.load_full();
-        let running = crew.workers.len();
-        let topology = Arc::new(Topology::new(plan, &found.macs()).within(&found.devices));
+        let pool = inner.pool.load_full();
+        let running = pool.workers.len();
+        let topology = Arc::new(Topology::new(plan, &found.macs()).clamp_mtus(found.mtus()));
         let update = Update {
             devices: inner.devices.as_ref(),
             old: &old,
@@ -111,7 +88,7 @@ impl Handle {
             .transpose()?;
         self.serve_addresses(&topology);
         self.follow(&topology, &found.devices).await?;
-        for (worker, ports) in crew.workers.iter().zip(changes) {
+        for (worker, ports) in pool.workers.iter().zip(changes) {
             let topology = Arc::clone(&topology);
             worker
                 .send(Command::Reconfigure { topology, ports })
@@ -123,19 +100,19 @@ impl Handle {
         };
         inner.neighbors.send(message).await.map_err(|_| Stopped)?;
         found.tell(&topology.plan, Some(&old));
-        inner.live.store(Arc::new(Live {
+        inner.live.store(Arc::new(RunningPlan {
             topology,
             found,
             counters,
         }));
         if wanted != running {
-            self.reshard(wanted).await?;
+            Resharder(inner).reshard(wanted).await?;
         }
         Ok(())
     }
 
     /// Drivers may take their time to take the fast path's program.
-    async fn follow(&self, topology: &Arc<Topology>, found: &[Device]) -> Result<(), Stopped> {
+    async fn follow(self, topology: &Arc<Topology>, found: &[Device]) -> Result<(), Stopped> {
         let (shared, topology) = (Arc::clone(&self.0.shared), Arc::clone(topology));
         let found = found.to_vec();
         let following = tokio::task::spawn_blocking(move || {
@@ -146,7 +123,7 @@ impl Handle {
         following.await.map_err(|_| Stopped)
     }
 
-    fn serve_addresses(&self, topology: &Topology) {
+    fn serve_addresses(self, topology: &Topology) {
         let addresses: Vec<_> = topology.translated_addresses().collect();
         let mut nat = self.0.shared.nat.lock();
         nat.set_addresses(&addresses);
@@ -157,7 +134,7 @@ impl Handle {
 /// From one plan to the next.
 struct Update<'a> {
     devices: &'a dyn Devices,
-    old: &'a Live,
+    old: &'a RunningPlan,
     topology: &'a Topology,
     found: &'a [Device],
     fast_path: Option<&'a FastPath>,
@@ -205,7 +182,7 @@ impl Update<'_> {
         worker: usize,
         counters: &[Vec<Arc<InterfaceCounters>>],
     ) -> Result<Vec<PortChange>, StartError> {
-        let opening = Opening {
+        let opening = PortOpener {
             devices: self.devices,
             plan: &self.topology.plan,
             fast_path: self.fast_path,
@@ -233,3 +210,6 @@ impl Update<'_> {
             .collect()
     }
 }
+
+
+

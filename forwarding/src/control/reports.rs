@@ -5,7 +5,7 @@ use std::time::Duration;
 use types::{DropReason, Giid, MacAddr, Name};
 
 use crate::io::device::LinkState;
-use crate::fast_path::Way;
+use crate::fast_path::FastPathState;
 
 /// Neighbours that there is room for, on all interfaces together.
 pub const MAX_NEIGHBORS: usize = neighbor::Settings::MAX_ENTRIES;
@@ -62,7 +62,7 @@ pub struct InterfaceStatus {
     /// Why they are not taken at the driver, if the fast path is there.
     pub port_reason: String,
     /// Whether they see all.
-    pub path: Way,
+    pub path: FastPathState,
     /// Traffic.
     pub traffic: Traffic,
 }
@@ -118,7 +118,7 @@ pub struct ProcessorStatus {
     pub tasks: types::Durations,
 }
 
-/// What a processor has done since its start; whoever looks twice has means.
+/// Cumulative counters of a worker. Subtract two samples to get averages.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Work {
     /// Frames that waited for it, and found room to.

@@ -11,32 +11,37 @@
 //!
 //! What fails, fails in the first step, and changes nothing.
 
-use core::sync::atomic::Ordering;
-use std::sync::Arc;
-use std::time::Duration;
+use core::sync::atomic::{Ordering};
+use std::sync::{Arc};
+use std::time::{Duration};
 
-use tokio::sync::oneshot;
-use xdp::Receiver;
+use tokio::sync::{oneshot};
+use xdp::{Receiver};
 
-use crate::worker::command::Command;
-use crate::control::workers::{Crew, Hire, WorkerHandle};
-use crate::io::device::Device;
-use crate::worker::neighbor_actor::Message;
-use crate::model::error::{StartError, Stopped};
-use crate::control::handle::{Handle, Live};
-use crate::worker::inbox::Peer;
-use crate::control::devices::{Opening, fanout};
-use crate::model::plan::Interface;
-use crate::control::reconfigure::ReconfigureError;
-use crate::shard::QUEUE_LIMIT;
-use crate::worker::reshard::Step;
+use crate::control::context::{Context};
+use crate::worker::command::{Command};
+use crate::control::workers::{WorkerPool, SpawnRequest, WorkerHandle};
+use crate::io::device::{Device};
+use crate::worker::neighbor_actor::{Message};
+use crate::model::error::{StartError, Stopped, ReconfigureError};
+use crate::control::devices::{RunningPlan, PortOpener, fanout};
+use crate::worker::inbox::{WorkerInbox};
+use crate::model::plan::{Interface};
+use crate::shard::{QUEUE_LIMIT};
+use crate::worker::reshard::{ReshardStep};
+
+
+
 
 /// Between two looks whether sessions are still on their way.
-const LOOK: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-impl Handle {
+/// Changes the number of workers.
+pub(super) struct Resharder<'a>(pub(super) &'a Context);
+
+impl Resharder<'_> {
     /// Starts the workers that `all` lacks. Until the flows are cut anew they give all frames to the others.
-    async fn hire(&self, all: &mut Crew, wanted: usize) -> Result<(), ReconfigureError> {
+    async fn spawn(&self, all: &mut WorkerPool, wanted: usize) -> Result<(), ReconfigureError> {
         let missing = all.workers.len()..wanted;
         if missing.is_empty() {
             return Ok(());
@@ -45,56 +50,56 @@ impl Handle {
         self.share_devices(all, &live).await?;
         let mut peers = all.peers();
         for _ in missing.clone() {
-            peers.push(Peer::new().map_err(StartError::Thread)?);
+            peers.push(WorkerInbox::new().map_err(StartError::Thread)?);
         }
         for index in missing {
-            let hired = self.hire_one(index, &peers, &live).await?;
-            all.workers.push(hired);
+            let spawned = self.spawn_one(index, &peers, &live).await?;
+            all.workers.push(spawned);
         }
         Ok(())
     }
 
     /// Starts the worker number `index` of `peers`.
-    async fn hire_one(
+    async fn spawn_one(
         &self,
         index: usize,
-        peers: &[Peer],
-        live: &Live,
+        peers: &[WorkerInbox],
+        live: &RunningPlan,
     ) -> Result<WorkerHandle, ReconfigureError> {
-        let inner = &self.0;
-        let opening = Opening {
+        let inner = self.0;
+        let opening = PortOpener {
             devices: inner.devices.as_ref(),
             plan: &live.topology.plan,
-            fast_path: inner.outfit.shared.fast_path(),
-            fabric: &inner.outfit.shared.fabric,
+            fast_path: inner.factory.shared.fast_path(),
+            fabric: &inner.factory.shared.fabric,
             worker: index,
             is_shared: true,
             dealt_to: None,
         };
         let ports = opening.all(live)?;
-        let made = inner.outfit.worker(index, peers, &live.topology, ports);
+        let made = inner.factory.worker(index, peers, &live.topology, ports);
         let (worker, handle) = made.map_err(StartError::Thread)?;
         let (started, answer) = oneshot::channel();
         let thread = handle.thread;
-        let hire = Hire {
+        let spawn = SpawnRequest {
             thread,
             worker,
             started,
         };
-        inner.hires.send(hire).await.map_err(|_| Stopped)?;
+        inner.spawn_requests.send(spawn).await.map_err(|_| Stopped)?;
         let started = answer.await.map_err(|_| Stopped)?;
         started.map_err(StartError::Thread)?;
         Ok(handle)
     }
 
     /// Lets the kernel spread frames over more sockets than those of `crew`.
-    async fn share_devices(&self, crew: &Crew, live: &Live) -> Result<(), ReconfigureError> {
+    async fn share_devices(&self, pool: &WorkerPool, live: &RunningPlan) -> Result<(), ReconfigureError> {
         let groups: Vec<_> = live.found.devices.iter().copied().map(fanout).collect();
-        for worker in &crew.workers {
+        for worker in &pool.workers {
             let (reply, answer) = oneshot::channel();
             let groups = groups.clone();
-            let share = Step::Share { groups, reply };
-            worker.send(Command::Step(share)).await?;
+            let share = ReshardStep::Share { groups, reply };
+            worker.send(Command::ReshardStep(share)).await?;
             let joined = answer.await.map_err(|_| Stopped)?;
             joined.map_err(StartError::Share)?;
         }
@@ -103,10 +108,10 @@ impl Handle {
 
     /// Lets `wanted` workers share the flows from now on. Sessions stay; frames on their way between two workers arrive.
     pub(crate) async fn reshard(&self, wanted: usize) -> Result<(), ReconfigureError> {
-        let inner = &self.0;
-        let mut all = Crew::clone(&inner.crew.load());
+        let inner = self.0;
+        let mut all = WorkerPool::clone(&inner.pool.load());
         let running = all.workers.len();
-        if let Err(error) = self.hire(&mut all, wanted).await {
+        if let Err(error) = self.spawn(&mut all, wanted).await {
             leave(all.workers.get(running..).unwrap_or_default()).await?;
             return Err(match error {
                 ReconfigureError::Start(cause) => ReconfigureError::Workers {
@@ -129,7 +134,7 @@ impl Handle {
         let counters = leaving.iter().map(|worker| Arc::clone(&worker.counters));
         all.left.extend(counters);
         let staying = Arc::new(all);
-        inner.crew.store(Arc::clone(&staying));
+        inner.pool.store(Arc::clone(&staying));
         drop(alone);
         self.deal_out_queues(&staying.workers, &leaving).await?;
         // A frame that still goes by the former number may be on its way there and back. Then there may be another one.
@@ -141,31 +146,31 @@ impl Handle {
     }
 
     /// Cuts the flows anew and waits until every session is where it belongs.
-    async fn move_all(&self, all: &Crew, wanted: usize) -> Result<(), Stopped> {
-        let shared = &self.0.outfit.shared;
+    async fn move_all(&self, all: &WorkerPool, wanted: usize) -> Result<(), Stopped> {
+        let shared = &self.0.factory.shared;
         for worker in &all.workers {
             let (reply, answer) = oneshot::channel();
             let peers = all.peers();
-            let meet = Step::Meet { peers, reply };
-            worker.send(Command::Step(meet)).await?;
+            let meet = ReshardStep::Meet { peers, reply };
+            worker.send(Command::ReshardStep(meet)).await?;
             answer.await.map_err(|_| Stopped)?;
         }
-        shared.steering.cut_anew(wanted);
+        shared.steering.begin_resharding(wanted);
         let mut empty = Vec::new();
         for worker in &all.workers {
             let (reply, answer) = oneshot::channel();
-            worker.send(Command::Step(Step::Empty(reply))).await?;
+            worker.send(Command::ReshardStep(ReshardStep::Empty(reply))).await?;
             empty.push(answer);
         }
         for answer in empty {
             let table = answer.await.map_err(|_| Stopped)?;
             tokio::task::spawn_blocking(move || drop(table));
         }
-        while shared.on_their_way.load(Ordering::SeqCst) > 0 {
+        while shared.migrations_in_flight.load(Ordering::SeqCst) > 0 {
             if all.workers.iter().any(|worker| worker.commands.is_closed()) {
                 return Err(Stopped);
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         shared.steering.settle();
         Ok(())
@@ -177,7 +182,7 @@ impl Handle {
         staying: &[WorkerHandle],
         leaving: &[WorkerHandle],
     ) -> Result<(), Stopped> {
-        let shared = Arc::clone(&self.0.outfit.shared);
+        let shared = Arc::clone(&self.0.factory.shared);
         let live = self.0.live.load_full();
         let Some(fast_path) = shared.fast_path() else {
             return Ok(());
@@ -187,7 +192,7 @@ impl Handle {
         for worker in staying.iter().chain(leaving) {
             let (reply, answer) = oneshot::channel();
             worker
-                .send(Command::Step(Step::LeaveDrivers(reply)))
+                .send(Command::ReshardStep(ReshardStep::LeaveDrivers(reply)))
                 .await?;
             taken.extend(answer.await.map_err(|_| Stopped)?);
         }
@@ -211,8 +216,8 @@ impl Handle {
         });
         let dealt: Vec<Vec<Vec<Receiver>>> = dealing.await.map_err(|_| Stopped)?;
         for (worker, receivers) in staying.iter().zip(dealt) {
-            let step = Step::TakeAtDrivers(receivers);
-            worker.send(Command::Step(step)).await?;
+            let step = ReshardStep::TakeAtDrivers(receivers);
+            worker.send(Command::ReshardStep(step)).await?;
         }
         Ok(())
     }
@@ -221,7 +226,8 @@ impl Handle {
 /// Tells `workers` that they are too many.
 async fn leave(workers: &[WorkerHandle]) -> Result<(), Stopped> {
     for worker in workers {
-        worker.send(Command::Step(Step::Leave)).await?;
+        worker.send(Command::ReshardStep(ReshardStep::Leave)).await?;
     }
     Ok(())
 }
+

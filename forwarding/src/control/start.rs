@@ -1,28 +1,34 @@
 //! Bringing the data plane up.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc};
 
-use ::nat::Nat;
+use ::nat::{Nat};
 use ::neighbor::{Neighbors, Settings};
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap};
 use runtime::{Clock, Outlet, Subsystem};
 use tokio::sync::{Mutex, RwLock};
-use types::Gates;
+use types::{Gates};
 
-use crate::control::workers::{Crew, HIRES, Outfit, Threads, WorkerHandle};
-use crate::io::device::Device;
-use crate::worker::neighbor_actor::{self, NeighborActor, Progress};
+use crate::control::workers::{WorkerPool, SPAWN_QUEUE, WorkerFactory, Threads, WorkerHandle};
+use crate::io::device::{Device};
+use crate::worker::{neighbor_actor};
+use crate::worker::neighbor_actor::{NeighborActor, Progress};
 use crate::model::error::{StartError, why};
-use crate::model::event::Event;
-use crate::fabric::Fabric;
-use crate::fast_path::{FastPath, Keeper};
-use crate::control::handle::{Handle, Inner, Live};
-use crate::worker::inbox::Peer;
-use crate::control::devices::{Found, Opening, new_counters, open_senders};
+use crate::model::event::{Event};
+use crate::fabric::{Fabric};
+use crate::fast_path::{FastPath};
+use crate::control::xdp_monitor::{XdpMonitor};
+use crate::control::handle::{Handle};
+use crate::control::context::{Context};
+use crate::control::devices::{RunningPlan, PreparedDevices, PortOpener, new_counters, open_senders};
+use crate::worker::inbox::{WorkerInbox};
 use crate::model::plan::{Plan, Topology};
 use crate::io::backend::{Devices, HostDevices};
-use crate::state::shared::Shared;
+use crate::state::shared::{Shared};
+
+
+
 
 /// Free ports of an address below which the cluster is asked for more. They last for an election, and for what a busy cluster
 /// needs for its answer.
@@ -51,15 +57,15 @@ pub fn start_on(
     if plan.workers == 0 {
         return Err(StartError::NoWorkers);
     }
-    let found = Found::prepare(devices.as_ref(), &plan, None);
+    let found = PreparedDevices::prepare(devices.as_ref(), &plan, None);
     found.tell(&plan, None);
-    let topology = Arc::new(Topology::new(plan, &found.macs()).within(&found.devices));
+    let topology = Arc::new(Topology::new(plan, &found.macs()).clamp_mtus(found.mtus()));
     let live = first_live(&topology, found);
     let found = &live.found.devices;
     let shared = Arc::new(new_shared(&topology));
     shared.set_fast_path(fast_path(&topology, found, (&gates, &shared.fabric), clock));
     let (neighbors, messages) = runtime::mailbox::mailbox(neighbor::MESSAGES);
-    let outfit = Outfit {
+    let factory = WorkerFactory {
         shared: Arc::clone(&shared),
         gates: gates.clone(),
         clock,
@@ -68,7 +74,7 @@ pub fn start_on(
     };
     let senders = open_senders((devices.as_ref(), &shared.fabric), &topology, found)?;
     let mut threads = Threads::default();
-    let crew = first_crew(devices.as_ref(), &live, &outfit, &mut threads)?;
+    let pool = start_workers(devices.as_ref(), &live, &factory, &mut threads)?;
     let actor = NeighborActor {
         machine: Neighbors::new(Settings::default()),
         messages,
@@ -78,26 +84,26 @@ pub fn start_on(
         gates: gates.clone(),
         clock,
         events,
-        listeners: crew.workers.iter().map(WorkerHandle::listener).collect(),
+        listeners: pool.workers.iter().map(WorkerHandle::listener).collect(),
         state: Progress::default(),
     };
-    let (hires, wanted) = runtime::mailbox::mailbox(HIRES);
+    let (spawn_requests, wanted) = runtime::mailbox::mailbox(SPAWN_QUEUE);
     subsystem.spawn(
         "session-processors",
         threads.run(wanted, subsystem.shutdown()),
     );
-    if let Some(keeper) = Keeper::new(&shared).map_err(StartError::Thread)? {
+    if let Some(monitor) = XdpMonitor::new(&shared).map_err(StartError::Thread)? {
         subsystem
-            .spawn_thread("fast-path", move |shutdown| keeper.run(&shutdown))
+            .spawn_thread("fast-path", move |shutdown| monitor.run(&shutdown))
             .map_err(StartError::Thread)?;
     }
     let shutdown = subsystem.shutdown();
     subsystem.spawn("neighbor", actor.run(shutdown));
-    Ok(Handle(Arc::new(Inner {
+    Ok(Handle(Arc::new(Context {
         shared,
-        crew: ArcSwap::from_pointee(crew),
-        outfit,
-        hires,
+        pool: ArcSwap::from_pointee(pool),
+        factory,
+        spawn_requests,
         neighbors,
         gates,
         devices,
@@ -108,10 +114,10 @@ pub fn start_on(
 }
 
 /// The first plan in force, with nothing counted yet.
-fn first_live(topology: &Arc<Topology>, found: Found) -> Live {
+fn first_live(topology: &Arc<Topology>, found: PreparedDevices) -> RunningPlan {
     let interfaces = topology.interfaces.iter();
     let counters = interfaces.map(|_| new_counters(topology.plan.workers));
-    Live {
+    RunningPlan {
         topology: Arc::clone(topology),
         found,
         counters: counters.collect(),
@@ -119,39 +125,39 @@ fn first_live(topology: &Arc<Topology>, found: Found) -> Live {
 }
 
 /// The session processors of the first plan, running.
-fn first_crew(
+fn start_workers(
     devices: &dyn Devices,
-    live: &Live,
-    outfit: &Outfit,
+    live: &RunningPlan,
+    factory: &WorkerFactory,
     threads: &mut Threads,
-) -> Result<Crew, StartError> {
+) -> Result<WorkerPool, StartError> {
     let workers = live.topology.plan.workers;
-    let peers: io::Result<Vec<_>> = (0..workers).map(|_| Peer::new()).collect();
+    let peers: io::Result<Vec<_>> = (0..workers).map(|_| WorkerInbox::new()).collect();
     let peers = peers.map_err(StartError::Thread)?;
-    let mut crew = Crew::default();
+    let mut pool = WorkerPool::default();
     let mut ready = Vec::with_capacity(workers);
     for index in 0..workers {
-        let opening = Opening {
+        let opening = PortOpener {
             devices,
             plan: &live.topology.plan,
-            fast_path: outfit.shared.fast_path(),
-            fabric: &outfit.shared.fabric,
+            fast_path: factory.shared.fast_path(),
+            fabric: &factory.shared.fabric,
             worker: index,
             is_shared: workers > 1,
             dealt_to: Some(workers),
         };
         let ports = opening.all(live)?;
-        let made = outfit.worker(index, &peers, &live.topology, ports);
+        let made = factory.worker(index, &peers, &live.topology, ports);
         let (worker, handle) = made.map_err(StartError::Thread)?;
         ready.push(worker);
-        crew.workers.push(handle);
+        pool.workers.push(handle);
     }
-    for (worker, handle) in ready.into_iter().zip(&crew.workers) {
+    for (worker, handle) in ready.into_iter().zip(&pool.workers) {
         threads
             .start(handle.thread, worker)
             .map_err(StartError::Thread)?;
     }
-    Ok(crew)
+    Ok(pool)
 }
 
 /// The fast path, or why there is none: the node goes on without.

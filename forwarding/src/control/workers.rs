@@ -2,55 +2,58 @@
 //! while packets go on.
 
 use std::io;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc};
+use std::time::{Duration};
 
-use runtime::scheduling::run_in_short_slices;
+use runtime::scheduling::{run_in_short_slices};
 use runtime::{Clock, Mailbox, Outlet, Shutdown, Subsystem};
-use tokio::sync::oneshot;
-use types::Gates;
+use tokio::sync::{oneshot};
+use types::{Gates};
 
 use crate::worker::command::{COMMANDS, Command};
-use crate::stats::counters::WorkerCounters;
+use crate::stats::counters::{WorkerCounters};
 use crate::worker::neighbor_actor::{Listener, Message};
-use crate::model::error::Stopped;
-use crate::model::event::Event;
-use crate::fast_path::Teacher;
-use crate::worker::inbox::Peer;
-use crate::worker::io::WorkerIo;
-use crate::model::plan::Topology;
-use crate::io::port::RxBatch;
-use crate::io::backend::WorkerPort;
-use crate::worker::first_forwarded::Premieres;
-use crate::shard::Shard;
-use crate::state::shared::Shared;
-use crate::state::steering::ShardIndex;
-use crate::worker::timers::Timers;
-use crate::worker::Worker;
+use crate::model::error::{Stopped};
+use crate::model::event::{Event};
+use crate::worker::flow_installer::{FlowInstaller};
+use crate::worker::inbox::{WorkerInbox};
+use crate::worker::io::{WorkerIo};
+use crate::model::plan::{Topology};
+use crate::io::port::{RxBatch};
+use crate::io::backend::{WorkerPort};
+use crate::worker::first_forwarded::{FirstForwarded};
+use crate::shard::{Shard};
+use crate::state::shared::{Shared};
+use crate::state::steering::{ShardIndex};
+use crate::worker::timers::{Timers};
+use crate::worker::{Worker};
+
+
+
 
 /// Threads that may wait to be started; whoever wants more waits.
-pub(crate) const HIRES: usize = 4;
+pub(crate) const SPAWN_QUEUE: usize = 4;
 /// What threads get to send what is queued.
-const PATIENCE: Duration = Duration::from_secs(2);
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A worker, from outside.
 #[derive(Clone)]
 pub(crate) struct WorkerHandle {
     pub(crate) thread: &'static str,
     pub(crate) commands: Outlet<Command>,
-    pub(crate) peer: Peer,
+    pub(crate) peer: WorkerInbox,
     pub(crate) counters: Arc<WorkerCounters>,
 }
 
-/// All workers, and what those have counted that have left: sums never go back.
+/// The running workers, and the counters of stopped ones so that totals never decrease.
 #[derive(Clone, Default)]
-pub(crate) struct Crew {
+pub(crate) struct WorkerPool {
     pub(crate) workers: Vec<WorkerHandle>,
     pub(crate) left: Vec<Arc<WorkerCounters>>,
 }
 
-/// What every worker is given.
-pub(crate) struct Outfit {
+/// Builds workers from the resources that they share.
+pub(crate) struct WorkerFactory {
     pub(crate) shared: Arc<Shared>,
     pub(crate) gates: Gates,
     pub(crate) clock: Clock,
@@ -58,8 +61,8 @@ pub(crate) struct Outfit {
     pub(crate) neighbors: Outlet<Message>,
 }
 
-/// A thread that is to be started.
-pub(crate) struct Hire {
+/// A request to start a worker thread.
+pub(crate) struct SpawnRequest {
     pub(crate) thread: &'static str,
     pub(crate) worker: Worker,
     pub(crate) started: oneshot::Sender<io::Result<()>>,
@@ -86,7 +89,7 @@ impl WorkerHandle {
     }
 }
 
-impl Crew {
+impl WorkerPool {
     /// What all have counted since the start.
     pub(crate) fn counters(&self) -> impl Iterator<Item = &WorkerCounters> {
         let workers = self.workers.iter().map(|worker| &worker.counters);
@@ -94,24 +97,24 @@ impl Crew {
     }
 
     /// The ways to all of them, in order.
-    pub(crate) fn peers(&self) -> Vec<Peer> {
+    pub(crate) fn peers(&self) -> Vec<WorkerInbox> {
         let workers = self.workers.iter();
         workers.map(|worker| worker.peer.clone()).collect()
     }
 }
 
-impl Outfit {
+impl WorkerFactory {
     /// The worker number `index` of `peers`, without a thread yet.
     pub(crate) fn worker(
         &self,
         index: usize,
-        peers: &[Peer],
+        peers: &[WorkerInbox],
         topology: &Arc<Topology>,
         ports: Vec<WorkerPort>,
     ) -> io::Result<(Worker, WorkerHandle)> {
         let peer = match peers.get(index) {
             Some(peer) => peer.clone(),
-            None => Peer::new()?,
+            None => WorkerInbox::new()?,
         };
         let (commands, mailbox) = runtime::mailbox::mailbox(COMMANDS);
         let counters = Arc::new(WorkerCounters::default());
@@ -130,9 +133,9 @@ impl Outfit {
                 shared: Arc::clone(&self.shared),
                 counters: Arc::clone(&counters),
                 now: self.clock.now(),
-                premieres: Premieres::default(),
+                first_forwarded: FirstForwarded::default(),
                 datagram: Vec::new(),
-                teacher: Teacher::new(&self.shared)?,
+                installer: FlowInstaller::new(&self.shared)?,
             },
             batch: RxBatch::default(),
             commands: mailbox,
@@ -169,14 +172,14 @@ impl Threads {
     }
 
     /// Until the subsystem stops, or a thread has failed. Those that were told to leave may.
-    pub(crate) async fn run(mut self, mut hires: Mailbox<Hire>, mut shutdown: Shutdown) {
+    pub(crate) async fn run(mut self, mut spawn_requests: Mailbox<SpawnRequest>, mut shutdown: Shutdown) {
         let mut is_asked = true;
         loop {
             // Cancel safe: each branch only waits, and a hire is taken only by the branch that wins.
             tokio::select! {
                 () = shutdown.requested() => break,
-                hire = hires.next(), if is_asked => match hire {
-                    Some(Hire { thread, worker, started }) => {
+                spawn = spawn_requests.next(), if is_asked => match spawn {
+                    Some(SpawnRequest { thread, worker, started }) => {
                         // Whoever asked may have given up: then the worker waits for frames like the others.
                         let _unheard = started.send(self.start(thread, worker));
                     }
@@ -191,7 +194,7 @@ impl Threads {
                 },
             }
         }
-        self.0.stop(PATIENCE).await;
+        self.0.stop(STOP_TIMEOUT).await;
     }
 }
 

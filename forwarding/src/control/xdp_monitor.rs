@@ -18,15 +18,15 @@ const PIECES: usize = 10;
 const SWEPT: [u8; 2] = [1, 2];
 const SWEPT_FOR_GOOD: u8 = 120;
 
-/// The thread's state.
-pub(crate) struct Keeper {
+/// The state of the `fast-path` thread.
+pub(crate) struct XdpMonitor {
     shared: Arc<Shared>,
     flows: Flows,
     /// The configuration, and looks since it began.
     seen: (u16, u8),
 }
 
-impl Keeper {
+impl XdpMonitor {
     /// `None` without a fast path.
     pub(crate) fn new(shared: &Arc<Shared>) -> std::io::Result<Option<Self>> {
         let flows = shared.fast_path().map(crate::fast_path::FastPath::flows).transpose()?;
@@ -55,7 +55,7 @@ impl Keeper {
         let Some(fast_path) = self.shared.fast_path() else {
             return;
         };
-        fast_path.look_again(&self.shared.neighbors.load(), &self.shared.fabric);
+        fast_path.refresh(&self.shared.neighbors.load(), &self.shared.fabric);
         let generation = fast_path.generation();
         if self.seen.0 != generation {
             self.seen = (generation, 0);

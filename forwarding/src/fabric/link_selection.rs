@@ -1,62 +1,65 @@
 //! Which HA link carries the frames: one, as long as it works, so that those of a flow stay in order.
 
-use core::sync::atomic::Ordering;
+use core::sync::atomic::{Ordering};
 
-use types::Instant;
-use wire::fabric::Terms;
+use types::{Instant};
+use wire::fabric::{Terms};
 
-use super::Way;
-use super::negotiation::HOLDS;
+use super::{PeerChannel};
+use super::negotiation::{HOLDS};
 
-/// What is known of each link.
-pub(super) struct Choice(Vec<LinkNews>);
+
+
+
+/// Selects the HA link for fabric frames from the state of each link.
+pub(crate) struct LinkSelector(Vec<LinkActivity>);
 
 #[derive(Clone, Copy, Debug, Default)]
-struct LinkNews {
+struct LinkActivity {
     /// When it last brought terms.
     heard_at: Option<Instant>,
     /// When those said that the other node hears this one there.
     both_ways_at: Option<Instant>,
 }
 
-impl Choice {
-    pub(super) fn among(links: usize) -> Self {
-        Self(vec![LinkNews::default(); links])
+impl LinkSelector {
+    pub(crate) fn among(links: usize) -> Self {
+        Self(vec![LinkActivity::default(); links])
     }
 
     /// Terms have come by the link at `place`.
-    pub(super) fn hear(&mut self, way: &Way, place: usize, hears_us: bool, now: Instant) {
+    pub(crate) fn hear(&mut self, channel: &PeerChannel, place: usize, hears_us: bool, now: Instant) {
         let Some(link) = self.0.get_mut(place) else {
             return;
         };
         link.heard_at = Some(now);
         if hears_us {
             link.both_ways_at = Some(now);
-            way.worked_at.store(now.as_nanos(), Ordering::Relaxed);
+            channel.worked_at.store(now.as_nanos(), Ordering::Relaxed);
         }
     }
 
     /// Says `terms` on every link, and whether the other node is heard there. `datagram` is memory to write them in.
-    pub(super) fn tell(&self, way: &Way, terms: &Terms, datagram: &mut Vec<u8>, now: Instant) {
-        for (link, news) in way.links.iter().zip(&self.0) {
+    pub(crate) fn tell(&self, channel: &PeerChannel, terms: &Terms, datagram: &mut Vec<u8>, now: Instant) {
+        for (link, news) in channel.links.iter().zip(&self.0) {
             let hears = is_recent(news.heard_at, now);
-            way.codec.encode_terms(terms, hears, datagram);
+            channel.codec.encode_terms(terms, hears, datagram);
             // It is said again at the next look.
             let _has_left = link.send(datagram);
         }
     }
 
     /// Leaves a link that does not work for one that does.
-    pub(super) fn choose(&self, way: &Way, now: Instant) {
-        let links = way.links.iter().zip(&self.0);
+    pub(crate) fn choose(&self, channel: &PeerChannel, now: Instant) {
+        let links = channel.links.iter().zip(&self.0);
         let mut works = links.map(|(link, news)| {
             is_recent(news.both_ways_at, now) && !link.is_dead.load(Ordering::Relaxed)
         });
-        let chosen = way.chosen.load(Ordering::Relaxed);
+        let chosen = channel.chosen.load(Ordering::Relaxed);
         if works.clone().nth(chosen) != Some(true)
             && let Some(next) = works.position(|works| works)
         {
-            way.chosen.store(next, Ordering::Relaxed);
+            channel.chosen.store(next, Ordering::Relaxed);
         }
     }
 }

@@ -19,25 +19,24 @@ pub(crate) mod negotiation;
 mod port;
 
 use core::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
-use std::collections::BTreeSet;
 use std::io;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{SocketAddr, UdpSocket};
 use std::sync::{Arc, OnceLock};
 
-use ahash::HashMap;
-use parking_lot::Mutex;
-use runtime::Subsystem;
+use ahash::{HashMap};
+use parking_lot::{Mutex};
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use types::{Giid, Instant, NodeId};
-use wire::PairKey;
+use wire::{PairKey};
 use wire::fabric::{Codec, Errand, MAX_FRAME};
 
-use crate::stats::counters::InterfaceCounters;
-use crate::control::handle::Handle;
+use crate::stats::counters::{InterfaceCounters};
 use crate::io::port::{Offload, VnetHeader};
-use crate::io::waker::Waker;
-use crate::control::fabric_agent::Attendant;
-pub(crate) use port::Reach;
+use crate::io::waker::{Waker};
+
+
+
+pub(crate) use port::FabricPort;
 pub(crate) use negotiation::Use;
 
 /// Frames come in bursts, and the thread that takes them has others beside it.
@@ -72,46 +71,46 @@ pub struct FabricLink {
 /// What ports and their attendant share.
 #[derive(Default)]
 pub(crate) struct Fabric {
-    lanes: Mutex<HashMap<Giid, Arc<Lane>>>,
-    /// See [`Handle::deaf_on`].
-    deaf: Mutex<Vec<Giid>>,
+    lanes: Mutex<HashMap<Giid, Arc<InterfaceUsage>>>,
+    /// See [`crate::FabricHandle::set_peer_unheard`].
+    pub(crate) deaf: Mutex<Vec<Giid>>,
     /// Set once, on a node that has a peer.
-    way: OnceLock<Way>,
+    pub(crate) channel: OnceLock<PeerChannel>,
 }
 
-/// How one interface is used now; ports look at it for every frame.
+/// How one interface is currently used. Ports read it for every frame.
 #[derive(Debug, Default)]
-pub(crate) struct Lane {
+pub(crate) struct InterfaceUsage {
     usage: AtomicU8,
     /// Frames that the other node has sent by it.
     pub(crate) counters: InterfaceCounters,
 }
 
-/// The way to the other node.
-struct Way {
-    links: Vec<Link>,
-    codec: Codec,
+/// The sockets and codec that connect this node to the other one.
+pub(crate) struct PeerChannel {
+    pub(crate) links: Vec<Link>,
+    pub(crate) codec: Codec,
     /// The link that carries frames.
     chosen: AtomicUsize,
     /// When any link was last known to carry both ways, in nanoseconds of the node's clock.
-    worked_at: AtomicU64,
+    pub(crate) worked_at: AtomicU64,
     /// Links or role have changed.
-    is_news: AtomicBool,
+    pub(crate) is_news: AtomicBool,
     /// Somebody else has said that he has the virtual addresses.
-    is_contested: AtomicBool,
-    attendant: Waker,
+    pub(crate) is_contested: AtomicBool,
+    pub(crate) agent: Waker,
 }
 
-struct Link {
-    socket: UdpSocket,
-    remote: SocketAddr,
+pub(crate) struct Link {
+    pub(crate) socket: UdpSocket,
+    pub(crate) remote: SocketAddr,
     /// The device that datagrams must use.
     device: Option<String>,
     /// Heartbeats have found that it carries nothing, while another one does.
-    is_dead: AtomicBool,
+    pub(crate) is_dead: AtomicBool,
 }
 
-impl Lane {
+impl InterfaceUsage {
     fn now(&self) -> Use {
         match self.usage.load(Ordering::Relaxed) {
             code if code == Use::Borrowed as u8 => Use::Borrowed,
@@ -122,19 +121,35 @@ impl Lane {
     }
 
     /// Returns whether that is news.
-    fn set(&self, usage: Use) -> bool {
+    pub(crate) fn set(&self, usage: Use) -> bool {
         self.usage.swap(usage as u8, Ordering::Relaxed) != usage as u8
     }
 }
 
 impl Fabric {
-    pub(crate) fn lane(&self, interface: Giid) -> Arc<Lane> {
+/// Opens a socket on each HA link. Only the first call takes effect.
+pub(crate) fn connect(&self, plan: &FabricPlan, now: Instant) -> io::Result<()> {
+let links: io::Result<Vec<_>> = plan.links.iter().map(Link::open).collect();
+        let channel = PeerChannel {
+            links: links?,
+            codec: Codec::new(&plan.cluster, &plan.group, plan.key.clone(), plan.node),
+            chosen: AtomicUsize::new(0),
+            worked_at: AtomicU64::new(now.as_nanos()),
+            is_news: AtomicBool::new(false),
+            is_contested: AtomicBool::new(false),
+            agent: Waker::new()?,
+        };
+        let _once = self.channel.set(channel);
+Ok(())
+}
+
+    pub(crate) fn lane(&self, interface: Giid) -> Arc<InterfaceUsage> {
         let mut lanes = self.lanes.lock();
         Arc::clone(lanes.entry(interface).or_default())
     }
 
     /// Other interfaces than these are not this router's any more.
-    fn forget_all_but(&self, is_shared: impl Fn(&Giid) -> bool) {
+    pub(crate) fn forget_all_but(&self, is_shared: impl Fn(&Giid) -> bool) {
         let lanes = self.lanes.lock();
         for (_, lane) in lanes.iter().filter(|(interface, _)| !is_shared(interface)) {
             lane.set(Use::Own);
@@ -153,12 +168,12 @@ impl Fabric {
         (frame, offload): (&[u8], Offload),
         datagram: &mut Vec<u8>,
     ) -> bool {
-        let Some(way) = self.way.get().filter(|_| frame.len() <= MAX_FRAME) else {
+        let Some(channel) = self.channel.get().filter(|_| frame.len() <= MAX_FRAME) else {
             return false;
         };
-        let link = way.links.get(way.chosen.load(Ordering::Relaxed));
+        let link = channel.links.get(channel.chosen.load(Ordering::Relaxed));
         let offload = VnetHeader::for_peer(offload);
-        way.codec.encode_frame(errand, offload, frame, datagram);
+        channel.codec.encode_frame(errand, offload, frame, datagram);
         link.is_some_and(|link| link.send(datagram))
     }
 }
@@ -206,67 +221,3 @@ impl Link {
     }
 }
 
-impl Handle {
-    /// From now on this node and the other one use each other's links where they have to. Called once.
-    pub fn join_fabric(&self, plan: &FabricPlan, subsystem: &mut Subsystem) -> io::Result<()> {
-        let links: io::Result<Vec<_>> = plan.links.iter().map(Link::open).collect();
-        let way = Way {
-            links: links?,
-            codec: Codec::new(&plan.cluster, &plan.group, plan.key.clone(), plan.node),
-            chosen: AtomicUsize::new(0),
-            worked_at: AtomicU64::new(self.0.outfit.clock.now().as_nanos()),
-            is_news: AtomicBool::new(false),
-            is_contested: AtomicBool::new(false),
-            attendant: Waker::new()?,
-        };
-        let _once = self.0.shared.fabric.way.set(way);
-        let attendant = Attendant::new(self.clone(), plan.links.len());
-        subsystem.spawn_thread("fabric", move |shutdown| attendant.run(&shutdown))
-    }
-
-    /// When the fabric was last known to carry both ways, or else was joined. With one redundancy group the nodes are silent
-    /// unless a link is lent, and this says nothing.
-    pub fn fabric_worked_at(&self) -> Instant {
-        let way = self.0.shared.fabric.way.get();
-        let nanos = way.map_or(0, |way| way.worked_at.load(Ordering::Relaxed));
-        Instant::from_nanos(nanos)
-    }
-
-    /// Nothing passes to these addresses of the other node while others are reached: frames need not find that out.
-    pub fn ways_are_dead(&self, ends: &BTreeSet<IpAddr>) {
-        let way = self.0.shared.fabric.way.get();
-        for link in way.iter().flat_map(|way| &way.links) {
-            let is_dead = ends.contains(&link.remote.ip());
-            link.is_dead.store(is_dead, Ordering::Relaxed);
-        }
-        self.look_at_links();
-    }
-
-    /// The other node has the role on these interfaces, and is not heard there: what this one has to send there goes by that
-    /// one's link, from the fabric's next look on.
-    pub fn deaf_on(&self, interfaces: Vec<Giid>) {
-        *self.0.shared.fabric.deaf.lock() = interfaces;
-    }
-
-    /// What the other node sends by these interfaces is known to arrive, though it stands by there: sessions that leave by
-    /// them may be offered to it.
-    pub fn reached_from_there(&self, interfaces: Vec<Giid>) {
-        *self.0.shared.reached_from_there.lock() = interfaces;
-    }
-
-    /// Tells hosts beyond borrowed links again where the virtual addresses are.
-    pub fn announce(&self) {
-        if let Some(way) = self.0.shared.fabric.way.get() {
-            way.is_contested.store(true, Ordering::Release);
-        }
-        self.look_at_links();
-    }
-
-    /// A link or the role has changed: whoever looks after the fabric need not wait for its next look.
-    pub fn look_at_links(&self) {
-        if let Some(way) = self.0.shared.fabric.way.get() {
-            way.is_news.store(true, Ordering::Release);
-            way.attendant.wake();
-        }
-    }
-}

@@ -1,11 +1,13 @@
 //! Who uses whose interface: decided by each node for itself, by what both tell each other.
 
-use std::time::Duration;
+use std::time::{Duration};
 
-use types::Part;
+use types::{Part};
+
+
 
 /// For so long a node believes what the other one said: a few of its looks.
-pub(super) const HOLDS: Duration = Duration::from_millis(300);
+pub(crate) const HOLDS: Duration = Duration::from_millis(300);
 
 /// How a node uses the link of a shared interface.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -24,14 +26,14 @@ pub(crate) enum Use {
 
 impl Use {
     /// Whether the other node's frames leave by it.
-    pub(super) const fn is_offered(self) -> bool {
+    pub(crate) const fn is_offered(self) -> bool {
         matches!(self, Self::Lent | Self::Shared)
     }
 }
 
 /// What a node has to do with the router's redundancy groups as a whole.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Others {
+pub(crate) enum Others {
     /// There is only one.
     None,
     /// There are several, and it has the role of none.
@@ -42,7 +44,7 @@ pub(super) enum Others {
 
 /// A node's own link.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Link {
+pub(crate) enum Link {
     Up,
     /// It has a carrier, and the node that has the role there is not heard by it.
     Deaf,
@@ -51,19 +53,19 @@ pub(super) enum Link {
 
 /// What a node knows about one of its shared interfaces.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Facts {
-    pub(super) part: Part,
-    pub(super) others: Others,
-    pub(super) link: Link,
+pub(crate) struct Facts {
+    pub(crate) part: Part,
+    pub(crate) others: Others,
+    pub(crate) link: Link,
     /// The other node forwards, and has no link there.
-    pub(super) is_wanted: bool,
+    pub(crate) is_wanted: bool,
     /// The other node lends its own.
-    pub(super) is_offered: bool,
+    pub(crate) is_offered: bool,
 }
 
 impl Facts {
     /// Whether the other node's link is needed.
-    pub(super) fn wants(self) -> bool {
+    pub(crate) fn wants(self) -> bool {
         let is_guest = !self.part.has_role() && self.others == Others::Here;
         match self.link {
             Link::Up => false,
@@ -73,7 +75,7 @@ impl Facts {
         }
     }
 
-    pub(super) fn decide(self) -> Use {
+    pub(crate) fn decide(self) -> Use {
         let is_asked = self.link != Link::Down && self.is_wanted;
         match self.part {
             Part::Standby if is_asked => Use::Lent,

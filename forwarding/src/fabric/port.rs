@@ -9,16 +9,16 @@ use wire::fabric::Errand;
 use wire::{Payload, packet};
 use xdp::Receiver;
 
-use super::{Fabric, Lane, Use};
+use super::{Fabric, InterfaceUsage, Use};
 use crate::io::port::{Fanout, Flushed, Offload, Port, RxBatch};
 
 const ARP: [u8; 2] = [0x08, 0x06];
 
-/// A shared interface's port, however its frames go.
-pub(crate) struct Reach {
+/// The port of a shared interface, which uses the local link or the fabric.
+pub(crate) struct FabricPort {
     own: Box<dyn Port>,
     interface: Giid,
-    lane: Arc<Lane>,
+    lane: Arc<InterfaceUsage>,
     fabric: Arc<Fabric>,
     /// The virtual router's addresses and groups: what comes for them is for the active node.
     accepted: Vec<MacAddr>,
@@ -26,7 +26,7 @@ pub(crate) struct Reach {
     carried: Flushed,
 }
 
-impl Reach {
+impl FabricPort {
     pub(crate) fn new(own: Box<dyn Port>, interface: Giid, fabric: &Arc<Fabric>) -> Self {
         Self {
             own,
@@ -77,7 +77,7 @@ fn says_where(frame: &[u8]) -> bool {
     })
 }
 
-impl Port for Reach {
+impl Port for FabricPort {
     fn receive(&mut self, batch: &mut RxBatch) -> io::Result<()> {
         self.own.receive(batch)?;
         match self.lane.now() {

@@ -7,17 +7,17 @@ use crate::model::error::why;
 use crate::fabric::Use;
 use crate::model::plan::Vlans;
 
-const BLIND: &str = "the program would not see VLAN tags: if none can come, write fast-path = \"untagged\" into node.toml";
+const VLAN_TAGS_HIDDEN: &str = "the program would not see VLAN tags: if none can come, write fast-path = \"untagged\" into node.toml";
 
-/// A device that takes part.
+/// A device with the XDP program attached.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) struct Member {
+pub(super) struct Attachment {
     pub(super) place: DevicePlace,
     /// `None` while its frames go through the other node: only session processors know that way.
     pub(super) takes: Option<Takes>,
 }
 
-impl Member {
+impl Attachment {
     /// The device at `place` as it is now.
     pub(super) fn ask(place: DevicePlace, usage: Use) -> Self {
         Self {
@@ -38,14 +38,14 @@ pub(super) fn attach(
         return Err("there is no device for it".to_owned());
     }
     if vlans == Vlans::Possible && strips_tags(name) {
-        return Err(format!("on this device {BLIND}"));
+        return Err(format!("on this device {VLAN_TAGS_HIDDEN}"));
     }
     let refused = match program.attach(device.ifindex, Mode::Driver) {
         Ok(place) => return Ok(place),
         Err(error) => why(&error),
     };
     if vlans == Vlans::Possible && hides_tags(name) {
-        return Err(format!("{refused}; behind the driver {BLIND}"));
+        return Err(format!("{refused}; behind the driver {VLAN_TAGS_HIDDEN}"));
     }
     let place = program.attach(device.ifindex, Mode::Generic);
     let place = place.map_err(|error| why(&error))?;

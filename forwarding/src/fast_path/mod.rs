@@ -17,35 +17,35 @@ mod next_hops;
 mod receive_mode;
 
 use std::io;
-use std::net::IpAddr;
-use std::sync::Arc;
-use std::time::Duration;
+use std::net::{IpAddr};
+use std::sync::{Arc};
+use std::time::{Duration};
 
-use ahash::HashMap;
-use arc_swap::ArcSwap;
-use parking_lot::Mutex;
-use runtime::Clock;
+use xdp::{Flow, Control, DevicePlace, Flows, Groups, LoadError, Mode, Program, Takes, Traffic};
+use ahash::{HashMap};
+use arc_swap::{ArcSwap};
+use parking_lot::{Mutex};
+use runtime::{Clock};
 use types::{Epoch, FlowKey, Gates, Giid, GroupId, MacAddr};
-use xdp::{Control, DevicePlace, Flows, Groups, LoadError, Mode, Program, Takes, Traffic};
 
-use crate::io::device::Device;
-use crate::model::error::why;
-use crate::fabric::Fabric;
-use crate::neighbors::table::NeighborMap;
-use crate::state::unresolved::NeighborKey;
+use crate::io::device::{Device};
+use crate::model::error::{why};
+use crate::fabric::{Fabric};
+use crate::neighbors::table::{NeighborMap, NeighborKey};
 use crate::model::plan::{Interface, Topology, Vlans};
-use next_hops::Directory;
-pub(crate) use crate::control::xdp_monitor::Keeper;
-use attachment::Member;
-use receive_mode::Reception;
-pub(crate) use crate::worker::flow_installer::Teacher;
+use next_hops::{Directory};
+use attachment::{Attachment};
+use receive_mode::{ReceiveModes};
+
+
+
 
 /// Flows of a session: one for each direction.
 const DIRECTIONS: usize = 2;
 
-/// What a session processor has decided about one direction of a session.
+/// The forwarding decision for one direction of a session, to be offloaded to XDP.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Shortcut {
+pub struct FlowEntry {
     /// The interface that it arrives by.
     pub ingress: Giid,
     /// Whom its frames are for.
@@ -62,9 +62,9 @@ pub struct Shortcut {
     pub groups: Groups,
 }
 
-/// How an interface takes part.
+/// Whether an interface uses the XDP fast path.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum Way {
+pub enum FastPathState {
     /// Known flows never reach a session processor.
     Fast(Mode),
     /// All packets do, for this reason.
@@ -77,8 +77,8 @@ pub(crate) struct FastPath {
     control: Control,
     gates: Gates,
     directory: Mutex<Directory>,
-    members: ArcSwap<HashMap<Giid, Result<Member, String>>>,
-    reception: Reception,
+    members: ArcSwap<HashMap<Giid, Result<Attachment, String>>>,
+    reception: ReceiveModes,
 }
 
 impl FastPath {
@@ -104,7 +104,7 @@ impl FastPath {
             gates: gates.clone(),
             directory: Mutex::new(Directory::new(next_hops, Arc::clone(topology))),
             members: ArcSwap::default(),
-            reception: Reception::default(),
+            reception: ReceiveModes::default(),
         };
         fast_path.serve(topology, found, fabric);
         fast_path.take_frames(topology, found);
@@ -171,7 +171,7 @@ impl FastPath {
         self.reception.refuse(refused.collect());
         // A driver may take redirected frames only since the program is there: so they are asked last.
         let members = attached.into_iter().map(|(interface, attached)| {
-            let member = attached.map(|place| Member::ask(place, fabric.usage(interface)));
+            let member = attached.map(|place| Attachment::ask(place, fabric.usage(interface)));
             (interface, member)
         });
         self.members.store(Arc::new(members.collect()));
@@ -182,7 +182,7 @@ impl FastPath {
 
     /// Whether devices still take what is redirected to them (the other end of a virtual one may have changed), and
     /// whether there is room for new neighbours.
-    pub(crate) fn look_again(&self, neighbors: &NeighborMap, fabric: &Fabric) {
+    pub(crate) fn refresh(&self, neighbors: &NeighborMap, fabric: &Fabric) {
         let mut directory = self.directory.lock();
         if directory.grow_old() {
             self.control.set_generation(directory.generation());
@@ -192,7 +192,7 @@ impl FastPath {
         let mut members = HashMap::clone(&old);
         for (interface, member) in &mut members {
             if let Ok(member) = member {
-                *member = Member::ask(member.place, fabric.usage(*interface));
+                *member = Attachment::ask(member.place, fabric.usage(*interface));
             }
         }
         if members != *old {
@@ -234,29 +234,29 @@ impl FastPath {
     }
 
     /// The devices that take part.
-    fn devices(&self) -> Vec<u32> {
+    pub(crate) fn devices(&self) -> Vec<u32> {
         let members = self.members.load();
         let places = members.values().flatten();
         places.map(|member| member.place.ifindex()).collect()
     }
 
-    fn flows(&self) -> io::Result<Flows> {
+    pub(crate) fn flows(&self) -> io::Result<Flows> {
         self.program.lock().flows()
     }
 
     /// How an interface takes part.
-    pub(crate) fn path(&self, interface: Giid) -> Way {
+    pub(crate) fn path(&self, interface: Giid) -> FastPathState {
         match self.members.load().get(&interface) {
             Some(Ok(member)) => match (member.place.mode(), member.takes) {
                 (mode, Some(Takes::All)) | (mode @ Mode::Generic, Some(Takes::Generic)) => {
-                    Way::Fast(mode)
+                    FastPathState::Fast(mode)
                 }
                 (Mode::Driver, Some(Takes::Generic)) | (_, None) => {
-                    Way::Slow("the device takes no redirected frames".to_owned())
+                    FastPathState::Slow("the device takes no redirected frames".to_owned())
                 }
             },
-            Some(Err(why)) => Way::Slow(why.clone()),
-            None => Way::Slow("it is not part of the fast path".to_owned()),
+            Some(Err(why)) => FastPathState::Slow(why.clone()),
+            None => FastPathState::Slow("it is not part of the fast path".to_owned()),
         }
     }
 
@@ -271,10 +271,29 @@ impl FastPath {
         }
     }
 
-    fn member(&self, interface: Giid) -> Option<Member> {
+
+/// The XDP map entry for `shortcut`; `None` if its ingress is not attached or no next-hop slot is available.
+pub(crate) fn resolve(&self, entry: &FlowEntry, neighbors: &ArcSwap<NeighborMap>) -> Option<Flow> {
+let ingress = self.device_place(entry.ingress)?;
+// A slot is valid for one generation, so both are read under one lock.
+let mut directory = self.directory.lock();
+let (neighbors, members) = (neighbors.load(), self.members.load());
+let place = directory.place((entry.neighbor, entry.waypoint), &neighbors, &members);
+let generation = directory.generation();
+drop(directory);
+Some(Flow { ingress, mac: entry.mac, arrives: entry.arrives, leaves: entry.leaves, next_hop: place?, generation,
+groups: Groups { owner: self.gates.stands_for(entry.groups.owner), ..entry.groups } })
+}
+
+/// The XDP device slot of `interface`, if the program is attached to it.
+pub(crate) fn device_place(&self, interface: Giid) -> Option<DevicePlace> { Some(self.member(interface)?.place) }
+
+    fn member(&self, interface: Giid) -> Option<Attachment> {
         match self.members.load().get(&interface) {
             Some(Ok(member)) => Some(*member),
             Some(Err(_)) | None => None,
         }
     }
+
 }
+

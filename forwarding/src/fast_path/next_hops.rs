@@ -1,18 +1,20 @@
 //! Where neighbours stand in the program's list, and since which configuration.
 
-use std::net::IpAddr;
-use std::sync::Arc;
+use std::net::{IpAddr};
+use std::sync::{Arc};
 
 use ahash::{HashMap, HashSet};
-use types::Giid;
+use types::{Giid};
 use xdp::{NextHop, NextHops, Place};
 
-use super::attachment::Member;
-use crate::neighbors::table::NeighborMap;
-use crate::state::unresolved::NeighborKey;
-use crate::model::plan::Topology;
+use super::attachment::{Attachment};
+use crate::neighbors::table::{NeighborMap, NeighborKey};
+use crate::model::plan::{Topology};
 
-type Members = HashMap<Giid, Result<Member, String>>;
+
+
+
+type Attachments = HashMap<Giid, Result<Attachment, String>>;
 
 /// Places of the neighbours that flows were taught for. A place is given once in a configuration: a flow that was
 /// taught for it must never find another neighbour there. A neighbour has one more for each peer's waypoint behind it, so
@@ -30,7 +32,7 @@ pub(super) struct Directory {
 }
 
 /// Looks, one a second, before places that are all taken are given anew: a flow is decided again then.
-const PATIENCE: u32 = 600;
+const POLLS_BEFORE_RESET: u32 = 600;
 
 impl Directory {
     pub(super) fn new(next_hops: NextHops, topology: Arc<Topology>) -> Self {
@@ -68,7 +70,7 @@ impl Directory {
     /// begun anew for that.
     pub(super) fn grow_old(&mut self) -> bool {
         self.age = self.age.saturating_add(1);
-        let begins = self.free.len() == 0 && self.age >= PATIENCE;
+        let begins = self.free.len() == 0 && self.age >= POLLS_BEFORE_RESET;
         if begins {
             self.begin(Arc::clone(&self.topology));
         }
@@ -84,7 +86,7 @@ impl Directory {
         &mut self,
         (neighbor, waypoint): (NeighborKey, Option<IpAddr>),
         neighbors: &NeighborMap,
-        members: &Members,
+        members: &Attachments,
     ) -> Option<Place> {
         if let Some(place) = self.places.get(&neighbor).and_then(|it| it.get(&waypoint)) {
             return Some(*place);
@@ -100,7 +102,7 @@ impl Directory {
     }
 
     /// Writes all places again.
-    pub(super) fn renew(&mut self, neighbors: &NeighborMap, members: &Members) {
+    pub(super) fn renew(&mut self, neighbors: &NeighborMap, members: &Attachments) {
         let all = std::mem::take(&mut self.places);
         for (neighbor, places) in &all {
             for (waypoint, place) in places {
@@ -127,7 +129,7 @@ impl Directory {
         &self,
         (neighbor, waypoint): (&NeighborKey, Option<IpAddr>),
         neighbors: &NeighborMap,
-        members: &Members,
+        members: &Attachments,
     ) -> Option<NextHop> {
         if waypoint.is_some_and(|it| self.diverted.contains(&(neighbor.interface, it))) {
             return None;

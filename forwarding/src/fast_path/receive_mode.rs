@@ -21,16 +21,16 @@ const LEAST: u32 = 1_024;
 const TRIES: usize = 40;
 const BETWEEN_TRIES: Duration = Duration::from_millis(5);
 
-/// By the devices' numbers.
+/// The receive mode of each device, by interface index.
 #[derive(Default)]
-pub(super) struct Reception {
+pub(super) struct ReceiveModes {
     /// Devices whose drivers do not take the program.
     refused: Mutex<HashMap<u32, String>>,
     /// Whether frames are taken at the driver.
     taken: Mutex<HashMap<u32, Result<(), String>>>,
 }
 
-impl Reception {
+impl ReceiveModes {
     /// From now on these devices, and no others, are known not to take the program.
     pub(super) fn refuse(&self, refused: HashMap<u32, String>) {
         *self.refused.lock() = refused;

@@ -4,16 +4,20 @@
 //! and opens packet sockets, the fake one gives tests both ends of a wire.
 
 use std::io;
-use std::net::IpAddr;
-use std::sync::Arc;
+use std::net::{IpAddr};
+use std::sync::{Arc};
 
-use types::MacAddr;
-use types::net::solicited_node;
+use types::{MacAddr};
+use types::net::{solicited_node};
 
-use crate::stats::counters::InterfaceCounters;
-use crate::io::device::{self, Device, DeviceError, LinkState};
-use crate::model::plan::{InterfacePlan, PortIndex};
-use crate::io::port::{Fanout, PnetPort, Port, PortKind, RawSocket};
+use crate::stats::counters::{InterfaceCounters};
+use crate::io::{device};
+use crate::io::device::{Device, DeviceError, LinkState};
+use crate::model::plan::{InterfacePlan, PortIndex, PortKind};
+use crate::io::port::{Fanout, PnetPort, Port, RawSocket};
+
+
+
 
 /// A port with its worker's counters for it.
 pub struct WorkerPort {

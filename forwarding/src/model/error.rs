@@ -2,6 +2,9 @@
 
 use std::io;
 
+use types::{Name};
+
+
 /// Why the data plane did not come up, or did not take a new plan.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -36,3 +39,34 @@ pub(crate) fn why(error: &(dyn std::error::Error + 'static)) -> String {
     let words: Vec<_> = causes.map(ToString::to_string).collect();
     words.join(": ")
 }
+
+/// Why a running data plane did not take a new plan, or not all of it.
+#[derive(Debug, thiserror::Error)]
+pub enum ReconfigureError {
+    /// An interface that runs would do so no more. The old plan goes on.
+    #[error("network-interface '{interface}' would be out of service: {why}")]
+    OutOfService {
+        /// The interface.
+        interface: Name,
+        /// What is wrong with its device.
+        why: String,
+    },
+    /// Sockets could not be opened. The old plan goes on.
+    #[error(transparent)]
+    Start(#[from] StartError),
+    /// The new plan is in force, but the number of session processors is what it was.
+    #[error("there are still {running} session processors instead of {wanted}")]
+    Workers {
+        /// What the plan asks for.
+        wanted: usize,
+        /// How many there are.
+        running: usize,
+        /// What the system refused.
+        #[source]
+        cause: StartError,
+    },
+    /// There is nobody left to take it.
+    #[error(transparent)]
+    Stopped(#[from] Stopped),
+}
+

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use types::{Epoch, GroupId, Instant, NeighborRecord, SessionChange};
 
-/// News for `replicate` and the failover film. Batches, so that a burst of sessions is few messages.
+/// An event for session replication or the failover timeline. Changes are batched, so a burst takes few messages.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Event {
     /// Sessions this node opened, changed or ended while active. Offered again until it is taken.

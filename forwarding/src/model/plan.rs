@@ -1,13 +1,13 @@
 //! What the configuration wants of this node's data plane, and the compiled form workers read.
 
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::Arc;
+use std::sync::{Arc};
 
 use ahash::{HashMap, HashMapExt, HashSet, HashSetExt};
 use types::{Giid, GroupId, InterfaceAddress, MacAddr, Name, NodeId};
 
-use crate::io::device::Device;
-use crate::io::port::PortKind;
+
+
 
 /// Everything a node forwards by. Immutable; a new configuration is a new plan.
 #[derive(Clone, Debug)]
@@ -178,9 +178,9 @@ impl Topology {
     }
 
     /// What a device does not take is not sent to it, whatever the plan says.
-    pub(crate) fn within(mut self, devices: &[Device]) -> Self {
-        for (interface, device) in self.interfaces.iter_mut().zip(devices) {
-            interface.plan.mtu = interface.plan.mtu.min(device.mtu);
+    pub(crate) fn clamp_mtus(mut self, mtus: impl Iterator<Item = u16>) -> Self {
+        for (interface, mtu) in self.interfaces.iter_mut().zip(mtus) {
+            interface.plan.mtu = interface.plan.mtu.min(mtu);
         }
         self
     }
@@ -302,6 +302,28 @@ impl Interface {
             .clone()
             .find(|address| address.subnet().is_some_and(|net| net.contains(&peer)));
         on_link.or_else(|| of_family.next()).copied()
+    }
+}
+
+
+/// Which implementation carries a node's frames.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub enum PortKind {
+    /// `AF_PACKET` with `recvmmsg` and `sendmmsg`.
+    #[default]
+    Raw,
+    /// pnet's data link channel over the same kind of socket, a system call a frame.
+    Pnet,
+}
+
+
+impl PortKind {
+    /// The word operators configure and read.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Raw => "raw",
+            Self::Pnet => "pnet",
+        }
     }
 }
 

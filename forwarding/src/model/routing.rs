@@ -1,20 +1,21 @@
 //! What changes without a commit: the routes of the moment, and whom the routing stack speaks with. Swapped whole, and read
 //! once a batch.
 
-use std::collections::BTreeSet;
-use std::net::IpAddr;
-use std::sync::Arc;
+use std::collections::{BTreeSet};
+use std::net::{IpAddr};
+use std::sync::{Arc};
 
-use fib::Fib;
+use fib::{Fib};
 use types::{FlowKey, Giid, Hop, Protocol};
 use wire::{IpPacket, Payload};
 
-use crate::control::handle::Handle;
+
+
 
 /// RFC 4271 §8.2.1.
 const BGP: u16 = 179;
 
-/// One version.
+/// A snapshot of the dynamic routing state.
 #[derive(Clone, Debug, Default)]
 pub struct Routing {
     /// Routes beside those of the plan; of both, packets take the longer prefix, then the lower distance.
@@ -130,26 +131,3 @@ impl Speaker {
     }
 }
 
-impl Handle {
-    /// Puts a version in force; known sessions follow it. Gives the one before: who keeps that until nobody else does spares
-    /// the session processors the work of freeing it.
-    pub fn route(&self, routing: Routing) -> Arc<Routing> {
-        let before = self.0.shared.routing.swap(Arc::new(routing));
-        for worker in &self.0.crew.load().workers {
-            worker.peer.waker.wake();
-        }
-        before
-    }
-
-    /// Those of [`NextHops::probed`] that have stopped answering ARP or neighbour solicitations.
-    #[must_use]
-    pub fn silent_gateways(&self) -> BTreeSet<Hop> {
-        self.0.shared.silent_gateways.lock().clone()
-    }
-
-    /// The routes in force: those of the plan, and those of the moment.
-    pub fn fib(&self) -> [Fib; 2] {
-        let configured = Fib::clone(&self.0.live.load().topology.plan.fib);
-        [configured, self.0.shared.routing.load().fib.clone()]
-    }
-}

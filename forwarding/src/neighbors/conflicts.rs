@@ -7,9 +7,9 @@ use types::{Giid, Instant, MacAddr};
 /// A network full of liars needs no longer list.
 const MOST: usize = 16;
 
-/// What one of them has said.
+/// A report that another host uses an address of this node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Claim {
+pub struct AddressConflict {
     /// Where.
     pub interface: Giid,
     /// Which address.
@@ -22,13 +22,13 @@ pub struct Claim {
     pub heard_at: Instant,
 }
 
-/// The latest claims, the newest last.
+/// The most recent address conflicts.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Claims(Vec<Claim>);
+pub(crate) struct AddressConflicts(Vec<AddressConflict>);
 
-impl Claims {
-    pub(crate) fn hear(&mut self, claim: Claim) {
-        let who = |claim: &Claim| (claim.interface, claim.ip, claim.mac);
+impl AddressConflicts {
+    pub(crate) fn hear(&mut self, claim: AddressConflict) {
+        let who = |claim: &AddressConflict| (claim.interface, claim.ip, claim.mac);
         self.0.retain(|known| who(known) != who(&claim));
         if self.0.len() == MOST {
             self.0.remove(0);
@@ -36,7 +36,7 @@ impl Claims {
         self.0.push(claim);
     }
 
-    pub(crate) fn all(&self) -> Vec<Claim> {
+    pub(crate) fn all(&self) -> Vec<AddressConflict> {
         self.0.clone()
     }
 }
@@ -47,14 +47,14 @@ mod tests {
 
     #[test]
     fn each_station_counts_once_and_the_one_that_was_silent_longest_is_forgotten() {
-        let claim = |host: u8, second| Claim {
+        let claim = |host: u8, second| AddressConflict {
             interface: Giid(1),
             ip: IpAddr::from([192, 0, 2, 1]),
             mac: MacAddr([2, 0, 0, 0, 0, host]),
             is_our_mac: false,
             heard_at: Instant::from_nanos(second),
         };
-        let mut claims = Claims::default();
+        let mut claims = AddressConflicts::default();
         for host in 0..16 {
             claims.hear(claim(host, 1));
         }

@@ -4,27 +4,29 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::Hop;
+use types::{Hop};
+
+
 
 /// Unanswered probes after which a gateway is silent.
 const MISSES: u8 = 5;
 
 /// Probes sent to each gateway since its last reply.
 #[derive(Default)]
-pub(super) struct GatewayProbes(BTreeMap<Hop, u8>);
+pub(crate) struct GatewayProbes(BTreeMap<Hop, u8>);
 
 impl GatewayProbes {
-    pub(super) fn answered(&mut self, gateway: Hop) {
+    pub(crate) fn answered(&mut self, gateway: Hop) {
         self.0.remove(&gateway);
     }
 
     /// Whether `gateway` answered its last probe.
-    pub(super) fn is_answering(&self, gateway: Hop) -> bool {
+    pub(crate) fn is_answering(&self, gateway: Hop) -> bool {
         !self.0.contains_key(&gateway)
     }
 
     /// Records one round of probes, forgets other gateways, and returns the silent ones.
-    pub(super) fn sent(&mut self, probed: &[Hop]) -> BTreeSet<Hop> {
+    pub(crate) fn sent(&mut self, probed: &[Hop]) -> BTreeSet<Hop> {
         let count = |hop: &Hop| (*hop, self.0.get(hop).map_or(1, |it| it.saturating_add(1)));
         self.0 = probed.iter().map(count).collect();
         let silent = self.0.iter().filter(|(_, sent)| **sent > MISSES);

@@ -4,14 +4,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::time::Duration;
+use std::time::{Duration};
 
-use types::net::solicited_node;
+use types::net::{solicited_node};
 use types::{Giid, Instant};
 use wire::membership::{igmp_report, mld_report};
 
-use crate::model::plan::Interface;
+use crate::model::plan::{Interface};
 use crate::io::port::{Offload, Port};
+
+
+
 
 /// Between unsolicited reports. A switch forgets the groups of a port that goes down, and may not query for minutes.
 const REFRESH: Duration = Duration::from_secs(10);
@@ -22,21 +25,21 @@ const ROUTER_GROUPS: [u8; 3] = [5, 6, 18];
 
 /// When each interface last reported, and how long it waits from then.
 #[derive(Default)]
-pub(super) struct Reports(BTreeMap<Giid, (Instant, Duration)>);
+pub(crate) struct Reports(BTreeMap<Giid, (Instant, Duration)>);
 
 impl Reports {
-    pub(super) fn queried(&mut self, interface: Giid) {
+    pub(crate) fn queried(&mut self, interface: Giid) {
         if let Some((_, wait)) = self.0.get_mut(&interface) {
             *wait = GAP;
         }
     }
 
-    pub(super) fn next_deadline(&self) -> Option<Instant> {
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.0.values().map(|(sent, wait)| *sent + *wait).min()
     }
 
     /// Queues the reports of `interface` if they are due.
-    pub(super) fn send_due(&mut self, interface: &Interface, port: &mut dyn Port, now: Instant) {
+    pub(crate) fn send_due(&mut self, interface: &Interface, port: &mut dyn Port, now: Instant) {
         let wait = match self.0.get(&interface.plan.giid) {
             Some((sent, wait)) if now < *sent + *wait => return,
             Some(_) => REFRESH,

@@ -2,12 +2,14 @@
 //! the neighbour actor.
 
 use core::sync::atomic::{AtomicBool, Ordering};
-use std::sync::Arc;
+use std::sync::{Arc};
+use std::net::{IpAddr};
 
-use ahash::HashMap;
-use types::{MacAddr, NeighborRecord};
+use ahash::{HashMap};
+use types::{MacAddr, NeighborRecord, Giid};
 
-use crate::state::unresolved::NeighborKey;
+
+
 
 /// A neighbour's MAC address, and whether packets went to it lately.
 #[derive(Debug)]
@@ -83,6 +85,16 @@ impl NeighborMap {
             mac: entry.mac,
         })
     }
+}
+
+
+/// A neighbour as it is asked for.
+#[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct NeighborKey {
+    /// The interface it is on.
+    pub interface: Giid,
+    /// Its address.
+    pub ip: IpAddr,
 }
 
 #[cfg(test)]

@@ -62,16 +62,16 @@ pub enum Count {
     Lost,
 }
 
-/// One path's.
+/// The event counters of one peer path.
 #[derive(Debug, Default)]
-pub struct Tally {
+pub struct PathCounters {
     counts: [AtomicU64; Count::Lost as usize + 1],
     times: [AtomicU64; RECOVERY_BOUNDS.len() + 1],
     /// Half the round trips of probes; the first shard alone adds.
     pub latencies: Histogram,
 }
 
-impl Tally {
+impl PathCounters {
     /// How often.
     pub fn get(&self, what: Count) -> u64 {
         let count = self.counts.get(what as usize);

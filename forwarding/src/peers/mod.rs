@@ -10,21 +10,21 @@ mod counters;
 pub(crate) mod move_window;
 mod restart;
 
-use std::net::IpAddr;
-use std::sync::Arc;
+use std::net::{IpAddr};
+use std::sync::{Arc};
 
 use svr::{PathPlan, PathState, Recovery, Status};
-use types::peering::PathId;
+use types::peering::{PathId};
 use types::{Endpoint, Giid, Instant};
-use wire::svr::PORT;
+use wire::svr::{PORT};
 
-use crate::control::handle::Handle;
 
-pub(crate) use crate::state::svr::Attendance;
-pub(crate) use restart::Heritage;
-pub use counters::{Count, RECOVERY_BOUNDS, Tally};
 
-/// One version.
+
+pub(crate) use restart::InheritedPeers;
+pub use counters::{Count, RECOVERY_BOUNDS, PathCounters};
+
+/// A snapshot of all peer paths.
 #[derive(Debug, Default)]
 pub struct Peers {
     /// What it was made of.
@@ -43,7 +43,7 @@ pub struct KnownPath {
     /// What its machine does.
     pub state: PathState,
     /// What has happened on it.
-    pub tally: Arc<Tally>,
+    pub tally: Arc<PathCounters>,
 }
 
 impl Peers {
@@ -53,7 +53,7 @@ impl Peers {
     }
 
     /// When peers, or NATs on the way to them, have last lost sessions. One that is learnt later may have been earlier.
-    fn losses(&self) -> impl Iterator<Item = Instant> {
+    pub(crate) fn losses(&self) -> impl Iterator<Item = Instant> {
         let paths = self.paths.iter();
         paths
             .flat_map(|it| [it.state.lost_at, it.state.remapped_at])
@@ -108,9 +108,3 @@ impl KnownPath {
     }
 }
 
-impl Handle {
-    /// The paths to peers as they are now.
-    pub fn peers(&self) -> Arc<Peers> {
-        self.0.shared.peers.load_full()
-    }
-}

@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use parking_lot::Mutex;
 use types::{Name, SessionChange};
 
-/// Their names. No packet takes the lock but a hello that leaves.
+/// The peers for which sessions were replicated here. Of all packets, only outgoing hellos take the lock.
 #[derive(Debug, Default)]
-pub(crate) struct Heritage(Mutex<BTreeSet<Name>>);
+pub(crate) struct InheritedPeers(Mutex<BTreeSet<Name>>);
 
-impl Heritage {
+impl InheritedPeers {
     /// What the active node tells its standby.
     pub(crate) fn hear(&self, changes: &[SessionChange]) {
         self.add(changes.iter().filter_map(|change| match change {

@@ -36,7 +36,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         self.env
             .counters
-            .lives
+            .session_stats
             .close(&record, why, self.env.unix_ms);
         Some(record)
     }

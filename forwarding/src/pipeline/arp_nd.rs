@@ -12,7 +12,7 @@ use wire::ndp::{AdvertisementFlags, Message};
 use wire::{IpPacket, arp, build, ndp};
 
 use super::{Outcome, Pipeline};
-use crate::neighbors::conflicts::Claim;
+use crate::neighbors::conflicts::AddressConflict;
 use crate::state::outbox::Outbox;
 use crate::model::plan::{Interface, OwnRole};
 
@@ -146,7 +146,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let is_contested =
             own.is_some_and(|own| own.role == OwnRole::Virtual && self.shows(interface, own));
         if is_contested && is_station(mac) {
-            self.out.claimed(Claim {
+            self.out.claimed(AddressConflict {
                 interface: interface.plan.giid,
                 ip: address,
                 mac,
@@ -158,7 +158,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     fn hear(&mut self, interface: &Interface, ip: IpAddr, mac: MacAddr, kind: Heard) {
         if is_station(mac) && is_unicast(ip) {
-            self.out.tell_neighbors(Event::Heard {
+            self.out.notify_neighbors(Event::Heard {
                 interface: interface.plan.giid,
                 ip,
                 mac,

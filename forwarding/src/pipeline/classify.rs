@@ -18,7 +18,7 @@ use super::decision::{SessionDecision, SessionPath};
 use super::ingress::check_martian;
 use super::{Packet, Pipeline};
 use crate::stats::sessions::{Setup, Transport};
-use crate::state::outbox::{Outbox, OwnedParcel, Stage};
+use crate::state::outbox::{Outbox, QueuedFrame, Stage};
 use crate::model::plan::Interface;
 
 /// How a session's packets arrive and leave.
@@ -69,7 +69,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.wire_to_peer(interface, key, preference)?
         } else {
             if matches!(path, Err(DropReason::NoRoute)) {
-                self.tell_sender(packet, Cause::NoRoute);
+                self.send_icmp_error(packet, Cause::NoRoute);
             }
             let SessionPath { hops, external } = path?;
             self.check_limits(key)?;
@@ -152,14 +152,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !self.state.first_packets.has_room(tenant, is_heavy) {
             return Err(DropReason::QueueFull);
         }
-        let parcel = self.set_aside(packet, key);
-        self.state.first_packets.push(tenant, is_heavy, parcel);
+        let input = self.set_aside(packet, key);
+        self.state.first_packets.push(tenant, is_heavy, input);
         Ok(())
     }
 
     /// A copy of a packet that goes on later, in this shard.
-    pub(super) fn set_aside(&self, packet: &Packet<'_>, key: &FlowKey) -> OwnedParcel {
-        OwnedParcel {
+    pub(super) fn set_aside(&self, packet: &Packet<'_>, key: &FlowKey) -> QueuedFrame {
+        QueuedFrame {
             ingress: packet.ingress,
             frame: self.env.shared.pool.copy(packet.frame),
             offload: packet.offload,

@@ -2,24 +2,28 @@
 //!
 //! Everything that can end in an ICMP error or a wait comes before the first byte is changed.
 
-use std::net::IpAddr;
+use std::net::{IpAddr};
 
-use session::Segment;
-use session::table::Hit;
+use session::{Segment};
+use session::table::{Hit};
 use types::{DropReason, Hop, MacAddr};
-use wire::icmp::Cause;
+use wire::icmp::{Cause};
 use wire::{Payload, build, rewrite};
 
 use super::{Outcome, Packet, Pipeline};
-use crate::io::gso::seed_checksum;
+use crate::io::gso::{seed_checksum};
 use crate::state::outbox::{Outbox, Stage};
-use crate::state::unresolved::{First, Held, NeighborKey};
-use crate::model::plan::PortIndex;
-use crate::io::port::Offload;
+use crate::state::unresolved::{First, Held};
+use crate::neighbors::table::{NeighborKey};
+use crate::model::plan::{PortIndex};
+use crate::io::port::{Offload};
 
-/// How a packet goes on.
+
+
+
+/// How the egress stage forwards a packet.
 #[derive(Clone, Copy)]
-pub(super) enum Way {
+pub(super) enum EgressMode {
     /// To a neighbour.
     Out {
         /// By this interface.
@@ -40,7 +44,7 @@ pub(super) enum Way {
     Waits,
 }
 
-impl Way {
+impl EgressMode {
     const fn egress(self) -> Option<PortIndex> {
         match self {
             Self::Out { egress, .. } => Some(egress),
@@ -77,10 +81,10 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(self.has_gone(packet, hit, segment, None));
         }
         let way = self.way(packet, hop, leaving.dst.ip)?;
-        if matches!(way, Way::Waits) {
+        if matches!(way, EgressMode::Waits) {
             return Ok(Outcome::Waiting);
         }
-        if is_peered && self.sends_anew(packet, hit, way)? {
+        if is_peered && self.sends_rebuilt(packet, hit, way)? {
             return Ok(self.has_gone(packet, hit, segment, way.egress()));
         }
         if packet.offload == Offload::ChecksumMissing {
@@ -91,7 +95,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             let is_fragmented = packet.ip.fragment.is_some()
                 || matches!(
                     way,
-                    Way::Out {
+                    EgressMode::Out {
                         size: Size::Fragments,
                         ..
                     }
@@ -117,8 +121,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         let bytes = packet.ip.ip_len();
         let _progress = self.state.table.touch(hit, segment, bytes, self.env.now);
-        if matches!(way, Way::Out { .. }) {
-            self.teach(packet, hit);
+        if matches!(way, EgressMode::Out { .. }) {
+            self.offload_flow(packet, hit);
         }
         self.send(packet, way)
     }
@@ -129,30 +133,30 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &Packet<'_>,
         hop: Hop,
         dst: IpAddr,
-    ) -> Result<Way, DropReason> {
+    ) -> Result<EgressMode, DropReason> {
         let env = self.env;
         let egress = env
             .topology
             .by_giid(hop.interface)
             .ok_or(DropReason::NoRoute)?;
         if packet.ip.ttl <= 1 {
-            self.tell_sender(packet, Cause::TtlExceeded);
+            self.send_icmp_error(packet, Cause::TtlExceeded);
             return Err(DropReason::TtlExceeded);
         }
         if hop.is_closed() {
-            self.tell_sender(packet, Cause::NoRoute);
+            self.send_icmp_error(packet, Cause::NoRoute);
             return Err(DropReason::NoRoute);
         }
         let own = egress.plan.source_nat.then(|| env.topology.own(dst));
         if own.flatten().is_some_and(|own| own.translated) {
-            return Ok(Way::Hairpin {
+            return Ok(EgressMode::Hairpin {
                 egress: egress.port,
             });
         }
         let size = size(packet, egress.plan.mtu);
         if size == Size::TooBig {
             let mtu = egress.plan.mtu;
-            self.tell_sender(packet, Cause::TooBig { mtu });
+            self.send_icmp_error(packet, Cause::TooBig { mtu });
             return Err(DropReason::TooBig);
         }
         let neighbor = NeighborKey {
@@ -160,13 +164,13 @@ impl<O: Outbox> Pipeline<'_, O> {
             ip: hop.neighbor,
         };
         match env.neighbors.get(&neighbor) {
-            Some(known) => Ok(Way::Out {
+            Some(known) => Ok(EgressMode::Out {
                 egress: egress.port,
                 dst: known.use_mac(),
                 src: env.source_mac(egress, egress.forwarding_mac(dst)),
                 size,
             }),
-            None => self.wait_for(neighbor, packet).map(|()| Way::Waits),
+            None => self.wait_for(neighbor, packet).map(|()| EgressMode::Waits),
         }
     }
 
@@ -184,7 +188,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         match self.state.pending.hold(neighbor, held, self.env.now) {
             Some(First::Yes) => {
-                self.out.tell_neighbors(neighbor::Event::Needed {
+                self.out.notify_neighbors(neighbor::Event::Needed {
                     interface: neighbor.interface,
                     ip: neighbor.ip,
                 });
@@ -199,18 +203,18 @@ impl<O: Outbox> Pipeline<'_, O> {
     pub(super) fn send(
         &mut self,
         packet: &mut Packet<'_>,
-        way: Way,
+        way: EgressMode,
     ) -> Result<Outcome, DropReason> {
         rewrite::decrement_ttl(packet.frame, &packet.ip)?;
         match way {
-            Way::Waits => Ok(Outcome::Waiting),
-            Way::Hairpin { egress } => {
+            EgressMode::Waits => Ok(Outcome::Waiting),
+            EgressMode::Hairpin { egress } => {
                 let frame = packet.frame.to_vec();
                 self.state
                     .follow_up(egress, frame, packet.offload, Stage::Hairpin, self.env.now);
                 Ok(Outcome::HandedOver)
             }
-            Way::Out {
+            EgressMode::Out {
                 egress,
                 dst,
                 src,

@@ -12,7 +12,7 @@ use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Sends an ICMP error about `packet`, which is as it arrived, if one is allowed.
-    pub(crate) fn tell_sender(&mut self, packet: &Packet<'_>, cause: Cause) {
+    pub(crate) fn send_icmp_error(&mut self, packet: &Packet<'_>, cause: Cause) {
         let env = self.env;
         let Some(interface) = env.topology.interface(packet.ingress) else {
             return;

@@ -58,7 +58,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 Err(DropReason::NoService)
             }
             Payload::Udp { .. } => {
-                self.tell_sender(packet, Cause::PortUnreachable);
+                self.send_icmp_error(packet, Cause::PortUnreachable);
                 Err(DropReason::NoService)
             }
             Payload::LaterFragment => Err(DropReason::NoService),

@@ -4,7 +4,9 @@ use types::{DropReason, FlowKey};
 
 use super::{Outcome, Packet, Pipeline};
 use crate::state::outbox::{Outbox, Stage};
-use crate::model::plan::Interface;
+use crate::model::plan::{Interface};
+
+
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Sends a packet of this shard's flow `key` to the flow's former shard, which may still have the session. `None`
@@ -23,7 +25,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(None);
         }
         if former == self.env.index {
-            if let Some(session) = self.state.give_former(key) {
+            if let Some(session) = self.state.migration.take(key) {
                 self.state.take_over(vec![session], self.env, self.out);
             }
             return Ok(None);
@@ -40,10 +42,10 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<Outcome, DropReason> {
         let steering = &self.env.shared.steering;
         let owner = steering.shard(key, self.arrival(interface, key));
-        if let Some(session) = self.state.give_former(key)
+        if let Some(session) = self.state.migration.take(key)
             && let Err(refused) = self.state.send(owner, vec![session], self.env, self.out)
         {
-            self.state.take_back(refused, self.env.now);
+            self.state.migration.restore(refused, self.env.now, &mut self.state.gone);
             return Err(DropReason::QueueFull);
         }
         match self.give(owner, packet, Stage::Home(*key))? {

@@ -36,16 +36,19 @@ mod source_nat;
 mod steer;
 mod svr;
 
-use types::DropReason;
+use types::{DropReason};
 use wire::packet::{Frame, parse};
 use wire::{IpPacket, Payload, rewrite};
 
-use crate::state::outbox::{Outbox, Parcel, Stage};
+use crate::state::outbox::{Outbox, InputFrame, Stage};
 use crate::model::plan::{Interface, PortIndex};
-use crate::io::port::Offload;
-use crate::shard::{Env, State};
+use crate::io::port::{Offload};
+use crate::state::env::{Env};
+use crate::state::local::{State};
 
-pub(crate) use revalidate::Fate;
+
+
+pub(crate) use revalidate::Revalidated;
 
 /// What became of a packet that was not dropped.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -88,14 +91,14 @@ pub(crate) struct Pipeline<'a, O> {
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// All stages.
-    pub(crate) fn run(&mut self, parcel: Parcel<'_>) -> Result<Outcome, DropReason> {
+    pub(crate) fn run(&mut self, input: InputFrame<'_>) -> Result<Outcome, DropReason> {
         let env = self.env;
-        let Parcel {
+        let InputFrame {
             ingress,
             frame,
             offload,
             stage,
-        } = parcel;
+        } = input;
         let interface = env
             .topology
             .interface(ingress)

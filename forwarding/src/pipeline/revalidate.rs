@@ -6,19 +6,22 @@
 //! - *Another source NAT address*: the remote host would not recognize it, so it stays while its next hop is live. Then it
 //!   ends: the next UDP packet opens a new session, and TCP is reset.
 
-use std::net::IpAddr;
+use std::net::{IpAddr};
 
 use session::table::{Hops, Session, Slot};
 use types::{Direction, Hop, TcpState};
 
 use super::{Packet, Pipeline};
 use crate::stats::sessions::{Ending, Modification};
-use crate::state::outbox::Outbox;
-use crate::state::unresolved::NeighborKey;
+use crate::state::outbox::{Outbox};
+use crate::neighbors::table::{NeighborKey};
 
-/// What a change of the plan means for a session.
+
+
+
+/// The result of revalidating a session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Fate {
+pub(crate) enum Revalidated {
     /// Nothing.
     Stays,
     /// It goes on another way.
@@ -34,29 +37,29 @@ pub(crate) enum Fate {
 impl<O: Outbox> Pipeline<'_, O> {
     /// Lets the session in `slot` follow the plan, and says what that meant for it. The caller takes its flows back from the
     /// fast path, with those of others.
-    pub(crate) fn modify(&mut self, slot: Slot) -> Fate {
+    pub(crate) fn modify(&mut self, slot: Slot) -> Revalidated {
         let Some(session) = self.state.table.get(slot) else {
-            return Fate::Ends;
+            return Revalidated::Ends;
         };
         if !self.env.parts[session.id().group()].forwards() {
-            return Fate::Stays;
+            return Revalidated::Stays;
         }
         let fate = match session.peered() {
             Some(_) => self.follow_paths(slot),
             None => self.fate(session),
         };
         let how = match fate {
-            Fate::Stays => return fate,
-            Fate::Rewired => Modification::PathMove,
-            Fate::Moves(hops) => {
+            Revalidated::Stays => return fate,
+            Revalidated::Rewired => Modification::PathMove,
+            Revalidated::Moves(hops) => {
                 self.state.table.reroute(slot, hops, self.env.now);
                 Modification::Route
             }
-            Fate::Aborted => {
+            Revalidated::Aborted => {
                 self.abort(slot);
                 Modification::Policy
             }
-            Fate::Ends => {
+            Revalidated::Ends => {
                 self.end(slot, Ending::Policy);
                 Modification::Policy
             }
@@ -65,23 +68,23 @@ impl<O: Outbox> Pipeline<'_, O> {
         fate
     }
 
-    fn fate(&self, session: &Session) -> Fate {
+    fn fate(&self, session: &Session) -> Revalidated {
         let topology = &self.env.topology;
         let Some(interface) = topology.by_giid(session.arrives_at(Direction::Forward)) else {
-            return Fate::Ends;
+            return Revalidated::Ends;
         };
         let Ok(decision) = self.env.decide(interface, &session.key(Direction::Forward)) else {
-            return Fate::Ends;
+            return Revalidated::Ends;
         };
         let now = session.hops();
         let is_live = |hop| self.env.routing.next_hops.is_live(hop);
         let wanted = decision.path.ok().map(|it| (it.hops, it.external));
         let hops = match wanted {
             Some((wanted, external)) if external == hidden_by(session) => wanted,
-            Some(_) | None if !self.is_open(now.forward, hidden_by(session)) => return Fate::Ends,
-            Some(_) if now.forward.is_closed() => return Fate::Aborted,
+            Some(_) | None if !self.is_open(now.forward, hidden_by(session)) => return Revalidated::Ends,
+            Some(_) if now.forward.is_closed() => return Revalidated::Aborted,
             Some((wanted, _)) if is_live(wanted.forward) && !is_live(now.forward) => {
-                return Fate::Aborted;
+                return Revalidated::Aborted;
             }
             Some((wanted, _)) => Hops {
                 forward: now.forward,
@@ -93,9 +96,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             },
         };
         if hops == now {
-            Fate::Stays
+            Revalidated::Stays
         } else {
-            Fate::Moves(hops)
+            Revalidated::Moves(hops)
         }
     }
 
@@ -137,7 +140,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if let Some(hit) = known.filter(|_| leaves) {
             self.end(hit.slot, Ending::Policy);
             self.env.counters.modify(Modification::Policy);
-            self.state.unteach(self.out);
+            self.state.evict_offloaded(self.out);
         }
         leaves
     }
@@ -158,7 +161,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 },
                 env.now,
             );
-            self.state.unteach(self.out);
+            self.state.evict_offloaded(self.out);
         }
         if let Some(session) = self.state.table.get(slot)
             && matches!(
@@ -191,7 +194,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if let Some(record) = self.state.table.remove(slot) {
             self.env
                 .counters
-                .lives
+                .session_stats
                 .close(&record, why, self.env.unix_ms);
             self.state.gone.push(record);
         }

@@ -1,13 +1,15 @@
 //! The session that a packet belongs to, or the way to a new one.
 
-use session::Segment;
-use session::table::Hit;
+use session::{Segment};
+use session::table::{Hit};
 use types::{DropReason, FlowKey, Protocol};
 use wire::{IpPacket, Payload};
 
-use super::{Fate, Outcome, Packet, Pipeline};
-use crate::state::outbox::Outbox;
-use crate::model::plan::Interface;
+use super::{Revalidated, Outcome, Packet, Pipeline};
+use crate::state::outbox::{Outbox};
+use crate::model::plan::{Interface};
+
+
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// A packet of the flow `key`, at the shard that owns it.
@@ -64,9 +66,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// The session of `key`, as the present plan has it.
     pub(super) fn known(&mut self, key: &FlowKey) -> Option<Hit> {
         let hit = self.state.table.lookup(key)?;
-        let asks = self.state.modifying;
-        let asks = asks.is_some_and(|modifying| modifying.is_ahead(hit.slot));
-        if !asks || self.modify(hit.slot) == Fate::Stays {
+        if !self.state.revalidation.is_pending(hit.slot) || self.modify(hit.slot) == Revalidated::Stays {
             return Some(hit);
         }
         // It may have ended, or have other waypoints.

@@ -9,7 +9,7 @@ use types::{Direction, DropReason, Endpoint, FlowKey};
 use wire::packet::IcmpError;
 use wire::rewrite;
 
-use super::egress::Way;
+use super::egress::EgressMode;
 use super::{Outcome, Packet, Pipeline};
 use crate::state::outbox::Outbox;
 use crate::model::plan::Interface;
@@ -101,7 +101,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             packet.ip.src
         };
         let way = self.way(packet, hop, dst.ip)?;
-        if matches!(way, Way::Waits) {
+        if matches!(way, EgressMode::Waits) {
             return Ok(Outcome::Waiting);
         }
         let quoted = error.embedded.key;

@@ -10,7 +10,7 @@ use types::{DropReason, FlowKey};
 
 use super::{Outcome, Packet, Pipeline};
 use crate::state::fragments::HeldFragment;
-use crate::state::outbox::{Outbox, Parcel, Stage};
+use crate::state::outbox::{Outbox, InputFrame, Stage};
 use crate::model::plan::Interface;
 use crate::io::port::Offload;
 use crate::state::steering::{Arrival, ShardIndex};
@@ -89,13 +89,13 @@ impl<O: Outbox> Pipeline<'_, O> {
         if to == self.env.index {
             return Ok(None);
         }
-        let parcel = Parcel {
+        let input = InputFrame {
             ingress: packet.ingress,
             frame: packet.frame,
             offload: packet.offload,
             stage,
         };
-        match self.out.hand_over(to, &parcel) {
+        match self.out.hand_over(to, &input) {
             Ok(()) => Ok(Some(Outcome::HandedOver)),
             Err(crate::state::outbox::Full) => Err(DropReason::QueueFull),
         }

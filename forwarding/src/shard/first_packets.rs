@@ -1,12 +1,14 @@
 //! First packets that let known sessions go before them.
 
-use types::DropReason;
+use types::{DropReason, Instant};
 
-use super::Shard;
-use crate::state::first_packets::PATIENCE;
+use super::{Shard};
+use crate::state::first_packets::{QUEUE_TIMEOUT};
 use crate::stats::sessions::{Setup, Transport};
-use crate::state::outbox::{Outbox, OwnedParcel, Stage};
-use crate::pipeline::Outcome;
+use crate::state::outbox::{Outbox, QueuedFrame, Stage};
+use crate::pipeline::{Outcome};
+
+
 
 impl Shard {
     /// Whether `more` frames wait than are about to be processed. Then, and while others wait already, first packets are
@@ -21,7 +23,7 @@ impl Shard {
     }
 
     /// The first packet whose turn it is, if any waits; it belongs to [`Shard::process_first`].
-    pub fn next_first(&mut self) -> Option<OwnedParcel> {
+    pub fn next_first(&mut self) -> Option<QueuedFrame> {
         let next = self.state.first_packets.next();
         let waiting = self.state.first_packets.len() as u64;
         self.env.counters.first_packets.set(waiting);
@@ -31,17 +33,17 @@ impl Shard {
     /// Opens the session of a frame that [`Shard::next_first`] gave, unless it has waited for too long.
     pub fn process_first(
         &mut self,
-        parcel: &mut OwnedParcel,
+        input: &mut QueuedFrame,
         out: &mut impl Outbox,
     ) -> Result<Outcome, DropReason> {
-        let waited = self.env.now.saturating_since(parcel.queued_at);
+        let waited = self.env.now.saturating_since(input.queued_at);
         self.env.counters.waited_longer(waited);
-        if waited > PATIENCE {
-            if let Stage::Home(key) = parcel.stage {
+        if waited > QUEUE_TIMEOUT {
+            if let Stage::Home(key) = input.stage {
                 self.state.setups.push(Setup {
                     transport: Transport::of(key.protocol),
                     is_opened: false,
-                    since: parcel.queued_at,
+                    since: input.queued_at,
                 });
             }
             self.env.counters.drops.count(DropReason::QueueTimeout);
@@ -49,11 +51,25 @@ impl Shard {
         }
         self.state.is_crowded = false;
         let before = self.state.setups.len();
-        let result = self.run_counted(parcel.lend(), out);
+        let result = self.run_counted(input.lend(), out);
         if let Some(setup) = self.state.setups.get_mut(before) {
-            setup.since = parcel.queued_at;
+            setup.since = input.queued_at;
         }
         self.drain_next(out);
         result
     }
+
+    /// Whether [`Shard::time_setups`] has something to do.
+    pub(crate) const fn has_setups(&self) -> bool {
+        !self.state.setups.is_empty()
+    }
+
+    /// The frames of this turn have left at `now`.
+    pub fn time_setups(&mut self, now: Instant) {
+        let session_stats = &self.env.counters.session_stats;
+        for setup in self.state.setups.drain(..) {
+            session_stats.set_up(setup, now);
+        }
+    }
+
 }

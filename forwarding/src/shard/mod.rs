@@ -10,97 +10,38 @@ pub(crate) mod migrate;
 pub(crate) mod reader;
 pub(crate) mod replicate;
 mod revalidate;
-mod role;
+mod svr;
 
-use std::collections::VecDeque;
-use std::net::IpAddr;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc};
+use std::time::{Duration};
 
-use ahash::RandomState;
-use session::table::Table;
-use session::{FragmentLimits, Fragments, SessionIds};
-use types::{DropReason, Epoch, Giid, Instant, PerGroup, SessionChange, SessionRecord};
-use wire::icmp::Cause;
+use session::table::{Table};
+use types::{DropReason, Giid, Instant, PerGroup, GroupId, Part};
+use wire::icmp::{Cause};
 use wire::packet::{Frame, parse};
 
-use crate::stats::counters::WorkerCounters;
-use crate::state::first_packets::FirstPackets;
-use crate::state::fragments::HeldFragments;
-use crate::state::limiter::Limiter;
-use crate::stats::sessions::Setup;
-use crate::shard::revalidate::Modifying;
-use crate::shard::migrate::Former;
-use crate::stats::orphans::Orphans;
-use crate::state::outbox::{Outbox, OwnedParcel, Parcel, Stage};
-use crate::peers::Attendance;
-use crate::state::unresolved::{Held, NeighborKey, Pending};
+use crate::state::env::{Env};
+use crate::state::local::{State, share};
+use crate::shard::reader::{TableReader};
+use crate::stats::counters::{WorkerCounters};
+use crate::state::outbox::{Outbox, QueuedFrame, InputFrame};
+use crate::state::unresolved::{Held};
+use crate::neighbors::table::{NeighborKey};
 use crate::pipeline::{Outcome, Packet, Pipeline};
 use crate::model::plan::{PortIndex, Topology};
-use crate::io::port::Offload;
-use crate::state::shared::Shared;
-use crate::state::steering::ShardIndex;
+use crate::state::shared::{Shared};
+use crate::state::steering::{ShardIndex};
 
-pub(crate) use crate::state::env::Env;
-pub use crate::state::env::Moment;
 
-/// ICMP errors of a shard: a thousand a second, as many routers allow, and a tenth of that at once.
-const ICMP_INTERVAL: Duration = Duration::from_millis(1);
-const ICMP_BURST: u32 = 100;
-/// Fragmented datagrams under way, and how long one may take (RFC 4963: longer than any real one).
-const FRAGMENTS: FragmentLimits = FragmentLimits {
-    datagrams: 4096,
-    lifetime: Duration::from_secs(2),
-};
+
+
+pub use crate::state::env::BatchContext;
+
 /// A frame that came from another worker longer ago than this is worth nothing any more.
 pub(crate) const QUEUE_LIMIT: Duration = Duration::from_millis(100);
 
-/// What only this shard has.
-pub(crate) struct State {
-    pub(crate) table: Table,
-    /// How many shards there were when the table began.
-    pub(crate) shards: usize,
-    /// Since the plan has changed, until all sessions have followed.
-    pub(crate) modifying: Option<Modifying>,
-    /// When that was last.
-    pub(crate) replanned_at: Option<Instant>,
-    /// When the fast path forgot when it saw each flow last: with another generation of the configuration.
-    pub(crate) forgotten_at: Instant,
-    /// The table before it, until its sessions are where they belong.
-    pub(crate) former: Option<Former>,
-    pub(crate) fragments: Fragments,
-    pub(crate) held_fragments: HeldFragments,
-    pub(crate) pending: Pending,
-    pub(crate) first_packets: FirstPackets,
-    /// Those that have been judged in this turn.
-    pub(crate) setups: Vec<Setup>,
-    /// More frames wait than this shard keeps up with: first packets are set aside.
-    pub(crate) is_crowded: bool,
-    pub(crate) ids: SessionIds,
-    pub(crate) orphans: Orphans,
-    /// TCP connections that this shard ended because their uplink failed.
-    pub(crate) aborted: Orphans,
-    pub(crate) limiter: Limiter,
-    pub(crate) svr: Attendance,
-    /// Where frames of our own are built.
-    pub(crate) scratch: Vec<u8>,
-    /// Frames that go through the pipeline after the present one.
-    pub(crate) next: VecDeque<OwnedParcel>,
-    /// The epochs whose first packet this shard has sent.
-    pub(crate) first_sent: PerGroup<Option<Epoch>>,
-    /// The last epochs under which this node was active: changes made under them carry them.
-    pub(crate) last_epochs: PerGroup<Option<Epoch>>,
-    /// Addresses that want more port blocks, not yet told.
-    pub(crate) low_blocks: Vec<IpAddr>,
-    /// Changes that were taken from the table and refused by the outlet; offered again.
-    pub(crate) unsent: Vec<SessionChange>,
-    /// When neighbours that are waited for may be asked for again.
-    pub(crate) ask_again_at: Instant,
-    /// Ended sessions, for NAT; reused.
-    pub(crate) gone: Vec<SessionRecord>,
-}
 
-/// One session processor.
+/// The packet processing logic and state of one worker, without I/O.
 pub struct Shard {
     pub(crate) env: Env,
     pub(crate) state: State,
@@ -114,37 +55,7 @@ impl Shard {
         topology: Arc<Topology>,
         counters: Arc<WorkerCounters>,
     ) -> Self {
-        let plan = &topology.plan;
-        let shards = shared.steering.shards();
-        let salt = plan.seed ^ (index.0 as u64).rotate_left(32);
-        let hasher = |number| RandomState::with_seeds(salt, number, plan.seed, number ^ 0x5eed);
-        let state = State {
-            table: Table::new(share(plan.limits.max_sessions, shards), hasher(1)).warmed_up(),
-            shards,
-            modifying: None,
-            replanned_at: None,
-            forgotten_at: Instant::START,
-            former: None,
-            fragments: Fragments::new(FRAGMENTS, hasher(2)),
-            held_fragments: HeldFragments::default(),
-            pending: Pending::default(),
-            first_packets: FirstPackets::default(),
-            setups: Vec::new(),
-            is_crowded: false,
-            ids: SessionIds::new(plan.node, shared.count_shard(), plan.seed),
-            orphans: Orphans::new(hasher(3)),
-            aborted: Orphans::new(hasher(4)),
-            limiter: Limiter::new(ICMP_INTERVAL, ICMP_BURST),
-            svr: Attendance::new(plan.node, salt),
-            scratch: Vec::with_capacity(2048),
-            next: VecDeque::new(),
-            first_sent: PerGroup::default(),
-            last_epochs: PerGroup::default(),
-            low_blocks: Vec::new(),
-            unsent: Vec::new(),
-            ask_again_at: Instant::START,
-            gone: Vec::new(),
-        };
+        let state = State::new(index, &shared, &topology.plan);
         let env = Env {
             index,
             neighbors: shared.neighbors.load_full(),
@@ -175,7 +86,7 @@ impl Shard {
 
     /// Begins a batch: takes over the role and the neighbours as they are now. Becoming active costs
     /// the same whatever the number of sessions.
-    pub fn begin(&mut self, moment: Moment, out: &mut impl Outbox) {
+    pub fn begin(&mut self, moment: BatchContext, out: &mut impl Outbox) {
         self.env.now = moment.now;
         self.env.unix_ms = moment.unix_ms;
         if moment.generation != self.env.generation {
@@ -185,7 +96,7 @@ impl Shard {
         if moment.parts != self.env.parts {
             self.change_roles(moment.parts);
         }
-        self.follow_cut();
+        self.follow_shard_count();
         self.follow_routes();
         let neighbors = self.env.shared.neighbors.load();
         if !Arc::ptr_eq(&neighbors, &self.env.neighbors) {
@@ -200,10 +111,10 @@ impl Shard {
     /// own; drops of all of them are counted.
     pub fn process(
         &mut self,
-        parcel: Parcel<'_>,
+        input: InputFrame<'_>,
         out: &mut impl Outbox,
     ) -> Result<Outcome, DropReason> {
-        let result = self.run(parcel, out);
+        let result = self.run(input, out);
         self.drain_next(out);
         result
     }
@@ -220,15 +131,15 @@ impl Shard {
     /// A frame from another worker.
     pub fn process_handed_over(
         &mut self,
-        parcel: &mut OwnedParcel,
+        input: &mut QueuedFrame,
         out: &mut impl Outbox,
     ) -> Result<Outcome, DropReason> {
-        if self.env.now.saturating_since(parcel.queued_at) > QUEUE_LIMIT {
+        if self.env.now.saturating_since(input.queued_at) > QUEUE_LIMIT {
             self.env.counters.packets.add(1);
             self.env.counters.drops.count(DropReason::QueueTimeout);
             return Err(DropReason::QueueTimeout);
         }
-        self.process(parcel.lend(), out)
+        self.process(input.lend(), out)
     }
 
     /// Where an interface stands in the plan in force.
@@ -261,7 +172,7 @@ impl Shard {
             }
         }
         self.apply_limits();
-        self.modify_all();
+        self.revalidate_all();
     }
 
     /// The session table, for queries.
@@ -269,15 +180,15 @@ impl Shard {
         &self.state.table
     }
 
-    fn run(&mut self, parcel: Parcel<'_>, out: &mut impl Outbox) -> Result<Outcome, DropReason> {
+    fn run(&mut self, input: InputFrame<'_>, out: &mut impl Outbox) -> Result<Outcome, DropReason> {
         self.env.counters.packets.add(1);
-        self.run_counted(parcel, out)
+        self.run_counted(input, out)
     }
 
     /// The same for a frame that was counted when it came first.
     fn run_counted(
         &mut self,
-        parcel: Parcel<'_>,
+        input: InputFrame<'_>,
         out: &mut impl Outbox,
     ) -> Result<Outcome, DropReason> {
         let mut pipeline = Pipeline {
@@ -285,8 +196,8 @@ impl Shard {
             state: &mut self.state,
             out,
         };
-        let result = pipeline.run(parcel);
-        self.state.unteach(out);
+        let result = pipeline.run(input);
+        self.state.evict_offloaded(out);
         if let Err(reason) = result {
             self.env.counters.drops.count(reason);
         }
@@ -295,10 +206,10 @@ impl Shard {
 
     /// Terminates: each hairpin costs a hop of the packet's TTL, held frames wait once.
     pub(crate) fn drain_next(&mut self, out: &mut impl Outbox) {
-        while let Some(mut parcel) = self.state.next.pop_front() {
+        while let Some(mut input) = self.state.next.pop_front() {
             // Counted like any other; the frame that it followed has its own result.
-            let _counted = self.run(parcel.lend(), out);
-            self.env.shared.pool.give_back(parcel.frame);
+            let _counted = self.run(input.lend(), out);
+            self.env.shared.pool.give_back(input.frame);
         }
     }
 
@@ -341,38 +252,58 @@ impl Shard {
                     .follow_up(held.ingress, held.frame, held.offload, held.stage, now);
                 return;
             }
-            pipeline.tell_sender(&packet, Cause::AddressUnreachable);
+            pipeline.send_icmp_error(&packet, Cause::AddressUnreachable);
         }
         let drops = &self.env.counters.drops;
         drops.count(DropReason::NeighborUnreachable);
     }
+
+    /// From now on this node has these parts. Touches no session.
+    fn change_roles(&mut self, parts: PerGroup<Part>) {
+        let before = std::mem::replace(&mut self.env.parts, parts);
+        let mut has_gained = false;
+        for group in GroupId::ALL {
+            match (before[group].epoch(), parts[group].epoch()) {
+                (then, now) if then == now => {}
+                (then, Some(epoch)) => {
+                    has_gained |= then.is_none();
+                    self.state.replication.activate(group, epoch);
+                    self.state.table.adopt(group, self.env.now);
+                }
+                (_, None) => self.state.table.pause(group),
+            }
+        }
+        if has_gained && before.forwards() {
+            self.state.revalidation.rewind(self.env.now);
+        }
+        if has_gained || !parts.forwards() {
+            self.state.revalidation.discard_if_old(self.env.now); self.count_revalidation_backlog();
+        }
+    }
+
+    const fn pipeline<'a, O>(&'a mut self, out: &'a mut O) -> Pipeline<'a, O> {
+        Pipeline {
+            env: &self.env,
+            state: &mut self.state,
+            out,
+        }
+    }
+
+    pub(crate) fn count_sessions(&self) {
+        let counters = &self.env.counters;
+        let unmoved = self.state.migration.remaining();
+        let sessions = self.state.table.len() + unmoved.map_or(0, Table::len);
+        counters.sessions.set(sessions as u64);
+        counters.waiting.set(self.state.pending.len() as u64);
+        let digest = |table: &Table| table.digest().total().sum;
+        let sum = digest(&self.state.table).wrapping_add(unmoved.map_or(0, digest));
+        counters.digest.set(sum);
+    }
+
+/// Read-only queries of the session table.
+pub const fn reader(&self) -> TableReader<'_> { TableReader(&self.state) }
 }
 
-impl State {
-    /// Lets a frame go through the pipeline after the present one.
-    pub(crate) fn follow_up(
-        &mut self,
-        ingress: PortIndex,
-        frame: Vec<u8>,
-        offload: Offload,
-        stage: Stage,
-        now: Instant,
-    ) {
-        self.next.push_back(OwnedParcel {
-            ingress,
-            frame,
-            offload,
-            stage,
-            queued_at: now,
-        });
-    }
-}
 
-/// A shard's part of the node's limit: an eighth more than its equal part, because hashing never
-/// spreads evenly.
-pub(crate) fn share(max_sessions: usize, workers: usize) -> usize {
-    match workers {
-        0 | 1 => max_sessions,
-        workers => max_sessions / workers + max_sessions / workers / 8 + 1,
-    }
-}
+
+

@@ -3,23 +3,22 @@
 //!
 //! Commands reach a worker in order: a digest that is asked for after an installation holds it.
 
-use std::time::Duration;
+use std::time::{Duration};
 
-use session::table::{Held, Repair, Repaired};
-use tokio::sync::oneshot;
-use types::{Digest, ShardSet};
+use session::table::{Repair, Repaired, Installed};
+use types::{Digest, DropReason, GroupId, SessionChange};
 
-use crate::worker::command::Command;
-use crate::model::error::Stopped;
-use crate::control::handle::Handle;
-use crate::state::outbox::Outbox;
-use crate::shard::Shard;
-use crate::state::steering::{Arrival, ShardIndex};
+use crate::state::outbox::{Outbox};
+use crate::shard::{Shard};
+use crate::stats::sessions::{Ending};
+use crate::state::local::{State};
 
-/// Places that are looked at for one listing: some fifty microseconds of a worker's time.
-const PLACES: u32 = 1024;
-/// Repairs in one command.
-const REPAIRS: usize = 512;
+
+
+
+
+/// Changes whose places in the table are fetched together: of many more the processor forgets the first pages again.
+const PREFETCHED: usize = 16;
 
 /// What the processors' tables sum up to.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -36,26 +35,7 @@ pub struct TableReport {
     pub lags: Vec<Duration>,
 }
 
-/// A [`TableReport`] that the workers were asked for.
-#[derive(Debug)]
-pub struct Asked(Vec<oneshot::Receiver<TableReport>>);
 
-impl Asked {
-    /// Waits until every worker has come to the question.
-    pub async fn answer(self) -> Result<TableReport, Stopped> {
-        let mut whole = TableReport::default();
-        for answer in self.0 {
-            // Without a bound: a worker's turn never waits, and a thread that ends drops the question.
-            let part = answer.await.map_err(|_| Stopped)?;
-            whole.digest.join(&part.digest);
-            whole.waiting += part.waiting;
-            whole.lost_removals += part.lost_removals;
-            whole.collisions += part.collisions;
-            whole.lags.extend(part.lags);
-        }
-        Ok(whole)
-    }
-}
 
 /// What became of repairs.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -95,107 +75,9 @@ impl RepairCounts {
     }
 }
 
-impl Handle {
-    /// Asks every processor for its digest, behind everything that it has been sent so far.
-    pub async fn ask_digest(&self) -> Result<Asked, Stopped> {
-        let _stay = self.0.moving.read().await;
-        let crew = self.0.crew.load_full();
-        let mut answers = Vec::new();
-        for worker in &crew.workers {
-            let (reply, answer) = oneshot::channel();
-            worker.send(Command::Digest { reply }).await?;
-            answers.push(answer);
-        }
-        Ok(Asked(answers))
-    }
-
-    /// Lists the sessions of some shards that the cluster has been told and that have nothing new to
-    /// tell. The processors go on with their packets in between, so it is no picture of one moment.
-    pub async fn held(&self, shards: &ShardSet) -> Result<Vec<Held>, Stopped> {
-        let _stay = self.0.moving.read().await;
-        let crew = self.0.crew.load_full();
-        let mut held = Vec::new();
-        for worker in &crew.workers {
-            let mut from = Some(0);
-            while let Some(place) = from {
-                let (reply, answer) = oneshot::channel();
-                let shards = shards.clone();
-                let command = Command::List {
-                    shards,
-                    from: place,
-                    reply,
-                };
-                worker.send(command).await?;
-                let (listed, next) = answer.await.map_err(|_| Stopped)?;
-                held.extend(listed);
-                from = next;
-            }
-        }
-        Ok(held)
-    }
-
-    /// Mends differences, each unless its session has changed since; waits until that is done.
-    pub async fn repair(&self, repairs: Vec<Repair>) -> Result<RepairCounts, Stopped> {
-        let _stay = self.0.moving.read().await;
-        let crew = self.0.crew.load_full();
-        let mut by_shard = vec![Vec::new(); crew.workers.len()];
-        for repair in repairs {
-            match &repair {
-                Repair {
-                    held: None,
-                    agreed: Some(record),
-                    ..
-                } => {
-                    let steering = &self.0.shared.steering;
-                    let ShardIndex(owner) = steering.shard(&record.context(), Arrival::Inside);
-                    if let Some(batch) = by_shard.get_mut(owner) {
-                        batch.push(repair);
-                    }
-                }
-                // The processor that has the session knows it.
-                Repair { .. } => {
-                    for batch in &mut by_shard {
-                        batch.push(repair.clone());
-                    }
-                }
-            }
-        }
-        let mut answers = Vec::new();
-        for (worker, batch) in crew.workers.iter().zip(by_shard) {
-            for chunk in batch.chunks(REPAIRS) {
-                let (reply, answer) = oneshot::channel();
-                let repairs = chunk.to_vec();
-                worker.send(Command::Repair { repairs, reply }).await?;
-                answers.push(answer);
-            }
-        }
-        let mut counts = RepairCounts::default();
-        for answer in answers {
-            counts.join(answer.await.map_err(|_| Stopped)?);
-        }
-        Ok(counts)
-    }
-}
 
 impl Shard {
-    /// What this shard's table sums up to.
-    pub fn report(&self) -> TableReport {
-        let table = &self.state.table;
-        TableReport {
-            digest: table.digest().clone(),
-            waiting: (table.pending_changes() + self.state.unsent.len()) as u64,
-            lost_removals: table.lost_removals(),
-            lags: Vec::new(),
-            collisions: table.collisions(),
-        }
-    }
 
-    /// A piece of a listing, and where the next one begins.
-    pub fn held(&self, shards: &ShardSet, from: u32) -> (Vec<Held>, Option<u32>) {
-        let mut held = Vec::new();
-        let next = self.state.table.held(shards, from, PLACES, &mut held);
-        (held, next)
-    }
 
     /// Mends differences, with their NAT mappings.
     pub fn repair(&mut self, repairs: &[Repair], out: &mut impl Outbox) -> RepairCounts {
@@ -204,9 +86,9 @@ impl Shard {
         for repair in repairs {
             let repaired = self.state.table.repair(repair, now, &mut self.state.gone);
             counts.count(repaired);
-            self.state.unteach(out);
+            self.state.evict_offloaded(out);
             if let Repaired::Added(slot) | Repaired::Replaced(slot) = repaired {
-                self.state.teach_known(&self.env, slot, out);
+                self.state.offload_replicated(&self.env, slot, out);
             }
             self.env.shared.release(&mut self.state.gone, now);
             let added = match repaired {
@@ -233,4 +115,75 @@ impl Shard {
         self.count_sessions();
         counts
     }
+
+    /// Takes over what the cluster says of sessions, with their NAT mappings. Both roles do this; what
+    /// is not newer than this shard's own knowledge changes nothing.
+    pub fn install(&mut self, changes: &[SessionChange], out: &mut impl Outbox) {
+        if !self.env.parts[GroupId::First].has_role() {
+            self.env.shared.inherited_peers.hear(changes);
+        }
+        let now = self.env.now;
+        let (collisions, moves_in) = (self.state.table.collisions(), self.state.table.moves_in());
+        let mut nat = None;
+        let mut ahead = changes.chunks(PREFETCHED);
+        for (number, change) in changes.iter().enumerate() {
+            if number % PREFETCHED == 0 {
+                self.state
+                    .table
+                    .prefetch_changes(ahead.next().unwrap_or_default());
+            }
+            let installed = self.state.table.install(change, now, &mut self.state.gone);
+            // Before anything is taught: a new session may have the keys of one that has ended.
+            self.state.evict_offloaded(out);
+            if let Installed::Added(slot) | Installed::Updated(slot) = installed {
+                self.state.offload_replicated(&self.env, slot, out);
+            }
+            let added = match installed {
+                Installed::Added(slot) => self.state.table.get(slot),
+                Installed::Updated(_) | Installed::Removed | Installed::Stale => None,
+                Installed::Full => {
+                    self.env.counters.unheld.add(1);
+                    self.env.counters.drops.count(DropReason::SessionTableFull);
+                    None
+                }
+            };
+            let mapping = added.and_then(|session| Some((session.context(), session.mapping()?.1)));
+            if self.state.gone.is_empty() && mapping.is_none() {
+                continue;
+            }
+            // One lock for the whole batch, and none for changes that touch no mapping.
+            let nat = nat.get_or_insert_with(|| self.env.shared.nat.lock());
+            for record in self.state.gone.drain(..) {
+                if let Some(outside) = record.source_nat() {
+                    nat.release_flow(&record.context(), outside, now);
+                }
+            }
+            if let Some((key, outside)) = mapping {
+                let reserved = nat.reserve_flow(&key, outside, now);
+                if let nat::Reserved::Conflict { holder } = reserved {
+                    tracing::warn!(inside = %key.src, %outside, %holder, "two inside endpoints claim one port");
+                }
+            }
+        }
+        drop(nat);
+        let collisions = self.state.table.collisions() - collisions;
+        self.env.counters.collisions.add(collisions);
+        self.env.counters.session_stats.end(Ending::Failover, collisions);
+        self.env
+            .counters
+            .moved_in
+            .add(self.state.table.moves_in() - moves_in);
+        self.env.counters.installed.add(changes.len() as u64);
+        self.count_sessions();
+    }
+
+/// Offers up to 1024 local changes to the cluster. A batch that `offer` refuses is offered again unchanged;
+/// later changes coalesce in the table until it is accepted.
+pub fn replicate(&mut self, offer: impl FnMut(Vec<SessionChange>) -> Result<(), Vec<SessionChange>>) {
+let State { replication, table, .. } = &mut self.state;
+if !replication.publish(table, self.env.topology.plan.node, offer) { self.env.counters.replication_refused.add(1); }
+}
+
+/// Whether there is something to replicate.
+pub fn is_dirty(&self) -> bool { self.state.replication.is_dirty(&self.state.table) }
 }

@@ -13,9 +13,9 @@ use crate::model::routing::Routing;
 use crate::state::shared::Shared;
 use crate::state::steering::ShardIndex;
 
-/// The moment and the role of a batch.
+/// The time and the redundancy roles for one batch.
 #[derive(Clone, Copy, Debug)]
-pub struct Moment {
+pub struct BatchContext {
     /// The monotonic clock.
     pub now: Instant,
     /// The wall clock, in milliseconds of Unix time, for records and signatures.

@@ -12,13 +12,13 @@ use std::time::Duration;
 use ahash::HashMap;
 use types::Name;
 
-use crate::state::outbox::OwnedParcel;
+use crate::state::outbox::QueuedFrame;
 
 /// First packets that wait at a session processor before tenants are held to equal shares: some hundred milliseconds
 /// of its time.
 const ROOM: usize = 16_384;
 /// By then its sender has sent a first packet again (RFC 6298 §2.1).
-pub(crate) const PATIENCE: Duration = Duration::from_secs(1);
+pub(crate) const QUEUE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Selects a queue: the tenant (`None` is the global one), and whether the host is [heavy](session::Table::is_heavy).
 /// Heavy hosts queue apart, so that a flood does not delay the other hosts of its tenant.
@@ -27,7 +27,7 @@ type Tenant = (Option<Name>, bool);
 /// First packets by tenant.
 #[derive(Debug, Default)]
 pub(crate) struct FirstPackets {
-    tenants: HashMap<Tenant, VecDeque<OwnedParcel>>,
+    tenants: HashMap<Tenant, VecDeque<QueuedFrame>>,
     /// Those of whom some wait, the next one first.
     turns: VecDeque<Tenant>,
     waiting: usize,
@@ -48,28 +48,28 @@ impl FirstPackets {
     }
 
     /// Lets `parcel` wait behind others of its tenant.
-    pub(crate) fn push(&mut self, tenant: Option<&Name>, is_heavy: bool, parcel: OwnedParcel) {
+    pub(crate) fn push(&mut self, tenant: Option<&Name>, is_heavy: bool, input: QueuedFrame) {
         let tenant = (tenant.cloned(), is_heavy);
         let queue = self.tenants.entry(tenant.clone()).or_default();
         if queue.is_empty() {
             self.turns.push_back(tenant);
         }
-        queue.push_back(parcel);
+        queue.push_back(input);
         self.waiting += 1;
     }
 
     /// The longest waiting one of the tenant whose turn it is.
-    pub(crate) fn next(&mut self) -> Option<OwnedParcel> {
+    pub(crate) fn next(&mut self) -> Option<QueuedFrame> {
         let tenant = self.turns.pop_front()?;
         let queue = self.tenants.get_mut(&tenant)?;
-        let parcel = queue.pop_front();
+        let input = queue.pop_front();
         if queue.is_empty() {
             self.tenants.remove(&tenant);
         } else {
             self.turns.push_back(tenant);
         }
-        self.waiting -= usize::from(parcel.is_some());
-        parcel
+        self.waiting -= usize::from(input.is_some());
+        input
     }
 
     /// How many wait.
@@ -83,7 +83,7 @@ impl FirstPackets {
     }
 
     /// All of them, to be changed in place.
-    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut OwnedParcel> {
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut QueuedFrame> {
         self.tenants.values_mut().flatten()
     }
 }
@@ -97,8 +97,8 @@ mod tests {
     use crate::model::plan::PortIndex;
     use crate::io::port::Offload;
 
-    fn parcel(mark: usize) -> OwnedParcel {
-        OwnedParcel {
+    fn input(mark: usize) -> QueuedFrame {
+        QueuedFrame {
             ingress: PortIndex(mark),
             frame: Vec::new(),
             offload: Offload::None,
@@ -108,7 +108,7 @@ mod tests {
     }
 
     fn marks(queue: &mut FirstPackets) -> Vec<usize> {
-        let next = || queue.next().map(|parcel| parcel.ingress.0);
+        let next = || queue.next().map(|input| input.ingress.0);
         std::iter::from_fn(next).collect()
     }
 
@@ -117,11 +117,11 @@ mod tests {
         let [guests, staff] = ["guests", "staff"].map(Name::from);
         let mut queue = FirstPackets::default();
         for mark in 0..4 {
-            queue.push(Some(&guests), false, parcel(mark));
+            queue.push(Some(&guests), false, input(mark));
         }
-        queue.push(Some(&staff), false, parcel(10));
-        queue.push(None, false, parcel(20));
-        queue.push(Some(&staff), false, parcel(11));
+        queue.push(Some(&staff), false, input(10));
+        queue.push(None, false, input(20));
+        queue.push(Some(&staff), false, input(11));
         assert_eq!(marks(&mut queue), [0, 10, 20, 1, 11, 2, 3]);
         assert!(queue.is_empty() && queue.tenants.is_empty());
     }
@@ -133,7 +133,7 @@ mod tests {
         let fill = |queue: &mut FirstPackets, tenant: &Name| {
             let mut taken = 0;
             while queue.has_room(Some(tenant), false) {
-                queue.push(Some(tenant), false, parcel(0));
+                queue.push(Some(tenant), false, input(0));
                 taken += 1;
             }
             taken

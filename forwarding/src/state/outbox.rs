@@ -2,11 +2,11 @@
 
 use std::net::IpAddr;
 
-use session::table::{Moving, Repeated, Untaught};
+use session::table::{Moving, OffloadUsage, EvictedFlow};
 use types::{Epoch, FlowKey, Giid, GroupId, Instant};
 
-use crate::neighbors::conflicts::Claim;
-use crate::fast_path::Shortcut;
+use crate::neighbors::conflicts::AddressConflict;
+use crate::fast_path::FlowEntry;
 use crate::model::plan::PortIndex;
 use crate::io::port::Offload;
 use crate::state::steering::ShardIndex;
@@ -32,9 +32,9 @@ pub enum Stage {
     Spoken,
 }
 
-/// A frame on its way into a shard.
+/// A borrowed frame with its ingress metadata, as a shard receives it.
 #[derive(Debug)]
-pub struct Parcel<'f> {
+pub struct InputFrame<'f> {
     /// The interface it came in by.
     pub ingress: PortIndex,
     /// Its bytes.
@@ -45,9 +45,9 @@ pub struct Parcel<'f> {
     pub stage: Stage,
 }
 
-/// A frame that goes from one worker to another, or comes back to its own shard later.
+/// A frame that is queued for another worker or for later processing.
 #[derive(Debug)]
-pub struct OwnedParcel {
+pub struct QueuedFrame {
     /// The interface it came in by.
     pub ingress: PortIndex,
     /// Its bytes.
@@ -60,10 +60,10 @@ pub struct OwnedParcel {
     pub queued_at: Instant,
 }
 
-impl OwnedParcel {
+impl QueuedFrame {
     /// The frame, lent to a shard.
-    pub fn lend(&mut self) -> Parcel<'_> {
-        Parcel {
+    pub fn lend(&mut self) -> InputFrame<'_> {
+        InputFrame {
             ingress: self.ingress,
             frame: &mut self.frame,
             offload: self.offload,
@@ -82,7 +82,7 @@ pub trait Outbox {
     fn transmit(&mut self, egress: PortIndex, frame: &[u8], offload: Offload);
 
     /// Gives a copy of a frame to another shard.
-    fn hand_over(&mut self, to: ShardIndex, parcel: &Parcel<'_>) -> Result<(), Full>;
+    fn hand_over(&mut self, to: ShardIndex, input: &InputFrame<'_>) -> Result<(), Full>;
 
     /// Gives the other node a frame that came in by `ingress`; `false` when no HA link took it.
     fn cross(&mut self, ingress: Giid, frame: &[u8], offload: Offload) -> bool;
@@ -95,7 +95,7 @@ pub trait Outbox {
 
     /// Tells the neighbour actor what was heard or is needed; it may be busy, and is told again by
     /// the next packet.
-    fn tell_neighbors(&mut self, event: neighbor::Event);
+    fn notify_neighbors(&mut self, event: neighbor::Event);
 
     /// An IGMP or MLD query has arrived on `interface`.
     fn membership_queried(&mut self, interface: Giid);
@@ -104,23 +104,23 @@ pub trait Outbox {
     fn wake_all(&mut self);
 
     /// Somebody else says that it has an address for which this node answers.
-    fn claimed(&mut self, claim: Claim);
+    fn claimed(&mut self, claim: AddressConflict);
 
     /// The first packet of `group` under `epoch` has been queued for its device.
     fn first_packet(&mut self, group: GroupId, epoch: Epoch);
 
     /// The fast path may repeat this decision. Called only where there is one.
-    fn teach(&mut self, shortcut: &Shortcut);
+    fn offload_flow(&mut self, entry: &FlowEntry);
 
     /// Packets of this flow come to their shard again; nobody wants to know how many did not.
-    fn unteach(&mut self, ingress: Giid, key: &FlowKey);
+    fn evict_offloaded(&mut self, ingress: Giid, key: &FlowKey);
 
     /// Packets of these flows come to their shard again; `credit` hears what the fast path has repeated of each.
-    fn recall(&mut self, flows: &[Untaught], credit: impl FnMut(&Untaught, Repeated));
+    fn evict_flows(&mut self, flows: &[EvictedFlow], credit: impl FnMut(&EvictedFlow, OffloadUsage));
 
     /// Packets that would leave by these interfaces to these waypoints come to their shards, and no longer those of other paths.
     fn divert(&mut self, paths: &[(Giid, IpAddr)]);
 
     /// What the fast path has repeated of this flow so far.
-    fn repeated(&self, ingress: Giid, key: &FlowKey) -> Repeated;
+    fn repeated(&self, ingress: Giid, key: &FlowKey) -> OffloadUsage;
 }

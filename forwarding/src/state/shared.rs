@@ -6,24 +6,28 @@
 //! neighbour map are read by swapping in whole values.
 
 use core::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU64, AtomicUsize, Ordering};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap};
 use std::sync::{Arc, OnceLock};
 
-use ::nat::Nat;
-use arc_swap::ArcSwap;
-use parking_lot::Mutex;
+use ::nat::{Nat};
+use arc_swap::{ArcSwap};
+use parking_lot::{Mutex};
 use types::{Coverage, Epoch, Giid, GroupId, Instant, PerGroup, SessionRecord};
+use runtime::{Outlet};
 
-use crate::neighbors::conflicts::Claims;
-use crate::fabric::Fabric;
-use crate::fast_path::{FastPath, Way};
-use crate::neighbors::table::NeighborMap;
-use crate::peers::{Heritage, Peers};
-use crate::io::pool::BufferPool;
-use crate::io::backend::WorkerPort;
-use crate::model::routing::Routing;
-use crate::state::steering::Steering;
-use crate::control::punt::ToTwin;
+use crate::neighbors::conflicts::{AddressConflicts};
+use crate::fabric::{Fabric};
+use crate::fast_path::{FastPath, FastPathState};
+use crate::neighbors::table::{NeighborMap};
+use crate::peers::{InheritedPeers, Peers};
+use crate::io::pool::{BufferPool};
+use crate::io::backend::{WorkerPort};
+use crate::model::routing::{Routing};
+use crate::state::steering::{Steering};
+use crate::io::port::{Offload};
+
+
+
 
 /// Shared by workers, handle and neighbour actor.
 pub struct Shared {
@@ -40,17 +44,17 @@ pub struct Shared {
     /// Tells this start from all others, for peers.
     pub(crate) boot: u64,
     /// Whose sessions it has from before it got the role.
-    pub(crate) heritage: Heritage,
+    pub(crate) inherited_peers: InheritedPeers,
     /// The ways to the routing stack.
-    pub(crate) twins: ArcSwap<BTreeMap<Giid, ToTwin>>,
-    /// See [`Handle::reached_from_there`](crate::Handle::reached_from_there).
+    pub(crate) punt_queues: ArcSwap<BTreeMap<Giid, PuntQueue>>,
+    /// See [`crate::FabricHandle::set_peer_verified`].
     pub reached_from_there: Mutex<Vec<Giid>>,
     /// Probed gateways that do not answer.
     pub(crate) silent_gateways: Mutex<std::collections::BTreeSet<types::Hop>>,
     /// Buffers for frames between workers.
     pub pool: BufferPool,
     /// Who else says that it has our addresses.
-    pub(crate) claims: Mutex<Claims>,
+    pub(crate) claims: Mutex<AddressConflicts>,
     /// The highest epoch whose first packet has been reported.
     first_packet: PerGroup<AtomicU64>,
     /// [`Coverage`], as [`code`] numbers it.
@@ -66,7 +70,7 @@ pub struct Shared {
     /// While session processors come and go, what the cluster says of sessions waits.
     is_late: AtomicBool,
     /// Parcels of sessions between two shards.
-    pub(crate) on_their_way: AtomicUsize,
+    pub(crate) migrations_in_flight: AtomicUsize,
 }
 
 impl Shared {
@@ -80,8 +84,8 @@ impl Shared {
             routing: ArcSwap::default(),
             peers: ArcSwap::default(),
             boot: rand::random(),
-            heritage: Heritage::default(),
-            twins: ArcSwap::default(),
+            inherited_peers: InheritedPeers::default(),
+            punt_queues: ArcSwap::default(),
             reached_from_there: Mutex::default(),
             pool: BufferPool::default(),
             claims: Mutex::default(),
@@ -93,7 +97,7 @@ impl Shared {
             retired: Mutex::default(),
             shards: AtomicU16::new(0),
             is_late: AtomicBool::new(false),
-            on_their_way: AtomicUsize::new(0),
+            migrations_in_flight: AtomicUsize::new(0),
         }
     }
 
@@ -128,11 +132,11 @@ impl Shared {
     }
 
     /// How an interface's packets go.
-    pub(crate) fn path(&self, interface: Giid) -> Way {
+    pub(crate) fn path(&self, interface: Giid) -> FastPathState {
         match self.fast_path.get() {
             Some(Ok(fast_path)) => fast_path.path(interface),
-            Some(Err(why)) => Way::Slow(why.clone()),
-            None => Way::Slow("the data plane is starting".to_owned()),
+            Some(Err(why)) => FastPathState::Slow(why.clone()),
+            None => FastPathState::Slow("the data plane is starting".to_owned()),
         }
     }
 
@@ -182,3 +186,7 @@ const fn code(coverage: Coverage) -> u8 {
         Coverage::Severed => 2,
     }
 }
+
+/// The sending end of a punt interface's queue.
+pub(crate) type PuntQueue = Outlet<(Vec<u8>, Offload)>;
+

@@ -5,7 +5,7 @@
 //! the order. A packet that comes to a translated address does not name the inside; for it NAT's
 //! directory says who is behind the port, which every thread reads without a lock. One between waypoints has the lane in a port.
 //!
-//! The number of shards may change while packets go on. From [`Steering::cut_anew`] to [`Steering::settle`] a flow has a
+//! The number of shards may change while packets go on. From [`Steering::begin_resharding`] to [`Steering::settle`] a flow has a
 //! former shard too, which may still have its session.
 
 use core::sync::atomic::{AtomicU64, Ordering};
@@ -32,7 +32,7 @@ pub enum Arrival {
     Waypoint(Lane),
 }
 
-/// The rule by which all workers agree.
+/// Maps flows to shards, identically on all workers.
 pub struct Steering {
     hasher: RandomState,
     secret: u8,
@@ -59,7 +59,7 @@ impl Steering {
     }
 
     /// From now on there are `shards`, and sessions move to where they belong.
-    pub fn cut_anew(&self, shards: usize) {
+    pub fn begin_resharding(&self, shards: usize) {
         let (now, _) = self.cut();
         let shards = (shards.max(1) as u64).min(u64::from(u32::MAX));
         self.cut.store(now << 32 | shards, Ordering::Release);

@@ -8,44 +8,44 @@ use std::collections::VecDeque;
 
 use types::{FlowKey, Instant};
 
-use crate::state::outbox::{OwnedParcel, Stage};
+use crate::state::outbox::{QueuedFrame, Stage};
 
 /// Two datagrams of the largest size, in fragments.
 const FRAMES: usize = 128;
 /// As long as a first packet may wait for its turn.
-const PATIENCE: Duration = crate::state::first_packets::PATIENCE;
+const QUEUE_TIMEOUT: Duration = crate::state::first_packets::QUEUE_TIMEOUT;
 
-/// One shard's, the oldest first.
+/// One shard's datagrams that await their metadata, oldest first.
 #[derive(Default)]
-pub(crate) struct Early(VecDeque<OwnedParcel>);
+pub(crate) struct ReorderQueue(VecDeque<QueuedFrame>);
 
-impl Early {
+impl ReorderQueue {
     pub(crate) fn has_room(&self) -> bool {
         self.0.len() < FRAMES
     }
 
     /// Its stage is [`Stage::Home`] with its key.
-    pub(crate) fn hold(&mut self, parcel: OwnedParcel) {
-        self.0.push_back(parcel);
+    pub(crate) fn hold(&mut self, input: QueuedFrame) {
+        self.0.push_back(input);
     }
 
     /// Appends those of the flow `key` to `next`.
-    pub(crate) fn release(&mut self, key: &FlowKey, next: &mut VecDeque<OwnedParcel>) {
+    pub(crate) fn release(&mut self, key: &FlowKey, next: &mut VecDeque<QueuedFrame>) {
         while let Some(place) = self.0.iter().position(|it| it.stage == Stage::Home(*key)) {
             next.extend(self.0.remove(place));
         }
     }
 
     /// One that has waited in vain.
-    pub(crate) fn next_overdue(&mut self, now: Instant) -> Option<OwnedParcel> {
-        self.0.pop_front_if(|it| it.queued_at + PATIENCE <= now)
+    pub(crate) fn next_overdue(&mut self, now: Instant) -> Option<QueuedFrame> {
+        self.0.pop_front_if(|it| it.queued_at + QUEUE_TIMEOUT <= now)
     }
 
-    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut OwnedParcel> {
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut QueuedFrame> {
         self.0.iter_mut()
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        self.0.front().map(|it| it.queued_at + PATIENCE)
+        self.0.front().map(|it| it.queued_at + QUEUE_TIMEOUT)
     }
 }

@@ -4,16 +4,19 @@
 //! pipeline again, and if it does not, the sender's ICMP error quotes its own packet. Bounded for
 //! each neighbour and as a whole; what does not fit is dropped as `neighbor-pending`.
 
-use std::collections::VecDeque;
-use std::net::IpAddr;
-use std::time::Duration;
+use std::collections::{VecDeque};
+use std::time::{Duration};
 
-use ahash::HashMap;
+use ahash::{HashMap};
 use types::{Giid, Instant};
 
-use crate::state::outbox::Stage;
-use crate::model::plan::PortIndex;
-use crate::io::port::Offload;
+use crate::neighbors::table::{NeighborKey};
+use crate::state::outbox::{Stage};
+use crate::model::plan::{PortIndex};
+use crate::io::port::{Offload};
+
+
+
 
 /// Frames that may wait for one neighbour.
 const PER_NEIGHBOR: usize = 64;
@@ -21,16 +24,8 @@ const PER_NEIGHBOR: usize = 64;
 const IN_ALL: usize = 2048;
 /// How long the first frame waits before the neighbour counts as unreachable: the resolution of RFC
 /// 4861 §7.2.2 takes three solicitations, one a second, and this is its last word if nobody says so.
-const PATIENCE: Duration = Duration::from_secs(4);
+const RESOLUTION_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// A neighbour as it is asked for.
-#[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
-pub struct NeighborKey {
-    /// The interface it is on.
-    pub interface: Giid,
-    /// Its address.
-    pub ip: IpAddr,
-}
 
 /// A frame as it came.
 #[derive(Debug)]
@@ -73,7 +68,7 @@ impl Pending {
         let first = !self.neighbors.contains_key(&neighbor);
         let queue = self.neighbors.entry(neighbor).or_insert_with(|| Queue {
             held: VecDeque::with_capacity(4),
-            gives_up_at: now + PATIENCE,
+            gives_up_at: now + RESOLUTION_TIMEOUT,
         });
         if queue.held.len() >= PER_NEIGHBOR {
             return None;
@@ -213,3 +208,4 @@ mod tests {
         assert_eq!(pending.next_deadline(), None);
     }
 }
+

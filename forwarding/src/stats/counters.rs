@@ -8,7 +8,7 @@ use core::time::Duration;
 
 use types::{DropCounters, Durations};
 
-use crate::stats::sessions::Lives;
+use crate::stats::sessions::SessionStats;
 
 /// So many nanoseconds of a sum become seconds at once.
 const CARRY: u64 = 10_u64.pow(19);
@@ -113,7 +113,7 @@ pub struct WorkerCounters {
     /// Sessions that went on another way, or ended, because the plan had changed.
     pub modified: Counter,
     /// How sessions have begun, changed and ended.
-    pub lives: Lives,
+    pub session_stats: SessionStats,
     /// Sessions that the present plan was not asked about yet, at most.
     pub to_modify: Counter,
     /// Session changes taken over from the cluster.

@@ -1,15 +1,16 @@
 //! How sessions begin, change and end, as a worker counts it (observability.md 4.2). It costs no look at the clock: setups are
 //! timed when their turn is over, and lives by what the record says.
 
-use core::ops::Range;
-use core::time::Duration;
+use core::ops::{Range};
+use core::time::{Duration};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex};
 use types::{Durations, Instant, Protocol, SessionRecord, TcpState};
 
 use crate::stats::counters::{Counter, Histogram, WorkerCounters};
-use crate::control::handle::Handle;
-use crate::shard::Shard;
+
+
+
 
 /// Declares words by which something is counted.
 macro_rules! words {
@@ -114,9 +115,9 @@ pub struct Sample {
     pub time: Range<Instant>,
 }
 
-/// One worker's.
+/// One worker's statistics of session setup, modification and removal.
 #[derive(Debug, Default)]
-pub struct Lives {
+pub struct SessionStats {
     /// Refused, and opened.
     setups: [[Histogram; 2]; Transport::ALL.len()],
     /// The last of each that was not taken yet. Nobody waits for these locks.
@@ -127,7 +128,7 @@ pub struct Lives {
     spans: Histogram,
 }
 
-impl Lives {
+impl SessionStats {
     /// From first packets until they had left, or were refused.
     pub fn setups(&self, transport: Transport, is_opened: bool) -> Durations {
         let found = self.of_setups(transport, is_opened);
@@ -157,7 +158,7 @@ impl Lives {
             .collect()
     }
 
-    fn set_up(
+    pub(crate) fn set_up(
         &self,
         Setup {
             transport,
@@ -207,34 +208,13 @@ impl Lives {
 impl WorkerCounters {
     pub(crate) fn modify(&self, how: Modification) {
         self.modified.add(1);
-        if let Some(counter) = self.lives.modified.get(how as usize) {
+        if let Some(counter) = self.session_stats.modified.get(how as usize) {
             counter.add(1);
         }
     }
 }
 
-impl Shard {
-    /// Whether [`Shard::time_setups`] has something to do.
-    pub(crate) const fn has_setups(&self) -> bool {
-        !self.state.setups.is_empty()
-    }
 
-    /// The frames of this turn have left at `now`.
-    pub fn time_setups(&mut self, now: Instant) {
-        let lives = &self.env.counters.lives;
-        for setup in self.state.setups.drain(..) {
-            lives.set_up(setup, now);
-        }
-    }
-}
-
-impl Handle {
-    /// What `read` finds with each worker, those that have left included.
-    pub fn lives<T>(&self, read: impl Fn(&Lives) -> T) -> Vec<T> {
-        let crew = self.0.crew.load();
-        crew.counters().map(|it| read(&it.lives)).collect()
-    }
-}
 
 #[cfg(test)]
 mod tests {
@@ -242,9 +222,9 @@ mod tests {
 
     #[test]
     fn one_session_in_ten_thousand_is_a_sample_and_the_last_refusal() {
-        let (lives, since) = (Lives::default(), Instant::START);
+        let (session_stats, since) = (SessionStats::default(), Instant::START);
         let set_up = |transport, is_opened| {
-            lives.set_up(
+            session_stats.set_up(
                 Setup {
                     transport,
                     is_opened,
@@ -256,11 +236,11 @@ mod tests {
         let mut taken = Vec::new();
         for _ in 0..2 * SAMPLED {
             set_up(Transport::Tcp, true);
-            taken.extend(lives.take_samples());
+            taken.extend(session_stats.take_samples());
         }
         set_up(Transport::Tcp, false);
         set_up(Transport::Udp, false);
-        taken.extend(lives.take_samples());
+        taken.extend(session_stats.take_samples());
         let taken: Vec<_> = taken
             .iter()
             .map(|it| (it.transport, it.is_opened))

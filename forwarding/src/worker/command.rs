@@ -1,17 +1,20 @@
 //! What the rest of the data plane says to a session processor.
 
-use std::sync::Arc;
+use std::sync::{Arc};
 
 use session::table::{Held, Repair, Share};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot};
 use types::{Instant, SessionChange, SessionId, ShardSet};
 
 use crate::shard::replicate::{RepairCounts, TableReport};
-use crate::shard::reader::{Listed, Volumes};
-use crate::state::unresolved::NeighborKey;
-use crate::model::plan::Topology;
-use crate::io::backend::PortChange;
-use crate::worker::reshard::Step;
+use crate::shard::reader::{SessionRow, Volumes};
+use crate::neighbors::table::{NeighborKey};
+use crate::model::plan::{Topology};
+use crate::io::backend::{PortChange};
+use crate::worker::reshard::{ReshardStep};
+
+
+
 
 /// Commands that may wait for a worker; then their sender waits.
 pub(crate) const COMMANDS: usize = 256;
@@ -39,7 +42,7 @@ pub(crate) enum Command {
         /// The first place to look at.
         from: u32,
         /// Where to: what was found, and where to go on. A requester that has given up is no error.
-        reply: oneshot::Sender<(Vec<Listed>, Option<u32>)>,
+        reply: oneshot::Sender<(Vec<SessionRow>, Option<u32>)>,
     },
     /// "How much has gone by of these sessions?"
     Volumes {
@@ -75,5 +78,5 @@ pub(crate) enum Command {
         reply: oneshot::Sender<RepairCounts>,
     },
     /// Another number of workers.
-    Step(Step),
+    ReshardStep(ReshardStep),
 }

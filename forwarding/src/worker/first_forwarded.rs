@@ -5,16 +5,16 @@ use types::{Epoch, Gates, GroupId, Instant, PerGroup};
 use crate::model::event::Event;
 use crate::state::shared::Shared;
 
-/// What one worker knows of such packets.
+/// One worker's record of the first packet forwarded in each epoch.
 #[derive(Debug, Default)]
-pub(crate) struct Premieres {
+pub(crate) struct FirstForwarded {
     /// Epochs whose first packet is to be reported, and when it was given to its device, once that has happened.
     untold: PerGroup<Option<(Epoch, Option<Instant>)>>,
     /// The last epochs of which the fast path's first packet is known.
     noticed: PerGroup<Option<Epoch>>,
 }
 
-impl Premieres {
+impl FirstForwarded {
     /// This worker has queued one.
     pub(crate) fn queued(&mut self, group: GroupId, epoch: Epoch) {
         self.untold[group] = Some((epoch, None));

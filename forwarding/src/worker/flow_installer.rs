@@ -1,25 +1,28 @@
 //! A worker's way to the fast path: what its shard has decided, gathered and written once a turn.
 
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc};
+use std::time::{Duration};
 
-use session::table::{Repeated, Untaught};
+use xdp::{DevicePlace, Flows, Usage};
+use session::table::{OffloadUsage, EvictedFlow};
 use types::{FlowKey, Giid, Instant, Volume};
-use xdp::{Flow, Flows, Groups, Usage};
 
-use crate::fast_path::{FastPath, Shortcut};
-use crate::model::error::why;
-use crate::state::shared::Shared;
+use crate::fast_path::{FastPath, FlowEntry};
+use crate::model::error::{why};
+use crate::state::shared::{Shared};
 
-/// One for each worker.
-pub(crate) struct Teacher {
+
+
+
+/// Writes one worker's flows to the XDP maps.
+pub(crate) struct FlowInstaller {
     flows: Flows,
     shared: Arc<Shared>,
     /// The last flush was refused; said once.
     refused: bool,
 }
 
-impl Teacher {
+impl FlowInstaller {
     /// `None` without a fast path.
     pub(crate) fn new(shared: &Arc<Shared>) -> std::io::Result<Option<Self>> {
         let Some(fast_path) = shared.fast_path() else {
@@ -34,51 +37,29 @@ impl Teacher {
     }
 
     /// Lets the fast path repeat `shortcut`.
-    pub(crate) fn teach(&mut self, shortcut: &Shortcut) {
+    pub(crate) fn offload_flow(&mut self, entry: &FlowEntry) {
         let Some(fast_path) = self.shared.fast_path() else {
             return;
         };
-        let Some(member) = fast_path.member(shortcut.ingress) else {
-            return;
-        };
-        // Place and configuration belong together.
-        let mut directory = fast_path.directory.lock();
-        let neighbors = self.shared.neighbors.load();
-        let members = fast_path.members.load();
-        let place = directory.place((shortcut.neighbor, shortcut.waypoint), &neighbors, &members);
-        let generation = directory.generation();
-        drop(directory);
-        if let Some(next_hop) = place {
-            self.flows.put(&Flow {
-                ingress: member.place,
-                mac: shortcut.mac,
-                arrives: shortcut.arrives,
-                leaves: shortcut.leaves,
-                next_hop,
-                generation,
-                groups: Groups {
-                    owner: fast_path.gates.stands_for(shortcut.groups.owner),
-                    ..shortcut.groups
-                },
-            });
+        if let Some(flow) = fast_path.resolve(entry, &self.shared.neighbors) { self.flows.put(&flow);
         }
     }
 
     /// The flow's packets come to their session processor again.
-    pub(crate) fn unteach(&mut self, ingress: Giid, key: &FlowKey) {
-        if let Some(member) = self.member(ingress) {
-            self.flows.remove(member.place, key);
+    pub(crate) fn evict_offloaded(&mut self, ingress: Giid, key: &FlowKey) {
+        if let Some(place) = self.device_place(ingress) {
+            self.flows.remove(place, key);
         }
     }
 
     /// The same for all of these and at once; `credit` hears what the fast path has repeated of each.
-    pub(crate) fn recall(
+    pub(crate) fn evict_flows(
         &mut self,
-        flows: &[Untaught],
+        flows: &[EvictedFlow],
         now: Instant,
-        mut credit: impl FnMut(&Untaught, Repeated),
+        mut credit: impl FnMut(&EvictedFlow, OffloadUsage),
     ) {
-        let place = |flow: &Untaught| Some((self.member(flow.ingress)?.place, flow.key));
+        let place = |flow: &EvictedFlow| Some((self.device_place(flow.ingress)?, flow.key));
         let placed = flows.iter().filter_map(|flow| Some((flow, place(flow)?)));
         let (flows, keys): (Vec<_>, Vec<_>) = placed.unzip();
         for (flow, usage) in flows.into_iter().zip(self.flows.take(&keys)) {
@@ -87,11 +68,11 @@ impl Teacher {
     }
 
     /// What the fast path has repeated of a flow so far.
-    pub(crate) fn repeated(&self, ingress: Giid, key: &FlowKey, now: Instant) -> Repeated {
-        let Some(member) = self.member(ingress) else {
-            return Repeated::default();
+    pub(crate) fn repeated(&self, ingress: Giid, key: &FlowKey, now: Instant) -> OffloadUsage {
+        let Some(place) = self.device_place(ingress) else {
+            return OffloadUsage::default();
         };
-        let usage = self.flows.usage(member.place, key);
+        let usage = self.flows.usage(place, key);
         repeated(usage.ok().flatten().unwrap_or_default(), now)
     }
 
@@ -107,14 +88,14 @@ impl Teacher {
         self.refused = result.is_err();
     }
 
-    fn member(&self, ingress: Giid) -> Option<crate::fast_path::Member> {
+    fn device_place(&self, ingress: Giid) -> Option<DevicePlace> {
         self.shared
             .fast_path()
-            .and_then(|it: &FastPath| it.member(ingress))
+            .and_then(|it: &FastPath| it.device_place(ingress))
     }
 }
 
-fn repeated(usage: Usage, now: Instant) -> Repeated {
+fn repeated(usage: Usage, now: Instant) -> OffloadUsage {
     let Usage {
         packets,
         bytes,
@@ -124,8 +105,9 @@ fn repeated(usage: Usage, now: Instant) -> Repeated {
         let idle = u64::try_from(idle.as_nanos()).unwrap_or(u64::MAX);
         Instant::from_nanos(now.as_nanos().saturating_sub(idle))
     };
-    Repeated {
+    OffloadUsage {
         volume: Volume { packets, bytes },
         last: idle.map(before),
     }
 }
+

@@ -11,7 +11,7 @@ use types::{Giid, Instant};
 use wire::svr::is_hello;
 
 use crate::state::limiter::Limiter;
-use crate::state::outbox::OwnedParcel;
+use crate::state::outbox::QueuedFrame;
 use crate::io::waker::Waker;
 
 /// Frames that may wait for a worker; further ones are dropped as `queue-full`.
@@ -26,23 +26,23 @@ const SESSIONS: usize = 256;
 /// What one worker gives another, in order.
 pub(crate) enum HandOver {
     /// A frame for the other one's shard.
-    Frame(OwnedParcel),
+    Frame(QueuedFrame),
     /// A frame that came in by that interface's link on the other node, or by its twin.
-    Carried(Giid, OwnedParcel),
+    Carried(Giid, QueuedFrame),
     /// Sessions that belong to the other one's shard.
     Sessions(Vec<Moving>),
 }
 
-/// Another worker, or this one, as the others reach it.
+/// The hand-over queue and waker of a worker.
 #[derive(Clone)]
-pub(crate) struct Peer {
+pub(crate) struct WorkerInbox {
     pub(crate) queue: Arc<ArrayQueue<HandOver>>,
     pub(crate) waker: Waker,
     /// Of those that come when the queue is full.
     hellos: Arc<Mutex<Limiter>>,
 }
 
-impl Peer {
+impl WorkerInbox {
     /// The way to a worker that is to come.
     pub(crate) fn new() -> io::Result<Self> {
         Ok(Self {
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn a_full_queue_takes_hellos_at_a_pace_and_keeps_room_for_sessions() {
-        let (peer, hello) = (Peer::new().unwrap(), datagram(wire::bfd::LEN));
+        let (peer, hello) = (WorkerInbox::new().unwrap(), datagram(wire::bfd::LEN));
         let fill = |frame: &[u8], turns: u32| {
             let now = Instant::START + BETWEEN_HELLOS * turns;
             let push = || peer.queue.push(HandOver::Sessions(Vec::new())).ok();

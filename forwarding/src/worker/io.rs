@@ -2,74 +2,49 @@
 //!
 //! This is the [`Outbox`] that shards run with outside of tests. It counts what goes in and out.
 
-use core::sync::atomic::Ordering;
-use std::os::fd::BorrowedFd;
-use std::sync::Arc;
+use core::sync::atomic::{Ordering};
+use std::os::fd::{BorrowedFd};
+use std::sync::{Arc};
 
-use runtime::Outlet;
-use session::table::{Moving, Repeated, Untaught};
+use runtime::{Outlet};
+use session::table::{Moving, OffloadUsage, EvictedFlow};
 use types::{DropReason, Epoch, FlowKey, Giid, GroupId, Instant};
-use wire::fabric::Errand;
+use wire::fabric::{Errand};
 
-use crate::neighbors::conflicts::Claim;
-use crate::stats::counters::WorkerCounters;
-use crate::worker::neighbor_actor::Message;
-use crate::fast_path::{FastPath, Shortcut, Teacher};
-use crate::control::handle::Handle;
-use crate::worker::inbox::{HandOver, Peer};
-use crate::state::outbox::{Full, Outbox, OwnedParcel, Parcel, Stage};
-use crate::model::plan::PortIndex;
+use crate::neighbors::conflicts::{AddressConflict};
+use crate::stats::counters::{WorkerCounters};
+use crate::worker::neighbor_actor::{Message};
+use crate::fast_path::{FastPath, FlowEntry};
+use crate::worker::flow_installer::{FlowInstaller};
+use crate::worker::inbox::{HandOver, WorkerInbox};
+use crate::state::outbox::{Full, Outbox, QueuedFrame, InputFrame};
+use crate::model::plan::{PortIndex};
 use crate::io::port::{Offload, RxBatch};
 use crate::io::backend::{PortChange, WorkerPort};
-use crate::worker::first_forwarded::Premieres;
-use crate::state::shared::Shared;
-use crate::state::steering::ShardIndex;
+use crate::worker::first_forwarded::{FirstForwarded};
+use crate::state::shared::{Shared};
+use crate::state::steering::{ShardIndex};
+
+
+
 
 /// Everything a worker's shard acts through.
 pub(crate) struct WorkerIo {
     pub(crate) ports: Vec<WorkerPort>,
-    pub(crate) peers: Vec<Peer>,
+    pub(crate) peers: Vec<WorkerInbox>,
     pub(crate) neighbors: Outlet<Message>,
     pub(crate) shared: Arc<Shared>,
     pub(crate) counters: Arc<WorkerCounters>,
     pub(crate) now: Instant,
-    pub(crate) premieres: Premieres,
+    pub(crate) first_forwarded: FirstForwarded,
     /// Memory to write what crosses the fabric in.
     pub(crate) datagram: Vec<u8>,
     /// The way to the fast path, if there is one.
-    pub(crate) teacher: Option<Teacher>,
+    pub(crate) installer: Option<FlowInstaller>,
     /// Peers that got frames since the last flush.
     pub(crate) to_wake: Vec<bool>,
 }
 
-impl Handle {
-    /// Gives the first session processor a frame of `interface` that did not come by its port.
-    pub(crate) fn carry_in(
-        &self,
-        (interface, stage): (Giid, Stage),
-        (frame, offload): (&[u8], Offload),
-        now: Instant,
-    ) {
-        let inner = &self.0;
-        let crew = inner.crew.load();
-        let Some(worker) = crew.workers.first() else {
-            return;
-        };
-        let parcel = OwnedParcel {
-            // It goes by the plan that the session processor has by then.
-            ingress: PortIndex(usize::MAX),
-            frame: inner.shared.pool.copy(frame),
-            offload,
-            stage,
-            queued_at: now,
-        };
-        let carried = HandOver::Carried(interface, parcel);
-        if !worker.peer.has_room(frame, now) || worker.peer.queue.push(carried).is_err() {
-            worker.counters.drops.count(DropReason::QueueFull);
-        }
-        worker.peer.waker.wake();
-    }
-}
 
 impl WorkerIo {
     /// A batch begins.
@@ -111,8 +86,8 @@ impl WorkerIo {
             }
         }
         // Behind the packets: those that the fast path sends must not come before them.
-        if let Some(teacher) = &mut self.teacher {
-            teacher.flush();
+        if let Some(installer) = &mut self.installer {
+            installer.flush();
         }
         for (peer, wanted) in self.peers.iter().zip(&mut self.to_wake) {
             if std::mem::take(wanted) {
@@ -122,7 +97,7 @@ impl WorkerIo {
     }
 
     /// From now on these are the workers.
-    pub(crate) fn meet(&mut self, peers: Vec<Peer>) {
+    pub(crate) fn meet(&mut self, peers: Vec<WorkerInbox>) {
         self.to_wake.resize(peers.len(), false);
         self.peers = peers;
     }
@@ -206,16 +181,16 @@ impl Outbox for WorkerIo {
         }
     }
 
-    fn hand_over(&mut self, to: ShardIndex, parcel: &Parcel<'_>) -> Result<(), Full> {
+    fn hand_over(&mut self, to: ShardIndex, input: &InputFrame<'_>) -> Result<(), Full> {
         let peer = self.peers.get(to.0).ok_or(Full)?;
-        if !peer.has_room(parcel.frame, self.now) {
+        if !peer.has_room(input.frame, self.now) {
             return Err(Full);
         }
-        let owned = OwnedParcel {
-            ingress: parcel.ingress,
-            frame: self.shared.pool.copy(parcel.frame),
-            offload: parcel.offload,
-            stage: parcel.stage,
+        let owned = QueuedFrame {
+            ingress: input.ingress,
+            frame: self.shared.pool.copy(input.frame),
+            offload: input.offload,
+            stage: input.stage,
             queued_at: self.now,
         };
         if let Err(refused) = peer.queue.push(HandOver::Frame(owned)) {
@@ -236,27 +211,27 @@ impl Outbox for WorkerIo {
     }
 
     fn punt(&mut self, ingress: Giid, frame: &[u8], offload: Offload) -> Result<(), Full> {
-        let twins = self.shared.twins.load();
-        let twin = twins.get(&ingress).ok_or(Full)?;
-        twin.offer((frame.to_vec(), offload)).map_err(|_| Full)
+        let punt_queues = self.shared.punt_queues.load();
+        let punt_port = punt_queues.get(&ingress).ok_or(Full)?;
+        punt_port.offer((frame.to_vec(), offload)).map_err(|_| Full)
     }
 
     fn hand_sessions(&mut self, to: ShardIndex, sessions: Vec<Moving>) -> Result<(), Vec<Moving>> {
         // The other one may have something else to say to the fast path, and that must be the last word.
-        if let Some(teacher) = &mut self.teacher {
-            teacher.flush();
+        if let Some(installer) = &mut self.installer {
+            installer.flush();
         }
         let Some(peer) = self.peers.get(to.0) else {
             return Err(sessions);
         };
-        self.shared.on_their_way.fetch_add(1, Ordering::SeqCst);
+        self.shared.migrations_in_flight.fetch_add(1, Ordering::SeqCst);
         match peer.queue.push(HandOver::Sessions(sessions)) {
             Ok(()) => {
                 self.wake(to);
                 Ok(())
             }
             Err(refused) => {
-                self.shared.on_their_way.fetch_sub(1, Ordering::SeqCst);
+                self.shared.migrations_in_flight.fetch_sub(1, Ordering::SeqCst);
                 match refused {
                     HandOver::Sessions(sessions) => Err(sessions),
                     HandOver::Frame(_) | HandOver::Carried(..) => Ok(()),
@@ -265,7 +240,7 @@ impl Outbox for WorkerIo {
         }
     }
 
-    fn tell_neighbors(&mut self, event: neighbor::Event) {
+    fn notify_neighbors(&mut self, event: neighbor::Event) {
         // Refused when the actor is busy, and counted there: the next packet tells it again.
         let _told_again = self.neighbors.offer(Message::Event(event));
     }
@@ -280,23 +255,23 @@ impl Outbox for WorkerIo {
         }
     }
 
-    fn claimed(&mut self, claim: Claim) {
+    fn claimed(&mut self, claim: AddressConflict) {
         self.shared.claims.lock().hear(claim);
     }
 
     fn first_packet(&mut self, group: GroupId, epoch: Epoch) {
-        self.premieres.queued(group, epoch);
+        self.first_forwarded.queued(group, epoch);
     }
 
-    fn teach(&mut self, shortcut: &Shortcut) {
-        if let Some(teacher) = &mut self.teacher {
-            teacher.teach(shortcut);
+    fn offload_flow(&mut self, entry: &FlowEntry) {
+        if let Some(installer) = &mut self.installer {
+            installer.offload_flow(entry);
         }
     }
 
-    fn unteach(&mut self, ingress: Giid, key: &FlowKey) {
-        if let Some(teacher) = &mut self.teacher {
-            teacher.unteach(ingress, key);
+    fn evict_offloaded(&mut self, ingress: Giid, key: &FlowKey) {
+        if let Some(installer) = &mut self.installer {
+            installer.evict_offloaded(ingress, key);
         }
     }
 
@@ -306,16 +281,16 @@ impl Outbox for WorkerIo {
         }
     }
 
-    fn recall(&mut self, flows: &[Untaught], credit: impl FnMut(&Untaught, Repeated)) {
-        if let Some(teacher) = &mut self.teacher {
-            teacher.recall(flows, self.now, credit);
+    fn evict_flows(&mut self, flows: &[EvictedFlow], credit: impl FnMut(&EvictedFlow, OffloadUsage)) {
+        if let Some(installer) = &mut self.installer {
+            installer.evict_flows(flows, self.now, credit);
         }
     }
 
-    fn repeated(&self, ingress: Giid, key: &FlowKey) -> Repeated {
-        let teacher = self.teacher.as_ref();
-        teacher.map_or_else(Repeated::default, |teacher| {
-            teacher.repeated(ingress, key, self.now)
+    fn repeated(&self, ingress: Giid, key: &FlowKey) -> OffloadUsage {
+        let installer = self.installer.as_ref();
+        installer.map_or_else(OffloadUsage::default, |installer| {
+            installer.repeated(ingress, key, self.now)
         })
     }
 }

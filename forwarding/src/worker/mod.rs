@@ -22,29 +22,32 @@ pub(crate) mod neighbor_actor;
 pub(crate) mod reshard;
 pub(crate) mod timers;
 
-use core::sync::atomic::Ordering;
-use std::os::fd::AsFd;
-use std::sync::Arc;
-use std::time::Duration;
+use core::sync::atomic::{Ordering};
+use std::os::fd::{AsFd};
+use std::sync::{Arc};
+use std::time::{Duration};
 
-use crossbeam_queue::ArrayQueue;
+use crossbeam_queue::{ArrayQueue};
 use nix::poll::{PollFd, PollFlags, ppoll};
-use nix::sys::time::TimeSpec;
+use nix::sys::time::{TimeSpec};
 use runtime::{Clock, Mailbox, Outlet, Shutdown};
-use session::table::Table;
-use tokio::sync::oneshot;
+use session::table::{Table};
+use tokio::sync::{oneshot};
 use types::{DropReason, Gates, Giid, Instant};
 
-use crate::worker::command::Command;
-use crate::model::event::Event;
-use crate::worker::inbox::HandOver;
-use crate::worker::io::WorkerIo;
-use crate::state::outbox::{OwnedParcel, Parcel, Stage};
-use crate::model::plan::PortIndex;
+use crate::worker::command::{Command};
+use crate::model::event::{Event};
+use crate::worker::inbox::{HandOver};
+use crate::worker::io::{WorkerIo};
+use crate::state::outbox::{QueuedFrame, InputFrame, Stage};
+use crate::model::plan::{PortIndex};
 use crate::io::port::{BATCH, RxBatch};
-use crate::shard::{Moment, Shard};
-use crate::worker::timers::Timers;
-use crate::io::waker::Waker;
+use crate::shard::{BatchContext, Shard};
+use crate::worker::timers::{Timers};
+use crate::io::waker::{Waker};
+
+
+
 
 /// Hand-overs in one turn, so that a busy peer cannot keep our own ports waiting.
 const HAND_OVERS_A_TURN: usize = 4 * BATCH;
@@ -96,7 +99,7 @@ impl Worker {
     /// One look at everything; whether there was anything.
     pub(crate) fn turn(&mut self) -> bool {
         let now = self.look_around();
-        self.io.premieres.notice(&self.gates, &self.io.shared, now);
+        self.io.first_forwarded.notice(&self.gates, &self.io.shared, now);
         let mut busy = self.take_commands();
         let before = self.shard.first_packets();
         let mut frames = self.take_hand_overs();
@@ -108,7 +111,7 @@ impl Worker {
         busy |= frames > 0;
         busy |= self.open_sessions(left.max(OPENINGS_A_TURN));
         busy |= self.move_sessions();
-        busy |= self.shard.modify_some(&mut self.io);
+        busy |= self.shard.revalidate_some(&mut self.io);
         busy |= self.run_timers(now);
         self.io.flush();
         self.report();
@@ -124,7 +127,7 @@ impl Worker {
     /// is never judged by what was true before it came.
     pub(crate) fn look_around(&mut self) -> Instant {
         let now = self.clock.now();
-        let moment = Moment {
+        let moment = BatchContext {
             now,
             unix_ms: self.clock.unix_millis(),
             parts: self.gates.parts(),
@@ -165,16 +168,16 @@ impl Worker {
             }
             Command::Sessions { from, reply } => {
                 // The requester may have given up: nobody wants the answer then.
-                let _unwanted = reply.send(self.shard.records(from));
+                let _unwanted = reply.send(self.shard.reader().records(from));
             }
             Command::Volumes { sessions, reply } => {
-                let _unwanted = reply.send(self.shard.volumes(&sessions, &self.io));
+                let _unwanted = reply.send(self.shard.reader().volumes(&sessions, &self.io));
             }
             Command::Shares { reply } => {
                 let _unwanted = reply.send(self.shard.state.table.take_shares());
             }
             Command::Digest { reply } => {
-                let mut report = self.shard.report();
+                let mut report = self.shard.reader().report();
                 report.lags = std::mem::take(&mut self.lags);
                 let _unwanted = reply.send(report);
             }
@@ -183,12 +186,12 @@ impl Worker {
                 from,
                 reply,
             } => {
-                let _unwanted = reply.send(self.shard.held(&shards, from));
+                let _unwanted = reply.send(self.shard.reader().held(&shards, from));
             }
             Command::Repair { repairs, reply } => {
                 let _unwanted = reply.send(self.shard.repair(&repairs, &mut self.io));
             }
-            Command::Step(step) => self.take(step),
+            Command::ReshardStep(step) => self.take(step),
         }
     }
 
@@ -206,11 +209,11 @@ impl Worker {
             // Whoever handed it over may go by a new plan already, which waits here since before.
             self.take_commands();
             match handed_over {
-                HandOver::Frame(parcel) => self.take_parcel(parcel),
-                HandOver::Carried(interface, parcel) => self.take_carried(interface, parcel),
+                HandOver::Frame(input) => self.take_parcel(input),
+                HandOver::Carried(interface, input) => self.take_carried(interface, input),
                 HandOver::Sessions(sessions) => {
                     self.shard.take_over(sessions, &mut self.io);
-                    self.io.shared.on_their_way.fetch_sub(1, Ordering::SeqCst);
+                    self.io.shared.migrations_in_flight.fetch_sub(1, Ordering::SeqCst);
                 }
             }
             taken += 1;
@@ -219,28 +222,28 @@ impl Worker {
     }
 
     /// As if it had come in here.
-    fn take_carried(&mut self, interface: Giid, mut parcel: OwnedParcel) {
+    fn take_carried(&mut self, interface: Giid, mut input: QueuedFrame) {
         let Some(port) = self.shard.port_of(interface) else {
             self.io.counters.drops.count(DropReason::NotForUs);
-            return self.io.give_back(parcel.frame);
+            return self.io.give_back(input.frame);
         };
-        parcel.ingress = port;
+        input.ingress = port;
         // What has crossed to its session was counted where it came in.
-        if parcel.stage == Stage::Arrived {
-            self.io.count_received(port, 1, parcel.frame.len() as u64);
+        if input.stage == Stage::Arrived {
+            self.io.count_received(port, 1, input.frame.len() as u64);
         }
-        self.take_parcel(parcel);
+        self.take_parcel(input);
     }
 
-    fn take_parcel(&mut self, mut parcel: OwnedParcel) {
-        let ingress = parcel.ingress;
-        let waited = self.io.now.saturating_since(parcel.queued_at);
+    fn take_parcel(&mut self, mut input: QueuedFrame) {
+        let ingress = input.ingress;
+        let waited = self.io.now.saturating_since(input.queued_at);
         self.io.counters.waited(1, waited);
-        let result = self.shard.process_handed_over(&mut parcel, &mut self.io);
+        let result = self.shard.process_handed_over(&mut input, &mut self.io);
         if result.is_err() {
             self.io.count_rx_drop(ingress);
         }
-        self.io.give_back(parcel.frame);
+        self.io.give_back(input.frame);
     }
 
     /// How many there were.
@@ -263,13 +266,13 @@ impl Worker {
                 break;
             };
             bytes += frame.len() as u64;
-            let parcel = Parcel {
+            let input = InputFrame {
                 ingress: port,
                 frame,
                 offload,
                 stage: Stage::Arrived,
             };
-            if self.shard.process(parcel, &mut self.io).is_err() {
+            if self.shard.process(input, &mut self.io).is_err() {
                 self.io.count_rx_drop(port);
             }
         }
@@ -281,13 +284,13 @@ impl Worker {
     fn open_sessions(&mut self, most: usize) -> bool {
         let mut opened = 0;
         while opened < most
-            && let Some(mut parcel) = self.shard.next_first()
+            && let Some(mut input) = self.shard.next_first()
         {
-            let ingress = parcel.ingress;
-            if self.shard.process_first(&mut parcel, &mut self.io).is_err() {
+            let ingress = input.ingress;
+            if self.shard.process_first(&mut input, &mut self.io).is_err() {
                 self.io.count_rx_drop(ingress);
             }
-            self.io.give_back(parcel.frame);
+            self.io.give_back(input.frame);
             opened += 1;
         }
         opened > 0
@@ -330,7 +333,7 @@ impl Worker {
         self.shard
             .report_low_blocks(|address| events.offer(Event::NatBlocksLow { address }).is_ok());
         let offer = |event| events.offer(event).is_ok();
-        self.io.premieres.report(|| self.clock.now(), offer);
+        self.io.first_forwarded.report(|| self.clock.now(), offer);
     }
 
     /// Until a frame, a message or a timer.
@@ -363,7 +366,7 @@ impl Worker {
         if self.shard.is_dirty() {
             time = time.min(until(self.timers.replicate));
         }
-        if let Some(due) = self.shard.modifies_at() {
+        if let Some(due) = self.shard.revalidation_due() {
             time = time.min(until(due));
         }
         time

@@ -11,27 +11,29 @@
 //! refuses is offered again, the newest for each neighbour.
 
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc};
+use std::time::{Duration};
 
-use ahash::HashMap;
-use ipnet::IpNet;
+use ahash::{HashMap};
+use ipnet::{IpNet};
 use neighbor::{Action, Neighbors};
 use runtime::{Clock, Mailbox, Outlet, Shutdown};
 use types::{Gates, Giid, Hop, Instant, InterfaceAddress, MacAddr, NeighborRecord};
 use wire::{arp, build, ndp};
 
-use crate::neighbors::gateway_probes::GatewayProbes;
-use crate::neighbors::multicast::Reports;
-use crate::worker::command::Command;
-use crate::model::event::Event;
-use crate::fabric::Use;
-use crate::neighbors::table::NeighborMap;
-use crate::state::unresolved::NeighborKey;
+use crate::neighbors::gateway_probes::{GatewayProbes};
+use crate::neighbors::multicast::{Reports};
+use crate::worker::command::{Command};
+use crate::model::event::{Event};
+use crate::fabric::{Use};
+use crate::neighbors::table::{NeighborMap, NeighborKey};
 use crate::model::plan::{Interface, OwnRole, PortIndex, Topology};
 use crate::io::port::{Offload, Port};
-use crate::state::shared::Shared;
-use crate::io::waker::Waker;
+use crate::state::shared::{Shared};
+use crate::io::waker::{Waker};
+
+
+
 
 /// Messages that may wait for the actor.
 pub(crate) const MESSAGES: usize = 4096;

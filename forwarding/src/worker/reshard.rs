@@ -6,7 +6,7 @@ use session::table::Table;
 use tokio::sync::oneshot;
 use xdp::Receiver;
 
-use crate::worker::inbox::Peer;
+use crate::worker::inbox::WorkerInbox;
 use crate::model::plan::PortIndex;
 use crate::io::port::Fanout;
 use crate::worker::Worker;
@@ -14,8 +14,8 @@ use crate::worker::Worker;
 /// Batches of frames that a worker fetches from a port before that is taken from it: more than wait there.
 const LAST_BATCHES: usize = 512;
 
-/// What a worker is told while their number changes.
-pub(crate) enum Step {
+/// A command to a worker during resharding.
+pub(crate) enum ReshardStep {
     /// Others will share its ports: one group for each.
     Share {
         /// By port.
@@ -26,7 +26,7 @@ pub(crate) enum Step {
     /// These are the workers from now on. The answer is heard once everything said before is done.
     Meet {
         /// All of them.
-        peers: Vec<Peer>,
+        peers: Vec<WorkerInbox>,
         /// Where to.
         reply: oneshot::Sender<()>,
     },
@@ -42,23 +42,23 @@ pub(crate) enum Step {
 
 impl Worker {
     /// Does as it is told.
-    pub(crate) fn take(&mut self, step: Step) {
+    pub(crate) fn take(&mut self, step: ReshardStep) {
         match step {
-            Step::Share { groups, reply } => {
+            ReshardStep::Share { groups, reply } => {
                 let ports = self.io.ports.iter_mut().zip(groups);
                 let joined = ports.map(|(entry, group)| entry.port.join(group));
                 let _given_up = reply.send(joined.collect());
             }
-            Step::Meet { peers, reply } => {
+            ReshardStep::Meet { peers, reply } => {
                 self.io.meet(peers);
                 let _given_up = reply.send(());
             }
-            Step::Empty(reply) => {
+            ReshardStep::Empty(reply) => {
                 // Whoever asks has cut the flows anew before.
                 self.look_around();
                 self.emptied = Some(reply);
             }
-            Step::LeaveDrivers(reply) => {
+            ReshardStep::LeaveDrivers(reply) => {
                 for port in 0..self.io.ports.len() {
                     self.fetch_the_rest(PortIndex(port));
                 }
@@ -66,12 +66,12 @@ impl Worker {
                 let taken = ports.flat_map(|entry| entry.port.take_at_driver(Vec::new()));
                 let _given_up = reply.send(taken.collect());
             }
-            Step::TakeAtDrivers(receivers) => {
+            ReshardStep::TakeAtDrivers(receivers) => {
                 for (entry, receivers) in self.io.ports.iter_mut().zip(receivers) {
                     drop(entry.port.take_at_driver(receivers));
                 }
             }
-            Step::Leave => {
+            ReshardStep::Leave => {
                 self.shard.give_up_frames(&mut self.io);
                 self.close_ports();
                 self.leaves = true;
@@ -97,7 +97,7 @@ impl Worker {
 
     /// Lets go of sessions that are others' by now; whether there may be more.
     pub(crate) fn move_sessions(&mut self) -> bool {
-        let more = self.shard.move_on(&mut self.io);
+        let more = self.shard.migrate_some(&mut self.io);
         if !more
             && self.emptied.is_some()
             && let Some(table) = self.shard.take_emptied()

@@ -119,7 +119,7 @@ pub struct Step {
     pub note: Option<Note>,
 }
 
-/// One session's.
+/// The metadata handshake and recovery state machine of one session.
 #[derive(Clone, Copy, Debug)]
 pub struct Dialogue {
     end: End,

@@ -11,21 +11,21 @@ const INTERVAL: Duration = Duration::from_millis(20);
 /// A hello is not missed for coming so much later than its interval.
 const SLACK: Duration = Duration::from_millis(10);
 /// After so long an outage TCP waits for longer than BFD does, and a metered line has paid for half a megabyte.
-const PATIENCE: Duration = Duration::from_mins(1);
+const MAX_DURATION: Duration = Duration::from_mins(1);
 
-/// The knocks of one path.
+/// The hole-punching state of one path.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Knock {
+pub(crate) struct HolePunch {
     /// Our last hello.
     said: Option<Control>,
     /// The next one, and the last.
     due: Option<(Instant, Instant)>,
 }
 
-impl Knock {
+impl HolePunch {
     /// A hello has come. `interval` is that of the peer's hellos, if the peer could not find us by itself.
     pub(crate) fn heard(&mut self, interval: Option<Duration>, now: Instant) {
-        self.due = interval.map(|it| (now + it + SLACK, now + it + PATIENCE));
+        self.due = interval.map(|it| (now + it + SLACK, now + it + MAX_DURATION));
     }
 
     pub(crate) const fn said(&mut self, control: Control) {

@@ -9,11 +9,11 @@ use wire::svr::Probe;
 /// Between two probes of a test.
 const SPACING: Duration = Duration::from_millis(10);
 /// A probe that takes longer is lost.
-const PATIENCE: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Loss is that of so many tests.
 const REMEMBERED: usize = 10;
 
-/// What the tests have found.
+/// The path quality that link tests measured.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Quality {
     /// Half the mean round trip of the last test that had an answer.
@@ -71,7 +71,7 @@ impl LinkTest {
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let sent = u32::try_from(self.round_trips.len()).ok()?;
         let waits = if self.is_sent() {
-            PATIENCE
+            PROBE_TIMEOUT
         } else {
             Duration::ZERO
         };

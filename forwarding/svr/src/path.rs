@@ -16,7 +16,7 @@ use types::digest::mix;
 use types::{Endpoint, Instant};
 use wire::svr::{Capabilities, PORT, Probe, Speaker};
 
-use crate::hole_punch::Knock;
+use crate::hole_punch::HolePunch;
 use crate::link_test::{LinkTest, Quality};
 use crate::plan::PathPlan;
 
@@ -118,7 +118,7 @@ pub enum Action {
     Missed(u64),
 }
 
-/// One path.
+/// The state machine of one path to a peer.
 #[derive(Clone, Debug)]
 pub struct PeerPath {
     plan: Arc<PathPlan>,
@@ -130,7 +130,7 @@ pub struct PeerPath {
     /// Since when this node watches it.
     begun: Instant,
     test: Option<LinkTest>,
-    knock: Knock,
+    hole_punch: HolePunch,
     /// With the time in the last word of each; the present one first.
     speakers: Vec<(Speaker, u64)>,
     /// The times in the present one's latest probes.
@@ -149,7 +149,7 @@ impl PeerPath {
             until: now + grace(&plan),
             begun: now,
             test: None,
-            knock: Knock::default(),
+            hole_punch: HolePunch::default(),
             speakers: Vec::new(),
             probes: BTreeSet::new(),
             plan,
@@ -211,7 +211,7 @@ impl PeerPath {
             self.bfd.next_deadline(),
             waits.then_some(self.until),
             test,
-            self.knock.next_deadline(),
+            self.hole_punch.next_deadline(),
         ];
         all.into_iter().flatten().min()
     }
@@ -235,14 +235,14 @@ impl PeerPath {
             bfd::Action::Send(control) => Some(control),
             bfd::Action::Report(_) => None,
         });
-        let hellos = hellos.inspect(|it| self.knock.said(*it));
+        let hellos = hellos.inspect(|it| self.hole_punch.said(*it));
         let mut actions: Vec<_> = hellos.map(Action::Hello).collect();
         let probe = self.test.as_mut().and_then(|test| test.tick(now));
         if let Some(test) = &self.test {
             self.state.quality = test.quality().or(self.state.quality);
         }
         let others = [
-            self.knock.tick(now).map(Action::Hello),
+            self.hole_punch.tick(now).map(Action::Hello),
             probe.map(Action::Probe),
             round_trip.map(|it| Action::Measured(it / 2)),
             Some(self.bfd.take_missed())
@@ -299,7 +299,7 @@ impl PeerPath {
             .state
             .observed
             .is_some_and(|it| it != Endpoint::new(self.plan.local, PORT));
-        self.knock.heard(is_hidden.then_some(interval), now);
+        self.hole_punch.heard(is_hidden.then_some(interval), now);
     }
 
     fn judge(&mut self, now: Instant) {

@@ -9,7 +9,7 @@ use types::{Giid, Name};
 
 use crate::security::Security;
 
-/// All of it.
+/// The peer configuration of one node.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// This router, as its peers know it.

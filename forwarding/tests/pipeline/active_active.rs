@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use forwarding::Outcome;
-use forwarding::state::outbox::{Parcel, Stage};
+use forwarding::state::outbox::{InputFrame, Stage};
 use forwarding::io::port::Offload;
 use types::{DropReason, Epoch, Giid, GroupId, NodeId, Part, SessionChange, TcpState};
 
@@ -37,13 +37,13 @@ fn pair() -> (Bench, Bench) {
 fn carry(from: &mut Bench, to: &mut Bench) -> Result<Outcome, DropReason> {
     assert_eq!(from.out.crossed.len(), 1);
     let (interface, mut frame) = from.out.crossed.remove(0);
-    let parcel = Parcel {
+    let input = InputFrame {
         ingress: to.topology.by_giid(interface).unwrap().port,
         frame: &mut frame,
         offload: Offload::None,
         stage: Stage::Crossed,
     };
-    to.shards[0].process(parcel, &mut to.out)
+    to.shards[0].process(input, &mut to.out)
 }
 
 fn replicate(from: &mut Bench, to: &mut Bench) -> Vec<SessionChange> {

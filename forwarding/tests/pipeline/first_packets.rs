@@ -21,8 +21,8 @@ fn first(port: u16) -> Vec<u8> {
 /// What is done for those who wait, one after another.
 fn open_all(bench: &mut Bench) -> Vec<Result<Outcome, DropReason>> {
     let mut results = Vec::new();
-    while let Some(mut parcel) = bench.shards[0].next_first() {
-        results.push(bench.shards[0].process_first(&mut parcel, &mut bench.out));
+    while let Some(mut input) = bench.shards[0].next_first() {
+        results.push(bench.shards[0].process_first(&mut input, &mut bench.out));
     }
     results
 }

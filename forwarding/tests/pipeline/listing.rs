@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use forwarding::Outcome;
-use session::table::Repeated;
+use session::table::OffloadUsage;
 use types::{SessionId, Volume};
 
 use crate::support::{Bench, DMZ_HOST, LAN, SERVER, from_client};
@@ -23,7 +23,7 @@ fn a_long_list_comes_in_pieces_and_is_complete() {
     }
     let (mut ids, mut pieces, mut next) = (HashSet::new(), 0, Some(0));
     while let Some(from) = next {
-        let (records, rest) = bench.shards[0].records(from);
+        let (records, rest) = bench.shards[0].reader().records(from);
         assert!(records.len() <= 512);
         ids.extend(records.iter().map(|it| it.record.id));
         (pieces, next) = (pieces + 1, rest);
@@ -38,18 +38,18 @@ fn packets_are_counted_once_wherever_they_were_forwarded() {
     for _ in 0..2 {
         ask(&mut bench, 40_000);
     }
-    let (records, rest) = bench.shards[0].records(0);
+    let (records, rest) = bench.shards[0].reader().records(0);
     assert_eq!((records.len(), rest), (1, None));
     let ids = [records[0].record.id, SessionId(0)];
     let forward = |bench: &Bench| {
-        let volumes = bench.shards[0].volumes(&ids, &bench.out);
+        let volumes = bench.shards[0].reader().volumes(&ids, &bench.out);
         assert_eq!(volumes.len(), 1, "nobody has the other one");
         assert_eq!(volumes[0].1.reverse, Volume::default());
         (volumes[0].1.forward.packets, volumes[0].1.forward.bytes)
     };
     let question = 28 + 8;
     assert_eq!(forward(&bench), (2, 2 * question));
-    bench.out.repeated = Repeated {
+    bench.out.repeated = OffloadUsage {
         volume: Volume {
             packets: 10,
             bytes: 10 * question,
@@ -62,6 +62,6 @@ fn packets_are_counted_once_wherever_they_were_forwarded() {
     for _ in 0..2 {
         ask(&mut bench, 40_000);
     }
-    assert_eq!(bench.out.repeated, Repeated::default(), "taken back");
+    assert_eq!(bench.out.repeated, OffloadUsage::default(), "taken back");
     assert_eq!(forward(&bench), (14, 14 * question));
 }

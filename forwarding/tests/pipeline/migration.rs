@@ -49,7 +49,7 @@ fn talk(bench: &mut Bench, port: u16, at: usize, back: usize) -> u16 {
 /// Lets go of everything that is somebody else's.
 fn settle(bench: &mut Bench) {
     for at in 0..bench.shards.len() {
-        while bench.shards[at].move_on(&mut bench.out) {}
+        while bench.shards[at].migrate_some(&mut bench.out) {}
         assert!(bench.shards[at].take_emptied().is_some());
     }
     bench.deliver();
@@ -70,7 +70,7 @@ proptest! {
         for port in 0..20 {
             external[usize::from(port)] = Some(talk(&mut bench, port, 0, 0));
         }
-        bench.cut_anew(after);
+        bench.begin_resharding(after);
         let shards = bench.shards.len();
         for step in steps {
             match step {
@@ -80,7 +80,7 @@ proptest! {
                     prop_assert_eq!(got, *known);
                 }
                 Step::Move(at) => {
-                    bench.shards[at % shards].move_on(&mut bench.out);
+                    bench.shards[at % shards].migrate_some(&mut bench.out);
                     bench.deliver();
                 }
                 Step::Switch => {
@@ -109,10 +109,10 @@ fn an_owner_without_room_leaves_the_session_where_it_was() {
     let mut bench = Bench::with(plan(NodeId(1), 1));
     bench.open(EPOCH);
     let external: Vec<_> = (0..40).map(|port| talk(&mut bench, port, 0, 0)).collect();
-    bench.cut_anew(4);
+    bench.begin_resharding(4);
     bench.out.full = true;
     assert!(
-        bench.shards[0].move_on(&mut bench.out),
+        bench.shards[0].migrate_some(&mut bench.out),
         "there is more to do"
     );
     assert!(bench.shards[0].take_emptied().is_none());
@@ -134,7 +134,7 @@ fn an_owner_without_room_leaves_the_session_where_it_was() {
 fn first_packets_get_their_turn_while_sessions_move() {
     let mut bench = Bench::with(plan(NodeId(1), 1));
     bench.open(EPOCH);
-    bench.cut_anew(4);
+    bench.begin_resharding(4);
     bench.shards.iter_mut().for_each(|shard| shard.crowd(true));
     for port in 20_000..20_040 {
         let question = from_client(SERVER).udp(port, 53, b"question");
@@ -142,8 +142,8 @@ fn first_packets_get_their_turn_while_sessions_move() {
         assert_eq!(asked, Ok(Outcome::Waiting));
     }
     for shard in &mut bench.shards {
-        while let Some(mut parcel) = shard.next_first() {
-            let opened = shard.process_first(&mut parcel, &mut bench.out);
+        while let Some(mut input) = shard.next_first() {
+            let opened = shard.process_first(&mut input, &mut bench.out);
             assert_eq!(opened, Ok(Outcome::Sent));
         }
     }
@@ -161,7 +161,7 @@ fn who_leaves_gives_up_what_waits_for_a_neighbour() {
         let asked = bench.receive_at(0, LAN, question, Offload::None);
         assert_eq!(asked, Ok(Outcome::Waiting));
     }
-    bench.cut_anew(1);
+    bench.begin_resharding(1);
     settle(&mut bench);
     for shard in &mut bench.shards[1..] {
         shard.give_up_frames(&mut bench.out);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use forwarding::io::port::Offload;
-use forwarding::{NeighborKey, Outcome, Shortcut};
+use forwarding::{NeighborKey, Outcome, FlowEntry};
 use types::{Epoch, FlowKey, Giid, NodeId, Protocol};
 
 use crate::support::{
@@ -34,7 +34,7 @@ fn ask_twice(bench: &mut Bench) -> u16 {
 fn a_flow_is_taught_as_it_was_decided() {
     let mut bench = Bench::active();
     let external = ask_twice(&mut bench);
-    let forward = Shortcut {
+    let forward = FlowEntry {
         waypoint: None,
         ingress: Giid(1),
         groups: xdp::Groups::default(),
@@ -46,18 +46,18 @@ fn a_flow_is_taught_as_it_was_decided() {
             ip: SERVER.parse().unwrap(),
         },
     };
-    assert_eq!(bench.taught(), [forward]);
+    assert_eq!(bench.offloaded(), [forward]);
 
     for _ in 0..2 {
         let answer = from_server().udp(53, external, b"answer");
         assert_eq!(bench.receive(WAN, answer), Ok(Outcome::Sent));
     }
-    let [reverse] = bench.taught()[..] else {
+    let [reverse] = bench.offloaded()[..] else {
         panic!("the way back alone");
     };
     assert_eq!(reverse.arrives, forward.leaves.reversed());
     assert_eq!(reverse.leaves, forward.arrives.reversed());
-    assert_eq!(bench.out.untaught, []);
+    assert_eq!(bench.out.evicted_flows, []);
 }
 
 /// Its checksum would be wrong behind the fast path, which does not know what a local sender left undone.
@@ -69,22 +69,22 @@ fn frames_whose_checksum_is_not_there_yet_teach_nothing() {
         let sent = bench.receive_at(0, LAN, frame, Offload::ChecksumMissing);
         assert_eq!(sent, Ok(Outcome::Sent));
     }
-    assert_eq!(bench.taught(), []);
+    assert_eq!(bench.offloaded(), []);
 }
 
 #[test]
 fn what_turns_back_inside_is_never_taught() {
     let mut bench = Bench::active();
     let external = ask_twice(&mut bench);
-    bench.taught();
+    bench.offloaded();
     for _ in 0..4 {
         let frame = from_client(EXTERNAL).udp(50_000, external, b"to another inside");
         assert_eq!(bench.receive(LAN, frame), Ok(Outcome::HandedOver));
     }
-    assert_eq!(bench.taught(), []);
+    assert_eq!(bench.offloaded(), []);
     let frame = from_client(GATEWAY).udp(1, 2, b"for us");
     assert!(bench.receive(LAN, frame).is_err());
-    assert_eq!(bench.taught(), []);
+    assert_eq!(bench.offloaded(), []);
 }
 
 #[test]
@@ -99,9 +99,9 @@ fn a_session_lives_as_long_as_the_fast_path_sees_it() {
     };
     let now = bench.now + Duration::from_secs(99);
     assert_eq!(step(&mut bench, Some(now)), 1);
-    assert_eq!(bench.out.untaught, []);
+    assert_eq!(bench.out.evicted_flows, []);
     assert_eq!(step(&mut bench, Some(now)), 0);
-    assert_eq!(bench.out.untaught, [key((CLIENT, 40_000), (SERVER, 53))]);
+    assert_eq!(bench.out.evicted_flows, [key((CLIENT, 40_000), (SERVER, 53))]);
 }
 
 /// Invariant 4: the standby's fast path knows the sessions before it takes over.
@@ -115,17 +115,17 @@ fn a_standby_teaches_what_the_active_node_tells() {
 
     let mut second = Bench::with(plan(NodeId(2), 1));
     second.shards[0].install(&changes, &mut second.out);
-    let taught = second.taught();
-    let arrives: Vec<_> = taught.iter().map(|flow| flow.arrives).collect();
+    let offloaded = second.offloaded();
+    let arrives: Vec<_> = offloaded.iter().map(|flow| flow.arrives).collect();
     let forward = key((CLIENT, 40_000), (SERVER, 53));
     let reverse = key((SERVER, 53), (EXTERNAL, external));
     assert_eq!(arrives, [forward, reverse]);
-    assert_eq!(first.taught()[0], taught[0], "both nodes decide alike");
+    assert_eq!(first.offloaded()[0], offloaded[0], "both nodes decide alike");
 
     second.open(Epoch(0x202));
     let frame = from_client(SERVER).udp(40_000, 53, b"question");
     assert_eq!(second.receive(LAN, frame), Ok(Outcome::Sent));
-    assert_eq!(second.taught(), [], "it is known");
+    assert_eq!(second.offloaded(), [], "it is known");
 }
 
 /// Another generation of its configuration, and it knows no flow any more: neither when it saw a packet last.

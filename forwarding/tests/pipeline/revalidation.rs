@@ -62,9 +62,9 @@ fn way(bench: &mut Bench) -> (forwarding::model::plan::PortIndex, MacAddr, u16) 
 /// Gives the shard all the time that it wants; how often it was asked, and how long that took.
 fn modify_all(bench: &mut Bench) -> (u32, Duration) {
     let (begun, mut turns) = (bench.now, 0);
-    while let Some(due) = bench.shards[0].modifies_at() {
+    while let Some(due) = bench.shards[0].revalidation_due() {
         bench.advance(due.saturating_since(bench.now));
-        bench.shards[0].modify_some(&mut bench.out);
+        bench.shards[0].revalidate_some(&mut bench.out);
         turns += 1;
     }
     (turns, bench.now - begun)
@@ -78,7 +78,7 @@ fn a_session_whose_route_changes_goes_on_by_the_new_one() {
     }
     bench.changes();
     bench.sent();
-    bench.taught();
+    bench.offloaded();
 
     bench.reconfigure(routed(&[("198.51.100.9/32", 3, ROUTER)]));
     assert_eq!(ask(&mut bench, 40_000, DMZ_HOST), Ok(Outcome::Sent));
@@ -91,12 +91,12 @@ fn a_session_whose_route_changes_goes_on_by_the_new_one() {
         ROUTER.parse::<std::net::IpAddr>().unwrap()
     );
     // The fast path forgets the former way before it learns the new one.
-    assert_eq!(bench.out.untaught, [record.forward]);
+    assert_eq!(bench.out.evicted_flows, [record.forward]);
     let neighbor = NeighborKey {
         interface: Giid(3),
         ip: ROUTER.parse().unwrap(),
     };
-    assert_eq!(bench.taught().last().unwrap().neighbor, neighbor);
+    assert_eq!(bench.offloaded().last().unwrap().neighbor, neighbor);
 
     let answer = Build::new(ROUTER_MAC, DMZ_DEVICE, DMZ_HOST, CLIENT).udp(53, 40_000, b"answer");
     assert_eq!(bench.receive(DMZ, answer), Ok(Outcome::Sent));
@@ -129,7 +129,7 @@ fn sessions_without_packets_follow_at_a_pace() {
         (counters.modified.get(), counters.to_modify.get()),
         (600, 0)
     );
-    assert!(!bench.shards[0].modify_some(&mut bench.out));
+    assert!(!bench.shards[0].revalidate_some(&mut bench.out));
 }
 
 #[test]
@@ -277,8 +277,8 @@ fn a_standby_modifies_nothing_until_it_takes_over() {
     bench.changes();
     bench.close();
     bench.reconfigure(routed(&[("198.51.100.9/32", 3, ROUTER)]));
-    assert_eq!(bench.shards[0].modifies_at(), None);
-    assert!(!bench.shards[0].modify_some(&mut bench.out));
+    assert_eq!(bench.shards[0].revalidation_due(), None);
+    assert!(!bench.shards[0].revalidate_some(&mut bench.out));
     assert_eq!(bench.counters[0].modified.get(), 0);
     bench.open(types::Epoch(EPOCH.0 + 1));
     modify_all(&mut bench);
@@ -289,7 +289,7 @@ fn a_standby_modifies_nothing_until_it_takes_over() {
     bench.reconfigure(routed(&[]));
     bench.advance(Duration::from_mins(2));
     bench.open(types::Epoch(EPOCH.0 + 2));
-    assert_eq!(bench.shards[0].modifies_at(), None);
+    assert_eq!(bench.shards[0].revalidation_due(), None);
 }
 
 /// A table that is told of another way takes the former one back from the fast path.
@@ -299,12 +299,12 @@ fn a_standby_learns_the_new_way_from_the_active_node() {
     assert_eq!(ask(&mut active, 40_000, DMZ_HOST), Ok(Outcome::Sent));
     let mut standby = Bench::standby();
     standby.shards[0].install(&active.changes(), &mut standby.out);
-    let before = standby.taught();
+    let before = standby.offloaded();
     active.reconfigure(routed(&[("198.51.100.9/32", 3, ROUTER)]));
     modify_all(&mut active);
     standby.shards[0].install(&active.changes(), &mut standby.out);
-    let after = standby.taught();
-    assert_eq!(standby.out.untaught, [before[0].arrives]);
+    let after = standby.offloaded();
+    assert_eq!(standby.out.evicted_flows, [before[0].arrives]);
     assert_eq!(
         after[0].neighbor.ip,
         ROUTER.parse::<std::net::IpAddr>().unwrap()

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use fib::{Fib, Origin, Path, Target};
-use forwarding::state::outbox::{Parcel, Stage};
+use forwarding::state::outbox::{InputFrame, Stage};
 use forwarding::io::port::Offload;
 use forwarding::{Outcome, Routing, Speaker};
 use types::{DropReason, Giid, MacAddr};
@@ -48,13 +48,13 @@ fn routes_that_never_rest_keep_no_session_from_following() {
     }
     for prefix in ["198.19.0.0/24", "198.19.1.0/24"].repeat(2) {
         learn(&mut bench, &[prefix]);
-        let due = bench.shards[0].modifies_at().unwrap();
+        let due = bench.shards[0].revalidation_due().unwrap();
         bench.advance(due.saturating_since(bench.now));
-        bench.shards[0].modify_some(&mut bench.out);
+        bench.shards[0].revalidate_some(&mut bench.out);
     }
     assert_eq!(bench.counters[0].modified.get(), 1_000);
     assert!(
-        bench.shards[0].modifies_at().is_some(),
+        bench.shards[0].revalidation_due().is_some(),
         "the first ones are asked again"
     );
 }
@@ -122,13 +122,13 @@ fn speaking() -> Bench {
 }
 
 fn say(bench: &mut Bench, mut frame: Vec<u8>) -> Result<Outcome, DropReason> {
-    let parcel = Parcel {
+    let input = InputFrame {
         ingress: WAN,
         frame: &mut frame,
         offload: Offload::None,
         stage: Stage::Spoken,
     };
-    bench.shards[0].process(parcel, &mut bench.out)
+    bench.shards[0].process(input, &mut bench.out)
 }
 
 /// From now on these lead to the server, and nothing else is learnt.

@@ -37,9 +37,9 @@ fn each_session_ends_for_one_reason() {
     }
     bench.advance(Duration::from_hours(3));
     while bench.shards[0].expire(&mut bench.out) {}
-    let lives = &bench.counters[0].lives;
-    assert_eq!(Ending::ALL.map(|it| lives.ended(it)), [1, 1, 1, 0, 0, 0, 0]);
-    assert_eq!(lives.spans().sum, Duration::from_hours(9));
+    let session_stats = &bench.counters[0].session_stats;
+    assert_eq!(Ending::ALL.map(|it| session_stats.ended(it)), [1, 1, 1, 0, 0, 0, 0]);
+    assert_eq!(session_stats.spans().sum, Duration::from_hours(9));
 }
 
 #[test]
@@ -53,18 +53,18 @@ fn a_setup_lasts_until_the_end_of_its_turn_and_includes_the_wait_for_it() {
         .receive(LAN, from_client(SERVER).udp(5_000, 53, b"?"))
         .unwrap();
     bench.advance(ms(7));
-    let mut parcel = bench.shards[0].next_first().unwrap();
+    let mut input = bench.shards[0].next_first().unwrap();
     bench.shards[0]
-        .process_first(&mut parcel, &mut bench.out)
+        .process_first(&mut input, &mut bench.out)
         .unwrap();
     bench.shards[0].time_setups(bench.now + ms(1));
-    let lives = &bench.counters[0].lives;
+    let session_stats = &bench.counters[0].session_stats;
     let found = [
         (Transport::Tcp, false),
         (Transport::Udp, true),
         (Transport::Udp, false),
     ]
-    .map(|(it, is_opened)| lives.setups(it, is_opened));
+    .map(|(it, is_opened)| session_stats.setups(it, is_opened));
     assert_eq!(
         found.map(|it| (it.count(), it.sum)),
         [(1, ms(1)), (1, ms(8)), (0, ms(0))]

@@ -156,24 +156,24 @@ fn a_full_queue_drops_the_frame_and_counts_it() {
 fn a_frame_that_waited_too_long_between_shards_is_dropped() {
     let mut bench = bench(8);
     // Finds a port whose session belongs to another shard.
-    let (to, mut parcel) = (20_000..20_100)
+    let (to, mut input) = (20_000..20_100)
         .find_map(|port| {
             let mut frame = from_client(SERVER).udp(port, 53, b"x");
-            let parcel = forwarding::state::outbox::Parcel {
+            let input = forwarding::state::outbox::InputFrame {
                 ingress: LAN,
                 frame: &mut frame,
                 offload: Offload::None,
                 stage: forwarding::state::outbox::Stage::Arrived,
             };
-            let _sent_or_handed = bench.shards[0].process(parcel, &mut bench.out);
+            let _sent_or_handed = bench.shards[0].process(input, &mut bench.out);
             match bench.out.handed.pop_front()? {
-                (to, Handed::Frame(parcel)) => Some((to, parcel)),
+                (to, Handed::Frame(input)) => Some((to, input)),
                 (_, Handed::Sessions(_)) => None,
             }
         })
         .unwrap();
     bench.advance(std::time::Duration::from_secs(1));
     let ShardIndex(to) = to;
-    let result = bench.shards[to].process_handed_over(&mut parcel, &mut bench.out);
+    let result = bench.shards[to].process_handed_over(&mut input, &mut bench.out);
     assert_eq!(result, Err(DropReason::QueueTimeout));
 }

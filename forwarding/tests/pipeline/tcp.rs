@@ -88,7 +88,7 @@ fn the_session_follows_the_handshake() {
     let ack = client.tcp((40_000, 443), ACK, 2, 10, b"");
     assert_eq!(bench.receive(LAN, ack), Ok(Outcome::Sent));
 
-    let (records, _) = bench.shards[0].records(0);
+    let (records, _) = bench.shards[0].reader().records(0);
     assert_eq!(records.len(), 1);
     assert_eq!(records[0].record.tcp, Some(TcpState::Established));
     assert!(records[0].record.established);

@@ -29,16 +29,16 @@ async fn sessions_pass_whatever_the_number_of_workers() {
         }
         let sessions = node.sessions().await;
         assert_eq!(sessions.len(), 20);
-        let volumes = node.handle.volumes(&sessions).await.unwrap();
+        let volumes = node.handle.sessions().volumes(&sessions).await.unwrap();
         assert_eq!(volumes.len(), 20, "whichever worker has them");
         let once =
             |(_, it): &(SessionId, Volumes)| (it.forward.packets, it.reverse.packets) == (1, 1);
         assert!(volumes.iter().all(once), "{volumes:?}");
-        let processors = node.handle.processors();
+        let processors = node.handle.status().processors();
         assert_eq!(processors.len(), workers);
         assert_eq!(processors[0].thread, "SessionProc-00");
-        assert_eq!(node.handle.counts().opened, 20);
-        assert!(node.handle.counts().forwarded >= 40);
+        assert_eq!(node.handle.status().counts().opened, 20);
+        assert!(node.handle.status().counts().forwarded >= 40);
         node.stop().await;
     }
 }
@@ -57,16 +57,16 @@ async fn what_one_node_reports_lets_the_other_go_on() {
     let changes = records.into_iter().map(SessionChange::Put).collect();
     second
         .handle
-        .install(changes, Instant::START)
+        .replication().install(changes, Instant::START)
         .await
         .unwrap();
     second
         .until("the session is programmed", || {
-            second.handle.counts().sessions == 1
+            second.handle.status().counts().sessions == 1
         })
         .await;
     for timed in [1, 0] {
-        let report = second.handle.ask_digest().await.unwrap().answer().await;
+        let report = second.handle.replication().request_digest().await.unwrap().answer().await;
         assert_eq!(report.unwrap().lags.len(), timed, "each lag is told once");
     }
 
@@ -127,20 +127,20 @@ async fn a_new_plan_comes_into_force_without_losing_sessions() {
     let mut without_dmz = plan(NodeId(1), 2);
     without_dmz.interfaces.pop();
     without_dmz.interfaces.reverse();
-    node.handle.reconfigure(without_dmz).await.unwrap();
+    node.handle.config().apply(without_dmz).await.unwrap();
     let names: Vec<_> = node
         .handle
-        .interfaces()
+        .interfaces().list()
         .iter()
         .map(|status| status.name.to_string())
         .collect();
     assert_eq!(names, ["wan", "lan"]);
     talk(&node, 40_000).await;
-    assert_eq!(node.handle.counts().opened, 1, "the session went on");
+    assert_eq!(node.handle.status().counts().opened, 1, "the session went on");
 
     let mut absent = plan(NodeId(1), 2);
     absent.interfaces[0].device = "gone".to_owned();
-    let error = node.handle.reconfigure(absent).await.unwrap_err();
+    let error = node.handle.config().apply(absent).await.unwrap_err();
     assert_eq!(
         error.to_string(),
         "network-interface 'lan' would be out of service: there is no network device 'gone'"
@@ -158,24 +158,24 @@ async fn devices_may_come_late_go_and_be_made_again() {
     node.gate.open(EPOCH);
     let missing = ["wan: there is no network device 'fake-wan'"];
     assert_eq!(out_of_service(&node), missing);
-    assert!(!node.handle.follow_devices().await.unwrap(), "nothing new");
+    assert!(!node.handle.config().refresh_devices().await.unwrap(), "nothing new");
     let question = from_client(SERVER).udp(40_000, 53, b"question");
     node.lost("fake-lan", question, DropReason::EgressDown)
         .await;
 
     node.devices.make("fake-wan", 7);
-    assert!(node.handle.follow_devices().await.unwrap());
+    assert!(node.handle.config().refresh_devices().await.unwrap());
     assert_eq!(out_of_service(&node), [""; 0]);
     talk(&node, 40_000).await;
     // Quicker than anybody looks.
     node.devices.make("fake-wan", 8);
-    assert!(node.handle.follow_devices().await.unwrap());
-    assert_eq!(node.handle.devices()[&Giid(2)].ifindex, 8);
+    assert!(node.handle.config().refresh_devices().await.unwrap());
+    assert_eq!(node.handle.interfaces().devices()[&Giid(2)].ifindex, 8);
     talk(&node, 40_000).await;
-    assert_eq!(node.handle.counts().opened, 1, "the session went on");
+    assert_eq!(node.handle.status().counts().opened, 1, "the session went on");
 
     node.devices.set_mtu("fake-wan", 600);
-    assert!(node.handle.follow_devices().await.unwrap());
+    assert!(node.handle.config().refresh_devices().await.unwrap());
     let large = from_client(SERVER)
         .dont_fragment()
         .udp(40_000, 53, &[7; 700]);
@@ -183,29 +183,29 @@ async fn devices_may_come_late_go_and_be_made_again() {
     assert_eq!(told[34..36], [3, 4], "fragmentation needed: {told:02x?}");
     assert_eq!(node.dropped_for(DropReason::TooBig), 1);
     node.devices.set_mtu("fake-wan", 1_500);
-    assert!(node.handle.follow_devices().await.unwrap());
+    assert!(node.handle.config().refresh_devices().await.unwrap());
 
     // What runs does not stop for that, and what is made anew does not begin.
     node.devices.give_kernel_an_address("fake-wan", true);
-    node.handle.reconfigure(plan(NodeId(1), 2)).await.unwrap();
+    node.handle.config().apply(plan(NodeId(1), 2)).await.unwrap();
     talk(&node, 40_000).await;
     node.devices.make("fake-wan", 9);
-    assert!(node.handle.follow_devices().await.unwrap());
+    assert!(node.handle.config().refresh_devices().await.unwrap());
     assert!(out_of_service(&node)[0].starts_with("wan: the kernel has our address"));
-    assert!(!node.handle.follow_devices().await.unwrap(), "nothing new");
+    assert!(!node.handle.config().refresh_devices().await.unwrap(), "nothing new");
     node.devices.give_kernel_an_address("fake-wan", false);
-    assert!(node.handle.follow_devices().await.unwrap());
+    assert!(node.handle.config().refresh_devices().await.unwrap());
     talk(&node, 40_000).await;
 
     node.devices.make("fake-wan", 0);
-    assert!(node.handle.follow_devices().await.unwrap());
+    assert!(node.handle.config().refresh_devices().await.unwrap());
     assert_eq!(out_of_service(&node), missing);
-    assert!(!node.handle.devices().contains_key(&Giid(2)));
+    assert!(!node.handle.interfaces().devices().contains_key(&Giid(2)));
     node.stop().await;
 }
 
 fn out_of_service(node: &Node) -> Vec<String> {
-    let interfaces = node.handle.interfaces().into_iter();
+    let interfaces = node.handle.interfaces().list().into_iter();
     let without = interfaces.filter(|status| status.port == "none");
     without
         .map(|status| format!("{}: {}", status.name, status.port_reason))
@@ -232,7 +232,7 @@ async fn the_number_of_session_processors_changes_under_traffic() {
             reason = "the change goes on while this test talks"
         )]
         let change =
-            tokio::spawn(async move { handle.reconfigure(plan(NodeId(1), workers)).await });
+            tokio::spawn(async move { handle.config().apply(plan(NodeId(1), workers)).await });
         let mut rounds = 0;
         while rounds < 2 || !change.is_finished() {
             for (port, external) in ports.clone().zip(&external) {
@@ -241,15 +241,15 @@ async fn the_number_of_session_processors_changes_under_traffic() {
             rounds += 1;
         }
         change.await.unwrap().unwrap();
-        let processors = node.handle.processors();
+        let processors = node.handle.status().processors();
         assert_eq!(processors.len(), workers);
         assert!(processors.iter().all(|processor| processor.sessions > 0));
-        assert_eq!(node.handle.counts().opened, 100, "{workers} workers");
+        assert_eq!(node.handle.status().counts().opened, 100, "{workers} workers");
         assert_eq!(node.sessions().await.len(), 100);
-        let asked = node.handle.ask_digest().await.unwrap();
+        let asked = node.handle.replication().request_digest().await.unwrap();
         assert_eq!(asked.answer().await.unwrap().digest, agreed);
     }
-    let refused = node.handle.reconfigure(plan(NodeId(1), 0)).await;
+    let refused = node.handle.config().apply(plan(NodeId(1), 0)).await;
     assert_eq!(
         refused.unwrap_err().to_string(),
         "the plan has no session processor"
@@ -264,11 +264,11 @@ async fn operators_see_interfaces_drops_and_routes() {
     let dropped = from_client(SERVER).udp(40_000, 53, b"question");
     let length = dropped.len() as u64;
     assert!(node.devices.wire("fake-lan").send(dropped));
-    node.until("the drop is counted", || node.handle.counts().dropped == 1)
+    node.until("the drop is counted", || node.handle.status().counts().dropped == 1)
         .await;
     let standby = node
         .handle
-        .drops()
+        .status().drops()
         .into_iter()
         .find(|drop| drop.count > 0)
         .unwrap();
@@ -282,17 +282,17 @@ async fn operators_see_interfaces_drops_and_routes() {
     );
     node.next_frame("fake-lan").await;
     node.until("the answer is counted", || {
-        node.handle.interfaces()[0].traffic.tx_packets == 1
+        node.handle.interfaces().list()[0].traffic.tx_packets == 1
     })
     .await;
-    let interfaces = node.handle.interfaces();
+    let interfaces = node.handle.interfaces().list();
     let lan = &interfaces[0];
     assert_eq!(lan.role, InterfaceRole::Active);
     assert_eq!(interfaces[2].role, InterfaceRole::Unshared);
     assert_eq!(lan.virtual_mac, Some(LAN_VIRTUAL));
     assert_eq!((lan.traffic.rx_packets, lan.traffic.rx_drops), (2, 1));
     assert!(lan.traffic.rx_bytes > length);
-    assert_eq!(node.handle.fib().map(|fib| fib.len()), [5, 0]);
+    assert_eq!(node.handle.routes().fib().map(|fib| fib.len()), [5, 0]);
     let accepted = node.devices.wire("fake-lan").accepted();
     assert!(accepted.contains(&LAN_VIRTUAL), "{accepted:?}");
     node.stop().await;
@@ -312,13 +312,13 @@ async fn what_the_processors_hold_is_summed_up_listed_and_mended() {
 
     let second = Node::start(NodeId(2), 3);
     let digest = async || {
-        let asked = second.handle.ask_digest().await.unwrap();
+        let asked = second.handle.replication().request_digest().await.unwrap();
         asked.answer().await.unwrap().digest
     };
     let changes = records.iter().cloned().map(SessionChange::Put).collect();
     second
         .handle
-        .install(changes, Instant::START)
+        .replication().install(changes, Instant::START)
         .await
         .unwrap();
     assert_eq!(digest().await, agreed, "asked behind the installation");
@@ -336,11 +336,11 @@ async fn what_the_processors_hold_is_summed_up_listed_and_mended() {
     };
     second
         .handle
-        .install(vec![missing], Instant::START)
+        .replication().install(vec![missing], Instant::START)
         .await
         .unwrap();
     let all: ShardSet = (0..DIGEST_SHARDS).collect();
-    let held = second.handle.held(&all).await.unwrap();
+    let held = second.handle.replication().held(&all).await.unwrap();
     assert_eq!(held.len(), 7);
     assert!(held.iter().any(|held| held.rank == rank(&records[1])));
 
@@ -356,7 +356,7 @@ async fn what_the_processors_hold_is_summed_up_listed_and_mended() {
         // Outdated: it is held.
         repair(&records[3], None, Some(&records[3])),
     ];
-    let counts = second.handle.repair(repairs).await.unwrap();
+    let counts = second.handle.replication().repair(repairs).await.unwrap();
     assert_eq!((counts.removed, counts.installed), (1, 2));
     let expected: Digest = records[2..].iter().chain([&newer]).collect();
     assert_eq!(digest().await, expected);

@@ -11,7 +11,7 @@ use types::{Epoch, GateCopy, GroupId, Instant, PerGroup};
 use crate::layout::{CONTROL, GATE};
 use crate::syscall::share_u64;
 
-/// Whether this node forwards, and what of its decisions stands. Clones are the same words.
+/// The epoch fence and configuration generation that the XDP program reads. Clones share the same memory.
 #[derive(Clone, Copy, Debug)]
 pub struct Control {
     generation: &'static AtomicU64,

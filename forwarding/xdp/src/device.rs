@@ -20,7 +20,7 @@ impl DevicePlace {
     }
 }
 
-/// How the program stands at a device.
+/// The XDP attach mode: native or generic.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub enum Mode {
     /// In the driver, before the kernel has made anything of a frame.

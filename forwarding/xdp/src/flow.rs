@@ -9,7 +9,7 @@ use crate::device::{DevicePlace, Mode};
 use crate::layout::{Decision, Flow4, Flow6, GENERIC, Key4, Key6, TRANSLATES};
 use crate::next_hops::Place;
 
-/// One direction of a session, as the program is to repeat it.
+/// The forwarding entry for one direction of a session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Flow {
     /// The device that it comes in by.

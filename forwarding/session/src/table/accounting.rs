@@ -41,14 +41,14 @@ pub(super) struct Account {
 }
 
 #[derive(Debug)]
-pub(super) struct Tally {
+pub(super) struct Accounting {
     /// By the hash of what tells them apart, which spares each session two clones. Its seeds are secret, and it has 64 bits.
     accounts: HashMap<u64, Account, ahash::RandomState>,
     /// Sessions that this router is the initiator of, by its own waypoint's address and the peer's.
     initiated: BTreeMap<(IpAddr, IpAddr), usize>,
 }
 
-impl Tally {
+impl Accounting {
     pub(super) const fn new(hasher: ahash::RandomState) -> Self {
         Self {
             accounts: HashMap::with_hasher(hasher),

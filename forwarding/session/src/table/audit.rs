@@ -22,7 +22,7 @@ pub struct Held {
     pub rank: (Epoch, u32),
 }
 
-/// A difference to be mended.
+/// A difference between the table and the committed state.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Repair {
     /// The session.
@@ -149,7 +149,7 @@ impl Table {
                 Repaired::ToldAgain
             }
             // Written under this node's present epoch, so it was here, and has ended.
-            (None, Some(record)) if self.tenure(record.id).epoch == Some(record.epoch) => {
+            (None, Some(record)) if self.ownership(record.id).epoch == Some(record.epoch) => {
                 self.changes.removed(record);
                 Repaired::EndedAgain
             }

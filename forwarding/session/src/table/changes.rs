@@ -145,8 +145,8 @@ impl Table {
     ) -> usize {
         let before = out.len();
         for group in GroupId::ALL {
-            let tenure = &mut self.tenures[group];
-            tenure.epoch = tenure.is_running.then_some(stamps[group].epoch);
+            let ownership = &mut self.ownerships[group];
+            ownership.epoch = ownership.is_running.then_some(stamps[group].epoch);
         }
         while out.len() - before < max {
             let Some(removal) = self.changes.removals.pop_front() else {

@@ -129,5 +129,5 @@ fn relieves(session: &Session, key: &FlowKey, shortage: Shortage) -> bool {
 }
 
 fn is_unanswered(session: &Session, now: Instant) -> bool {
-    !session.established && !session.taught.is_any() && session.last_seen() + UNANSWERED <= now
+    !session.established && !session.offloaded.is_any() && session.last_seen() + UNANSWERED <= now
 }

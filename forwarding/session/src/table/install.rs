@@ -6,7 +6,7 @@ use core::cmp::Ordering;
 use types::{Direction, Epoch, FlowKey, Instant, SessionChange, SessionId, SessionRecord};
 
 use super::session::{Hops, Session};
-use super::{Slot, Table, offer, taught};
+use super::{Slot, Table, offer, offloaded};
 
 /// What a replicated change did.
 ///
@@ -60,7 +60,7 @@ impl Table {
     /// not rise again. (On standby the log alone decides, also about this node's own old words.)
     pub(super) fn is_echo(&self, change: &SessionChange) -> bool {
         let (epoch, _) = change.rank();
-        self.tenure(change.id()).epoch == Some(epoch)
+        self.ownership(change.id()).epoch == Some(epoch)
     }
 
     pub(super) fn install_new(
@@ -84,7 +84,7 @@ impl Table {
             .flatten()
             .filter_map(|hit| self.get(hit.slot));
         let is_void = record.is_offer() && !(owns && held.any(|it| it.id().is_akin_to(record.id)));
-        if outranked || is_void || owns && self.graves.outlived(record) {
+        if outranked || is_void || owns && self.tombstones.outlived(record) {
             if owns {
                 // Nobody else would ever tell the cluster that this session is void.
                 self.changes.removed(record);
@@ -151,9 +151,9 @@ impl Table {
     /// under the epoch of its gate, which is the highest there is until changes have been stamped with it.
     fn epoch_of(&self, session: &Session) -> Epoch {
         let (epoch, _) = session.rank();
-        let tenure = self.tenure(session.id());
+        let ownership = self.ownership(session.id());
         match epoch {
-            Epoch::NONE if tenure.is_running => tenure.epoch.unwrap_or(Epoch(u64::MAX)),
+            Epoch::NONE if ownership.is_running => ownership.epoch.unwrap_or(Epoch(u64::MAX)),
             told => told,
         }
     }
@@ -179,12 +179,12 @@ impl Table {
         };
         if session.hops() != hops {
             // The fast path knows its packets by where they arrived until now.
-            offload::unteach(session, &mut self.untaught);
+            offload::evict_offloaded(session, &mut self.evicted_flows);
         }
         self.tally
             .follow(session, |it| it.update(record.clone(), now));
         if !session.is_settled() {
-            offload::unteach(session, &mut self.untaught);
+            offload::evict_offloaded(session, &mut self.evicted_flows);
         }
         self.digest.remove(record.id, old);
         self.digest.add(record.id, session.fingerprint());

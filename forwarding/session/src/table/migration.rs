@@ -31,23 +31,23 @@ impl Table {
     /// The role and the ends of sessions that the cluster has not been told stay here. `epochs` are those of this node's open
     /// gates: other processors may have spoken under them of sessions that are this one's now.
     #[must_use]
-    pub fn begin_anew(
+    pub fn replace_with_empty(
         &mut self,
         max_sessions: usize,
         epochs: PerGroup<Option<Epoch>>,
         now: Instant,
     ) -> Self {
         let mut next = Self::new(max_sessions, self.hasher.clone());
-        next.tenures = self.tenures;
+        next.ownerships = self.ownerships;
         for group in GroupId::ALL {
-            next.tenures[group].epoch = epochs[group];
+            next.ownerships[group].epoch = epochs[group];
         }
         if self.owns_any() {
             next.wheel.resume(now);
         }
         next.changes.inherit(&mut self.changes);
-        core::mem::swap(&mut next.graves, &mut self.graves);
-        core::mem::swap(&mut next.untaught, &mut self.untaught);
+        core::mem::swap(&mut next.tombstones, &mut self.tombstones);
+        core::mem::swap(&mut next.evicted_flows, &mut self.evicted_flows);
         core::mem::replace(self, next)
     }
 
@@ -88,7 +88,7 @@ impl Table {
         } = moving;
         // Flows never spread evenly, and what is known shall stay: the index has room for more than the limit.
         if self.sessions.len() >= self.limits.max_sessions + self.limits.max_sessions / 8 {
-            super::offload::unteach(&mut session, &mut self.untaught);
+            super::offload::evict_offloaded(&mut session, &mut self.evicted_flows);
             let record = session.record();
             self.bury(&record);
             gone.push(record);
@@ -104,7 +104,7 @@ impl Table {
                 gone.extend(record);
             }
         }
-        let since = self.tenure(session.id()).since;
+        let since = self.ownership(session.id()).since;
         let deadline = session.last_seen().max(since) + session.idle_timeout_under(&self.limits);
         let slot = self.insert(session, now);
         self.survey.put(slot.0, mark);
@@ -119,7 +119,7 @@ impl Table {
     fn bury(&mut self, record: &SessionRecord) {
         if self.owns(record.id) {
             self.changes.removed(record);
-            self.graves.bury(record);
+            self.tombstones.bury(record);
         }
     }
 }

@@ -15,11 +15,11 @@ const FIRST: u64 = 2;
 /// Later on, one in so many: those that the fast path has counted are among them.
 const AGAIN: u64 = 1_024;
 
-/// The configuration under which each direction was taught, as one of 255 marks; `None` for never.
+/// The configuration generation in which each direction was offloaded, as one of 255 marks, or `None`.
 ///
-/// Two configurations may have one mark: then a flow is taught again some packets later.
+/// Two generations may share a mark. The flow is then offloaded again a few packets later.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(super) struct Taught {
+pub(super) struct OffloadMarks {
     forward: Option<Mark>,
     reverse: Option<Mark>,
 }
@@ -31,7 +31,7 @@ fn mark(generation: u16) -> Option<Mark> {
     Mark::MIN.checked_add(u8::try_from(number).ok()?)
 }
 
-impl Taught {
+impl OffloadMarks {
     /// Whether the fast path may know anything of the session.
     pub(super) const fn is_any(self) -> bool {
         self.forward.is_some() || self.reverse.is_some()
@@ -52,9 +52,9 @@ impl Taught {
     }
 }
 
-/// A flow that needs its session processor again.
+/// A flow that must be removed from the fast path.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Untaught {
+pub struct EvictedFlow {
     /// Where it arrives.
     pub ingress: Giid,
     /// With which key.
@@ -63,9 +63,9 @@ pub struct Untaught {
     direction: Direction,
 }
 
-/// What the fast path has repeated of a flow since it was taught.
+/// The traffic that the fast path has forwarded for a flow since it was offloaded.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Repeated {
+pub struct OffloadUsage {
     /// How much.
     pub volume: Volume,
     /// When a packet came last; `None` before the first.
@@ -76,12 +76,12 @@ impl Table {
     /// Whether the fast path is to be taught this direction now, after one of its packets has been counted. It is
     /// again when the `generation` of the configuration is another one, and now and then while its packets
     /// still come here: perhaps it was not taken, or has changed. What it knew before is to be taken back first.
-    pub fn teach(&mut self, hit: Hit, generation: u16) -> bool {
+    pub fn offload_flow(&mut self, hit: Hit, generation: u16) -> bool {
         let Some(session) = self.sessions.get_mut(hit.slot.0) else {
             return false;
         };
         let packets = session.volume(hit.direction).packets;
-        let known = session.taught.of(hit.direction) == mark(generation);
+        let known = session.offloaded.of(hit.direction) == mark(generation);
         let again = packets.is_power_of_two() || packets.is_multiple_of(AGAIN);
         let due = packets >= FIRST && (!known || again);
         // Most half-closed connections end at once. One that goes on returns to the fast path.
@@ -92,35 +92,35 @@ impl Table {
         let goes_on = is_half_closed && packets.is_multiple_of(AGAIN) && session.is_plain();
         let teaches = due && (session.is_settled() || goes_on);
         if teaches {
-            renew(session, hit.direction, generation, &mut self.untaught);
+            renew(session, hit.direction, generation, &mut self.evicted_flows);
         }
         teaches
     }
 
     /// Whether the fast path is to be taught this direction before any packet was seen here, as the other node had
     /// it: the way that a standby is hot.
-    pub fn teach_known(&mut self, slot: Slot, direction: Direction, generation: u16) -> bool {
+    pub fn offload_replicated(&mut self, slot: Slot, direction: Direction, generation: u16) -> bool {
         let Some(session) = self.sessions.get_mut(slot.0) else {
             return false;
         };
         let (_, established) = session.progress();
         let answers = established || matches!(direction, Direction::Forward);
         let teaches =
-            answers && session.is_settled() && session.taught.of(direction) != mark(generation);
+            answers && session.is_settled() && session.offloaded.of(direction) != mark(generation);
         if teaches {
-            renew(session, direction, generation, &mut self.untaught);
+            renew(session, direction, generation, &mut self.evicted_flows);
         }
         teaches
     }
 
     /// A flow that needs this table again, as long as there are any. If its session [goes on](Table::goes_on), it wants to
     /// know what the fast path has repeated of it.
-    pub fn next_untaught(&mut self) -> Option<Untaught> {
-        self.untaught.pop()
+    pub fn next_evicted_flow(&mut self) -> Option<EvictedFlow> {
+        self.evicted_flows.pop()
     }
 
     /// The session that a flow was of, if it is still there, be it between other waypoints.
-    pub fn goes_on(&self, flow: &Untaught) -> Option<Hit> {
+    pub fn goes_on(&self, flow: &EvictedFlow) -> Option<Hit> {
         Some(Hit {
             slot: self.find(flow.session)?,
             direction: flow.direction,
@@ -128,7 +128,7 @@ impl Table {
     }
 
     /// Counts what the fast path has repeated, once that is taken back.
-    pub fn credit(&mut self, hit: Hit, repeated: Repeated) {
+    pub fn credit(&mut self, hit: Hit, repeated: OffloadUsage) {
         if let (Some(session), Some(last)) = (self.sessions.get_mut(hit.slot.0), repeated.last) {
             session.count(hit.direction, repeated.volume, last);
         }
@@ -140,16 +140,16 @@ fn renew(
     session: &mut Session,
     direction: Direction,
     generation: u16,
-    untaught: &mut Vec<Untaught>,
+    evicted_flows: &mut Vec<EvictedFlow>,
 ) {
-    if session.is_repeated(direction) {
-        untaught.push(flow(session, direction));
+    if session.is_offloaded(direction) {
+        evicted_flows.push(flow(session, direction));
     }
-    session.taught.set(direction, generation);
+    session.offloaded.set(direction, generation);
 }
 
-fn flow(session: &Session, direction: Direction) -> Untaught {
-    Untaught {
+fn flow(session: &Session, direction: Direction) -> EvictedFlow {
+    EvictedFlow {
         ingress: session.arrives_at(direction),
         key: session.key(direction),
         session: session.id(),
@@ -157,12 +157,12 @@ fn flow(session: &Session, direction: Direction) -> Untaught {
     }
 }
 
-/// Notes the session's flows for [`Table::next_untaught`].
-pub(super) fn unteach(session: &mut Session, untaught: &mut Vec<Untaught>) {
+/// Notes the session's flows for [`Table::next_evicted_flow`].
+pub(super) fn evict_offloaded(session: &mut Session, evicted_flows: &mut Vec<EvictedFlow>) {
     for direction in [Direction::Forward, Direction::Reverse] {
-        if session.is_repeated(direction) {
-            untaught.push(flow(session, direction));
+        if session.is_offloaded(direction) {
+            evicted_flows.push(flow(session, direction));
         }
     }
-    session.taught = Taught::default();
+    session.offloaded = OffloadMarks::default();
 }

@@ -4,9 +4,9 @@ use types::{Epoch, GroupId, Instant, SessionId};
 
 use super::Table;
 
-/// This node's time as the active one of a group.
+/// The period in which this node is active for a group.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Tenure {
+pub(super) struct Ownership {
     pub(super) is_running: bool,
     /// When it began: until then no session of the group was idle in this node's eyes.
     pub(super) since: Instant,
@@ -21,7 +21,7 @@ impl Table {
         if !self.owns_any() {
             self.wheel.resume(now);
         }
-        self.tenures[group] = Tenure {
+        self.ownerships[group] = Ownership {
             is_running: true,
             since: now,
             epoch: None,
@@ -31,24 +31,24 @@ impl Table {
     /// This node became standby for `group`: the other one says from now on which sessions it has. What is still to be told
     /// may be taken under the old epoch.
     pub fn pause(&mut self, group: GroupId) {
-        self.tenures[group].is_running = false;
-        self.tenures[group].epoch = None;
+        self.ownerships[group].is_running = false;
+        self.ownerships[group].epoch = None;
         if !self.owns_any() {
             self.wheel.pause();
         }
     }
 
     /// Of the group that a session belongs to.
-    pub(super) fn tenure(&self, id: SessionId) -> Tenure {
-        self.tenures[id.group()]
+    pub(super) fn ownership(&self, id: SessionId) -> Ownership {
+        self.ownerships[id.group()]
     }
 
     /// Whether it is for this node to say what becomes of a session.
     pub(super) fn owns(&self, id: SessionId) -> bool {
-        self.tenure(id).is_running
+        self.ownership(id).is_running
     }
 
     pub(super) fn owns_any(&self) -> bool {
-        self.tenures.any(|tenure| tenure.is_running)
+        self.ownerships.any(|ownership| ownership.is_running)
     }
 }

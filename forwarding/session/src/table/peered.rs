@@ -7,9 +7,9 @@ use svr::{Dialogue, Sequence};
 use types::peering::View;
 use types::{Direction, End, FlowKey, Instant, Peering};
 
-use super::{Hops, Session, Slot, Table, pack, taught};
+use super::{Hops, Session, Slot, Table, pack, offloaded};
 
-/// What such a session has more.
+/// The additional state of a session that is routed through a peer.
 #[derive(Debug)]
 pub struct Peered {
     /// What the other node is told.
@@ -78,7 +78,7 @@ impl Table {
         let dialogue = self.dialogue(slot);
         let step = dialogue.map(|dialogue| dialogue.handle(event, now));
         if let Some(session) = self.sessions.get_mut(slot.0).filter(|it| !it.is_plain()) {
-            offload::unteach(session, &mut self.untaught);
+            offload::evict_offloaded(session, &mut self.evicted_flows);
         }
         step.unwrap_or_default()
     }
@@ -144,7 +144,7 @@ impl Table {
         self.keys
             .insert(self.hash_key(&new), pack(slot.0, direction));
         if let Some(session) = self.sessions.get_mut(slot.0) {
-            offload::unteach(session, &mut self.untaught);
+            offload::evict_offloaded(session, &mut self.evicted_flows);
             self.tally.follow(session, |it| {
                 it.set_keys(forward, reverse, hops);
                 it.set_hops(hops, now);

@@ -2,7 +2,7 @@
 
 use types::{Direction, Instant, SessionRecord};
 
-use super::{Session, Slot, Table, pack, taught};
+use super::{Session, Slot, Table, pack, offloaded};
 
 impl Table {
     /// Ends a session at once and tells the cluster. Its record is for NAT's release.
@@ -10,7 +10,7 @@ impl Table {
         self.tally.of(self.sessions.get(slot.0)?).share.ended += 1;
         let record = self.take_out(slot.0)?;
         self.changes.removed(&record);
-        self.graves.bury(&record);
+        self.tombstones.bury(&record);
         Some(record)
     }
 
@@ -33,16 +33,16 @@ impl Table {
             let Some(session) = self.sessions.get(place) else {
                 continue;
             };
-            let tenure = self.tenure(session.id());
-            let since = if tenure.is_running { tenure.since } else { now };
+            let ownership = self.ownership(session.id());
+            let since = if ownership.is_running { ownership.since } else { now };
             let last = session.last_seen().max(since);
             let timeout = session.idle_timeout_under(&self.limits);
-            let deadline = if last + timeout <= now && session.taught.is_any() {
+            let deadline = if last + timeout <= now && session.offloaded.is_any() {
                 seen(session).unwrap_or_default().max(last) + timeout
             } else {
                 last + timeout
             };
-            if deadline > now || !tenure.is_running {
+            if deadline > now || !ownership.is_running {
                 self.wheel.arm(place, deadline, now);
             } else {
                 gone.extend(self.remove(Slot(place)));
@@ -56,7 +56,7 @@ impl Table {
         let mut session = self.detach(place)?;
         let rest = self.survey.take(place).rest(&session);
         self.tally.count(&session, rest);
-        offload::unteach(&mut session, &mut self.untaught);
+        offload::evict_offloaded(&mut session, &mut self.evicted_flows);
         Some(session.record())
     }
 

@@ -10,7 +10,7 @@ use types::{
 use super::Stamp;
 use super::flows::{Flows, Wide};
 use super::peered::Peered;
-use super::offload::Taught;
+use super::offload::OffloadMarks;
 use crate::policy::Timeouts;
 use crate::tcp_state::{self, Segment};
 
@@ -73,8 +73,8 @@ pub struct Session {
     owner: NodeId,
     tcp: Option<TcpState>,
     pub(super) established: bool,
-    /// See [`super::taught`].
-    pub(super) taught: Taught,
+    /// See [`super::offloaded`].
+    pub(super) offloaded: OffloadMarks,
     /// See [`super::peered`].
     pub(super) peered: Option<Box<Peered>>,
 }
@@ -128,7 +128,7 @@ impl Session {
             owner: record.owner,
             tcp: record.tcp,
             established: record.established,
-            taught: Taught::default(),
+            offloaded: OffloadMarks::default(),
             peered: record.peering.map(|it| Box::new(Peered::new(*it, now))),
         }
     }
@@ -264,8 +264,8 @@ impl Session {
     }
 
     /// Whether the fast path may have seen more of it.
-    pub const fn is_repeated(&self, direction: Direction) -> bool {
-        self.taught.of(direction).is_some()
+    pub const fn is_offloaded(&self, direction: Direction) -> bool {
+        self.offloaded.of(direction).is_some()
     }
 
     /// The last packet that this node has seen, or when it learned the session.
@@ -400,11 +400,11 @@ impl Session {
 
     /// Takes a newer record with the same keys.
     pub(super) fn update(&mut self, record: SessionRecord, now: Instant) {
-        let (forward, reverse, taught) = (self.forward, self.reverse, self.taught);
+        let (forward, reverse, offloaded) = (self.forward, self.reverse, self.offloaded);
         *self = Self {
             forward,
             reverse,
-            taught,
+            offloaded,
             ..Self::replicated(record, now)
         };
     }

@@ -9,14 +9,14 @@ use types::{Epoch, SessionId, SessionRecord};
 /// times what the cluster's log lags behind. What is raised all the same ages out once more.
 const MOST: usize = 16_384;
 
-/// The last sessions that ended, each with the epoch of its last record.
+/// The most recently ended sessions, each with the epoch of its last record.
 #[derive(Debug)]
-pub(super) struct Graves {
+pub(super) struct Tombstones {
     epochs: HashMap<SessionId, Epoch, ahash::RandomState>,
     order: VecDeque<SessionId>,
 }
 
-impl Graves {
+impl Tombstones {
     pub(super) fn new(hasher: ahash::RandomState) -> Self {
         Self {
             epochs: HashMap::with_hasher(hasher),

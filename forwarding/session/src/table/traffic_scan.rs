@@ -75,9 +75,9 @@ impl Mark {
     }
 }
 
-/// Where the walk is.
+/// The position of the traffic scan.
 #[derive(Debug)]
-pub(super) struct Survey {
+pub(super) struct TrafficScan {
     marks: Chunked<Mark>,
     /// Whose turn it is; 0 between two rounds.
     place: u32,
@@ -87,7 +87,7 @@ pub(super) struct Survey {
     ended: Instant,
 }
 
-impl Survey {
+impl TrafficScan {
     pub(super) const fn new() -> Self {
         Self {
             marks: Chunked::new(),
@@ -165,7 +165,7 @@ impl Table {
         let mut mark = self.survey.take(place);
         let traffic = mark.advance(BOTH.map(|direction| {
             let mut volume = session.volume(direction);
-            if session.is_repeated(direction) {
+            if session.is_offloaded(direction) {
                 volume.add(repeated(session, direction));
             }
             volume

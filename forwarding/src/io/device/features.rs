@@ -25,10 +25,10 @@ pub(super) fn switch_off(device: &str, name: &str) -> io::Result<()> {
     let Some(bit) = states.bit_if_on(device, name)? else {
         return Ok(());
     };
-    let mut wishes = Wishes {
+    let mut wishes = SetFeatures {
         command: ETHTOOL_SFEATURES,
         size: states.size,
-        words: std::array::from_fn(|word| Wish {
+        words: std::array::from_fn(|word| SetFeaturesBlock {
             valid: if word == bit.word { bit.mask } else { 0 },
             requested: 0,
         }),
@@ -110,17 +110,17 @@ impl Command for Names {}
 
 /// `struct ethtool_sfeatures`.
 #[repr(C)]
-struct Wishes {
+struct SetFeatures {
     command: u32,
     size: u32,
-    words: [Wish; WORDS],
+    words: [SetFeaturesBlock; WORDS],
 }
 
-impl Command for Wishes {}
+impl Command for SetFeatures {}
 
 /// `struct ethtool_set_features_block`.
 #[repr(C)]
-struct Wish {
+struct SetFeaturesBlock {
     valid: u32,
     requested: u32,
 }

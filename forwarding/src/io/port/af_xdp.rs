@@ -12,15 +12,15 @@ use xdp::Receiver;
 
 use super::{Fanout, Flushed, Offload, Port, RxBatch};
 
-/// One socket at the driver for each receive queue of the device that is this session processor's.
-pub(crate) struct AtDriver {
+/// A port with one `AF_XDP` socket for each receive queue assigned to this worker.
+pub(crate) struct AfXdpPort {
     behind: Box<dyn Port>,
     receivers: Vec<Receiver>,
     /// Who is asked first, the port behind as the last.
     turn: usize,
 }
 
-impl AtDriver {
+impl AfXdpPort {
     pub(crate) const fn new(behind: Box<dyn Port>, receivers: Vec<Receiver>) -> Self {
         Self {
             behind,
@@ -30,7 +30,7 @@ impl AtDriver {
     }
 }
 
-impl Port for AtDriver {
+impl Port for AfXdpPort {
     /// In turns, so that no queue keeps another one waiting.
     fn receive(&mut self, batch: &mut RxBatch) -> io::Result<()> {
         let sources = self.receivers.len() + 1;

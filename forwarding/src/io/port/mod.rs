@@ -16,12 +16,15 @@ mod untagged;
 mod vnet;
 
 use std::io;
-use std::os::fd::BorrowedFd;
+use std::os::fd::{BorrowedFd};
 
-use types::MacAddr;
-use xdp::Receiver;
+use types::{MacAddr};
+use xdp::{Receiver};
 
-pub(crate) use af_xdp::AtDriver;
+
+
+pub(crate) use af_xdp::AfXdpPort;
+pub use crate::model::plan::PortKind;
 pub use batch::{RxBatch, TxQueue};
 pub use fake::{FakePort, FakeWire};
 pub(crate) use no_port::NoPort;
@@ -33,25 +36,7 @@ pub use vnet::{Segments, VnetHeader};
 /// Frames handled between two looks at commands, timers and the gate.
 pub const BATCH: usize = 64;
 
-/// Which implementation carries a node's frames.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum PortKind {
-    /// `AF_PACKET` with `recvmmsg` and `sendmmsg`.
-    #[default]
-    Raw,
-    /// pnet's data link channel over the same kind of socket, a system call a frame.
-    Pnet,
-}
 
-impl PortKind {
-    /// The word operators configure and read.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Raw => "raw",
-            Self::Pnet => "pnet",
-        }
-    }
-}
 
 /// What the sending kernel left to the network card, and so to us.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]

@@ -11,7 +11,7 @@ use types::{Direction, DropReason, End, Endpoint, FlowKey, Hop, Name, Peering, P
 
 use super::GLOBAL;
 use super::send::numbers;
-use super::message::Word;
+use super::message::VerifiedMetadata;
 use crate::stats::sessions::Ending;
 use crate::state::outbox::Outbox;
 use crate::peers::Count;
@@ -22,8 +22,8 @@ use crate::pipeline::session_lookup::segment;
 use crate::pipeline::{Packet, Pipeline};
 use crate::model::plan::Interface;
 
-/// A session as a peer's word has it, seen from here.
-struct Told {
+/// A session as a peer's metadata describes it, in local terms.
+struct PeerSession {
     peering: Peering,
     view: View,
     /// The way to the peer.
@@ -35,7 +35,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     pub(super) fn accept(
         &mut self,
         (interface, packet): (&Interface, &Packet<'_>),
-        word: &Word<'_>,
+        word: &VerifiedMetadata<'_>,
         on: Option<Slot>,
     ) -> Result<Option<Slot>, DropReason> {
         let told = self.told(word)?;
@@ -79,7 +79,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// The session that has the place of a word's on the side away from the peer.
-    pub(super) fn holder_of(&self, word: &Word<'_>) -> Option<Slot> {
+    pub(super) fn holder_of(&self, word: &VerifiedMetadata<'_>) -> Option<Slot> {
         let (end, context) = word.context()?;
         let find = |key: FlowKey| self.state.table.lookup(&key).map(|hit| hit.slot);
         match end {
@@ -92,7 +92,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
     }
 
-    fn told(&self, word: &Word<'_>) -> Result<Told, DropReason> {
+    fn told(&self, word: &VerifiedMetadata<'_>) -> Result<PeerSession, DropReason> {
         // Whoever has overheard a first packet could else open its session for an address of his own.
         if !word.path.leads_to(word.key.src.ip) {
             return Err(DropReason::UnknownPeer);
@@ -127,7 +127,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         let (peering, view, arriving) = parts().ok_or(DropReason::MetadataMalformed)?;
         let hop = self.hop_on(word.path, &arriving.reversed());
-        Ok(Told {
+        Ok(PeerSession {
             peering,
             view,
             hop: hop.ok_or(DropReason::NoRoute)?,
@@ -135,7 +135,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// A responder that still speaks between former waypoints is shown the present ones.
-    fn remind(&mut self, slot: Slot, packet: &Packet<'_>, word: &Word<'_>, told: &Told) {
+    fn remind(&mut self, slot: Slot, packet: &Packet<'_>, word: &VerifiedMetadata<'_>, told: &PeerSession) {
         let is_behind = self.peered(slot).is_some_and(|(session, it)| {
             it.end == End::Initiator && session.view(it.end) != told.view
         });
@@ -154,8 +154,8 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn follow_peer(
         &mut self,
         slot: Slot,
-        word: &Word<'_>,
-        told: &Told,
+        word: &VerifiedMetadata<'_>,
+        told: &PeerSession,
     ) -> Result<Slot, DropReason> {
         let (session, peering) = self.peered(slot).ok_or(DropReason::UnknownWaypoint)?;
         if told.peering.moves < peering.moves || peering.peer != told.peering.peer {
@@ -192,8 +192,8 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn respond(
         &mut self,
         (interface, packet): (&Interface, &Packet<'_>),
-        word: &Word<'_>,
-        told: Told,
+        word: &VerifiedMetadata<'_>,
+        told: PeerSession,
     ) -> Result<Option<Slot>, DropReason> {
         let (env, context) = (self.env, told.peering.context);
         let tenant = word
@@ -250,7 +250,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// The initiator's half of a session of which the responder still has its own.
-    fn initiate_again(&mut self, word: &Word<'_>, told: Told) -> Result<Slot, DropReason> {
+    fn initiate_again(&mut self, word: &VerifiedMetadata<'_>, told: PeerSession) -> Result<Slot, DropReason> {
         let (env, context) = (self.env, told.peering.context);
         let is_ours = |giid| env.topology.by_giid(giid).is_some();
         let reverse = env.route(context.src.ip, &context, is_ours);
@@ -278,7 +278,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     fn admit<'v>(
         &self,
-        word: &Word<'_>,
+        word: &VerifiedMetadata<'_>,
         from: &Ingress<'v>,
         context: &FlowKey,
     ) -> Result<Verdict<'v>, DropReason>
@@ -301,7 +301,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// What the service sees of the opener: the endpoint that it has seen before, if there is one and nobody else has it.
     fn source_of(
         &mut self,
-        word: &Word<'_>,
+        word: &VerifiedMetadata<'_>,
         context: &FlowKey,
         external: Option<std::net::IpAddr>,
     ) -> Result<Endpoint, DropReason> {
@@ -321,8 +321,8 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn take_place(
         &mut self,
         key: &FlowKey,
-        word: &Word<'_>,
-        told: &Told,
+        word: &VerifiedMetadata<'_>,
+        told: &PeerSession,
     ) -> Result<(), DropReason> {
         if let Some(hit) = self.state.table.lookup(key) {
             if !self.gives_way(hit.slot, word, told) {
@@ -343,7 +343,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         self.make_room(told, word, None)
     }
 
-    fn gives_way(&self, slot: Slot, word: &Word<'_>, told: &Told) -> bool {
+    fn gives_way(&self, slot: Slot, word: &VerifiedMetadata<'_>, told: &PeerSession) -> bool {
         let Some(holder) = self.state.table.get(slot) else {
             return true;
         };
@@ -370,8 +370,8 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// Ends an older session between the same waypoints: the peer has forgotten it.
     fn make_room(
         &mut self,
-        told: &Told,
-        word: &Word<'_>,
+        told: &PeerSession,
+        word: &VerifiedMetadata<'_>,
         but: Option<Slot>,
     ) -> Result<(), DropReason> {
         let arriving = told.view.arriving(told.peering.context.protocol);
@@ -394,7 +394,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 
 /// What a TCP session is to begin with.
 fn first_segment(
-    word: &Word<'_>,
+    word: &VerifiedMetadata<'_>,
     packet: &Packet<'_>,
     context: &FlowKey,
 ) -> Result<Option<session::Segment>, DropReason> {

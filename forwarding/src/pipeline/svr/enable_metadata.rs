@@ -7,7 +7,7 @@ use types::{FlowKey, Peering, Protocol};
 use wire::svr::{Attributes, Control, Header, View};
 
 use super::send::Channel;
-use super::message::Word;
+use super::message::VerifiedMetadata;
 use crate::state::outbox::Outbox;
 use crate::peers::{Count, KnownPath};
 use crate::pipeline::{Packet, Pipeline};
@@ -44,7 +44,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Whether a word is such a request, and not about this session's flow. Many sessions share a wayport, and anybody can
     /// have a request signed, by a packet in our name.
-    pub(super) fn asks_about_another(&self, slot: Slot, word: &Word<'_>, event: Event) -> bool {
+    pub(super) fn asks_about_another(&self, slot: Slot, word: &VerifiedMetadata<'_>, event: Event) -> bool {
         let is_meant = |(_, it): (&Session, &Peering)| {
             let is_tcp = it.context.protocol == Protocol::TCP;
             it.far
@@ -57,7 +57,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// That flow may be this session's all the same: a NAT has given it another port, or the other node has moved it and the peer
     /// has not heard yet. So the peer is told the context, and nothing is believed.
-    pub(super) fn reopen(&mut self, packet: &Packet<'_>, word: &Word<'_>, slot: Slot) {
+    pub(super) fn reopen(&mut self, packet: &Packet<'_>, word: &VerifiedMetadata<'_>, slot: Slot) {
         let may_be = |(session, it): (&Session, &Peering)| {
             it.peer == word.path.plan.peer
                 && session

@@ -11,7 +11,7 @@ use wire::{Payload, ipv6, udp};
 use super::send::{Channel, SIGNED_TTL, numbers};
 use crate::state::outbox::Outbox;
 use crate::peers::{Count, KnownPath};
-use crate::pipeline::egress::Way;
+use crate::pipeline::egress::EgressMode;
 use crate::pipeline::{Outcome, Packet, Pipeline};
 use crate::model::plan::PortIndex;
 use crate::io::port::Offload;
@@ -23,11 +23,11 @@ const ROOMY: usize = 1_280;
 impl<O: Outbox> Pipeline<'_, O> {
     /// A packet without metadata of a session that has a peer, which may go on by `way`. Says whether it has been sent in
     /// another form; if not, it is to be translated like any other.
-    pub(in crate::pipeline) fn sends_anew(
+    pub(in crate::pipeline) fn sends_rebuilt(
         &mut self,
         packet: &Packet<'_>,
         hit: Hit,
-        way: Way,
+        way: EgressMode,
     ) -> Result<bool, DropReason> {
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
         let is_echo = session.context().protocol.is_icmp();
@@ -108,7 +108,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
         let leaving = session.outgoing(hit.direction);
         let way = self.way(packet, session.hop(hit.direction), leaving.dst.ip)?;
-        if matches!(way, Way::Waits) {
+        if matches!(way, EgressMode::Waits) {
             return Ok(Outcome::Waiting);
         }
         let by = channel(packet, way, leaving)?;
@@ -257,7 +257,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(());
         }
         let mtu = u16::try_from(mtu).unwrap_or(u16::MAX);
-        self.tell_sender(packet, Cause::TooBig { mtu });
+        self.send_icmp_error(packet, Cause::TooBig { mtu });
         Err(DropReason::TooBig)
     }
 
@@ -275,9 +275,9 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 }
 
-fn channel(packet: &Packet<'_>, way: Way, key: FlowKey) -> Result<Channel, DropReason> {
+fn channel(packet: &Packet<'_>, way: EgressMode, key: FlowKey) -> Result<Channel, DropReason> {
     match way {
-        Way::Out {
+        EgressMode::Out {
             egress, dst, src, ..
         } => Ok(Channel {
             egress,
@@ -287,7 +287,7 @@ fn channel(packet: &Packet<'_>, way: Way, key: FlowKey) -> Result<Channel, DropR
             numbers: Numbers::default(),
             tos: packet.ip.tos,
         }),
-        Way::Hairpin { .. } | Way::Waits => Err(DropReason::NoRoute),
+        EgressMode::Hairpin { .. } | EgressMode::Waits => Err(DropReason::NoRoute),
     }
 }
 

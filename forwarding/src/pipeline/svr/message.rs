@@ -7,8 +7,8 @@ use wire::svr::{Attributes, Control, Header, PORT};
 
 use crate::peers::KnownPath;
 
-/// Metadata whose signature is a peer's.
-pub(super) struct Word<'w> {
+/// Metadata with a valid signature of a peer.
+pub(super) struct VerifiedMetadata<'w> {
     pub(super) header: Header<'w>,
     pub(super) attributes: Attributes<'w>,
     pub(super) path: &'w KnownPath,
@@ -16,7 +16,7 @@ pub(super) struct Word<'w> {
     pub(super) key: FlowKey,
 }
 
-impl Word<'_> {
+impl VerifiedMetadata<'_> {
     /// Whether it has come beside its session.
     pub(super) const fn is_beside(&self) -> bool {
         self.key.dst.port == PORT
@@ -60,7 +60,7 @@ impl Word<'_> {
         Some(self.remembered().unwrap_or(mirrored))
     }
 
-    /// Whether [`Word::view`] is a guess, which a NAT on the way would make wrong.
+    /// Whether [`VerifiedMetadata::view`] is a guess, which a NAT on the way would make wrong.
     pub(super) fn is_guessed(&self) -> bool {
         self.is_beside() && self.remembered().is_none()
     }

@@ -70,7 +70,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             return false;
         }
         let way = peered.peering.end.from_peer();
-        let repeated = session.is_repeated(way).then(|| {
+        let repeated = session.is_offloaded(way).then(|| {
             self.out
                 .repeated(session.arrives_at(way), &session.key(way))
         });

@@ -12,7 +12,7 @@ use types::{DropReason, Endpoint, FlowKey, GroupId, Name};
 use wire::svr::{Attributes, Block, Capabilities, Header, Speaker, has_cookie};
 
 use crate::state::outbox::{Outbox, Stage};
-use crate::peers::{Count, KnownPath, Peers, Tally};
+use crate::peers::{Count, KnownPath, Peers, PathCounters};
 use crate::pipeline::{Outcome, Packet, Pipeline};
 use crate::model::plan::Interface;
 use crate::state::steering::ShardIndex;
@@ -31,7 +31,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             if !has_role {
                 // It keeps its own sessions, and hears what becomes of them.
                 let peers = former.iter().map(|(it, _)| &it.plan().peer);
-                env.shared.heritage.add(peers);
+                env.shared.inherited_peers.add(peers);
             }
             for path in plan.paths.iter().filter(|_| has_role) {
                 let kept = former.iter_mut().position(|(it, _)| it.follows(path));
@@ -157,9 +157,9 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// A hello that has come on another path does not say where this one leads.
     fn is_news(&self, place: usize, hello: &Hello) -> bool {
         let machines = &self.state.svr.machines;
-        let is_repeated = machines.iter().any(|(it, _)| it.has_heard(hello));
+        let is_offloaded = machines.iter().any(|(it, _)| it.has_heard(hello));
         machines.get(place).is_some_and(|(it, _)| {
-            it.is_news(hello) && (hello.from == it.state().remote || !is_repeated)
+            it.is_news(hello) && (hello.from == it.state().remote || !is_offloaded)
         })
     }
 
@@ -217,7 +217,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
     }
 
-    fn tally(&self, place: usize, count: impl FnOnce(&Tally)) {
+    fn tally(&self, place: usize, count: impl FnOnce(&PathCounters)) {
         if let Some(path) = self.env.shared.peers.load().paths.get(place) {
             count(&path.tally);
         }
@@ -251,7 +251,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn anew_ms(&self, peer: &Name) -> Option<u32> {
         let shared = &self.env.shared;
         let since = shared.peers.load().spoken_since;
-        let since = since.filter(|_| shared.heritage.lacks(peer))?;
+        let since = since.filter(|_| shared.inherited_peers.lacks(peer))?;
         let age = self.env.now.saturating_since(since);
         Some(u32::try_from(age.as_millis()).unwrap_or(u32::MAX))
     }

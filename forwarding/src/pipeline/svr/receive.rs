@@ -8,7 +8,7 @@ use types::{DropReason, End, FlowKey, Protocol};
 use wire::svr::{Block, Control, MARKER, PORT, has_cookie};
 
 use super::send::Channel;
-use super::message::Word;
+use super::message::VerifiedMetadata;
 use crate::state::outbox::{Outbox, Stage};
 use crate::peers::{Count, KnownPath};
 use crate::pipeline::{Outcome, Packet, Pipeline};
@@ -84,8 +84,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         if key.protocol == Protocol::TCP || !self.state.svr.early.has_room() {
             return Err(DropReason::UnknownWaypoint);
         }
-        let parcel = self.set_aside(packet, key);
-        self.state.svr.early.hold(parcel);
+        let input = self.set_aside(packet, key);
+        self.state.svr.early.hold(input);
         Ok(Outcome::Waiting)
     }
 
@@ -138,7 +138,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let heard = self.understand((interface, packet), key, on, &mut clear);
         self.state.svr.clear = clear;
         match heard? {
-            Heard::Data {
+            NextStep::Data {
                 hit,
                 ttl,
                 number,
@@ -150,7 +150,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                     None => self.pass_on(packet, hit, data),
                 }
             }
-            Heard::Nothing(outcome) => Ok(outcome),
+            NextStep::Nothing(outcome) => Ok(outcome),
         }
     }
 
@@ -160,7 +160,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         key: &FlowKey,
         on: Option<Slot>,
         clear: &mut Vec<u8>,
-    ) -> Result<Heard, DropReason> {
+    ) -> Result<NextStep, DropReason> {
         let (_, payload) = packet.ip.split(packet.frame);
         let block = Block::read(payload).map_err(|_| DropReason::MetadataMalformed)?;
         let header = block.header;
@@ -183,7 +183,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             .security
             .open(payload, &block, self.env.unix_ms, clear);
         let (attributes, data) = opened.inspect_err(|_| path.tally.count(Count::Forged))?;
-        let word = Word {
+        let word = VerifiedMetadata {
             header,
             attributes,
             path,
@@ -194,7 +194,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             path.tally.count(Count::Stale);
         }
         let Some(slot) = slot? else {
-            return Ok(Heard::Nothing(Outcome::Waiting));
+            return Ok(NextStep::Nothing(Outcome::Waiting));
         };
         path.tally.count(Count::Removed);
         let end = self.peered(slot).map(|(_, peering)| peering.end);
@@ -203,14 +203,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         Ok(match end.zip(header.ttl).filter(|_| carries) {
             Some((end, ttl)) => {
                 let direction = end.from_peer();
-                Heard::Data {
+                NextStep::Data {
                     hit: Hit { slot, direction },
                     ttl,
                     number: header.sequence.map(|it| (it, word.stamp())),
                     data: begin..begin + data.len(),
                 }
             }
-            None => Heard::Nothing(Outcome::Consumed),
+            None => NextStep::Nothing(Outcome::Consumed),
         })
     }
 
@@ -218,7 +218,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn act_on(
         &mut self,
         (interface, packet): (&Interface, &Packet<'_>),
-        word: &Word<'_>,
+        word: &VerifiedMetadata<'_>,
         on: Option<Slot>,
     ) -> Result<Option<Slot>, DropReason> {
         let event = word.event().ok_or(DropReason::MetadataMalformed)?;
@@ -278,7 +278,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// The session of a word that opens none.
-    fn meant_by(&self, word: &Word<'_>, on: Option<Slot>, event: Event) -> Option<Slot> {
+    fn meant_by(&self, word: &VerifiedMetadata<'_>, on: Option<Slot>, event: Event) -> Option<Slot> {
         let beside = || self.holder_of(word).filter(|_| word.is_beside());
         let slot = on.or_else(beside)?;
         let (_, peering) = self.peered(slot)?;
@@ -300,7 +300,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn react(
         &mut self,
         packet: &Packet<'_>,
-        word: &Word<'_>,
+        word: &VerifiedMetadata<'_>,
         slot: Slot,
         event: Event,
     ) -> Result<(), DropReason> {
@@ -332,8 +332,8 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 }
 
-/// What is left to do when metadata has been read.
-enum Heard {
+/// The work that remains after metadata has been processed.
+enum NextStep {
     /// This part of the payload goes on in its session, as if it had come with this TTL.
     Data {
         hit: Hit,

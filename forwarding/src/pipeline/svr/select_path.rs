@@ -3,20 +3,22 @@
 use session::policy::{Ingress, Route};
 use session::table::{Hops, Slot};
 use svr::dialogue::{Event, Say};
-use svr::waypoint::Wayport;
+use svr::waypoint::{Wayport};
 use svr::{Preference, Status};
-use types::peering::View;
+use types::peering::{View};
 use types::{Direction, DropReason, End, Endpoint, FlowKey, Hop, Peering, Protocol};
-use wire::svr::Numbers;
+use wire::svr::{Numbers};
 
-use crate::state::outbox::Outbox;
+use crate::state::outbox::{Outbox};
 use crate::peers::{Count, KnownPath};
-use crate::pipeline::classify::Wiring;
-use crate::pipeline::decision::ingress;
-use crate::pipeline::revalidate::hidden_by;
-use crate::pipeline::{Fate, Pipeline};
-use crate::model::plan::Interface;
-use crate::shard::share;
+use crate::pipeline::classify::{Wiring};
+use crate::pipeline::decision::{ingress};
+use crate::pipeline::revalidate::{hidden_by};
+use crate::pipeline::{Revalidated, Pipeline};
+use crate::model::plan::{Interface};
+use crate::state::local::{share};
+
+
 
 impl<'a, O: Outbox> Pipeline<'a, O> {
     /// How the session goes that begins with `key`.
@@ -51,20 +53,20 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     }
 
     /// What plan and paths mean for a session that has a peer. If that is other waypoints, it has them afterwards.
-    pub(in crate::pipeline) fn follow_paths(&mut self, slot: Slot) -> Fate {
+    pub(in crate::pipeline) fn follow_paths(&mut self, slot: Slot) -> Revalidated {
         // The first shard has not taken over the plan yet, or this one has not: it is asked again when both have.
         if !std::sync::Arc::ptr_eq(&self.peers().plan, &self.env.topology.plan.peers) {
-            return Fate::Stays;
+            return Revalidated::Stays;
         }
         let fate = match self.peered(slot).map(|(_, peering)| peering.end) {
             Some(End::Initiator) => self.as_initiator(slot),
             Some(End::Responder) => self.as_responder(slot),
             None => None,
         };
-        fate.unwrap_or(Fate::Ends)
+        fate.unwrap_or(Revalidated::Ends)
     }
 
-    fn as_initiator(&mut self, slot: Slot) -> Option<Fate> {
+    fn as_initiator(&mut self, slot: Slot) -> Option<Revalidated> {
         let env = self.env;
         let (session, peering) = self.peered(slot)?;
         let (context, now) = (peering.context, session.hops());
@@ -101,7 +103,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         if let Some(to) = best.filter(leaves).or(present.filter(has_roamed)) {
             return Some(
                 self.move_to(slot, (to, preference), reverse)
-                    .map_or(Fate::Stays, |()| Fate::Rewired),
+                    .map_or(Revalidated::Stays, |()| Revalidated::Rewired),
             );
         }
         let present = present.filter(|it| preference.allows(&it.plan))?;
@@ -121,7 +123,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         Some(fate(now, Hops { forward, reverse }))
     }
 
-    fn as_responder(&mut self, slot: Slot) -> Option<Fate> {
+    fn as_responder(&mut self, slot: Slot) -> Option<Revalidated> {
         let (session, peering) = self.peered(slot)?;
         let (context, now) = (peering.context, session.hops());
         let from = Ingress {
@@ -257,11 +259,11 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     }
 }
 
-fn fate(now: Hops, wanted: Hops) -> Fate {
+fn fate(now: Hops, wanted: Hops) -> Revalidated {
     if wanted == now {
-        Fate::Stays
+        Revalidated::Stays
     } else {
-        Fate::Moves(wanted)
+        Revalidated::Moves(wanted)
     }
 }
 

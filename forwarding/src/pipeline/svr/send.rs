@@ -3,21 +3,24 @@
 //! Such a packet goes between the session's waypoints if a firewall on the way would let it pass: always in UDP, in TCP with the
 //! numbers of a segment at hand. Else it goes beside the session, to the port at which the peer hears hellos.
 
-use session::table::Slot;
-use svr::dialogue::Say;
+use session::table::{Slot};
+use svr::dialogue::{Say};
 use types::{DropReason, End, Endpoint, FlowKey, Hop, MacAddr, Protocol};
 use wire::build::{Remade, Segment, remake};
 use wire::svr::{Attributes, Control, Header, Numbers, PORT};
 use wire::{IpPacket, Payload};
 
-use super::GLOBAL;
-use crate::state::outbox::Outbox;
-use crate::peers::{Attendance, Count, KnownPath};
-use crate::state::unresolved::NeighborKey;
-use crate::pipeline::Pipeline;
-use crate::model::plan::PortIndex;
-use crate::io::port::Offload;
-use crate::shard::Env;
+use super::{GLOBAL};
+use crate::state::outbox::{Outbox};
+use crate::state::svr::{SvrState};
+use crate::peers::{Count, KnownPath};
+use crate::neighbors::table::{NeighborKey};
+use crate::pipeline::{Pipeline};
+use crate::model::plan::{PortIndex};
+use crate::io::port::{Offload};
+use crate::state::env::{Env};
+
+
 
 /// Of every packet with signed metadata, and of no packet that is forwarded: so no receiver's offload ever joins the two,
 /// which would leave metadata in the middle of a stream.
@@ -79,7 +82,7 @@ pub(super) fn numbers(ip: &IpPacket) -> Option<Numbers> {
     (!ip.is_later_fragment()).then(Numbers::default)
 }
 
-impl Attendance {
+impl SvrState {
     /// Appends signed metadata and `data` to the payload.
     pub(super) fn seal(
         &mut self,
@@ -210,7 +213,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let egress = self.env.topology.by_giid(interface)?;
         let Some(known) = self.env.neighbors.get(&NeighborKey { interface, ip }) else {
             self.out
-                .tell_neighbors(neighbor::Event::Needed { interface, ip });
+                .notify_neighbors(neighbor::Event::Needed { interface, ip });
             return None;
         };
         Some(Channel {

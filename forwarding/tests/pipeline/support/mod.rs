@@ -11,13 +11,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use forwarding::stats::counters::WorkerCounters;
-use forwarding::state::outbox::{Parcel, Stage};
+use forwarding::state::outbox::{InputFrame, Stage};
 use forwarding::model::plan::{PortIndex, Topology};
 use forwarding::io::port::Offload;
-use forwarding::shard::{Moment, Shard};
+use forwarding::shard::{BatchContext, Shard};
 use forwarding::state::shared::Shared;
 use forwarding::state::steering::ShardIndex;
-use forwarding::{NeighborMap, Outcome, Plan, Shortcut};
+use forwarding::{NeighborMap, Outcome, Plan, FlowEntry};
 use frames::Build;
 use nat::{Block, Nat};
 use types::{
@@ -160,7 +160,7 @@ impl Bench {
     }
 
     pub(crate) fn begin(&mut self) {
-        let moment = Moment {
+        let moment = BatchContext {
             now: self.now,
             unix_ms: self.origin_ms + self.now.as_nanos() / 1_000_000,
             parts: self.parts,
@@ -189,13 +189,13 @@ impl Bench {
         mut frame: Vec<u8>,
         offload: Offload,
     ) -> Result<Outcome, DropReason> {
-        let parcel = Parcel {
+        let input = InputFrame {
             ingress: port,
             frame: &mut frame,
             offload,
             stage: Stage::Arrived,
         };
-        let result = self.shards[at].process(parcel, &mut self.out);
+        let result = self.shards[at].process(input, &mut self.out);
         self.deliver().unwrap_or(result)
     }
 
@@ -205,8 +205,8 @@ impl Bench {
         while let Some((ShardIndex(to), handed)) = self.out.handed.pop_front() {
             let shard = &mut self.shards[to];
             match handed {
-                Handed::Frame(mut parcel) => {
-                    last = Some(shard.process_handed_over(&mut parcel, &mut self.out));
+                Handed::Frame(mut input) => {
+                    last = Some(shard.process_handed_over(&mut input, &mut self.out));
                 }
                 Handed::Sessions(sessions) => shard.take_over(sessions, &mut self.out),
             }
@@ -215,7 +215,7 @@ impl Bench {
     }
 
     /// From now on there are `shards`. Those that are too many stay, with nothing of their own.
-    pub(crate) fn cut_anew(&mut self, shards: usize) {
+    pub(crate) fn begin_resharding(&mut self, shards: usize) {
         for index in self.shards.len()..shards {
             let counters = Arc::<WorkerCounters>::default();
             self.counters.push(Arc::clone(&counters));
@@ -223,7 +223,7 @@ impl Bench {
             let added = Shard::new(ShardIndex(index), shared, topology, counters);
             self.shards.push(added);
         }
-        self.shared.steering.cut_anew(shards);
+        self.shared.steering.begin_resharding(shards);
         self.begin();
     }
 
@@ -283,8 +283,8 @@ impl Bench {
 
 /// What waits to be taught since the last call.
 impl Bench {
-    pub(crate) fn taught(&mut self) -> Vec<Shortcut> {
-        std::mem::take(&mut self.out.taught)
+    pub(crate) fn offloaded(&mut self) -> Vec<FlowEntry> {
+        std::mem::take(&mut self.out.offloaded)
     }
 }
 

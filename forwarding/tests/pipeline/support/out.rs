@@ -2,17 +2,17 @@
 
 use std::collections::VecDeque;
 
-use forwarding::state::outbox::{Full, Outbox, OwnedParcel, Parcel};
+use forwarding::state::outbox::{Full, Outbox, QueuedFrame, InputFrame};
 use forwarding::model::plan::PortIndex;
 use forwarding::io::port::Offload;
 use forwarding::state::steering::ShardIndex;
-use forwarding::{Claim, Shortcut};
-use session::table::{Moving, Repeated, Untaught};
+use forwarding::{AddressConflict, FlowEntry};
+use session::table::{Moving, OffloadUsage, EvictedFlow};
 use types::{Epoch, FlowKey, Giid, GroupId, Instant};
 
 /// What a shard gives another one.
 pub(crate) enum Handed {
-    Frame(OwnedParcel),
+    Frame(QueuedFrame),
     Sessions(Vec<Moving>),
 }
 
@@ -21,7 +21,7 @@ pub(crate) enum Handed {
 pub(crate) struct FakeOut {
     pub sent: Vec<(PortIndex, Vec<u8>)>,
     pub told: Vec<neighbor::Event>,
-    pub claimed: Vec<Claim>,
+    pub claimed: Vec<AddressConflict>,
     /// In order, as every shard gets them.
     pub handed: VecDeque<(ShardIndex, Handed)>,
     /// What was given to the other node.
@@ -33,11 +33,11 @@ pub(crate) struct FakeOut {
     pub full: bool,
     pub now: Instant,
     /// What the fast path would repeat.
-    pub taught: Vec<Shortcut>,
-    pub untaught: Vec<FlowKey>,
+    pub offloaded: Vec<FlowEntry>,
+    pub evicted_flows: Vec<FlowKey>,
     pub diverted: Vec<(Giid, std::net::IpAddr)>,
     /// What it has repeated of every flow.
-    pub repeated: Repeated,
+    pub repeated: OffloadUsage,
 }
 
 impl Outbox for FakeOut {
@@ -46,15 +46,15 @@ impl Outbox for FakeOut {
         self.offloads.push(offload);
     }
 
-    fn hand_over(&mut self, to: ShardIndex, parcel: &Parcel<'_>) -> Result<(), Full> {
+    fn hand_over(&mut self, to: ShardIndex, input: &InputFrame<'_>) -> Result<(), Full> {
         if self.full {
             return Err(Full);
         }
-        let owned = OwnedParcel {
-            ingress: parcel.ingress,
-            frame: parcel.frame.to_vec(),
-            offload: parcel.offload,
-            stage: parcel.stage,
+        let owned = QueuedFrame {
+            ingress: input.ingress,
+            frame: input.frame.to_vec(),
+            offload: input.offload,
+            stage: input.stage,
             queued_at: self.now,
         };
         self.handed.push_back((to, Handed::Frame(owned)));
@@ -84,7 +84,7 @@ impl Outbox for FakeOut {
         Ok(())
     }
 
-    fn tell_neighbors(&mut self, event: neighbor::Event) {
+    fn notify_neighbors(&mut self, event: neighbor::Event) {
         self.told.push(event);
     }
 
@@ -92,7 +92,7 @@ impl Outbox for FakeOut {
 
     fn wake_all(&mut self) {}
 
-    fn claimed(&mut self, claim: Claim) {
+    fn claimed(&mut self, claim: AddressConflict) {
         self.claimed.push(claim);
     }
 
@@ -100,27 +100,27 @@ impl Outbox for FakeOut {
         self.first.push(epoch);
     }
 
-    fn teach(&mut self, shortcut: &Shortcut) {
-        self.taught.push(*shortcut);
+    fn offload_flow(&mut self, entry: &FlowEntry) {
+        self.offloaded.push(*entry);
     }
 
-    fn unteach(&mut self, _ingress: Giid, key: &FlowKey) {
-        self.untaught.push(*key);
+    fn evict_offloaded(&mut self, _ingress: Giid, key: &FlowKey) {
+        self.evicted_flows.push(*key);
     }
 
     fn divert(&mut self, paths: &[(Giid, std::net::IpAddr)]) {
         self.diverted = paths.into();
     }
 
-    fn recall(&mut self, flows: &[Untaught], mut credit: impl FnMut(&Untaught, Repeated)) {
+    fn evict_flows(&mut self, flows: &[EvictedFlow], mut credit: impl FnMut(&EvictedFlow, OffloadUsage)) {
         let repeated = core::mem::take(&mut self.repeated);
         for flow in flows {
-            self.untaught.push(flow.key);
+            self.evicted_flows.push(flow.key);
             credit(flow, repeated);
         }
     }
 
-    fn repeated(&self, _ingress: Giid, _key: &FlowKey) -> Repeated {
+    fn repeated(&self, _ingress: Giid, _key: &FlowKey) -> OffloadUsage {
         self.repeated
     }
 }

@@ -25,20 +25,20 @@ fn each_datagram_arrives_once_while_either_path_fails_and_comes_back() {
 fn a_session_with_one_path_left_is_plain_and_the_fast_paths_until_there_are_two() {
     let (mut world, seen) = call(false);
     talk(&mut world, seen, 10);
-    assert!(world.branch.taught().is_empty() && world.hub.taught().is_empty());
+    assert!(world.branch.offloaded().is_empty() && world.hub.offloaded().is_empty());
     world.loses = Box::new(|it| it.is_spare);
     world.run(400);
     world.signed();
     talk(&mut world, seen, 2);
     assert_eq!(world.signed(), [false; 4]);
     assert_eq!(
-        [world.branch.taught().len(), world.hub.taught().len()],
+        [world.branch.offloaded().len(), world.hub.offloaded().len()],
         [2; 2]
     );
     world.loses = Box::new(|_| false);
     world.run(2_000);
     assert_eq!(
-        [&world.branch, &world.hub].map(|it| it.out.untaught.len()),
+        [&world.branch, &world.hub].map(|it| it.out.evicted_flows.len()),
         [2; 2]
     );
 }

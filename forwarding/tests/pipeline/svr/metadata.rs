@@ -34,9 +34,9 @@ fn tcp_has_metadata_in_its_syn_and_the_answer_and_not_a_byte_more_afterwards() {
     assert!(world.works(40_000, key(&syn).src) && world.works(40_000, key(&syn).src));
     assert_eq!(world.signed(), [false; 5]);
     for bench in [&mut world.branch, &mut world.hub] {
-        let taught = bench.taught();
+        let offloaded = bench.offloaded();
         let is_taught = |key| {
-            taught
+            offloaded
                 .iter()
                 .any(|it| it.arrives == key || it.leaves == key)
         };
@@ -91,7 +91,7 @@ fn datagrams_and_echoes_of_both_families_and_any_size_arrive_as_they_were_sent()
     assert!(
         world
             .branch
-            .taught()
+            .offloaded()
             .iter()
             .all(|it| it.arrives.protocol == it.leaves.protocol)
     );
@@ -296,8 +296,8 @@ fn sessions_go_on_while_there_are_more_processors() {
         .map(|port| (port, world.connect(port)))
         .collect();
     world.signed();
-    world.branch.cut_anew(5);
-    world.hub.cut_anew(2);
+    world.branch.begin_resharding(5);
+    world.hub.begin_resharding(2);
     assert!(all.iter().all(|(port, seen)| world.works(*port, *seen)));
     assert_eq!(world.signed(), [false; 100]);
 }

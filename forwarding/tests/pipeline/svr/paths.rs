@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use forwarding::Count;
 use forwarding::stats::sessions::Modification;
-use session::table::Repeated;
+use session::table::OffloadUsage;
 use svr::{Recovery, Resiliency, Sla, Status};
 use types::{Direction, DropReason, Volume};
 use wire::svr::{PORT, is_hello};
@@ -40,7 +40,7 @@ fn sessions_leave_a_dead_path_whichever_side_speaks_and_stay_where_they_have_gon
         .branch
         .counters
         .iter()
-        .map(|it| it.lives.modified(Modification::PathMove));
+        .map(|it| it.session_stats.modified(Modification::PathMove));
     assert_eq!(moves.sum::<u64>(), 3);
     let [sent, heard, missed, flaps] = [
         Count::SentHello,
@@ -78,7 +78,7 @@ fn what_the_fast_path_has_counted_between_former_waypoints_stays_the_sessions() 
     let mut world = with(Resiliency::Failover);
     let seen = world.connect(40_000);
     assert!(world.works(40_000, seen) && world.works(40_000, seen));
-    world.branch.out.repeated = Repeated {
+    world.branch.out.repeated = OffloadUsage {
         volume: Volume::packet(1_000_000),
         last: Some(world.branch.now),
     };
@@ -325,8 +325,8 @@ fn the_fast_path_is_taken_off_a_failed_path_at_once_and_for_a_while() {
     let mut world = with(Resiliency::None);
     let seen = world.connect(40_000);
     assert!(world.works(40_000, seen) && world.works(40_000, seen));
-    let ways = [world.branch.taught(), world.hub.taught()].map(|taught| {
-        let ways = taught
+    let ways = [world.branch.offloaded(), world.hub.offloaded()].map(|offloaded| {
+        let ways = offloaded
             .iter()
             .filter_map(|it| Some((it.neighbor.interface, it.waypoint?)));
         ways.collect::<Vec<_>>()

@@ -175,7 +175,7 @@ fn a_peer_that_asks_and_never_confirms_is_not_believed_to_listen() {
 fn the_other_node_of_a_pair_goes_on_without_a_word_about_any_session() {
     let (mut world, all) = connected(Recovery::PacketBased, 50);
     world.replace_branch("branch", 2);
-    assert!(world.branch.taught().len() >= 100, "the standby is hot");
+    assert!(world.branch.offloaded().len() >= 100, "the standby is hot");
     for _ in 0..5 {
         assert!(all.iter().all(|(port, seen)| world.works(*port, *seen)));
         world.run(200);

@@ -73,7 +73,7 @@ impl World {
                 bench.advance(STEP);
                 for shard in &mut bench.shards {
                     shard.expire(&mut bench.out);
-                    shard.modify_some(&mut bench.out);
+                    shard.revalidate_some(&mut bench.out);
                 }
             }
             self.carry();

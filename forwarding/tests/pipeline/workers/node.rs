@@ -45,7 +45,7 @@ impl Node {
             &mut subsystem,
         )
         .unwrap();
-        handle.grant(EXTERNAL.parse().unwrap(), &[u16::from(node.0)]);
+        handle.nat_ports().grant(EXTERNAL.parse().unwrap(), &[u16::from(node.0)]);
         Self {
             devices,
             handle,
@@ -63,9 +63,9 @@ impl Node {
             mac,
         };
         let records = vec![record(1, CLIENT, CLIENT_MAC), record(2, SERVER, SERVER_MAC)];
-        self.handle.learn(records).await.unwrap();
+        self.handle.replication().install_neighbors(records).await.unwrap();
         self.until("neighbours are known", || {
-            self.handle.neighbors().len() == 2
+            self.handle.status().neighbors().len() == 2
         })
         .await;
     }
@@ -75,7 +75,7 @@ impl Node {
         let deadline = self.clock.now() + Duration::from_secs(5);
         while !condition() {
             let dropped = || {
-                let drops = self.handle.drops().into_iter();
+                let drops = self.handle.status().drops().into_iter();
                 drops.filter(|drop| drop.count > 0).collect::<Vec<_>>()
             };
             assert!(
@@ -122,7 +122,7 @@ impl Node {
     }
 
     pub(crate) fn dropped_for(&self, reason: DropReason) -> u64 {
-        let drops = self.handle.drops().into_iter();
+        let drops = self.handle.status().drops().into_iter();
         drops
             .filter(|it| it.reason == reason)
             .map(|it| it.count)
@@ -175,7 +175,7 @@ impl Node {
 
     pub(crate) async fn sessions(&self) -> Vec<SessionId> {
         let mut sessions = Vec::new();
-        let listed = self.handle.sessions(|it| sessions.push(it.record.id));
+        let listed = self.handle.sessions().list(|it| sessions.push(it.record.id));
         listed.await.unwrap();
         sessions
     }

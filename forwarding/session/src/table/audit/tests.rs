@@ -25,12 +25,12 @@ fn a_standby_takes_what_it_lacks_and_gives_up_what_nobody_knows() {
     table.install(&SessionChange::Put(record(1, A, 1)), at(0), &mut gone);
     table.install(&SessionChange::Put(record(2, A, 3)), at(0), &mut gone);
 
-    let lacking = mend(&mut table, 3, None, Some(record(3, A, 1)));
+    let lacking = apply_repair(&mut table, 3, None, Some(record(3, A, 1)));
     assert!(matches!(lacking, Repaired::Added(_)), "{lacking:?}");
-    let unknown = mend(&mut table, 1, Some((A.epoch, 1)), None);
+    let unknown = apply_repair(&mut table, 1, Some((A.epoch, 1)), None);
     assert_eq!(unknown, Repaired::Removed);
     // Its own last words were never agreed on: the agreed ones count, although they are older.
-    let newer = mend(&mut table, 2, Some((A.epoch, 3)), Some(record(2, A, 2)));
+    let newer = apply_repair(&mut table, 2, Some((A.epoch, 3)), Some(record(2, A, 2)));
     assert!(matches!(newer, Repaired::Added(_)), "{newer:?}");
 
     let agreed: Digest = [&record(2, A, 2), &record(3, A, 1)].into_iter().collect();
@@ -51,8 +51,8 @@ fn an_active_node_tells_again_what_the_cluster_has_missed() {
     let first = take(&mut table);
     assert_eq!(first.len(), 2, "as the active one it vouches for both");
 
-    let unknown = mend(&mut table, 1, Some((B.epoch, 1)), None);
-    let newer = mend(&mut table, 2, Some((B.epoch, 1)), Some(record(2, A, 2)));
+    let unknown = apply_repair(&mut table, 1, Some((B.epoch, 1)), None);
+    let newer = apply_repair(&mut table, 2, Some((B.epoch, 1)), Some(record(2, A, 2)));
 
     assert_eq!([unknown, newer], [Repaired::ToldAgain; 2]);
     let told = take(&mut table);
@@ -68,7 +68,7 @@ fn an_active_node_ends_again_what_it_has_ended_and_takes_what_it_should_have_inh
     take(&mut table);
 
     // Told under the present epoch and not here any more: its end got lost.
-    let ended = mend(&mut table, 7, None, Some(record(7, B, 4)));
+    let ended = apply_repair(&mut table, 7, None, Some(record(7, B, 4)));
     assert_eq!(ended, Repaired::EndedAgain);
     assert_eq!(
         take(&mut table),
@@ -79,12 +79,12 @@ fn an_active_node_ends_again_what_it_has_ended_and_takes_what_it_should_have_inh
         }]
     );
 
-    let inherited = mend(&mut table, 8, None, Some(record(8, A, 4)));
+    let inherited = apply_repair(&mut table, 8, None, Some(record(8, A, 4)));
     assert!(matches!(inherited, Repaired::Added(_)), "{inherited:?}");
     let told = take(&mut table);
     assert_eq!(told.first().map(SessionChange::id), Some(SessionId(8)));
 
-    let newer = mend(&mut table, 1, Some((B.epoch, 1)), Some(record(1, B, 6)));
+    let newer = apply_repair(&mut table, 1, Some((B.epoch, 1)), Some(record(1, B, 6)));
     assert!(matches!(newer, Repaired::Replaced(_)), "{newer:?}");
 }
 
@@ -105,7 +105,7 @@ fn what_has_changed_since_it_was_compared_is_left_alone() {
         // There is no difference any more.
         (1, Some((A.epoch, 2)), Some(record(1, A, 2))),
     ] {
-        assert_eq!(mend(&mut table, id, held, agreed), Repaired::Outdated);
+        assert_eq!(apply_repair(&mut table, id, held, agreed), Repaired::Outdated);
     }
     assert_eq!(*table.digest(), before);
 }
@@ -143,12 +143,12 @@ fn what_waits_to_be_told_is_no_difference() {
     table.held(&all, 0, 100, &mut held);
     assert_eq!(held, []);
     assert_eq!(
-        mend(&mut table, 1, Some((A.epoch, 1)), None),
+        apply_repair(&mut table, 1, Some((A.epoch, 1)), None),
         Repaired::Outdated
     );
 }
 
-fn mend(
+fn apply_repair(
     table: &mut Table,
     id: u128,
     held: Option<(Epoch, u32)>,

@@ -25,7 +25,7 @@ fn a_session_goes_on_where_it_stood() {
     table.touch(hit(new, Direction::Reverse), None, 50, at(3));
     let digest = table.digest().clone();
 
-    let former = table.begin_anew(500, PerGroup::all(Some(A.epoch)), at(3));
+    let former = table.replace_with_empty(500, PerGroup::all(Some(A.epoch)), at(3));
     assert_eq!((table.len(), table.limit()), (0, 500));
     let mut gone = Vec::new();
     for moving in emptied(former) {
@@ -52,7 +52,7 @@ fn it_ages_as_before() {
     let mut table = active();
     let slot = table.open(udp(1), at(0)).unwrap();
     let timeout = table.get(slot).unwrap().idle_timeout();
-    let mut former = table.begin_anew(500, PerGroup::all(None), at(9));
+    let mut former = table.replace_with_empty(500, PerGroup::all(None), at(9));
     let moving = former.give(&udp(1).forward).unwrap();
     table.take_over(moving, at(9), &mut Vec::new());
 
@@ -69,7 +69,7 @@ fn what_finds_no_room_ends_and_the_cluster_hears_of_it() {
         table.open(udp(number), at(0)).unwrap();
     }
     take(&mut table, A);
-    let former = table.begin_anew(16, PerGroup::all(Some(A.epoch)), at(0));
+    let former = table.replace_with_empty(16, PerGroup::all(Some(A.epoch)), at(0));
     let mut gone = Vec::new();
     for moving in emptied(former) {
         table.take_over(moving, at(0), &mut gone);
@@ -93,7 +93,7 @@ fn words_of_other_processors_are_known_as_this_node_s() {
     one.remove(slot);
 
     let mut other = active();
-    drop(other.begin_anew(500, PerGroup::all(Some(A.epoch)), at(1)));
+    drop(other.replace_with_empty(500, PerGroup::all(Some(A.epoch)), at(1)));
     let installed = other.install(&told[0], at(1), &mut Vec::new());
     assert_eq!(installed, Installed::Stale);
     assert!(other.is_empty());
@@ -107,7 +107,7 @@ fn a_standby_does_not_end_what_it_has_no_room_for() {
     }
     take(&mut table, A);
     table.pause(GroupId::First);
-    let former = table.begin_anew(1, PerGroup::all(None), at(1));
+    let former = table.replace_with_empty(1, PerGroup::all(None), at(1));
     let mut gone = Vec::new();
     for moving in emptied(former) {
         table.take_over(moving, at(1), &mut gone);

@@ -5,8 +5,8 @@ use super::*;
 const FORWARD: Direction = Direction::Forward;
 const REVERSE: Direction = Direction::Reverse;
 
-fn untaught(table: &mut Table) -> Vec<FlowKey> {
-    let flows = core::iter::from_fn(|| table.next_untaught());
+fn evicted_flows(table: &mut Table) -> Vec<FlowKey> {
+    let flows = core::iter::from_fn(|| table.next_evicted_flow());
     let mut keys: Vec<_> = flows.map(|flow| flow.key).collect();
     keys.reverse();
     keys
@@ -16,23 +16,23 @@ fn untaught(table: &mut Table) -> Vec<FlowKey> {
 fn a_direction_is_taught_with_its_second_packet_and_again_when_packets_keep_coming() {
     let mut table = active();
     let slot = table.open(udp(1), at(0)).unwrap();
-    let taught: Vec<u32> = (1..=20)
+    let offloaded: Vec<u32> = (1..=20)
         .filter(|_| {
             table.touch(hit(slot, FORWARD), None, 100, at(0));
-            table.teach(hit(slot, FORWARD), 1)
+            table.offload_flow(hit(slot, FORWARD), 1)
         })
         .collect();
-    assert_eq!(taught, [2, 4, 8, 16]);
+    assert_eq!(offloaded, [2, 4, 8, 16]);
     let forward = udp(1).forward;
-    assert_eq!(untaught(&mut table), [forward; 3], "before each next time");
+    assert_eq!(evicted_flows(&mut table), [forward; 3], "before each next time");
     table.touch(hit(slot, FORWARD), None, 100, at(0));
-    assert!(table.teach(hit(slot, FORWARD), 2), "another configuration");
-    assert!(!table.teach(hit(slot, REVERSE), 2), "nothing came back yet");
-    assert_eq!(untaught(&mut table), [forward]);
+    assert!(table.offload_flow(hit(slot, FORWARD), 2), "another configuration");
+    assert!(!table.offload_flow(hit(slot, REVERSE), 2), "nothing came back yet");
+    assert_eq!(evicted_flows(&mut table), [forward]);
 
     table.remove(slot);
-    assert_eq!(untaught(&mut table), [forward]);
-    assert_eq!(untaught(&mut table), [], "told once");
+    assert_eq!(evicted_flows(&mut table), [forward]);
+    assert_eq!(evicted_flows(&mut table), [], "told once");
 }
 
 /// What is taken back from the fast path belongs to the session it was of, and to nobody who has its keys now.
@@ -43,10 +43,10 @@ fn packets_that_the_fast_path_counted_are_the_sessions_own() {
     for (direction, segment) in [(FORWARD, Syn), (REVERSE, SynAck), (FORWARD, Ack)] {
         table.touch(hit(slot, direction), Some(segment), 60, at(0));
     }
-    assert!(table.teach(hit(slot, FORWARD), 1));
+    assert!(table.offload_flow(hit(slot, FORWARD), 1));
     table.touch(hit(slot, REVERSE), Some(Fin), 60, at(1));
-    let flow = table.next_untaught().unwrap();
-    let repeated = Repeated {
+    let flow = table.next_evicted_flow().unwrap();
+    let repeated = OffloadUsage {
         volume: Volume {
             packets: 7,
             bytes: 700,
@@ -77,15 +77,15 @@ fn a_connection_is_taught_between_its_handshake_and_its_first_fin() {
     let slot = table.open(tcp(1, Syn), at(0)).unwrap();
     let step = |table: &mut Table, direction, segment| {
         table.touch(hit(slot, direction), Some(segment), 60, at(0));
-        table.teach(hit(slot, direction), 1)
+        table.offload_flow(hit(slot, direction), 1)
     };
     assert!(!step(&mut table, FORWARD, Syn) && !step(&mut table, REVERSE, SynAck));
     assert!(step(&mut table, FORWARD, Ack), "the handshake is complete");
     assert!(step(&mut table, REVERSE, Ack));
-    assert_eq!(untaught(&mut table), []);
+    assert_eq!(evicted_flows(&mut table), []);
     assert!(!step(&mut table, REVERSE, Fin));
     let new = tcp(1, Syn);
-    assert_eq!(untaught(&mut table), [new.forward, new.reverse]);
+    assert_eq!(evicted_flows(&mut table), [new.forward, new.reverse]);
     assert!(!step(&mut table, FORWARD, Ack), "the rest is followed here");
 }
 
@@ -105,7 +105,7 @@ fn packets_that_only_the_fast_path_saw_keep_a_session_alive() {
         }) {}
         gone.len()
     };
-    assert!(table.teach(hit(slot, FORWARD), 1));
+    assert!(table.offload_flow(hit(slot, FORWARD), 1));
     assert_eq!(expire(&mut table, at(11), Some(at(8))), 0);
     assert_eq!(
         expire(&mut table, at(17), Some(at(8))),
@@ -124,12 +124,12 @@ fn a_standby_teaches_what_it_is_told_and_takes_it_back() {
     let Installed::Added(slot) = table.install(&put(1, A, 1), at(0), &mut gone) else {
         panic!("a new session");
     };
-    assert!(table.teach_known(slot, FORWARD, 1) && table.teach_known(slot, REVERSE, 1));
-    assert!(!table.teach_known(slot, FORWARD, 1), "once");
+    assert!(table.offload_replicated(slot, FORWARD, 1) && table.offload_replicated(slot, REVERSE, 1));
+    assert!(!table.offload_replicated(slot, FORWARD, 1), "once");
     let installed = table.install(&put(1, A, 2), at(0), &mut gone);
     assert_eq!(installed, Installed::Updated(slot));
-    assert!(!table.teach_known(slot, FORWARD, 1), "nothing has changed");
-    assert_eq!(untaught(&mut table), []);
+    assert!(!table.offload_replicated(slot, FORWARD, 1), "nothing has changed");
+    assert_eq!(evicted_flows(&mut table), []);
     table.install(&remove(1, A, 3), at(0), &mut gone);
-    assert_eq!(untaught(&mut table), [udp(1).forward, udp(1).reverse]);
+    assert_eq!(evicted_flows(&mut table), [udp(1).forward, udp(1).reverse]);
 }

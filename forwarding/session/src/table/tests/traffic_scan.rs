@@ -18,19 +18,19 @@ fn round(table: &mut Table, second: u64, packets: u64) -> (u64, u64, u64) {
 }
 
 /// A session whose opener has sent two packets of 100 bytes, and whose next ones the fast path repeats.
-fn taught(table: &mut Table, number: u32) -> Slot {
+fn offloaded(table: &mut Table, number: u32) -> Slot {
     let slot = table.open(udp(number), at(0)).unwrap();
     for _ in 0..2 {
         table.touch(hit(slot, Direction::Forward), None, 100, at(0));
     }
-    assert!(table.teach(hit(slot, Direction::Forward), 1));
+    assert!(table.offload_flow(hit(slot, Direction::Forward), 1));
     slot
 }
 
 #[test]
 fn a_round_finds_what_has_come_since_the_last_one_on_either_path() {
     let mut table = active();
-    let slot = taught(&mut table, 1);
+    let slot = offloaded(&mut table, 1);
     assert_eq!(round(&mut table, 1, 0), (200, 0, 2));
     table.touch(hit(slot, Direction::Reverse), None, 1_000, at(1));
     assert_eq!(round(&mut table, 3, 10), (1_000, 1_000, 11));
@@ -49,10 +49,10 @@ fn a_round_finds_what_has_come_since_the_last_one_on_either_path() {
 fn a_session_that_has_no_turn_is_counted_at_its_end_and_leaves_nothing_to_the_next_one_in_its_place()
  {
     let mut table = active();
-    let first = taught(&mut table, 1);
+    let first = offloaded(&mut table, 1);
     assert_eq!(round(&mut table, 1, 7), (900, 0, 9));
     table.remove(first);
-    let second = taught(&mut table, 2);
+    let second = offloaded(&mut table, 2);
     assert_eq!(first, second);
     table.remove(second);
     table.take_shares();
@@ -64,7 +64,7 @@ fn a_session_that_has_no_turn_is_counted_at_its_end_and_leaves_nothing_to_the_ne
 #[test]
 fn neither_another_table_nor_a_time_as_standby_makes_old_packets_new() {
     let (mut table, mut other) = (active(), active());
-    let slot = taught(&mut table, 1);
+    let slot = offloaded(&mut table, 1);
     round(&mut table, 1, 50);
     table.pause(GroupId::First);
     assert_eq!(
@@ -81,7 +81,7 @@ fn neither_another_table_nor_a_time_as_standby_makes_old_packets_new() {
 fn many_sessions_are_asked_about_in_small_pieces() {
     let mut table = active();
     for number in 1..=300 {
-        taught(&mut table, number);
+        offloaded(&mut table, number);
     }
     let mut now = at(1);
     let pieces = [(); 3].map(|()| {
@@ -98,7 +98,7 @@ fn many_sessions_are_asked_about_in_small_pieces() {
 #[test]
 fn a_session_that_leaves_elsewhere_is_counted_there() {
     let mut table = active();
-    let slot = taught(&mut table, 1);
+    let slot = offloaded(&mut table, 1);
     let mut hops = table.get(slot).unwrap().hops();
     hops.forward.interface = Giid(3);
     table.reroute(slot, hops, at(1));
