@@ -1,4 +1,4 @@
-//! Packets: where each one goes, and sending it there.
+//! The data plane: receives packets, tracks sessions, translates and forwards.
 //!
 //! ```text
 //!            ┌────────────── SessionProc-NN, one thread each ───────────────┐
@@ -9,12 +9,29 @@
 //!            (heartbeat thread)    NeighborActor ────────► node
 //! ```
 //!
-//! The way in: [`start()`] with a [`Plan`], then the [`Handle`]. A packet's way is `pipeline/`; what a
-//! shard decides without a thread or a socket is [`shard::Shard`], and that is what most tests drive.
+//! Call [`start()`] with a [`Plan`], then control the data plane through its [`Handle`]. Most tests
+//! drive a [`shard::Shard`], which needs no thread or socket.
 //!
-//! What is deliberately absent: a lock or an allocation for a packet of a known session, a packet that
-//! vanishes without a [`types::DropReason`], and any knowledge of VRRP or Raft. The gate says whether
-//! this node forwards, and one load of it a batch is all that a takeover takes.
+//! A module imports only from those above it in this table.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `model` | Plan, routes, events and errors |
+//! | `stats` | Counters |
+//! | `io` | Devices, sockets and buffers |
+//! | `neighbors` | Neighbour table, address conflicts and multicast reports |
+//! | `peers` | State of secure vector routing (SVR) paths |
+//! | `fabric` | Forwarding over the HA links |
+//! | `fast_path` | XDP attachment and next hops |
+//! | `state` | Per-shard and shared state |
+//! | `pipeline` | Per-packet stages |
+//! | `shard` | Runs the pipeline and background work on one session table |
+//! | `worker` | Packet threads (session processors) and the neighbour actor |
+//! | `control` | Startup, reconfiguration and [`Handle`] |
+//!
+//! A packet of a known session takes no lock and causes no allocation. Every drop has a
+//! [`types::DropReason`]. The crate is independent of VRRP and Raft: workers load the epoch gate
+//! once per batch to learn whether this node forwards, and a takeover needs nothing else.
 
 mod control;
 mod fabric;
@@ -29,39 +46,39 @@ pub mod state;
 pub mod stats;
 mod worker;
 
-pub use shard::replicate::{ RepairCounts, TableReport};
-pub use neighbors::conflicts::AddressConflict;
-pub use io::device::{
-    Device, DeviceError, Driver, LinkState, bytes_at, check as check_device, driver, speed,
-};
-pub use model::error::{StartError, Stopped};
-pub use model::event::Event;
-pub use fabric::{FabricLink, FabricPlan};
-pub use fast_path::{FlowEntry, FastPathState};
+pub use control::fabric::FabricHandle;
 pub use control::handle::Handle;
-pub use shard::reader::{SessionRow, Volumes};
-pub use neighbors::table::NeighborMap;
-pub use peers::{Count, KnownPath, Peers, RECOVERY_BOUNDS, PathCounters};
-pub use neighbors::table::NeighborKey;
-pub use pipeline::Outcome;
-pub use model::plan::{InterfacePlan, Plan, Vlans};
-pub use io::port::PortKind;
-pub use model::error::ReconfigureError;
-pub use model::routing::{NextHops, Routing, Speaker};
-pub use control::start::{start, start_on};
+pub use control::interfaces::InterfacesHandle;
+pub use control::nat_ports::NatPortsHandle;
+pub use control::punt::PuntHandle;
+pub use control::punt::PuntPort;
+pub use control::reconfigure::ConfigHandle;
+pub use control::replication::PendingReport;
+pub use control::replication::ReplicationHandle;
 pub use control::reports::{
     Counts, DropCount, InterfaceRole, InterfaceStatus, MAX_NEIGHBORS, PORTS_OF_AN_ADDRESS,
     ProcessorStatus, Traffic, Work,
 };
-pub use control::punt::PuntPort;
-pub use control::sessions::SessionsHandle;
-pub use control::replication::ReplicationHandle;
-pub use control::nat_ports::NatPortsHandle;
 pub use control::routes::RoutesHandle;
+pub use control::sessions::SessionsHandle;
+pub use control::start::{start, start_on};
 pub use control::status::StatusHandle;
-pub use control::interfaces::InterfacesHandle;
-pub use control::fabric::FabricHandle;
-pub use control::reconfigure::ConfigHandle;
-pub use control::punt::PuntHandle;
-pub use control::replication::PendingReport;
+pub use fabric::{FabricLink, FabricPlan};
+pub use fast_path::{FastPathState, FlowEntry};
+pub use io::device::{
+    Device, DeviceError, Driver, LinkState, bytes_at, check as check_device, driver, speed,
+};
+pub use io::port::PortKind;
+pub use model::error::ReconfigureError;
+pub use model::error::{StartError, Stopped};
+pub use model::event::Event;
+pub use model::plan::{InterfacePlan, Plan, Vlans};
+pub use model::routing::{NextHops, Routing, Speaker};
+pub use neighbors::conflicts::AddressConflict;
+pub use neighbors::table::NeighborKey;
+pub use neighbors::table::NeighborMap;
+pub use peers::{Count, KnownPath, PathCounters, Peers, RECOVERY_BOUNDS};
+pub use pipeline::Outcome;
 pub use shard::reader::TableReader;
+pub use shard::reader::{SessionRow, Volumes};
+pub use shard::replicate::{RepairCounts, TableReport};

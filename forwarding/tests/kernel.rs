@@ -1,5 +1,4 @@
-//! The same packets through a session processor and through the fast path that it has taught: whatever the fast path
-//! sends, the session processor would have sent, byte for byte.
+//! Tests that the XDP fast path and a worker produce identical frames.
 //!
 //! Loading a program takes root: `cargo test --workspace --test kernel`.
 
@@ -20,7 +19,7 @@ mod support;
 
 use std::cell::{Cell, RefCell};
 
-use forwarding::{NeighborKey, Outcome, FlowEntry};
+use forwarding::{FlowEntry, NeighborKey, Outcome};
 use nix::sched::{CloneFlags, unshare};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};

@@ -1,11 +1,11 @@
-//! Bidirectional Forwarding Detection (RFC 5880) without sockets, threads or clocks: is the way to a neighbour, and back,
-//! whole?
+//! Bidirectional Forwarding Detection (RFC 5880) as a state machine without I/O or clocks.
 //!
 //! ```text
 //!   control packets, deadlines ──► Session ──► control packets, changes of state
 //! ```
-//! Asynchronous mode, in the active role, without authentication and without echo. A neighbour that asks for demand mode
-//! gets it.
+//!
+//! It implements asynchronous mode in the active role, without authentication or echo, and honours
+//! a neighbour's request for demand mode.
 
 mod session;
 mod timers;

@@ -1,4 +1,4 @@
-//! One session: RFC 5880 §6.2's state machine with the rules of §6.8 around it.
+//! The BFD session state machine (RFC 5880 §6.2, §6.8).
 //!
 //! ```text
 //!                              +--+
@@ -14,7 +14,8 @@
 //!            +---------------------------------------+
 //!                         it is Init or Up
 //! ```
-//! `AdminDown` is entered and left by order only.
+//!
+//! Only an administrative request enters or leaves `AdminDown`.
 
 use core::num::NonZeroU32;
 use core::time::Duration;

@@ -1,4 +1,4 @@
-//! How often packets go out, and how long silence may last (RFC 5880 §6.8.2 to §6.8.4, §6.8.7).
+//! Transmit interval and detection time (RFC 5880 §6.8.2 to §6.8.4, §6.8.7).
 
 use core::time::Duration;
 

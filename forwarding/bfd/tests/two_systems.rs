@@ -1,4 +1,4 @@
-//! Two sessions on a wire that loses and delays: they come up, they notice, and they never spin.
+//! Tests that two sessions on a lossy, delaying link come up, detect failures and never busy-loop.
 
 #![expect(
     clippy::unwrap_used,

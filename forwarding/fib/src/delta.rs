@@ -1,4 +1,5 @@
-//! What makes one table of another: found by the sums of their nodes, and written with each path once.
+//! Computes the difference between two tables from their node checksums. The encoding stores each
+//! path once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

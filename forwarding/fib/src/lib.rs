@@ -1,8 +1,8 @@
-//! The forwarding information base: where a destination leaves, by longest matching prefix.
+//! The forwarding information base: longest-prefix match for IPv4 and IPv6.
 //!
-//! A [`Fib`] is a tree bitmap whose clones share their nodes. So a version that workers read without a lock costs one
-//! pointer, however many routes it has, and a change copies only the nodes on its way. Every node knows what its routes sum
-//! up to, by which two tables find their [`Delta`] without looking at what they have in common.
+//! A [`Fib`] is a tree bitmap whose clones share nodes. A lock-free snapshot costs one pointer, and
+//! an update copies only the nodes on its path. Each node has a checksum of its routes, so
+//! computing a [`Delta`] skips equal subtrees.
 
 mod delta;
 mod node;

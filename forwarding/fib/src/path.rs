@@ -1,4 +1,4 @@
-//! What a route says about its destinations. A full table has a million routes and some dozen paths, which they share.
+//! Route attributes and next hops. The million routes of a full table share a few dozen paths.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,5 @@
-//! Where a prefix stands in the tree: in the node that its whole bytes lead to, at the slot of its last one to eight bits.
+//! Locates a prefix in the tree: its whole bytes select the node, and its last one to eight bits
+//! the slot.
 //!
 //! Slots are numbered as the vertices of a binary tree: `1 << bits`, and those bits. Slot 1 is the default route's.
 

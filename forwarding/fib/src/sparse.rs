@@ -1,4 +1,4 @@
-//! An array of which few places are taken: a bit for each place, and the items side by side.
+//! A sparse array: an occupancy bitmap and densely stored items.
 
 use smallvec::SmallVec;
 

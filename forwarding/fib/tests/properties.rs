@@ -1,4 +1,4 @@
-//! The FIB against a map that is searched from end to end.
+//! Property tests of the FIB against a linear search.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

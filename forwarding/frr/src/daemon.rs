@@ -1,4 +1,4 @@
-//! One of FRR's processes: how it is started, and when again.
+//! Starts and restarts one FRR daemon.
 
 use core::fmt;
 use std::io::{self, Write as _};
@@ -168,8 +168,8 @@ impl Supervised {
             return false;
         };
         let why = match status.code() {
-            Some(_) => format!("has ended with {status}: {}", *process.last_words.borrow()),
-            None => format!("has ended by {status}"),
+            Some(_) => format!("exited with {status}: {}", *process.last_words.borrow()),
+            None => format!("was terminated by {status}"),
         };
         self.fail(daemon, why, now);
         true
@@ -185,7 +185,11 @@ impl Supervised {
         }
         let hangs = now - process.heard_at > HANG_TIMEOUT;
         if hangs {
-            self.fail(daemon, format!("has not answered for {HANG_TIMEOUT:?}"), now);
+            self.fail(
+                daemon,
+                format!("has not answered for {HANG_TIMEOUT:?}"),
+                now,
+            );
         }
         hangs
     }

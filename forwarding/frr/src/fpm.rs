@@ -1,4 +1,5 @@
-//! The manager's end of zebra's connection, on the loopback of FRR's namespace. There is one: the next replaces it.
+//! Accepts zebra's Forwarding Plane Manager (FPM) connection on the loopback of FRR's namespace. A
+//! new connection replaces the previous one.
 
 use std::net::Ipv4Addr;
 

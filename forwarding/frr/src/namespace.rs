@@ -1,7 +1,7 @@
-//! Network, mounts and processes of FRR's own, and the thread that lives in them.
+//! FRR's network, mount and PID namespaces, and the thread that runs in them.
 //!
-//! The first process there does nothing but read a pipe from the node. When the node is gone, for whatever reason, so is that
-//! process, and the kernel kills all others.
+//! The namespace's init process only reads a pipe from the node. It exits when the node does, and
+//! the kernel then kills the daemons.
 
 use std::io;
 use std::os::unix::fs::{PermissionsExt, chown};
@@ -72,7 +72,7 @@ impl Namespace {
         let thread = std::thread::Builder::new().name(THREAD.to_owned());
         thread.spawn(live).map_err(during("start a thread"))?;
         let outcome = outcome.await.map_err(io::Error::other);
-        let user = outcome.map_err(during("hear from a thread"))??;
+        let user = outcome.map_err(during("get a reply from FRR's namespace thread"))??;
         Ok(Self { jobs, user })
     }
 
@@ -91,11 +91,11 @@ impl Namespace {
 
 /// Gives whom the daemons run as, and the first process.
 fn enter(home: &Path) -> Result<((&'static str, u32), Child), NamespaceError> {
-    std::fs::create_dir_all(home).map_err(during("make a folder for FRR"))?;
+    std::fs::create_dir_all(home).map_err(during("create a directory for FRR"))?;
     let all = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWPID;
-    unshare(all).map_err(during("make namespaces for FRR, which takes root"))?;
-    arrange_mounts(home).map_err(during("mount FRR's folders"))?;
-    let user = choose_user().map_err(during("give FRR's folder to its user"))?;
+    unshare(all).map_err(during("create namespaces for FRR (requires root)"))?;
+    arrange_mounts(home).map_err(during("mount FRR's directories"))?;
+    let user = choose_user().map_err(during("change the owner of FRR's directory"))?;
     for (setting, value) in [
         ("ipv4/ip_forward", "0"),
         ("ipv4/conf/all/rp_filter", "0"),
@@ -108,7 +108,7 @@ fn enter(home: &Path) -> Result<((&'static str, u32), Child), NamespaceError> {
     ] {
         let path = Path::new("/proc/sys/net").join(setting);
         if path.exists() {
-            std::fs::write(path, value).map_err(during("set up the kernel of FRR's namespace"))?;
+            std::fs::write(path, value).map_err(during("set sysctls in FRR's namespace"))?;
         }
     }
     let mut first = Command::new("cat");

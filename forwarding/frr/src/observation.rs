@@ -1,4 +1,5 @@
-//! What the daemons say of their neighbours, and whether they have heard all of them (graceful-restart.md section 6.2).
+//! Polls the daemons for neighbour state, and determines whether all neighbours have sent their
+//! routes.
 
 use std::net::IpAddr;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! From the configuration tree to what each daemon is told, and from one such text to the next.
+//! Generates each daemon's configuration, and the commands that change one configuration into
+//! another.
 
 mod bgp;
 mod ospf;

@@ -1,5 +1,5 @@
-//! The devices by which FRR knows the network-interfaces: a veth pair for each, with the addresses at one end and the data plane
-//! at the other. While the interface has no link, that other end is down.
+//! Creates one veth pair per network-interface. FRR's end has the addresses. The data plane's end
+//! is down while the interface has no link.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -53,7 +53,7 @@ impl PuntInterfaces {
         for twin in twins {
             let made = all.add(namespace, twin).await;
             all.ends
-                .push(made.map_err(during("make a veth pair for FRR"))?);
+                .push(made.map_err(during("create a veth pair for FRR"))?);
         }
         Ok(all)
     }

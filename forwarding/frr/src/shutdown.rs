@@ -1,4 +1,4 @@
-//! The end of a protocol that is no restart: its neighbours are told, so that they keep none of our routes.
+//! Shuts a protocol down and notifies its neighbours, so that they withdraw this router's routes.
 
 use std::path::Path;
 use std::time::Duration;
@@ -28,7 +28,10 @@ pub async fn take_leave(home: &Path, daemons: &[Daemon], clock: Clock) {
         let told = async { Vty::open(home, daemon).await?.configure(&lines).await };
         match tokio::time::timeout(COMMAND_TIMEOUT, told).await {
             Ok(Ok(())) => has_spoken = true,
-            failure => tracing::warn!(?failure, "{daemon} takes no leave of its neighbours"),
+            failure => tracing::warn!(
+                ?failure,
+                "{daemon} could not notify its neighbours of the shutdown"
+            ),
         }
     }
     if has_spoken {

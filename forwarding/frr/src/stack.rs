@@ -1,5 +1,4 @@
-//! The actor that keeps the daemons running as planned, and turns all that they do into events of the RIB, in the order in
-//! which it happened.
+//! The actor that supervises the daemons and converts their output into ordered RIB events.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -14,12 +13,12 @@ use tokio::task::JoinSet;
 use types::{Giid, Instant};
 
 use crate::daemon::{Daemon, DaemonState, Supervised};
-use crate::fpm::{Manager, FpmEvent};
-use crate::shutdown::take_leave;
+use crate::fpm::{FpmEvent, Manager};
 use crate::namespace::{Namespace, NamespaceError};
 use crate::observation::Observation;
 use crate::plan::{Plan, Twin, changes};
 use crate::punt_interfaces::{Ends, PuntInterfaces};
+use crate::shutdown::take_leave;
 use crate::vty::{Vty, VtyError};
 
 /// Between two looks at the processes.
@@ -141,7 +140,7 @@ impl Stack {
             }
             FpmEvent::Closed(None) => Event::Disconnected,
             FpmEvent::Closed(Some(why)) => {
-                tracing::warn!(event = "fpm-malformed", %why, "zebra's connection is closed; the FIB stays");
+                tracing::warn!(event = "fpm-malformed", %why, "zebra's FPM connection closed; keeping the FIB");
                 Event::Disconnected
             }
         };
@@ -209,7 +208,7 @@ impl Stack {
         for &daemon in orders.plan.texts.keys() {
             self.start_if_due(daemon, &orders.plan).await;
             if let Err(error) = self.reconfigure(daemon, &orders.plan).await {
-                tracing::warn!(%error, "{daemon} is started again with its new configuration");
+                tracing::warn!(%error, "restarting {daemon} to apply its new configuration");
                 self.end(daemon);
             }
         }

@@ -1,4 +1,5 @@
-//! The daemons' command line, as `vtysh` speaks it: a command and a zero byte; the answer, three zero bytes and a status.
+//! A client for the `vtysh` socket protocol. A command ends with a zero byte; a reply ends with
+//! three zero bytes and a status.
 
 use std::fs::File;
 use std::io;
@@ -20,13 +21,13 @@ const LONGEST: usize = 16 << 20;
 /// Why a daemon did not do as it was told.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum VtyError {
-    #[error("it does not answer: {0}")]
+    #[error("no reply on the vty socket: {0}")]
     Silent(#[from] io::Error),
-    #[error("it refuses a command: {0}")]
+    #[error("command rejected: {0}")]
     Refused(String),
-    #[error("it heeds a setting only when it starts")]
+    #[error("a changed setting requires a daemon restart")]
     TooLate,
-    #[error("its answer is not understood: {0}")]
+    #[error("cannot parse the vty reply: {0}")]
     Garbled(#[from] serde_json::Error),
 }
 
@@ -57,7 +58,11 @@ impl Vty {
         for line in lines {
             let answer = self.tell(line).await?;
             if !answer.trim().is_empty() && !is_secret(line) {
-                tracing::info!(line, answer = answer.trim(), "FRR has a remark");
+                tracing::info!(
+                    line,
+                    answer = answer.trim(),
+                    "FRR printed a message for a command"
+                );
             }
         }
         self.tell("end").await.map(drop)

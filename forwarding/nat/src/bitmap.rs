@@ -1,4 +1,4 @@
-//! Which ports of a block are free, and a search that takes the same time however full it is.
+//! The free-port bitmap of a block, with constant-time search.
 
 use crate::port_block::Block;
 use crate::random::Random;

@@ -1,8 +1,9 @@
-//! From outside endpoint to inside endpoint without a lock: what steering reads for each packet that
-//! comes back, to find the session processor which opened its session.
+//! A lock-free map from outside to inside endpoint. Steering reads it for each reply to find the
+//! owning worker.
 //!
-//! One writer (the owner of [`crate::Nat`]), any number of readers. An IPv4 endpoint fits into one atomic
-//! word. An IPv6 endpoint needs three; a version in the first one tells a reader that it was disturbed.
+//! It has one writer (the owner of [`crate::Nat`]) and any number of readers. An IPv4 endpoint fits
+//! one atomic word. An IPv6 endpoint needs three, and a version in the first lets readers detect a
+//! concurrent write.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::atomic::{AtomicU64, Ordering, fence};
@@ -11,8 +12,8 @@ use std::sync::{Arc, OnceLock};
 use types::{Endpoint, FlowKey, Protocol};
 
 use crate::port_block::Block;
-use crate::shared_ports::SharedFlows;
 use crate::port_space::SpaceKind;
+use crate::shared_ports::SharedFlows;
 
 /// From outside endpoint to inside endpoint, read without a lock by any thread.
 #[derive(Debug, Default)]

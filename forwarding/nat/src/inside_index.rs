@@ -1,4 +1,5 @@
-//! The port of each inside endpoint, without keeping the endpoint again: its holder has it.
+//! An index from inside endpoint to port. The endpoint itself is stored only with the port's
+//! holder.
 //!
 //! Open addressing with linear probing over ports. A mapping costs four bytes here; a map with the
 //! endpoint as key costs fifty, and a busy address has sixty thousand mappings.

@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use types::{DropReason, Endpoint, Instant, Protocol};
 
-use crate::port_block::Block;
 use crate::directory::{AddressDirectory, Directory};
+use crate::port_block::Block;
+use crate::port_space::{Reserved, Space, SpaceKind};
 use crate::random::Random;
 use crate::shared_ports::SharedPorts;
-use crate::port_space::{Reserved, Space, SpaceKind};
 
 /// Ports that may fall free within one call, so that no session's setup pays for thousands.
 const RECLAIM_AT_ONCE: usize = 16;

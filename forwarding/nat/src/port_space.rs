@@ -1,4 +1,4 @@
-//! The ports of one external address for one protocol: who holds which, and which is free for whom.
+//! Allocates, reserves and releases the ports of one external address and protocol.
 
 mod grants;
 mod holders;
@@ -10,8 +10,8 @@ use std::collections::{HashMap, VecDeque};
 use types::{Endpoint, FlowKey, Instant};
 
 use crate::bitmap::Parity;
-use crate::port_block::Block;
 use crate::inside_index::InsideIndex;
+use crate::port_block::Block;
 use crate::random::Random;
 
 use grants::Grants;

@@ -1,5 +1,5 @@
-//! Where searches begin. Not for secrets: it makes ports hard to guess for those who cannot watch them
-//! (RFC 6056 §3.3), from a seed that is random at each start.
+//! Randomizes where port searches start (RFC 6056 §3.3), with a new seed at each start. It hinders
+//! off-path guessing but is not cryptographic.
 
 /// The `SplitMix64` generator.
 #[derive(Clone, Debug)]

@@ -1,7 +1,7 @@
-//! The mappings against a naive model: two maps and a counter.
+//! Property tests of NAT against a simple model.
 //!
-//! Never two insides on one outside; one outside for an inside, whatever the destination; no port
-//! outside the grants; nobody gets a port before its time.
+//! Mappings are one-to-one and independent of the destination. Ports come only from granted blocks
+//! and are not reused early.
 
 #![expect(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! What the machine is told and what it wants done.
+//! Settings, inputs and outputs of the neighbour cache.
 
 use core::time::Duration;
 use std::net::IpAddr;

@@ -1,14 +1,15 @@
-//! Who is at which MAC address: ARP (RFC 826) and neighbour discovery (RFC 4861 §7.2–7.3) as one machine.
+//! The neighbour cache: one state machine for ARP (RFC 826) and neighbour discovery (RFC 4861
+//! §7.2–7.3).
 //!
 //! ```text
 //!   Needed ──► Incomplete ──answer──► Reachable ──30 s──► Stale ──Used──► Probe ──answer──► Reachable
-//!                  │ three questions                       ▲                │ six questions
+//!                  │ three requests                        ▲                │ six requests
 //!                  ▼                                       │                ▼
-//!              Unreachable          asked us, or told us ──┘            Unreachable
+//!              Unreachable          unsolicited message  ──┘            Unreachable
 //! ```
 //!
-//! A stale address goes on being used: packets never wait for its confirmation. What was replicated is
-//! stale too, so a takeover asks nobody before it forwards.
+//! Stale entries stay in use, so packets never wait for confirmation. Replicated entries start as
+//! stale, so a node forwards immediately after a takeover.
 
 mod entry;
 mod event;

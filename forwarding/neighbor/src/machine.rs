@@ -1,4 +1,4 @@
-//! The machine: one event in, actions out.
+//! The state transitions of the neighbour cache.
 
 use core::time::Duration;
 use std::collections::BTreeMap;

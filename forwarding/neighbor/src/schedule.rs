@@ -1,4 +1,4 @@
-//! The entries with their orders: by deadline, and by who gives way first when the table is full.
+//! Indexes neighbour entries by deadline and by eviction order.
 
 use std::collections::{BTreeMap, BTreeSet};
 

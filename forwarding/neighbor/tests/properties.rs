@@ -1,5 +1,5 @@
-//! What holds whatever is heard: the table is bounded, its readers' copy never differs, and every
-//! question ends.
+//! Property tests: the cache is bounded, the published copy matches it, and every resolution
+//! terminates.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

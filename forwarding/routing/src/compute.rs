@@ -1,4 +1,4 @@
-//! The computation: connected routes first, static ones on top of them.
+//! Computes connected routes and resolves static routes over them.
 
 use std::net::IpAddr;
 

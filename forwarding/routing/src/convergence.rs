@@ -1,11 +1,12 @@
-//! When a protocol has said all that it has to say, so that what it has not said again may go.
+//! Detects that a protocol has converged, so that its stale routes can be removed.
 //!
 //! ```text
-//!  Waiting ──its daemon has heard everybody──► Settling ──quiet, and zebra has no more than we──► Converged
-//!     └───────────────────────── the hold time is over ───────────────────────────────────────────┘
+//!  Waiting ── all neighbours done ──► Settling ── quiet, caught up with zebra ──► Converged
+//!     └───────────────────────── hold time expired ──────────────────────────────────┘
 //! ```
-//! Nothing marks the end of what zebra sends (graceful-restart.md section 6.1). Quiet is that no stale route is confirmed:
-//! a full table never stops changing, but it stops coming back.
+//!
+//! Zebra sends no end marker. "Quiet" means that no stale route is being refreshed, because a full
+//! table never stops changing.
 
 use core::time::Duration;
 

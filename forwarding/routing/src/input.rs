@@ -1,4 +1,4 @@
-//! What routing starts from.
+//! The inputs of route computation: connected interfaces and static routes.
 
 use std::net::IpAddr;
 

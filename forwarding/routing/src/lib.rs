@@ -1,12 +1,14 @@
-//! From what interfaces are connected to, what operators typed and what routing protocols say, to the FIB.
+//! Builds the FIB from connected subnets, static routes and routing protocols.
 //!
 //! ```text
-//!  subnets, static routes ──► compute ─────────────────► FIB of the configuration ─┐
-//!  zebra ──► Rib ──► learnt routes ──► overlay ────────► FIB of the moment ────────┴─► packets take the better of both
+//!  subnets, static routes ──► compute ───────────► configured FIB ─┐
+//!  zebra ──► Rib ──► learnt routes ──► overlay ──► dynamic FIB ────┴─► the better match wins
 //!                        │                ▲
-//!                  the other node    static routes that depend on something
+//!                  the other node    tracked and recursive static routes
 //! ```
-//! Only [`Rib`] remembers. The RIB is rebuilt by whoever runs the routing stack; what is learnt is copied.
+//!
+//! Only [`Rib`] has state. The node that runs FRR rebuilds the RIB, and learnt routes are copied to
+//! the other node.
 
 mod compute;
 mod convergence;

@@ -1,4 +1,4 @@
-//! Static routes that come and go with something else, laid over what is learnt.
+//! Adds tracked and recursive static routes to the learnt routes.
 
 use fib::{Fib, NextHop, Target};
 

@@ -1,8 +1,8 @@
-//! The RIB of the node that runs the routing stack, and the routes that it forwards by while that is rebuilt.
+//! The RIB of the node that runs FRR, with route retention during a restart.
 //!
-//! A route is *stale* from the moment that whoever said it is gone (the other node, zebra, its protocol's daemon) until it is
-//! said again. Stale routes forward like others. They are swept when their protocol has converged or the hold time is over,
-//! and by nothing else.
+//! A route is *stale* from the loss of its source (the other node, zebra or its protocol daemon)
+//! until it is advertised again. Stale routes still forward. They are removed only when their
+//! protocol converges or the hold time expires.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,5 +1,5 @@
-//! What zebra has said on one connection: the route that it has selected for each prefix, and the next-hop objects that
-//! those name. Its numbers for objects and devices mean nothing on the next connection.
+//! The selected routes and next-hop objects received on one zebra connection. Object and device IDs
+//! are valid only for that connection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

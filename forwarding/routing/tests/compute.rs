@@ -1,4 +1,4 @@
-//! What becomes of connected subnets and static routes.
+//! Tests of connected and static route computation.
 
 #![expect(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! The RIB is rebuilt while the FIB is held (RFC 4724 §4.1, graceful-restart.md sections 6, 7 and 9).
+//! Tests that the FIB is retained while the RIB is rebuilt (RFC 4724 §4.1).
 
 #![expect(clippy::unwrap_used, reason = "a test may fail where it stands")]
 

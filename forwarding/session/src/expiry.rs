@@ -1,8 +1,8 @@
-//! The timing wheel: which sessions are worth a look because they may have been idle too long.
+//! The timing wheel for idle timeouts.
 //!
-//! Packets never touch it. A session is looked at when its bucket comes up; if packets came in the
-//! meantime it is armed again for what is left. So a timer may fire early, never late by more than a
-//! tick, and a session costs one look for each of its timeouts (or each turn of the wheel, if shorter).
+//! Packets never update it. When a bucket fires, sessions that have seen traffic are rearmed for
+//! their remaining time. A timer may fire early, but at most one tick late. A session costs one
+//! check per timeout, or per wheel revolution if that is shorter.
 
 use core::time::Duration;
 

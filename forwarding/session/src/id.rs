@@ -1,4 +1,4 @@
-//! New session identifiers: unique over nodes, processors and restarts, without asking anybody.
+//! Generates session IDs that are unique across nodes, workers and restarts, without coordination.
 
 use types::{GroupId, NodeId, SessionId};
 

@@ -1,4 +1,4 @@
-//! From the hash of a key to a place, without storing the key again.
+//! A hash index from key to table slot that does not store the key.
 //!
 //! Open addressing with linear probing, sized for the table's limit: it rehashes only when a commit raises
 //! that. An entry is 8 bytes: 32 bits of the hash, which spare nearly all wrong

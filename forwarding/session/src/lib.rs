@@ -1,4 +1,4 @@
-//! Sessions of one processor: who may open one, what state it is in, and when it ends.
+//! Session policy, state tracking and expiry for one worker.
 //!
 //! [`policy`] decides about first packets, [`table`] holds what was decided, [`tcp_state`] follows
 //! connections, [`fragment`] lets later fragments find their session. All of it is pure: time and

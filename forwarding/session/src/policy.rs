@@ -1,4 +1,4 @@
-//! Who may open a session to what, and what the session is like.
+//! Classifies first packets by tenant, service and access policy.
 //!
 //! Compiled once from the configuration, then only read: [`Policy::classify`] allocates nothing.
 //!

@@ -11,23 +11,23 @@
 //!                                               changes: places to be replicated, removals
 //! ```
 
+mod accounting;
 mod audit;
 mod changes;
-mod removal;
+mod eviction;
 mod flows;
-mod tombstones;
+mod group_transfer;
 mod hosts;
 mod install;
 mod migration;
-mod group_transfer;
-mod peered;
-mod eviction;
-mod session;
-mod traffic_scan;
-mod accounting;
 mod offload;
 mod ownership;
+mod peered;
 mod prefetch;
+mod removal;
+mod session;
+mod tombstones;
+mod traffic_scan;
 
 use types::{
     Digest, Direction, DropReason, Epoch, FlowKey, Instant, NodeId, PerGroup, SessionId,
@@ -39,21 +39,21 @@ use crate::index::Index;
 use crate::slab::Slab;
 use crate::tcp_state::{self, Segment};
 
+pub use accounting::Share;
 pub use audit::{Held, Repair, Repaired};
+pub use eviction::Shortage;
 pub use install::Installed;
 pub use migration::Moving;
+pub use offload::{EvictedFlow, OffloadUsage};
 pub use peered::Peered;
-pub use eviction::Shortage;
 pub use session::{Hops, NewSession, Session};
 pub use traffic_scan::Traffic;
-pub use accounting::Share;
-pub use offload::{OffloadUsage, EvictedFlow};
 
+use accounting::Accounting;
 use changes::Changes;
+use ownership::Ownership;
 use tombstones::Tombstones;
 use traffic_scan::TrafficScan;
-use accounting::Accounting;
-use ownership::Ownership;
 
 /// More sessions than this do not fit into the index of one table.
 const MOST_SESSIONS: usize = 1 << 29;

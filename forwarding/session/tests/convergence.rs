@@ -1,10 +1,8 @@
-//! Two nodes and the cluster's log between them, with takeovers at the worst moments: nothing was told,
-//! half of it was applied, the old node goes on telling. Once everybody has told and heard everything,
-//! both tables are the same.
+//! Tests that two tables converge after takeovers with unpublished, partly applied or late changes.
 //!
-//! One takeover may be under way at a time: the next one finds its words told and applied, which takes
-//! the log some tens of milliseconds. Two within that time can leave a session on one node only, until it
-//! ages out; the digests differ as long.
+//! The model allows one takeover at a time; the log needs tens of milliseconds to settle. Two
+//! takeovers within that time can leave a session on one node only, and the digests differ until it
+//! expires.
 
 #![expect(
     clippy::unwrap_used,

@@ -1,8 +1,8 @@
-//! Two tables, one active and one standby, against a naive model: a map of what should exist.
+//! Property tests of an active and a standby table against a simple model.
 //!
-//! Whatever packets come, whatever is told twice and whoever takes over: both directions of a session
-//! are found and nothing else; nothing ends early or lives on much too long; the standby holds what the
-//! active one has told; and what NAT is told to reserve and to release adds up.
+//! Under any packets, duplicate updates and takeovers: lookups find exactly both directions,
+//! sessions expire on time, the standby holds what was published, and NAT reservations and releases
+//! balance.
 
 #![expect(
     clippy::unwrap_used,

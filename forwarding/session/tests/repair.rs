@@ -1,5 +1,5 @@
-//! Whatever an active table, a standby's and the agreed one hold of the same sessions: comparing and
-//! mending makes all three equal, and what the active node forwards is never lost on the way.
+//! Tests that audit and repair make the active, standby and committed tables equal without losing a
+//! session that the active node forwards.
 
 #![expect(
     clippy::unwrap_used,

@@ -1,22 +1,21 @@
-//! TODO
+//! The state that all handles share, and injection of frames into the workers.
 
-use std::sync::{Arc};
+use std::sync::Arc;
 
-use arc_swap::{ArcSwap};
-use runtime::{Outlet};
+use arc_swap::ArcSwap;
+use runtime::Outlet;
 use tokio::sync::{Mutex, RwLock};
 use types::{DropReason, Gates, Giid, Instant};
 
-use crate::control::devices::{RunningPlan};
-use crate::control::workers::{WorkerPool, SpawnRequest, WorkerFactory};
-use crate::worker::neighbor_actor::{Message};
-use crate::io::backend::{Devices};
-use crate::state::shared::{Shared};
-use crate::worker::inbox::{HandOver};
+use crate::control::devices::RunningPlan;
+use crate::control::workers::{SpawnRequest, WorkerFactory, WorkerPool};
+use crate::io::backend::Devices;
+use crate::io::port::Offload;
+use crate::model::plan::PortIndex;
 use crate::state::outbox::{QueuedFrame, Stage};
-use crate::model::plan::{PortIndex};
-use crate::io::port::{Offload};
-
+use crate::state::shared::Shared;
+use crate::worker::inbox::HandOver;
+use crate::worker::neighbor_actor::Message;
 
 /// The state behind every handle.
 pub(crate) struct Context {
@@ -35,7 +34,6 @@ pub(crate) struct Context {
     pub(crate) moving: RwLock<()>,
 }
 
-
 impl Context {
     /// Gives the first session processor a frame of `interface` that did not come by its port.
     pub(crate) fn inject(
@@ -44,7 +42,6 @@ impl Context {
         (frame, offload): (&[u8], Offload),
         now: Instant,
     ) {
-        
         let pool = self.pool.load();
         let Some(worker) = pool.workers.first() else {
             return;
@@ -63,6 +60,4 @@ impl Context {
         }
         worker.peer.waker.wake();
     }
-
 }
-

@@ -1,22 +1,19 @@
-//! Devices and sockets for a plan: the part that starting and reconfiguring have in common.
+//! Prepares devices and opens sockets for a plan, at startup and on reconfiguration.
 
 use std::io;
-use std::sync::{Arc};
+use std::sync::Arc;
 
-use ahash::{HashMap};
+use ahash::HashMap;
 use types::{Giid, MacAddr, Name};
 
-use crate::stats::counters::{InterfaceCounters};
-use crate::io::device::{Device};
-use crate::model::error::{StartError};
 use crate::fabric::{Fabric, FabricPort};
-use crate::fast_path::{FastPath};
-use crate::model::plan::{InterfacePlan, Plan, Topology};
-use crate::io::port::{AfXdpPort, Fanout, NoPort, Port};
+use crate::fast_path::FastPath;
 use crate::io::backend::{Devices, WorkerPort, accepted_macs};
-
-
-
+use crate::io::device::Device;
+use crate::io::port::{AfXdpPort, Fanout, NoPort, Port};
+use crate::model::error::StartError;
+use crate::model::plan::{InterfacePlan, Plan, Topology};
+use crate::stats::counters::InterfaceCounters;
 
 /// The devices of a plan, and why any of them are unusable.
 #[derive(Debug, Default)]
@@ -28,12 +25,18 @@ pub(crate) struct PreparedDevices {
 }
 
 impl PreparedDevices {
-/// The MTU of each device, in plan order.
-pub(crate) fn mtus(&self) -> impl Iterator<Item = u16> { self.devices.iter().map(|device| device.mtu) }
+    /// The MTU of each device, in plan order.
+    pub(crate) fn mtus(&self) -> impl Iterator<Item = u16> {
+        self.devices.iter().map(|device| device.mtu)
+    }
 
     /// Takes all devices of `plan` from the kernel, as far as that is possible. What runs on one that is `before` and still
     /// there goes on, whatever has come up against it since.
-    pub(crate) fn prepare(devices: &dyn Devices, plan: &Plan, before: Option<&RunningPlan>) -> Self {
+    pub(crate) fn prepare(
+        devices: &dyn Devices,
+        plan: &Plan,
+        before: Option<&RunningPlan>,
+    ) -> Self {
         let mut found = Self::default();
         for interface in &plan.interfaces {
             let device = devices.prepare(interface).unwrap_or_else(|error| {
@@ -44,7 +47,7 @@ pub(crate) fn mtus(&self) -> impl Iterator<Item = u16> { self.devices.iter().map
                     now.filter(|now| now.ifindex == device.ifindex)
                 });
                 if let Some(device) = runs_on {
-                    tracing::error!(interface = %name, %error, "it goes on all the same");
+                    tracing::error!(interface = %name, %error, "device check failed; interface stays in service");
                     return device;
                 }
                 found.obstacles.insert(interface.giid, error.to_string());
@@ -75,7 +78,7 @@ pub(crate) fn mtus(&self) -> impl Iterator<Item = u16> { self.devices.iter().map
                     interface = %interface.name,
                     device = device.mtu,
                     configured = interface.mtu,
-                    "the device's MTU is smaller than the configured one, and counts"
+                    "device MTU is below the configured MTU; using the device MTU"
                 );
             }
             let why = self.obstacles.get(&interface.giid);
@@ -236,7 +239,6 @@ pub(crate) struct RunningPlan {
     pub(crate) counters: Vec<Vec<Arc<InterfaceCounters>>>,
 }
 
-
 impl RunningPlan {
     /// Whether `interface` had this MTU on a device with that of `device`.
     pub(crate) fn has_mtus(&self, interface: &InterfacePlan, device: Device) -> bool {
@@ -257,4 +259,3 @@ impl RunningPlan {
         (*device != Device::NONE).then_some(*device)
     }
 }
-

@@ -1,18 +1,17 @@
-//! TODO
+//! Control interface of the fabric.
 
-use core::sync::atomic::{Ordering};
-use std::collections::{BTreeSet};
+use core::sync::atomic::Ordering;
+use std::collections::BTreeSet;
 use std::io;
-use std::net::{IpAddr};
-use std::sync::{Arc};
+use std::net::IpAddr;
+use std::sync::Arc;
 
-use runtime::{Subsystem};
+use runtime::Subsystem;
 use types::{Giid, Instant};
 
-use crate::control::context::{Context};
-use crate::fabric::{FabricPlan};
-use crate::control::fabric_agent::{FabricAgent};
-
+use crate::control::context::Context;
+use crate::control::fabric_agent::FabricAgent;
+use crate::fabric::FabricPlan;
 
 /// Starts the fabric and notifies it of link and role changes.
 #[derive(Clone, Copy)]
@@ -21,7 +20,10 @@ pub struct FabricHandle<'a>(pub(super) &'a Arc<Context>);
 impl FabricHandle<'_> {
     /// From now on this node and the other one use each other's links where they have to. Called once.
     pub fn join(self, plan: &FabricPlan, subsystem: &mut Subsystem) -> io::Result<()> {
-        self.0.shared.fabric.connect(plan, self.0.factory.clock.now())?;
+        self.0
+            .shared
+            .fabric
+            .connect(plan, self.0.factory.clock.now())?;
         let agent = FabricAgent::new(Arc::clone(self.0), plan.links.len());
         subsystem.spawn_thread("fabric", move |shutdown| agent.run(&shutdown))
     }
@@ -71,7 +73,4 @@ impl FabricHandle<'_> {
             channel.agent.wake();
         }
     }
-
 }
-
-

@@ -1,31 +1,27 @@
-//! The thread at this node's end of the fabric: it agrees with the other node on who uses which link, and takes what that one
-//! sends.
+//! The fabric thread: negotiates link use with the other node and receives its frames.
 
-use core::sync::atomic::{Ordering};
+use core::sync::atomic::Ordering;
 use std::io;
-use std::os::fd::{AsFd};
-use std::sync::{Arc};
-use std::time::{Duration};
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::time::Duration;
 
-use ahash::{HashMap};
+use ahash::HashMap;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use runtime::{Shutdown};
+use runtime::Shutdown;
 use types::{DropReason, Giid, Instant, Part, PerGroup};
 use wire::fabric::{Errand, Message, OFFLOAD_LEN, Seen, Terms};
 use wire::{arp, build, ndp};
 
-use crate::control::context::{Context};
-use crate::fabric::link_selection::{LinkSelector};
+use crate::control::context::Context;
+use crate::control::devices::RunningPlan;
+use crate::fabric::link_selection::LinkSelector;
 use crate::fabric::negotiation::{Facts, HOLDS, Link, Others};
-use crate::fabric::{Use, PeerChannel};
-use crate::io::device::{Device};
-use crate::control::devices::{RunningPlan};
-use crate::state::outbox::{Stage};
-use crate::model::plan::{Interface};
+use crate::fabric::{PeerChannel, Use};
+use crate::io::device::Device;
 use crate::io::port::{Offload, Port, VnetHeader};
-
-
-
+use crate::model::plan::Interface;
+use crate::state::outbox::Stage;
 
 /// Between two looks at links and role while a link is borrowed or lent. Otherwise news come by themselves.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -311,7 +307,7 @@ impl FabricAgent {
             let port = self.context.devices.open_sender(&interface.plan, device);
             if let Err(error) = &port {
                 let name = &interface.plan.name;
-                tracing::warn!(interface = %name, %error, "the other node cannot use this link");
+                tracing::warn!(interface = %name, %error, "cannot open this link for the peer node's fabric traffic");
             }
             self.lent.insert(id, Lent { device, port });
         }
@@ -348,12 +344,12 @@ impl FabricAgent {
 fn tell(interface: &Interface, usage: Use) {
     let interface = &interface.plan.name;
     match usage {
-        Use::Own => tracing::info!(%interface, "the fabric is not needed any more"),
+        Use::Own => tracing::info!(%interface, "interface no longer uses the fabric"),
         Use::Borrowed => {
-            tracing::warn!(event = "fabric", %interface, "no link here: frames go through the other node");
+            tracing::warn!(event = "fabric", %interface, "local link unusable; forwarding through the peer node");
         }
         Use::Lent | Use::Shared => {
-            tracing::warn!(event = "fabric", %interface, "the active node has no link there, and uses this one's");
+            tracing::warn!(event = "fabric", %interface, "active node's link unusable; carrying its traffic on the local link");
         }
     }
 }
@@ -366,4 +362,3 @@ fn has_moving_mac(interface: &Interface) -> bool {
         mac.is_some_and(|mac| mac != interface.mac)
     })
 }
-

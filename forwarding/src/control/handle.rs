@@ -1,67 +1,65 @@
-//! How the rest of the node speaks to the data plane. Cheap to clone; knows no lock but NAT's.
+//! The entry point of the control interface.
 
+use std::sync::Arc;
 
-use std::sync::{Arc};
-
-use crate::control::sessions::{SessionsHandle};
-use crate::control::replication::{ReplicationHandle};
-use crate::control::nat_ports::{NatPortsHandle};
-use crate::control::routes::{RoutesHandle};
-use crate::control::status::{StatusHandle};
-use crate::control::interfaces::{InterfacesHandle};
-use crate::control::fabric::{FabricHandle};
-use crate::control::reconfigure::{ConfigHandle};
-use crate::control::punt::{PuntHandle};
-use crate::control::context::{Context};
-
-
-
-
+use crate::control::context::Context;
+use crate::control::fabric::FabricHandle;
+use crate::control::interfaces::InterfacesHandle;
+use crate::control::nat_ports::NatPortsHandle;
+use crate::control::punt::PuntHandle;
+use crate::control::reconfigure::ConfigHandle;
+use crate::control::replication::ReplicationHandle;
+use crate::control::routes::RoutesHandle;
+use crate::control::sessions::SessionsHandle;
+use crate::control::status::StatusHandle;
 
 /// The control interface of a running data plane. It is cheap to clone, and hands out one view per responsibility.
 #[derive(Clone)]
 pub struct Handle(pub(crate) Arc<Context>);
 
-
-
-
-
-
-
-
-
-
-
-
-
-
-
 impl Handle {
-/// Queries the session tables.
-pub fn sessions(&self) -> SessionsHandle<'_> { SessionsHandle(&self.0) }
+    /// Queries the session tables.
+    pub fn sessions(&self) -> SessionsHandle<'_> {
+        SessionsHandle(&self.0)
+    }
 
-/// Installs replicated state, and audits and repairs the session tables.
-pub fn replication(&self) -> ReplicationHandle<'_> { ReplicationHandle(&self.0) }
+    /// Installs replicated state, and audits and repairs the session tables.
+    pub fn replication(&self) -> ReplicationHandle<'_> {
+        ReplicationHandle(&self.0)
+    }
 
-/// Grants and revokes NAT port blocks, and reports port usage.
-pub fn nat_ports(&self) -> NatPortsHandle<'_> { NatPortsHandle(&self.0) }
+    /// Grants and revokes NAT port blocks, and reports port usage.
+    pub fn nat_ports(&self) -> NatPortsHandle<'_> {
+        NatPortsHandle(&self.0)
+    }
 
-/// Publishes and reads the dynamic routing state.
-pub fn routes(&self) -> RoutesHandle<'_> { RoutesHandle(&self.0) }
+    /// Publishes and reads the dynamic routing state.
+    pub fn routes(&self) -> RoutesHandle<'_> {
+        RoutesHandle(&self.0)
+    }
 
-/// Reads counters and the state of workers, neighbours and peers.
-pub fn status(&self) -> StatusHandle<'_> { StatusHandle(&self.0) }
+    /// Reads counters and the state of workers, neighbours and peers.
+    pub fn status(&self) -> StatusHandle<'_> {
+        StatusHandle(&self.0)
+    }
 
-/// Reads the state of interfaces and their devices.
-pub fn interfaces(&self) -> InterfacesHandle<'_> { InterfacesHandle(&self.0) }
+    /// Reads the state of interfaces and their devices.
+    pub fn interfaces(&self) -> InterfacesHandle<'_> {
+        InterfacesHandle(&self.0)
+    }
 
-/// Starts the fabric and notifies it of link and role changes.
-pub const fn fabric(&self) -> FabricHandle<'_> { FabricHandle(&self.0) }
+    /// Starts the fabric and notifies it of link and role changes.
+    pub const fn fabric(&self) -> FabricHandle<'_> {
+        FabricHandle(&self.0)
+    }
 
-/// Applies configuration and device changes.
-pub fn config(&self) -> ConfigHandle<'_> { ConfigHandle(&self.0) }
+    /// Applies configuration and device changes.
+    pub fn config(&self) -> ConfigHandle<'_> {
+        ConfigHandle(&self.0)
+    }
 
-/// Exchanges routing protocol packets with FRR.
-pub fn punt(&self) -> PuntHandle { PuntHandle(Arc::clone(&self.0)) }
+    /// Exchanges routing protocol packets with FRR.
+    pub fn punt(&self) -> PuntHandle {
+        PuntHandle(Arc::clone(&self.0))
+    }
 }
-

@@ -1,18 +1,17 @@
-//! TODO
+//! Reports the state and traffic of interfaces.
 
-use std::collections::{BTreeMap};
-use std::sync::{Arc};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use types::{Giid};
+use types::Giid;
 
-use crate::control::context::{Context};
-use crate::control::devices::{RunningPlan};
-use crate::stats::counters::{Counter, InterfaceCounters};
-use crate::io::device::{Device, DeviceError};
-use crate::fabric::{Use};
-use crate::model::plan::{InterfacePlan};
+use crate::control::context::Context;
+use crate::control::devices::RunningPlan;
 use crate::control::reports::{InterfaceRole, InterfaceStatus, Traffic};
-
+use crate::fabric::Use;
+use crate::io::device::{Device, DeviceError};
+use crate::model::plan::InterfacePlan;
+use crate::stats::counters::{Counter, InterfaceCounters};
 
 /// Reads the state of interfaces and their devices.
 #[derive(Clone, Copy)]
@@ -125,9 +124,7 @@ impl InterfacesHandle<'_> {
             ..slow
         }
     }
-
 }
-
 
 fn traffic(writers: &[&InterfaceCounters]) -> Traffic {
     let sum = |counter: fn(&InterfaceCounters) -> &Counter| {
@@ -142,5 +139,3 @@ fn traffic(writers: &[&InterfaceCounters]) -> Traffic {
         tx_drops: sum(|counters| &counters.tx_drops),
     }
 }
-
-

@@ -1,4 +1,4 @@
-//! The `control` subsystem.
+//! Starts, reconfigures and queries the data plane, and runs its auxiliary threads.
 
 mod context;
 mod devices;
@@ -18,4 +18,3 @@ pub(crate) mod start;
 pub(crate) mod status;
 mod workers;
 mod xdp_monitor;
-

@@ -1,14 +1,10 @@
-//! Which blocks of ports this node translates with.
+//! Grants and revokes NAT port blocks. The `nat` crate allocates ports from them.
 
-use std::net::{IpAddr};
+use std::net::IpAddr;
 
-use nat::{Block};
+use nat::Block;
 
-use crate::control::context::{Context};
-
-
-
-
+use crate::control::context::Context;
 
 /// Grants and revokes NAT port blocks, and reports port usage.
 #[derive(Clone, Copy)]
@@ -64,6 +60,4 @@ impl NatPortsHandle<'_> {
     pub fn in_use(self) -> Vec<(IpAddr, u32)> {
         self.0.shared.nat.lock().busiest().collect()
     }
-
 }
-

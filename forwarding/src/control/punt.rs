@@ -1,31 +1,30 @@
-//! The way between a network-interface and its twin, the device by which the routing stack knows it.
+//! Carries routing protocol packets between a network-interface and its punt interface, the veth
+//! that FRR uses.
 //!
 //! ```text
-//!  session processors ──BGP, OSPF, BFD──► queue ──► twin ──► the kernel of the routing stack's namespace
-//!  first session processor ◄── hand-over ◄────────── twin ◄──┘
+//!  session processors ──BGP, OSPF, BFD──► queue ──► veth ──► the kernel of the routing stack's namespace
+//!  first session processor ◄── hand-over ◄────────── veth ◄──┘
 //! ```
-//! Both queues drop the newest as `queue-full`: the protocols send again, and no flood of them keeps a packet waiting.
+//!
+//! Both queues tail-drop as `queue-full`. The protocols retransmit, and a flood cannot delay
+//! forwarded packets.
 
 use std::io;
-use std::os::fd::{OwnedFd};
-use std::sync::{Arc};
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
 
-use runtime::mailbox::{mailbox};
-use runtime::{Mailbox};
-use tokio::io::{Interest};
-use tokio::net::{UnixDatagram};
-use types::{Giid};
+use runtime::Mailbox;
+use runtime::mailbox::mailbox;
+use tokio::io::Interest;
+use tokio::net::UnixDatagram;
+use types::Giid;
 
-use crate::control::context::{Context};
-use crate::state::outbox::{Stage};
+use crate::control::context::Context;
 use crate::io::port::{BATCH, Offload, Port, RawSocket, RxBatch};
-
-
-
+use crate::state::outbox::Stage;
 
 /// Frames that may wait for a twin: more than a TCP window of a full table.
 const FRAMES: usize = 1024;
-
 
 /// The data plane's end of a punt interface.
 pub struct PuntPort {
@@ -93,7 +92,8 @@ impl PuntHandle {
         let now = self.0.factory.clock.now();
         for index in 0..batch.len() {
             if let Some((frame, offload)) = batch.frame(index) {
-                self.0.inject((interface, Stage::Spoken), (frame, offload), now);
+                self.0
+                    .inject((interface, Stage::Spoken), (frame, offload), now);
             }
         }
         batch.clear();
@@ -120,4 +120,3 @@ fn deliver(
     // What a twin without a carrier refuses is lost as on a cable.
     let _counted_nowhere = port.flush();
 }
-

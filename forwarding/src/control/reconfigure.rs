@@ -1,24 +1,22 @@
-//! Changing the plan of a running data plane: everything is prepared first, then swapped in, so a plan that would take an
-//! interface out of service changes nothing. Devices that go by themselves do.
+//! Applies a new plan to the running data plane.
+//!
+//! Everything is prepared before the swap, so a plan that would take an interface out of service
+//! changes nothing. A device that disappears does take its interface out of service.
 
-use std::sync::{Arc};
+use std::sync::Arc;
 
-use crate::control::context::{Context};
-use crate::control::reshard::{Resharder};
-use crate::model::error::{ReconfigureError, StartError, Stopped};
-use crate::worker::command::{Command};
-use crate::stats::counters::{InterfaceCounters};
-use crate::io::device::{Device};
-use crate::worker::neighbor_actor::{Message};
-use crate::fabric::{Fabric};
-use crate::fast_path::{FastPath};
-use crate::control::devices::{RunningPlan, PreparedDevices, PortOpener, open_senders};
-use crate::model::plan::{InterfacePlan, Plan, PortIndex, Topology};
+use crate::control::context::Context;
+use crate::control::devices::{PortOpener, PreparedDevices, RunningPlan, open_senders};
+use crate::control::reshard::Resharder;
+use crate::fabric::Fabric;
+use crate::fast_path::FastPath;
 use crate::io::backend::{Devices, PortChange, accepted_macs};
-
-
-
-
+use crate::io::device::Device;
+use crate::model::error::{ReconfigureError, StartError, Stopped};
+use crate::model::plan::{InterfacePlan, Plan, PortIndex, Topology};
+use crate::stats::counters::InterfaceCounters;
+use crate::worker::command::Command;
+use crate::worker::neighbor_actor::Message;
 
 /// Applies configuration and device changes.
 #[derive(Clone, Copy)]
@@ -210,6 +208,3 @@ impl Update<'_> {
             .collect()
     }
 }
-
-
-

@@ -1,24 +1,24 @@
-//! TODO
+//! Sends replicated state to the workers, and audits their tables against the committed state.
+//!
+//! Requests are split into small pieces so that they do not delay packets. A worker handles
+//! commands in order, so a digest includes every change installed before it was requested.
 
 use session::table::{Held, Repair};
-use tokio::sync::{oneshot};
-use types::{ShardSet, Coverage, GroupId, Instant, NeighborRecord, SessionChange};
+use tokio::sync::oneshot;
+use types::{Coverage, GroupId, Instant, NeighborRecord, SessionChange, ShardSet};
 
-use crate::control::context::{Context};
-use crate::shard::replicate::{TableReport, RepairCounts};
-use crate::worker::command::{Command};
-use crate::model::error::{Stopped};
+use crate::control::context::Context;
+use crate::model::error::Stopped;
+use crate::shard::replicate::{RepairCounts, TableReport};
 use crate::state::steering::{Arrival, ShardIndex};
-use crate::worker::neighbor_actor::{Message};
-
+use crate::worker::command::Command;
+use crate::worker::neighbor_actor::Message;
 
 /// Repairs in one command.
 const REPAIRS: usize = 512;
 
-
 /// Changes in one command: about half a millisecond of a worker's time.
 const CHANGES_A_COMMAND: usize = 512;
-
 
 /// Installs replicated state, and audits and repairs the session tables.
 #[derive(Clone, Copy)]
@@ -163,14 +163,11 @@ impl ReplicationHandle<'_> {
         }
         Ok(counts)
     }
-
 }
-
 
 /// A [`TableReport`] that has been requested from the workers.
 #[derive(Debug)]
 pub struct PendingReport(Vec<oneshot::Receiver<TableReport>>);
-
 
 impl PendingReport {
     /// Waits until every worker has come to the question.
@@ -188,5 +185,3 @@ impl PendingReport {
         Ok(whole)
     }
 }
-
-

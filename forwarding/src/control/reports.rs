@@ -1,11 +1,11 @@
-//! What operators see of the data plane.
+//! Status and counter types for operator output.
 
 use std::time::Duration;
 
 use types::{DropReason, Giid, MacAddr, Name};
 
-use crate::io::device::LinkState;
 use crate::fast_path::FastPathState;
+use crate::io::device::LinkState;
 
 /// Neighbours that there is room for, on all interfaces together.
 pub const MAX_NEIGHBORS: usize = neighbor::Settings::MAX_ENTRIES;

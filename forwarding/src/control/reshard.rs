@@ -1,37 +1,31 @@
-//! More session processors, or fewer, while packets go on: who does what, in which order. What becomes of the sessions is
-//! told in [`crate::shard::migrate`].
+//! Changes the number of workers without stopping traffic. `shard::migrate` moves the sessions.
 //!
-//! ```text
-//!  1 new workers open their sockets and start       (nothing belongs to them yet)
-//!  2 all workers get to know each other
-//!  3 the flows are cut anew, sessions move          (nobody but packets tells of sessions)
-//!  4 queues at the drivers are dealt out anew       (meanwhile frames come through the kernel)
-//!  5 workers that are too many leave                (once nothing waits for them)
-//! ```
+//! 1. New workers open their sockets and start. They own no flows yet.
+//! 2. Every worker receives the inboxes of all others.
+//! 3. Flows are redistributed and sessions move. Session commands wait meanwhile.
+//! 4. `AF_XDP` queues are reassigned. Frames arrive through packet sockets meanwhile.
+//! 5. Surplus workers stop once their queues are empty.
 //!
-//! What fails, fails in the first step, and changes nothing.
+//! Only the first step can fail, and a failure changes nothing.
 
-use core::sync::atomic::{Ordering};
-use std::sync::{Arc};
-use std::time::{Duration};
+use core::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::time::Duration;
 
-use tokio::sync::{oneshot};
-use xdp::{Receiver};
+use tokio::sync::oneshot;
+use xdp::Receiver;
 
-use crate::control::context::{Context};
-use crate::worker::command::{Command};
-use crate::control::workers::{WorkerPool, SpawnRequest, WorkerHandle};
-use crate::io::device::{Device};
-use crate::worker::neighbor_actor::{Message};
-use crate::model::error::{StartError, Stopped, ReconfigureError};
-use crate::control::devices::{RunningPlan, PortOpener, fanout};
-use crate::worker::inbox::{WorkerInbox};
-use crate::model::plan::{Interface};
-use crate::shard::{QUEUE_LIMIT};
-use crate::worker::reshard::{ReshardStep};
-
-
-
+use crate::control::context::Context;
+use crate::control::devices::{PortOpener, RunningPlan, fanout};
+use crate::control::workers::{SpawnRequest, WorkerHandle, WorkerPool};
+use crate::io::device::Device;
+use crate::model::error::{ReconfigureError, StartError, Stopped};
+use crate::model::plan::Interface;
+use crate::shard::QUEUE_LIMIT;
+use crate::worker::command::Command;
+use crate::worker::inbox::WorkerInbox;
+use crate::worker::neighbor_actor::Message;
+use crate::worker::reshard::ReshardStep;
 
 /// Between two looks whether sessions are still on their way.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -86,14 +80,22 @@ impl Resharder<'_> {
             worker,
             started,
         };
-        inner.spawn_requests.send(spawn).await.map_err(|_| Stopped)?;
+        inner
+            .spawn_requests
+            .send(spawn)
+            .await
+            .map_err(|_| Stopped)?;
         let started = answer.await.map_err(|_| Stopped)?;
         started.map_err(StartError::Thread)?;
         Ok(handle)
     }
 
     /// Lets the kernel spread frames over more sockets than those of `crew`.
-    async fn share_devices(&self, pool: &WorkerPool, live: &RunningPlan) -> Result<(), ReconfigureError> {
+    async fn share_devices(
+        &self,
+        pool: &WorkerPool,
+        live: &RunningPlan,
+    ) -> Result<(), ReconfigureError> {
         let groups: Vec<_> = live.found.devices.iter().copied().map(fanout).collect();
         for worker in &pool.workers {
             let (reply, answer) = oneshot::channel();
@@ -141,7 +143,11 @@ impl Resharder<'_> {
         tokio::time::sleep(QUEUE_LIMIT * 2).await;
         inner.shared.set_late(false);
         leave(&leaving).await?;
-        tracing::info!(number = wanted, left = leaving.len(), "session processors");
+        tracing::info!(
+            number = wanted,
+            left = leaving.len(),
+            "number of session processors changed"
+        );
         Ok(())
     }
 
@@ -159,7 +165,9 @@ impl Resharder<'_> {
         let mut empty = Vec::new();
         for worker in &all.workers {
             let (reply, answer) = oneshot::channel();
-            worker.send(Command::ReshardStep(ReshardStep::Empty(reply))).await?;
+            worker
+                .send(Command::ReshardStep(ReshardStep::Empty(reply)))
+                .await?;
             empty.push(answer);
         }
         for answer in empty {
@@ -226,8 +234,9 @@ impl Resharder<'_> {
 /// Tells `workers` that they are too many.
 async fn leave(workers: &[WorkerHandle]) -> Result<(), Stopped> {
     for worker in workers {
-        worker.send(Command::ReshardStep(ReshardStep::Leave)).await?;
+        worker
+            .send(Command::ReshardStep(ReshardStep::Leave))
+            .await?;
     }
     Ok(())
 }
-

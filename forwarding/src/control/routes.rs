@@ -1,14 +1,13 @@
-//! TODO
+//! Publishes routes to the workers and reads the FIB.
 
-use std::collections::{BTreeSet};
-use std::sync::{Arc};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use fib::{Fib};
-use types::{Hop};
+use fib::Fib;
+use types::Hop;
 
-use crate::control::context::{Context};
-use crate::model::routing::{Routing};
-
+use crate::control::context::Context;
+use crate::model::routing::Routing;
 
 /// Publishes and reads the dynamic routing state.
 #[derive(Clone, Copy)]
@@ -36,7 +35,4 @@ impl RoutesHandle<'_> {
         let configured = Fib::clone(&self.0.live.load().topology.plan.fib);
         [configured, self.0.shared.routing.load().fib.clone()]
     }
-
 }
-
-

@@ -1,18 +1,16 @@
-//! TODO
+//! Lists sessions and their traffic, in pieces small enough not to delay packets.
 
-use session::{Share};
-use tokio::sync::{oneshot};
-use types::{SessionId};
+use session::Share;
+use tokio::sync::oneshot;
+use types::SessionId;
 
-use crate::control::context::{Context};
+use crate::control::context::Context;
+use crate::model::error::Stopped;
 use crate::shard::reader::{SessionRow, Volumes};
-use crate::worker::command::{Command};
-use crate::model::error::{Stopped};
-
+use crate::worker::command::Command;
 
 /// Sessions whose volumes are asked for at once: two questions to the kernel for each.
 const VOLUMES: usize = 64;
-
 
 /// Queries the session tables.
 #[derive(Clone, Copy)]
@@ -82,7 +80,4 @@ impl SessionsHandle<'_> {
     pub fn limit(self) -> u64 {
         self.0.live.load().topology.plan.limits.max_sessions as u64
     }
-
 }
-
-

@@ -1,34 +1,32 @@
-//! Bringing the data plane up.
+//! Starts the data plane.
 
 use std::io;
-use std::sync::{Arc};
+use std::sync::Arc;
 
-use ::nat::{Nat};
+use ::nat::Nat;
 use ::neighbor::{Neighbors, Settings};
-use arc_swap::{ArcSwap};
+use arc_swap::ArcSwap;
 use runtime::{Clock, Outlet, Subsystem};
 use tokio::sync::{Mutex, RwLock};
-use types::{Gates};
+use types::Gates;
 
-use crate::control::workers::{WorkerPool, SPAWN_QUEUE, WorkerFactory, Threads, WorkerHandle};
-use crate::io::device::{Device};
-use crate::worker::{neighbor_actor};
-use crate::worker::neighbor_actor::{NeighborActor, Progress};
-use crate::model::error::{StartError, why};
-use crate::model::event::{Event};
-use crate::fabric::{Fabric};
-use crate::fast_path::{FastPath};
-use crate::control::xdp_monitor::{XdpMonitor};
-use crate::control::handle::{Handle};
-use crate::control::context::{Context};
-use crate::control::devices::{RunningPlan, PreparedDevices, PortOpener, new_counters, open_senders};
-use crate::worker::inbox::{WorkerInbox};
-use crate::model::plan::{Plan, Topology};
+use crate::control::context::Context;
+use crate::control::devices::{
+    PortOpener, PreparedDevices, RunningPlan, new_counters, open_senders,
+};
+use crate::control::handle::Handle;
+use crate::control::workers::{SPAWN_QUEUE, Threads, WorkerFactory, WorkerHandle, WorkerPool};
+use crate::control::xdp_monitor::XdpMonitor;
+use crate::fabric::Fabric;
+use crate::fast_path::FastPath;
 use crate::io::backend::{Devices, HostDevices};
-use crate::state::shared::{Shared};
-
-
-
+use crate::io::device::Device;
+use crate::model::error::{StartError, why};
+use crate::model::event::Event;
+use crate::model::plan::{Plan, Topology};
+use crate::state::shared::Shared;
+use crate::worker::inbox::WorkerInbox;
+use crate::worker::neighbor_actor::{self, NeighborActor, Progress};
 
 /// Free ports of an address below which the cluster is asked for more. They last for an election, and for what a busy cluster
 /// needs for its answer.
@@ -64,7 +62,7 @@ pub fn start_on(
     let found = &live.found.devices;
     let shared = Arc::new(new_shared(&topology));
     shared.set_fast_path(fast_path(&topology, found, (&gates, &shared.fabric), clock));
-    let (neighbors, messages) = runtime::mailbox::mailbox(neighbor::MESSAGES);
+    let (neighbors, messages) = runtime::mailbox::mailbox(neighbor_actor::MESSAGES);
     let factory = WorkerFactory {
         shared: Arc::clone(&shared),
         gates: gates.clone(),
@@ -172,7 +170,7 @@ fn fast_path(
     }
     FastPath::start(topology, found, (gates, fabric), clock).map_err(|error| {
         let why = why(&error);
-        tracing::info!(%why, "there is no fast path: all packets go through session processors");
+        tracing::info!(%why, "XDP fast path is unavailable: all packets go through session processors");
         why
     })
 }

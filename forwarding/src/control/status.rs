@@ -1,17 +1,16 @@
-//! TODO
+//! Aggregates worker counters and reads shared state for status output.
 
-use std::sync::{Arc};
-use std::time::{Duration};
+use std::sync::Arc;
+use std::time::Duration;
 
 use types::{DropReason, NeighborRecord};
 
-use crate::control::context::{Context};
-use crate::stats::sessions::{SessionStats};
-use crate::peers::{Peers};
-use crate::neighbors::conflicts::{AddressConflict};
-use crate::stats::counters::{Counter, WorkerCounters};
+use crate::control::context::Context;
 use crate::control::reports::{Counts, DropCount, ProcessorStatus, Work};
-
+use crate::neighbors::conflicts::AddressConflict;
+use crate::peers::Peers;
+use crate::stats::counters::{Counter, WorkerCounters};
+use crate::stats::sessions::SessionStats;
 
 /// Reads counters and the state of workers, neighbours and peers.
 #[derive(Clone, Copy)]
@@ -104,9 +103,7 @@ impl StatusHandle<'_> {
     pub fn peers(self) -> Arc<Peers> {
         self.0.shared.peers.load_full()
     }
-
 }
-
 
 fn work(counters: &WorkerCounters) -> Work {
     let drops = &counters.drops;
@@ -125,5 +122,3 @@ fn work(counters: &WorkerCounters) -> Work {
         plans: counters.plans.get(),
     }
 }
-
-

@@ -1,35 +1,31 @@
-//! The session processors at work: their threads, and how the others reach them. There may be more of them, and fewer,
-//! while packets go on.
+//! Builds, starts and supervises the worker threads. Their number can change at run time.
 
 use std::io;
-use std::sync::{Arc};
-use std::time::{Duration};
+use std::sync::Arc;
+use std::time::Duration;
 
-use runtime::scheduling::{run_in_short_slices};
+use runtime::scheduling::run_in_short_slices;
 use runtime::{Clock, Mailbox, Outlet, Shutdown, Subsystem};
-use tokio::sync::{oneshot};
-use types::{Gates};
+use tokio::sync::oneshot;
+use types::Gates;
 
+use crate::io::backend::WorkerPort;
+use crate::io::port::RxBatch;
+use crate::model::error::Stopped;
+use crate::model::event::Event;
+use crate::model::plan::Topology;
+use crate::shard::Shard;
+use crate::state::shared::Shared;
+use crate::state::steering::ShardIndex;
+use crate::stats::counters::WorkerCounters;
+use crate::worker::Worker;
 use crate::worker::command::{COMMANDS, Command};
-use crate::stats::counters::{WorkerCounters};
+use crate::worker::first_forwarded::FirstForwarded;
+use crate::worker::flow_installer::FlowInstaller;
+use crate::worker::inbox::WorkerInbox;
+use crate::worker::io::WorkerIo;
 use crate::worker::neighbor_actor::{Listener, Message};
-use crate::model::error::{Stopped};
-use crate::model::event::{Event};
-use crate::worker::flow_installer::{FlowInstaller};
-use crate::worker::inbox::{WorkerInbox};
-use crate::worker::io::{WorkerIo};
-use crate::model::plan::{Topology};
-use crate::io::port::{RxBatch};
-use crate::io::backend::{WorkerPort};
-use crate::worker::first_forwarded::{FirstForwarded};
-use crate::shard::{Shard};
-use crate::state::shared::{Shared};
-use crate::state::steering::{ShardIndex};
-use crate::worker::timers::{Timers};
-use crate::worker::{Worker};
-
-
-
+use crate::worker::timers::Timers;
 
 /// Threads that may wait to be started; whoever wants more waits.
 pub(crate) const SPAWN_QUEUE: usize = 4;
@@ -165,14 +161,18 @@ impl Threads {
         self.0.spawn_thread(thread, move |shutdown| {
             // Packets wait meanwhile. Older kernels know no such thing, and then they wait a little longer.
             if let Err(error) = run_in_short_slices() {
-                tracing::debug!(thread, %error, "no short slices");
+                tracing::debug!(thread, %error, "cannot set a short scheduler time slice");
             }
             worker.run(&shutdown);
         })
     }
 
     /// Until the subsystem stops, or a thread has failed. Those that were told to leave may.
-    pub(crate) async fn run(mut self, mut spawn_requests: Mailbox<SpawnRequest>, mut shutdown: Shutdown) {
+    pub(crate) async fn run(
+        mut self,
+        mut spawn_requests: Mailbox<SpawnRequest>,
+        mut shutdown: Shutdown,
+    ) {
         let mut is_asked = true;
         loop {
             // Cancel safe: each branch only waits, and a hire is taken only by the branch that wins.

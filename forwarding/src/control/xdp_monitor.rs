@@ -1,4 +1,5 @@
-//! Looks after the fast path once a second, on a thread of its own: the kernel may take its time to answer.
+//! Refreshes XDP device state and sweeps stale flows once a second. It has its own thread because
+//! these system calls can block.
 
 use std::sync::Arc;
 use std::thread;
@@ -29,7 +30,10 @@ pub(crate) struct XdpMonitor {
 impl XdpMonitor {
     /// `None` without a fast path.
     pub(crate) fn new(shared: &Arc<Shared>) -> std::io::Result<Option<Self>> {
-        let flows = shared.fast_path().map(crate::fast_path::FastPath::flows).transpose()?;
+        let flows = shared
+            .fast_path()
+            .map(crate::fast_path::FastPath::flows)
+            .transpose()?;
         Ok(flows.map(|flows| Self {
             shared: Arc::clone(shared),
             flows,
@@ -72,7 +76,7 @@ impl XdpMonitor {
         match self.flows.sweep(generation, &spared) {
             Ok(flows) => {
                 self.seen.1 = looks;
-                tracing::debug!(flows, "forgotten by the fast path with their configuration");
+                tracing::debug!(flows, "removed XDP flows of a previous configuration");
             }
             Err(error) => {
                 tracing::debug!(error = %why(&error), "the fast path's flows cannot be listed");

@@ -1,15 +1,13 @@
-//! Which HA link carries the frames: one, as long as it works, so that those of a flow stay in order.
+//! Selects the HA link for fabric frames. One link is used until it fails, so that flows stay in
+//! order.
 
-use core::sync::atomic::{Ordering};
+use core::sync::atomic::Ordering;
 
-use types::{Instant};
-use wire::fabric::{Terms};
+use types::Instant;
+use wire::fabric::Terms;
 
-use super::{PeerChannel};
-use super::negotiation::{HOLDS};
-
-
-
+use super::PeerChannel;
+use super::negotiation::HOLDS;
 
 /// Selects the HA link for fabric frames from the state of each link.
 pub(crate) struct LinkSelector(Vec<LinkActivity>);
@@ -28,7 +26,13 @@ impl LinkSelector {
     }
 
     /// Terms have come by the link at `place`.
-    pub(crate) fn hear(&mut self, channel: &PeerChannel, place: usize, hears_us: bool, now: Instant) {
+    pub(crate) fn hear(
+        &mut self,
+        channel: &PeerChannel,
+        place: usize,
+        hears_us: bool,
+        now: Instant,
+    ) {
         let Some(link) = self.0.get_mut(place) else {
             return;
         };
@@ -40,7 +44,13 @@ impl LinkSelector {
     }
 
     /// Says `terms` on every link, and whether the other node is heard there. `datagram` is memory to write them in.
-    pub(crate) fn tell(&self, channel: &PeerChannel, terms: &Terms, datagram: &mut Vec<u8>, now: Instant) {
+    pub(crate) fn tell(
+        &self,
+        channel: &PeerChannel,
+        terms: &Terms,
+        datagram: &mut Vec<u8>,
+        now: Instant,
+    ) {
         for (link, news) in channel.links.iter().zip(&self.0) {
             let hears = is_recent(news.heard_at, now);
             channel.codec.encode_terms(terms, hears, datagram);

@@ -1,18 +1,19 @@
-//! The fabric: where the active node has no link and the other one has, frames cross the HA links.
+//! Forwards frames over the HA links when the active node has lost a link that the other node still
+//! has.
 //!
 //! ```text
-//!  active node                                             the other node
-//!  session processor ─► Reach ─────► HA link ─────────────► Attendant ─► device ─► network
-//!        ▲                                                                            │
-//!        └─ hand-over ◄─ Attendant ◄─ HA link ◄──────────── Reach ◄── device ◄────────┘
+//!  out: worker ─► FabricPort ── HA link ──► FabricAgent ─► device of the other node
+//!  in:  worker ◄─ FabricAgent ◄── HA link ── FabricPort ◄─ device of the other node
 //! ```
-//! It is as if the active node's cable were longer: sessions, their translation and the answers to ARP stay where they are,
-//! and VRRP knows nothing of it. The kernel cuts what does not fit an HA link's MTU.
 //!
-//! Where a router has several redundancy groups, packets cross to the node that owns their session as well (`pipeline/cross.rs`),
-//! and the nodes say all the time that they hear each other.
+//! Sessions, NAT and ARP replies stay on the active node, and VRRP is unaffected. The kernel
+//! fragments datagrams that exceed an HA link's MTU.
 //!
-//! What is deliberately absent: any decision about the role. A node that has all links has it anyway.
+//! With several redundancy groups, packets also cross to the node that owns their session
+//! (`pipeline/cross_node.rs`), and the nodes exchange keepalives continuously.
+//!
+//! The fabric never decides which node is active. The election already prefers a node that has all
+//! its links.
 
 pub(crate) mod link_selection;
 pub(crate) mod negotiation;
@@ -23,21 +24,19 @@ use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::{Arc, OnceLock};
 
-use ahash::{HashMap};
-use parking_lot::{Mutex};
+use ahash::HashMap;
+use parking_lot::Mutex;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use types::{Giid, Instant, NodeId};
-use wire::{PairKey};
+use wire::PairKey;
 use wire::fabric::{Codec, Errand, MAX_FRAME};
 
-use crate::stats::counters::{InterfaceCounters};
 use crate::io::port::{Offload, VnetHeader};
-use crate::io::waker::{Waker};
+use crate::io::waker::Waker;
+use crate::stats::counters::InterfaceCounters;
 
-
-
-pub(crate) use port::FabricPort;
 pub(crate) use negotiation::Use;
+pub(crate) use port::FabricPort;
 
 /// Frames come in bursts, and the thread that takes them has others beside it.
 const BUFFER: usize = 4 << 20;
@@ -127,9 +126,9 @@ impl InterfaceUsage {
 }
 
 impl Fabric {
-/// Opens a socket on each HA link. Only the first call takes effect.
-pub(crate) fn connect(&self, plan: &FabricPlan, now: Instant) -> io::Result<()> {
-let links: io::Result<Vec<_>> = plan.links.iter().map(Link::open).collect();
+    /// Opens a socket on each HA link. Only the first call takes effect.
+    pub(crate) fn connect(&self, plan: &FabricPlan, now: Instant) -> io::Result<()> {
+        let links: io::Result<Vec<_>> = plan.links.iter().map(Link::open).collect();
         let channel = PeerChannel {
             links: links?,
             codec: Codec::new(&plan.cluster, &plan.group, plan.key.clone(), plan.node),
@@ -140,8 +139,8 @@ let links: io::Result<Vec<_>> = plan.links.iter().map(Link::open).collect();
             agent: Waker::new()?,
         };
         let _once = self.channel.set(channel);
-Ok(())
-}
+        Ok(())
+    }
 
     pub(crate) fn lane(&self, interface: Giid) -> Arc<InterfaceUsage> {
         let mut lanes = self.lanes.lock();
@@ -220,4 +219,3 @@ impl Link {
         sent.is_ok()
     }
 }
-

@@ -1,10 +1,9 @@
-//! Who uses whose interface: decided by each node for itself, by what both tell each other.
+//! Decides which node uses which link. Each node decides locally from the terms that both
+//! advertise.
 
-use std::time::{Duration};
+use std::time::Duration;
 
-use types::{Part};
-
-
+use types::Part;
 
 /// For so long a node believes what the other one said: a few of its looks.
 pub(crate) const HOLDS: Duration = Duration::from_millis(300);

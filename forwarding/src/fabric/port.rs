@@ -1,4 +1,4 @@
-//! A port whose wire may be the other node's.
+//! A port that sends and receives through the other node's link when necessary.
 
 use std::io;
 use std::os::fd::BorrowedFd;

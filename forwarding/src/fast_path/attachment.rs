@@ -1,13 +1,14 @@
-//! How a device takes part in the fast path: in its driver, else behind it, and what may be sent to it.
+//! Attaches the XDP program to a device, in native mode or else generic mode, and checks whether
+//! the device accepts redirects.
 
 use xdp::{DevicePlace, Mode, Program, Redirects, Takes, takes_redirected};
 
+use crate::fabric::Use;
 use crate::io::device::{Device, hides_tags, strips_tags};
 use crate::model::error::why;
-use crate::fabric::Use;
 use crate::model::plan::Vlans;
 
-const VLAN_TAGS_HIDDEN: &str = "the program would not see VLAN tags: if none can come, write fast-path = \"untagged\" into node.toml";
+const VLAN_TAGS_HIDDEN: &str = "XDP cannot see VLAN tags: if the link carries no tagged frames, write fast-path = \"untagged\" into node.toml";
 
 /// A device with the XDP program attached.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -35,7 +36,7 @@ pub(super) fn attach(
     vlans: Vlans,
 ) -> Result<DevicePlace, String> {
     if device == Device::NONE {
-        return Err("there is no device for it".to_owned());
+        return Err("the interface has no usable device".to_owned());
     }
     if vlans == Vlans::Possible && strips_tags(name) {
         return Err(format!("on this device {VLAN_TAGS_HIDDEN}"));
@@ -45,14 +46,14 @@ pub(super) fn attach(
         Err(error) => why(&error),
     };
     if vlans == Vlans::Possible && hides_tags(name) {
-        return Err(format!("{refused}; behind the driver {VLAN_TAGS_HIDDEN}"));
+        return Err(format!("{refused}; in generic mode {VLAN_TAGS_HIDDEN}"));
     }
     let place = program.attach(device.ifindex, Mode::Generic);
     let place = place.map_err(|error| why(&error))?;
     tracing::info!(
         device = name,
         refused,
-        "the fast path runs behind the driver"
+        "native XDP is unavailable; using generic XDP"
     );
     Ok(place)
 }

@@ -1,44 +1,39 @@
-//! The fast path, as session processors, the neighbour actor and operators use it.
+//! Manages the XDP fast path for workers, the neighbour actor and status queries.
 //!
 //! ```text
-//!  shard ── Shortcut ──► worker's Teacher ── decisions ──► kernel ──► packets that no shard sees
-//!    ▲                                                       ├──► all others, by the workers' sockets at the driver
-//!    └───────────────────────────────────────────────────────┘
-//!  neighbour actor ───── who is where ─────► Directory ─────►┘
-//!  gate ──────────────── one word ───────────────────────────┤
-//!  thread "fast-path" ── what drivers take, what is swept ───┘
+//!  shard ── FlowEntry ─► FlowInstaller ─────┐
+//!  neighbour actor ── MACs ─► Directory ────┼─► XDP program ─► known flows: forwarded
+//!  epoch gate ──────────────────────────────┤        └───────► other packets: to workers
+//!  XdpMonitor ── device state, sweeps ──────┘
 //! ```
 //!
-//! Without rights, or on a kernel that has no such thing, there is none: everything works, slower, and operators
-//! read why.
+//! Without the privileges or kernel support for XDP, workers forward all packets and the interface
+//! status gives the reason.
 
 mod attachment;
 mod next_hops;
 mod receive_mode;
 
 use std::io;
-use std::net::{IpAddr};
-use std::sync::{Arc};
-use std::time::{Duration};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
 
-use xdp::{Flow, Control, DevicePlace, Flows, Groups, LoadError, Mode, Program, Takes, Traffic};
-use ahash::{HashMap};
-use arc_swap::{ArcSwap};
-use parking_lot::{Mutex};
-use runtime::{Clock};
+use ahash::HashMap;
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+use runtime::Clock;
 use types::{Epoch, FlowKey, Gates, Giid, GroupId, MacAddr};
+use xdp::{Control, DevicePlace, Flow, Flows, Groups, LoadError, Mode, Program, Takes, Traffic};
 
-use crate::io::device::{Device};
-use crate::model::error::{why};
-use crate::fabric::{Fabric};
-use crate::neighbors::table::{NeighborMap, NeighborKey};
+use crate::fabric::Fabric;
+use crate::io::device::Device;
+use crate::model::error::why;
 use crate::model::plan::{Interface, Topology, Vlans};
-use next_hops::{Directory};
-use attachment::{Attachment};
-use receive_mode::{ReceiveModes};
-
-
-
+use crate::neighbors::table::{NeighborKey, NeighborMap};
+use attachment::Attachment;
+use next_hops::Directory;
+use receive_mode::ReceiveModes;
 
 /// Flows of a session: one for each direction.
 const DIRECTIONS: usize = 2;
@@ -143,14 +138,15 @@ impl FastPath {
             if !kept(ifindex)
                 && let Err(error) = program.detach(ifindex)
             {
-                tracing::warn!(ifindex, error = %why(&error), "the fast path's program stays on a device");
+                tracing::warn!(ifindex, error = %why(&error), "cannot detach the XDP program from a device");
             }
         }
         let interfaces = topology.interfaces.iter().zip(found);
         let vlans = topology.plan.fast_path.unwrap_or(Vlans::Possible);
         let attached: Vec<_> = interfaces
             .map(|(interface, device)| {
-                let attached = member::attach(&mut program, &interface.plan.device, *device, vlans);
+                let attached =
+                    attachment::attach(&mut program, &interface.plan.device, *device, vlans);
                 (interface.plan.giid, attached)
             })
             .collect();
@@ -161,9 +157,7 @@ impl FastPath {
             .filter_map(|((_, attached), device)| {
                 let why = match attached.as_ref().map(DevicePlace::mode) {
                     Ok(Mode::Driver) => return None,
-                    Ok(Mode::Generic) => {
-                        "the driver does not take the program, which runs behind it"
-                    }
+                    Ok(Mode::Generic) => "the driver rejected native XDP; using generic XDP",
                     Err(why) => why,
                 };
                 Some((device.ifindex, why.to_owned()))
@@ -252,11 +246,11 @@ impl FastPath {
                     FastPathState::Fast(mode)
                 }
                 (Mode::Driver, Some(Takes::Generic)) | (_, None) => {
-                    FastPathState::Slow("the device takes no redirected frames".to_owned())
+                    FastPathState::Slow("the device does not accept XDP redirects".to_owned())
                 }
             },
             Some(Err(why)) => FastPathState::Slow(why.clone()),
-            None => FastPathState::Slow("it is not part of the fast path".to_owned()),
+            None => FastPathState::Slow("XDP is not attached to the device".to_owned()),
         }
     }
 
@@ -271,22 +265,37 @@ impl FastPath {
         }
     }
 
+    /// The XDP map entry for `shortcut`; `None` if its ingress is not attached or no next-hop slot is available.
+    pub(crate) fn resolve(
+        &self,
+        entry: &FlowEntry,
+        neighbors: &ArcSwap<NeighborMap>,
+    ) -> Option<Flow> {
+        let ingress = self.device_place(entry.ingress)?;
+        // A slot is valid for one generation, so both are read under one lock.
+        let mut directory = self.directory.lock();
+        let (neighbors, members) = (neighbors.load(), self.members.load());
+        let place = directory.place((entry.neighbor, entry.waypoint), &neighbors, &members);
+        let generation = directory.generation();
+        drop(directory);
+        Some(Flow {
+            ingress,
+            mac: entry.mac,
+            arrives: entry.arrives,
+            leaves: entry.leaves,
+            next_hop: place?,
+            generation,
+            groups: Groups {
+                owner: self.gates.stands_for(entry.groups.owner),
+                ..entry.groups
+            },
+        })
+    }
 
-/// The XDP map entry for `shortcut`; `None` if its ingress is not attached or no next-hop slot is available.
-pub(crate) fn resolve(&self, entry: &FlowEntry, neighbors: &ArcSwap<NeighborMap>) -> Option<Flow> {
-let ingress = self.device_place(entry.ingress)?;
-// A slot is valid for one generation, so both are read under one lock.
-let mut directory = self.directory.lock();
-let (neighbors, members) = (neighbors.load(), self.members.load());
-let place = directory.place((entry.neighbor, entry.waypoint), &neighbors, &members);
-let generation = directory.generation();
-drop(directory);
-Some(Flow { ingress, mac: entry.mac, arrives: entry.arrives, leaves: entry.leaves, next_hop: place?, generation,
-groups: Groups { owner: self.gates.stands_for(entry.groups.owner), ..entry.groups } })
-}
-
-/// The XDP device slot of `interface`, if the program is attached to it.
-pub(crate) fn device_place(&self, interface: Giid) -> Option<DevicePlace> { Some(self.member(interface)?.place) }
+    /// The XDP device slot of `interface`, if the program is attached to it.
+    pub(crate) fn device_place(&self, interface: Giid) -> Option<DevicePlace> {
+        Some(self.member(interface)?.place)
+    }
 
     fn member(&self, interface: Giid) -> Option<Attachment> {
         match self.members.load().get(&interface) {
@@ -294,6 +303,4 @@ pub(crate) fn device_place(&self, interface: Giid) -> Option<DevicePlace> { Some
             Some(Err(_)) | None => None,
         }
     }
-
 }
-

@@ -1,18 +1,15 @@
-//! Where neighbours stand in the program's list, and since which configuration.
+//! Assigns slots in the XDP next-hop map to neighbours, per configuration generation.
 
-use std::net::{IpAddr};
-use std::sync::{Arc};
+use std::net::IpAddr;
+use std::sync::Arc;
 
 use ahash::{HashMap, HashSet};
-use types::{Giid};
+use types::Giid;
 use xdp::{NextHop, NextHops, Place};
 
-use super::attachment::{Attachment};
-use crate::neighbors::table::{NeighborMap, NeighborKey};
-use crate::model::plan::{Topology};
-
-
-
+use super::attachment::Attachment;
+use crate::model::plan::Topology;
+use crate::neighbors::table::{NeighborKey, NeighborMap};
 
 type Attachments = HashMap<Giid, Result<Attachment, String>>;
 

@@ -1,5 +1,5 @@
-//! How session processors come by what the fast path does not forward: at the driver where that serves, else through the
-//! kernel, and operators read why.
+//! Chooses how workers receive the frames that XDP does not forward: `AF_XDP` where possible,
+//! otherwise packet sockets. The reason for a fallback is kept for status output.
 
 use std::time::Duration;
 
@@ -64,7 +64,7 @@ impl FastPath {
                 tracing::info!(
                     device,
                     why,
-                    "frames come to session processors by packet sockets"
+                    "AF_XDP is unavailable; receiving through packet sockets"
                 );
             }
             let result = opened.as_ref().map(drop).map_err(String::clone);
@@ -83,10 +83,10 @@ impl FastPath {
             return Err(why.clone());
         }
         if strips_tags(&interface.device) {
-            return Err("the device takes VLAN tags off, and cannot be told not to".to_owned());
+            return Err("VLAN tag stripping cannot be disabled on the device".to_owned());
         }
         if has_vlans(&interface.device) {
-            return Err("VLAN devices on it take their frames from the kernel".to_owned());
+            return Err("VLAN devices on this device need the kernel receive path".to_owned());
         }
         let queues = receive_queues(&interface.device);
         if usize::try_from(queues).is_ok_and(|queues| queues < workers) {
@@ -145,7 +145,7 @@ impl FastPath {
                 tracing::warn!(
                     device = interface.plan.device,
                     error = %why(&error),
-                    "frames are not taken at the driver"
+                    "cannot enable AF_XDP receive"
                 );
             }
         }
@@ -157,7 +157,7 @@ impl FastPath {
             return Err(why.clone());
         }
         let known = self.reception.taken.lock().get(&ifindex).cloned();
-        known.unwrap_or_else(|| Err("it is not part of the fast path".to_owned()))
+        known.unwrap_or_else(|| Err("XDP is not attached to the device".to_owned()))
     }
 }
 

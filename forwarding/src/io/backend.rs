@@ -1,23 +1,20 @@
-//! A worker's ports, and where they come from.
+//! Opens the ports of a worker.
 //!
-//! [`Devices`] stands between the data plane and the host: the real one takes devices from the kernel
-//! and opens packet sockets, the fake one gives tests both ends of a wire.
+//! [`Devices`] abstracts the host. The real implementation prepares kernel devices and opens packet
+//! sockets; tests supply in-memory links.
 
 use std::io;
-use std::net::{IpAddr};
-use std::sync::{Arc};
+use std::net::IpAddr;
+use std::sync::Arc;
 
-use types::{MacAddr};
-use types::net::{solicited_node};
+use types::MacAddr;
+use types::net::solicited_node;
 
-use crate::stats::counters::{InterfaceCounters};
-use crate::io::{device};
+use crate::io::device;
 use crate::io::device::{Device, DeviceError, LinkState};
-use crate::model::plan::{InterfacePlan, PortIndex, PortKind};
 use crate::io::port::{Fanout, PnetPort, Port, RawSocket};
-
-
-
+use crate::model::plan::{InterfacePlan, PortIndex, PortKind};
+use crate::stats::counters::InterfaceCounters;
 
 /// A port with its worker's counters for it.
 pub struct WorkerPort {

@@ -1,5 +1,5 @@
-//! Large frames on their way out: the kernel cuts them and computes each segment's checksum from the
-//! pseudo-header's sum, which must stand in the checksum field.
+//! Prepares outgoing GSO frames. The kernel segments them and expects the pseudo-header sum in the
+//! checksum field.
 
 use std::net::IpAddr;
 

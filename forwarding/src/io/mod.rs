@@ -1,4 +1,4 @@
-//! The `io` subsystem.
+//! Network devices, packet sockets and buffers.
 
 pub mod backend;
 pub(crate) mod device;
@@ -6,4 +6,3 @@ pub(crate) mod gso;
 pub(crate) mod pool;
 pub mod port;
 pub(crate) mod waker;
-

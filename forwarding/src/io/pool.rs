@@ -1,4 +1,4 @@
-//! Buffers that travel with frames from one worker to another and come back.
+//! A pool of buffers for frames that are handed between workers.
 //!
 //! Frames that belong to another worker's shard are copied once. The copy's memory is taken from
 //! here and returned here, so steady traffic allocates nothing; what does not fit is freed.

@@ -1,9 +1,8 @@
 //! Wakes a worker that sleeps in `ppoll`.
 //!
-//! A message in a worker's queues is of no use while it waits for frames, so whoever puts one there
-//! also makes this descriptor readable. A worker that is awake looks at its queues anyway: then no
-//! system call is made. The flag and the queues are ordered by sequentially consistent fences: either
-//! the worker sees the message before it sleeps, or the sender sees that it sleeps.
+//! After queuing a message, the sender makes this descriptor readable. It skips the system call if
+//! the worker is awake. Sequentially consistent fences order the flag and the queues: either the
+//! worker sees the message before it sleeps, or the sender sees that it sleeps.
 
 use core::sync::atomic::{AtomicBool, Ordering, fence};
 use std::io;

@@ -1,9 +1,8 @@
-//! Why the data plane does not come up: the words for the operator, with the cause behind.
+//! Errors from starting, reconfiguring and calling the data plane.
 
 use std::io;
 
-use types::{Name};
-
+use types::Name;
 
 /// Why the data plane did not come up, or did not take a new plan.
 #[derive(Debug, thiserror::Error)]
@@ -12,7 +11,7 @@ pub enum StartError {
     #[error("the plan has no session processor")]
     NoWorkers,
     /// A packet socket could not be opened.
-    #[error("no packet socket on network device '{device}'")]
+    #[error("cannot open a packet socket on network device '{device}'")]
     Port {
         /// The device.
         device: String,
@@ -21,7 +20,7 @@ pub enum StartError {
         cause: io::Error,
     },
     /// Another session processor cannot have a part of the frames.
-    #[error("the kernel does not spread frames over several session processors")]
+    #[error("cannot enable packet fanout across session processors")]
     Share(#[source] io::Error),
     /// The system gave no thread or descriptor.
     #[error("a session processor could not be started")]
@@ -69,4 +68,3 @@ pub enum ReconfigureError {
     #[error(transparent)]
     Stopped(#[from] Stopped),
 }
-

@@ -1,4 +1,4 @@
-//! What the data plane tells the node.
+//! Events that the data plane sends to the node.
 
 use std::net::IpAddr;
 

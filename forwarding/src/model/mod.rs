@@ -1,7 +1,6 @@
-//! The `model` subsystem.
+//! The inputs and outputs of the data plane: plan, routes, events and errors.
 
 pub(crate) mod error;
 pub(crate) mod event;
 pub mod plan;
 pub(crate) mod routing;
-

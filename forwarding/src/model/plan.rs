@@ -1,13 +1,10 @@
-//! What the configuration wants of this node's data plane, and the compiled form workers read.
+//! The data plane configuration of this node, and the indexed form that workers read.
 
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{Arc};
+use std::sync::Arc;
 
 use ahash::{HashMap, HashMapExt, HashSet, HashSetExt};
 use types::{Giid, GroupId, InterfaceAddress, MacAddr, Name, NodeId};
-
-
-
 
 /// Everything a node forwards by. Immutable; a new configuration is a new plan.
 #[derive(Clone, Debug)]
@@ -305,7 +302,6 @@ impl Interface {
     }
 }
 
-
 /// Which implementation carries a node's frames.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum PortKind {
@@ -315,7 +311,6 @@ pub enum PortKind {
     /// pnet's data link channel over the same kind of socket, a system call a frame.
     Pnet,
 }
-
 
 impl PortKind {
     /// The word operators configure and read.

@@ -1,16 +1,13 @@
-//! What changes without a commit: the routes of the moment, and whom the routing stack speaks with. Swapped whole, and read
-//! once a batch.
+//! State that changes without a commit: dynamic routes, next-hop liveness and routing protocol
+//! neighbours. It is replaced atomically and read once per batch.
 
-use std::collections::{BTreeSet};
-use std::net::{IpAddr};
-use std::sync::{Arc};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
 
-use fib::{Fib};
+use fib::Fib;
 use types::{FlowKey, Giid, Hop, Protocol};
 use wire::{IpPacket, Payload};
-
-
-
 
 /// RFC 4271 §8.2.1.
 const BGP: u16 = 179;
@@ -64,7 +61,7 @@ impl Routing {
 /// The state of next hops, from links, neighbour probes and tracked addresses.
 #[derive(Clone, Debug, Default)]
 pub struct NextHops {
-    /// The gateways that the neighbour actor probes; see [`Handle::silent_gateways`].
+    /// The gateways that the neighbour actor probes; see [`crate::RoutesHandle::silent_gateways`].
     pub probed: BTreeSet<Hop>,
     /// Gateways that do not answer or lead nowhere.
     pub dead: BTreeSet<Hop>,
@@ -130,4 +127,3 @@ impl Speaker {
         }
     }
 }
-

@@ -1,4 +1,4 @@
-//! Other stations that say that an address of this node is theirs (RFC 5227 §2.4, RFC 4862 §5.4).
+//! Records other hosts that use an address of this node (RFC 5227 §2.4, RFC 4862 §5.4).
 
 use std::net::IpAddr;
 

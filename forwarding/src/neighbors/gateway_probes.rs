@@ -4,9 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::{Hop};
-
-
+use types::Hop;
 
 /// Unanswered probes after which a gateway is silent.
 const MISSES: u8 = 5;

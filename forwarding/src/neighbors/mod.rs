@@ -1,7 +1,6 @@
-//! The `neighbors` subsystem.
+//! On-link state: resolved neighbours, address conflicts, gateway probes and multicast membership.
 
 pub(crate) mod conflicts;
 pub(crate) mod gateway_probes;
 pub(crate) mod multicast;
 pub(crate) mod table;
-

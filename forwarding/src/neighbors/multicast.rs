@@ -4,17 +4,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::time::{Duration};
+use std::time::Duration;
 
-use types::net::{solicited_node};
+use types::net::solicited_node;
 use types::{Giid, Instant};
 use wire::membership::{igmp_report, mld_report};
 
-use crate::model::plan::{Interface};
 use crate::io::port::{Offload, Port};
-
-
-
+use crate::model::plan::Interface;
 
 /// Between unsolicited reports. A switch forgets the groups of a port that goes down, and may not query for minutes.
 const REFRESH: Duration = Duration::from_secs(10);

@@ -2,14 +2,11 @@
 //! the neighbour actor.
 
 use core::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc};
-use std::net::{IpAddr};
+use std::net::IpAddr;
+use std::sync::Arc;
 
-use ahash::{HashMap};
-use types::{MacAddr, NeighborRecord, Giid};
-
-
-
+use ahash::HashMap;
+use types::{Giid, MacAddr, NeighborRecord};
 
 /// A neighbour's MAC address, and whether packets went to it lately.
 #[derive(Debug)]
@@ -86,7 +83,6 @@ impl NeighborMap {
         })
     }
 }
-
 
 /// A neighbour as it is asked for.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]

@@ -1,4 +1,5 @@
-//! What has happened on a path. Every shard counts here, and none for a packet without metadata of a known session.
+//! Per-path event counters, written by all shards. Packets of a known session without metadata do
+//! not update them.
 
 use core::sync::atomic::{AtomicU64, Ordering};
 use core::time::Duration;

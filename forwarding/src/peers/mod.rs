@@ -1,28 +1,26 @@
-//! The routers that sessions go to between waypoints, as all shards know them.
+//! The state of the paths to secure vector routing (SVR) peers, shared by all shards.
 //!
 //! ```text
-//!  hellos, probes ─► first shard: a PeerPath for each adjacency ─► Peers, swapped whole ─► every shard: choice, modify, watch
+//!  hellos, probes ─► first shard: one PeerPath per adjacency ─► Peers snapshot ─► all shards
 //! ```
-//! BFD between peers runs where packets do, so it says whether they would pass. The node that stands by speaks none: the
-//! waypoint is the address that moves.
+//!
+//! BFD between peers runs in the packet path, so it tests actual forwarding. The standby runs no
+//! BFD, because the waypoint address moves with the active role.
 
 mod counters;
 pub(crate) mod move_window;
 mod restart;
 
-use std::net::{IpAddr};
-use std::sync::{Arc};
+use std::net::IpAddr;
+use std::sync::Arc;
 
 use svr::{PathPlan, PathState, Recovery, Status};
-use types::peering::{PathId};
+use types::peering::PathId;
 use types::{Endpoint, Giid, Instant};
-use wire::svr::{PORT};
+use wire::svr::PORT;
 
-
-
-
+pub use counters::{Count, PathCounters, RECOVERY_BOUNDS};
 pub(crate) use restart::InheritedPeers;
-pub use counters::{Count, RECOVERY_BOUNDS, PathCounters};
 
 /// A snapshot of all peer paths.
 #[derive(Debug, Default)]
@@ -107,4 +105,3 @@ impl KnownPath {
         self.state.remote.ip == remote || self.plan.remote == remote
     }
 }
-

@@ -1,5 +1,5 @@
-//! Moves that peers have not acknowledged. A slower peer sets the pace by it; else its queue would run over, with the packets of
-//! sessions in it that never had to move.
+//! Limits unacknowledged path moves. Without this flow control a slower peer's queue would overflow
+//! and drop packets of unrelated sessions.
 
 use core::time::Duration;
 

@@ -1,5 +1,7 @@
-//! Of which peers this process has sessions from before it got the role. All others are told that it begins anew, and say theirs:
-//! a pair that has lost its power may come back on either node.
+//! Tracks the peers whose sessions this process held before it became active.
+//!
+//! All other peers are notified of a restart and resend their sessions. After a power loss, either
+//! node of the pair may become active.
 
 use std::collections::BTreeSet;
 

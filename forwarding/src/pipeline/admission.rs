@@ -4,8 +4,8 @@ use session::Shortage;
 use types::{DropReason, FlowKey, SessionRecord};
 
 use super::Pipeline;
-use crate::stats::sessions::Ending;
 use crate::state::outbox::Outbox;
+use crate::stats::sessions::Ending;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Checks the size of the table and the limit of the source address.

@@ -1,4 +1,4 @@
-//! ARP and neighbour discovery: who has our addresses, and who has said where it is.
+//! Answers ARP and neighbour discovery, and learns neighbours from them.
 //!
 //! Virtual addresses answer with the virtual MAC, on the active node alone; the node's own addresses
 //! answer always, with the device's MAC. The Ethernet source is the MAC that the answer names, so
@@ -12,9 +12,9 @@ use wire::ndp::{AdvertisementFlags, Message};
 use wire::{IpPacket, arp, build, ndp};
 
 use super::{Outcome, Pipeline};
+use crate::model::plan::{Interface, OwnRole};
 use crate::neighbors::conflicts::AddressConflict;
 use crate::state::outbox::Outbox;
-use crate::model::plan::{Interface, OwnRole};
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Any ARP packet has done its work here.

@@ -1,8 +1,8 @@
-//! The first packet of a session: may it be, where does it leave, what is it translated to?
+//! Classifies the first packet of a flow and opens its session.
 //!
-//! tenant → service → access policy → service-route → FIB → way back → source NAT → table. A refusal
-//! by policy is silent, as firewalls are; a missing route is told by ICMP. While there is more to do than a session
-//! processor keeps up with, whatever policy allows waits for its turn.
+//! The order is tenant, service, access policy, service-route, FIB, reverse path, source NAT,
+//! table. A policy denial is silent; a missing route causes an ICMP error. Under overload,
+//! permitted first packets are queued.
 
 use session::Segment;
 use session::policy::{Route, TransportEnforcement, Verdict};
@@ -17,9 +17,9 @@ use wire::icmp::Cause;
 use super::decision::{SessionDecision, SessionPath};
 use super::ingress::check_martian;
 use super::{Packet, Pipeline};
-use crate::stats::sessions::{Setup, Transport};
-use crate::state::outbox::{Outbox, QueuedFrame, Stage};
 use crate::model::plan::Interface;
+use crate::state::outbox::{Outbox, QueuedFrame, Stage};
+use crate::stats::sessions::{Setup, Transport};
 
 /// How a session's packets arrive and leave.
 pub(super) struct Wiring {

@@ -1,8 +1,9 @@
-//! Where redundancy groups are active on different nodes: to the node that owns the session.
+//! Sends a packet to the node that owns its session, when redundancy groups are active on different
+//! nodes.
 //!
-//! A session begins in the group by which its first packet leaves. Answers come in there, so that the first of them finds its
-//! session however fast it is; and whoever gets packets of the other direction knows by policy and FIB alone where they
-//! belong, before it has heard of the session.
+//! A session starts in the group of its egress interface. Replies arrive there, so even the
+//! earliest reply finds the session. The other node derives the owner from policy and FIB, without
+//! waiting for replication.
 //!
 //! ```text
 //!  LAN ─► node a (first group) ── HA link ──► node b (second group): session, NAT ─► WAN
@@ -13,8 +14,8 @@ use session::table::{Hit, Session};
 use types::{DropReason, FlowKey, GroupId};
 
 use super::{Outcome, Packet, Pipeline};
-use crate::state::outbox::Outbox;
 use crate::model::plan::Interface;
+use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Whether it is for the other node to handle packets of this session.

@@ -1,16 +1,13 @@
 //! The policy, route and NAT decision for a flow. It changes nothing, and serves new sessions and revalidation alike.
 
-use std::net::{IpAddr};
+use std::net::IpAddr;
 
-use session::table::{Hops};
+use session::table::Hops;
 use session::{Ingress, Route, Verdict};
 use types::{DropReason, FlowKey, GroupId, Hop};
 
-use crate::model::plan::{Interface};
-use crate::state::env::{Env};
-
-
-
+use crate::model::plan::Interface;
+use crate::state::env::Env;
 
 /// What happens to a flow that policy allows.
 pub(super) struct SessionDecision<'a> {

@@ -1,25 +1,22 @@
-//! The last stage: TTL, size, next hop, rewriting, and out.
+//! The last stage: checks TTL and MTU, resolves the next hop, rewrites the packet and sends it.
 //!
 //! Everything that can end in an ICMP error or a wait comes before the first byte is changed.
 
-use std::net::{IpAddr};
+use std::net::IpAddr;
 
-use session::{Segment};
-use session::table::{Hit};
+use session::Segment;
+use session::table::Hit;
 use types::{DropReason, Hop, MacAddr};
-use wire::icmp::{Cause};
+use wire::icmp::Cause;
 use wire::{Payload, build, rewrite};
 
 use super::{Outcome, Packet, Pipeline};
-use crate::io::gso::{seed_checksum};
+use crate::io::gso::seed_checksum;
+use crate::io::port::Offload;
+use crate::model::plan::PortIndex;
+use crate::neighbors::table::NeighborKey;
 use crate::state::outbox::{Outbox, Stage};
 use crate::state::unresolved::{First, Held};
-use crate::neighbors::table::{NeighborKey};
-use crate::model::plan::{PortIndex};
-use crate::io::port::{Offload};
-
-
-
 
 /// How the egress stage forwards a packet.
 #[derive(Clone, Copy)]

@@ -1,4 +1,4 @@
-//! Telling a sender why its packet ended here: unreachable, time exceeded, too big.
+//! Sends ICMP errors: destination unreachable, time exceeded and packet too big.
 //!
 //! The source is the ingress interface's address of the packet's family, so that traceroute shows the
 //! gateway; each shard has a limit, and an error that it forbids is counted.

@@ -1,4 +1,4 @@
-//! Is the frame for us, and may anybody send it?
+//! Checks that a frame is addressed to this router and has valid addresses.
 
 use std::net::IpAddr;
 
@@ -6,8 +6,8 @@ use types::DropReason;
 use wire::{IpPacket, Payload};
 
 use super::Pipeline;
-use crate::state::outbox::Outbox;
 use crate::model::plan::{Interface, Own, OwnRole};
+use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Refuses frames for other stations, and on standby those for the virtual router (RFC 9568

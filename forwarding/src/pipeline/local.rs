@@ -1,17 +1,17 @@
-//! Packets to addresses of ours.
+//! Handles packets to this node's own addresses.
 //!
-//! We answer pings. Ports of addresses that sessions are translated to belong to the sessions: what no
-//! session expects is dropped in silence (RFC 5382 REQ-4 asks for no haste, and scanners for none).
-//! Elsewhere nobody listens behind this interface, and the sender is told so.
+//! Echo requests are answered. On a NAT address, packets that match no session are dropped silently
+//! (RFC 5382 REQ-4), which also gives scanners no response. On other addresses the sender gets an
+//! error.
 
 use types::DropReason;
 use wire::icmp::Cause;
 use wire::{Payload, build, rewrite};
 
 use super::{Outcome, Packet, Pipeline};
-use crate::state::outbox::Outbox;
-use crate::model::plan::{Interface, Own, OwnRole};
 use crate::io::port::Offload;
+use crate::model::plan::{Interface, Own, OwnRole};
+use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// A packet to the address `own`, which belongs to no session.

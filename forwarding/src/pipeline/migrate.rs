@@ -1,12 +1,11 @@
-//! While sessions move to other shards: a packet fetches its own, so that none waits for the rest.
+//! During resharding, fetches a packet's session from its previous shard, so that the packet does
+//! not wait for the whole table to move.
 
 use types::{DropReason, FlowKey};
 
 use super::{Outcome, Packet, Pipeline};
+use crate::model::plan::Interface;
 use crate::state::outbox::{Outbox, Stage};
-use crate::model::plan::{Interface};
-
-
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Sends a packet of this shard's flow `key` to the flow's former shard, which may still have the session. `None`
@@ -45,7 +44,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         if let Some(session) = self.state.migration.take(key)
             && let Err(refused) = self.state.send(owner, vec![session], self.env, self.out)
         {
-            self.state.migration.restore(refused, self.env.now, &mut self.state.gone);
+            self.state
+                .migration
+                .restore(refused, self.env.now, &mut self.state.gone);
             return Err(DropReason::QueueFull);
         }
         match self.give(owner, packet, Stage::Home(*key))? {

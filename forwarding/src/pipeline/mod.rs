@@ -1,22 +1,20 @@
-//! A packet's way through a shard, one stage a file.
+//! The per-packet pipeline, with one stage per file.
 //!
 //! ```text
-//!  frame ─► parse ─► ingress ─► arp_nd          (is it for us, may it be, is it the link's own talk?)
-//!                       ├─► protocols           (what the routing stack hears, and what it says)
-//!                       ├─► steer               (fragments find their flow, flows their shard)
-//!                       │                      (moving: a flow fetches its session from its former shard)
-//!                       ├─► session_lookup ──hit───────────────┐     (modify: the plan has changed since it began)
-//!                       │        │ miss                        │     (cross: the other node owns its session, or will)
-//!                       ├─► svr (a peer's: paths, metadata) ───┤
-//!                       ├─► local (addresses of ours)          │
-//!                       │        │ somebody else's             │
-//!                       └─► classify ─► nat ─► session opened ─┤     (first_packets: may wait for its turn)
-//!                                                              ▼
-//!                            icmp_errors ◄── TTL, MTU ── egress ─► rewritten, sent
+//!  frame ─► parse ─► ingress ─► arp_nd
+//!                       ├─► punt (routing protocols)
+//!                       ├─► steer, migrate (find the owning shard)
+//!                       ├─► session_lookup ── hit ─────────────────────┐ (revalidate, cross_node)
+//!                       │        │ miss                                │
+//!                       ├─► svr (packets from peers) ──────────────────┤
+//!                       ├─► local (addresses of this node)             │
+//!                       │        │ transit                             │
+//!                       └─► classify ─► source_nat ─► session opened ──┤ (queued under load)
+//!                                                                      ▼
+//!                                       icmp_errors ◄── TTL, MTU ── egress ─► offload
 //! ```
 //!
-//! A stage returns what became of the packet, or the reason for its end: nothing leaves without one
-//! of the two, and every reason is counted, in one place.
+//! Each stage returns an outcome or a drop reason. The shard counts the drop reasons in one place.
 
 mod admission;
 mod arp_nd;
@@ -36,17 +34,15 @@ mod source_nat;
 mod steer;
 mod svr;
 
-use types::{DropReason};
+use types::DropReason;
 use wire::packet::{Frame, parse};
 use wire::{IpPacket, Payload, rewrite};
 
-use crate::state::outbox::{Outbox, InputFrame, Stage};
+use crate::io::port::Offload;
 use crate::model::plan::{Interface, PortIndex};
-use crate::io::port::{Offload};
-use crate::state::env::{Env};
-use crate::state::local::{State};
-
-
+use crate::state::env::Env;
+use crate::state::local::State;
+use crate::state::outbox::{InputFrame, Outbox, Stage};
 
 pub(crate) use revalidate::Revalidated;
 

@@ -1,16 +1,13 @@
-//! Behind the last stage: what the fast path may repeat of a decision, and what it may not any more.
+//! Installs a flow in the XDP maps after egress.
 
-use session::table::{Hit};
+use session::table::Hit;
 
-use crate::state::offload::{waypoint, groups};
 use super::{Packet, Pipeline};
-use crate::fast_path::{FlowEntry};
+use crate::fast_path::FlowEntry;
+use crate::io::port::Offload;
+use crate::neighbors::table::NeighborKey;
+use crate::state::offload::{groups, waypoint};
 use crate::state::outbox::{Outbox, Stage};
-use crate::neighbors::table::{NeighborKey};
-use crate::io::port::{Offload};
-
-
-
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// A packet of a session has been sent on as it came: the next ones need nobody to think about them.
@@ -50,7 +47,3 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
     }
 }
-
-
-
-

@@ -1,19 +1,16 @@
-//! Packets of routing protocols, which belong to no session: to the routing stack as they came, and from it as if its twin
-//! were the interface. The twins know no MAC address; neighbours are resolved here, as for all other packets.
+//! Passes routing protocol packets to and from FRR, unmodified and without a session. Punt
+//! interfaces do not resolve MAC addresses, so the data plane does that as for other packets.
 
-use std::net::{IpAddr};
+use std::net::IpAddr;
 
 use types::{DropReason, Endpoint, FlowKey, MacAddr, Protocol};
 use wire::{IpPacket, Payload, rewrite};
 
 use super::{Outcome, Packet, Pipeline};
-use crate::state::outbox::{Outbox};
-use crate::neighbors::table::{NeighborKey};
+use crate::io::port::Offload;
 use crate::model::plan::{Interface, OwnRole};
-use crate::io::port::{Offload};
-
-
-
+use crate::neighbors::table::NeighborKey;
+use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Whether the routing stack runs here and wants this.

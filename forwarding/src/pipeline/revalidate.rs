@@ -6,18 +6,15 @@
 //! - *Another source NAT address*: the remote host would not recognize it, so it stays while its next hop is live. Then it
 //!   ends: the next UDP packet opens a new session, and TCP is reset.
 
-use std::net::{IpAddr};
+use std::net::IpAddr;
 
 use session::table::{Hops, Session, Slot};
 use types::{Direction, Hop, TcpState};
 
 use super::{Packet, Pipeline};
+use crate::neighbors::table::NeighborKey;
+use crate::state::outbox::Outbox;
 use crate::stats::sessions::{Ending, Modification};
-use crate::state::outbox::{Outbox};
-use crate::neighbors::table::{NeighborKey};
-
-
-
 
 /// The result of revalidating a session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -81,7 +78,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         let wanted = decision.path.ok().map(|it| (it.hops, it.external));
         let hops = match wanted {
             Some((wanted, external)) if external == hidden_by(session) => wanted,
-            Some(_) | None if !self.is_open(now.forward, hidden_by(session)) => return Revalidated::Ends,
+            Some(_) | None if !self.is_open(now.forward, hidden_by(session)) => {
+                return Revalidated::Ends;
+            }
             Some(_) if now.forward.is_closed() => return Revalidated::Aborted,
             Some((wanted, _)) if is_live(wanted.forward) && !is_live(now.forward) => {
                 return Revalidated::Aborted;

@@ -1,15 +1,13 @@
-//! The session that a packet belongs to, or the way to a new one.
+//! Finds the session of a packet, or dispatches the packet on a miss.
 
-use session::{Segment};
-use session::table::{Hit};
+use session::Segment;
+use session::table::Hit;
 use types::{DropReason, FlowKey, Protocol};
 use wire::{IpPacket, Payload};
 
-use super::{Revalidated, Outcome, Packet, Pipeline};
-use crate::state::outbox::{Outbox};
-use crate::model::plan::{Interface};
-
-
+use super::{Outcome, Packet, Pipeline, Revalidated};
+use crate::model::plan::Interface;
+use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// A packet of the flow `key`, at the shard that owns it.
@@ -66,7 +64,9 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// The session of `key`, as the present plan has it.
     pub(super) fn known(&mut self, key: &FlowKey) -> Option<Hit> {
         let hit = self.state.table.lookup(key)?;
-        if !self.state.revalidation.is_pending(hit.slot) || self.modify(hit.slot) == Revalidated::Stays {
+        if !self.state.revalidation.is_pending(hit.slot)
+            || self.modify(hit.slot) == Revalidated::Stays
+        {
             return Some(hit);
         }
         // It may have ended, or have other waypoints.

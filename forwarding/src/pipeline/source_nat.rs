@@ -11,8 +11,8 @@ use wire::rewrite;
 
 use super::egress::EgressMode;
 use super::{Outcome, Packet, Pipeline};
-use crate::state::outbox::Outbox;
 use crate::model::plan::Interface;
+use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// What the outside shall see instead of `key.src`: a port of the address `external`.

@@ -1,18 +1,18 @@
-//! To the shard that owns the flow, and fragments to the place that knows their flow.
+//! Hands a packet to the shard that owns its flow.
 //!
-//! Fragments of one datagram meet at a shard of their own, chosen by what all of them carry. The first
-//! one names the flow there; those that come before it wait there. From there they go to the flow's
-//! owner like any packet, with the flow's key as their passport.
+//! All fragments of a datagram first go to one shard, chosen by the fields that they share.
+//! Fragments wait there until the first one identifies the flow. They then go to the flow's owner,
+//! tagged with the flow key.
 
 use session::FragmentKey;
 use session::fragment::{First, Later};
 use types::{DropReason, FlowKey};
 
 use super::{Outcome, Packet, Pipeline};
-use crate::state::fragments::HeldFragment;
-use crate::state::outbox::{Outbox, InputFrame, Stage};
-use crate::model::plan::Interface;
 use crate::io::port::Offload;
+use crate::model::plan::Interface;
+use crate::state::fragments::HeldFragment;
+use crate::state::outbox::{InputFrame, Outbox, Stage};
 use crate::state::steering::{Arrival, ShardIndex};
 
 impl<O: Outbox> Pipeline<'_, O> {

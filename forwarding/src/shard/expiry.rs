@@ -1,18 +1,15 @@
-//! What a shard does besides packets: replicated changes in, its own changes out, timers.
+//! Periodic work of a shard: expires sessions, queued frames and fragments, and samples traffic.
 
-use std::time::{Duration};
+use std::time::Duration;
 
-use session::{FragmentKey};
+use session::FragmentKey;
 use types::{Direction, DropReason, Instant, Part};
 
-use crate::stats::sessions::{Ending};
-use crate::state::outbox::{Outbox};
-use crate::neighbors::table::{NeighborKey};
-use crate::shard::{Shard};
-use crate::state::local::{State};
-
-
-
+use crate::neighbors::table::NeighborKey;
+use crate::shard::Shard;
+use crate::state::local::State;
+use crate::state::outbox::Outbox;
+use crate::stats::sessions::Ending;
 
 /// Session timers looked at between two batches of packets.
 const TIMERS_A_TURN: usize = 512;
@@ -20,10 +17,6 @@ const TIMERS_A_TURN: usize = 512;
 const ASK_AGAIN_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Shard {
-
-
-
-
     /// Ends what has waited or idled too long. Returns whether more is due already.
     pub fn expire(&mut self, out: &mut impl Outbox) -> bool {
         let now = self.env.now;
@@ -42,7 +35,10 @@ impl Shard {
         self.state.evict_offloaded(out);
         for record in &self.state.gone {
             let why = Ending::of_expired(record);
-            self.env.counters.session_stats.close(record, why, self.env.unix_ms);
+            self.env
+                .counters
+                .session_stats
+                .close(record, why, self.env.unix_ms);
         }
         self.env.shared.release(&mut self.state.gone, now);
         for (neighbor, held) in self.state.pending.expire(now) {
@@ -94,7 +90,6 @@ impl Shard {
         [pending, fragments, peers].into_iter().flatten().min()
     }
 
-
     /// Looks at what the next few sessions have carried; returns when to go on.
     pub(crate) fn survey(&mut self, out: &impl Outbox) -> Instant {
         self.state.table.survey(self.env.now, |session, direction| {
@@ -102,5 +97,4 @@ impl Shard {
                 .volume
         })
     }
-
 }

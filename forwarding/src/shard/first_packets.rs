@@ -1,14 +1,12 @@
-//! First packets that let known sessions go before them.
+//! Processes queued first packets and records session setup times.
 
 use types::{DropReason, Instant};
 
-use super::{Shard};
-use crate::state::first_packets::{QUEUE_TIMEOUT};
-use crate::stats::sessions::{Setup, Transport};
+use super::Shard;
+use crate::pipeline::Outcome;
+use crate::state::first_packets::QUEUE_TIMEOUT;
 use crate::state::outbox::{Outbox, QueuedFrame, Stage};
-use crate::pipeline::{Outcome};
-
-
+use crate::stats::sessions::{Setup, Transport};
 
 impl Shard {
     /// Whether `more` frames wait than are about to be processed. Then, and while others wait already, first packets are
@@ -71,5 +69,4 @@ impl Shard {
             session_stats.set_up(setup, now);
         }
     }
-
 }

@@ -1,30 +1,25 @@
-//! Another number of session processors, while packets go on.
+//! Moves sessions between shards when the number of workers changes.
 //!
 //! ```text
-//!  Steering::cut_anew ─► each shard begins a new table; its former one is emptied
-//!     by packets:     owner ── packet ──► former owner ── session, packet ──► owner
-//!     in between:                         former owner ── sessions ─────────► owner
-//!  all former tables are empty, nothing is on its way ─► Steering::settle
+//!  Steering::begin_resharding ─► each shard starts a new table and drains the old one
+//!     on demand:      owner ── packet ──► previous owner ── session, packet ──► owner
+//!     in background:                      previous owner ── sessions ─────────► owner
+//!  old tables empty, nothing in flight ─► Steering::settle
 //! ```
 //!
-//! What one shard gives another arrives in order, sessions and frames alike: so a packet that comes back without its
-//! session has none, and may open it. Nobody waits for the whole of a table: neither a packet nor a takeover, which the
-//! sessions of both tables go through like any other.
+//! Sessions and frames between two shards stay in order, so a packet that returns without a session
+//! may open one. Neither packets nor a takeover wait for the migration: a takeover applies to the
+//! sessions of both tables.
 
-use core::sync::atomic::{Ordering};
+use core::sync::atomic::Ordering;
 
 use session::table::{Moving, Table};
 use types::{Part, PerGroup};
 
+use crate::shard::Shard;
+use crate::state::local::share;
 use crate::state::outbox::{Outbox, Stage};
-use crate::shard::{Shard};
-use crate::state::local::{share};
-use crate::state::steering::{ShardIndex};
-
-
-
-
-
+use crate::state::steering::ShardIndex;
 
 impl Shard {
     /// Takes over the number of shards, if it is another one. Nothing moves yet.
@@ -36,7 +31,10 @@ impl Shard {
         self.state.shards = shards;
         let limit = share(self.env.topology.plan.limits.max_sessions, shards);
         let epochs = PerGroup(self.env.parts.0.map(Part::epoch));
-        let table = self.state.table.replace_with_empty(limit, epochs, self.env.now);
+        let table = self
+            .state
+            .table
+            .replace_with_empty(limit, epochs, self.env.now);
         self.state.migration.start(table);
         self.apply_limits();
         // Some of the sessions to come may not have followed the plan where they were.
@@ -52,12 +50,16 @@ impl Shard {
     /// Sends some sessions of the former table to where they belong. Returns whether there may be more.
     pub fn migrate_some(&mut self, out: &mut impl Outbox) -> bool {
         let Self { env, state } = self;
-        if state.migration.remaining().is_none() { return false; }
+        if state.migration.remaining().is_none() {
+            return false;
+        }
         // Packets go between sessions: no owner shall have more to take in than it has time for.
         if env.shared.migrations_in_flight.load(Ordering::Relaxed) >= state.shards {
             return true;
         }
-        let by_owner = state.migration.take_batch(&env.shared.steering, state.shards);
+        let by_owner = state
+            .migration
+            .take_batch(&env.shared.steering, state.shards);
         for (owner, sessions) in by_owner.into_iter().enumerate() {
             if !sessions.is_empty()
                 && let Err(refused) = state.send(ShardIndex(owner), sessions, env, out)
@@ -96,4 +98,3 @@ impl Shard {
         !waits && state.low_blocks.is_empty() && !self.is_dirty()
     }
 }
-

@@ -1,45 +1,41 @@
-//! A session processor without its thread: everything a worker decides, and nothing it touches.
+//! The logic of one worker, without threads or I/O.
 //!
-//! A shard owns its sessions, fragment tracker and waiting frames; nobody else reads or writes them.
-//! Its worker calls [`Shard::begin`] once a batch, then [`Shard::process`] for each frame, then the
-//! timers of `upkeep`. Effects leave through an [`Outbox`], time comes in by `begin`.
+//! A shard has exclusive access to its sessions, fragment tracker and queued frames. The worker
+//! calls [`Shard::begin`] once per batch, [`Shard::process`] for each frame, and then the timers in
+//! `expiry`. Time enters through `begin`, and effects leave through an [`Outbox`].
 
 mod expiry;
 mod first_packets;
-pub(crate) mod migrate;
+mod migrate;
 pub(crate) mod reader;
 pub(crate) mod replicate;
 mod revalidate;
 mod svr;
 
-use std::sync::{Arc};
-use std::time::{Duration};
+use std::sync::Arc;
+use std::time::Duration;
 
-use session::table::{Table};
-use types::{DropReason, Giid, Instant, PerGroup, GroupId, Part};
-use wire::icmp::{Cause};
+use session::table::Table;
+use types::{DropReason, Giid, GroupId, Instant, Part, PerGroup};
+use wire::icmp::Cause;
 use wire::packet::{Frame, parse};
 
-use crate::state::env::{Env};
-use crate::state::local::{State, share};
-use crate::shard::reader::{TableReader};
-use crate::stats::counters::{WorkerCounters};
-use crate::state::outbox::{Outbox, QueuedFrame, InputFrame};
-use crate::state::unresolved::{Held};
-use crate::neighbors::table::{NeighborKey};
-use crate::pipeline::{Outcome, Packet, Pipeline};
 use crate::model::plan::{PortIndex, Topology};
-use crate::state::shared::{Shared};
-use crate::state::steering::{ShardIndex};
-
-
-
+use crate::neighbors::table::NeighborKey;
+use crate::pipeline::{Outcome, Packet, Pipeline};
+use crate::shard::reader::TableReader;
+use crate::state::env::Env;
+use crate::state::local::{State, share};
+use crate::state::outbox::{InputFrame, Outbox, QueuedFrame};
+use crate::state::shared::Shared;
+use crate::state::steering::ShardIndex;
+use crate::state::unresolved::Held;
+use crate::stats::counters::WorkerCounters;
 
 pub use crate::state::env::BatchContext;
 
 /// A frame that came from another worker longer ago than this is worth nothing any more.
 pub(crate) const QUEUE_LIMIT: Duration = Duration::from_millis(100);
-
 
 /// The packet processing logic and state of one worker, without I/O.
 pub struct Shard {
@@ -277,7 +273,8 @@ impl Shard {
             self.state.revalidation.rewind(self.env.now);
         }
         if has_gained || !parts.forwards() {
-            self.state.revalidation.discard_if_old(self.env.now); self.count_revalidation_backlog();
+            self.state.revalidation.discard_if_old(self.env.now);
+            self.count_revalidation_backlog();
         }
     }
 
@@ -300,10 +297,8 @@ impl Shard {
         counters.digest.set(sum);
     }
 
-/// Read-only queries of the session table.
-pub const fn reader(&self) -> TableReader<'_> { TableReader(&self.state) }
+    /// Read-only queries of the session table.
+    pub const fn reader(&self) -> TableReader<'_> {
+        TableReader(&self.state)
+    }
 }
-
-
-
-

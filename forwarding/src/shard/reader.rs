@@ -1,14 +1,12 @@
-//! What operators ask about sessions, in pieces small enough that no packet waits for them.
+//! Reads a shard's session table for listings and audits, in pieces small enough not to delay
+//! packets.
 
-use types::{Direction, SessionId, SessionRecord, Volume, ShardSet};
-use session::table::{Held};
+use session::table::Held;
+use types::{Direction, SessionId, SessionRecord, ShardSet, Volume};
 
-use crate::state::local::{State};
-use crate::shard::replicate::{TableReport};
-use crate::state::outbox::{Outbox};
-
-
-
+use crate::shard::replicate::TableReport;
+use crate::state::local::State;
+use crate::state::outbox::Outbox;
 
 /// Places that are looked at for one piece of a list: some hundred microseconds of a worker's time.
 const PLACES: u32 = 512;
@@ -35,7 +33,6 @@ pub struct Volumes {
     /// Where its dialogue with a peer stands, if it has one.
     pub dialogue: Option<svr::dialogue::State>,
 }
-
 
 /// Read-only queries of one shard's session table.
 pub struct TableReader<'a>(pub(super) &'a State);
@@ -64,7 +61,6 @@ impl TableReader<'_> {
             (until < table.places()).then_some(until),
         )
     }
-
 
     /// What has gone by of those sessions that are here, by this shard and by the fast path.
     pub fn volumes(&self, sessions: &[SessionId], out: &impl Outbox) -> Vec<(SessionId, Volumes)> {
@@ -107,6 +103,4 @@ impl TableReader<'_> {
         let next = self.0.table.held(shards, from, AUDIT_PLACES, &mut held);
         (held, next)
     }
-
 }
-

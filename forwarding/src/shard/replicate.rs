@@ -1,21 +1,14 @@
-//! Comparing the processors' tables with what the cluster agreed on, from outside and in pieces small
-//! enough that no packet waits for them.
-//!
-//! Commands reach a worker in order: a digest that is asked for after an installation holds it.
+//! Installs replicated changes and repairs in a shard, and publishes its local changes.
 
-use std::time::{Duration};
+use std::time::Duration;
 
-use session::table::{Repair, Repaired, Installed};
+use session::table::{Installed, Repair, Repaired};
 use types::{Digest, DropReason, GroupId, SessionChange};
 
-use crate::state::outbox::{Outbox};
-use crate::shard::{Shard};
-use crate::stats::sessions::{Ending};
-use crate::state::local::{State};
-
-
-
-
+use crate::shard::Shard;
+use crate::state::local::State;
+use crate::state::outbox::Outbox;
+use crate::stats::sessions::Ending;
 
 /// Changes whose places in the table are fetched together: of many more the processor forgets the first pages again.
 const PREFETCHED: usize = 16;
@@ -34,8 +27,6 @@ pub struct TableReport {
     /// From agreement into a table, of each piece since the report before.
     pub lags: Vec<Duration>,
 }
-
-
 
 /// What became of repairs.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -75,10 +66,7 @@ impl RepairCounts {
     }
 }
 
-
 impl Shard {
-
-
     /// Mends differences, with their NAT mappings.
     pub fn repair(&mut self, repairs: &[Repair], out: &mut impl Outbox) -> RepairCounts {
         let now = self.env.now;
@@ -108,7 +96,7 @@ impl Shard {
                 let mut nat = self.env.shared.nat.lock();
                 let reserved = nat.reserve_flow(&key, outside, now);
                 if let nat::Reserved::Conflict { holder } = reserved {
-                    tracing::warn!(inside = %key.src, %outside, %holder, "two inside endpoints claim one port");
+                    tracing::warn!(inside = %key.src, %outside, %holder, "NAT port conflict: two inside endpoints map to one port");
                 }
             }
         }
@@ -161,14 +149,17 @@ impl Shard {
             if let Some((key, outside)) = mapping {
                 let reserved = nat.reserve_flow(&key, outside, now);
                 if let nat::Reserved::Conflict { holder } = reserved {
-                    tracing::warn!(inside = %key.src, %outside, %holder, "two inside endpoints claim one port");
+                    tracing::warn!(inside = %key.src, %outside, %holder, "NAT port conflict: two inside endpoints map to one port");
                 }
             }
         }
         drop(nat);
         let collisions = self.state.table.collisions() - collisions;
         self.env.counters.collisions.add(collisions);
-        self.env.counters.session_stats.end(Ending::Failover, collisions);
+        self.env
+            .counters
+            .session_stats
+            .end(Ending::Failover, collisions);
         self.env
             .counters
             .moved_in
@@ -177,13 +168,22 @@ impl Shard {
         self.count_sessions();
     }
 
-/// Offers up to 1024 local changes to the cluster. A batch that `offer` refuses is offered again unchanged;
-/// later changes coalesce in the table until it is accepted.
-pub fn replicate(&mut self, offer: impl FnMut(Vec<SessionChange>) -> Result<(), Vec<SessionChange>>) {
-let State { replication, table, .. } = &mut self.state;
-if !replication.publish(table, self.env.topology.plan.node, offer) { self.env.counters.replication_refused.add(1); }
-}
+    /// Offers up to 1024 local changes to the cluster. A batch that `offer` refuses is offered again unchanged;
+    /// later changes coalesce in the table until it is accepted.
+    pub fn replicate(
+        &mut self,
+        offer: impl FnMut(Vec<SessionChange>) -> Result<(), Vec<SessionChange>>,
+    ) {
+        let State {
+            replication, table, ..
+        } = &mut self.state;
+        if !replication.publish(table, self.env.topology.plan.node, offer) {
+            self.env.counters.replication_refused.add(1);
+        }
+    }
 
-/// Whether there is something to replicate.
-pub fn is_dirty(&self) -> bool { self.state.replication.is_dirty(&self.state.table) }
+    /// Whether there is something to replicate.
+    pub fn is_dirty(&self) -> bool {
+        self.state.replication.is_dirty(&self.state.table)
+    }
 }

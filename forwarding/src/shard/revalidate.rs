@@ -1,32 +1,25 @@
-//! Known sessions follow a change of the plan: routes, policy, addresses.
+//! Revalidates existing sessions after a change of routes, policy or addresses.
 //!
-//! ```text
-//!  new plan ─► the places of the table, some between two batches of packets, at a pace ─► pipeline/modify
-//!                a session whose packet comes does not wait for its turn ──────────────────┘
-//! ```
+//! One route change can affect every session, and each result is replicated. The shard therefore
+//! scans its table at a limited rate between batches, so that packets and new sessions are not
+//! delayed. A packet revalidates its own session immediately (`pipeline/revalidate.rs`).
 //!
-//! A route that changes may mean another way for every session there is, and the cluster hears of each. So they have a
-//! queue of their own, the table itself, which neither packets nor new sessions wait behind. Only the node that forwards
-//! does this; the other one is told, and goes on with it when it takes over in the middle.
+//! Only the active node scans. The standby receives the results, and runs the scan itself if it
+//! takes over midway.
 
-use std::sync::{Arc};
-use std::time::{Duration};
+use std::sync::Arc;
+use std::time::Duration;
 
-use types::{Instant};
+use types::Instant;
 
-use crate::state::outbox::{Outbox};
-use crate::pipeline::{Revalidated};
-use crate::shard::{Shard};
-
-
-
+use crate::pipeline::Revalidated;
+use crate::shard::Shard;
+use crate::state::outbox::Outbox;
 
 /// For each session that was modified: fifty thousand a second leave the cluster room for new ones.
 const PACE: Duration = Duration::from_micros(20);
 /// For each that has left a peer path: until its turn it has none, and its peer hears of it too.
 const REWIRING_PACE: Duration = Duration::from_micros(8);
-
-
 
 impl Shard {
     /// From now on every session may have to be modified.
@@ -46,14 +39,18 @@ impl Shard {
         {
             return;
         }
-        if !self.state.revalidation.mark_outdated(self.env.now) { self.revalidate_all(); }
+        if !self.state.revalidation.mark_outdated(self.env.now) {
+            self.revalidate_all();
+        }
     }
-
-
 
     pub(super) fn count_revalidation_backlog(&self) {
         let table = &self.state.table;
-        let left = if self.env.parts.forwards() { self.state.revalidation.remaining(table.places()) } else { 0 };
+        let left = if self.env.parts.forwards() {
+            self.state.revalidation.remaining(table.places())
+        } else {
+            0
+        };
         let sessions = u64::from(left).min(table.len() as u64);
         self.env.counters.to_modify.set(sessions);
     }
@@ -70,11 +67,13 @@ impl Shard {
     /// Lets some sessions follow the plan. Returns whether more are due.
     pub fn revalidate_some(&mut self, out: &mut impl Outbox) -> bool {
         let now = self.env.now;
-        if self.revalidation_due().is_none_or(|due| due > now) { return false; }
-let places = self.state.table.places();
-let slots = self.state.revalidation.next_slots(places);
-let until = slots.end;
-let mut pipeline = self.pipeline(out);
+        if self.revalidation_due().is_none_or(|due| due > now) {
+            return false;
+        }
+        let places = self.state.table.places();
+        let slots = self.state.revalidation.next_slots(places);
+        let until = slots.end;
+        let mut pipeline = self.pipeline(out);
         let pause = |place| match pipeline
             .state
             .table

@@ -1,23 +1,20 @@
-//! TODO
+//! Applies peer path changes to a shard, and runs its path timers and session monitor.
 
-use core::time::{Duration};
-use std::sync::{Arc};
+use core::time::Duration;
+use std::sync::Arc;
 
 use types::{DropReason, Instant};
 
-use crate::state::svr::{ROUND};
-use crate::peers::{Peers};
-use crate::state::outbox::{Outbox};
-use crate::shard::{Shard};
-
+use crate::peers::Peers;
+use crate::shard::Shard;
+use crate::state::outbox::Outbox;
+use crate::state::svr::ROUND;
 
 /// Places of the table that are looked at between two batches of packets.
 const PLACES_A_TURN: u32 = 256;
 
-
 /// For each packet that the watch makes: a peer opens a hundred thousand sessions a second on one processor.
 const PACE: Duration = Duration::from_micros(20);
-
 
 impl Shard {
     /// Takes over the paths as they are now; the first shard makes them so.
@@ -102,7 +99,4 @@ impl Shard {
         let watch = svr.watch.map(|(_, due)| due);
         paths.chain(watch).chain(svr.early.next_deadline()).min()
     }
-
 }
-
-

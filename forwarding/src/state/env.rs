@@ -1,17 +1,17 @@
-//! What is true for a whole batch of packets.
+//! The read-only context of one batch of packets.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use types::{FlowKey, Giid, Hop, Instant, MacAddr, Part, PerGroup};
 
-use crate::stats::counters::WorkerCounters;
-use crate::neighbors::table::NeighborMap;
-use crate::peers::Peers;
 use crate::model::plan::{Interface, Topology};
 use crate::model::routing::Routing;
+use crate::neighbors::table::NeighborMap;
+use crate::peers::Peers;
 use crate::state::shared::Shared;
 use crate::state::steering::ShardIndex;
+use crate::stats::counters::WorkerCounters;
 
 /// The time and the redundancy roles for one batch.
 #[derive(Clone, Copy, Debug)]

@@ -1,9 +1,8 @@
-//! First packets that wait for their turn: known sessions go before new ones, and tenants take turns.
+//! Per-tenant fair queuing of first packets under overload.
 //!
-//! Opening a session costs as much as forwarding dozens of packets. While more frames arrive than a session
-//! processor keeps up with, it sets first packets aside instead of opening their sessions on the spot: what belongs
-//! to a known session goes at once, and then a few sessions are opened, one for each tenant in turn. A tenant that
-//! floods the router waits behind itself; the others hardly notice.
+//! Opening a session costs as much as forwarding dozens of packets. An overloaded worker therefore
+//! forwards known sessions first, and then opens a few sessions, round robin over the tenants. A
+//! tenant that floods the router mainly delays itself.
 
 use std::collections::VecDeque;
 use std::num::NonZero;
@@ -93,9 +92,9 @@ mod tests {
     use types::Instant;
 
     use super::*;
-    use crate::state::outbox::Stage;
-    use crate::model::plan::PortIndex;
     use crate::io::port::Offload;
+    use crate::model::plan::PortIndex;
+    use crate::state::outbox::Stage;
 
     fn input(mark: usize) -> QueuedFrame {
         QueuedFrame {

@@ -1,5 +1,4 @@
-//! Later fragments that came before the first one of their datagram: bounded, and held by the shard
-//! whose tracker told them to wait.
+//! A bounded per-shard queue for fragments that arrive before the first fragment of their datagram.
 
 use ahash::HashMap;
 use session::FragmentKey;

@@ -1,5 +1,5 @@
-//! A token bucket for ICMP errors, so that nobody makes us send more than the network can want
-//! (RFC 4443 §2.4 (f), RFC 1812 §4.3.2.8), and for whatever else a stranger could overdo.
+//! A token bucket for ICMP errors (RFC 4443 §2.4 (f), RFC 1812 §4.3.2.8) and other work that remote
+//! hosts can trigger.
 
 use std::time::Duration;
 

@@ -1,45 +1,41 @@
-//! TODO
+//! The mutable state that one shard owns.
 
-use std::collections::{VecDeque};
-use std::net::{IpAddr};
-use std::time::{Duration};
+use std::collections::VecDeque;
+use std::net::IpAddr;
+use std::time::Duration;
 
-use ahash::{RandomState};
-use session::table::{Table, Moving};
+use ahash::RandomState;
+use session::table::{Moving, Table};
 use session::{FragmentLimits, Fragments, SessionIds};
 use types::{Epoch, Instant, PerGroup, SessionRecord};
 
+use crate::io::port::Offload;
 use crate::model::plan::{Plan, PortIndex};
-use crate::state::revalidation::{Revalidation};
-use crate::state::migration::{Migration};
-use crate::state::replication::{Replication};
-use crate::state::env::{Env};
-use crate::state::first_packets::{FirstPackets};
-use crate::state::fragments::{HeldFragments};
-use crate::state::limiter::{Limiter};
-use crate::stats::sessions::{Setup};
-use crate::stats::orphans::{Orphans};
+use crate::state::env::Env;
+use crate::state::first_packets::FirstPackets;
+use crate::state::fragments::HeldFragments;
+use crate::state::limiter::Limiter;
+use crate::state::migration::Migration;
 use crate::state::outbox::{Outbox, QueuedFrame, Stage};
-use crate::state::svr::{SvrState};
-use crate::state::unresolved::{Pending};
-use crate::io::port::{Offload};
-use crate::state::shared::{Shared};
-use crate::state::steering::{ShardIndex};
-
+use crate::state::replication::Replication;
+use crate::state::revalidation::Revalidation;
+use crate::state::shared::Shared;
+use crate::state::steering::ShardIndex;
+use crate::state::svr::SvrState;
+use crate::state::unresolved::Pending;
+use crate::stats::orphans::Orphans;
+use crate::stats::sessions::Setup;
 
 /// ICMP errors of a shard: a thousand a second, as many routers allow, and a tenth of that at once.
 const ICMP_INTERVAL: Duration = Duration::from_millis(1);
 
-
 const ICMP_BURST: u32 = 100;
-
 
 /// Fragmented datagrams under way, and how long one may take (RFC 4963: longer than any real one).
 const FRAGMENTS: FragmentLimits = FragmentLimits {
     datagrams: 4096,
     lifetime: Duration::from_secs(2),
 };
-
 
 /// What only this shard has.
 pub(crate) struct State {
@@ -79,10 +75,9 @@ pub(crate) struct State {
     pub(crate) gone: Vec<SessionRecord>,
 }
 
-
 impl State {
-/// The state of an empty shard.
-pub(crate) fn new(index: ShardIndex, shared: &Shared, plan: &Plan) -> Self {
+    /// The state of an empty shard.
+    pub(crate) fn new(index: ShardIndex, shared: &Shared, plan: &Plan) -> Self {
         let shards = shared.steering.shards();
         let salt = plan.seed ^ (index.0 as u64).rotate_left(32);
         let hasher = |number| RandomState::with_seeds(salt, number, plan.seed, number ^ 0x5eed);
@@ -111,6 +106,7 @@ pub(crate) fn new(index: ShardIndex, shared: &Shared, plan: &Plan) -> Self {
             ask_again_at: Instant::START,
             gone: Vec::new(),
         }
+    }
 
     /// Gives sessions to their owner, which may be this shard.
     pub(crate) fn send(
@@ -136,8 +132,6 @@ pub(crate) fn new(index: ShardIndex, shared: &Shared, plan: &Plan) -> Self {
         env.shared.release(&mut self.gone, env.now);
     }
 
-}
-
     /// Lets a frame go through the pipeline after the present one.
     pub(crate) fn follow_up(
         &mut self,
@@ -157,7 +151,6 @@ pub(crate) fn new(index: ShardIndex, shared: &Shared, plan: &Plan) -> Self {
     }
 }
 
-
 /// A shard's part of the node's limit: an eighth more than its equal part, because hashing never
 /// spreads evenly.
 pub(crate) fn share(max_sessions: usize, workers: usize) -> usize {
@@ -166,5 +159,3 @@ pub(crate) fn share(max_sessions: usize, workers: usize) -> usize {
         workers => max_sessions / workers + max_sessions / workers / 8 + 1,
     }
 }
-
-

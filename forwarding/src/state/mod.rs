@@ -1,4 +1,4 @@
-//! The `state` subsystem.
+//! The state that the pipeline works on: per batch, per shard and shared between shards.
 
 pub(crate) mod env;
 pub(crate) mod first_packets;
@@ -15,4 +15,3 @@ pub mod steering;
 pub(crate) mod svr;
 mod svr_reorder;
 pub(crate) mod unresolved;
-

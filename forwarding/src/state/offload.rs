@@ -1,17 +1,17 @@
-//! TODO
+//! Keeps the XDP maps in step with the session table: offloads replicated sessions and evicts
+//! invalid flows.
 
-use std::net::{IpAddr};
+use std::net::IpAddr;
 
 use session::table::{Session, Slot};
 use types::{Direction, Giid, GroupId};
-use xdp::{Groups};
+use xdp::Groups;
 
-use crate::fast_path::{FlowEntry};
-use crate::state::outbox::{Outbox};
-use crate::neighbors::table::{NeighborKey};
-use crate::state::env::{Env};
-use crate::state::local::{State};
-
+use crate::fast_path::FlowEntry;
+use crate::neighbors::table::NeighborKey;
+use crate::state::env::Env;
+use crate::state::local::State;
+use crate::state::outbox::Outbox;
 
 impl State {
     /// What the other node has told of a session is repeated from the first packet after a takeover on.
@@ -75,13 +75,11 @@ impl State {
     }
 }
 
-
 pub(crate) fn waypoint(session: &Session, direction: Direction) -> Option<IpAddr> {
     session
         .goes_to_peer(direction)
         .then(|| session.outgoing(direction).dst.ip)
 }
-
 
 /// Whose gates one direction of a session passes.
 pub(crate) fn groups(env: &Env, session: &Session, direction: Direction) -> Groups {
@@ -95,4 +93,3 @@ pub(crate) fn groups(env: &Env, session: &Session, direction: Direction) -> Grou
         egress: of(session.hop(direction).interface),
     }
 }
-

@@ -1,14 +1,15 @@
-//! What a shard asks its worker to do: the only way out of the pipeline, and what tests replace.
+//! The interface through which the pipeline causes effects. Workers implement it, and tests replace
+//! it.
 
 use std::net::IpAddr;
 
-use session::table::{Moving, OffloadUsage, EvictedFlow};
+use session::table::{EvictedFlow, Moving, OffloadUsage};
 use types::{Epoch, FlowKey, Giid, GroupId, Instant};
 
-use crate::neighbors::conflicts::AddressConflict;
 use crate::fast_path::FlowEntry;
-use crate::model::plan::PortIndex;
 use crate::io::port::Offload;
+use crate::model::plan::PortIndex;
+use crate::neighbors::conflicts::AddressConflict;
 use crate::state::steering::ShardIndex;
 
 /// How far a frame has come when a shard gets it.
@@ -116,7 +117,11 @@ pub trait Outbox {
     fn evict_offloaded(&mut self, ingress: Giid, key: &FlowKey);
 
     /// Packets of these flows come to their shard again; `credit` hears what the fast path has repeated of each.
-    fn evict_flows(&mut self, flows: &[EvictedFlow], credit: impl FnMut(&EvictedFlow, OffloadUsage));
+    fn evict_flows(
+        &mut self,
+        flows: &[EvictedFlow],
+        credit: impl FnMut(&EvictedFlow, OffloadUsage),
+    );
 
     /// Packets that would leave by these interfaces to these waypoints come to their shards, and no longer those of other paths.
     fn divert(&mut self, paths: &[(Giid, IpAddr)]);

@@ -1,43 +1,61 @@
-//! TODO
+//! Batches a shard's session changes for replication and retries refused batches.
 
-use types::{NodeId, Epoch, GroupId, PerGroup, SessionChange};
 use session::table::{Stamp, Table};
-
+use types::{Epoch, GroupId, NodeId, PerGroup, SessionChange};
 
 /// Changes in one replication batch.
 pub(crate) const CHANGES_A_BATCH: usize = 1024;
 
-
-
 /// The outbound replication state of one shard.
 #[derive(Debug, Default)]
 pub(crate) struct Replication {
-/// The last epoch in which this node was active, per group. Changes are stamped with it.
-last_epochs: PerGroup<Option<Epoch>>,
-/// A batch that was taken from the table and refused by the event queue.
-unsent: Vec<SessionChange>,
+    /// The last epoch in which this node was active, per group. Changes are stamped with it.
+    last_epochs: PerGroup<Option<Epoch>>,
+    /// A batch that was taken from the table and refused by the event queue.
+    unsent: Vec<SessionChange>,
 }
 
 impl Replication {
-/// Records that this node became active for `group`.
-pub(crate) fn activate(&mut self, group: GroupId, epoch: Epoch) { self.last_epochs[group] = Some(epoch); }
+    /// Records that this node became active for `group`.
+    pub(crate) fn activate(&mut self, group: GroupId, epoch: Epoch) {
+        self.last_epochs[group] = Some(epoch);
+    }
 
-/// Offers the refused batch, or else the next one from `table`. Returns `false` if `offer` refuses it.
-pub(crate) fn publish(&mut self, table: &mut Table, owner: NodeId, offer: impl FnOnce(Vec<SessionChange>) -> Result<(), Vec<SessionChange>>) -> bool {
-if self.unsent.is_empty() && self.was_active() {
-let stamps = PerGroup::from_fn(|group| Stamp { owner, epoch: self.last_epochs[group].unwrap_or(Epoch::NONE) });
-self.unsent = Vec::with_capacity(table.pending_changes().min(CHANGES_A_BATCH));
-table.take_changes(&stamps, CHANGES_A_BATCH, &mut self.unsent);
-}
-if !self.unsent.is_empty() && let Err(refused) = offer(std::mem::take(&mut self.unsent)) { self.unsent = refused; return false; }
-true
-}
+    /// Offers the refused batch, or else the next one from `table`. Returns `false` if `offer` refuses it.
+    pub(crate) fn publish(
+        &mut self,
+        table: &mut Table,
+        owner: NodeId,
+        offer: impl FnOnce(Vec<SessionChange>) -> Result<(), Vec<SessionChange>>,
+    ) -> bool {
+        if self.unsent.is_empty() && self.was_active() {
+            let stamps = PerGroup::from_fn(|group| Stamp {
+                owner,
+                epoch: self.last_epochs[group].unwrap_or(Epoch::NONE),
+            });
+            self.unsent = Vec::with_capacity(table.pending_changes().min(CHANGES_A_BATCH));
+            table.take_changes(&stamps, CHANGES_A_BATCH, &mut self.unsent);
+        }
+        if !self.unsent.is_empty()
+            && let Err(refused) = offer(std::mem::take(&mut self.unsent))
+        {
+            self.unsent = refused;
+            return false;
+        }
+        true
+    }
 
-/// Whether [`Self::publish`] has something to offer.
-pub(crate) fn is_dirty(&self, table: &Table) -> bool { !self.unsent.is_empty() || (self.was_active() && table.pending_changes() > 0) }
+    /// Whether [`Self::publish`] has something to offer.
+    pub(crate) fn is_dirty(&self, table: &Table) -> bool {
+        !self.unsent.is_empty() || (self.was_active() && table.pending_changes() > 0)
+    }
 
-/// The length of the refused batch.
-pub(crate) const fn unsent(&self) -> usize { self.unsent.len() }
+    /// The length of the refused batch.
+    pub(crate) const fn unsent(&self) -> usize {
+        self.unsent.len()
+    }
 
-fn was_active(&self) -> bool { self.last_epochs.any(Option::is_some) }
+    fn was_active(&self) -> bool {
+        self.last_epochs.any(Option::is_some)
+    }
 }

@@ -1,83 +1,120 @@
-//! TODO
+//! Tracks the progress of the revalidation scan over a session table.
 
-use core::ops::{Range};
-use std::time::{Duration};
+use core::ops::Range;
+use std::time::Duration;
 
-use session::table::{Slot};
-use types::{Instant};
-
+use session::table::Slot;
+use types::Instant;
 
 /// Places that are looked at between two batches of packets: some hundred microseconds.
 const PLACES_A_TURN: u32 = 256;
-
 
 /// For each place of the table, between two passes that routes ask for. A full table changes all the time, and gets a quarter of
 /// a processor at most that way.
 const REST: Duration = Duration::from_micros(1);
 
-
 /// By then the active node has done it, and a standby that takes over need not.
 const DONE: Duration = Duration::from_mins(1);
-
-
 
 /// Tracks which sessions have not been checked against the current plan and routes.
 #[derive(Debug, Default)]
 pub(crate) struct Revalidation {
-pass: Option<Pass>,
-/// When the plan or the routes last changed.
-changed_at: Option<Instant>,
+    pass: Option<Pass>,
+    /// When the plan or the routes last changed.
+    changed_at: Option<Instant>,
 }
 
 /// One scan of the session table.
 #[derive(Clone, Copy, Debug)]
 struct Pass {
-/// The time of the change that this pass applies.
-begun: Instant,
-/// The first slot that has not been checked.
-next: u32,
-/// When the scan continues.
-due: Instant,
-/// Routes changed during the scan, so another one must follow.
-is_outdated: bool,
+    /// The time of the change that this pass applies.
+    begun: Instant,
+    /// The first slot that has not been checked.
+    next: u32,
+    /// When the scan continues.
+    due: Instant,
+    /// Routes changed during the scan, so another one must follow.
+    is_outdated: bool,
 }
 
 impl Pass {
-const fn new(begun: Instant, due: Instant) -> Self { Self { begun, next: 0, due, is_outdated: false } }
+    const fn new(begun: Instant, due: Instant) -> Self {
+        Self {
+            begun,
+            next: 0,
+            due,
+            is_outdated: false,
+        }
+    }
 }
 
 impl Revalidation {
-/// Starts a pass from the first slot.
-pub(crate) const fn start(&mut self, now: Instant) { self.changed_at = Some(now); self.pass = Some(Pass::new(now, now)); }
+    /// Starts a pass from the first slot.
+    pub(crate) const fn start(&mut self, now: Instant) {
+        self.changed_at = Some(now);
+        self.pass = Some(Pass::new(now, now));
+    }
 
-/// Records a route change in the running pass. Returns `false` if no pass is running.
-pub(crate) const fn mark_outdated(&mut self, now: Instant) -> bool {
-let Some(pass) = &mut self.pass else { return false; };
-pass.begun = now; pass.is_outdated = pass.next > 0; self.changed_at = Some(now); true
-}
+    /// Records a route change in the running pass. Returns `false` if no pass is running.
+    pub(crate) const fn mark_outdated(&mut self, now: Instant) -> bool {
+        let Some(pass) = &mut self.pass else {
+            return false;
+        };
+        pass.begun = now;
+        pass.is_outdated = pass.next > 0;
+        self.changed_at = Some(now);
+        true
+    }
 
-/// Repeats the last pass, which skipped the sessions of a group that has since become active here.
-pub(crate) fn rewind(&mut self, now: Instant) { self.pass = self.changed_at.map(|begun| Pass::new(begun, now)); }
+    /// Repeats the last pass, which skipped the sessions of a group that has since become active here.
+    pub(crate) fn rewind(&mut self, now: Instant) {
+        self.pass = self.changed_at.map(|begun| Pass::new(begun, now));
+    }
 
-/// On a role change, drops a pass that the previously active node has had time to complete.
-pub(crate) fn discard_if_old(&mut self, now: Instant) { self.pass = self.pass.filter(|pass| now.saturating_since(pass.begun) < DONE); }
+    /// On a role change, drops a pass that the previously active node has had time to complete.
+    pub(crate) fn discard_if_old(&mut self, now: Instant) {
+        self.pass = self
+            .pass
+            .filter(|pass| now.saturating_since(pass.begun) < DONE);
+    }
 
-/// Whether the session in `slot` still has to be checked.
-#[inline]
-pub(crate) fn is_pending(&self, slot: Slot) -> bool { self.pass.is_some_and(|pass| slot.place() >= pass.next) }
+    /// Whether the session in `slot` still has to be checked.
+    #[inline]
+    pub(crate) fn is_pending(&self, slot: Slot) -> bool {
+        self.pass.is_some_and(|pass| slot.place() >= pass.next)
+    }
 
-/// The number of unchecked slots in a table of `places` slots.
-pub(crate) fn remaining(&self, places: u32) -> u32 { self.pass.map_or(0, |pass| places.saturating_sub(pass.next)) }
+    /// The number of unchecked slots in a table of `places` slots.
+    pub(crate) fn remaining(&self, places: u32) -> u32 {
+        self.pass.map_or(0, |pass| places.saturating_sub(pass.next))
+    }
 
-/// When the running pass continues.
-pub(crate) fn due(&self) -> Option<Instant> { self.pass.map(|pass| pass.due) }
+    /// When the running pass continues.
+    pub(crate) fn due(&self) -> Option<Instant> {
+        self.pass.map(|pass| pass.due)
+    }
 
-/// The slots to check in this turn.
-pub(crate) fn next_slots(&self, places: u32) -> Range<u32> { self.pass.map_or(0..0, |pass| pass.next..places.min(pass.next + PLACES_A_TURN)) }
+    /// The slots to check in this turn.
+    pub(crate) fn next_slots(&self, places: u32) -> Range<u32> {
+        self.pass.map_or(0..0, |pass| {
+            pass.next..places.min(pass.next + PLACES_A_TURN)
+        })
+    }
 
-/// Records that the slots before `until` are checked. An unfinished pass continues after `pause`.
-pub(crate) fn advance(&mut self, until: u32, places: u32, now: Instant, pause: Duration) {
-let Some(pass) = self.pass else { return; };
-self.pass = if until < places { Some(Pass { next: until, due: now + pause, ..pass }) } else { pass.is_outdated.then(|| Pass::new(pass.begun, now + REST * places)) };
-}
+    /// Records that the slots before `until` are checked. An unfinished pass continues after `pause`.
+    pub(crate) fn advance(&mut self, until: u32, places: u32, now: Instant, pause: Duration) {
+        let Some(pass) = self.pass else {
+            return;
+        };
+        self.pass = if until < places {
+            Some(Pass {
+                next: until,
+                due: now + pause,
+                ..pass
+            })
+        } else {
+            pass.is_outdated
+                .then(|| Pass::new(pass.begun, now + REST * places))
+        };
+    }
 }

@@ -1,4 +1,4 @@
-//! What all shards of a node share.
+//! State that all shards of a node share.
 //!
 //! Only one thing has a lock that packets take: NAT's mappings, because endpoint-independent mapping
 //! (RFC 4787 REQ-1) gives one inside endpoint the same outside one for peers of every shard. Its lock
@@ -6,28 +6,25 @@
 //! neighbour map are read by swapping in whole values.
 
 use core::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU64, AtomicUsize, Ordering};
-use std::collections::{BTreeMap};
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use ::nat::{Nat};
-use arc_swap::{ArcSwap};
-use parking_lot::{Mutex};
+use ::nat::Nat;
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+use runtime::Outlet;
 use types::{Coverage, Epoch, Giid, GroupId, Instant, PerGroup, SessionRecord};
-use runtime::{Outlet};
 
-use crate::neighbors::conflicts::{AddressConflicts};
-use crate::fabric::{Fabric};
+use crate::fabric::Fabric;
 use crate::fast_path::{FastPath, FastPathState};
-use crate::neighbors::table::{NeighborMap};
+use crate::io::backend::WorkerPort;
+use crate::io::pool::BufferPool;
+use crate::io::port::Offload;
+use crate::model::routing::Routing;
+use crate::neighbors::conflicts::AddressConflicts;
+use crate::neighbors::table::NeighborMap;
 use crate::peers::{InheritedPeers, Peers};
-use crate::io::pool::{BufferPool};
-use crate::io::backend::{WorkerPort};
-use crate::model::routing::{Routing};
-use crate::state::steering::{Steering};
-use crate::io::port::{Offload};
-
-
-
+use crate::state::steering::Steering;
 
 /// Shared by workers, handle and neighbour actor.
 pub struct Shared {
@@ -189,4 +186,3 @@ const fn code(coverage: Coverage) -> u8 {
 
 /// The sending end of a punt interface's queue.
 pub(crate) type PuntQueue = Outlet<(Vec<u8>, Offload)>;
-

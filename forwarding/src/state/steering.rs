@@ -1,12 +1,12 @@
-//! Which session processor owns a packet.
+//! Maps packets to the shard that owns their session.
 //!
-//! Both directions of a session must reach one shard, translated or not. So a shard is chosen by the
-//! [`Lane`] of the opener's *inside* endpoint and its peer, which does not care for
-//! the order. A packet that comes to a translated address does not name the inside; for it NAT's
-//! directory says who is behind the port, which every thread reads without a lock. One between waypoints has the lane in a port.
+//! Both directions must reach the same shard, with or without NAT. The shard is chosen by a
+//! symmetric hash bucket ([`Lane`]) of the initiator's inside endpoint and the remote endpoint. For
+//! a packet to a NAT address, the lock-free NAT directory supplies the inside endpoint. Between
+//! waypoints, a port encodes the bucket.
 //!
-//! The number of shards may change while packets go on. From [`Steering::begin_resharding`] to [`Steering::settle`] a flow has a
-//! former shard too, which may still have its session.
+//! From [`Steering::begin_resharding`] to [`Steering::settle`], a flow also has a previous shard,
+//! which may still hold its session.
 
 use core::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;

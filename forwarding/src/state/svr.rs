@@ -1,22 +1,19 @@
-//! What one shard keeps for peers, and when it looks after them.
+//! Per-shard secure vector routing state: path machines, waypoint ports and request rate limits.
 
-use core::time::{Duration};
-use std::net::{IpAddr};
+use core::time::Duration;
+use std::net::IpAddr;
 
 use ahash::{HashMap, RandomState};
-use svr::{PeerPath};
-use svr::waypoint::{Ports};
-use types::bfd::{Control};
+use svr::PeerPath;
+use svr::waypoint::Ports;
+use types::bfd::Control;
 use types::{FlowKey, Giid, Instant, Name, NodeId};
 
-use super::svr_reorder::{ReorderQueue};
-use crate::peers::move_window::{MoveWindow};
-use crate::state::limiter::{Limiter};
+use super::svr_reorder::ReorderQueue;
+use crate::peers::move_window::MoveWindow;
+use crate::state::limiter::Limiter;
 
-
-
-
-/// Metadata is asked for once in this time for one flow, and a thousand times for one peer (svr.md §5.2).
+/// Metadata is asked for once in this time for one flow, and a thousand times for one peer.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 const ASKED: u32 = 1_000;
 /// Between two rounds of the watch.
@@ -98,4 +95,3 @@ impl SvrState {
         self.watch.get_or_insert((0, now + ROUND));
     }
 }
-

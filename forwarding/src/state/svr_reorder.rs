@@ -1,7 +1,7 @@
-//! Datagrams that have overtaken the metadata which was sent just before them. A transport that sends again does not need
-//! this; the first datagram of a session may be its only one.
+//! Holds datagrams that arrive ahead of their metadata. The first datagram of a session may be its
+//! only one, and is not retransmitted.
 //!
-//! The queue (128 frames) refuses the newest, which ends as `unknown-waypoint` like those whose metadata does not come.
+//! The queue holds 128 frames. Overflow and timeouts are dropped as `unknown-waypoint`.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -38,7 +38,8 @@ impl ReorderQueue {
 
     /// One that has waited in vain.
     pub(crate) fn next_overdue(&mut self, now: Instant) -> Option<QueuedFrame> {
-        self.0.pop_front_if(|it| it.queued_at + QUEUE_TIMEOUT <= now)
+        self.0
+            .pop_front_if(|it| it.queued_at + QUEUE_TIMEOUT <= now)
     }
 
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut QueuedFrame> {

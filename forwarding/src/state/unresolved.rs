@@ -4,19 +4,16 @@
 //! pipeline again, and if it does not, the sender's ICMP error quotes its own packet. Bounded for
 //! each neighbour and as a whole; what does not fit is dropped as `neighbor-pending`.
 
-use std::collections::{VecDeque};
-use std::time::{Duration};
+use std::collections::VecDeque;
+use std::time::Duration;
 
-use ahash::{HashMap};
-use types::{Giid, Instant};
+use ahash::HashMap;
+use types::Instant;
 
-use crate::neighbors::table::{NeighborKey};
-use crate::state::outbox::{Stage};
-use crate::model::plan::{PortIndex};
-use crate::io::port::{Offload};
-
-
-
+use crate::io::port::Offload;
+use crate::model::plan::PortIndex;
+use crate::neighbors::table::NeighborKey;
+use crate::state::outbox::Stage;
 
 /// Frames that may wait for one neighbour.
 const PER_NEIGHBOR: usize = 64;
@@ -25,7 +22,6 @@ const IN_ALL: usize = 2048;
 /// How long the first frame waits before the neighbour counts as unreachable: the resolution of RFC
 /// 4861 §7.2.2 takes three solicitations, one a second, and this is its last word if nobody says so.
 const RESOLUTION_TIMEOUT: Duration = Duration::from_secs(4);
-
 
 /// A frame as it came.
 #[derive(Debug)]
@@ -150,6 +146,8 @@ pub(crate) enum First {
 
 #[cfg(test)]
 mod tests {
+    use types::Giid;
+
     use super::*;
 
     fn neighbor(last: u8) -> NeighborKey {
@@ -208,4 +206,3 @@ mod tests {
         assert_eq!(pending.next_deadline(), None);
     }
 }
-

@@ -1,4 +1,4 @@
-//! What workers count: one writer for each counter, any number of readers, no shared cache line.
+//! Worker counters. Each has one writer and any number of readers, and workers share no cache line.
 //!
 //! A counter's only writer adds by a load and a store, which is cheaper than an atomic addition and
 //! as exact. Readers sum over the workers.

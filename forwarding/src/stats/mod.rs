@@ -1,6 +1,5 @@
-//! The `stats` subsystem.
+//! Counters and histograms of the workers.
 
 pub mod counters;
 pub(crate) mod orphans;
 pub mod sessions;
-

@@ -1,4 +1,5 @@
-//! TCP connections that go on without a session: after a takeover, those that the other node had not told of.
+//! Tracks TCP connections without a session, such as those that were not replicated before a
+//! takeover.
 
 use ahash::RandomState;
 use types::FlowKey;

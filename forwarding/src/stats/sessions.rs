@@ -1,16 +1,15 @@
-//! How sessions begin, change and end, as a worker counts it (observability.md 4.2). It costs no look at the clock: setups are
-//! timed when their turn is over, and lives by what the record says.
+//! Statistics of session setup, modification and removal.
+//!
+//! There is no clock read per session: setups are timed at the end of a turn, and lifetimes come
+//! from the record.
 
-use core::ops::{Range};
-use core::time::{Duration};
+use core::ops::Range;
+use core::time::Duration;
 
-use parking_lot::{Mutex};
+use parking_lot::Mutex;
 use types::{Durations, Instant, Protocol, SessionRecord, TcpState};
 
 use crate::stats::counters::{Counter, Histogram, WorkerCounters};
-
-
-
 
 /// Declares words by which something is counted.
 macro_rules! words {
@@ -101,7 +100,7 @@ pub(crate) struct Setup {
     pub(crate) since: Instant,
 }
 
-/// Of so many sessions that are opened one is a [`Sample`] (observability.md 8.1).
+/// Of so many sessions that are opened one is a [`Sample`].
 const SAMPLED: u64 = 10_000;
 
 /// A setup that is traced.
@@ -213,8 +212,6 @@ impl WorkerCounters {
         }
     }
 }
-
-
 
 #[cfg(test)]
 mod tests {

@@ -1,20 +1,17 @@
-//! What the rest of the data plane says to a session processor.
+//! Commands that a worker accepts.
 
-use std::sync::{Arc};
+use std::sync::Arc;
 
 use session::table::{Held, Repair, Share};
-use tokio::sync::{oneshot};
+use tokio::sync::oneshot;
 use types::{Instant, SessionChange, SessionId, ShardSet};
 
-use crate::shard::replicate::{RepairCounts, TableReport};
+use crate::io::backend::PortChange;
+use crate::model::plan::Topology;
+use crate::neighbors::table::NeighborKey;
 use crate::shard::reader::{SessionRow, Volumes};
-use crate::neighbors::table::{NeighborKey};
-use crate::model::plan::{Topology};
-use crate::io::backend::{PortChange};
-use crate::worker::reshard::{ReshardStep};
-
-
-
+use crate::shard::replicate::{RepairCounts, TableReport};
+use crate::worker::reshard::ReshardStep;
 
 /// Commands that may wait for a worker; then their sender waits.
 pub(crate) const COMMANDS: usize = 256;

@@ -1,4 +1,4 @@
-//! The first packet that a node forwards for a group under a new epoch: the film of a takeover ends with it.
+//! Reports the first packet forwarded for a group in a new epoch, which ends the failover timeline.
 
 use types::{Epoch, Gates, GroupId, Instant, PerGroup};
 

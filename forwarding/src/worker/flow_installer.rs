@@ -1,18 +1,15 @@
-//! A worker's way to the fast path: what its shard has decided, gathered and written once a turn.
+//! Collects a shard's flow entries and writes them to the XDP maps once per turn.
 
-use std::sync::{Arc};
-use std::time::{Duration};
+use std::sync::Arc;
+use std::time::Duration;
 
-use xdp::{DevicePlace, Flows, Usage};
-use session::table::{OffloadUsage, EvictedFlow};
+use session::table::{EvictedFlow, OffloadUsage};
 use types::{FlowKey, Giid, Instant, Volume};
+use xdp::{DevicePlace, Flows, Usage};
 
 use crate::fast_path::{FastPath, FlowEntry};
-use crate::model::error::{why};
-use crate::state::shared::{Shared};
-
-
-
+use crate::model::error::why;
+use crate::state::shared::Shared;
 
 /// Writes one worker's flows to the XDP maps.
 pub(crate) struct FlowInstaller {
@@ -41,7 +38,8 @@ impl FlowInstaller {
         let Some(fast_path) = self.shared.fast_path() else {
             return;
         };
-        if let Some(flow) = fast_path.resolve(entry, &self.shared.neighbors) { self.flows.put(&flow);
+        if let Some(flow) = fast_path.resolve(entry, &self.shared.neighbors) {
+            self.flows.put(&flow);
         }
     }
 
@@ -83,7 +81,7 @@ impl FlowInstaller {
         }
         let result = self.flows.flush();
         if let (Err(error), false) = (&result, self.refused) {
-            tracing::warn!(error = %why(error), "the fast path takes no more flows");
+            tracing::warn!(error = %why(error), "cannot install more flows in the XDP maps");
         }
         self.refused = result.is_err();
     }
@@ -110,4 +108,3 @@ fn repeated(usage: Usage, now: Instant) -> OffloadUsage {
         last: idle.map(before),
     }
 }
-

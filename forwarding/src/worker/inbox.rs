@@ -1,4 +1,4 @@
-//! What workers hand each other, and who gets in when too much of it waits.
+//! The hand-over queue between workers, and its admission rules under load.
 
 use std::io;
 use std::sync::Arc;
@@ -10,9 +10,9 @@ use session::table::Moving;
 use types::{Giid, Instant};
 use wire::svr::is_hello;
 
+use crate::io::waker::Waker;
 use crate::state::limiter::Limiter;
 use crate::state::outbox::QueuedFrame;
-use crate::io::waker::Waker;
 
 /// Frames that may wait for a worker; further ones are dropped as `queue-full`.
 const HAND_OVERS: usize = 4096;

@@ -1,32 +1,29 @@
-//! A worker's hands: its ports, the other workers, the neighbour actor.
+//! Connects a shard to its ports, the other workers and the neighbour actor.
 //!
-//! This is the [`Outbox`] that shards run with outside of tests. It counts what goes in and out.
+//! This is the production [`Outbox`]. It also counts received and sent frames.
 
-use core::sync::atomic::{Ordering};
-use std::os::fd::{BorrowedFd};
-use std::sync::{Arc};
+use core::sync::atomic::Ordering;
+use std::os::fd::BorrowedFd;
+use std::sync::Arc;
 
-use runtime::{Outlet};
-use session::table::{Moving, OffloadUsage, EvictedFlow};
+use runtime::Outlet;
+use session::table::{EvictedFlow, Moving, OffloadUsage};
 use types::{DropReason, Epoch, FlowKey, Giid, GroupId, Instant};
-use wire::fabric::{Errand};
+use wire::fabric::Errand;
 
-use crate::neighbors::conflicts::{AddressConflict};
-use crate::stats::counters::{WorkerCounters};
-use crate::worker::neighbor_actor::{Message};
 use crate::fast_path::{FastPath, FlowEntry};
-use crate::worker::flow_installer::{FlowInstaller};
-use crate::worker::inbox::{HandOver, WorkerInbox};
-use crate::state::outbox::{Full, Outbox, QueuedFrame, InputFrame};
-use crate::model::plan::{PortIndex};
-use crate::io::port::{Offload, RxBatch};
 use crate::io::backend::{PortChange, WorkerPort};
-use crate::worker::first_forwarded::{FirstForwarded};
-use crate::state::shared::{Shared};
-use crate::state::steering::{ShardIndex};
-
-
-
+use crate::io::port::{Offload, RxBatch};
+use crate::model::plan::PortIndex;
+use crate::neighbors::conflicts::AddressConflict;
+use crate::state::outbox::{Full, InputFrame, Outbox, QueuedFrame};
+use crate::state::shared::Shared;
+use crate::state::steering::ShardIndex;
+use crate::stats::counters::WorkerCounters;
+use crate::worker::first_forwarded::FirstForwarded;
+use crate::worker::flow_installer::FlowInstaller;
+use crate::worker::inbox::{HandOver, WorkerInbox};
+use crate::worker::neighbor_actor::Message;
 
 /// Everything a worker's shard acts through.
 pub(crate) struct WorkerIo {
@@ -44,7 +41,6 @@ pub(crate) struct WorkerIo {
     /// Peers that got frames since the last flush.
     pub(crate) to_wake: Vec<bool>,
 }
-
 
 impl WorkerIo {
     /// A batch begins.
@@ -64,7 +60,7 @@ impl WorkerIo {
             && let Err(error) = entry.port.receive(batch)
         {
             batch.clear();
-            tracing::debug!(port = port.0, %error, "the port gave no frames");
+            tracing::debug!(port = port.0, %error, "cannot receive from a port");
         }
     }
 
@@ -120,7 +116,7 @@ impl WorkerIo {
                     .map(|mut entry| {
                         for mac in accept {
                             if let Err(error) = entry.port.accept(mac) {
-                                tracing::warn!(%mac, %error, "the device does not accept the address");
+                                tracing::warn!(%mac, %error, "cannot add a MAC address to the device's receive filter");
                             }
                         }
                         entry
@@ -224,14 +220,18 @@ impl Outbox for WorkerIo {
         let Some(peer) = self.peers.get(to.0) else {
             return Err(sessions);
         };
-        self.shared.migrations_in_flight.fetch_add(1, Ordering::SeqCst);
+        self.shared
+            .migrations_in_flight
+            .fetch_add(1, Ordering::SeqCst);
         match peer.queue.push(HandOver::Sessions(sessions)) {
             Ok(()) => {
                 self.wake(to);
                 Ok(())
             }
             Err(refused) => {
-                self.shared.migrations_in_flight.fetch_sub(1, Ordering::SeqCst);
+                self.shared
+                    .migrations_in_flight
+                    .fetch_sub(1, Ordering::SeqCst);
                 match refused {
                     HandOver::Sessions(sessions) => Err(sessions),
                     HandOver::Frame(_) | HandOver::Carried(..) => Ok(()),
@@ -281,7 +281,11 @@ impl Outbox for WorkerIo {
         }
     }
 
-    fn evict_flows(&mut self, flows: &[EvictedFlow], credit: impl FnMut(&EvictedFlow, OffloadUsage)) {
+    fn evict_flows(
+        &mut self,
+        flows: &[EvictedFlow],
+        credit: impl FnMut(&EvictedFlow, OffloadUsage),
+    ) {
         if let Some(installer) = &mut self.installer {
             installer.evict_flows(flows, self.now, credit);
         }

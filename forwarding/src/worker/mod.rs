@@ -1,4 +1,4 @@
-//! One session processor's thread: frames in, shard, frames out.
+//! The event loop of a worker (session processor) thread.
 //!
 //! ```text
 //!  ports ──► RxBatch ─┐                       ┌─► TxQueue of each port ─► device
@@ -7,11 +7,15 @@
 //!                         expire, replicate   └─► events ─► node
 //! ```
 //!
-//! A turn looks at everything once and never waits; a turn that found nothing is followed by a sleep
-//! in `ppoll` over all sockets and the waker, until the next timer. Queues and their policies:
-//! hand-overs (4096 frames) drop the newest as `queue-full`, hellos last; first packets of a processor that does not keep up
-//! are held to equal shares of their tenants beyond 16384; commands (256) make the sender wait; events refuse, and
-//! the worker offers again.
+//! Each turn polls every source once without blocking. After an idle turn the worker sleeps in
+//! `ppoll` on its sockets and waker until the next timer.
+//!
+//! | Queue | Size | When full |
+//! |---|---|---|
+//! | Hand-overs | 4096 | Tail drop as `queue-full`, hellos last |
+//! | First packets | 16384 | Tenants are limited to equal shares |
+//! | Commands | 256 | The sender waits |
+//! | Events | Set by the node | The worker retries |
 
 pub(crate) mod command;
 pub(crate) mod first_forwarded;
@@ -22,32 +26,29 @@ pub(crate) mod neighbor_actor;
 pub(crate) mod reshard;
 pub(crate) mod timers;
 
-use core::sync::atomic::{Ordering};
-use std::os::fd::{AsFd};
-use std::sync::{Arc};
-use std::time::{Duration};
+use core::sync::atomic::Ordering;
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::time::Duration;
 
-use crossbeam_queue::{ArrayQueue};
+use crossbeam_queue::ArrayQueue;
 use nix::poll::{PollFd, PollFlags, ppoll};
-use nix::sys::time::{TimeSpec};
+use nix::sys::time::TimeSpec;
 use runtime::{Clock, Mailbox, Outlet, Shutdown};
-use session::table::{Table};
-use tokio::sync::{oneshot};
+use session::table::Table;
+use tokio::sync::oneshot;
 use types::{DropReason, Gates, Giid, Instant};
 
-use crate::worker::command::{Command};
-use crate::model::event::{Event};
-use crate::worker::inbox::{HandOver};
-use crate::worker::io::{WorkerIo};
-use crate::state::outbox::{QueuedFrame, InputFrame, Stage};
-use crate::model::plan::{PortIndex};
 use crate::io::port::{BATCH, RxBatch};
+use crate::io::waker::Waker;
+use crate::model::event::Event;
+use crate::model::plan::PortIndex;
 use crate::shard::{BatchContext, Shard};
-use crate::worker::timers::{Timers};
-use crate::io::waker::{Waker};
-
-
-
+use crate::state::outbox::{InputFrame, QueuedFrame, Stage};
+use crate::worker::command::Command;
+use crate::worker::inbox::HandOver;
+use crate::worker::io::WorkerIo;
+use crate::worker::timers::Timers;
 
 /// Hand-overs in one turn, so that a busy peer cannot keep our own ports waiting.
 const HAND_OVERS_A_TURN: usize = 4 * BATCH;
@@ -99,7 +100,9 @@ impl Worker {
     /// One look at everything; whether there was anything.
     pub(crate) fn turn(&mut self) -> bool {
         let now = self.look_around();
-        self.io.first_forwarded.notice(&self.gates, &self.io.shared, now);
+        self.io
+            .first_forwarded
+            .notice(&self.gates, &self.io.shared, now);
         let mut busy = self.take_commands();
         let before = self.shard.first_packets();
         let mut frames = self.take_hand_overs();
@@ -213,7 +216,10 @@ impl Worker {
                 HandOver::Carried(interface, input) => self.take_carried(interface, input),
                 HandOver::Sessions(sessions) => {
                     self.shard.take_over(sessions, &mut self.io);
-                    self.io.shared.migrations_in_flight.fetch_sub(1, Ordering::SeqCst);
+                    self.io
+                        .shared
+                        .migrations_in_flight
+                        .fetch_sub(1, Ordering::SeqCst);
                 }
             }
             taken += 1;

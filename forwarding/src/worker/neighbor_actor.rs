@@ -1,4 +1,4 @@
-//! The neighbour actor: asks who is where, and publishes what it knows.
+//! The task that resolves neighbours and publishes the neighbour table.
 //!
 //! ```text
 //!  workers ── Needed, Heard ──►┌───────────────┐── Solicit ──► its own sockets
@@ -7,33 +7,30 @@
 //!  clock ──── Tick ───────────►└───────────────┘── failed ───► workers
 //! ```
 //!
-//! Its queue (4096 messages) refuses the newest; workers ask again. What the outlet for events
-//! refuses is offered again, the newest for each neighbour.
+//! Its queue tail-drops at 4096 messages, and workers retry. Refused events are offered again,
+//! keeping the newest for each neighbour.
 
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{Arc};
-use std::time::{Duration};
+use std::sync::Arc;
+use std::time::Duration;
 
-use ahash::{HashMap};
-use ipnet::{IpNet};
+use ahash::HashMap;
+use ipnet::IpNet;
 use neighbor::{Action, Neighbors};
 use runtime::{Clock, Mailbox, Outlet, Shutdown};
 use types::{Gates, Giid, Hop, Instant, InterfaceAddress, MacAddr, NeighborRecord};
 use wire::{arp, build, ndp};
 
-use crate::neighbors::gateway_probes::{GatewayProbes};
-use crate::neighbors::multicast::{Reports};
-use crate::worker::command::{Command};
-use crate::model::event::{Event};
-use crate::fabric::{Use};
-use crate::neighbors::table::{NeighborMap, NeighborKey};
-use crate::model::plan::{Interface, OwnRole, PortIndex, Topology};
+use crate::fabric::Use;
 use crate::io::port::{Offload, Port};
-use crate::state::shared::{Shared};
-use crate::io::waker::{Waker};
-
-
-
+use crate::io::waker::Waker;
+use crate::model::event::Event;
+use crate::model::plan::{Interface, OwnRole, PortIndex, Topology};
+use crate::neighbors::gateway_probes::GatewayProbes;
+use crate::neighbors::multicast::Reports;
+use crate::neighbors::table::{NeighborKey, NeighborMap};
+use crate::state::shared::Shared;
+use crate::worker::command::Command;
 
 /// Messages that may wait for the actor.
 pub(crate) const MESSAGES: usize = 4096;

@@ -1,4 +1,4 @@
-//! What a worker does while the number of workers changes; [`crate::control::reshard`] says when.
+//! A worker's side of resharding. `control::reshard` orders the steps.
 
 use std::io;
 
@@ -6,10 +6,10 @@ use session::table::Table;
 use tokio::sync::oneshot;
 use xdp::Receiver;
 
-use crate::worker::inbox::WorkerInbox;
-use crate::model::plan::PortIndex;
 use crate::io::port::Fanout;
+use crate::model::plan::PortIndex;
 use crate::worker::Worker;
+use crate::worker::inbox::WorkerInbox;
 
 /// Batches of frames that a worker fetches from a port before that is taken from it: more than wait there.
 const LAST_BATCHES: usize = 512;

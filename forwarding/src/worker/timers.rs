@@ -1,4 +1,4 @@
-//! When a worker does what it does from time to time.
+//! Deadlines of a worker's periodic tasks.
 
 use std::time::Duration;
 

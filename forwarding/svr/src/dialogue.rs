@@ -1,4 +1,4 @@
-//! What two routers tell each other about one session: the handshake of svr.md §4.1 and the recovery of §5.3, at either end.
+//! The metadata handshake and recovery of one session, for initiator and responder.
 //!
 //! ```text
 //!  Opening, Moving ── context, acknowledgement ─────┐
@@ -8,9 +8,11 @@
 //!  Active ◄─────────────────────────────────────────┘ ── silence ─► Suspect ─► Probing
 //!     │  ▲ context, acknowledgement: recovered                           │
 //!     ▼  │                                                               │
-//!   Resync ◄───────── "enable metadata", or the peer has begun anew ─────┘
+//!   Resync ◄───────── "enable metadata", or the peer has restarted ──────┘
 //! ```
-//! Who asks for metadata has proven that it lives, and nothing more: only a signed word about the session ends a resync.
+//!
+//! A request for metadata proves only that the peer is alive. Only signed metadata about the
+//! session ends a resync.
 
 mod state;
 

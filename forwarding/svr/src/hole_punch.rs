@@ -1,5 +1,5 @@
-//! A router that has started cannot reach a peer behind a NAT: it does not know the port. So that one knocks, with hellos out of
-//! turn, as soon as a hello of the other has not come.
+//! NAT hole punching. A restarted router does not know the port of a peer behind NAT, so that peer
+//! sends extra hellos as soon as it misses one.
 
 use core::time::Duration;
 

@@ -1,4 +1,4 @@
-//! How good a path is: now and then some probes go there and back (svr.md §10.3).
+//! Measures path quality with periodic round-trip probes.
 
 use core::time::Duration;
 use std::collections::VecDeque;

@@ -1,9 +1,10 @@
-//! One way to a peer: BFD says whether it works, link tests how well, and each hello who is at its end.
+//! The state machine of one peer path. BFD provides liveness, link tests measure quality, and
+//! hellos identify the remote node.
 //!
 //! ```text
 //!  Unknown ── BFD up ──► Up ── BFD down ──► Down ── BFD up ──► Held ── hold-down ──► Up
 //!     ▲ │ time ─────────────────────────────▲
-//!     └── another node speaks for the peer: BFD begins anew, and the path has not failed
+//!     └── another node of the peer takes over: BFD restarts, and the path has not failed
 //! ```
 
 use core::num::NonZeroU32;

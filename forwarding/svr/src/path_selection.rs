@@ -1,4 +1,4 @@
-//! Which path a session takes, and when it takes another (ssr-model §3.5).
+//! Ranks paths for a session and decides when it moves to another.
 
 use core::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What the configuration says of peers, resolved for one node.
+//! The peer configuration, resolved for one node.
 
 use core::ops::RangeInclusive;
 use core::time::Duration;

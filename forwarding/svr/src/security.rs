@@ -1,4 +1,4 @@
-//! A security policy: which keys count, and what is done with them.
+//! The keys and algorithms of a security policy.
 
 use types::{DropReason, Name};
 use wire::svr::{Attributes, Block, Header, IV_LEN, Invalid, Key, Period, TAG_LEN};

@@ -1,5 +1,5 @@
-//! Packets that go two ways and arrive once: packet replication and elimination (RFC 8655 §3.2.2.2), with the vector recovery
-//! of IEEE 802.1CB.
+//! Packet replication and elimination (RFC 8655 §3.2.2.2), with the vector recovery algorithm of
+//! IEEE 802.1CB.
 
 use crate::dialogue::Stamp;
 

@@ -1,8 +1,9 @@
-//! The ports between which a session goes: the initiator's is even and the responder's odd, so that sessions which both routers
-//! open at once never meet (svr.md §6).
+//! Allocates waypoint ports. The initiator's port is even and the responder's odd, so sessions
+//! opened simultaneously from both ends cannot collide.
 //!
-//! The responder's port follows from the session's own key. So a packet between waypoints names the same *lane* as the packets of
-//! client and server do, and on both routers all of them come to one session processor without a table that says so.
+//! The responder's port is derived from the session key. Packets between waypoints thus fall into
+//! the same hash bucket ([`Lane`]) as the original packets, and both routers steer them to one
+//! worker without a lookup.
 
 use core::num::NonZeroU32;
 use core::ops::RangeInclusive;

@@ -1,4 +1,4 @@
-//! What link tests find, and which path is chosen for it.
+//! Tests of link quality measurement and path selection.
 
 #![expect(clippy::unwrap_used, reason = "a test may fail where it stands")]
 

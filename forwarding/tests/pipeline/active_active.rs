@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use forwarding::Outcome;
-use forwarding::state::outbox::{InputFrame, Stage};
 use forwarding::io::port::Offload;
+use forwarding::state::outbox::{InputFrame, Stage};
 use types::{DropReason, Epoch, Giid, GroupId, NodeId, Part, SessionChange, TcpState};
 
 use crate::support::frames::Build;

@@ -1,4 +1,4 @@
-//! Sessions that have to wait until known ones have had their turn.
+//! Tests of first-packet queuing under overload.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What operators hear of sessions: all of them, and what has gone by.
+//! Tests of session listings and traffic volumes.
 
 use std::collections::HashSet;
 

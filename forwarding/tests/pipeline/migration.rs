@@ -1,4 +1,4 @@
-//! Another number of shards, while packets go on: a session is found wherever it is, and there is only one.
+//! Tests that resharding under traffic neither loses nor duplicates a session.
 
 use forwarding::Outcome;
 use forwarding::io::port::Offload;

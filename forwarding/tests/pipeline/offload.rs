@@ -1,9 +1,9 @@
-//! Which decisions the fast path gets to repeat, and which ones it never does.
+//! Tests of which flows are offloaded to the fast path.
 
 use std::time::Duration;
 
 use forwarding::io::port::Offload;
-use forwarding::{NeighborKey, Outcome, FlowEntry};
+use forwarding::{FlowEntry, NeighborKey, Outcome};
 use types::{Epoch, FlowKey, Giid, NodeId, Protocol};
 
 use crate::support::{
@@ -101,7 +101,10 @@ fn a_session_lives_as_long_as_the_fast_path_sees_it() {
     assert_eq!(step(&mut bench, Some(now)), 1);
     assert_eq!(bench.out.evicted_flows, []);
     assert_eq!(step(&mut bench, Some(now)), 0);
-    assert_eq!(bench.out.evicted_flows, [key((CLIENT, 40_000), (SERVER, 53))]);
+    assert_eq!(
+        bench.out.evicted_flows,
+        [key((CLIENT, 40_000), (SERVER, 53))]
+    );
 }
 
 /// Invariant 4: the standby's fast path knows the sessions before it takes over.
@@ -120,7 +123,11 @@ fn a_standby_teaches_what_the_active_node_tells() {
     let forward = key((CLIENT, 40_000), (SERVER, 53));
     let reverse = key((SERVER, 53), (EXTERNAL, external));
     assert_eq!(arrives, [forward, reverse]);
-    assert_eq!(first.offloaded()[0], offloaded[0], "both nodes decide alike");
+    assert_eq!(
+        first.offloaded()[0],
+        offloaded[0],
+        "both nodes decide alike"
+    );
 
     second.open(Epoch(0x202));
     let frame = from_client(SERVER).udp(40_000, 53, b"question");

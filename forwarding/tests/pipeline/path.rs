@@ -1,4 +1,4 @@
-//! A packet's way when all is well with it, and each way to end: time, size, routes, policy.
+//! Tests of normal forwarding, and of drops due to TTL, MTU, routes and policy.
 
 use forwarding::Outcome;
 use forwarding::io::port::{Offload, VnetHeader};

@@ -1,4 +1,4 @@
-//! Known sessions under a changed plan: who goes on, which way, and who ends.
+//! Tests of existing sessions after a plan change.
 
 use std::sync::Arc;
 use std::time::Duration;

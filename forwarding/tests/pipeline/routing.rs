@@ -1,10 +1,10 @@
-//! Routes of the moment, and the packets of the protocols that bring them.
+//! Tests of dynamic routes and routing protocol packets.
 
 use std::sync::Arc;
 
 use fib::{Fib, Origin, Path, Target};
-use forwarding::state::outbox::{InputFrame, Stage};
 use forwarding::io::port::Offload;
+use forwarding::state::outbox::{InputFrame, Stage};
 use forwarding::{Outcome, Routing, Speaker};
 use types::{DropReason, Giid, MacAddr};
 

@@ -1,4 +1,4 @@
-//! What is counted of sessions' beginnings and ends.
+//! Tests of session setup and removal statistics.
 
 use std::time::Duration;
 
@@ -38,7 +38,10 @@ fn each_session_ends_for_one_reason() {
     bench.advance(Duration::from_hours(3));
     while bench.shards[0].expire(&mut bench.out) {}
     let session_stats = &bench.counters[0].session_stats;
-    assert_eq!(Ending::ALL.map(|it| session_stats.ended(it)), [1, 1, 1, 0, 0, 0, 0]);
+    assert_eq!(
+        Ending::ALL.map(|it| session_stats.ended(it)),
+        [1, 1, 1, 0, 0, 0, 0]
+    );
     assert_eq!(session_stats.spans().sum, Duration::from_hours(9));
 }
 

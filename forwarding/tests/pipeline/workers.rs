@@ -57,7 +57,8 @@ async fn what_one_node_reports_lets_the_other_go_on() {
     let changes = records.into_iter().map(SessionChange::Put).collect();
     second
         .handle
-        .replication().install(changes, Instant::START)
+        .replication()
+        .install(changes, Instant::START)
         .await
         .unwrap();
     second
@@ -66,7 +67,14 @@ async fn what_one_node_reports_lets_the_other_go_on() {
         })
         .await;
     for timed in [1, 0] {
-        let report = second.handle.replication().request_digest().await.unwrap().answer().await;
+        let report = second
+            .handle
+            .replication()
+            .request_digest()
+            .await
+            .unwrap()
+            .answer()
+            .await;
         assert_eq!(report.unwrap().lags.len(), timed, "each lag is told once");
     }
 
@@ -130,13 +138,18 @@ async fn a_new_plan_comes_into_force_without_losing_sessions() {
     node.handle.config().apply(without_dmz).await.unwrap();
     let names: Vec<_> = node
         .handle
-        .interfaces().list()
+        .interfaces()
+        .list()
         .iter()
         .map(|status| status.name.to_string())
         .collect();
     assert_eq!(names, ["wan", "lan"]);
     talk(&node, 40_000).await;
-    assert_eq!(node.handle.status().counts().opened, 1, "the session went on");
+    assert_eq!(
+        node.handle.status().counts().opened,
+        1,
+        "the session went on"
+    );
 
     let mut absent = plan(NodeId(1), 2);
     absent.interfaces[0].device = "gone".to_owned();
@@ -158,7 +171,10 @@ async fn devices_may_come_late_go_and_be_made_again() {
     node.gate.open(EPOCH);
     let missing = ["wan: there is no network device 'fake-wan'"];
     assert_eq!(out_of_service(&node), missing);
-    assert!(!node.handle.config().refresh_devices().await.unwrap(), "nothing new");
+    assert!(
+        !node.handle.config().refresh_devices().await.unwrap(),
+        "nothing new"
+    );
     let question = from_client(SERVER).udp(40_000, 53, b"question");
     node.lost("fake-lan", question, DropReason::EgressDown)
         .await;
@@ -172,7 +188,11 @@ async fn devices_may_come_late_go_and_be_made_again() {
     assert!(node.handle.config().refresh_devices().await.unwrap());
     assert_eq!(node.handle.interfaces().devices()[&Giid(2)].ifindex, 8);
     talk(&node, 40_000).await;
-    assert_eq!(node.handle.status().counts().opened, 1, "the session went on");
+    assert_eq!(
+        node.handle.status().counts().opened,
+        1,
+        "the session went on"
+    );
 
     node.devices.set_mtu("fake-wan", 600);
     assert!(node.handle.config().refresh_devices().await.unwrap());
@@ -187,12 +207,20 @@ async fn devices_may_come_late_go_and_be_made_again() {
 
     // What runs does not stop for that, and what is made anew does not begin.
     node.devices.give_kernel_an_address("fake-wan", true);
-    node.handle.config().apply(plan(NodeId(1), 2)).await.unwrap();
+    node.handle
+        .config()
+        .apply(plan(NodeId(1), 2))
+        .await
+        .unwrap();
     talk(&node, 40_000).await;
     node.devices.make("fake-wan", 9);
     assert!(node.handle.config().refresh_devices().await.unwrap());
-    assert!(out_of_service(&node)[0].starts_with("wan: the kernel has our address"));
-    assert!(!node.handle.config().refresh_devices().await.unwrap(), "nothing new");
+    let reason = &out_of_service(&node)[0];
+    assert!(reason.starts_with("wan: router address") && reason.contains("in the kernel"));
+    assert!(
+        !node.handle.config().refresh_devices().await.unwrap(),
+        "nothing new"
+    );
     node.devices.give_kernel_an_address("fake-wan", false);
     assert!(node.handle.config().refresh_devices().await.unwrap());
     talk(&node, 40_000).await;
@@ -244,7 +272,11 @@ async fn the_number_of_session_processors_changes_under_traffic() {
         let processors = node.handle.status().processors();
         assert_eq!(processors.len(), workers);
         assert!(processors.iter().all(|processor| processor.sessions > 0));
-        assert_eq!(node.handle.status().counts().opened, 100, "{workers} workers");
+        assert_eq!(
+            node.handle.status().counts().opened,
+            100,
+            "{workers} workers"
+        );
         assert_eq!(node.sessions().await.len(), 100);
         let asked = node.handle.replication().request_digest().await.unwrap();
         assert_eq!(asked.answer().await.unwrap().digest, agreed);
@@ -264,11 +296,14 @@ async fn operators_see_interfaces_drops_and_routes() {
     let dropped = from_client(SERVER).udp(40_000, 53, b"question");
     let length = dropped.len() as u64;
     assert!(node.devices.wire("fake-lan").send(dropped));
-    node.until("the drop is counted", || node.handle.status().counts().dropped == 1)
-        .await;
+    node.until("the drop is counted", || {
+        node.handle.status().counts().dropped == 1
+    })
+    .await;
     let standby = node
         .handle
-        .status().drops()
+        .status()
+        .drops()
         .into_iter()
         .find(|drop| drop.count > 0)
         .unwrap();
@@ -318,7 +353,8 @@ async fn what_the_processors_hold_is_summed_up_listed_and_mended() {
     let changes = records.iter().cloned().map(SessionChange::Put).collect();
     second
         .handle
-        .replication().install(changes, Instant::START)
+        .replication()
+        .install(changes, Instant::START)
         .await
         .unwrap();
     assert_eq!(digest().await, agreed, "asked behind the installation");
@@ -336,7 +372,8 @@ async fn what_the_processors_hold_is_summed_up_listed_and_mended() {
     };
     second
         .handle
-        .replication().install(vec![missing], Instant::START)
+        .replication()
+        .install(vec![missing], Instant::START)
         .await
         .unwrap();
     let all: ShardSet = (0..DIGEST_SHARDS).collect();

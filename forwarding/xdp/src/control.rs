@@ -1,4 +1,4 @@
-//! The words that hold for all flows at once.
+//! Shared-memory control values that apply to all flows.
 
 use core::time::Duration;
 use std::io;

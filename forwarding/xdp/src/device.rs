@@ -1,4 +1,4 @@
-//! A device that the program stands at, and how.
+//! The slot, attach mode and redirect capability of a device.
 
 /// A device that takes part.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]

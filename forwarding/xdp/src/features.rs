@@ -1,8 +1,7 @@
-//! Whether a device takes frames that another one's program redirects to it.
+//! Checks whether a device accepts `XDP_REDIRECT` frames.
 //!
-//! Most drivers do once a program is attached to them. A veth device does only while its other end is ready, and
-//! throws everything away in silence until then: so the kernel is asked before anything is sent there, by its generic
-//! netlink family `netdev` (Linux 6.3).
+//! Most drivers do once a program is attached. A veth silently drops them until its peer is ready,
+//! so the generic netlink family `netdev` (Linux 6.3) is queried before redirecting.
 
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};

@@ -1,4 +1,4 @@
-//! A decision of a session processor, and its form in the program's maps.
+//! A flow entry and its encoding in the XDP maps.
 
 use core::time::Duration;
 use std::net::IpAddr;

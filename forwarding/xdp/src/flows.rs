@@ -1,4 +1,4 @@
-//! What one session processor tells the program about its flows, many at a time.
+//! Batched updates of the flow maps by one worker.
 
 use core::time::Duration;
 use std::io;
@@ -23,7 +23,7 @@ const LISTED: usize = 4096;
 
 /// Why the program does not know a flow.
 #[derive(Debug, thiserror::Error)]
-#[error("{lost} flows stay with their session processor")]
+#[error("cannot offload {lost} flows to XDP")]
 pub struct FlowsError {
     /// How many.
     pub lost: usize,

@@ -1,4 +1,4 @@
-//! What the program and its node tell each other, as `bpf/fast_path.h` has it.
+//! Map layouts shared with the XDP program. They mirror `bpf/fast_path.h`.
 #![expect(unsafe_code, reason = "aya wants a promise that these are plain bytes")]
 
 /// Devices that can take part.

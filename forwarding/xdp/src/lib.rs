@@ -1,19 +1,20 @@
-//! The fast path: a program at the network driver's door that repeats what session processors have decided.
+//! The fast path: an XDP program that forwards flows which workers have offloaded.
 //!
 //! ```text
 //!   frame ─► bpf/fast_path.c ──flow known──► rewritten, counted ─► another device
 //!                 │    ▲ ▲ ▲
-//!          all else    │ │ └── Control: one word says whether this node forwards
-//!                 │    │ └──── NextHops: who is behind which device, by which MAC address
+//!          all else    │ │ └── Control: whether this node forwards
+//!                 │    │ └──── NextHops: device and MAC address of each neighbour
 //!                 ▼    └────── Flows: a decision for each direction of a session
 //!         session processor, by a Receiver or a packet socket
 //! ```
 //!
-//! [`Program::load`] puts it into the kernel, [`Program::attach`] onto a device; the maps are written by session
-//! processors, each through [`Flows`] of its own. Whatever ends this process also takes the program off its devices.
+//! [`Program::load`] loads it and [`Program::attach`] attaches it to a device. Each worker writes
+//! the maps through its own [`Flows`]. The kernel detaches the program when this process exits for
+//! any reason.
 //!
-//! What is deliberately absent: a decision. A frame that does not fit one is passed on untouched, so without this
-//! crate everything works, slower.
+//! The program makes no policy or routing decisions. It passes unmatched frames on unchanged, so
+//! the router works without it, only slower.
 
 mod control;
 mod device;

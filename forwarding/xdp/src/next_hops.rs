@@ -1,7 +1,6 @@
-//! Neighbours as the program reads them for each packet.
+//! The next-hop map, which the XDP program reads for each packet.
 //!
-//! A neighbour keeps its place as long as flows leave to it, so that a new MAC address is one write, however many
-//! flows there are.
+//! A neighbour keeps its slot while flows use it, so a MAC address change takes one write.
 
 use std::io;
 use std::os::fd::BorrowedFd;

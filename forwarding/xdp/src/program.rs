@@ -1,4 +1,4 @@
-//! The program in the kernel, and the devices that it stands at.
+//! Loads the XDP program and attaches it to devices.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -42,28 +42,28 @@ pub struct Traffic {
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     /// The kernel did not take the program, or a map of it.
-    #[error("the kernel does not take the fast path's program")]
+    #[error("cannot load the XDP program into the kernel")]
     Refused(#[source] Box<EbpfError>),
     /// The program did not get onto a device.
-    #[error("the program cannot be attached to the device")]
+    #[error("cannot attach the XDP program to the device")]
     Attach(#[source] Box<ProgramError>),
     /// A map could not be used.
-    #[error("a map of the fast path cannot be used")]
+    #[error("cannot access an XDP map")]
     Map(#[source] Box<MapError>),
     /// A device did not get its place.
-    #[error("the device cannot be a place to send to")]
+    #[error("cannot add the device as an XDP redirect target")]
     Device(#[source] Box<XdpMapError>),
     /// The kernel did not try the program.
-    #[error("the kernel does not try the program on a frame")]
+    #[error("test run of the XDP program failed")]
     Rehearse(#[source] io::Error),
     /// There is no socket at the driver.
-    #[error("frames cannot be taken at the driver")]
+    #[error("cannot set up an AF_XDP socket")]
     Receive(#[source] io::Error),
     /// A map could not be shared with the program.
-    #[error("memory cannot be shared with the fast path")]
+    #[error("cannot map the XDP program's shared memory")]
     Share(#[source] io::Error),
     /// As many devices take part as can.
-    #[error("only {PLACES} devices can take part")]
+    #[error("the fast path supports at most {PLACES} devices")]
     NoPlace,
     /// This build carries an object that it does not know.
     #[error("the fast path's object has no {0}")]

@@ -1,4 +1,5 @@
-//! A socket at the driver (`AF_XDP`): frames that the program does not forward, without the kernel's network stack.
+//! An `AF_XDP` socket that receives the frames which the XDP program does not forward, bypassing
+//! the network stack.
 //!
 //! ```text
 //!   driver ─► program ─► copied into a free frame of `Memory` ─► ring "rx" ─► `receive` ─┐

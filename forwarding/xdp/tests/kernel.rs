@@ -9,12 +9,12 @@
 )]
 
 mod af_xdp;
+mod eviction;
 mod groups;
 #[path = "../../../proto/wire/tests/naive/mod.rs"]
 mod naive;
 mod owner;
 mod partial;
-mod eviction;
 mod rig;
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What bgpd is told, and bfdd on its behalf.
+//! Generates the bgpd configuration and the bfdd configuration that it needs.
 
 use config::valid::{Bgp, BgpNeighbor, RestartMode, RouteSource};
 

@@ -1,4 +1,4 @@
-//! What ospfd and ospf6d are told: the same in two dialects.
+//! Generates the ospfd and ospf6d configuration.
 
 use config::valid::{NetworkType, Ospf, OspfInterface, OspfVersion, RouteSource};
 

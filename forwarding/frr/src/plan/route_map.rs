@@ -1,4 +1,4 @@
-//! Policies in FRR's words: a route-map for each neighbour and direction, with its prefix-lists.
+//! Translates policies into prefix-lists and one route-map per neighbour and direction.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::net::IpAddr;

@@ -8,8 +8,8 @@ use std::net::IpAddr;
 use types::{DropReason, Endpoint, FlowKey, Instant};
 
 use super::{Address, Nat, find};
-use crate::random::Random;
 use crate::port_space::{Reserved, SpaceKind};
+use crate::random::Random;
 
 /// Random ports that are tried before a destination counts as exhausted. Linux tries about as many.
 const PROBES: usize = 128;

@@ -1,4 +1,4 @@
-//! Who holds each port of one space.
+//! Records the inside endpoint that holds each port.
 
 use types::{Endpoint, Instant};
 

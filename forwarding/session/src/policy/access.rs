@@ -1,4 +1,4 @@
-//! Who may use a service.
+//! Evaluates the access list of a service.
 
 use std::cmp::Reverse;
 use std::net::IpAddr;

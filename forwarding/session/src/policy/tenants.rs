@@ -1,4 +1,4 @@
-//! Finds the tenant of a sender by its address, and knows who is whose child.
+//! Finds the tenant of a source address, and holds the tenant hierarchy.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! Who gets which service, and who gets none.
+//! Tests of service matching and access control.
 
 use types::Endpoint;
 

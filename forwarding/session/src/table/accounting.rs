@@ -1,4 +1,4 @@
-//! Whose the sessions of a table are: counted as they come and go, so that nobody has to walk a million of them to know.
+//! Keeps running session counts per [`Share`], so that queries need no table scan.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, HashMap};

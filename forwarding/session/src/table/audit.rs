@@ -1,11 +1,11 @@
-//! Comparing the table with what the cluster agreed on, and mending what differs.
+//! Compares the table with the committed state and repairs differences.
 //!
-//! Digests say which shards differ. Their sessions are listed ([`Table::held`]) and compared outside; a
-//! difference that stays is mended here, where it is looked at once more: time has passed, and a
-//! session that has changed since is left alone.
+//! Digests identify the shards that differ. The caller lists their sessions ([`Table::held`]) and
+//! submits lasting differences for repair. A session that has changed in the meantime is left
+//! alone.
 //!
-//! On standby the log alone decides. The active node knows better what it has opened and ended, so it
-//! tells the cluster again, and takes what it should have inherited.
+//! On the standby the log is authoritative. The active node republishes the sessions that it opened
+//! or ended, and installs those that it should have inherited.
 
 use types::{Epoch, Instant, SessionId, SessionRecord, ShardSet};
 

@@ -1,5 +1,5 @@
-//! What the cluster has not been told yet. A session that changes a hundred times between two calls is
-//! told once, and one that came and went in between is not told at all.
+//! Queues unpublished changes. Repeated changes to a session coalesce, and a session that opens and
+//! ends between two calls is never published.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! Where a session's packets come from and go to, in little memory.
+//! Compact storage for the addresses and ports of a session.
 //!
 //! A million sessions are kept beside each other, and nearly all of them are IPv4: their addresses and
 //! ports take 32 bytes here, and 124 as values. The others pay for an allocation when they are opened.

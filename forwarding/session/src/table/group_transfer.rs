@@ -1,10 +1,11 @@
-//! A session goes to the group by which most of it comes in, so that less of it crosses between the nodes (ADR 33).
+//! Transfers a session to the redundancy group that receives most of its traffic, to reduce fabric
+//! load.
 //!
-//! ```text
-//!  owner:  offers it under its next id ─────────────────────► forwards until ─► ends the old id
-//!  heir:                                 └─► takes it, and says so ──────┘
-//! ```
-//! In between each node forwards what reaches it, and no id ever has two owners.
+//! 1. The owner offers the session under its next ID and keeps forwarding.
+//! 2. The other node accepts it and publishes that.
+//! 3. The previous owner ends the old ID.
+//!
+//! Meanwhile each node forwards the packets that reach it. No ID ever has two owners.
 
 use types::{Direction, Epoch, Giid, GroupId, SessionId, SessionRecord, TcpState, Volume};
 

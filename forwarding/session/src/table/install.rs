@@ -1,12 +1,11 @@
-//! What the other node did, applied here: the newest rank of a session wins, and applying a change
-//! twice changes nothing.
+//! Applies replicated changes idempotently. The record with the newest rank wins.
 
 use core::cmp::Ordering;
 
 use types::{Direction, Epoch, FlowKey, Instant, SessionChange, SessionId, SessionRecord};
 
 use super::session::{Hops, Session};
-use super::{Slot, Table, offer, offloaded};
+use super::{Slot, Table, group_transfer, offload};
 
 /// What a replicated change did.
 ///

@@ -1,8 +1,8 @@
-//! Sessions that go from one table of a node to another, when the number of its session processors changes.
+//! Moves sessions between the tables of a node when the number of workers changes.
 //!
-//! How large a table is and which flows are its processor's belong together. So each processor begins a new table, and
-//! the former one is emptied, whenever there is time. A session goes as it stands: counters, what the cluster has not been
-//! told yet, and what the fast path repeats.
+//! A table's size depends on its share of the flows, so each worker starts a new table and drains
+//! the old one in the background. A session keeps its counters, unpublished changes and offload
+//! state.
 
 use types::{Direction, Epoch, FlowKey, GroupId, Instant, PerGroup, SessionRecord};
 

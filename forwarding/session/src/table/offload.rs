@@ -1,8 +1,8 @@
-//! Which flows the fast path repeats: the table says when it may begin and when it has to end.
+//! Decides when a flow is offloaded to the fast path and when it is evicted.
 //!
-//! A direction is taught once its packets say nothing new: its session is settled, and a second packet has come, so
-//! that a question and its answer cost no more than they did. From then on this table sees what is not plain (a FIN, a
-//! fragment), and whatever the fast path does not repeat for reasons of its own.
+//! A direction is offloaded once the session state is stable and a second packet has arrived, so a
+//! single request and reply pay no offload cost. After that the table sees only packets that XDP
+//! passes on, such as FINs and fragments.
 
 use core::num::NonZeroU8;
 
@@ -99,7 +99,12 @@ impl Table {
 
     /// Whether the fast path is to be taught this direction before any packet was seen here, as the other node had
     /// it: the way that a standby is hot.
-    pub fn offload_replicated(&mut self, slot: Slot, direction: Direction, generation: u16) -> bool {
+    pub fn offload_replicated(
+        &mut self,
+        slot: Slot,
+        direction: Direction,
+        generation: u16,
+    ) -> bool {
         let Some(session) = self.sessions.get_mut(slot.0) else {
             return false;
         };

@@ -1,4 +1,4 @@
-//! Whose word counts: this node is active for the sessions of some redundancy groups, and stands by for the others.
+//! Tracks the redundancy groups for which this node is active and may write sessions.
 
 use types::{Epoch, GroupId, Instant, SessionId};
 

@@ -1,13 +1,14 @@
-//! Sessions that go by a peer: what is replicated of that, and the dialogue with it, which each node has for itself.
+//! Sessions routed through a peer: their replicated state and their node-local metadata handshake.
 //!
-//! To the table they are sessions like others, translated at both ends. The fast path repeats them while their dialogue is quiet.
+//! The table treats them as sessions with both endpoints translated. They are offloaded while no
+//! metadata is being exchanged.
 
 use svr::dialogue::{Event, State, Step};
 use svr::{Dialogue, Sequence};
 use types::peering::View;
 use types::{Direction, End, FlowKey, Instant, Peering};
 
-use super::{Hops, Session, Slot, Table, pack, offloaded};
+use super::{Hops, Session, Slot, Table, offload, pack};
 
 /// The additional state of a session that is routed through a peer.
 #[derive(Debug)]

@@ -1,6 +1,7 @@
-//! The memory that finds sessions: taken before there are any, whatever their number, and fetched before it is needed.
+//! Prefaults the index memory at startup and prefetches entries before use.
 //!
-//! A new session has three entries anywhere in many megabytes. One after the other they cost more than all else of it.
+//! A new session touches three random entries in many megabytes. Taken in sequence, those cache
+//! misses cost more than the rest of its setup.
 
 use types::{FlowKey, SessionChange};
 

@@ -1,8 +1,8 @@
-//! How sessions leave a table: at once, or when they have been idle for too long.
+//! Removes sessions, on request or after their idle timeout.
 
 use types::{Direction, Instant, SessionRecord};
 
-use super::{Session, Slot, Table, pack, offloaded};
+use super::{Session, Slot, Table, offload, pack};
 
 impl Table {
     /// Ends a session at once and tells the cluster. Its record is for NAT's release.
@@ -34,7 +34,11 @@ impl Table {
                 continue;
             };
             let ownership = self.ownership(session.id());
-            let since = if ownership.is_running { ownership.since } else { now };
+            let since = if ownership.is_running {
+                ownership.since
+            } else {
+                now
+            };
             let last = session.last_seen().max(since);
             let timeout = session.idle_timeout_under(&self.limits);
             let deadline = if last + timeout <= now && session.offloaded.is_any() {

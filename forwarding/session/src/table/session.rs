@@ -9,8 +9,8 @@ use types::{
 
 use super::Stamp;
 use super::flows::{Flows, Wide};
-use super::peered::Peered;
 use super::offload::OffloadMarks;
+use super::peered::Peered;
 use crate::policy::Timeouts;
 use crate::tcp_state::{self, Segment};
 

@@ -5,9 +5,9 @@ mod install;
 mod lifetime;
 mod lookup;
 mod migration;
-mod traffic_scan;
 mod offload;
 mod publish;
+mod traffic_scan;
 
 use core::time::Duration;
 

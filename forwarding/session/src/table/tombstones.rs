@@ -1,5 +1,5 @@
-//! Sessions that ended here a short while ago. Around a takeover, words of the node that was active before
-//! may arrive after that; they must not raise the session from the dead.
+//! Remembers recently ended sessions, so that late updates from the previously active node cannot
+//! recreate them.
 
 use std::collections::{HashMap, VecDeque};
 

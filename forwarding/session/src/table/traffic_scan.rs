@@ -1,8 +1,10 @@
-//! How much sessions carry. No packet pays for knowing it, and the fast path counts flows only: so the table is walked round
-//! and round, a few sessions at a time, and each one's counters are compared with what they were the last time.
+//! Measures traffic by scanning the table incrementally and comparing each session's counters with
+//! the previous round. This adds no per-packet work and includes the fast path, which counts only
+//! per flow.
 //!
-//! A round takes a second, or as long as it needs at some 8 000 repeated sessions a second. What the fast path has repeated
-//! between a session's last turn and its end is not counted, unless a FIN has brought the flow back before.
+//! A round takes one second, or longer at about 8,000 offloaded sessions per second. Offloaded
+//! traffic between a session's last scan and its end is not counted, unless a FIN evicted the flow
+//! first.
 
 use core::time::Duration;
 

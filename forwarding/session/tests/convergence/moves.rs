@@ -1,4 +1,5 @@
-//! One connection between two groups on two nodes, whose weight swings from one direction to the other while words are late.
+//! Tests group transfers of one connection whose dominant direction alternates while replication
+//! lags.
 
 use std::collections::BTreeMap;
 

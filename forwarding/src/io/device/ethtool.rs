@@ -1,4 +1,5 @@
-//! Questions and orders to a driver by `SIOCETHTOOL`: an `ioctl` with a pointer in a pointer, hence the unsafe block.
+//! Driver queries and settings through the `SIOCETHTOOL` ioctl. Its nested pointer requires unsafe
+//! code.
 #![expect(unsafe_code, reason = "SIOCETHTOOL has no safe wrapper")]
 
 use std::io;

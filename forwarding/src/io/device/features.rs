@@ -1,6 +1,6 @@
-//! Features of a device that have no command of their own, by the names that `ethtool -k` prints.
+//! Reads and sets device features by the names that `ethtool -k` prints.
 //!
-//! Which bit stands for which feature is the running kernel's choice, so it is asked for its list of names.
+//! Bit positions depend on the kernel, so they are looked up in its list of feature names.
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! Which device has a name now, asked without a lock that a slow network command elsewhere could hold.
+//! Looks up a device by name without taking a kernel lock that a slow network command could hold.
 #![expect(unsafe_code, reason = "these questions have no safe wrapper")]
 
 use std::io;

@@ -1,4 +1,4 @@
-//! The network devices that the configuration names: found, checked, and taken from the kernel.
+//! Finds and checks the configured network devices, and disables the kernel's IP stack on them.
 //!
 //! Three things must hold before the first packet: the device exists, the kernel has none of our
 //! addresses, and it neither answers ARP, speaks IPv6 nor forwards there. Nothing else on the host
@@ -68,13 +68,15 @@ pub enum DeviceError {
         device: String,
     },
     /// Nobody has set it up yet.
-    #[error("network device '{device}' is down: 'ip link set {device} up'")]
+    #[error("network device '{device}' is down: run 'ip link set {device} up'")]
     Down {
         /// The name.
         device: String,
     },
     /// The kernel would answer for our address too.
-    #[error("the kernel has our address {address} on network device '{device}': remove it there")]
+    #[error(
+        "router address {address} is also configured in the kernel on network device '{device}': remove it there"
+    )]
     KernelHasAddress {
         /// Where the kernel has it.
         device: String,
@@ -131,7 +133,7 @@ pub(crate) fn prepare(plan: &InterfacePlan) -> Result<Device, DeviceError> {
     }
     for feature in offload::Feature::ALL {
         if let Err(error) = offload::switch_off(&plan.device, feature) {
-            tracing::info!(device = plan.device, ?feature, %error, "stays as the device has it");
+            tracing::info!(device = plan.device, ?feature, %error, "cannot change an offload setting of the device");
         }
     }
     Ok(device)
@@ -139,7 +141,7 @@ pub(crate) fn prepare(plan: &InterfacePlan) -> Result<Device, DeviceError> {
 
 /// The device that has the name of an interface's now, if there is one.
 pub(crate) fn now(plan: &InterfacePlan) -> Option<Device> {
-    now::device(&plan.device).ok()
+    lookup::device(&plan.device).ok()
 }
 
 /// Whether VLAN devices were made on `device`: what is tagged for them, the kernel has to see.
@@ -179,7 +181,7 @@ pub fn bytes_at(address: IpAddr) -> Option<[u64; 2]> {
 
 fn find(name: &str) -> Result<Device, DeviceError> {
     let device = || name.to_owned();
-    let found = now::device(name).map_err(|_| DeviceError::Missing { device: device() })?;
+    let found = lookup::device(name).map_err(|_| DeviceError::Missing { device: device() })?;
     if found.mac == MacAddr::ZERO {
         return Err(DeviceError::NoMac { device: device() });
     }

@@ -1,4 +1,4 @@
-//! Switching off what cards and kernel do to frames that arrive, so that they are as their senders sent them.
+//! Disables receive offloads (GRO, LRO, VLAN stripping), so that frames arrive unmodified.
 
 use std::io;
 

@@ -1,8 +1,8 @@
-//! A port that takes most frames at the driver, and the rest by the port behind it.
+//! A port that receives through `AF_XDP` and wraps a packet socket port.
 //!
-//! The fast path's program puts what it does not forward into this session processor's memory, without the kernel's
-//! network stack. What the kernel has more to say of (frames that a neighbour on this host left unfinished, ARP, fragments)
-//! comes by the port behind, and everything leaves by it.
+//! The XDP program redirects frames that it does not forward to the worker, bypassing the network
+//! stack. The wrapped port receives ARP, fragments and locally sent frames with pending offloads,
+//! and transmits all frames.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};

@@ -1,4 +1,4 @@
-//! The reusable memory of a batch: slots for what arrives, one arena for what leaves.
+//! Reusable batch buffers: receive slots and a transmit arena.
 
 use std::time::Duration;
 

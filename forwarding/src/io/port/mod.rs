@@ -1,9 +1,9 @@
-//! Where frames come from and go to: one port is one device, as one worker sees it.
+//! Frame I/O. A port is one worker's access to one device.
 //!
-//! A worker lends one [`RxBatch`] to all its ports in turn and copies what leaves into the egress
-//! port's [`TxQueue`], so no packet costs an allocation, and a system call is shared by a batch.
-//! Behind the trait stand the raw socket, pnet's channel, sockets at the driver before one of these, and the fake that
-//! tests drive.
+//! A worker reuses one [`RxBatch`] for all ports and copies outgoing frames into the egress port's
+//! [`TxQueue`]. Packets therefore need no allocation, and a batch shares one system call. The
+//! implementations are a raw socket, pnet's channel, `AF_XDP` in front of either, and a fake for
+//! tests.
 
 mod af_xdp;
 mod batch;
@@ -16,15 +16,13 @@ mod untagged;
 mod vnet;
 
 use std::io;
-use std::os::fd::{BorrowedFd};
+use std::os::fd::BorrowedFd;
 
-use types::{MacAddr};
-use xdp::{Receiver};
+use types::MacAddr;
+use xdp::Receiver;
 
-
-
-pub(crate) use af_xdp::AfXdpPort;
 pub use crate::model::plan::PortKind;
+pub(crate) use af_xdp::AfXdpPort;
 pub use batch::{RxBatch, TxQueue};
 pub use fake::{FakePort, FakeWire};
 pub(crate) use no_port::NoPort;
@@ -35,8 +33,6 @@ pub use vnet::{Segments, VnetHeader};
 
 /// Frames handled between two looks at commands, timers and the gate.
 pub const BATCH: usize = 64;
-
-
 
 /// What the sending kernel left to the network card, and so to us.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]

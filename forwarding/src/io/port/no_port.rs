@@ -1,4 +1,5 @@
-//! The port of an interface whose device cannot be used: nothing arrives, and what is to leave counts as for a link that is down.
+//! A placeholder port for an unusable device. It receives nothing, and counts sent frames as
+//! link-down drops.
 
 use std::io;
 use std::os::fd::BorrowedFd;

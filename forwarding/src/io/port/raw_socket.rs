@@ -1,4 +1,4 @@
-//! The port that most nodes run on: frames through a packet socket, with a queue for those that leave.
+//! The default port: a packet socket with a transmit queue.
 
 use std::io;
 use std::mem;

@@ -1,4 +1,4 @@
-//! Frames of other networks stay out of packet sockets.
+//! A socket filter that rejects frames of other VLANs.
 
 /// A program for the socket that admits untagged and priority-tagged (VLAN 0) frames. The kernel has taken the tag off by then, and
 /// what belongs to another network would look like ours.

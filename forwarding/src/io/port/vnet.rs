@@ -2,7 +2,7 @@
 //! frame in both directions.
 //!
 //! Neighbours on veth or behind a card with GRO hand over frames far larger than the MTU, and frames
-//! whose checksum nobody has computed yet. The header says which, and lets us pass a large frame on
+//! whose checksum is not computed yet. The header says which, and lets us pass a large frame on
 //! as it came: the kernel cuts it where the egress device needs it. Fields are in host order.
 
 use super::Offload;

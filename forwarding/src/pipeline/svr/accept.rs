@@ -1,6 +1,6 @@
-//! A peer says which session it has: one that is new, one that has moved, or one that this router has lost.
+//! Creates, moves or recovers a session from a peer's metadata.
 //!
-//! Whatever the peer has decided, this router's own policy has to admit the tenant to the service too.
+//! The local policy must also permit the tenant to use the service.
 
 use session::policy::{Ingress, Route, Verdict};
 use session::table::{Hops, Session, Slot};
@@ -10,17 +10,17 @@ use types::peering::View;
 use types::{Direction, DropReason, End, Endpoint, FlowKey, Hop, Name, Peering, Protocol};
 
 use super::GLOBAL;
-use super::send::numbers;
 use super::message::VerifiedMetadata;
-use crate::stats::sessions::Ending;
-use crate::state::outbox::Outbox;
+use super::send::numbers;
+use crate::model::plan::Interface;
 use crate::peers::Count;
 use crate::pipeline::classify::{Wiring, answers};
 use crate::pipeline::decision::ingress;
 use crate::pipeline::ingress::check_addresses;
 use crate::pipeline::session_lookup::segment;
 use crate::pipeline::{Packet, Pipeline};
-use crate::model::plan::Interface;
+use crate::state::outbox::Outbox;
+use crate::stats::sessions::Ending;
 
 /// A session as a peer's metadata describes it, in local terms.
 struct PeerSession {
@@ -135,7 +135,13 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// A responder that still speaks between former waypoints is shown the present ones.
-    fn remind(&mut self, slot: Slot, packet: &Packet<'_>, word: &VerifiedMetadata<'_>, told: &PeerSession) {
+    fn remind(
+        &mut self,
+        slot: Slot,
+        packet: &Packet<'_>,
+        word: &VerifiedMetadata<'_>,
+        told: &PeerSession,
+    ) {
         let is_behind = self.peered(slot).is_some_and(|(session, it)| {
             it.end == End::Initiator && session.view(it.end) != told.view
         });
@@ -250,7 +256,11 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// The initiator's half of a session of which the responder still has its own.
-    fn initiate_again(&mut self, word: &VerifiedMetadata<'_>, told: PeerSession) -> Result<Slot, DropReason> {
+    fn initiate_again(
+        &mut self,
+        word: &VerifiedMetadata<'_>,
+        told: PeerSession,
+    ) -> Result<Slot, DropReason> {
         let (env, context) = (self.env, told.peering.context);
         let is_ours = |giid| env.topology.by_giid(giid).is_some();
         let reverse = env.route(context.src.ip, &context, is_ours);

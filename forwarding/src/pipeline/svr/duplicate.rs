@@ -1,5 +1,5 @@
-//! `session-resiliency packet-duplication`: a datagram goes with a number between its waypoints, and once more beside the
-//! session on a second path. The peer delivers the one that comes first (ADR 41).
+//! Implements `session-resiliency packet-duplication`. Each datagram gets a sequence number, and a
+//! copy is sent out of band on a second path. The peer delivers the first to arrive.
 
 use core::ops::Range;
 
@@ -12,9 +12,9 @@ use wire::svr::{Capabilities, Numbers};
 
 use super::encapsulate::is_whole;
 use super::send::Channel;
-use crate::state::outbox::Outbox;
 use crate::peers::{Count, KnownPath};
 use crate::pipeline::{Outcome, Packet, Pipeline};
+use crate::state::outbox::Outbox;
 
 impl<'a, O: Outbox> Pipeline<'a, O> {
     /// The path for the copies of a session that is on `first`, if it is to have any: the best other one to the same peer.

@@ -1,4 +1,5 @@
-//! "Enable metadata" of a router that has a packet and no session for it: all that it can name is the flow.
+//! Sends and handles "enable metadata" requests. The requester has a packet but no session, so the
+//! request names only the flow.
 
 use session::table::{Session, Slot};
 use svr::dialogue::{Event, Say};
@@ -6,11 +7,11 @@ use svr::waypoint::Wayport;
 use types::{FlowKey, Peering, Protocol};
 use wire::svr::{Attributes, Control, Header, View};
 
-use super::send::Channel;
 use super::message::VerifiedMetadata;
-use crate::state::outbox::Outbox;
+use super::send::Channel;
 use crate::peers::{Count, KnownPath};
 use crate::pipeline::{Packet, Pipeline};
+use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Tells a peer that the session of its packet is not known here.
@@ -44,7 +45,12 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Whether a word is such a request, and not about this session's flow. Many sessions share a wayport, and anybody can
     /// have a request signed, by a packet in our name.
-    pub(super) fn asks_about_another(&self, slot: Slot, word: &VerifiedMetadata<'_>, event: Event) -> bool {
+    pub(super) fn asks_about_another(
+        &self,
+        slot: Slot,
+        word: &VerifiedMetadata<'_>,
+        event: Event,
+    ) -> bool {
         let is_meant = |(_, it): (&Session, &Peering)| {
             let is_tcp = it.context.protocol == Protocol::TCP;
             it.far

@@ -1,4 +1,5 @@
-//! Packets of a session that do not keep their length: those with metadata, echoes, and those that begin like metadata.
+//! Rebuilds packets whose length changes: packets with metadata, ICMP echoes, and payloads that
+//! start like metadata.
 
 use session::table::{Hit, Slot};
 use svr::dialogue::{Event, Say};
@@ -9,12 +10,12 @@ use wire::svr::{Header, MARKER, Numbers, has_cookie};
 use wire::{Payload, ipv6, udp};
 
 use super::send::{Channel, SIGNED_TTL, numbers};
-use crate::state::outbox::Outbox;
+use crate::io::port::Offload;
+use crate::model::plan::PortIndex;
 use crate::peers::{Count, KnownPath};
 use crate::pipeline::egress::EgressMode;
 use crate::pipeline::{Outcome, Packet, Pipeline};
-use crate::model::plan::PortIndex;
-use crate::io::port::Offload;
+use crate::state::outbox::Outbox;
 
 /// A packet is given metadata if it stays within what every path carries (RFC 8200 §5). Else the metadata goes before it in a
 /// packet of its own: nothing is ever fragmented for it, and no sender is told to send less.

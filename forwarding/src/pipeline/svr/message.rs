@@ -1,4 +1,4 @@
-//! What a peer has said, once it is known that it has.
+//! Authenticated metadata from a peer.
 
 use svr::dialogue::{Event, Stamp};
 use types::peering::{Far, PathId, View};

@@ -1,25 +1,27 @@
-//! Sessions between this router and a peer.
+//! Secure vector routing (SVR): sessions between this router and a peer.
 //!
 //! ```text
-//!  to a peer:    classify ─► choose (path, waypoints) ─► egress ─► carry (metadata while the dialogue wants it) ─► say
-//!                                                                   └─► duplicate (once more, on a second path)
-//!  from a peer:  session_lookup ─► hear (whose is it, what does it say?) ─► accept (opens, finds or rebuilds) ─► carry
-//!                                    ├─► enable (a packet without a session: ask; such a request: is it about this one?)
+//!  to a peer:    classify ─► select_path ─► egress ─► encapsulate ─► send
+//!                                                      └─► duplicate (on a second path)
+//!  from a peer:  session_lookup ─► receive ─► accept ─► encapsulate
+//!                                    ├─► enable_metadata (packets without a session)
 //!                                    └─► paths (hellos and probes)
-//!  in between:   modify ─► choose (another path)        watch (silence, a peer that has begun anew) ─► say
+//!  background:   revalidate ─► select_path      monitor (silence, peer restart) ─► send
 //! ```
-//! A packet without metadata of a known session takes none of these ways: it is translated like any other.
+//!
+//! A packet of a known session without metadata skips these stages and is translated like any
+//! other.
 
 mod accept;
-mod encapsulate;
-mod select_path;
 mod duplicate;
 mod enable_metadata;
-mod receive;
-mod paths;
-mod send;
-mod monitor;
+mod encapsulate;
 mod message;
+mod monitor;
+mod paths;
+mod receive;
+mod select_path;
+mod send;
 
 use core::time::Duration;
 
@@ -30,9 +32,9 @@ use types::{FlowKey, Hop, Peering};
 use wire::svr::Header;
 
 use super::Pipeline;
-use crate::state::outbox::Outbox;
-use crate::peers::{KnownPath, Peers};
 use crate::model::plan::Interface;
+use crate::peers::{KnownPath, Peers};
+use crate::state::outbox::Outbox;
 
 /// For so long after it has got the role a router expects its peers to tell it of sessions that it does not know.
 const AWAITED: Duration = Duration::from_secs(5);

@@ -1,13 +1,12 @@
-//! What is found out about a session without a packet of it: that it is silent, that its peer has begun anew, that an answer is
-//! overdue.
+//! Checks sessions in the background for silence, peer restarts and overdue replies.
 
 use session::table::Slot;
 use svr::dialogue::{Event, State};
 use wire::svr::Numbers;
 
-use crate::state::outbox::Outbox;
 use crate::peers::KnownPath;
 use crate::pipeline::Pipeline;
+use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Looks at the session at `place`, if there is one that has a peer; whether that was told something.

@@ -1,4 +1,4 @@
-//! The first shard's share: the machines of the paths, their hellos and their probes.
+//! Runs the path state machines, with their hellos and probes, on the first shard.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use types::digest::mix;
 use types::{DropReason, Endpoint, FlowKey, GroupId, Name};
 use wire::svr::{Attributes, Block, Capabilities, Header, Speaker, has_cookie};
 
-use crate::state::outbox::{Outbox, Stage};
-use crate::peers::{Count, KnownPath, Peers, PathCounters};
-use crate::pipeline::{Outcome, Packet, Pipeline};
 use crate::model::plan::Interface;
+use crate::peers::{Count, KnownPath, PathCounters, Peers};
+use crate::pipeline::{Outcome, Packet, Pipeline};
+use crate::state::outbox::{Outbox, Stage};
 use crate::state::steering::ShardIndex;
 
 /// By then a hundred thousand sessions have left a failed path, if they may; the packets of the others are not to cost a session processor.
@@ -327,11 +327,11 @@ fn report(path: &KnownPath, before: &PathState) {
     // To who hears it for the first time every new router has begun anew.
     if now.lost_at != before.lost_at && before.observed.is_some() {
         path.tally.count(Count::PeerLost);
-        tracing::warn!(%peer, %interface, "the peer has begun anew, and may have lost its sessions");
+        tracing::warn!(%peer, %interface, "peer restarted and may have lost its sessions");
     }
     if now.remapped_at != before.remapped_at {
         let address = now.remote;
-        tracing::info!(%peer, %interface, %address, "a NAT has given the peer another port");
+        tracing::info!(%peer, %interface, %address, "peer's NAT port changed");
     }
     if now.status == Status::Down && matches!(before.status, Status::Up | Status::Held) {
         path.tally.count(Count::Flap);

@@ -1,4 +1,4 @@
-//! What comes from a peer: is it one's, is it new, and which session is it about?
+//! Authenticates packets from peers, rejects replays and finds their session.
 
 use session::table::{Hit, Slot};
 use svr::Recovery;
@@ -7,12 +7,12 @@ use svr::waypoint::Wayport;
 use types::{DropReason, End, FlowKey, Protocol};
 use wire::svr::{Block, Control, MARKER, PORT, has_cookie};
 
-use super::send::Channel;
 use super::message::VerifiedMetadata;
-use crate::state::outbox::{Outbox, Stage};
+use super::send::Channel;
+use crate::model::plan::Interface;
 use crate::peers::{Count, KnownPath};
 use crate::pipeline::{Outcome, Packet, Pipeline};
-use crate::model::plan::Interface;
+use crate::state::outbox::{Outbox, Stage};
 use crate::state::steering::Arrival;
 
 impl<O: Outbox> Pipeline<'_, O> {
@@ -278,7 +278,12 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// The session of a word that opens none.
-    fn meant_by(&self, word: &VerifiedMetadata<'_>, on: Option<Slot>, event: Event) -> Option<Slot> {
+    fn meant_by(
+        &self,
+        word: &VerifiedMetadata<'_>,
+        on: Option<Slot>,
+        event: Event,
+    ) -> Option<Slot> {
         let beside = || self.holder_of(word).filter(|_| word.is_beside());
         let slot = on.or_else(beside)?;
         let (_, peering) = self.peered(slot)?;

@@ -1,24 +1,22 @@
-//! Path and waypoints of a session: when it begins, and whenever the plan or a path has changed.
+//! Selects the path and waypoints of a session, at setup and after a plan or path change.
 
 use session::policy::{Ingress, Route};
 use session::table::{Hops, Slot};
 use svr::dialogue::{Event, Say};
-use svr::waypoint::{Wayport};
+use svr::waypoint::Wayport;
 use svr::{Preference, Status};
-use types::peering::{View};
+use types::peering::View;
 use types::{Direction, DropReason, End, Endpoint, FlowKey, Hop, Peering, Protocol};
-use wire::svr::{Numbers};
+use wire::svr::Numbers;
 
-use crate::state::outbox::{Outbox};
+use crate::model::plan::Interface;
 use crate::peers::{Count, KnownPath};
-use crate::pipeline::classify::{Wiring};
-use crate::pipeline::decision::{ingress};
-use crate::pipeline::revalidate::{hidden_by};
-use crate::pipeline::{Revalidated, Pipeline};
-use crate::model::plan::{Interface};
-use crate::state::local::{share};
-
-
+use crate::pipeline::classify::Wiring;
+use crate::pipeline::decision::ingress;
+use crate::pipeline::revalidate::hidden_by;
+use crate::pipeline::{Pipeline, Revalidated};
+use crate::state::local::share;
+use crate::state::outbox::Outbox;
 
 impl<'a, O: Outbox> Pipeline<'a, O> {
     /// How the session goes that begins with `key`.

@@ -1,26 +1,25 @@
-//! Metadata on its way out, and the packets that a router makes for nothing else.
+//! Writes outgoing metadata and generates control packets.
 //!
-//! Such a packet goes between the session's waypoints if a firewall on the way would let it pass: always in UDP, in TCP with the
-//! numbers of a segment at hand. Else it goes beside the session, to the port at which the peer hears hellos.
+//! A control packet uses the session's waypoints if a stateful firewall would pass it: always for
+//! UDP, and for TCP when sequence numbers are available. Otherwise it goes out of band, to the
+//! peer's hello port.
 
-use session::table::{Slot};
-use svr::dialogue::{Say};
+use session::table::Slot;
+use svr::dialogue::Say;
 use types::{DropReason, End, Endpoint, FlowKey, Hop, MacAddr, Protocol};
 use wire::build::{Remade, Segment, remake};
 use wire::svr::{Attributes, Control, Header, Numbers, PORT};
 use wire::{IpPacket, Payload};
 
-use super::{GLOBAL};
-use crate::state::outbox::{Outbox};
-use crate::state::svr::{SvrState};
+use super::GLOBAL;
+use crate::io::port::Offload;
+use crate::model::plan::PortIndex;
+use crate::neighbors::table::NeighborKey;
 use crate::peers::{Count, KnownPath};
-use crate::neighbors::table::{NeighborKey};
-use crate::pipeline::{Pipeline};
-use crate::model::plan::{PortIndex};
-use crate::io::port::{Offload};
-use crate::state::env::{Env};
-
-
+use crate::pipeline::Pipeline;
+use crate::state::env::Env;
+use crate::state::outbox::Outbox;
+use crate::state::svr::SvrState;
 
 /// Of every packet with signed metadata, and of no packet that is forwarded: so no receiver's offload ever joins the two,
 /// which would leave metadata in the middle of a stream.

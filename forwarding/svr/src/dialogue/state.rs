@@ -1,4 +1,4 @@
-//! Where a dialogue stands, and how often it has asked in vain.
+//! Handshake states and the retry counter.
 
 use core::time::Duration;
 

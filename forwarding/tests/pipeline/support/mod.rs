@@ -10,14 +10,14 @@ pub(crate) mod plan;
 use std::sync::Arc;
 use std::time::Duration;
 
-use forwarding::stats::counters::WorkerCounters;
-use forwarding::state::outbox::{InputFrame, Stage};
-use forwarding::model::plan::{PortIndex, Topology};
 use forwarding::io::port::Offload;
+use forwarding::model::plan::{PortIndex, Topology};
 use forwarding::shard::{BatchContext, Shard};
+use forwarding::state::outbox::{InputFrame, Stage};
 use forwarding::state::shared::Shared;
 use forwarding::state::steering::ShardIndex;
-use forwarding::{NeighborMap, Outcome, Plan, FlowEntry};
+use forwarding::stats::counters::WorkerCounters;
+use forwarding::{FlowEntry, NeighborMap, Outcome, Plan};
 use frames::Build;
 use nat::{Block, Nat};
 use types::{
@@ -327,10 +327,10 @@ impl Bench {
             .store(self.shared.neighbors.load_full());
         for change in self.changes() {
             if let SessionChange::Put(record) = &change {
-                let owner = next
-                    .shared
-                    .steering
-                    .shard(&record.context(), forwarding::state::steering::Arrival::Inside);
+                let owner = next.shared.steering.shard(
+                    &record.context(),
+                    forwarding::state::steering::Arrival::Inside,
+                );
                 next.shards[owner.0].install(&[change], &mut next.out);
             }
         }

@@ -1,13 +1,13 @@
-//! What shards do, written down instead of done.
+//! An outbox that records the effects of shards.
 
 use std::collections::VecDeque;
 
-use forwarding::state::outbox::{Full, Outbox, QueuedFrame, InputFrame};
-use forwarding::model::plan::PortIndex;
 use forwarding::io::port::Offload;
+use forwarding::model::plan::PortIndex;
+use forwarding::state::outbox::{Full, InputFrame, Outbox, QueuedFrame};
 use forwarding::state::steering::ShardIndex;
 use forwarding::{AddressConflict, FlowEntry};
-use session::table::{Moving, OffloadUsage, EvictedFlow};
+use session::table::{EvictedFlow, Moving, OffloadUsage};
 use types::{Epoch, FlowKey, Giid, GroupId, Instant};
 
 /// What a shard gives another one.
@@ -112,7 +112,11 @@ impl Outbox for FakeOut {
         self.diverted = paths.into();
     }
 
-    fn evict_flows(&mut self, flows: &[EvictedFlow], mut credit: impl FnMut(&EvictedFlow, OffloadUsage)) {
+    fn evict_flows(
+        &mut self,
+        flows: &[EvictedFlow],
+        mut credit: impl FnMut(&EvictedFlow, OffloadUsage),
+    ) {
         let repeated = core::mem::take(&mut self.repeated);
         for flow in flows {
             self.evicted_flows.push(flow.key);

@@ -1,4 +1,4 @@
-//! What the gateway on the bench is told: interfaces, policy, routes.
+//! The interfaces, policy and routes of the test gateway.
 
 use std::sync::Arc;
 

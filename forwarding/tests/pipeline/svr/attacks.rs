@@ -1,4 +1,4 @@
-//! Somebody on the way forges, repeats and reflects.
+//! Tests of forged, replayed and reflected packets.
 
 use forwarding::Count;
 use svr::Status;

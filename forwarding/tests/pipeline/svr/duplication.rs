@@ -1,4 +1,4 @@
-//! Datagrams that go two ways.
+//! Tests of packet duplication over two paths.
 
 use forwarding::Count;
 use svr::Resiliency;

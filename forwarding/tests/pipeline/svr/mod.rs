@@ -1,8 +1,8 @@
 //! Two routers on the bench, peers of each other: a branch with the client, a hub with the server, and two paths between them.
 
 mod attacks;
-mod metadata;
 mod duplication;
+mod metadata;
 mod paths;
 mod recovery;
 mod sites;

@@ -1,4 +1,4 @@
-//! What the two routers are told.
+//! The configuration of the two test routers.
 //!
 //! ```text
 //!  client ── LAN [branch] WAN 203.0.113.1 ── (NAT .7) ── 203.0.113.2 WAN [hub] DMZ ── server

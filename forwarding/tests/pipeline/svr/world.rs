@@ -110,10 +110,10 @@ impl World {
         let mut next = standby(self.sites.branch(node), Some(&self.branch));
         for change in changes.iter().filter(|_| is_same) {
             if let types::SessionChange::Put(record) = change {
-                let owner = next
-                    .shared
-                    .steering
-                    .shard(&record.context(), forwarding::state::steering::Arrival::Inside);
+                let owner = next.shared.steering.shard(
+                    &record.context(),
+                    forwarding::state::steering::Arrival::Inside,
+                );
                 next.shards[owner.0].install(std::slice::from_ref(change), &mut next.out);
             }
         }

@@ -1,11 +1,11 @@
-//! Devices that are no host's.
+//! In-memory devices for worker tests.
 
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, Ordering};
 
-use forwarding::io::port::{FakeWire, Fanout, Port};
 use forwarding::io::backend::Devices;
+use forwarding::io::port::{FakeWire, Fanout, Port};
 use forwarding::{Device, DeviceError, InterfacePlan, LinkState, PortKind};
 use types::MacAddr;
 

@@ -1,4 +1,4 @@
-//! A whole data plane that runs, and what a test waits for there.
+//! A running data plane with wait helpers for tests.
 
 use std::time::Duration;
 
@@ -45,7 +45,9 @@ impl Node {
             &mut subsystem,
         )
         .unwrap();
-        handle.nat_ports().grant(EXTERNAL.parse().unwrap(), &[u16::from(node.0)]);
+        handle
+            .nat_ports()
+            .grant(EXTERNAL.parse().unwrap(), &[u16::from(node.0)]);
         Self {
             devices,
             handle,
@@ -63,7 +65,11 @@ impl Node {
             mac,
         };
         let records = vec![record(1, CLIENT, CLIENT_MAC), record(2, SERVER, SERVER_MAC)];
-        self.handle.replication().install_neighbors(records).await.unwrap();
+        self.handle
+            .replication()
+            .install_neighbors(records)
+            .await
+            .unwrap();
         self.until("neighbours are known", || {
             self.handle.status().neighbors().len() == 2
         })
@@ -175,7 +181,10 @@ impl Node {
 
     pub(crate) async fn sessions(&self) -> Vec<SessionId> {
         let mut sessions = Vec::new();
-        let listed = self.handle.sessions().list(|it| sessions.push(it.record.id));
+        let listed = self
+            .handle
+            .sessions()
+            .list(|it| sessions.push(it.record.id));
         listed.await.unwrap();
         sessions
     }

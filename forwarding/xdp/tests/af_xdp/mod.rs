@@ -1,4 +1,4 @@
-//! What session processors take at the driver.
+//! Tests of receiving through `AF_XDP`.
 
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::os::fd::{AsRawFd, OwnedFd};

@@ -1,4 +1,4 @@
-//! Flows are taken back with what was counted of them: few by a call each, many by a program.
+//! Tests that evicted flows return their counters, singly and in bulk.
 
 use std::collections::HashSet;
 

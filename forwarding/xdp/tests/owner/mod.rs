@@ -1,4 +1,4 @@
-//! The program and the process that it belongs to.
+//! Tests of how the XDP program depends on its owning process.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};

@@ -1,4 +1,4 @@
-//! Frames of senders that leave their checksums to a card.
+//! Tests of frames with pending checksum offload.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,5 @@
-//! The program in a kernel of its own device and neighbour, and what a session processor would make of the same frames.
+//! A test fixture: the XDP program with one device and neighbour, and the reference output of a
+//! worker.
 
 use std::time::Duration;
 

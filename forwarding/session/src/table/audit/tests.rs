@@ -1,4 +1,4 @@
-//! Listing and mending, in both roles.
+//! Tests of audit and repair on the active node and the standby.
 
 use core::time::Duration;
 
@@ -105,7 +105,10 @@ fn what_has_changed_since_it_was_compared_is_left_alone() {
         // There is no difference any more.
         (1, Some((A.epoch, 2)), Some(record(1, A, 2))),
     ] {
-        assert_eq!(apply_repair(&mut table, id, held, agreed), Repaired::Outdated);
+        assert_eq!(
+            apply_repair(&mut table, id, held, agreed),
+            Repaired::Outdated
+        );
     }
     assert_eq!(*table.digest(), before);
 }

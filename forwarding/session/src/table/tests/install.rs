@@ -1,4 +1,4 @@
-//! What becomes of the other node's word: ranks, keys, ends and echoes.
+//! Tests of installing replicated changes: ranks, key conflicts, removals and echoed updates.
 
 use super::*;
 

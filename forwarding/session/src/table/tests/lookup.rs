@@ -1,4 +1,4 @@
-//! Who is found by which key, and how many there may be.
+//! Tests of key lookup and table limits.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! From one table to another, as if nothing had happened.
+//! Tests that migration between tables preserves sessions.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! What the fast path may repeat, and until when.
+//! Tests of when flows are offloaded and evicted.
 
 use super::*;
 
@@ -24,10 +24,20 @@ fn a_direction_is_taught_with_its_second_packet_and_again_when_packets_keep_comi
         .collect();
     assert_eq!(offloaded, [2, 4, 8, 16]);
     let forward = udp(1).forward;
-    assert_eq!(evicted_flows(&mut table), [forward; 3], "before each next time");
+    assert_eq!(
+        evicted_flows(&mut table),
+        [forward; 3],
+        "before each next time"
+    );
     table.touch(hit(slot, FORWARD), None, 100, at(0));
-    assert!(table.offload_flow(hit(slot, FORWARD), 2), "another configuration");
-    assert!(!table.offload_flow(hit(slot, REVERSE), 2), "nothing came back yet");
+    assert!(
+        table.offload_flow(hit(slot, FORWARD), 2),
+        "another configuration"
+    );
+    assert!(
+        !table.offload_flow(hit(slot, REVERSE), 2),
+        "nothing came back yet"
+    );
     assert_eq!(evicted_flows(&mut table), [forward]);
 
     table.remove(slot);
@@ -124,11 +134,16 @@ fn a_standby_teaches_what_it_is_told_and_takes_it_back() {
     let Installed::Added(slot) = table.install(&put(1, A, 1), at(0), &mut gone) else {
         panic!("a new session");
     };
-    assert!(table.offload_replicated(slot, FORWARD, 1) && table.offload_replicated(slot, REVERSE, 1));
+    assert!(
+        table.offload_replicated(slot, FORWARD, 1) && table.offload_replicated(slot, REVERSE, 1)
+    );
     assert!(!table.offload_replicated(slot, FORWARD, 1), "once");
     let installed = table.install(&put(1, A, 2), at(0), &mut gone);
     assert_eq!(installed, Installed::Updated(slot));
-    assert!(!table.offload_replicated(slot, FORWARD, 1), "nothing has changed");
+    assert!(
+        !table.offload_replicated(slot, FORWARD, 1),
+        "nothing has changed"
+    );
     assert_eq!(evicted_flows(&mut table), []);
     table.install(&remove(1, A, 3), at(0), &mut gone);
     assert_eq!(evicted_flows(&mut table), [udp(1).forward, udp(1).reverse]);

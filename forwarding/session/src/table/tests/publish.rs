@@ -1,4 +1,4 @@
-//! What the cluster is told of this table, and in which order.
+//! Tests of the content and order of published changes.
 
 use super::*;
 

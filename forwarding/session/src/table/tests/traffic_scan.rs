@@ -1,4 +1,4 @@
-//! What sessions carry is counted once, whoever forwards it.
+//! Tests that traffic is counted once, whether a worker or XDP forwards it.
 
 use super::*;
 
