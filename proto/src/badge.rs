@@ -1,4 +1,4 @@
-//! What an operator's call carries beside its message: who calls, and which node is meant.
+//! The gRPC metadata of an operator's call: credentials and target node.
 
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::service::Interceptor;
@@ -53,7 +53,7 @@ impl Interceptor for Badge {
         if let Some(node) = &self.node {
             let node = node
                 .parse()
-                .map_err(|_| Status::invalid_argument("no node has such a name"))?;
+                .map_err(|_| Status::invalid_argument("invalid node name"))?;
             request.metadata_mut().insert(NODE, node);
         }
         Ok(request)

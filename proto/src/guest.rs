@@ -1,7 +1,7 @@
-//! A connection that a gRPC server has let in.
+//! A connection admitted by a gRPC server.
 //!
-//! It holds a place as long as it is open, and must say something at first: an idle one costs a descriptor that
-//! somebody else will need.
+//! It holds a slot while open and must send its first bytes before a deadline, so that idle connections
+//! cannot exhaust file descriptors.
 
 use std::fmt;
 use std::io;

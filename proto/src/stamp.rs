@@ -1,4 +1,4 @@
-//! What every reply to an operator begins with: who answers, and when.
+//! The header of every operator reply: the answering node and the time.
 
 /// The three fields that every reply has.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

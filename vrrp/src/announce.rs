@@ -1,8 +1,8 @@
-//! When a member's addresses are announced: bursts, a second burst, then a refresh that becomes rarer.
+//! Schedules gratuitous ARP and unsolicited NA: two bursts, then refreshes with backoff.
 //!
-//! One lost broadcast leaves a switch or a host on the old port, so each address is announced at
-//! 0, 100 and 500 ms, the same again after 5 s, and from then on after times that double up to a limit. A token bucket
-//! keeps an interface with many addresses below a rate that no switch's CPU minds.
+//! One lost broadcast leaves a switch or a host on the old port, so each address is announced at 0, 100 and
+//! 500 ms, the same again after 5 s, and from then on after times that double up to a limit. A token bucket
+//! keeps an interface with many addresses from overloading a switch's CPU.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,8 +1,7 @@
-//! The heartbeat thread: wait, drain every socket, then let time pass in the machine.
+//! The heartbeat thread's loop: wait, drain every socket, then run the timers.
 //!
-//! The order is the point. Whatever has arrived is handed over before any deadline is looked at, and
-//! "now" is read before the draining: an advert that lies in a socket has been heard, however late
-//! this thread comes to read it.
+//! The clock is read before draining and deadlines are checked after it, so a queued advert counts as
+//! received however late the thread runs.
 
 mod act;
 mod devices;
@@ -166,8 +165,8 @@ impl Driver {
         {
             tracing::warn!(
                 refusal,
-                "the heartbeat thread gets no real-time priority: on a busy machine it may be late, and the role may move. Grant \
-                 CAP_SYS_NICE, or LimitRTPRIO=50 in a systemd unit"
+                "the heartbeat thread gets no real-time priority: delays on a busy machine may cause a failover. \
+                 Grant CAP_SYS_NICE, or LimitRTPRIO=50 in a systemd unit"
             );
         }
         // The default slack of ordinary threads, 50 µs, adds up; a refusal costs only those.

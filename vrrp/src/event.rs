@@ -1,4 +1,4 @@
-//! What the heartbeat thread tells the node.
+//! Events that the heartbeat thread sends to the node.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use types::{Epoch, Instant, Name, NodeId};
 use vrrp_machine::{Cause, DualActive, Standing, StateName};
 
-/// Something that others must know or record.
+/// An event from the heartbeat thread.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
     /// The group's state changed, and everything that follows at once has been done.
@@ -72,7 +72,7 @@ pub enum Event {
     },
 }
 
-/// A change of state with the moments that a failover's film shows.
+/// A state change with its timestamps for the failover timeline.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Transition {
     /// The state until now.

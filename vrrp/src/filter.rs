@@ -1,4 +1,4 @@
-//! Which frames reach a socket of the heartbeat thread: all others' are none of its business.
+//! Socket filters that select the frames for the heartbeat thread.
 
 use std::net::{IpAddr, Ipv6Addr};
 

@@ -1,4 +1,4 @@
-//! Frames ⇄ adverts: RFC 9568's receive checks by `wire`, ours around them, and what we send.
+//! Converts between frames and adverts, adding local checks to the RFC 9568 receive checks in `wire`.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -34,11 +34,11 @@ invalid_reasons! {
     NotGroup "not-group" "Sent to another address than the VRRP group or this node's own.",
     Own "own" "It carries our own source address: a loop, or two nodes with one address.",
     Ttl "ttl" "TTL or hop limit is not 255.",
-    Version "version" "Another version than 3.",
-    Kind "type" "Another type than ADVERTISEMENT.",
-    Incomplete "incomplete" "Cut off.",
+    Version "version" "The version is not 3.",
+    Kind "type" "The type is not ADVERTISEMENT.",
+    Incomplete "incomplete" "The packet is truncated.",
     Checksum "checksum" "The checksum is wrong.",
-    Vrid "vrid" "Of a virtual router that is not configured here.",
+    Vrid "vrid" "The VRID is not configured here.",
     NoAddress "no-address" "It has no address.",
     NoInterval "no-interval" "Its interval is zero.",
     NotLinkLocal "not-link-local" "Its first IPv6 address is not link-local.",
@@ -61,7 +61,7 @@ impl From<ReceiveError> for Invalid {
     }
 }
 
-/// A valid advert with what only people care about.
+/// A valid advert with diagnostic details.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Received {
     /// For the machine.

@@ -1,4 +1,4 @@
-//! All HA links of the pair: one heartbeat goes out on each, the newest that comes in counts.
+//! Sends each heartbeat on all HA links and accepts the newest one received.
 
 mod loss;
 mod one_link;

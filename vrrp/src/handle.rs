@@ -1,4 +1,4 @@
-//! Starting the heartbeat thread, and what the rest of the node may ask of it.
+//! Starts the heartbeat thread and sends it requests.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU32, AtomicU64, Ordering};
@@ -128,7 +128,7 @@ fn number_of(peer: Option<NodeId>) -> u16 {
     peer.map_or(NOBODY, |peer| peer.0.into())
 }
 
-/// The rest of the node's end; cheap to clone.
+/// A handle to the heartbeat thread; cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Handle {
     orders: Arc<Orders>,
@@ -218,7 +218,7 @@ impl Handle {
     /// Says nothing any more on any link, for [`REHEARSAL`](crate::REHEARSAL) advertisement intervals at most, and forwards until the
     /// other node has taken over, which cannot tell this from a dead one. A node that is not Active, or not heard, does nothing.
     pub fn play_dead(&self) {
-        tracing::info!("redundancy group is asked to play dead");
+        tracing::info!("redundancy group is asked to simulate a node failure");
         self.orders.play_dead.store(true, Ordering::Release);
         self.wake();
     }
@@ -227,7 +227,7 @@ impl Handle {
     /// [`REHEARSAL`](crate::REHEARSAL) advertisement intervals at most, and forwards meanwhile. A node that is not Active does
     /// nothing.
     pub fn feign_link_loss(&self, interface: Giid) {
-        tracing::info!(%interface, "redundancy group is asked to do without a link");
+        tracing::info!(%interface, "redundancy group is asked to simulate a link failure");
         self.orders
             .feint
             .store(interface.0.into(), Ordering::Release);

@@ -1,15 +1,14 @@
-//! Ownership of the virtual addresses: the heartbeat thread around `vrrp-machine`.
+//! Runs `vrrp-machine` on real sockets.
 //!
-//! One operating-system thread named `heartbeat` owns every socket that a redundancy group needs and
-//! decides nothing: it turns frames, datagrams, link changes and deadlines into events of the
-//! machine, and the machine's actions into frames, datagrams, the epoch gate and reports. Nothing
-//! else of the node can delay it, and it says how late it was itself.
+//! A dedicated thread named `heartbeat` owns all sockets of a redundancy group. It turns frames, datagrams,
+//! link changes and deadlines into state machine events, and performs the resulting actions. No other part of
+//! the node can block it, and it reports its own scheduling delay.
 //!
 //! ```text
 //!  LAN, WAN ── AF_PACKET (VRRP only) ──┐                        ┌──► EpochGate
 //!  HA links ── UDP heartbeats ─────────┤   heartbeat thread     ├──► adverts, heartbeats
 //!  kernel ──── netlink: link changes ──┼──► vrrp_machine::Group ┼──► gratuitous ARP, unsolicited NA
-//!  neighbours ─ ARP, ND, BFD ──────────┤                        ├──► questions and BFD to tracked neighbours
+//!  neighbours ─ ARP, ND, BFD ──────────┤                        ├──► probes and BFD to tracked neighbours
 //!  Handle ──── eventfd ────────────────┘                        └──► Outlet<Event>, GroupStatus
 //! ```
 

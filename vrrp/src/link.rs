@@ -1,5 +1,4 @@
-//! What one node knows of one HA link: whether the peer is heard, whether it hears us, how far away
-//! it is, how much gets lost. No socket and no clock.
+//! Tracks one HA link without I/O: reachability in each direction, round-trip time and loss.
 
 use std::time::Duration;
 
@@ -19,7 +18,7 @@ const SUSPECT: u32 = 2;
 /// No HA link has a longer way there and back: what is older was recorded.
 const FARTHEST: Duration = Duration::from_millis(250);
 
-/// A heartbeat that is not taken: an old one again, or one of an earlier run.
+/// A rejected heartbeat: replayed, or from an earlier incarnation.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("the heartbeat has been seen before or is older than what has been seen")]
 pub struct Replayed;

@@ -1,4 +1,4 @@
-//! The shell of one virtual router: its sockets, its frames, its announcements, its figures.
+//! The I/O of one virtual router: sockets, frames, announcements and counters.
 
 use std::net::IpAddr;
 use std::os::fd::BorrowedFd;

@@ -1,4 +1,4 @@
-//! Which devices are usable: asked at every link event, and now and then without one.
+//! Polls device state on every link event and periodically.
 
 use std::io;
 use std::os::fd::BorrowedFd;

@@ -1,5 +1,5 @@
-//! Tracked neighbours on the shared interfaces, and hosts behind them: asked from this node's own address, and those that
-//! speak BFD by that as well.
+//! Probes tracked neighbours and hosts behind them from this node's own address, and runs BFD where
+//! configured.
 
 mod way;
 

@@ -1,5 +1,7 @@
-//! A virtual router's plan with sockets where it speaks. They are opened by whoever hands the plan in: joining a multicast
-//! group takes a lock of the kernel's that a slow network command elsewhere may hold, and the heartbeat thread waits for nobody.
+//! Binds a virtual router's plan to its sockets.
+//!
+//! The caller opens them: joining a multicast group takes a kernel lock that a slow network command may hold,
+//! and the heartbeat thread must not block.
 
 use std::io;
 use std::net::IpAddr;
@@ -35,7 +37,7 @@ impl Placed {
         let before = before.filter(|known| known.plan.found == plan.found);
         let shared = |opened: io::Result<FramePort>| {
             let opened = opened.inspect_err(|error| {
-                tracing::warn!(device = plan.device, %error, "VRRP cannot be spoken there");
+                tracing::warn!(device = plan.device, %error, "cannot open VRRP sockets on the device");
             });
             opened.ok().map(Arc::new)
         };

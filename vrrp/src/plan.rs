@@ -1,4 +1,4 @@
-//! What a redundancy group of this node is made from, and why one cannot be started.
+//! The configuration of a local redundancy group, and its startup errors.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

@@ -1,5 +1,5 @@
-//! What `show vrrp` and `show ha links` read: an immutable snapshot, replaced ten times a second and
-//! at every transition.
+//! Status for `show vrrp` and `show ha links`: an immutable snapshot, replaced ten times a second and at
+//! every transition.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -112,7 +112,7 @@ pub struct GroupStatus {
     pub at: Instant,
 }
 
-/// A role that went from this node to another one by agreement.
+/// A coordinated switchover from this node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Handover {
     /// When the other one was first heard with it.

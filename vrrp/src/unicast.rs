@@ -1,7 +1,8 @@
-//! Routers that get advertisements of their own, where a network carries no multicast.
+//! Unicast VRRP peers, for networks without multicast.
 //!
-//! Each is looked for by ARP or Neighbor Discovery in every state, so that the first advertisement after a takeover waits for
-//! nothing. While one does not answer, its advertisements also go out in broadcast frames: silence would make it take over.
+//! Peers are resolved by ARP or Neighbor Discovery in every state, so the first advertisement after a
+//! takeover is not delayed. Advertisements to an unresponsive peer are also broadcast, because silence would
+//! make it take over.
 
 use std::net::IpAddr;
 use std::sync::Arc;

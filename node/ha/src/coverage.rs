@@ -1,10 +1,9 @@
-//! May this node say of a packet that nobody knows its session?
+//! Decides whether the local session table is complete enough to reset unknown connections.
 //!
-//! A connection that is not in the table of a node that has just become active may well stand in the
-//! cluster's: its record is on its way, or lies on the other side of a cut that has just healed. A
-//! reset would kill it for good, silence only makes its sender try again. So a node that forwards
-//! earns the right to judge: it must have been active, in touch with the state group and up to date,
-//! all without a break for [`SETTLING`].
+//! After a takeover, a session's record may still be in transit, or beyond a partition that has just healed.
+//! A reset would end that connection, whereas a silent drop only causes a retransmission. The node therefore
+//! resets only after it has been active, connected to the state group and up to date for [`SETTLING`] without
+//! interruption.
 
 use core::time::Duration;
 
@@ -25,7 +24,7 @@ pub enum Peer {
     Heard,
 }
 
-/// What the judgement depends on.
+/// Inputs to the sync state.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Facts {
     /// Who else could know sessions.
@@ -36,7 +35,7 @@ pub struct Facts {
     pub state_current: bool,
 }
 
-/// Remembers since when all is well.
+/// Tracks how long the node has been active and in sync.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Judge {
     /// There is somebody whose sessions this node could miss, or there was and it has not settled since.

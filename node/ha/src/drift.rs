@@ -1,13 +1,13 @@
-//! Whether two tables of the same sessions are equal, and what is different when they are not.
+//! Detects and classifies differences between two session tables.
 //!
 //! ```text
-//! each second: digests of both tables, of one moment ─► Monitor::look ─► shards to be listed
-//! listed: compare ─► Suspects ─► those that are the same at a later moment are drift, and mended
+//! each second: simultaneous digests of both tables ─► Monitor::look ─► shards to list
+//! listed: compare ─► Suspects ─► those unchanged at a later sample are drift, and are repaired
 //! ```
 //!
-//! Tables under load differ at any moment by what is on its way. On standby a digest is exact: nothing
-//! changes there but by the log, and both are taken at the same place of it. The active table runs ahead
-//! of agreement, and the other node's figures are of another moment: there, only what stays counts.
+//! Under load, tables always differ by the changes in transit. On the standby the comparison is exact: only
+//! the log changes its tables, and both digests are taken at the same index. The active table runs ahead of
+//! the log and the peer samples at a different time, so there only persistent differences count.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ const AT_ONCE: usize = 256;
 /// Place of a word about a session; the higher one is true.
 pub type Rank = (Epoch, u32);
 
-/// How much two moments have in common.
+/// Whether two digests describe the same instant.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Precision {
     /// Both digests are of the same moment, and nothing can be on its way.
@@ -33,7 +33,7 @@ pub enum Precision {
     InMotion,
 }
 
-/// How equal two tables are.
+/// The result of comparing two tables.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Equality {
     /// Shards that are equal.
@@ -54,7 +54,7 @@ impl Equality {
     }
 }
 
-/// Follows two tables from look to look.
+/// Compares two tables across successive samples.
 #[derive(Clone, Debug)]
 pub struct Monitor {
     shards: Vec<Watched>,

@@ -1,9 +1,9 @@
-//! Whether a node that has a role for a drill gets the packets that the other one got.
+//! Detects traffic loss on the node that is active during a failover drill.
 //!
-//! Nobody can count packets that never arrive. But each interface of the group had a rate just before, and a node that cannot
-//! serve there shows as a drop of it: its switch port does not let it use the virtual MAC address, or it throws the packets away,
-//! or nobody answers what it sends. Traffic also ends by itself; that is told apart afterwards, by whether it comes back with the
-//! role.
+//! Packets that never arrive cannot be counted, so each interface's rate is compared with its rate before the
+//! drill. The rate falls if the switch port rejects the virtual MAC, the node drops packets, or its packets
+//! get no replies. Traffic that ended by itself is recognised afterwards: it does not resume when the role
+//! returns.
 
 use core::time::Duration;
 

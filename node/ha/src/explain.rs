@@ -1,4 +1,4 @@
-//! What would happen if a part of the site failed now: from the same facts as the verdict.
+//! Predicts the effect of each single failure, from the same inputs as the HA verdict.
 
 mod between;
 mod heir;
@@ -11,7 +11,7 @@ use crate::readiness::NodeRole;
 use crate::verdict::PairFacts;
 use heir::Heir;
 
-/// How fast a silent node is replaced, by the timers that run.
+/// Failure detection times under the running timers.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Timers {
     /// Between two heartbeats on the HA links.
@@ -41,7 +41,7 @@ impl Timers {
     }
 }
 
-/// Everything that the answers depend on.
+/// Inputs to the predictions.
 #[derive(Clone, Copy, Debug)]
 pub struct Site<'a> {
     /// Both nodes.
@@ -71,7 +71,7 @@ pub enum Part {
     Witness(String),
 }
 
-/// What would come of its failure.
+/// The predicted effect of a failure.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Consequence {
     /// What fails.
@@ -125,7 +125,7 @@ impl Site<'_> {
         let nodes = core::iter::once(&facts.here.name).chain(there);
         let unchanged = |name: &String| Consequence {
             part: Part::Standby(name.clone()),
-            effect: "nothing changes: no node forwards now, see 'tandem show ha'".to_owned(),
+            effect: "no change: no node is forwarding; see 'tandem show ha'".to_owned(),
             gap: None,
             sessions_lost: Some(0),
         };
@@ -138,8 +138,8 @@ impl Site<'_> {
             return Consequence {
                 part,
                 effect: match self.facts.peer {
-                    Some(_) => "nobody forwards until it is back",
-                    None => "nobody forwards until it is back, unless another router has the same virtual addresses",
+                    Some(_) => "forwarding stops until it recovers",
+                    None => "forwarding stops until it recovers, unless another router has the same virtual addresses",
                 }
                 .to_owned(),
                 gap: None,
@@ -168,7 +168,7 @@ impl Site<'_> {
             return Consequence {
                 part,
                 effect: format!(
-                    "node {active} uses its link on {lent}: nothing passes there until one of the two is mended"
+                    "node {active} uses its link on {lent}: traffic there stops until either is repaired"
                 ),
                 gap: None,
                 sessions_lost: self.sessions,
@@ -177,7 +177,7 @@ impl Site<'_> {
         Consequence {
             part,
             effect: format!(
-                "node {active} goes on, unprotected{}",
+                "node {active} keeps forwarding, unprotected{}",
                 self.without_a_node()
             ),
             gap: Some(Duration::ZERO),
@@ -191,7 +191,7 @@ impl Site<'_> {
         if witness.is_some_and(|witness| witness.votes && witness.trouble.is_none()) {
             ""
         } else {
-            "; the configuration is read-only until both are back, or the policy of node.toml decides"
+            "; the configuration is read-only until both nodes are up or the without-quorum policy in node.toml applies"
         }
     }
 }

@@ -1,4 +1,4 @@
-//! How late something is: now, nearly always, and at worst.
+//! Measures replication lag: current value, percentile and maximum.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// Samples that the 99th percentile is taken of.
 const WINDOW: usize = 1_000;
 
-/// Figures of a [`LagMeter`].
+/// Statistics of a [`LagMeter`].
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Lag {
     /// How long the oldest change has been waiting; zero when nothing waits.

@@ -1,11 +1,16 @@
-//! Whether this node may be trusted with the site, and what happened when it was.
+//! High-availability decisions and status, as state machines without I/O.
 //!
-//! Small machines: [`readiness`] turns facts about the node into one word and the list of reasons why
-//! it is not better, [`verdict`] the facts of both nodes into one about the pair; [`coverage`] says
-//! whether it may call a session unknown; [`survivor`] judges whether it may go on without the other
-//! node, [`explain`] what would come of a failure, [`placement`] whether the other node should have the role; [`drill`] whether it
-//! served when it was tried; [`timeline`] turns the events of a takeover into its film. Who becomes active is decided
-//! elsewhere (`vrrp_machine::Group`), at once and without asking here.
+//! - [`readiness`]: the state of one node and why it is not ready.
+//! - [`verdict`]: the health of the pair.
+//! - [`coverage`]: whether the session table is complete.
+//! - [`survivor`]: whether to force quorum without the peer.
+//! - [`explain`]: the predicted effect of a failure.
+//! - [`placement`]: whether to switch over to the peer.
+//! - [`drill`]: whether the standby forwarded during a drill.
+//! - [`timeline`]: the phases of each failover.
+//!
+//! `vrrp_machine::Group` elects the active node and resolves dual-active conflicts without consulting this
+//! crate.
 
 pub mod coverage;
 pub mod drift;

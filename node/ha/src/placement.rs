@@ -1,14 +1,15 @@
-//! Whether the node that has the role should give it to the other one, and when.
+//! Decides whether and when the active node switches over to its peer.
 //!
 //! ```text
-//!   the other node reaches tracked neighbours that this one has lost ──► it is fit ──────────────────────► now
-//!   the other node has lent the role for a drill, and wants it back ──► it is fit ───────────────────────► now
-//!   the other node is not heard, and something has been lost here since ─────────────────────────► it is offered
-//!   the other node has the router's first group, and packets cannot cross to it ───────────────► it is offered
-//!   the other node has the higher priority ──► policy ──► it lacks nothing ──► hold time ──► window ──► now
+//! peer reaches tracked neighbours that this node lost ──► peer is eligible ──────────► switch over
+//! peer asks for the role back after a drill ────────────► peer is eligible ──────────► switch over
+//! peer is silent, and this node has lost reachability since ─────────────────────────► offer the role
+//! peer is active for the first group, and the fabric is down ────────────────────────► offer the role
+//! peer has the higher priority ──► policy ──► peer is ready ──► hold time ──► window ─► switch over
 //! ```
-//! The other node never takes it for these reasons: packets pass while the role is given, and who has it knows best what
-//! would be lost.
+//!
+//! The standby never preempts for these reasons: forwarding continues during a switchover, and the active
+//! node knows best what would be lost.
 
 mod budget;
 mod outlook;
@@ -47,7 +48,7 @@ const JOINS_EVERY: Duration = Duration::from_secs(10);
 /// For a neighbour that is asked once a second to be missed again.
 const HEALED: Duration = Duration::from_secs(5);
 
-/// What an operator wants, as the other node says or the cluster knows.
+/// An operator's placement request, learned from the peer or the cluster.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum Wish {
     /// Nothing in particular.
@@ -86,7 +87,7 @@ impl Wish {
     }
 }
 
-/// What the other node could do with the role; each includes those before it.
+/// How ready the peer is to take over. Each level includes the previous ones.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Successor {
     /// Nothing.
@@ -99,7 +100,7 @@ pub enum Successor {
     Whole,
 }
 
-/// A redundancy group beside the router's first one.
+/// The state of a redundancy group other than the router's first.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum Company {
     /// That is on this node, or packets can cross to it, or it is this group itself.
@@ -111,7 +112,7 @@ pub enum Company {
     Useless,
 }
 
-/// What a node knows that has the role.
+/// Inputs to the active node's placement decision.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Facts {
     /// Since when it has it; `None` when it does not.
@@ -154,7 +155,7 @@ struct Arrival {
     was_ordered: bool,
 }
 
-/// What a node remembers of it.
+/// The placement state machine.
 #[derive(Clone, Debug, Default)]
 pub struct Placement {
     came: Option<Arrival>,

@@ -1,4 +1,4 @@
-//! Readiness is computed and proven, never assumed.
+//! Computes a node's HA state and the reasons why it is not ready.
 //!
 //! ```text
 //! no committed configuration ───────────────► joining
@@ -19,7 +19,7 @@ use types::{Epoch, Name, Revision};
 /// Longest time that the state group may be without having applied what is committed.
 pub const MAX_LAG: Duration = Duration::from_secs(1);
 
-/// One word for an operator (ssr-model section 8.2).
+/// The HA state of a node, as shown to operators.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum NodeRole {
     /// No committed configuration has been seen yet.
@@ -68,7 +68,7 @@ pub struct TableProof {
     pub checksum: u64,
 }
 
-/// What one Raft group looks like from here.
+/// The local view of one Raft group.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct GroupFacts {
     /// Why the group has ended on this node, if it has.
@@ -114,7 +114,7 @@ pub struct Facts {
     pub programmed: TableProof,
 }
 
-/// Why a node is not ready, each with what to look at.
+/// Why a node is not ready.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Reason {
     /// No configuration has been committed yet.
@@ -186,33 +186,33 @@ Self::StartHold => f.write_str("the VRRP hold time after startup has not ended")
             Self::PeerSilent => f.write_str("the peer is silent on every HA link"),
             Self::GroupStopped { group, why } => write!(
                 f,
-                "the {group} group has stopped here: {why}; mend it and restart the node"
+                "the {group} group has stopped here: {why}; fix the cause and restart the node"
             ),
             Self::NoLeader { group } => write!(f, "the {group} group has no leader"),
             Self::NotYetVoter => f.write_str("the state group has not made this node a voter yet"),
             Self::StateBehind { lag_ms } => write!(f, "replication is {lag_ms} ms behind"),
             Self::ToldAgain => f.write_str(
-                "the state group has begun anew, and the other node is still telling it its sessions",
+                "the state group was recreated and the peer is still republishing its sessions",
             ),
             Self::SessionsUnheard => f.write_str(
-                "the active node's heartbeats arrive and its sessions do not: nothing passes between the members \
+                "heartbeats arrive from the active node but sessions do not: the cluster connection is down \
                  ('tandem show cluster')",
             ),
             Self::NoRoom { why } => {
-                write!(f, "{why}; make room, and the node goes on by itself")
+                write!(f, "{why}; free disk space and the node resumes automatically")
             }
             Self::InterfaceDown { interface } => write!(f, "interface {interface} is down"),
             Self::TablesDiffer { agreed, programmed } => {
                 write!(
                     f,
-                    "{programmed} sessions are programmed, the cluster agreed on {agreed}"
+                    "{programmed} sessions are programmed, the cluster committed {agreed}"
                 )
             }
         }
     }
 }
 
-/// The verdict.
+/// A node's HA state with its reasons.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Assessment {
     /// One word.

@@ -1,7 +1,7 @@
-//! What a node tells the other one about itself, once a second, beside agreement.
+//! The status report that a node sends its peer once a second, outside Raft.
 //!
-//! The verdict is about the pair, so each node needs the other one's figures. They may be a second old,
-//! and nothing depends on their arrival: a node that is silent is judged by its silence.
+//! The HA verdict needs the state of both nodes. A report may be a second old and delivery is best effort: a
+//! missing report is itself an input to the verdict.
 
 use core::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::verdict::NodeFacts;
 /// A report older than this tells nothing any more.
 pub const REPORT_HOLDS: Duration = Duration::from_secs(5);
 
-/// One node about itself.
+/// One node's status report.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Report {
     /// What the verdict needs.
@@ -35,7 +35,7 @@ pub struct Report {
     pub tally: Tally,
 }
 
-/// The agreed table at one place of the log.
+/// The committed session table at one log index.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Agreed {
     /// Foundation of the state group, by the number that no other one has.
@@ -62,7 +62,7 @@ impl Agreed {
     }
 }
 
-/// A node's comparison of its processors' tables with the agreed one.
+/// A node's comparison of its processors' tables with the committed table.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct DriftFigures {
     /// Shards.
@@ -100,7 +100,7 @@ impl Repairs {
     }
 }
 
-/// One way of session changes.
+/// Replication statistics for one direction.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Direction {
     /// How late changes are.

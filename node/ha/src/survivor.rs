@@ -1,21 +1,21 @@
-//! May this node go on without the other one?
+//! Decides whether a node may force quorum without its peer.
 //!
-//! Two nodes have no majority once one is gone, and a node cannot tell a dead peer from a cut cable. So
-//! evidence is gathered from every side, for as long as the policy says, and the weakest doubt wins:
+//! One of two nodes has no majority and cannot distinguish a dead peer from a partition. It forces quorum
+//! only if every check passes for the configured hold time:
 //!
 //! ```text
 //!   quorum ─────────────────────────────────────────────► Settled
 //!   no quorum, for less than an election takes ─────────► Waiting
 //!   no quorum, policy is witness or freeze ─────────────► Frozen
 //!   no quorum, policy is survive:
-//!        an HA link is up, or the peer's advertisement is heard ──► Waiting, and silence begins anew
+//!        an HA link is up, or the peer's advertisement is heard ──► Waiting, and silence restarts
 //!        silence is shorter than the hold time ───────────────────► Waiting
-//!        no anchor answers: the one that is cut off may be us ────► Waiting
+//!        no anchor answers: this node may be isolated ────────────► Waiting
 //!        otherwise ───────────────────────────────────────────────► Surviving, and Action::Survive
 //! ```
-//! Silence counts only while this node was awake to hear something: after a pause of its own (a stalled
-//! machine, a busy processor) what the peer said meanwhile may still be on its way through the kernel,
-//! so the pause does not count and some more time must pass.
+//!
+//! Silence counts only while this node is running. After a local stall the peer's packets may still be queued
+//! in the kernel, so the stall is excluded and an extra delay applies.
 
 use core::time::Duration;
 use std::net::IpAddr;
@@ -52,7 +52,7 @@ pub enum Policy {
     },
 }
 
-/// One look at everything, ten times a second.
+/// Inputs, sampled ten times a second.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Facts {
     /// Whether the control group can agree on anything.
@@ -66,14 +66,14 @@ pub struct Facts {
     pub anchors: Vec<(IpAddr, bool)>,
 }
 
-/// What the machine is told.
+/// An input to the state machine.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Event {
     /// How things are now.
     Looked(Facts),
 }
 
-/// What the shell has to do.
+/// An action for the caller to perform.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Action {
     /// The verdict is another one than before: for alarms and for operators.
@@ -85,7 +85,7 @@ pub enum Action {
     },
 }
 
-/// One node's judgement.
+/// The state machine that decides when to force quorum.
 #[derive(Clone, Debug)]
 pub struct Survivor {
     policy: Policy,

@@ -1,9 +1,9 @@
-//! The film of a takeover: one record, one moment for each phase.
+//! Records a timestamp for each phase of a failover.
 //!
 //! ```text
 //! last heard ── detected ── decided ── programmed ── announced ── first packet
 //!  (peer)       (silence,    (new        (gate         (first       (forwarded
-//!                link, word)  epoch)      open)         GARP/NA)     under it)
+//!                link, msg)   epoch)      open)         GARP/NA)     under it)
 //! ```
 
 use std::collections::VecDeque;
@@ -14,7 +14,7 @@ use types::{Epoch, Instant};
 /// How many films are kept.
 const KEPT: usize = 32;
 
-/// Why a role has gone from one node to the other, in the words of observability.md 8.3.
+/// Why the active role moved to the other node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Reason {
     /// A switchover, maintenance or a drill.
@@ -91,7 +91,7 @@ pub struct Failover {
     pub sessions: u64,
 }
 
-/// A role that this node had.
+/// This node's exit from the active role.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Departure {
     /// The epoch that ended.
@@ -104,7 +104,7 @@ pub struct Departure {
     pub decided: Instant,
 }
 
-/// The latest films, oldest first.
+/// The latest failovers, oldest first.
 #[derive(Clone, Debug, Default)]
 pub struct Timeline {
     films: VecDeque<Failover>,

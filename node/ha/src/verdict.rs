@@ -1,15 +1,16 @@
-//! One word about the pair, computed from facts of both nodes, with every check that failed.
+//! Computes the health of the pair from the state of both nodes, and lists the failed checks.
 //!
 //! ```text
 //! both nodes active ───────────────────────────────────────► split-brain
 //! a group has no leader or has ended here ─────────────────► no-quorum
 //! maintenance ─────────────────────────────────────────────► maintenance
-//! no standby that could take over, or nobody active ───────► unprotected
+//! no standby that could take over, or no node active ──────► unprotected
 //! any other check failed: a takeover would lose something,
 //! or what guards against the next failure is reduced ──────► degraded
 //! none ────────────────────────────────────────────────────► protected
 //! ```
-//! [`crate::readiness`] says what one node is; this says what the site has.
+//!
+//! [`crate::readiness`] covers a single node.
 
 mod checks;
 mod facts;
@@ -29,7 +30,7 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The word. The order is that of severity.
+/// The health of the pair, ordered by severity.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub enum Verdict {
     /// Either node may fail now, and no session is lost.
@@ -66,7 +67,7 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// What is looked at.
+/// A health check.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Check {
     /// The router is not in maintenance mode.
@@ -178,7 +179,7 @@ pub struct Failed {
     pub may_go: bool,
 }
 
-/// What of the configuration a node does only when it has started again.
+/// A configuration change that takes effect only after a restart.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Outdated {
     /// Timers, priorities and the like of its virtual routers.

@@ -1,8 +1,8 @@
-//! `node.toml`: what a process must know before it can ask the cluster for anything.
+//! Parses `node.toml`, the settings that a process needs before it contacts the cluster.
 //!
-//! [`read`] takes the file's text and returns a [`Bootstrap`] or every problem at once. The same
-//! form serves nodes and the witness; which of them a process is, its own member entry says.
-//! [`Bootstrap::check_against`] says whether the replicated tree knows the nodes named here.
+//! [`read`] returns a [`Bootstrap`] or all problems at once. Nodes and the witness use the same format; the
+//! process's own member entry gives its kind. [`Bootstrap::check_against`] compares the nodes with the
+//! replicated configuration.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -147,8 +147,7 @@ pub struct HaLink {
     pub device: Option<String>,
 }
 
-/// What a pair does when a quorum is missing, as long as it has no witness: with one, nobody goes on without its
-/// vote.
+/// The policy of a pair that has lost quorum. It applies only without a witness.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum WithoutQuorum {
     /// The configuration is read-only until the peer is back, or an operator confirms that it is off.
@@ -162,7 +161,7 @@ pub enum WithoutQuorum {
     },
 }
 
-/// How members prove who they are.
+/// How members authenticate.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Security {
     /// Mutual TLS between members; heartbeats carry a keyed digest.

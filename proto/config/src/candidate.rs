@@ -1,8 +1,7 @@
-//! A configuration as it was typed: every word is known, nothing else has been checked.
+//! A parsed candidate configuration: its keywords are known, but it is not validated.
 //!
-//! The tree follows the schema: a block for each branch, words for its leaves. Blocks keep their
-//! entries in the order of the schema, so that two candidates with the same content are equal
-//! however they were typed.
+//! The tree follows the schema: a block for each branch, words for its leaves. Blocks keep their entries in
+//! the order of the schema, so that two candidates with the same content are equal however they were typed.
 
 mod entries;
 

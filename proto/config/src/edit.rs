@@ -1,4 +1,4 @@
-//! Changing a candidate, and saying how two differ, in the same words.
+//! Edits, which both modify a candidate and describe the difference between two.
 //!
 //! ```text
 //! words ─► Path::follow ─► Edit ─► Candidate::apply

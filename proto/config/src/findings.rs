@@ -1,5 +1,4 @@
-//! Problems as they are found: a person mends the first few and asks again, so only so many are
-//! kept. The others are counted, and never even put into words.
+//! Collects validation problems up to a limit. Further ones are counted but not formatted.
 
 use crate::problem::{Problem, Problems, Severity};
 

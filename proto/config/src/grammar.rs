@@ -1,7 +1,7 @@
-//! The operators' grammar, both ways: text to [`Candidate`](crate::Candidate) and back.
+//! Parses configuration text into a [`Candidate`](crate::Candidate) and renders it back.
 //!
 //! ```text
-//! config                                        # a line is a path from where we stand
+//! config                                        # a line is a path from the current block
 //!     authority
 //!         name  example                         # … to a leaf and its value,
 //!         tenant  lan                           # … or to a block, which stays open

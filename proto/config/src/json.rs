@@ -112,7 +112,7 @@ fn lines(
     };
     let object = value
         .as_object()
-        .ok_or_else(|| wrong(&path, "it is no object".to_owned()))?;
+        .ok_or_else(|| wrong(&path, "it is not an object".to_owned()))?;
     for key in branch.keys {
         let value = object.get(key.name).and_then(word);
         path = format!(
@@ -139,12 +139,12 @@ fn lines(
         } else {
             Some(core::slice::from_ref(value))
         };
-        for value in all.ok_or_else(|| wrong(&path, format!("{} is no array", item.name())))? {
+        for value in all.ok_or_else(|| wrong(&path, format!("{} is not an array", item.name())))? {
             match item {
                 Item::Branch(inner) => lines(value, inner, &format!("{path} "), text)?,
                 Item::Leaf(leaf) => {
                     let value = word(value)
-                        .ok_or_else(|| wrong(&path, format!("{} is no plain value", leaf.name)))?;
+                        .ok_or_else(|| wrong(&path, format!("{} is not a scalar", leaf.name)))?;
                     text.extend([&path, " ", leaf.name, " ", &value, "\n"]);
                 }
             }
@@ -233,7 +233,7 @@ mod tests {
         for (authority, why) in [
             (
                 json!({ "tenant": {} }),
-                "config authority: tenant is no array",
+                "config authority: tenant is not an array",
             ),
             (
                 json!({ "tenant": [{}] }),
@@ -241,7 +241,7 @@ mod tests {
             ),
             (
                 json!({ "name": null }),
-                "config authority: name is no plain value",
+                "config authority: name is not a scalar",
             ),
             (
                 json!({ "nam": "x" }),

@@ -1,4 +1,4 @@
-//! Words with a meaning: each closed choice of the tree beside the values it stands for.
+//! Maps the keywords of enumerated leaves to Rust values.
 
 use crate::bootstrap::{FastPathChoice, MemberKind, PortChoice, StoreChoice};
 use crate::valid::{

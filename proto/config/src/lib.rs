@@ -1,5 +1,4 @@
-//! The configuration: one schema, the operators' grammar, and the way from typed text to a checked
-//! value that actors can use without checking again.
+//! The configuration schema, parser and validator. Consumers use the validated result without further checks.
 //!
 //! ```text
 //! site.conf ── parse ──► Candidate ── validate ──► Valid ──► each actor's own small plan

@@ -1,4 +1,4 @@
-//! What is wrong with a configuration, said so that a person can put it right.
+//! Configuration errors and warnings, each with a position, a reason and a suggested fix.
 
 use core::fmt;
 

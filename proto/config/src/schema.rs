@@ -1,4 +1,4 @@
-//! The one description of the configuration tree: what exists, what it may hold, what it defaults to.
+//! The configuration schema: branches, leaves, value types and defaults.
 //!
 //! Parser, validation, help and manual all read these tables, so none of them can disagree. A leaf
 //! is in here only when something acts on it.

@@ -1,7 +1,6 @@
-//! Secrets go into the cluster and never come out: what is shown has a mark in their place, and what comes back with the
-//! mark keeps the secret that is there.
+//! Masks secrets in displayed configurations. A submitted mask keeps the stored secret.
 //!
-//! Texts are changed in place, so that their layout and their comments stay as their author typed them.
+//! Text is edited in place to preserve layout and comments.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,4 @@
-//! Small questions about text: what it means as a prefix, which known word it comes closest to, and
-//! how much of it is worth repeating.
+//! Text helpers: prefix and percentage parsing, spelling suggestions and excerpts.
 
 use std::borrow::Cow;
 use std::net::IpAddr;

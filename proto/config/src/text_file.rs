@@ -1,5 +1,4 @@
-//! Text of a bounded length out of anything that can be read: a device or a wrong file must not fill
-//! the memory of who only wanted to have it checked.
+//! Reads text with a size limit, so that a device or a wrong file cannot exhaust memory.
 
 use std::io::{self, Read};
 use std::string::FromUtf8Error;
@@ -11,7 +10,7 @@ pub const MAX_BOOTSTRAP_BYTES: usize = 64 << 10;
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     /// More follows than anybody would take.
-    #[error("it has more than {limit} bytes, and no more are taken: is it the right file?")]
+    #[error("it has more than {limit} bytes, which is the limit: is it the right file?")]
     TooLong {
         /// The limit.
         limit: usize,

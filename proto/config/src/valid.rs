@@ -1,8 +1,8 @@
 //! A configuration that has passed every rule: typed, complete, with all defaults resolved.
 //!
-//! Only [`Candidate::validate`](crate::Candidate::validate) makes a [`Valid`], so nobody downstream
-//! checks again. The structs in here are for reading: fields are public, literals are not possible
-//! outside this crate.
+//! Only [`Candidate::validate`](crate::Candidate::validate) makes a [`Valid`], so consumers need not check
+//! again. The structs in here are for reading: fields are public, literals are not possible outside this
+//! crate.
 
 mod access;
 mod api;

@@ -1,7 +1,7 @@
-//! Candidate to [`Valid`], in three steps: each value alone, values against each other, building.
+//! Turns a candidate into a [`Valid`] in three steps: check each value, check values against each other,
+//! build.
 //!
-//! The first two only look and report, so that every error comes out at once; the third runs when
-//! nothing was found, and its result is complete or not there at all.
+//! The first two steps only report, so all errors appear at once. The third runs only if there are none.
 
 mod access;
 mod address;

@@ -1,4 +1,4 @@
-//! Edits, differences and merges: what is printed makes what it says, and nobody's change is lost unseen.
+//! Tests of edits, diffs and merges: printed edits apply, and no change is lost silently.
 
 #![expect(clippy::unwrap_used, reason = "helpers of a test may fail it")]
 

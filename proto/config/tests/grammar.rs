@@ -102,7 +102,7 @@ fn an_unknown_word_gets_its_place_and_the_nearest_known_one() {
         found,
         [
             "7:25 authority router pair node a device-interface lan vrrp [vird] \
-          there is no such word here -> did you mean vrid?"
+          unknown keyword -> did you mean vrid?"
         ]
     );
 }
@@ -112,7 +112,7 @@ fn a_word_in_the_wrong_place_is_told_where_it_belongs() {
     assert_eq!(
         faults("config authority router pair vrid 10"),
         [
-            "1:30 authority router pair [vrid] there is no such word here -> it belongs in authority \
+            "1:30 authority router pair [vrid] unknown keyword -> it belongs in authority \
           router <name> node <name> device-interface <name> vrrp; is an exit missing or too many?"
         ]
     );
@@ -190,7 +190,7 @@ fn lines_without_value_with_too_many_or_without_keys_are_refused() {
             "config authority router p redundancy-group g member a",
             "1:46 authority router p redundancy-group g member [] its device-id is missing",
         ),
-        ("exit", "1:1 config [exit] nothing is open"),
+        ("exit", "1:1 config [exit] there is no open block"),
         (
             "authority name x",
             "1:1 config [authority] a configuration starts with config",
@@ -205,7 +205,7 @@ fn lines_without_value_with_too_many_or_without_keys_are_refused() {
         ),
         (
             "config authority name \"x\"y",
-            "1:23 quoted word [] something follows the closing quote",
+            "1:23 quoted word [] text directly follows the closing quote",
         ),
         (
             r#"config authority name "\q""#,

@@ -1,6 +1,5 @@
-//! Nothing is accepted that does nothing: for each leaf of the schema there is a valid configuration that comes to something else
-//! for the actors when that leaf changes. That it reaches them is tried in `node/src/plan/tests` and `forwarding/frr/src/plan/tests.rs`, and
-//! what they make of it where they are.
+//! Tests that every leaf has an effect: changing it changes some validated configuration. The plan tests of
+//! `node` and `frr` check that the values reach their consumers.
 
 #![expect(clippy::unwrap_used, reason = "helpers of a test may fail it")]
 

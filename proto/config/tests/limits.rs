@@ -1,4 +1,4 @@
-//! Texts that are much too long, or wrong in thousands of places: the answer stays short and is in time.
+//! Tests that oversized or badly broken input yields a short, prompt answer.
 
 use core::fmt::Write as _;
 use std::io::Read as _;

@@ -1,4 +1,4 @@
-//! What must hold for any text and any tree.
+//! Property tests over arbitrary text and trees.
 
 #![expect(clippy::unwrap_used, reason = "a test may fail where it stands")]
 

@@ -1,5 +1,5 @@
-//! The sample that ships with the crate is what the lab runs and what operators copy: it loads
-//! without a doubt, and it says what it seems to say.
+//! Tests that the example configuration, which the lab runs and operators copy, loads without warnings and
+//! has the expected values.
 
 #![expect(clippy::unwrap_used, reason = "a test may fail where it stands")]
 

@@ -1,6 +1,6 @@
-//! The only reader of the real clock.
+//! Reads the system clock; no other module does.
 //!
-//! Machines get [`types::Instant`]s; wall time is made from them where a person reads it.
+//! State machines receive [`types::Instant`]s, which are converted to wall time only for display.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

@@ -1,5 +1,4 @@
-//! What every shell needs from the operating system and nobody should write twice: the clock, tasks
-//! and threads that somebody watches, queues with a bound and a counter.
+//! Shared operating-system support: the clock, supervised tasks and threads, and bounded queues.
 
 pub mod clock;
 pub mod mailbox;

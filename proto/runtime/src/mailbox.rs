@@ -1,7 +1,7 @@
-//! A bounded queue into an actor that says what it lost.
+//! A bounded actor queue that counts dropped messages.
 //!
-//! Two ways in, one for each policy of the style guide: [`Outlet::offer`] drops the newest and
-//! counts it, [`Outlet::send`] waits. A queue without either word beside it does not exist.
+//! Each sender chooses an overflow policy: [`Outlet::offer`] drops and counts the newest message,
+//! [`Outlet::send`] waits.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

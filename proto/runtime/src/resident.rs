@@ -1,4 +1,4 @@
-//! Memory that stays: a heartbeat that waits for a disk is a failover.
+//! Keeps memory resident, because a heartbeat delayed by paging causes a failover.
 
 use std::io;
 

@@ -1,7 +1,7 @@
-//! When the kernel lets a thread run.
+//! Sets the scheduling policy of latency-sensitive threads.
 //!
-//! An ordinary thread that wakes waits for the slice of whoever runs, some three milliseconds and often until the clock's
-//! next tick. That is nothing to a computation, and a lot to whoever has packets or heartbeats waiting.
+//! An ordinary thread that wakes waits for the running thread's time slice: about 3 ms, often until the next
+//! tick. That is too long for packets and heartbeats.
 #![expect(
     unsafe_code,
     reason = "sched_setscheduler(2) and sched_setattr(2) have no safe form"

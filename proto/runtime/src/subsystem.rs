@@ -1,8 +1,7 @@
-//! Tasks and threads that somebody watches and stops.
+//! Supervises and stops tasks and threads.
 //!
-//! A [`Subsystem`] owns what it spawned. The first one that ends without having been asked to ends
-//! the wait of [`Subsystem::first_end`], whose caller decides (restart, or end the process); the
-//! others see [`Shutdown`] and drain.
+//! A [`Subsystem`] owns what it spawns. [`Subsystem::first_end`] returns at the first unexpected exit, and
+//! its caller restarts the subsystem or ends the process. The other tasks see [`Shutdown`] and drain.
 
 use std::future::Future;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What an operator may be allowed to do (ssr-model 3.9).
+//! Operator capabilities and credentials.
 
 use serde::{Deserialize, Serialize};
 
@@ -31,7 +31,7 @@ impl Capability {
     }
 }
 
-/// What a client shows to be let in, beside the account that the kernel names.
+/// The credentials that a client presents in addition to its Unix account.
 #[derive(Clone, Eq, PartialEq)]
 pub enum Credentials {
     /// Nothing.

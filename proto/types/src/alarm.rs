@@ -1,10 +1,10 @@
-//! The words in which alarms are configured and told (RFC 8632, ssr-model 11).
+//! Alarm severities, categories and thresholds (RFC 8632).
 
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// How soon somebody has to act. The order is that of urgency.
+/// Alarm severity, ordered by urgency.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub enum Severity {
     /// Nobody has to.

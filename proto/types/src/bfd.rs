@@ -1,4 +1,5 @@
-//! What a BFD control packet says (RFC 5880 §4.1): `wire` reads and writes it, the session decides by it.
+//! The fields of a BFD control packet (RFC 5880 §4.1), shared by the `wire` codec and the session state
+//! machine.
 
 use core::fmt;
 use core::num::NonZeroU32;

@@ -1,9 +1,10 @@
-//! What a set of sessions sums up to, shard by shard: two tables with equal digests hold the same versions of the same sessions.
-//! Only a session's owner changes it, and counts each change, so that they are the same in all else too.
+//! Per-shard digests of a session table.
 //!
-//! The cluster's agreed table and the session processors' tables cut the sessions into the same shards,
-//! and each keeps its sums with every change. So a difference is found without looking at a session, and
-//! only its shard has to be listed. The sums guard against mistakes, not against an attacker.
+//! Tables with equal digests hold the same versions of the same sessions. Only a session's owner changes it,
+//! and each change increments the version, so the contents are equal too.
+//!
+//! The committed table and the processors' tables use the same shards and update their digests incrementally,
+//! so only a shard that differs has to be listed. Digests detect faults, not tampering.
 
 use core::borrow::Borrow;
 

@@ -1,9 +1,9 @@
-//! How long something has taken, each time: a histogram with one ladder of classes for all that a node times.
+//! A duration histogram. All timings of a node use the same buckets.
 
 use core::time::Duration;
 
-/// Upper ends of the classes, each of which belongs to its class; a last one has none. They are those that observability.md 5 gives
-/// for queues and for failovers together, and two more for the lives of sessions, so that any two histograms can be laid over each other.
+/// Inclusive upper bounds of the buckets; the last bucket is unbounded. They cover queue delays, failovers and
+/// session lifetimes, so that any two histograms are comparable.
 #[rustfmt::skip]
 const BOUNDS_US: [u64; 23] = [
     1, 5, 10, 50, 100, 500,

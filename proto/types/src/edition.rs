@@ -1,4 +1,4 @@
-//! Which of two lists of members is the newer one.
+//! The membership version, which orders member lists.
 
 use core::fmt;
 use core::str::FromStr;

@@ -1,4 +1,4 @@
-//! What identifies one direction of a session, and the hash that spreads sessions over processors.
+//! The key that identifies one direction of a session, and the hash that spreads sessions over processors.
 
 use core::fmt;
 use core::hash::Hash;

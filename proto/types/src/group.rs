@@ -1,7 +1,7 @@
-//! Redundancy groups, as packets know them: a small number, and something for each.
+//! Redundancy group IDs and per-group values for the data plane.
 //!
-//! A router has one group unless its load is to be shared. Every shared interface is of one group, and so is every session, for
-//! life: the node that is active for a session's group owns it.
+//! A router has one group unless it shares load between its nodes. Every shared interface belongs to one
+//! group, as does every session for its lifetime. The group's active node owns the session.
 
 use core::ops::{Index, IndexMut};
 use std::sync::Arc;

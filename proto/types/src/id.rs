@@ -1,4 +1,4 @@
-//! Identities and counters that mean something, each a type of its own.
+//! Newtypes for identifiers and counters.
 
 use core::fmt;
 use core::num::NonZeroU8;

@@ -1,7 +1,7 @@
-//! The words everybody uses: values without behaviour beyond their own validity.
+//! Value types shared between crates: time, identifiers, addresses, flow keys, session records and drop
+//! reasons.
 //!
-//! Nothing here opens a socket, reads a clock or knows a protocol's bytes. What two crates must
-//! agree on stands here once: time, identities, addresses, flow keys, session records, drop reasons.
+//! This crate opens no sockets, reads no clock and parses no packets.
 
 pub mod access;
 pub mod alarm;

@@ -1,4 +1,4 @@
-//! Numbers that more than one crate keeps to.
+//! Limits shared between crates.
 
 use std::time::Duration;
 

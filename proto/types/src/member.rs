@@ -1,4 +1,4 @@
-//! Members of a cluster: what they are for, and the digest by which a certificate is known.
+//! Cluster member kinds and certificate fingerprints.
 
 use core::fmt;
 

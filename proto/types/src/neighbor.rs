@@ -1,4 +1,4 @@
-//! A resolved neighbour as it is replicated, so that a takeover asks nobody.
+//! Replicated neighbour entries, which avoid address resolution after a takeover.
 
 use std::net::IpAddr;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::Giid;
 use crate::net::MacAddr;
 
-/// Who answers for an address on an interface (ARP, RFC 826; ND, RFC 4861).
+/// The MAC address of an address on an interface (ARP, RFC 826; ND, RFC 4861).
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct NeighborRecord {
     /// Where the neighbour lives.

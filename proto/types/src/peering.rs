@@ -1,4 +1,4 @@
-//! What a session has more when it goes between two routers by secure vector routing.
+//! Additional state of a session that uses secure vector routing.
 
 use core::num::NonZeroU32;
 
@@ -32,7 +32,7 @@ pub struct Peering {
     pub second: Option<PathId>,
 }
 
-/// What both routers call one of the paths between them.
+/// A peer path's identifier, the same on both routers.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
 pub struct PathId(pub NonZeroU32);
 

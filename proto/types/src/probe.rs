@@ -1,4 +1,4 @@
-//! What an Active node says on the shared links while heartbeats do not pass.
+//! The conflict probe that an Active node sends on shared links while heartbeats fail.
 
 use serde::{Deserialize, Serialize};
 

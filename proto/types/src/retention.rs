@@ -1,4 +1,4 @@
-//! For how long metrics are kept, and how finely (observability.md 6).
+//! Retention time and resolution of stored metrics.
 
 use core::time::Duration;
 

@@ -1,10 +1,10 @@
-//! Roles: the word that says whether this node forwards, and the one that it tells its peer.
+//! The epoch fence that enables forwarding, and the role reported to the peer.
 //!
-//! The redundancy group's thread writes the gate, packet workers read it once a batch. A takeover is
-//! one store: everything else (sessions, neighbours, FIB) stands in the workers already.
+//! The redundancy group's thread writes the [`EpochGate`]; packet workers read it once per batch. A takeover
+//! is one store, because sessions, neighbours and the FIB are already installed.
 //!
 //! ```text
-//!  closed ──open──► open ──linger──► open, but the role is somebody else's soon ──close──► closed
+//!  closed ──open──► open ──linger──► open, but draining ──close──► closed
 //! ```
 
 use core::fmt;
@@ -249,8 +249,7 @@ impl Parting {
     }
 }
 
-/// How much of what the cluster knows stands in this node's session tables: what a packet without a
-/// session means depends on it.
+/// How complete the local session tables are. Decides how a packet without a session is handled.
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, PartialEq, Serialize, Deserialize)]
 pub enum Coverage {
     /// All of it: a packet without a session is a stranger's.

@@ -1,4 +1,4 @@
-//! The record of a session: what one node tells the others, and what it programs from them.
+//! The session record that nodes replicate and install.
 
 use core::time::Duration;
 use std::net::IpAddr;
@@ -191,7 +191,7 @@ impl IdleTimeouts {
     }
 }
 
-/// What a session's owner tells the cluster.
+/// A change that a session's owner publishes.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum SessionChange {
     /// The session exists in this form.
@@ -225,7 +225,7 @@ impl SessionChange {
     }
 }
 
-/// What has gone by of one direction of a session.
+/// Traffic counters for one direction of a session.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Volume {
     /// Packets.

@@ -1,10 +1,12 @@
-//! The registry: every figure that a node has, with its path, unit and meaning (ssr-model 10).
+//! The metric registry: the path, unit and help of every metric.
 //!
 //! ```text
 //! /stats/process/thread/cpu/usage    process-name highway  thread-name SessionProc-00
 //!        └── family ──┘ └metric─┘    └────────── labels, each with a value ─────────┘
 //! ```
-//! Commands, profiles, the store and the manual all read these tables. A figure that is not in here is neither shown nor kept.
+//!
+//! Commands, profiles, the store and the manual read these tables. Unregistered metrics are neither shown nor
+//! stored.
 
 mod forwarding;
 mod redundancy;
@@ -266,7 +268,6 @@ impl Metric {
 mod tests {
     use super::*;
 
-    /// observability.md O-01.
     #[test]
     fn every_metric_has_a_path_of_its_own_a_unit_and_a_sentence() {
         for metric in Metric::all() {

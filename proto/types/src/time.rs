@@ -1,6 +1,6 @@
-//! Time as machines see it: nanoseconds on the node's monotonic clock, passed in, never read.
+//! Monotonic time in nanoseconds, passed to state machines as an argument.
 //!
-//! Only `runtime::clock` makes an [`Instant`] from the real clock; tests make them from thin air.
+//! Only `runtime::clock` makes an [`Instant`] from the system clock; tests construct their own.
 
 use core::fmt;
 use core::ops::{Add, AddAssign, Sub};

@@ -18,7 +18,7 @@ pub struct Station {
     pub ip: Ipv4Addr,
 }
 
-/// What an ARP packet wants.
+/// The ARP opcode.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub enum Operation {
     /// "Who has the target's address?"

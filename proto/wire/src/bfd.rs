@@ -66,7 +66,7 @@ const MULTIPOINT: u8 = 0x01;
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum Invalid {
     /// Not UDP to one of its ports in one piece.
-    #[error("it is no BFD control packet")]
+    #[error("not a BFD control packet")]
     NotBfd,
     /// It may have come from anywhere.
     #[error("its TTL is {0}, not {TTL}")]
@@ -81,7 +81,7 @@ pub enum Invalid {
     #[error("its detection multiplier is 0")]
     DetectMult,
     /// The bit for many receivers, which this version does not have.
-    #[error("it is for many receivers")]
+    #[error("its Multipoint bit is set")]
     Multipoint,
     /// Nobody sends that.
     #[error("its discriminator is 0")]

@@ -1,5 +1,5 @@
-//! What crosses the fabric: the HA links of a pair, where one node has the role and the other one the link that it needs, or the
-//! session that a packet belongs to.
+//! Encodes fabric messages, which carry frames over the HA links when the peer has the required link or owns
+//! the session.
 //!
 //! ```text
 //!  0xf3 │ node 1 │ cluster 8 │ life 4 │ number 8 │ interface 2 │ offload 10 │ an Ethernet frame
@@ -7,8 +7,9 @@
 //!  0xf5 │ as 0xf3: a frame for the owner of its session
 //!  HMAC-SHA256 over all of it, first 16 bytes (only with a key)
 //! ```
-//! All numbers are big-endian. Anything else is refused as a whole, and so is what a node has said itself. A node numbers what it
-//! sends in each of its lives, and [`Seen`] knows what has come before: with a key nobody can repeat what he has recorded.
+//!
+//! Numbers are big-endian. Malformed and reflected messages are rejected whole. Each incarnation (`life`)
+//! numbers its messages and [`Seen`] rejects duplicates, which with a key prevents replay.
 
 use core::sync::atomic::{AtomicU64, Ordering};
 
@@ -60,7 +61,7 @@ pub enum Message<'a> {
     },
 }
 
-/// What a node needs of the other one, and what it lends to it.
+/// The interfaces that a node requests from its peer and serves for it.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Terms {
     /// Interfaces that have no link on the sender, which has the role.

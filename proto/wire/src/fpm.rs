@@ -1,4 +1,4 @@
-//! FRR's Forwarding Plane Manager protocol: netlink messages in frames, over TCP (graceful-restart.md section 5).
+//! FRR's Forwarding Plane Manager protocol: netlink messages in frames, over TCP.
 //!
 //! ```text
 //!  version 1 │ type 1 │ length, big-endian │ netlink message │ netlink message …      in the host's byte order
@@ -19,7 +19,7 @@ pub use write::write;
 /// Where zebra looks for the manager.
 pub const PORT: u16 = 2620;
 
-/// Who has found a route: `rtm_protocol` of `rtnetlink.h`.
+/// The origin of a route: `rtm_protocol` of `rtnetlink.h`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Protocol(pub u8);
 
@@ -101,9 +101,9 @@ pub enum Malformed {
     #[error("a frame has type {0} instead of 1, netlink")]
     Encoding(u8),
     /// Something is too short for its header, or longer than what it is in.
-    #[error("{0} has a length that cannot be")]
+    #[error("{0} has an invalid length")]
     Length(&'static str),
     /// Something that is needed is missing, or is no such thing.
-    #[error("{0} is missing or makes no sense")]
+    #[error("{0} is missing or invalid")]
     Field(&'static str),
 }

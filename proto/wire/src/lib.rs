@@ -1,10 +1,15 @@
-//! Bytes ⇄ values: the only place that knows where a field stands.
+//! Packet parsers and encoders. No other crate knows field offsets.
 //!
-//! [`packet::parse`] turns a frame into a small `Copy` value in one pass. [`rewrite`] changes a frame
-//! in place and keeps its checksums right by RFC 1624. [`build`] writes whole frames into a buffer
-//! that the caller keeps. [`vrrp`] reads advertisements with RFC 9568's receive checks,
-//! [`heartbeat`] what the nodes of a pair tell each other beside it, [`fabric`] frames that one of them carries for the other; [`presence`] asks a neighbour whether
-//! it is there; [`fpm`] reads the routes that a routing stack sends; [`svr`] is what peers put in front of a payload. Nothing here panics on any input, allocates while packets flow, or decides where a packet goes.
+//! - [`packet::parse`] turns a frame into a small `Copy` value in one pass.
+//! - [`rewrite`] changes a frame in place and updates its checksums (RFC 1624).
+//! - [`build`] writes frames into a caller-owned buffer.
+//! - [`vrrp`] parses advertisements with the receive checks of RFC 9568.
+//! - [`heartbeat`] and [`fabric`] encode the messages on the HA links.
+//! - [`presence`] builds reachability probes.
+//! - [`fpm`] decodes routes from the routing stack.
+//! - [`svr`] encodes secure vector routing metadata.
+//!
+//! The crate never panics on input, allocates per packet or makes forwarding decisions.
 
 #![forbid(unsafe_code)]
 

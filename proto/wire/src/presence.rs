@@ -1,5 +1,5 @@
-//! "Are you there?", asked of a neighbour on the link, and its answer: ARP for IPv4, Neighbor Discovery for IPv6. Hosts behind
-//! a neighbour are asked by an ICMP echo, services by opening a connection, and web servers for a [`Page`] on it.
+//! Reachability probes and their replies: ARP or Neighbor Discovery on link, ICMP echo for remote hosts, a
+//! TCP handshake for services, and a request for a [`Page`] for web servers.
 
 mod page;
 
@@ -22,7 +22,7 @@ pub const CALLERS: RangeInclusive<u16> = 0x7440..=0x747f;
 
 /// The two addresses are of two families, so neither can ask the other.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
-#[error("{asker} cannot ask {target}: they are of two address families")]
+#[error("{asker} cannot probe {target}: their address families differ")]
 pub struct Mixed {
     /// Who asks.
     pub asker: IpAddr,

@@ -1,10 +1,11 @@
-//! Conflict probes: "does anybody else have this virtual address?", with the asker's epoch.
+//! Conflict probes, which detect another owner of a virtual address and carry the sender's epoch.
 //!
-//! To everybody else it is an ARP probe (RFC 5227 §2.1.1), or duplicate address detection with a nonce (RFC 4862 §5.4.2,
-//! RFC 7527 §4). It comes from the device's own MAC address and from no IP address, so it changes no table of any host, and
-//! calls no switch away. Both go to the broadcast address: a network that loses advertisements may well lose all multicast.
+//! Other hosts see an ARP probe (RFC 5227 §2.1.1) or duplicate address detection with a nonce (RFC 4862
+//! §5.4.2, RFC 7527 §4). The source is the device's own MAC and no IP address, so neighbour caches and the
+//! switches' virtual MAC entries do not change. Both forms are broadcast, because a network that loses
+//! advertisements may lose all multicast.
 //!
-//! Six bytes are ours: ARP's target hardware address, which means nothing in a request, or the end of the nonce.
+//! The payload is six bytes, in ARP's unused target hardware address or at the end of the nonce:
 //!
 //! ```text
 //!   0      1            2 … 4         5

@@ -1,4 +1,4 @@
-//! What the nodes of a pair put around what they tell each other beside Raft: whose it is, and a signature.
+//! The cluster identifier and HMAC that authenticate heartbeats and fabric messages.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ pub enum DecodeError {
     Field(&'static str),
 }
 
-/// What both nodes of a pair sign with. Clones are one key: when it is renewed, it is for all of them.
+/// The pair's signing key. Clones share state, so a rotation applies to all of them.
 #[derive(Clone, Debug, Default)]
 pub struct PairKey(Arc<ArcSwap<Keys>>);
 

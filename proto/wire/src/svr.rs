@@ -1,10 +1,10 @@
-//! The metadata of secure vector routing: what a router tells its peer in front of a packet's payload
+//! The metadata of secure vector routing: session data inserted before a packet's payload
 //! (draft-menon-svr §10; docs/protocol/svr-metadata.md).
 //!
 //! ```text
 //!  UDP or TCP header │ cookie, lengths │ Header (clear) │ Attributes (may be encrypted) │ the packet's own payload │ tag
 //! ```
-//! [`Block::read`] finds the parts and believes nothing; [`Key::verify`] says whether they are a peer's.
+//! [`Block::read`] locates the parts without trusting them; [`Key::verify`] authenticates them.
 
 mod attributes;
 mod header;

@@ -1,7 +1,7 @@
-//! VRRPv3 advertisements (RFC 9568 §5.2) with the receive checks of §7.1 in their order; version 2
-//! (RFC 3768) is recognised, so that an operator learns who still speaks it.
+//! VRRPv3 advertisements (RFC 9568 §5.2) with the receive checks of §7.1 in their order; version 2 (RFC 3768)
+//! is recognised, so that it can be reported.
 //!
-//! Writing whole frames is [`crate::build::vrrp_advertisement_v4`] and its sister for IPv6.
+//! Writing whole frames is [`crate::build::vrrp_advertisement_v4`] and its IPv6 counterpart.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -239,7 +239,7 @@ pub(crate) fn write<const N: usize>(
     }
 }
 
-/// What a VRRPv2 router says, for people: we neither answer nor obey it.
+/// A VRRPv2 advertisement. It is reported but does not affect the election.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub struct VersionTwo {
     /// The virtual router.

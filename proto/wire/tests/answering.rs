@@ -1,4 +1,4 @@
-//! What we originate about somebody's packet: ICMP errors, TCP resets, fragments; sections cited.
+//! Tests of generated ICMP errors, TCP resets and fragments against the RFCs.
 
 #![expect(clippy::panic, clippy::unwrap_used, reason = "a test fails loudly")]
 

@@ -1,4 +1,4 @@
-//! Frames as zebra lays them out (graceful-restart.md section 5.6), and whatever else may come instead.
+//! Tests of FPM frames in zebra's layout, and of malformed ones.
 
 #![cfg(target_endian = "little")]
 #![expect(clippy::unwrap_used, reason = "a test may fail where it stands")]

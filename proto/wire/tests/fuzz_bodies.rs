@@ -1,5 +1,4 @@
-//! The fuzz targets with the stable compiler: each body on its committed seeds and on some thousand
-//! changed copies of them, so that the targets go on compiling and their claims go on holding.
+//! Runs each fuzz body on stable Rust, with its seeds and a few thousand mutations of them.
 
 #![expect(
     clippy::indexing_slicing,

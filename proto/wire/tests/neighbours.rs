@@ -1,4 +1,4 @@
-//! ARP and Neighbor Discovery: what is read, and what we ask, answer and announce; sections cited.
+//! Tests of ARP and Neighbor Discovery against the RFCs.
 
 #![expect(
     clippy::panic,

@@ -1,4 +1,4 @@
-//! Which frames are read as what, and what the others end for: tables, sections cited.
+//! Tests of frame classification and drop reasons against the RFCs.
 
 #![expect(
     clippy::panic,

@@ -1,4 +1,4 @@
-//! Metadata: the worked examples of svr.md §13 byte for byte, the decoder's rules of §2.4, and the encoder against a naive reader.
+//! Tests of SVR metadata: byte-exact examples, decoder rules, and the encoder against a naive reader.
 
 #![expect(
     clippy::indexing_slicing,

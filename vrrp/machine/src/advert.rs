@@ -1,4 +1,4 @@
-//! What an ADVERTISEMENT says to the election: priority, interval, sender.
+//! The ADVERTISEMENT fields used by the election: priority, interval and sender.
 
 use core::fmt;
 use std::net::IpAddr;
@@ -84,7 +84,7 @@ impl fmt::Display for Priority {
     }
 }
 
-/// Not a weight that an operator may choose.
+/// A priority that cannot be configured.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("priority {0} is reserved; choose 1 to 255")]
 pub struct ReservedPriority(pub u8);

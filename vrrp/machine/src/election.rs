@@ -1,9 +1,8 @@
-//! Who is right when two routers are Active: three rules for three kinds of rivals.
+//! Tie-break rules for two Active routers.
 //!
-//! A third party knows only VRRP, so priority and address decide (RFC 9568 §6.4.3). Our own pair
-//! has epochs, which say who took the role last. When neither heartbeats nor probes pass, the epoch of
-//! the rival is unknown; then priority and node decide, the same for every member of the group:
-//! addresses could name one winner on the LAN and the other one on the WAN.
+//! Against a third-party router, priority and address decide (RFC 9568 §6.4.3). Within the pair, epochs
+//! identify the latest takeover. If neither heartbeats nor probes deliver the peer's epoch, priority and node
+//! ID decide for the whole group: addresses could select different winners on the LAN and the WAN.
 
 use core::cmp::Ordering;
 use std::net::IpAddr;

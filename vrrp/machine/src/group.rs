@@ -6,14 +6,16 @@
 //!     Shutdown                └───── higher epoch, better router, ──────────┘
 //!                                    a link down that the peer has
 //! ```
-//! A Backup with a link down is called Fault: it takes over after everybody who has more links, and serves what is left.
-//! Three things differ from a bundle of independent virtual routers:
-//! - Members with a link take the role only together. One member that still hears an Active router keeps the
-//!   whole group Backup, so a split of the LAN alone does not make two gateways.
-//! - A claim of the role has an [`Epoch`]. Between the two nodes of a pair the one with more links is
-//!   right, else the higher epoch; priority and address decide only against routers that have none.
-//! - Heartbeats over the HA links shorten the wait for a dead peer, and forbid the claim while the
-//!   peer says that it is Active. Their absence alone proves nothing.
+//!
+//! A Backup with a link down is in Fault: it takes over only after nodes with more links, and serves its
+//! remaining links. A group differs from independent virtual routers in three ways:
+//!
+//! - Members with a link become Active together. One member that still hears an Active router keeps the
+//!   group Backup, so a partition of the LAN alone does not create two gateways.
+//! - Each takeover has an [`Epoch`]. Within the pair the node with more links wins, then the higher epoch.
+//!   Priority and address decide only against routers without an epoch.
+//! - Heartbeats on the HA links speed up failure detection, and block a takeover while the peer reports
+//!   Active. Their absence alone does not trigger one.
 
 mod action;
 mod active;

@@ -1,9 +1,8 @@
-//! VRRP without sockets, threads or clocks: who answers for the virtual addresses, and since when.
+//! VRRP state machines without sockets, threads or clocks.
 //!
-//! [`VirtualRouter`] is RFC 9568 §6.4 for one (VRID, address family). [`Group`] couples the virtual
-//! routers of one gateway so that they share one fate, and adds what VRRP cannot say: heartbeats
-//! over the HA links and epochs, by which two nodes that both believe to be Active find out who is
-//! right. Time comes in as [`types::Instant`], effects go out as closed enums.
+//! [`VirtualRouter`] implements RFC 9568 §6.4 for one VRID and address family. [`Group`] makes a gateway's
+//! virtual routers fail over together, and adds HA link heartbeats and epochs for dual-active resolution.
+//! Time comes in as [`types::Instant`]; effects go out as enums.
 //!
 //! ```text
 //!   neighbours' answers ──► Tracker ─ handicap ─┐

@@ -9,7 +9,7 @@
 //!      └─────Shutdown───────┘  └─better advert─────┘ │
 //!      └─────Shutdown (priority 0)───────────────────┘
 //! ```
-//! `Listen`, `Promote`, `Withdraw` and `Yield` are ours: the redundancy group orders them.
+//! `Listen`, `Promote`, `Withdraw` and `Yield` are extensions that the redundancy group uses.
 
 use std::net::IpAddr;
 
@@ -20,7 +20,7 @@ use crate::advert::{Advert, Family, Priority};
 use crate::election::{self, Verdict};
 use crate::timers::AdvertInterval;
 
-/// What an operator decides about a virtual router.
+/// The configuration of a virtual router.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct RouterPlan {
     /// Which virtual router.
@@ -54,7 +54,7 @@ pub enum RouterState {
     },
 }
 
-/// What can happen to a virtual router.
+/// An input to a virtual router.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum RouterEvent {
     /// The interface is ready.
@@ -77,7 +77,7 @@ pub enum RouterEvent {
     Expire,
 }
 
-/// What a virtual router wants done.
+/// An action that a virtual router emits.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum RouterAction {
     /// Send one ADVERTISEMENT with this priority.

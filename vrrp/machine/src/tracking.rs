@@ -1,19 +1,19 @@
-//! Neighbours that a node must reach to be worth its whole priority: a link with a carrier may still lead nowhere.
+//! Tracks neighbour reachability, because a link with carrier may still have no connectivity.
 //!
 //! ```text
-//!               3 questions without an answer
-//!    Reached ───────────────────────────────────► Lost
-//!       ▲                                          │ ▲
-//!       │ 10 answers in a row, or more  an answer  ▼ │ 3 questions without one
-//!       └─────────────────────────────────── Returning
+//!                 3 unanswered probes
+//! Reached ───────────────────────────────────► Lost
+//!    ▲                                          │ ▲
+//!    │ 10 or more replies in a row     a reply  ▼ │ 3 unanswered probes
+//!    └─────────────────────────────────── Returning
 //! ```
-//! Losing is quick, since packets vanish meanwhile. Being relied on again takes longer, and twice as long each time that a
-//! neighbour is soon lost again.
 //!
-//! Of a neighbour that dies both nodes hear nothing more, at different moments, and of one that comes back they hear again. So that neither takes the other one for the
-//! better, the one that stands by counts it as lost after the first question without an answer, and the one that has the
-//! role after the third: whenever the second is sure, the first one doubts. And it doubts until the third answer, when the
-//! other one has had its first.
+//! Loss is detected quickly because traffic is being dropped. Recovery takes longer, and doubles with each
+//! flap.
+//!
+//! The nodes see a neighbour fail or recover at different times. To avoid a needless switchover, the standby
+//! counts it as lost after one unanswered probe and the active node after three. The standby keeps doing so
+//! until the third reply, by which time the active node has had its first.
 
 use core::fmt;
 use core::time::Duration;
@@ -39,7 +39,7 @@ pub fn question_interval(adverts: AdvertInterval) -> Duration {
     adverts.duration().max(SHORTEST)
 }
 
-/// What is known of a tracked neighbour.
+/// The reachability of a tracked neighbour.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
 pub enum Standing {
     /// It answers, or nobody knows better yet.
@@ -67,7 +67,7 @@ impl fmt::Display for Standing {
     }
 }
 
-/// One tracked neighbour: when it is asked, and what its answers mean.
+/// The probe schedule and state of one tracked neighbour.
 #[derive(Clone, Debug)]
 pub struct Tracker {
     interval: Duration,
@@ -198,7 +198,7 @@ pub struct Tracked {
     pub weight: u8,
 }
 
-/// What neighbours out of reach take from a node's priority: the sums of their weights.
+/// The priority penalty: the summed weights of unreachable neighbours.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Handicap {
     /// Of those that are lost.

@@ -1,4 +1,4 @@
-//! Whatever happens in whatever order: what stays true of a group.
+//! Property tests of a group's invariants under arbitrary event sequences.
 
 #![expect(clippy::unwrap_used, clippy::wildcard_enum_match_arm, reason = "tests")]
 

@@ -1,5 +1,5 @@
-//! What the machine wants done, done: the gate first and last, frames and datagrams between, and the
-//! reports once everything has happened.
+//! Performs the state machine's actions: epoch fence changes first and last, packets in between, then
+//! reports.
 
 use std::time::Duration;
 
@@ -172,7 +172,7 @@ impl Driver {
     pub(super) fn tell(&self, event: Event) {
         if let Err(lost) = self.outputs.events.offer(event) {
             // The outlet counts it; whoever reads it had better know what it was.
-            tracing::error!(?lost, "the node does not take VRRP events fast enough");
+            tracing::error!(?lost, "VRRP event queue is full");
         }
     }
 

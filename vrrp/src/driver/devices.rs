@@ -1,4 +1,4 @@
-//! The members' devices and addresses: both may change while they speak.
+//! Applies device and address changes to running members.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! A link that only seems to be down, for a drill: the machine hears of it the way it hears of a real one.
+//! Injects a link failure for a drill. The state machine receives the same event as for a real one.
 
 use types::{Giid, Instant, PeerState};
 use vrrp_machine::{Event as MachineEvent, REHEARSAL};

@@ -1,4 +1,4 @@
-//! What the rest of the node wants of the thread.
+//! Handles requests from other threads.
 
 use types::Instant;
 use vrrp_machine::{Event as MachineEvent, StateName};

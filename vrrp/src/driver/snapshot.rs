@@ -1,4 +1,4 @@
-//! What the rest of the node sees of the thread.
+//! Publishes the heartbeat thread's status snapshot.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Tracked neighbours: who they are, what their answers mean to the machine, and who hears of it.
+//! Configures tracked neighbours, passes their state to the state machine and reports changes.
 
 use types::Instant;
 use vrrp_machine::Event as MachineEvent;

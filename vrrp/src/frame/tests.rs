@@ -1,4 +1,4 @@
-//! What one node sends, the other one hears; and nothing else.
+//! Tests of advert round trips and receive checks.
 
 use super::*;
 

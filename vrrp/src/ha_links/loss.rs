@@ -1,4 +1,4 @@
-//! How much a link has lost lately: what was lost last week says nothing about now.
+//! Measures recent heartbeat loss on an HA link.
 
 use std::time::Duration;
 

@@ -113,7 +113,7 @@ impl Link {
                 self.send_errors += 1;
                 if !std::mem::replace(&mut self.is_mute, true) {
                     let (link, local) = (&self.plan.name, self.plan.local);
-                    tracing::warn!(%link, %local, %error, "no heartbeat leaves by this HA link");
+                    tracing::warn!(%link, %local, %error, "cannot send heartbeats on this HA link");
                 }
             }
         }

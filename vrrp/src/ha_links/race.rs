@@ -1,8 +1,8 @@
-//! Which HA links carry nothing, told by comparing them.
+//! Detects failed HA links by comparing them.
 //!
-//! Every heartbeat goes out on all links at once. Silence on all of them may be a peer that is late, and takes patience;
-//! silence on one while newer heartbeats come on another one is that link's fault, and is known after three of them. How late
-//! a link brings them does not count: a long or a full one is not dead.
+//! Every heartbeat is sent on all links. Silence on all of them may be a slow peer and needs a timeout.
+//! Silence on one, while three newer heartbeats arrive on another, is a link failure. Latency is ignored: a
+//! long or congested link is not down.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

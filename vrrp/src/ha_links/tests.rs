@@ -1,4 +1,4 @@
-//! Whose word counts on an HA link, over real sockets.
+//! Tests of heartbeat acceptance over real sockets.
 
 use std::net::{SocketAddr, UdpSocket};
 

@@ -1,4 +1,4 @@
-//! When a link is up, when it is silent, and what is no sign of life.
+//! Tests of HA link state and replay rejection.
 
 use types::{Epoch, NodeId, PeerState};
 

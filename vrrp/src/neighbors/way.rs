@@ -1,5 +1,5 @@
-//! How one tracked neighbour is asked: on its link by ARP or Neighbor Discovery, and behind a neighbour by an ICMP echo; for a
-//! service by opening a TCP connection, and giving it up at once, or when the status of a page has come.
+//! Probe methods: ARP or Neighbor Discovery on link, ICMP echo through a gateway, and TCP or HTTP for a
+//! service.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;

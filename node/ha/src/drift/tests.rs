@@ -1,4 +1,4 @@
-//! Looks in a row, and listings.
+//! Tests of successive digest samples and shard listings.
 
 use super::*;
 

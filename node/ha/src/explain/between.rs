@@ -1,4 +1,4 @@
-//! Failures of what stands between the nodes: HA links, and the witness.
+//! Predicts the effect of HA link and witness failures.
 
 use core::time::Duration;
 
@@ -21,15 +21,15 @@ impl Site<'_> {
         };
         let effect = if let Some(node) = nodes.find(has_stopped) {
             &*format!(
-                "nothing can be agreed on, because a group has stopped on node {}; packets go on",
+                "commits are blocked because a Raft group has stopped on node {}; forwarding continues",
                 node.name
             )
         } else if witness.heard_ago.is_none_or(|ago| ago > WITNESS_SILENT) {
-            "nothing changes: it is not heard now"
+            "no change: it is already unreachable"
         } else if peer.is_some_and(|peer| peer.heard) {
-            "nothing now; the loss of a node would then cost the quorum"
+            "no immediate effect; a node failure would then lose the quorum"
         } else {
-            "the configuration is read-only until it is back, or the other node; packets go on"
+            "the configuration is read-only until it or the peer recovers; forwarding continues"
         };
         Consequence {
             part: Part::Witness(witness.name.clone()),
@@ -49,11 +49,10 @@ impl Site<'_> {
         }
         let effect = match others.find(|link| link.up && link.peer_hears_us) {
             _ if this.iter().any(|link| !link.up) => {
-                "nothing changes: nothing is heard on it now".to_owned()
+                "no change: it is already down".to_owned()
             }
-            Some(other) => format!("nothing: {} carries the heartbeats", other.name),
-            None => "the nodes hear each other by VRRP only: a dead node is replaced more slowly, and none gives its role \
-                     away"
+            Some(other) => format!("no effect: {} carries the heartbeats", other.name),
+            None => "only VRRP connects the nodes: failover is slower and switchover is unavailable"
                 .to_owned(),
         };
         Consequence {
@@ -69,7 +68,7 @@ impl Site<'_> {
         let Site { timers, .. } = self;
         Consequence {
             part: Part::HaLink(name.clone()),
-            effect: "packets between groups cannot cross until all groups are on the node that has the first one".to_owned(),
+            effect: "traffic between groups stops until all groups move to the node that is active for the first group".to_owned(),
             gap: Some(STRAY.max(timers.advertisement * 2) + timers.skew),
             sessions_lost: None,
         }

@@ -1,4 +1,4 @@
-//! The node that would forward next, and what it could do.
+//! Predicts which node would take over and what it could forward.
 
 use core::time::Duration;
 
@@ -110,7 +110,7 @@ impl Heir {
         let Self { name, lacks, .. } = self;
         if let Some(interface) = &self.answers_on {
             return format!(
-                "node {name} takes over: it is not heard on any HA link, but answers on {interface}"
+                "node {name} takes over: it is silent on every HA link, but answers on {interface}"
             );
         }
         match (lacks, self.without.as_slice()) {
@@ -118,7 +118,7 @@ impl Heir {
             (Some(NodeRole::Failed), down) if !down.is_empty() => {
                 let down: Vec<_> = down.iter().map(Name::as_str).collect();
                 format!(
-                    "node {name} takes over, but nothing passes on {} until that is mended",
+                    "node {name} takes over, but traffic on {} stops until it is repaired",
                     down.join(" and ")
                 )
             }
@@ -133,7 +133,7 @@ impl Heir {
         if down.contains(interface) {
             return Consequence {
                 part,
-                effect: format!("nothing changes: it is down on node {active} now"),
+                effect: format!("no change: it is already down on node {active}"),
                 gap: None,
                 sessions_lost: Some(0),
             };
@@ -157,7 +157,7 @@ impl Heir {
         } else if self.serves && lends {
             Consequence {
                 part,
-                effect: format!("node {active} goes on, by node {}'s link", self.name),
+                effect: format!("node {active} keeps forwarding through node {}'s link", self.name),
                 gap: Some(FABRIC),
                 sessions_lost: Some(0),
             }
@@ -166,10 +166,10 @@ impl Heir {
                 part,
                 effect: if down < site.interfaces.len() {
                     format!(
-                        "node {active} goes on with the others; nobody serves this one until it is mended"
+                        "node {active} keeps forwarding on the other interfaces; this one is out of service until repaired"
                     )
                 } else {
-                    "nobody forwards until it is mended".to_owned()
+                    "forwarding stops until it is repaired".to_owned()
                 },
                 gap: None,
                 sessions_lost: site.sessions,

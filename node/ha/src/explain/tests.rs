@@ -1,4 +1,4 @@
-//! What is told of each failure, one fact changed at a time.
+//! Tests of failure predictions, changing one input at a time.
 
 use super::heir::{FABRIC, LINK_EVENT};
 use super::*;
@@ -59,7 +59,7 @@ fn a_healthy_pair_loses_what_has_not_been_told_yet() {
     assert_eq!(of(&told, &parts[2]).0, Some(LINK_EVENT));
     assert_eq!(
         of(&told, &parts[4]).2,
-        "nothing: ha1 carries the heartbeats"
+        "no effect: ha1 carries the heartbeats"
     );
 }
 
@@ -91,7 +91,7 @@ fn without_a_standby_everything_ends_with_the_active_node() {
         let (gap, lost, effect) = of(&told, &Part::Interface("lan".into()));
         assert_eq!((gap, lost), (None, 1_000));
         assert!(
-            effect.starts_with("node a goes on with the others"),
+            effect.starts_with("node a keeps forwarding on the other interfaces"),
             "{effect}"
         );
     }
@@ -112,16 +112,16 @@ fn a_standby_without_a_link_takes_over_what_is_left() {
     assert!(gap.is_some() && lost == 10, "it has the sessions");
     assert_eq!(
         effect,
-        "node b takes over, but nothing passes on wan until that is mended"
+        "node b takes over, but traffic on wan stops until it is repaired"
     );
     // It would have no more than the active one, but that: so it lends it.
     let (gap, lost, effect) = of(&told, &Part::Interface("lan".into()));
     assert_eq!((gap, lost), (Some(FABRIC), 0));
-    assert_eq!(effect, "node a goes on, by node b's link");
+    assert_eq!(effect, "node a keeps forwarding through node b's link");
     let (gap, _, effect) = of(&told, &Part::Interface("wan".into()));
     assert_eq!(gap, None);
     assert!(
-        effect.starts_with("node a goes on with the others"),
+        effect.starts_with("node a keeps forwarding on the other interfaces"),
         "{effect}"
     );
 }
@@ -160,7 +160,7 @@ fn what_guards_against_the_next_failure_is_named_when_it_is_missing() {
     assert!(effect.contains("read-only"), "{effect}");
     let one_link = told(|facts| facts.links.truncate(1));
     let (_, _, effect) = of(&one_link, &Part::HaLink("ha0".into()));
-    assert!(effect.contains("by VRRP only"), "{effect}");
+    assert!(effect.contains("only VRRP connects"), "{effect}");
     let silent = told(|facts| facts.links.clear());
     let (gap, ..) = of(&silent, &Part::Active("a".to_owned()));
     assert_eq!(gap, Some(Duration::from_millis(36)));
@@ -179,7 +179,7 @@ fn what_is_lost_already_cannot_fail() {
         Part::Witness("w".to_owned()),
     ] {
         let (_, lost, effect) = of(&told, &part);
-        assert!(effect.starts_with("nothing changes"), "{effect}");
+        assert!(effect.starts_with("no change"), "{effect}");
         assert_eq!(lost, 0);
     }
 }

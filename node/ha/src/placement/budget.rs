@@ -1,4 +1,4 @@
-//! How often the role moves within a time: a node that fails again and again is left alone.
+//! Limits the rate of switchovers, to damp a flapping node.
 
 use core::time::Duration;
 

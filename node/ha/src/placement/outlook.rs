@@ -1,11 +1,11 @@
-//! What comes next, and the words for it.
+//! The next placement action and its description.
 
 use core::fmt;
 use core::time::Duration;
 
 use super::BUDGET;
 
-/// What comes next.
+/// The next placement action.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum Outlook {
     /// Nothing: the role is where it belongs, or not this node's.
@@ -46,41 +46,41 @@ impl fmt::Display for Outlook {
         match self {
             Self::AtHome => f.write_str("nothing to do"),
             Self::Stays => {
-                f.write_str("the other node has the higher priority, and the role stays here")
+                f.write_str("the peer has the higher priority; this node stays active")
             }
-            Self::IsWantedHere => f.write_str("an operator wants the role here"),
+            Self::IsWantedHere => f.write_str("this node is active by operator request"),
             Self::IsCutOff => f.write_str(
-                "this node is cut off in part or in maintenance, and the other node could not take over with everything",
+                "this node is partly isolated or in maintenance, but the peer is not ready to take over",
             ),
-            Self::Doubts => f.write_str("the other node may be the better one"),
-            Self::Leaves => f.write_str("the other node reaches more, or this one is in maintenance"),
+            Self::Doubts => f.write_str("the peer may have better reachability"),
+            Self::Leaves => f.write_str("the peer has better reachability, or this node is in maintenance"),
             Self::IsOffered => f.write_str(
-                "something is out of reach here, and the other node, which is not heard, may take the role",
+                "this node has lost reachability and offers the active role to the silent peer",
             ),
             Self::AwaitsReadiness => {
-                f.write_str("the other node has the higher priority, and lacks something")
+                f.write_str("the peer has the higher priority but is not ready")
             }
             Self::Holds(rest) => write!(
                 f,
-                "the other node has the higher priority, and gets the role in {} s",
+                "the peer has the higher priority and becomes active in {} s",
                 rest.as_secs() + 1
             ),
             Self::AwaitsOrder => f.write_str(
-                "the other node has the higher priority and lacks nothing: 'tandem request ha switchover' gives it the role",
+                "the peer has the higher priority and is ready: run 'tandem request ha switchover' to make it active",
             ),
             Self::AwaitsWindow => {
-                f.write_str("the other node gets the role back when the window opens")
+                f.write_str("the peer becomes active when the revert window opens")
             }
             Self::IsHeld(rest) => write!(
                 f,
-                "the role has gone to the other node {BUDGET} times within an hour, and stays here for {} min",
+                "switched over to the peer {BUDGET} times within an hour; this node stays active for {} min",
                 rest.as_secs() / 60 + 1
             ),
-            Self::Joins => f.write_str("the fabric is lost, and the role goes to the node that has the first group"),
+            Self::Joins => f.write_str("the fabric is down: switching over to the node that is active for the first group"),
             Self::IsStranded => f.write_str(
-                "the fabric is lost, and the node that has the first group cannot take this one: nothing passes between them",
+                "the fabric is down and the first group's active node cannot take over this group: no traffic passes between the groups",
             ),
-            Self::GoesBack => f.write_str("the role goes back now"),
+            Self::GoesBack => f.write_str("reverting now"),
         }
     }
 }

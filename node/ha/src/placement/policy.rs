@@ -1,4 +1,4 @@
-//! The way back of the role, as an operator chooses it.
+//! The configured revert policy.
 
 use core::fmt;
 

@@ -1,4 +1,4 @@
-//! Both reasons to give the role away, and everything that speaks against them.
+//! Tests of switchovers for reachability and priority, and of the conditions that block them.
 
 mod company;
 mod wishes;

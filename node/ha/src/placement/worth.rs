@@ -1,8 +1,8 @@
-//! What a node is worth, and which of two reaches more.
+//! Compares the effective priority and reachability of two nodes.
 
 use core::cmp::Ordering;
 
-/// What a node is worth.
+/// A node's priority and its tracking penalties.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Worth {
     /// Its priority as configured.

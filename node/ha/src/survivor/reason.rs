@@ -1,4 +1,4 @@
-//! What a node makes of the evidence, and why it is not more certain.
+//! The force-quorum decision and the reasons for deferring it.
 
 use core::fmt;
 use core::time::Duration;
@@ -6,7 +6,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use types::Name;
 
-/// What follows from the evidence.
+/// The force-quorum decision.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Verdict {
     /// The cluster agrees on things: there is nothing to decide.
@@ -54,7 +54,7 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// Why a node does not go on alone yet.
+/// Why a node does not force quorum yet.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Doubt {
     /// The lack of a quorum may be an election.
@@ -108,7 +108,7 @@ impl fmt::Display for Doubt {
                 )
             }
             Self::NoAnchor => {
-                f.write_str("no anchor answers: this node may be the one that is cut off")
+                f.write_str("no anchor answers: this node may be isolated")
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Every rule of the drawing above the machine, by the clock.
+//! Tests of each force-quorum rule and its timing.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! The checks, one function each: what fails, and what to do about it.
+//! The health checks of the pair. Each reports a finding and a next step.
 
 mod node;
 mod role;
@@ -41,7 +41,7 @@ pub(super) fn failed(facts: &PairFacts) -> Vec<Failed> {
             check: Check::Peer,
             verdict: Verdict::Unprotected,
             found: "this router has one node".to_owned(),
-            next_step: "add a second node if the site must outlive this one".to_owned(),
+            next_step: "add a second node for redundancy".to_owned(),
         }),
     }
     if facts.agrees == Some(false) {
@@ -49,9 +49,9 @@ pub(super) fn failed(facts: &PairFacts) -> Vec<Failed> {
             may_go: false,
             check: Check::Drift,
             verdict: Verdict::Unprotected,
-            found: "the agreed tables of both nodes differ at the same place of the log".to_owned(),
-            next_step: "the node whose memory was wrong starts again by itself, once a day at most, and takes over what the \
-                        other one has; if they differ again, test the memory of both machines"
+            found: "the committed session tables of the nodes differ at the same log index".to_owned(),
+            next_step: "the node with the corrupt table restarts automatically, at most once a day, and resyncs from \
+             its peer; if this recurs, test the memory of both machines"
                 .to_owned(),
         });
     }
@@ -129,15 +129,15 @@ fn quorum(facts: &PairFacts, failed: &mut Vec<Failed>) {
             Quorum::Lacking => (
                 format!("the {group} group has no leader"),
                 if facts.witness.is_some() && facts.peer.is_none() {
-                    "see show cluster whether the witness is silent: its vote is needed. If it is heard, it knows \
-                     of more than is on this disk, and 'tandem request cluster survive' goes on with what is here"
+                    "check the witness with 'tandem show cluster': its vote is needed. If it is reachable, its log \
+                     is ahead of this node's; 'tandem request cluster force-quorum' continues from the local data"
                 } else if facts.witness.as_ref().is_some_and(|witness| !witness.votes) {
-                    "see show cluster for who is silent: as long as the witness has no vote, both nodes are needed"
+                    "find the unreachable member with 'tandem show cluster': until the witness is a voter, both nodes are needed"
                 } else if facts.witness.is_some() {
-                    "see show cluster for the members that are silent or have no vote yet: two votes of three are needed"
+                    "find unreachable or non-voting members with 'tandem show cluster': two votes of three are needed"
                 } else {
                     // Whether there is a way on without the other one, and by which word, is known there.
-                    "see show cluster for why and what to do: without a witness both nodes are needed"
+                    "see 'tandem show cluster' for the cause and next step: without a witness both nodes are needed"
                 }
                 .to_owned(),
             ),
@@ -159,11 +159,11 @@ fn heard(here: &NodeFacts, peer: &PeerFacts, failed: &mut Vec<Failed>) {
             check: Check::Peer,
             verdict: Verdict::Unprotected,
             found: format!(
-                "datagrams arrive from node {}, and none is a heartbeat of this pair",
+                "datagrams arrive from node {}, but none is a valid heartbeat for this pair",
                 peer.name
             ),
-            next_step: "compare identity/heartbeat.key of both nodes: it is the same file on each; then the versions that they run. If \
-                        the first redundancy-group is another one since one of them started, start that one again"
+            next_step: "check that identity/heartbeat.key is identical on both nodes, then compare their versions. If \
+             the first redundancy-group has changed since a node started, restart that node"
                 .to_owned(),
         });
     } else if !peer.heard && peer.answers {
@@ -171,9 +171,9 @@ fn heard(here: &NodeFacts, peer: &PeerFacts, failed: &mut Vec<Failed>) {
             may_go: false,
             check: Check::Peer,
             verdict: Verdict::Unprotected,
-            found: format!("node {} answers the cluster, and is silent on every HA link", peer.name),
-            next_step: "'tandem show ha' there says what it waits for, such as a network device or its lost store; if it runs, see the \
-                        HA links: node.toml of each node names the addresses of both"
+            found: format!("node {} is reachable in the cluster but is silent on every HA link", peer.name),
+            next_step: "run 'tandem show ha' on that node: it may be waiting for a network device or a lost store. \
+             Otherwise check the HA links and their addresses in each node.toml"
                 .to_owned(),
         });
     } else if !peer.heard {
@@ -183,7 +183,7 @@ fn heard(here: &NodeFacts, peer: &PeerFacts, failed: &mut Vec<Failed>) {
             verdict: Verdict::Unprotected,
             found: format!("node {} is silent on every HA link", peer.name),
             next_step: format!(
-                "see whether node {} runs, then the HA links: node.toml of each node names the addresses of both",
+                "check that node {} is running, then the HA links and their addresses in each node.toml",
                 peer.name
             ),
         });
@@ -193,11 +193,12 @@ fn heard(here: &NodeFacts, peer: &PeerFacts, failed: &mut Vec<Failed>) {
             check: Check::Peer,
             verdict: Verdict::Degraded,
             found: format!(
-                "node {} is heard, and has not said lately how it is",
+                "node {} sends heartbeats but no recent status report",
                 peer.name
             ),
-            next_step: "it may have just started: wait some seconds. Else heartbeats pass and the members' connections do not: look for a filter for TCP at the addresses in \
-                        node.toml, and for a certificate that has expired ('tandem cluster status', and the logs of both nodes)"
+            next_step: "if it has just started, wait a few seconds. Otherwise the cluster connection is down: check for \
+             a TCP filter on the addresses in node.toml and for an expired certificate ('tandem cluster \
+             status' and the logs of both nodes)"
                 .to_owned(),
         });
     }
@@ -208,8 +209,8 @@ fn heard(here: &NodeFacts, peer: &PeerFacts, failed: &mut Vec<Failed>) {
             check: Check::Configuration,
             verdict: Verdict::Degraded,
             found: format!("node {} runs configuration {other}", peer.name),
-            next_step: "see 'tandem show ha' there for what keeps it from the committed one: the router does what its active \
-                        node runs"
+            next_step: "run 'tandem show ha' on that node to see why the committed configuration is not applied; \
+             traffic follows the active node's configuration"
                 .to_owned(),
         });
     }
@@ -229,9 +230,9 @@ fn links(facts: &PairFacts, failed: &mut Vec<Failed>) {
             may_go: false,
             check: Check::HaLinks,
             verdict: Verdict::Degraded,
-            found: "heartbeats pass and the fabric does not: redundancy-groups cannot work on different nodes".to_owned(),
-            next_step: "let UDP pass between the nodes at the port above that of the HA links; if the groups have changed, start both \
-                        nodes again, one after the other"
+            found: "heartbeats pass but the fabric is down: redundancy-groups cannot be active on different nodes".to_owned(),
+            next_step: "allow UDP between the nodes on the HA link port plus one; if the groups have changed, restart \
+             both nodes, one at a time"
                 .to_owned(),
         });
     }
@@ -242,15 +243,15 @@ fn links(facts: &PairFacts, failed: &mut Vec<Failed>) {
                 "HA link {} loses {} of 100 heartbeats",
                 link.name, link.loses_percent
             ),
-            (false, _) => format!("nothing is heard on HA link {}", link.name),
-            (true, false) => format!("the peer does not hear this node on HA link {}", link.name),
+            (false, _) => format!("no heartbeats arrive on HA link {}", link.name),
+            (true, false) => format!("the peer receives no heartbeats on HA link {}", link.name),
         };
         failed.push(Failed {
             may_go: false,
             check: Check::HaLinks,
             verdict: Verdict::Degraded,
             found,
-            next_step: "see show ha links, then the cable, the addresses and the filters between"
+            next_step: "check 'tandem show ha links', then the cable, addresses and packet filters"
                 .to_owned(),
         });
     }
@@ -266,26 +267,26 @@ fn witness(facts: &PairFacts, failed: &mut Vec<Failed>) {
                 "answers after {} ms, too late for an election",
                 time.as_millis()
             ),
-            "set rtt-ms in node.toml of every member to what it takes at worst, and restart one after the other",
+            "set rtt-ms in every member's node.toml to the worst round-trip time, then restart the members one at a time",
         ),
         (Some(ago), None) if ago <= WITNESS_SILENT && witness.votes => match &witness.trouble {
             None => return,
             Some(why) => (
                 format!("cannot take part: {why}"),
-                "mend that on its machine",
+                "fix the fault on the witness host",
             ),
         },
         (Some(ago), None) if ago <= WITNESS_SILENT => (
-            "is heard and does not vote in both groups".to_owned(),
-            "see show cluster for its places, and its log for why it is not taken in",
+            "is reachable but is not a voter in both groups".to_owned(),
+            "check its roles with 'tandem show cluster', and its log for the cause",
         ),
         (Some(ago), _) => (
             format!("has been silent for {} s", ago.as_secs()),
-            "start it, or look at the way to it",
+            "start it, or check the network path to it",
         ),
         (None, _) => (
-            "has not been heard since this node's start".to_owned(),
-            "start it, or look at the way to it",
+            "has been unreachable since this node started".to_owned(),
+            "start it, or check the network path to it",
         ),
     };
     failed.push(Failed {
@@ -296,7 +297,7 @@ fn witness(facts: &PairFacts, failed: &mut Vec<Failed>) {
             "witness" => format!("the witness {found}"),
             name => format!("witness {name} {found}"),
         },
-        next_step: format!("{next_step}: without it the loss of a node costs the quorum"),
+        next_step: format!("{next_step}: without it a node failure loses the quorum"),
     });
 }
 
@@ -311,12 +312,12 @@ fn candidates(facts: &PairFacts, failed: &mut Vec<Failed>) {
         check: Check::Candidates,
         verdict: Verdict::Degraded,
         found: format!(
-            "committed while the nodes were apart, and not running: {}",
+            "committed during a partition and not running: {}",
             names.join(", ")
         ),
         next_step: format!(
-            "read it with 'tandem show config --candidate {first}', commit what is missing, then forget \
-             it with 'tandem request cluster drop-candidate {first}'"
+            "review it with 'tandem show config --candidate {first}', commit what is missing, then delete it \
+             with 'tandem request cluster drop-candidate {first}'"
         ),
     });
 }
@@ -328,11 +329,11 @@ fn untried(standby: &Untried) -> Failed {
         check: Check::Drill,
         verdict: Verdict::Degraded,
         found: if *never {
-            format!("node {name} has not had the role in the {days} days that are on record")
+            format!("node {name} has not been active in the {days} days on record")
         } else {
-            format!("node {name} had the role last {days} days ago")
+            format!("node {name} was last active {days} days ago")
         },
-        next_step: "'tandem request ha drill' shows within ten seconds whether it can serve"
+        next_step: "run 'tandem request ha drill' to test it within ten seconds"
             .to_owned(),
     }
 }
@@ -344,7 +345,7 @@ fn failed_drill((name, finding): &(String, String)) -> Failed {
         verdict: Verdict::Degraded,
         found: format!("the last drill of node {name} has failed: {finding}"),
         next_step:
-            "mend that, and let another drill pass, with traffic if there was some; 'tandem show ha history' has the reports"
+            "fix the cause and repeat the drill, with traffic if the failed one had traffic; see 'tandem show ha history' for the reports"
                 .to_owned(),
     }
 }

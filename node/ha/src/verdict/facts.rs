@@ -1,4 +1,4 @@
-//! What a verdict is made of: all that the nodes and the witness say of themselves.
+//! Inputs to the HA verdict: the state reported by the nodes and the witness.
 
 use core::time::Duration;
 
@@ -8,7 +8,7 @@ use types::{Epoch, Name, Revision};
 use super::{GroupFacts, Outdated, RoutingLack};
 use crate::readiness::NodeRole;
 
-/// Whether a Raft group can agree on something, as one member sees it.
+/// Whether a Raft group can commit, as one member sees it.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Quorum {
     /// It has a leader.
@@ -22,7 +22,7 @@ pub enum Quorum {
     },
 }
 
-/// One node about itself.
+/// The state that one node reports.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct NodeFacts {
     /// Its name.
@@ -157,7 +157,7 @@ pub struct WitnessFacts {
     pub too_far: Option<Duration>,
 }
 
-/// Work that somebody has announced.
+/// A maintenance window announced by an operator.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Maintenance {
     /// On the whole router, by its configuration.
@@ -175,7 +175,7 @@ pub enum Maintenance {
     },
 }
 
-/// A standby that nobody has seen serve for longer than the configuration allows.
+/// A standby that has not been active within the drill interval.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Untried {
     /// Its name.

@@ -1,4 +1,4 @@
-//! A router with several redundancy groups is judged as so many routers with one.
+//! Evaluates each redundancy group as if it were a separate router.
 
 use types::{Epoch, Name};
 

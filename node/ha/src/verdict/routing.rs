@@ -1,10 +1,10 @@
-//! What a node's routing may lack, and whether the role may move all the same.
+//! Routing faults of a node, and whether they block a switchover.
 
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// One such thing.
+/// A routing fault.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum RoutingLack {
     /// The program at this path.
@@ -35,21 +35,21 @@ impl RoutingLack {
                  routes work without it"
             }
             Self::Namespace(_) => {
-                "run the node as root, with the right to make namespaces; it tries again by itself"
+                "run the node as root, with permission to create namespaces; it retries automatically"
             }
             Self::Daemon(_) => {
-                "it is started again by itself; its last words are in the node's log"
+                "it restarts automatically; its last output is in the node's log"
             }
             Self::Convergence { .. } => {
-                "wait, or see 'tandem show routing convergence' there: neighbors may forget this router's routes if it \
-                 restarts again meanwhile"
+                "wait, or see 'tandem show routing convergence' there: neighbors may withdraw this router's \
+                 routes if it restarts again meanwhile"
             }
             Self::Copy => {
                 "see 'tandem show cluster': after a takeover now, packets would follow older routes at first"
             }
             Self::Neighbor(_) => {
-                "see 'tandem show bgp summary' or 'show ospf neighbors' there; one that is gone for good wants 'shutdown true', \
-                 an interface without any 'passive true'"
+                "see 'tandem show bgp summary' or 'show ospf neighbors' there; set 'shutdown true' on a retired \
+                 neighbor, or 'passive true' on an interface without neighbors"
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The table: one fact changed at a time, and what it makes of the pair.
+//! Tests of the HA verdict, changing one input at a time.
 
 use core::time::Duration;
 
@@ -352,7 +352,7 @@ fn a_configuration_that_lost_is_named_until_somebody_has_dropped_it() {
 
 #[test]
 fn a_standby_that_never_had_to_serve_is_named_with_the_way_to_try_it() {
-    for (never, expected) in [(true, "has not had"), (false, "40 days ago")] {
+    for (never, expected) in [(true, "has not been active"), (false, "40 days ago")] {
         let mut facts = healthy();
         facts.untried = Some(Untried {
             name: "b".to_owned(),
@@ -393,6 +393,6 @@ fn the_lack_of_a_quorum_says_who_is_needed_and_where_the_way_on_is_named() {
     for with_witness in [false, true] {
         let next_step = next_step(with_witness);
         assert!(next_step.contains("show cluster"), "{next_step}");
-        assert!(!next_step.contains("survive"), "{next_step}");
+        assert!(!next_step.contains("force-quorum"), "{next_step}");
     }
 }

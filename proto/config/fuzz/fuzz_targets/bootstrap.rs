@@ -1,4 +1,4 @@
-//! `node.toml`: see the body.
+//! Fuzzes `node.toml`; see `src/bootstrap.rs`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! The operators' grammar: see the body.
+//! Fuzzes the configuration grammar; see `src/grammar.rs`.
 
 #![no_main]
 

@@ -1,5 +1,5 @@
-//! `node.toml`, as any text and as the example with a part of it replaced: what is accepted keeps the
-//! promises of its type, what is refused has a reason.
+//! Fuzzes `node.toml` with arbitrary text and mutated examples: accepted input meets its type's invariants,
+//! and rejected input has a reason.
 
 use std::path::Path;
 

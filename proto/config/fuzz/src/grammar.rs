@@ -1,5 +1,5 @@
-//! Configurations, as any text and as words of the grammar in any order: what is accepted is shown and
-//! loads again as the same; what is refused has a reason, said in few words.
+//! Fuzzes configurations with arbitrary text and keyword sequences: accepted input round-trips, and rejected
+//! input has a short reason.
 
 use std::sync::LazyLock;
 

@@ -1,5 +1,4 @@
-//! The bodies of the fuzz targets, each in a file of its own. `tests/fuzz_bodies.rs` of the crate
-//! beside runs the same files with the stable compiler, so that the gate keeps them alive.
+//! The fuzz target bodies. The parent crate's `tests/fuzz_bodies.rs` also runs them in CI on stable Rust.
 
 pub mod bootstrap;
 pub mod grammar;

@@ -1,4 +1,4 @@
-//! Whether `node.toml` and the replicated tree speak of the same machines.
+//! Checks that `node.toml` and the replicated configuration name the same nodes.
 
 use super::{Bootstrap, MemberKind};
 use crate::problem::{Problem, Severity};
@@ -44,9 +44,9 @@ impl Bootstrap {
                     ..problem(
                         "member",
                         node,
-                        "the configuration's router has this node, and no machine is it yet",
-                        "let one join with a token of 'tandem cluster token', or, where the members are listed by hand, add a \
-                         [[member]] of this name"
+                        "this node is configured but is not a cluster member yet",
+                        "join it with a token from 'tandem cluster token', or add a [[member]] of this name if members \
+                         are listed manually"
                             .to_owned(),
                     )
                 });

@@ -1,4 +1,4 @@
-//! `node.toml` as a whole: what must be there, and what must agree.
+//! Checks `node.toml` for required keys and consistency.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -141,7 +141,7 @@ fn check_members(root: &Table<'_>, members: &[Given<Member>], file: &mut File<'_
         for extra in of_kind.skip(limit) {
             let fault = Fault::new(
                 format!("a cluster has {noun} at most"),
-                "take the member away",
+                "remove the member",
             );
             file.object(&extra.clone().map(|member| member.name), fault);
         }
@@ -150,16 +150,16 @@ fn check_members(root: &Table<'_>, members: &[Given<Member>], file: &mut File<'_
     let mut addresses: BTreeSet<SocketAddr> = BTreeSet::new();
     for member in members {
         if !ids.insert(member.value.id) {
-            let fault = Fault::new("another member has this id", "number members one by one");
+            let fault = Fault::new("another member has this id", "give each member a unique id");
             file.object(&member.clone().map(|member| member.id), fault);
         }
         if !names.insert(&member.value.name) {
-            let fault = Fault::new("another member has this name", "give each its own");
+            let fault = Fault::new("another member has this name", "use a unique value");
             file.object(&member.clone().map(|member| member.name), fault);
         }
         for address in &member.value.addresses {
             if !addresses.insert(*address) {
-                let fault = Fault::new("this address stands here twice", "give each its own");
+                let fault = Fault::new("this address is listed twice", "use a unique value");
                 file.object(&member.clone().map(|_| *address), fault);
             }
         }
@@ -171,11 +171,11 @@ fn check_links(links: &[Given<HaLink>], file: &mut File<'_>) {
     let (mut names, mut ends) = (BTreeSet::new(), BTreeSet::new());
     for link in links {
         if !names.insert(&link.value.name) {
-            let fault = Fault::new("another HA link has this name", "give each its own");
+            let fault = Fault::new("another HA link has this name", "use a unique value");
             file.object(&link.clone().map(|link| link.name), fault);
         }
         if !ends.insert(link.value.local) {
-            let fault = Fault::new("another HA link has this local end", "give each its own");
+            let fault = Fault::new("another HA link has this local end", "use a unique value");
             file.object(&link.clone().map(|link| link.local), fault);
         }
     }
@@ -231,7 +231,7 @@ fn check_role(root: &Table<'_>, local: &Member, members: &[Given<Member>], file:
         if root.has(key) && !useful {
             let fault = Fault::new(
                 "it has no effect on this member",
-                "take it away: the witness only votes",
+                "remove it: the witness only votes",
             );
             file.report(root.place_of(file, key), key, None, fault);
         }

@@ -1,5 +1,4 @@
-//! A TOML document read key by key: what is missing, of the wrong type or unknown becomes a
-//! problem with its place, and reading goes on.
+//! Reads TOML key by key, recording each missing, mistyped or unknown key with its position.
 
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
@@ -54,7 +53,7 @@ impl<'a> File<'a> {
         let at = error.span().map(|span| self.position(span.start));
         let fault = Fault::new(
             error.message().to_owned(),
-            "write it as TOML wants it: key = \"value\", [table], [[list]]",
+            "use TOML syntax: key = \"value\", [table], [[list]]",
         );
         self.report(at, "node.toml", None, fault);
     }

@@ -65,7 +65,7 @@ fn endpoint(file: &mut File<'_>, given: &Given<&str>) -> Option<SocketAddr> {
     let next_step = "write address and port, such as 198.18.0.1:7400 or [2001:db8::1]:7400";
     let reason = match given.value.parse::<SocketAddr>() {
         Err(_) => "it is not an address with a port",
-        Ok(address) if address.port() == 0 => "port 0 is nobody's",
+        Ok(address) if address.port() == 0 => "port 0 is reserved",
         Ok(address) if address.ip().is_unspecified() => "others cannot send to this address",
         Ok(address) if address.ip().is_multicast() => "it is a multicast address",
         Ok(address) => return Some(address),
@@ -83,8 +83,8 @@ pub(super) fn edition(root: &mut Table<'_>, file: &mut File<'_>) -> Option<Editi
     let edition = given.value.parse().ok();
     if edition.is_none() {
         let fault = Fault::new(
-            "it is not an edition",
-            "leave it as `tandem` wrote it, or take the table [membership] away",
+            "it is not a membership version",
+            "leave it as `tandem` wrote it, or remove the table [membership]",
         );
         file.object(&given, fault);
     }
@@ -98,7 +98,7 @@ pub(super) fn member(mut table: Table<'_>, file: &mut File<'_>) -> Option<Given<
     }
     let id = id.filter(|id| {
         if id.value == 0 {
-            let fault = Fault::new("0 is nobody's number", "write a number from 1 to 255");
+            let fault = Fault::new("id 0 is reserved", "write a number from 1 to 255");
             file.object(id, fault);
         }
         id.value != 0
@@ -191,7 +191,7 @@ pub(super) fn replication_queue(root: &mut Table<'_>, file: &mut File<'_>) -> Op
     if !(100..=10_000_000).contains(&given.value) {
         let fault = Fault::new(
             "it is outside 100–10000000",
-            "write a number from 100 to 10000000, or take it away for 200000",
+            "write a number from 100 to 10000000, or remove it for 200000",
         );
         file.object(&given, fault);
         return None;
@@ -206,7 +206,7 @@ pub(super) fn rtt_ms(root: &mut Table<'_>, file: &mut File<'_>) -> Option<u32> {
     if !(0..=500).contains(&given.value) {
         let fault = Fault::new(
             "it is outside 0–500",
-            "write how many milliseconds the farthest member takes to answer, the same on all members",
+            "write the round-trip time to the farthest member in milliseconds, the same on all members",
         );
         file.object(&given, fault);
         return None;
@@ -220,7 +220,7 @@ pub(super) fn election_timeout(root: &mut Table<'_>, file: &mut File<'_>) -> Opt
     if !(100..=10_000).contains(&given.value) {
         let fault = Fault::new(
             "it is outside 100–10000",
-            "write a number from 100 to 10000, the same for every member, or take it away for 400",
+            "write a number from 100 to 10000, the same for every member, or remove it for 400",
         );
         file.object(&given, fault);
         return None;
@@ -261,7 +261,7 @@ pub(super) fn security(root: &mut Table<'_>, file: &mut File<'_>) -> Option<Secu
             if let Some(key) = heartbeat_key {
                 let fault = Fault::new(
                     "it has no effect with insecure-lab",
-                    "take one of the two away",
+                    "remove one of the two",
                 );
                 file.object(&key.map(|path| path.display().to_string()), fault);
             }

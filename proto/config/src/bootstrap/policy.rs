@@ -70,7 +70,7 @@ pub(super) fn without_quorum(
 fn useless(table: &Table<'_>, key: &str, why: &str, file: &mut File<'_>) {
     if table.has(key) {
         let at = table.place_of(file, key);
-        let fault = Fault::new(why, "take it away");
+        let fault = Fault::new(why, "remove it");
         file.report(at, &table.path_of(key), None, fault);
     }
 }
@@ -84,7 +84,7 @@ fn duration(given: &Given<&str>, file: &mut File<'_>) -> Option<Duration> {
             None
         }
         None => {
-            let fault = Fault::new("it is not a number with s, m or h behind it", next_step);
+            let fault = Fault::new("it is not a number followed by s, m or h", next_step);
             file.object(given, fault);
             None
         }
@@ -133,7 +133,7 @@ fn anchors(
         }
     }
     if let Some(extra) = texts.get(MAX_ANCHORS) {
-        let reason = format!("{MAX_ANCHORS} anchors are enough");
+        let reason = format!("at most {MAX_ANCHORS} anchors are allowed");
         file.object(extra, Fault::new(reason, "keep the most independent ones"));
     }
     anchors
@@ -143,9 +143,9 @@ fn objection(address: IpAddr, ours: &BTreeSet<IpAddr>, known: &[IpAddr]) -> Opti
     let reason = if ours.contains(&address) {
         "it is a member of the cluster, which proves nothing about the network"
     } else if address.is_unspecified() || address.is_multicast() || address.is_loopback() {
-        "it is no neighbour's address"
+        "it is not a valid neighbour address"
     } else if known.contains(&address) {
-        "this address stands here twice"
+        "this address is listed twice"
     } else {
         return None;
     };

@@ -1,5 +1,5 @@
-//! The blocks of one branch inside another, found by their keys without a search: a configuration
-//! may hold a hundred thousand tenants, and each of its lines names one.
+//! List entries indexed by key: a configuration may hold a hundred thousand tenants, and each of its lines
+//! names one.
 
 use std::collections::HashMap;
 

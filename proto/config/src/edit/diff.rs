@@ -1,4 +1,4 @@
-//! The edits that make one candidate of another, each with what it can disturb.
+//! Computes the edits between two candidates and the impact of each.
 
 use super::{Edit, Path, Whither};
 use crate::candidate::{Block, Candidate, Word};

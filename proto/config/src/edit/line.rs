@@ -1,4 +1,4 @@
-//! Edits as lines, for programs: what `compare` prints can be sent back.
+//! Parses edit lines, so that the output of `compare` can be applied.
 
 use super::{Edit, End, Misread, Path, Reach};
 use crate::grammar::split;
@@ -11,7 +11,7 @@ impl Edit {
             reason: reason.to_owned(),
         };
         let words =
-            split(line).map_err(|_| misread(0, "a quote or a letter in it cannot be read"))?;
+            split(line).map_err(|_| misread(0, "it has an invalid quote or character"))?;
         let mut words = words.into_iter().map(|(word, _)| word).peekable();
         let deletes = words.next_if_eq("delete").is_some();
         words.next_if_eq("config");

@@ -1,7 +1,7 @@
-//! Two candidates that were made of the same base, brought together.
+//! Three-way merge of two candidates with a common base.
 //!
-//! They conflict where both gave one leaf different values, where one changed something in a block that the other one
-//! deleted, and where both put the entries of one list into different orders. All else goes together; whether it is valid together is not said here.
+//! They conflict if both set a leaf to different values, one changes a block that the other deletes, or both
+//! reorder a list differently. The result is not validated.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use super::{Edit, Path, Whither, diff};
 use crate::candidate::Candidate;
 use crate::schema::Leaf;
 
-/// Whose change counts where they conflict.
+/// The side that wins a conflict.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Side {
     /// The candidate that is to be committed.
@@ -18,7 +18,7 @@ pub enum Side {
     Theirs,
 }
 
-/// What came of it.
+/// The result of a merge.
 #[derive(Clone, Debug)]
 pub struct Merged {
     /// Theirs, with our changes.

@@ -1,4 +1,4 @@
-//! Places in the tree, and how words lead to one.
+//! Paths in the configuration tree, and their parsing.
 
 use core::fmt;
 
@@ -33,7 +33,7 @@ impl Step {
     }
 }
 
-/// How far words lead.
+/// The result of resolving a path.
 #[derive(Clone, Debug)]
 pub struct Reach {
     /// The last block that they name wholly.
@@ -44,7 +44,7 @@ pub struct Reach {
     pub used: usize,
 }
 
-/// What words name behind their last block.
+/// The part of a path after its last block.
 #[derive(Clone, Debug)]
 pub enum End {
     /// Nothing: they end there, or go on with a word that the block does not know.

@@ -1,4 +1,4 @@
-//! Lines of words, each with its place.
+//! Splits text into lines of tokens with positions.
 
 use crate::candidate::Word;
 use crate::findings::Findings;
@@ -127,7 +127,7 @@ fn broken(at: Position, fault: Broken) -> Problem {
             r#"type \\ for a backslash, \" for a quote, \n, \r or \t"#.to_owned(),
         ),
         Broken::Glued => (
-            "something follows the closing quote at once".to_owned(),
+            "text directly follows the closing quote".to_owned(),
             "put a space between".to_owned(),
         ),
     };

@@ -1,5 +1,5 @@
-//! Text to candidate. Every error is reported, not only the first: after a line that makes no
-//! sense, what is indented below it is skipped, and reading goes on.
+//! Parses text into a candidate and reports every error. After an invalid line, the parser skips the lines
+//! indented below it and continues.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -55,8 +55,8 @@ impl Parser {
                 "exit" => self.report(
                     first,
                     "",
-                    "nothing is open that it could close".to_owned(),
-                    "take it away, or look for an exit too many above".to_owned(),
+                    "there is no open block to close".to_owned(),
+                    "remove it, or look for an extra exit above".to_owned(),
                 ),
                 _ => {
                     self.report(
@@ -230,7 +230,7 @@ impl Parser {
             at: word.at,
             path: display(&block.path),
             value: Some(excerpt(&word.text).into_owned()),
-            reason: "there is no such word here".to_owned(),
+            reason: "unknown keyword".to_owned(),
             next_step: instead_of(word, block),
         });
     }
@@ -276,7 +276,7 @@ fn instead_of(word: &Word, block: &Block) -> String {
         return format!("it belongs in {home}; is an exit missing or too many?");
     }
     match block.branch.words().collect::<Vec<_>>().as_slice() {
-        [] => "nothing can stand here".to_owned(),
+        [] => "no keyword is allowed here".to_owned(),
         words => format!("known here: {}", words.join(", ")),
     }
 }

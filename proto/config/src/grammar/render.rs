@@ -1,4 +1,4 @@
-//! Candidate to text, the way `show config` prints it; what comes out can be loaded again.
+//! Renders a candidate as `show config` prints it. The output can be loaded again.
 
 use crate::candidate::{Block, Candidate};
 use crate::schema::Item;

@@ -1,4 +1,4 @@
-//! Who may do what (ssr-model 3.9).
+//! Schema of users, roles and API keys.
 
 use types::ClusterVersion;
 use types::access::Capability;
@@ -11,7 +11,7 @@ use crate::keyword::words;
 pub static CAPABILITY: Leaf = Leaf::new(
     "capability",
     Kind::Choice(words::<Capability>),
-    "A right beside looking at the state; repeat the line for several.",
+    "A permission in addition to reading state; repeat the line for several.",
 )
 .at_least_one();
 
@@ -37,7 +37,7 @@ pub static ROLE: Branch = Branch {
     keys: &[&NAME],
     items: &[Item::Leaf(&CAPABILITY), Item::Branch(&RESOURCE)],
     since: ClusterVersion::V13,
-    help: "Rights that users have by name.",
+    help: "A named set of permissions.",
 };
 
 /// Key of a user's role.
@@ -50,14 +50,14 @@ pub static USER_ROLE: Branch = Branch {
     keys: &[&USER_ROLE_NAME],
     items: &[],
     since: ClusterVersion::V13,
-    help: "A role that the user has; without any, the user may only look at the state.",
+    help: "A role that the user has; without any, the user may only read state.",
 };
 
 /// Which account is this user.
 pub static UID: Leaf = Leaf::new(
     "uid",
     Kind::number(0, 4_294_967_294),
-    "The account on the nodes' machines that is this user without a password.",
+    "The Unix account on the nodes that authenticates as this user without a password.",
 );
 
 /// What is kept of the password.
@@ -77,14 +77,14 @@ pub static USER: Branch = Branch {
         Item::Branch(&USER_ROLE),
     ],
     since: ClusterVersion::V13,
-    help: "An operator. Once there is one, nobody else is let in but root and the account that runs the node.",
+    help: "An operator. Once a user exists, only configured users, root and the account that runs the node have access.",
 };
 
 /// What a key may do.
 pub static SCOPE: Leaf = Leaf::new(
     "scope",
     Kind::Choice(words::<Capability>),
-    "A right of the key; repeat the line for several.",
+    "A permission of the key; repeat the line for several.",
 )
 .at_least_one();
 
@@ -114,7 +114,7 @@ pub static API_KEY: Branch = Branch {
         Item::Leaf(&KEY_HASH),
     ],
     since: ClusterVersion::V13,
-    help: "What a program shows instead of a password.",
+    help: "A credential for programs.",
 };
 
 /// All of them.
@@ -127,14 +127,14 @@ pub static ACCESS: Branch = Branch {
         Item::Branch(&API_KEY),
     ],
     since: ClusterVersion::V13,
-    help: "Who may do what.",
+    help: "Access control.",
 };
 
 /// How often a password may be wrong.
 pub static DENY: Leaf = Leaf::new(
     "deny",
     Kind::number(1, 65_535),
-    "After so many wrong passwords in a row a node refuses the right one too.",
+    "Consecutive wrong passwords after which a node locks the user out.",
 )
 .default("6");
 
@@ -142,7 +142,7 @@ pub static DENY: Leaf = Leaf::new(
 pub static UNLOCK_TIME: Leaf = Leaf::new(
     "unlock-time",
     Kind::number(1, 86_400),
-    "For how long it does.",
+    "Duration of the lockout.",
 )
 .default("1800")
 .unit("s");
@@ -151,7 +151,7 @@ pub static UNLOCK_TIME: Leaf = Leaf::new(
 pub static MINIMUM_LENGTH: Leaf = Leaf::new(
     "minimum-length",
     Kind::number(8, 1_024),
-    "Fewest characters that 'set password' takes.",
+    "Minimum length that 'set password' accepts.",
 )
 .default("9");
 
@@ -165,5 +165,5 @@ pub static PASSWORD_POLICY: Branch = Branch {
         Item::Leaf(&MINIMUM_LENGTH),
     ],
     since: ClusterVersion::V13,
-    help: "What keeps passwords from being guessed.",
+    help: "Password length and lockout rules.",
 };

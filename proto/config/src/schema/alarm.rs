@@ -1,4 +1,4 @@
-//! Alarms: when session processors are too busy, and which alarms nobody wants to see (ssr-model 3.7, 4.5).
+//! Schema of session processor alarm thresholds and alarm shelving.
 
 use types::ClusterVersion;
 use types::alarm::{Category, Severity};
@@ -18,7 +18,7 @@ const WINDOW: Kind = Kind::Number {
 pub static TRIGGER_THRESHOLD: Leaf = Leaf::new(
     "alarm-trigger-threshold",
     Kind::number(0, 100),
-    "Average use of a core by the node's session processors from which they are too busy.",
+    "Average CPU utilization of the node's session processors at which the alarm triggers.",
 )
 .default("85")
 .unit("%");
@@ -27,7 +27,7 @@ pub static TRIGGER_THRESHOLD: Leaf = Leaf::new(
 pub static TRIGGER_WINDOW: Leaf = Leaf::new(
     "alarm-trigger-waiting-window",
     WINDOW,
-    "How long they must have been so, without a break, for the alarm to be raised.",
+    "How long utilization must stay at or above the trigger threshold to raise the alarm.",
 )
 .default("180")
 .unit("s");
@@ -36,7 +36,7 @@ pub static TRIGGER_WINDOW: Leaf = Leaf::new(
 pub static CLEAR_THRESHOLD: Leaf = Leaf::new(
     "alarm-clear-threshold",
     Kind::number(0, 100),
-    "Average use up to which they have time again; below alarm-trigger-threshold.",
+    "Average utilization at which the alarm clears; below alarm-trigger-threshold.",
 )
 .default("70")
 .unit("%");
@@ -45,13 +45,13 @@ pub static CLEAR_THRESHOLD: Leaf = Leaf::new(
 pub static CLEAR_WINDOW: Leaf = Leaf::new(
     "alarm-clear-waiting-window",
     WINDOW,
-    "How long they must have had it, without a break, for the alarm to be cleared.",
+    "How long utilization must stay at or below the clear threshold to clear the alarm.",
 )
 .default("180")
 .unit("s");
 
 /// The same for one of several.
-pub static THREAD_THRESHOLD: Leaf = Leaf::new("max-thread-trigger-threshold", Kind::number(0, 100), "Use from which the busiest of several session processors has an alarm of its own, with the same windows: one large flow hides in an average.").default("95").unit("%");
+pub static THREAD_THRESHOLD: Leaf = Leaf::new("max-thread-trigger-threshold", Kind::number(0, 100), "Utilization at which the busiest of several session processors raises its own alarm, with the same windows; an average hides one large flow.").default("95").unit("%");
 
 /// When session processors are too busy.
 pub static THRESHOLD_PROFILE: Branch = Branch {
@@ -65,7 +65,7 @@ pub static THRESHOLD_PROFILE: Branch = Branch {
         Item::Leaf(&THREAD_THRESHOLD),
     ],
     since: ClusterVersion::V13,
-    help: "When session processors are too busy to take a burst.",
+    help: "Thresholds of the session processor overload alarms.",
 };
 
 /// What a shelved alarm is about.
@@ -93,28 +93,28 @@ pub static ROUTER_NAME: Leaf = Leaf::new("router-name", Kind::Name, "Alarms of t
 pub static NODE_NAME_REGEX: Leaf = Leaf::new(
     "node-name-regex",
     Kind::Pattern,
-    "Alarms whose source is a node in whose name this is found.",
+    "Alarms whose node name matches.",
 );
 
 /// And for several routers.
 pub static ROUTER_NAME_REGEX: Leaf = Leaf::new(
     "router-name-regex",
     Kind::Pattern,
-    "Alarms of routers in whose name this is found.",
+    "Alarms whose router name matches.",
 );
 
 /// What it says.
 pub static MESSAGE_REGEX: Leaf = Leaf::new(
     "message-regex",
     Kind::Pattern,
-    "Alarms in whose message this is found.",
+    "Alarms whose message matches.",
 );
 
 /// How these combine.
 pub static MATCH_TYPE: Leaf = Leaf::new(
     "match-type",
     Kind::Choice(words::<MatchType>),
-    "Whether all that the shelf names must be true of an alarm, or any of it.",
+    "Whether an alarm must match all criteria of the shelf or any of them.",
 )
 .default("all");
 
@@ -142,5 +142,5 @@ pub static SHELVING: Branch = Branch {
     keys: &[],
     items: &[Item::Branch(&SHELF)],
     since: ClusterVersion::V13,
-    help: "Alarms that nobody has to act on.",
+    help: "Hides alarms that need no action.",
 };

@@ -1,4 +1,4 @@
-//! Programs and browsers looking in: the API over HTTPS, its WebSocket sessions, reports, and the export of telemetry.
+//! Schema of the HTTPS API, WebSocket sessions, reports and telemetry export.
 
 use types::ClusterVersion;
 
@@ -26,7 +26,7 @@ pub static PORT: Leaf = Leaf::new(
 pub static REQUESTS: Leaf = Leaf::new(
     "requests-per-second",
     Kind::number(1, 10_000),
-    "REST calls of one address; twice as many may come at once.",
+    "REST request rate per client address; bursts may be twice as large.",
 )
 .default("50");
 
@@ -34,7 +34,7 @@ pub static REQUESTS: Leaf = Leaf::new(
 pub static CONNECTIONS: Leaf = Leaf::new(
     "max-connections",
     Kind::number(1, 10_000),
-    "WebSocket connections of one node.",
+    "Maximum WebSocket connections per node.",
 )
 .default("500");
 
@@ -42,7 +42,7 @@ pub static CONNECTIONS: Leaf = Leaf::new(
 pub static CONNECTIONS_PER_KEY: Leaf = Leaf::new(
     "max-connections-per-key",
     Kind::number(1, 10_000),
-    "Those of them that have one API key, or one login.",
+    "Maximum WebSocket connections per API key or login.",
 )
 .default("20");
 
@@ -66,7 +66,7 @@ pub static RECOVERY_MESSAGES: Leaf = Leaf::new(
 pub static RECOVERY_SIZE: Leaf = Leaf::new(
     "recovery-size",
     Kind::number(1_024, 4_096),
-    "How much these may be together.",
+    "Maximum total size of the messages that a recoverable session keeps.",
 )
 .default("4096")
 .unit("KiB");
@@ -75,7 +75,7 @@ pub static RECOVERY_SIZE: Leaf = Leaf::new(
 pub static REPLICATION: Leaf = Leaf::new(
     "recovery-replication",
     Kind::Choice(words::<Replication>),
-    "When the other node gets them: only before-send keeps every session when a node dies or stops.",
+    "When messages are replicated to the other node: only before-send keeps every session when a node dies or stops.",
 )
 .default("before-send");
 
@@ -86,7 +86,7 @@ pub static CLAIM_WAIT: Leaf = Leaf::new("claim-wait", Kind::number(100, 2_500), 
 pub static RECOVERIES: Leaf = Leaf::new(
     "recoveries-per-address",
     Kind::number(3, 100),
-    "Recoveries of one address in ten seconds.",
+    "Maximum recoveries per client address in ten seconds.",
 )
 .default("3");
 
@@ -94,7 +94,7 @@ pub static RECOVERIES: Leaf = Leaf::new(
 pub static PING_INTERVAL: Leaf = Leaf::new(
     "ping-interval",
     Kind::number(1, 300),
-    "Between two pings of a WebSocket client.",
+    "Interval between pings to a WebSocket client.",
 )
 .default("15")
 .unit("s");
@@ -103,7 +103,7 @@ pub static PING_INTERVAL: Leaf = Leaf::new(
 pub static PONG_TIMEOUT: Leaf = Leaf::new(
     "pong-timeout",
     Kind::number(2, 300),
-    "A client that has been silent for ping-interval and this loses its connection.",
+    "A client is disconnected after being silent for ping-interval plus this time.",
 )
 .default("20")
 .unit("s");
@@ -112,7 +112,7 @@ pub static PONG_TIMEOUT: Leaf = Leaf::new(
 pub static QUEUE_SOFT: Leaf = Leaf::new(
     "queue-soft-limit",
     Kind::number(32, 1_024),
-    "With so much unsent a client gets only the last state of each thing.",
+    "Send queue size above which a client receives only the latest state of each object.",
 )
 .default("512")
 .unit("KiB");
@@ -121,7 +121,7 @@ pub static QUEUE_SOFT: Leaf = Leaf::new(
 pub static QUEUE_HARD: Leaf = Leaf::new(
     "queue-hard-limit",
     Kind::number(512, 2_048),
-    "With so much unsent, beside a replay of recovery-size, it loses its connection.",
+    "Send queue size, excluding a replay of recovery-size, above which a client is disconnected.",
 )
 .default("2048")
 .unit("KiB");
@@ -137,13 +137,13 @@ pub static RECOVERY_TTL: Leaf = Leaf::new(
 
 /// How long a message waits for the other node.
 pub static PEER_ACK_TIMEOUT: Leaf = Leaf::new("peer-ack-timeout", Kind::number(10, 5_000),
-    "For how long a message of a recoverable session waits for the other node to have it; then it is sent without.").default("250").unit("ms");
+    "How long a message of a recoverable session waits for the other node's acknowledgement before it is sent unreplicated.").default("250").unit("ms");
 
 /// Whether there is `/metrics`.
 pub static PROMETHEUS: Leaf = Leaf::new(
     "prometheus",
     Kind::Flag,
-    "Whether /metrics gives the node's figures to who shows an API key.",
+    "Whether /metrics serves the node's metrics to clients with an API key.",
 )
 .default("false");
 
@@ -156,7 +156,7 @@ pub static TRUSTED_PREFIX: Branch = Branch {
     keys: &[&PREFIX],
     items: &[],
     since: ClusterVersion::V13,
-    help: "Addresses that many clients share, such as a NOC's: the limits of one address do not hold for them.",
+    help: "Addresses that many clients share, such as a NOC's: per-address limits do not apply.",
 };
 
 /// Key of an origin.
@@ -172,7 +172,7 @@ pub static ALLOWED_ORIGIN: Branch = Branch {
     keys: &[&ORIGIN],
     items: &[],
     since: ClusterVersion::V13,
-    help: "Where pages come from that may call the API, beside the nodes' own addresses.",
+    help: "A web origin that may call the API, in addition to the nodes' own addresses.",
 };
 
 /// The API over HTTPS.
@@ -224,7 +224,7 @@ pub static PROTOCOL: Leaf = Leaf::new(
 pub static INTERVAL: Leaf = Leaf::new(
     "metrics-interval",
     Kind::number(1, 3_600),
-    "Between two exports of all metrics.",
+    "Interval between metric exports.",
 )
 .default("15")
 .unit("s");
@@ -233,7 +233,7 @@ pub static INTERVAL: Leaf = Leaf::new(
 pub static CA_FILE: Leaf = Leaf::new(
     "ca-file",
     Kind::Text,
-    "The file on each node with the authorities that are believed about an https collector.",
+    "The file on each node with the CA certificates trusted for an https collector.",
 )
 .default("/etc/ssl/certs/ca-certificates.crt");
 
@@ -266,7 +266,7 @@ pub static GRAPH_NODE: Leaf = Leaf::new("node-name", Kind::Name, "Only the serie
 pub static GRAPH_SERIES: Leaf = Leaf::new(
     "series",
     Kind::Text,
-    "Only series with a label like this; * stands for anything, as in SessionProc-*.",
+    "Only series with a matching label; * is a wildcard, as in SessionProc-*.",
 );
 
 /// A graph of a report.

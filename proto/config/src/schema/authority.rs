@@ -1,4 +1,4 @@
-//! `authority`: what holds for all routers.
+//! Schema of `authority`: settings common to all routers.
 
 use types::ClusterVersion;
 
@@ -12,7 +12,7 @@ use crate::valid::{Permission, Scope, SourceNat, TransportProtocol, TransportSta
 pub static TENANT_NAME: Leaf = Leaf::new(
     "name",
     Kind::DottedName,
-    "Name of the tenant; staff.corp is a child of corp, and what corp may do it may do too.",
+    "Name of the tenant; staff.corp is a child of corp and inherits its access.",
 );
 
 /// Key of a tenant's member.
@@ -77,7 +77,7 @@ pub static START_PORT: Leaf = Leaf::new(
 pub static END_PORT: Leaf = Leaf::new(
     "end-port",
     Kind::number(1, 65535),
-    "Last destination port of the range; left out, the range is one port.",
+    "Last destination port of the range; if omitted, the range is one port.",
 )
 .disturbs(Disturbs::Flow);
 
@@ -161,7 +161,7 @@ pub static SERVICE_ENABLED: Leaf = Leaf::new(
 pub static SCOPE: Leaf = Leaf::new(
     "scope",
     Kind::Choice(words::<Scope>),
-    "Who may use the service when no access-policy speaks of them: nobody (private) or all (public).",
+    "Default when no access-policy matches: deny (private) or allow (public).",
 )
 .default("private")
 .disturbs(Disturbs::Flow);
@@ -179,7 +179,7 @@ pub static SERVICE_ADDRESS: Leaf = Leaf::new(
 pub static SOURCE: Leaf = Leaf::new(
     "source",
     Kind::Source,
-    "Whom the entry is about: a tenant with its children, a prefix, or tenant@prefix.",
+    "The source to match: a tenant with its children, a prefix, or tenant@prefix.",
 )
 .disturbs(Disturbs::Flow);
 
@@ -214,7 +214,7 @@ pub static SERVICE_SOURCE_NAT: Leaf = Leaf::new(
 pub static SERVICE_POLICY_REF: Leaf = Leaf::new(
     "service-policy",
     Kind::Reference("service-policy"),
-    "The service-policy that its sessions follow; left out, that policy's defaults.",
+    "The service-policy that its sessions follow; if omitted, that policy's defaults.",
 )
 .disturbs(Disturbs::Flow);
 
@@ -240,7 +240,7 @@ pub static SERVICE: Branch = Branch {
 pub static TRANSPORT_STATE_ENFORCEMENT: Leaf = Leaf::new(
     "transport-state-enforcement",
     Kind::Choice(words::<TransportStateEnforcement>),
-    "TCP in mid-flow without a session: answer with RST (reset), drop (block), or take it up (allow).",
+    "TCP in mid-flow without a session: answer with RST (reset), drop (block), or create a session (allow).",
 )
 .default("reset")
 .disturbs(Disturbs::Flow);

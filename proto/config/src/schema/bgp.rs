@@ -25,7 +25,7 @@ pub static LOCAL_AS: Leaf = Leaf::new(
 pub static MAXIMUM_PATHS: Leaf = Leaf::new(
     "maximum-paths",
     Kind::number(1, 64),
-    "Sessions are spread over so many equal paths, by their link bandwidth if all name one.",
+    "Maximum number of equal-cost paths, weighted by link bandwidth if all advertise one.",
 )
 .default("1")
 .disturbs(Disturbs::Flow);
@@ -34,7 +34,7 @@ pub static MAXIMUM_PATHS: Leaf = Leaf::new(
 pub static HOLD_TIME: Leaf = Leaf::new(
     "hold-time",
     Kind::number(3, 65_535),
-    "A neighbor that says nothing for so long is gone; it is told something three times as often.",
+    "A neighbor is declared down after this much silence; keepalives are sent at a third of it.",
 )
 .default("90")
 .unit("s")
@@ -93,7 +93,7 @@ pub static GRACEFUL_RESTART: Branch = Branch {
         Item::Leaf(&STALE_ROUTES_TIME),
     ],
     since: ClusterVersion::V13,
-    help: "Packets go on while BGP begins anew (RFC 4724).",
+    help: "Keeps forwarding while BGP restarts (RFC 4724).",
 };
 
 /// A prefix of our own.
@@ -115,7 +115,7 @@ pub static STANDBY: Branch = Branch {
         Item::Leaf(&PREPEND),
     ],
     since: ClusterVersion::V13,
-    help: "Attributes of all that a node announces while it is not active: with ha routing prefer both, and on each of two routers.",
+    help: "Attributes of all routes that a node announces while it is not active: with ha routing prefer both, and on each of two routers.",
 };
 
 /// Key of a neighbour.
@@ -131,7 +131,7 @@ pub static NEIGHBOR_AS: Leaf = Leaf::new(
 .disturbs(Disturbs::Flow);
 
 /// A neighbour that rests.
-pub static SHUTDOWN: Leaf = Leaf::new("shutdown", Kind::Flag, "No session with it for now.")
+pub static SHUTDOWN: Leaf = Leaf::new("shutdown", Kind::Flag, "Administratively disables the session.")
     .default("false")
     .disturbs(Disturbs::Flow);
 
@@ -147,7 +147,7 @@ pub static PASSWORD: Leaf = Leaf::new(
 pub static MULTIHOP: Leaf = Leaf::new(
     "multihop-ttl",
     Kind::number(2, 255),
-    "It is not on a connected subnet, but so many hops away at most.",
+    "Maximum hop count to a neighbor that is not on a connected subnet.",
 )
 .disturbs(Disturbs::Flow);
 
@@ -163,12 +163,12 @@ pub static MAXIMUM_PREFIXES: Leaf = Leaf::new(
 pub static INBOUND_POLICY: Leaf = Leaf::new(
     "inbound-policy",
     Kind::Reference("policy"),
-    "Which of its routes are taken; left out, all.",
+    "Filters received routes; by default all are accepted.",
 )
 .disturbs(Disturbs::Flow);
 
 /// What is given.
-pub static OUTBOUND_POLICY: Leaf = Leaf::new("outbound-policy", Kind::Reference("policy"), "Which routes it is given; left out, those of this autonomous system, so that the site carries nobody else's traffic.").disturbs(Disturbs::Flow);
+pub static OUTBOUND_POLICY: Leaf = Leaf::new("outbound-policy", Kind::Reference("policy"), "Filters advertised routes; by default only those of this autonomous system are sent, so the site carries no transit traffic.").disturbs(Disturbs::Flow);
 
 /// RFC 5880 §6.8.2.
 pub static BFD_INTERVAL: Leaf = Leaf::new(
@@ -189,7 +189,7 @@ pub static BFD: Branch = Branch {
     keys: &[],
     items: &[Item::Leaf(&BFD_INTERVAL), Item::Leaf(&BFD_MULTIPLIER)],
     since: ClusterVersion::V13,
-    help: "The session ends as soon as Bidirectional Forwarding Detection (RFC 5880) misses the neighbor.",
+    help: "The session ends as soon as Bidirectional Forwarding Detection (RFC 5880) declares the neighbor down.",
 };
 
 /// A neighbour.
@@ -207,7 +207,7 @@ pub static NEIGHBOR: Branch = Branch {
         Item::Branch(&BFD),
     ],
     since: ClusterVersion::V13,
-    help: "A router that BGP is spoken with.",
+    help: "A BGP peer.",
 };
 
 /// BGP.

@@ -1,4 +1,4 @@
-//! What a redundancy-group tracks of a node itself.
+//! Schema of the local conditions that a redundancy-group tracks.
 
 use types::ClusterVersion;
 
@@ -8,7 +8,7 @@ use super::{Branch, Disturbs, Item, Kind, Leaf};
 pub static WEIGHT: Leaf = Leaf::new(
     "weight",
     Kind::number(1, 253),
-    "Taken from the node's priority meanwhile, like the weight of a tracked neighbour.",
+    "Subtracted from the node's priority while the tracked object is down.",
 )
 .default("100")
 .disturbs(Disturbs::Failover);
@@ -17,8 +17,8 @@ pub static WEIGHT: Leaf = Leaf::new(
 pub static ROUTING_WEIGHT: Leaf = Leaf::new(
     "routing-weight",
     Kind::number(0, 253),
-    "Taken from a node's priority while it lacks FRR for a configured protocol, or, with 'prefer both', has the routes of no \
-     BGP neighbor.",
+    "Subtracted from a node's priority while it lacks FRR for a configured protocol, or, with \
+     'prefer both', has the routes of no BGP neighbor.",
 )
 .default("100")
 .disturbs(Disturbs::Failover);
@@ -27,8 +27,8 @@ pub static ROUTING_WEIGHT: Leaf = Leaf::new(
 pub static SESSIONS_WEIGHT: Leaf = Leaf::new(
     "sessions-weight",
     Kind::number(0, 253),
-    "Taken from the priority of a node that stands by until it is proven to have all sessions: with preempt it takes the role \
-     only then.",
+    "Subtracted from the standby's priority until it is verified to have all sessions, which delays \
+     preemption until then.",
 )
 .default("0")
 .disturbs(Disturbs::Failover);
@@ -55,7 +55,7 @@ pub static TRACK_INTERFACE: Branch = Branch {
     keys: &[&TRACKED_NODE, &TRACKED_DEVICE],
     items: &[Item::Leaf(&WEIGHT)],
     since: ClusterVersion::V13,
-    help: "An interface of one node alone, such as its uplink: the node is worth less while that has no link.",
+    help: "An unshared interface, such as an uplink; the node's priority is reduced while its link is down.",
 };
 
 /// Key of a tracked process.
@@ -72,5 +72,5 @@ pub static TRACK_PROCESS: Branch = Branch {
     keys: &[&PROCESS_NAME],
     items: &[Item::Leaf(&WEIGHT)],
     since: ClusterVersion::V13,
-    help: "A program that the site needs on the active node: a node is worth less while it does not run there, or is stopped.",
+    help: "A process required on the active node; a node's priority is reduced while it is absent or stopped.",
 };

@@ -239,7 +239,7 @@ pub static GLOBAL_ID: Leaf = Leaf::new(
 pub static NETWORK_TYPE: Leaf = Leaf::new(
     "type",
     Kind::Only("external"),
-    "What the interface is for; links between the nodes stand in node.toml.",
+    "What the interface is for; links between the nodes are set in node.toml.",
 )
 .default("external")
 .disturbs(Disturbs::Interface);
@@ -253,7 +253,7 @@ pub static VLAN: Leaf = Leaf::new("vlan", Kind::Only("0"), "VLAN tag; 0 is untag
 pub static MTU: Leaf = Leaf::new(
     "mtu",
     Kind::number(1_280, 9_216),
-    "Largest IP packet that leaves in one piece.",
+    "Largest IP packet sent without fragmentation.",
 )
 .default("1500")
 .unit("bytes")
@@ -263,7 +263,7 @@ pub static MTU: Leaf = Leaf::new(
 pub static INTERFACE_TENANT: Leaf = Leaf::new(
     "tenant",
     Kind::Reference("tenant"),
-    "Whose traffic arrives here; left out, nobody's in particular (the global tenant).",
+    "The tenant of traffic that arrives here; by default the global tenant.",
 )
 .disturbs(Disturbs::Flow);
 
@@ -311,7 +311,7 @@ pub static NETWORK_INTERFACE: Branch = Branch {
         Item::Branch(&ADDRESS),
     ],
     since: ClusterVersion::V13,
-    help: "A logical interface on the port; both halves of a shared one are typed alike.",
+    help: "A logical interface on the port; both halves of a shared one are configured identically.",
 };
 
 /// A port.

@@ -1,4 +1,4 @@
-//! Which values a leaf takes, and what to say about those that it does not.
+//! Value types of leaves, and the errors for invalid values.
 
 mod plane;
 
@@ -102,7 +102,7 @@ impl Kind {
             Self::Choice(words) => check_choice(text, &words()),
             Self::Only(word) if text == word => Ok(()),
             Self::Only(word) => Err(Fault::new(
-                "not supported: this release has nothing that would act on it",
+                "not supported in this release",
                 format!("leave it out, or type {word}"),
             )),
             Self::Name | Self::Reference(_) => check_name(text, "_-"),
@@ -119,7 +119,7 @@ impl Kind {
             Self::Source => check_source(text),
             Self::Path => check_path(text),
             Self::Password | Self::Hash(_) if text == crate::secrets::HIDDEN => Err(Fault::new(
-                "it stands for a secret, and the cluster has none at this place",
+                "it is a placeholder for a secret, but the cluster has none at this path",
                 "type the secret itself",
             )),
             Self::Password => check_password(text),
@@ -131,7 +131,7 @@ impl Kind {
             Self::Pattern => plane::check_pattern(text),
             Self::Percentage => text::percentage(text).map(drop).ok_or_else(|| {
                 Fault::new(
-                    "it is no percentage",
+                    "it is not a percentage",
                     "type a number from 0 to 100, such as 0.5",
                 )
             }),
@@ -225,7 +225,7 @@ fn check_choice(text: &str, words: &[&str]) -> Result<(), Fault> {
         Some(near) => format!("did you mean {near}? It takes {all}"),
         None => format!("type one of {all}"),
     };
-    Err(Fault::new("it is none of the choices", next_step))
+    Err(Fault::new("it is not a valid choice", next_step))
 }
 
 fn check_name(text: &str, extra: &str) -> Result<(), Fault> {
@@ -235,7 +235,7 @@ fn check_name(text: &str, extra: &str) -> Result<(), Fault> {
         return Err(Fault::new("a name has 1 to 63 characters", next_step));
     }
     if let Some(bad) = text.chars().find(|c| !good(*c)) {
-        let reason = format!("{bad:?} has no place in a name");
+        let reason = format!("{bad:?} is not allowed in a name");
         return Err(Fault::new(reason, next_step));
     }
     if text.split('.').any(str::is_empty) {
@@ -286,7 +286,7 @@ fn check_mac(text: &str) -> Result<(), Fault> {
     let next_step = "type one such as 02:00:00:00:00:0a";
     match text.parse::<MacAddr>() {
         Ok(mac) if mac.is_group() => Err(Fault::new("it is a group address", next_step)),
-        Ok(MacAddr::ZERO) => Err(Fault::new("it is no station's address", next_step)),
+        Ok(MacAddr::ZERO) => Err(Fault::new("it is not a valid station address", next_step)),
         Ok(_) => Ok(()),
         Err(_) => Err(Fault::new("it is not a MAC address", next_step)),
     }

@@ -1,4 +1,4 @@
-//! Metrics: which are kept for longer, and how finely (ssr-model 3.6, 4.9).
+//! Schema of metrics profiles and retention.
 
 use types::ClusterVersion;
 use types::retention::Tier;
@@ -19,7 +19,7 @@ pub static METRIC_ID: Leaf = Leaf::new(
 pub static DESCRIPTION: Leaf = Leaf::new(
     "description",
     Kind::Text,
-    "Stands beside it in 'tandem show metrics retention'.",
+    "Shown in 'tandem show metrics retention'.",
 );
 
 /// A metric of a profile.
@@ -42,7 +42,7 @@ pub static PARAMETER: Leaf = Leaf::new(
 pub static FILTER_VALUE: Leaf = Leaf::new(
     "value",
     Kind::Text,
-    "A value of it that is wanted; repeat the line for several.",
+    "A label value to keep; repeat the line for several.",
 )
 .at_least_one();
 
@@ -124,7 +124,7 @@ pub static SHORT: Branch = Branch {
 pub static INTERMEDIATE_INTERVAL: Leaf = Leaf::new(
     "interval",
     Kind::Span,
-    "What one point stands for: a multiple of the interval of the short tier.",
+    "Time covered by one point: a multiple of the interval of the short tier.",
 )
 .default("5m");
 
@@ -153,7 +153,7 @@ pub static INTERMEDIATE: Branch = Branch {
 pub static LONG_INTERVAL: Leaf = Leaf::new(
     "interval",
     Kind::Span,
-    "What one point stands for: a multiple of the interval of the intermediate tier.",
+    "Time covered by one point: a multiple of the interval of the intermediate tier.",
 )
 .default("1h");
 
@@ -175,7 +175,7 @@ pub static LONG: Branch = Branch {
         Item::Leaf(&LONG_DURATION),
     ],
     since: ClusterVersion::V13,
-    help: "The same, made from the intermediate tier.",
+    help: "The same aggregates, computed from the intermediate tier.",
 };
 
 /// Each tier with its branch, its interval and its duration.
@@ -222,5 +222,5 @@ pub static SYSTEM: Branch = Branch {
         Item::Branch(&OPENTELEMETRY),
     ],
     since: ClusterVersion::V13,
-    help: "What the router keeps and tells about itself.",
+    help: "Monitoring and management settings of the router.",
 };

@@ -37,7 +37,7 @@ pub static AREA_ID: Leaf = Leaf::new(
 pub static COST: Leaf = Leaf::new(
     "cost",
     Kind::number(1, 65_535),
-    "What it costs to leave by it.",
+    "The interface's output cost.",
 )
 .default("10")
 .disturbs(Disturbs::Flow);
@@ -56,7 +56,7 @@ pub static HELLO_INTERVAL: Leaf = Leaf::new(
 pub static DEAD_INTERVAL: Leaf = Leaf::new(
     "dead-interval",
     Kind::number(2, 65_535),
-    "A neighbor without a hello for so long is gone; the same for all routers on the link.",
+    "A neighbor is declared down after this time without a hello; the same for all routers on the link.",
 )
 .default("40")
 .unit("s")
@@ -66,7 +66,7 @@ pub static DEAD_INTERVAL: Leaf = Leaf::new(
 pub static PRIORITY: Leaf = Leaf::new(
     "priority",
     Kind::number(0, 255),
-    "In the election of the designated router; with 0 this one never is.",
+    "Priority in the designated router election; 0 makes this router ineligible.",
 )
 .default("1")
 .disturbs(Disturbs::Flow);
@@ -84,7 +84,7 @@ pub static NETWORK_TYPE: Leaf = Leaf::new(
 pub static PASSIVE: Leaf = Leaf::new(
     "passive",
     Kind::Flag,
-    "Its subnets are announced, and OSPF is not spoken there.",
+    "Announce its subnets without forming adjacencies.",
 )
 .default("false")
 .disturbs(Disturbs::Flow);
@@ -111,7 +111,7 @@ pub static AREA: Branch = Branch {
     keys: &[&AREA_ID],
     items: &[Item::Branch(&INTERFACE)],
     since: ClusterVersion::V13,
-    help: "Interfaces whose routers share one map.",
+    help: "An OSPF area.",
 };
 
 /// OSPF.

@@ -1,4 +1,4 @@
-//! Secure vector routing: who the peers are, what they have in common, and which path a session takes.
+//! Schema of secure vector routing: peers, security and path selection.
 
 use types::ClusterVersion;
 
@@ -29,7 +29,7 @@ pub static HMAC_MODE: Leaf = Leaf::new(
 pub static SEND_KEY: Leaf = Leaf::new(
     "send-key",
     Kind::number(1, 4_294_967_295),
-    "The id of the key with which this router signs; left out, the lowest. It accepts all of them.",
+    "The id of the key with which this router signs; if omitted, the lowest. It accepts all of them.",
 );
 
 /// Key of a key.
@@ -43,7 +43,7 @@ pub static KEY_ID: Leaf = Leaf::new(
 pub static SECRET: Leaf = Leaf::new(
     "secret",
     Kind::Password,
-    "At least 24 characters that nobody can guess, such as those of: openssl rand -hex 32.",
+    "At least 24 random characters, such as the output of: openssl rand -hex 32.",
 )
 .required();
 
@@ -53,7 +53,7 @@ pub static KEY: Branch = Branch {
     keys: &[&KEY_ID],
     items: &[Item::Leaf(&SECRET)],
     since: ClusterVersion::V13,
-    help: "What both peers know. To change it without a gap: add the new one everywhere, make it the send-key everywhere, take the old one away.",
+    help: "A pre-shared key. To rotate it without loss: add the new key everywhere, make it the send-key everywhere, then remove the old one.",
 };
 
 /// What peers have in common.
@@ -74,8 +74,8 @@ pub static SECURITY: Branch = Branch {
 pub static RECOVERY_MODE: Leaf = Leaf::new(
     "mode",
     Kind::Choice(words::<RecoveryMode>),
-    "Who gets a packet of an unknown session asks for metadata (packet-based), or only when the sender has asked after a silence \
-     (inactivity-based), or nothing is recovered (disabled).",
+    "When a router requests metadata for an unknown session: on any packet (packet-based), only on \
+     the sender's health check after inactivity (inactivity-based), or never (disabled).",
 )
 .default("packet-based");
 
@@ -120,7 +120,7 @@ pub static PATH_QUALITY_FILTER: Leaf = Leaf::new(
 pub static MAX_LATENCY: Leaf = Leaf::new(
     "max-latency",
     Kind::number(0, 60_000),
-    "Half the round trip that a peer path may have.",
+    "Maximum latency of a peer path, measured as half the round-trip time.",
 )
 .default("250")
 .unit("ms")
@@ -130,7 +130,7 @@ pub static MAX_LATENCY: Leaf = Leaf::new(
 pub static MAX_JITTER: Leaf = Leaf::new(
     "max-jitter",
     Kind::number(0, 60_000),
-    "By how much two round trips of a peer path may differ.",
+    "Maximum variation between round-trip times of a peer path.",
 )
 .default("100")
 .unit("ms")
@@ -140,7 +140,7 @@ pub static MAX_JITTER: Leaf = Leaf::new(
 pub static MAX_LOSS: Leaf = Leaf::new(
     "max-loss",
     Kind::Percentage,
-    "The share of its last ten link tests that a peer path may lose.",
+    "Maximum loss of a peer path over its last ten link tests.",
 )
 .default("0.5")
 .unit("%")
@@ -194,7 +194,7 @@ pub static VECTOR_COST: Branch = Branch {
 pub static PEERING_NAME: Leaf = Leaf::new(
     "peering-name",
     Kind::Name,
-    "The name by which peers know this router; left out, its own. Two routers with the same virtual addresses have the same.",
+    "The name by which peers know this router; if omitted, its own. Two routers with the same virtual addresses have the same.",
 )
 .disturbs(Disturbs::Flow);
 
@@ -227,7 +227,7 @@ pub static INTER_ROUTER_SECURITY: Leaf = Leaf::new(
 pub static PATH_TX_INTERVAL: Leaf = Leaf::new(
     "desired-tx-interval",
     Kind::number(50, 600_000),
-    "Time between two packets to the peer, if it can take them so often.",
+    "Desired interval between BFD packets sent to the peer.",
 )
 .default("1000")
 .unit("ms");
@@ -236,7 +236,7 @@ pub static PATH_TX_INTERVAL: Leaf = Leaf::new(
 pub static PATH_RX_INTERVAL: Leaf = Leaf::new(
     "required-min-rx-interval",
     Kind::number(50, 600_000),
-    "Time between two packets of the peer, if it is willing to send them so often.",
+    "Minimum interval between BFD packets received from the peer.",
 )
 .default("1000")
 .unit("ms");
@@ -270,7 +270,7 @@ pub static LINK_TEST_LENGTH: Leaf = Leaf::new(
 pub static HOLD_DOWN_TIME: Leaf = Leaf::new(
     "hold-down-time",
     Kind::number(1, 300),
-    "For so long a path that has come back is used only if there is no other.",
+    "Time during which a recovered path is used only as a last resort.",
 )
 .default("5")
 .unit("s");
@@ -288,7 +288,7 @@ pub static PATH_BFD: Branch = Branch {
         Item::Leaf(&HOLD_DOWN_TIME),
     ],
     since: ClusterVersion::V13,
-    help: "How a peer path is watched, at UDP port 1280. A change lets its BFD begin anew.",
+    help: "BFD monitoring of a peer path, on UDP port 1280. A change restarts the BFD session.",
 };
 
 /// The label of a path.
@@ -310,7 +310,7 @@ pub static COST: Leaf = Leaf::new(
 
 /// Lower end of a range.
 pub static FIRST_WAYPORT: Leaf =
-    Leaf::new("start-port", Kind::number(1_025, 65_024), "The first one.")
+    Leaf::new("start-port", Kind::number(1_025, 65_024), "First port of the range.")
         .default("16384")
         .disturbs(Disturbs::Flow);
 
@@ -318,7 +318,7 @@ pub static FIRST_WAYPORT: Leaf =
 pub static LAST_WAYPORT: Leaf = Leaf::new(
     "end-port",
     Kind::number(1_536, 65_535),
-    "The last one; there have to be 512 at least.",
+    "Last port of the range, which must have at least 512 ports.",
 )
 .default("65535")
 .disturbs(Disturbs::Flow);
@@ -336,7 +336,7 @@ pub static WAYPORTS: Branch = Branch {
 pub static MAX_WAYPOINTS: Leaf = Leaf::new(
     "max-way-points",
     Kind::number(50_000, 1_000_000),
-    "Sessions of this router on one path; further ones take the next best. Those of a path that fails come all the same.",
+    "Maximum sessions of this router on one path; further ones use the next best. Sessions moved from a failed path are exempt.",
 )
 .default("50000")
 .disturbs(Disturbs::Flow);

@@ -1,4 +1,4 @@
-//! `authority router routing policy`: which routes of BGP are taken or given, and with which attributes.
+//! `authority router routing policy`: BGP route filters and attributes.
 
 use types::ClusterVersion;
 
@@ -11,7 +11,7 @@ use crate::valid::Permission;
 pub static SEQUENCE: Leaf = Leaf::new(
     "sequence",
     Kind::number(1, 9_999),
-    "Statements are asked from the lowest number on.",
+    "Statements are evaluated in ascending order.",
 )
 .disturbs(Disturbs::Flow);
 
@@ -19,7 +19,7 @@ pub static SEQUENCE: Leaf = Leaf::new(
 pub static ACTION: Leaf = Leaf::new(
     "permission",
     Kind::Choice(words::<Permission>),
-    "What becomes of the routes that it is about.",
+    "Whether matching routes are accepted.",
 )
 .default("allow")
 .disturbs(Disturbs::Flow);
@@ -42,7 +42,7 @@ pub static MATCH: Branch = Branch {
     keys: &[&PREFIX],
     items: &[Item::Leaf(&UP_TO)],
     since: ClusterVersion::V13,
-    help: "The statement is about these routes; without any match, about all.",
+    help: "The routes that the statement matches; without any match, all routes.",
 };
 
 /// RFC 4271 §5.1.5.
@@ -60,7 +60,7 @@ pub static MED: Leaf = Leaf::new("med", Kind::number(0, 4_294_967_295), "Multi-e
 pub static PREPEND: Leaf = Leaf::new(
     "prepend",
     Kind::number(1, 10),
-    "The local-as is put before the AS path so many more times.",
+    "Number of extra times that local-as is prepended to the AS path.",
 )
 .disturbs(Disturbs::Flow);
 
@@ -87,7 +87,7 @@ pub static STATEMENT: Branch = Branch {
         Item::Branch(&SET),
     ],
     since: ClusterVersion::V13,
-    help: "The first statement that is about a route decides.",
+    help: "The first matching statement decides.",
 };
 
 /// A route policy.
@@ -96,5 +96,5 @@ pub static POLICY: Branch = Branch {
     keys: &[&NAME],
     items: &[Item::Branch(&STATEMENT)],
     since: ClusterVersion::V13,
-    help: "Which routes are taken from a BGP neighbor or given to it; those that no statement is about are not.",
+    help: "Filters routes received from or sent to a BGP neighbor; routes that match no statement are denied.",
 };

@@ -42,8 +42,8 @@ pub static MEMBER: Branch = Branch {
 pub static TRACK_ADDRESS: Leaf = Leaf::new(
     "ip-address",
     Kind::Address,
-    "The neighbour, in a subnet of a shared interface of the group; both nodes ask it by ARP or Neighbor Discovery. With \
-     gateway-ip any host.",
+    "The neighbour, in a subnet of a shared interface of the group; both nodes probe it by ARP or \
+     Neighbor Discovery. With gateway-ip any host.",
 )
 .disturbs(Disturbs::Failover);
 
@@ -59,8 +59,8 @@ pub static TRACK_GATEWAY: Leaf = Leaf::new(
 pub static TRACK_TCP_PORT: Leaf = Leaf::new(
     "tcp-port",
     Kind::number(1, 65_535),
-    "A service of the tracked address: both nodes open a connection to it once a second, each from its own address, and give it up \
-     at once. It counts as reached while connections are accepted.",
+    "A service of the tracked address: both nodes open a connection to it once a second, each from \
+     its own address, and close it at once. It counts as reached while connections are accepted.",
 )
 .disturbs(Disturbs::Failover);
 
@@ -77,8 +77,8 @@ pub static TRACK_HTTP_PATH: Leaf = Leaf::new(
 pub static TRACK_WEIGHT: Leaf = Leaf::new(
     "weight",
     Kind::number(1, 253),
-    "Taken from a node's priority while it does not reach the neighbour. The role goes to the other node if that reaches \
-     more and has the higher priority then, whatever preempt says.",
+    "Subtracted from a node's priority while the neighbour is unreachable. The other node becomes \
+     active, regardless of preempt, if it then has better reachability and the higher priority.",
 )
 .default("100")
 .disturbs(Disturbs::Failover);
@@ -106,7 +106,7 @@ pub static BFD_ENABLED: Leaf = Leaf::new(
 pub static DESIRED_TX_INTERVAL: Leaf = Leaf::new(
     "desired-tx-interval",
     Kind::number(10, 5_000),
-    "Time between two packets to the neighbour, if it can take them so often.",
+    "Desired interval between BFD packets sent to the neighbour.",
 )
 .default("100")
 .unit("ms")
@@ -116,7 +116,7 @@ pub static DESIRED_TX_INTERVAL: Leaf = Leaf::new(
 pub static REQUIRED_MIN_RX_INTERVAL: Leaf = Leaf::new(
     "required-min-rx-interval",
     Kind::number(10, 5_000),
-    "Time between two packets of the neighbour, if it is willing to send them so often.",
+    "Minimum interval between BFD packets received from the neighbour.",
 )
 .default("100")
 .unit("ms")
@@ -126,7 +126,7 @@ pub static REQUIRED_MIN_RX_INTERVAL: Leaf = Leaf::new(
 pub static MULTIPLIER: Leaf = Leaf::new(
     "multiplier",
     Kind::number(2, 20),
-    "Packets of ours that the neighbour may miss in a row; how many we may miss, it says itself.",
+    "Consecutive packets that the neighbour may miss; the neighbour sets the multiplier for the other direction.",
 )
 .default("3")
 .disturbs(Disturbs::Failover);
@@ -142,12 +142,12 @@ pub static BFD: Branch = Branch {
         Item::Leaf(&MULTIPLIER),
     ],
     since: ClusterVersion::V13,
-    help: "Bidirectional Forwarding Detection (RFC 5880), with a host behind a gateway-ip over several hops (RFC 5883): finds out sooner, and in both directions.",
+    help: "Bidirectional Forwarding Detection (RFC 5880), with a host behind a gateway-ip over several hops (RFC 5883): detects failures sooner, and in both directions.",
 };
 
 /// BFD between the nodes of a pair.
 pub static BETWEEN_NODES: Branch = Branch {
-    help: "Both nodes speak BFD with each other on the group's interfaces, between their utility addresses, and their heartbeats keep its pace: a dead node is replaced after the detection time, however slow advertisements are, and also without HA links.",
+    help: "Both nodes speak BFD with each other on the group's interfaces, between their utility addresses, and their heartbeats use the same timers: a dead node is replaced after the detection time, however slow advertisements are, and also without HA links.",
     ..BFD
 };
 
@@ -171,9 +171,9 @@ pub static TRACK: Branch = Branch {
 pub static REVERT_POLICY: Leaf = Leaf::new(
     "policy",
     Kind::Choice(words::<RevertPolicy>),
-    "When the node with the higher priority gets the role back: not by itself (never, manual), as soon as it could take it, \
-     with or without all sessions (immediate), when it has lacked nothing for the hold time (when-ready), or the same \
-     between two hours of the day (at-window).",
+    "When the node with the higher priority becomes active again: not automatically (never, manual), \
+     as soon as it can, even without all sessions (immediate), after being ready for the hold time \
+     (when-ready), or the same within a daily window (at-window).",
 )
 .default("never")
 .disturbs(Disturbs::Failover);
@@ -182,7 +182,7 @@ pub static REVERT_POLICY: Leaf = Leaf::new(
 pub static HOLD_TIME: Leaf = Leaf::new(
     "hold-time",
     Kind::number(0, 86_400),
-    "How long it must have lacked nothing: sessions, configuration, interfaces, tracked neighbours.",
+    "How long it must have been ready: sessions, configuration, interfaces, tracked neighbours.",
 )
 .default("60")
 .unit("s")
@@ -225,8 +225,8 @@ pub static REVERT: Branch = Branch {
 pub static DRILL_INTERVAL: Leaf = Leaf::new(
     "drill-interval",
     Kind::number(1, 365),
-    "After so long without a takeover by the node that stands by, 'show ha' is degraded and asks for 'tandem request ha drill'; \
-     left out, it never asks.",
+    "If the standby has not taken over for this long, 'show ha' is degraded and recommends 'tandem \
+     request ha drill'; off by default.",
 )
 .unit("d");
 
@@ -287,7 +287,7 @@ pub static HOP_INTERFACE: Leaf = Leaf::new(
 pub static GATEWAY_IP: Leaf = Leaf::new(
     "gateway-ip",
     Kind::Address,
-    "The neighbour that gets the packets; left out, the interface's gateway or the destination itself.",
+    "The neighbour that gets the packets; if omitted, the interface's gateway or the destination itself.",
 )
 .disturbs(Disturbs::Flow);
 
@@ -318,7 +318,7 @@ pub static SERVICE_ROUTE: Branch = Branch {
 pub static MAINTENANCE_MODE: Leaf = Leaf::new(
     "maintenance-mode",
     Kind::Flag,
-    "Somebody works on this router: its verdict is maintenance, whatever is missing, and its alarms are shelved. Moves no traffic.",
+    "Marks the router as under maintenance: its verdict is maintenance regardless of faults, and its alarms are shelved. Moves no traffic.",
 )
 .default("false");
 

@@ -1,5 +1,4 @@
-//! `authority router routing`: routes by hand, what the protocols have in common, and where they are spoken (ssr-model.md
-//! section 4.8).
+//! Schema of `authority router routing`: static routes, common protocol settings and where the protocols run.
 
 use types::ClusterVersion;
 
@@ -13,7 +12,7 @@ use crate::valid::{Placement, RouteSource};
 
 /// Key of a static route: the destination.
 pub static DESTINATION_PREFIX: Leaf =
-    Leaf::new("destination-prefix", Kind::Prefix, "Where the packets go.").disturbs(Disturbs::Flow);
+    Leaf::new("destination-prefix", Kind::Prefix, "The destination prefix.").disturbs(Disturbs::Flow);
 
 /// Key of a static route: the distance.
 pub static DISTANCE: Leaf = Leaf::new(
@@ -32,8 +31,8 @@ pub static STATIC_NEXT_HOP: Leaf = Leaf::new(
 .disturbs(Disturbs::Flow);
 
 /// A static route by way of another one.
-pub static RECURSIVE: Leaf = Leaf::new("recursive", Kind::Flag, "The next-hop is looked up among the other routes, static or learnt, but for the default route; without one there is no \
-     such route.").default("false").disturbs(Disturbs::Flow);
+pub static RECURSIVE: Leaf = Leaf::new("recursive", Kind::Flag, "Resolve the next-hop through other static or learnt routes, except the default route; if it \
+ does not resolve, the route is not installed.").default("false").disturbs(Disturbs::Flow);
 
 /// A static route that goes with its neighbour.
 pub static TRACKED: Leaf = Leaf::new("tracked", Kind::Flag, "The route holds only while the next-hop answers, as a redundancy-group tracks it: by ARP, ping or BFD.").default("false").disturbs(Disturbs::Flow);
@@ -72,7 +71,7 @@ pub static STATIC_ROUTE: Branch = Branch {
         Item::Leaf(&BLACKHOLE),
     ],
     since: ClusterVersion::V13,
-    help: "A route typed by hand: next-hop, next-hop-interface or blackhole, exactly one of them.",
+    help: "A static route: next-hop, next-hop-interface or blackhole, exactly one of them.",
 };
 
 /// Key of the routing instance.
@@ -84,13 +83,13 @@ pub static ROUTING_TYPE: Leaf = Leaf::new(
 .disturbs(Disturbs::Flow);
 
 /// The name of the router in routing protocols.
-pub static ROUTER_ID: Leaf = Leaf::new("router-id", Kind::Address, "What BGP and OSPF call this router: an IPv4 address, the same on both nodes. Required with either.").disturbs(Disturbs::Flow);
+pub static ROUTER_ID: Leaf = Leaf::new("router-id", Kind::Address, "The BGP and OSPF router ID: an IPv4 address, the same on both nodes. Required with either.").disturbs(Disturbs::Flow);
 
 /// Key of what is redistributed.
 pub static SOURCE: Leaf = Leaf::new(
     "protocol",
     Kind::Choice(words::<RouteSource>),
-    "Whose routes are announced.",
+    "The source of the routes to announce.",
 )
 .disturbs(Disturbs::Flow);
 
@@ -119,12 +118,12 @@ pub static ROUTING: Branch = Branch {
 };
 
 /// Where the routing stack runs.
-pub static PREFER: Leaf = Leaf::new("prefer", Kind::Choice(words::<Placement>), "Who runs the routing stack: the node that is active for the first redundancy-group, from the virtual addresses, while \
-     the other one holds a copy of its FIB (active); or each node its own, from its utility addresses (both).").default("active").disturbs(Disturbs::Flow);
+pub static PREFER: Leaf = Leaf::new("prefer", Kind::Choice(words::<Placement>), "Which node runs the routing stack: the node that is active for the first redundancy-group, from \
+ the virtual addresses, while the other one holds a copy of its FIB (active); or each node its \
+ own, from its utility addresses (both).").default("active").disturbs(Disturbs::Flow);
 
 /// How long stale routes forward.
-pub static HOLD_FIB_TIME: Leaf = Leaf::new("hold-fib-time", Kind::number(5, 3_600), "After a takeover or the end of a daemon, learnt routes are held until their protocol has converged, and for so long at \
-     most.").default("120").unit("s");
+pub static HOLD_FIB_TIME: Leaf = Leaf::new("hold-fib-time", Kind::number(5, 3_600), "Maximum time that learnt routes are held after a takeover or daemon exit, while their protocol converges.").default("120").unit("s");
 
 /// Routing in a pair.
 pub static HA_ROUTING: Branch = Branch {
@@ -132,7 +131,7 @@ pub static HA_ROUTING: Branch = Branch {
     keys: &[],
     items: &[Item::Leaf(&PREFER), Item::Leaf(&HOLD_FIB_TIME)],
     since: ClusterVersion::V13,
-    help: "What becomes of routing protocols when a node fails.",
+    help: "Behaviour of routing protocols when a node fails.",
 };
 
 /// What the pair does as a whole.

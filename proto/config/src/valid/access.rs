@@ -1,4 +1,4 @@
-//! Who may do what.
+//! Validated users, roles and API keys.
 
 use core::time::Duration;
 

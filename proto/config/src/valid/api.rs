@@ -1,4 +1,4 @@
-//! How a router is looked at from elsewhere.
+//! Validated API, telemetry and report settings.
 
 use core::time::Duration;
 

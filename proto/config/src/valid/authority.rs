@@ -1,4 +1,4 @@
-//! What holds on every router: who may reach what, and how long idle sessions live.
+//! Validated tenants, services, access policies and idle timeouts.
 
 use core::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What a router keeps about itself, and when it complains.
+//! Validated metric retention and alarm settings.
 
 use types::Name;
 use types::alarm::{Category, Severity, Thresholds};

@@ -1,4 +1,4 @@
-//! Peers: what they have in common, the paths to them, and how one is chosen.
+//! Validated peer security, adjacencies and path policies.
 
 use core::fmt;
 use core::ops::RangeInclusive;

@@ -1,4 +1,4 @@
-//! Users, roles and keys: all that is named is there, and an account is one user.
+//! Validates users, roles and keys: references exist, and each Unix account maps to one user.
 
 use std::collections::BTreeSet;
 
@@ -34,7 +34,7 @@ pub(super) fn check(authority: &Block, findings: &mut Findings) {
         {
             findings.error(user.blame(
                 &UID,
-                "another user is this account",
+                "another user has this uid",
                 "give it to one of them",
             ));
         }
@@ -61,7 +61,7 @@ pub(super) fn check(authority: &Block, findings: &mut Findings) {
             let next_step = "type one such as /authority/tenant or /authority/router/west";
             findings.error(resource.blame(
                 &RESOURCE_ID,
-                "it is no path of the configuration",
+                "it is not a configuration path",
                 next_step,
             ));
         }

@@ -116,7 +116,7 @@ pub(super) fn unusable(ip: IpAddr) -> Option<&'static str> {
                 Some("link-local addresses are derived from the MAC address, never typed")
             }
             IpAddr::V6(v6) if v6.to_ipv4_mapped().is_some() => {
-                Some("an IPv4-mapped address never stands on a wire")
+                Some("an IPv4-mapped address is not valid on a link")
             }
             IpAddr::V4(_) | IpAddr::V6(_) => None,
         }

@@ -1,6 +1,6 @@
-//! From a candidate that no rule objects to, the checked tree.
+//! Builds the typed tree from a candidate that passed validation.
 //!
-//! A value that should be there and is not still comes out as a problem, not as a guess.
+//! An unexpectedly missing value is still reported as a problem.
 
 mod access;
 mod api;

@@ -1,4 +1,4 @@
-//! Ports: what each one needs, and that names, numbers and MAC addresses are not used twice.
+//! Validates device-interfaces: required settings, and unique names, IDs and MAC addresses.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ fn check_device(device: &Device<'_>, findings: &mut Findings) {
         )),
         ([], None) => findings.warning(device.block.complain(
             "it has no network-interface, so it carries nothing",
-            "add a network-interface, or take the port away",
+            "add a network-interface, or remove the port",
         )),
         ([_], _) => {}
         ([first, rest @ ..], _) => {

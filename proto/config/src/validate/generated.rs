@@ -1,6 +1,7 @@
-//! What nobody has typed and is in force all the same: the adjacencies that follow from neighborhoods (ssr-model 2).
+//! Generates adjacencies from neighborhoods.
 //!
-//! They are never stored, and follow each commit. One that is typed under the same keys overrides what would be generated.
+//! They are recomputed at each commit and never stored. A configured adjacency with the same keys overrides a
+//! generated one.
 
 use super::peer;
 use super::view::{self, Interface, Router};

@@ -1,4 +1,4 @@
-//! Redundancy-groups: whole, not half, and of one mind.
+//! Validates redundancy-groups: both halves of each interface are members, with consistent settings.
 
 use types::MAX_GROUPS;
 
@@ -40,7 +40,7 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
             && !in_group
         {
             findings.error(vrrp.complain(
-                "no redundancy-group moves this shared interface",
+                "this shared interface is in no redundancy-group",
                 format!(
                     "add member {} {} to a redundancy-group",
                     device.node, device.name
@@ -86,7 +86,7 @@ fn check_once(members: &[(&Block, &Device<'_>)], grouped: &[&Device<'_>], findin
         {
             findings.error(member.complain(
                 "it is a member of another redundancy-group already",
-                "take it out of one of the two",
+                "remove it from one of the two",
             ));
         }
     }
@@ -105,7 +105,7 @@ fn members<'r, 'a>(
             Ok(device) => findings.error(member.blame(
                 &MEMBER_DEVICE,
                 format!("vrrp is not enabled on {}, so it cannot move", device.name),
-                "enable vrrp on it, or take the member away",
+                "enable vrrp on it, or remove the member",
             )),
             Err(problem) => findings.error(problem),
         }
@@ -113,7 +113,7 @@ fn members<'r, 'a>(
     if group.block(&MEMBER).is_none() {
         findings.error(group.complain(
             "it has no member",
-            "add member with a node and a device-interface, or take the group away",
+            "add member with a node and a device-interface, or remove the group",
         ));
     }
     members
@@ -181,7 +181,7 @@ fn compare_intervals(first: &Device<'_>, device: &Device<'_>, findings: &mut Fin
         findings.warning(vrrp.blame(
             &ADVERTISEMENT_INTERVAL,
             format!(
-                "{} of the same group and node has another, which counts for both",
+                "{} of the same group and node has a different value, which applies to both",
                 first.name
             ),
             "type the same advertisement-interval for all members of a node",
@@ -195,7 +195,7 @@ fn compare(leaf: &'static Leaf, first: &Device<'_>, device: &Device<'_>, finding
     {
         findings.error(vrrp.blame(
             leaf,
-            format!("{} of the same group and node has another", first.name),
+            format!("{} of the same group and node has a different value", first.name),
             format!("type the same {} for all members of a node", leaf.name),
         ));
     }

@@ -1,5 +1,4 @@
-//! Thresholds that can be crossed both ways, shelves that name something, tiers that fit into each other
-//! (observability.md 6.2).
+//! Validates alarm thresholds, shelves and retention tiers.
 
 use core::time::Duration;
 
@@ -63,7 +62,7 @@ pub(super) fn check_authority(authority: &Block, findings: &mut Findings) {
         if marks.iter().all(|leaf| shelf.words(leaf).next().is_none()) {
             let next_step =
                 "add a category, a severity, a node-name, a router-name or a message-regex";
-            findings.error(shelf.complain("it does not say which alarms it is for", next_step));
+            findings.error(shelf.complain("it has no match criteria", next_step));
         }
     }
 }
@@ -180,7 +179,7 @@ impl Typed<'_> {
         }
         if finer.duration.1 < step * 2 {
             let reason = format!(
-                "its points would be gone before those of the {name} tier are made of them"
+                "its points would expire before those of the {name} tier are computed from them"
             );
             let next_step = format!("type at least {}", span_words(step * 2));
             findings.error(finer.block.blame(finer.duration.0, reason, next_step));

@@ -1,4 +1,4 @@
-//! Nodes: how many there are, and that both process sessions alike.
+//! Validates the number of nodes and that their session processor settings match.
 
 use super::view::{Node, Router};
 use crate::findings::Findings;
@@ -16,7 +16,7 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
     for node in router.nodes.iter().skip(2) {
         findings.error(node.block.complain(
             "a router has two nodes at most",
-            "take it away, or move it to a router of its own",
+            "remove it, or move it to a router of its own",
         ));
     }
     for node in &router.nodes {
@@ -58,7 +58,7 @@ fn check_processors(node: &Node<'_>, findings: &mut Findings) {
         Some(ProcessorMode::Automatic) if counted => {
             findings.error(node.block.blame(
                 &SESSION_PROCESSOR_COUNT,
-                "it counts in manual mode only",
+                "it applies in manual mode only",
                 "set session-processor-mode manual, or leave the count out",
             ));
         }

@@ -1,4 +1,4 @@
-//! Both halves of a shared interface: typed alike, except for what stays on its node.
+//! Validates that both halves of a shared interface match, except for per-node settings.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Peers: which adjacencies a router has, typed or by its neighborhoods, and that each of them can work.
+//! Validates configured and generated adjacencies.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! Routing protocols: spoken where the node that runs them can be heard, and in a way that outlives a takeover.
+//! Validates that routing protocols can reach their neighbors and survive a takeover.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -44,8 +44,8 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
     if routing.peek(&ROUTER_ID) == Some(IpAddr::from([0; 4])) {
         findings.error(routing.blame(
             &ROUTER_ID,
-            "it is no router's",
-            "type an address of this one",
+            "it is not a valid router ID",
+            "type an IPv4 address of this router",
         ));
     }
     for block in routing.blocks(&bgp::BGP) {
@@ -90,7 +90,7 @@ impl Rules<'_> {
         let is_own = self.router.interfaces().any(|it| it.owns(address));
         if is_own || is_link_local || address.is_multicast() || address.is_unspecified() {
             return findings.error(neighbor.complain(
-                "it is this router's own address, a link-local one or no host's",
+                "it is this router's own address, a link-local one or not a host address",
                 "type the neighbor's address",
             ));
         }
@@ -113,7 +113,7 @@ impl Rules<'_> {
                         "node {} has no address of its own on {}",
                         interface.node, interface.name
                     ),
-                    "add utility-ip-address there, or take ha routing prefer active",
+                    "add utility-ip-address there, or set ha routing prefer active",
                 ));
             }
         }
@@ -162,19 +162,19 @@ impl Rules<'_> {
         if hello.zip(dead).is_some_and(|(hello, dead)| dead <= hello) {
             findings.error(entry.blame(
                 &ospf::DEAD_INTERVAL,
-                "it is over before the next hello",
+                "it expires before the next hello",
                 "type four times the hello-interval",
             ));
         }
         match self.placement {
             Placement::Both if self.router.nodes.len() > 1 => findings.error(entry.complain(
                 "both nodes would speak OSPF under one router-id",
-                "take ha routing prefer active",
+                "set ha routing prefer active",
             )),
             _ if entry.peek(&ospf::PASSIVE) == Some(true) => {}
             Placement::Both if interface.shared => findings.error(entry.complain(
                 "neighbors would send packets to this router while it stands by",
-                "add passive true, or take ha routing prefer active",
+                "add passive true, or set ha routing prefer active",
             )),
             Placement::Both => {}
             Placement::Active => self.check_group(entry, interface, findings),
@@ -204,7 +204,7 @@ impl Rules<'_> {
                     interface.node,
                     group.key()
                 ),
-                "put that group first, or take ha routing prefer both",
+                "put that group first, or set ha routing prefer both",
             ));
         }
     }
@@ -244,7 +244,7 @@ fn check_once(block: &Block, list: &'static Branch, findings: &mut Findings) {
         .filter(|it| !seen.insert(canonical_keys(it)))
     {
         findings.error(entry.complain(
-            "it is there already, spelt otherwise",
+            "it duplicates an entry in another notation",
             "keep one of the two",
         ));
     }

@@ -1,4 +1,4 @@
-//! The way back of the role: one way only, and nothing typed that nobody reads.
+//! Validates the revert policy: no conflict with preempt, and no unused settings.
 
 use super::view::Device;
 use crate::candidate::Block;
@@ -27,8 +27,8 @@ pub(super) fn check<'a>(
         if revert.words(leaf).next().is_some() {
             findings.error(revert.blame(
                 leaf,
-                "the policy does not read it",
-                "take it away, or choose when-ready or at-window",
+                "the policy does not use it",
+                "remove it, or choose when-ready or at-window",
             ));
         }
     }
@@ -40,8 +40,8 @@ pub(super) fn check<'a>(
     {
         findings.warning(revert.blame(
             &REVERT_POLICY,
-            "both nodes have the same priority, so the role belongs to neither",
-            "give the node that should have it a higher priority",
+            "both nodes have the same priority, so neither is preferred",
+            "give the preferred node a higher priority",
         ));
     }
     let preempts = |device: &Device<'_>| {
@@ -52,7 +52,7 @@ pub(super) fn check<'a>(
         findings.error(revert.blame(
             &REVERT_POLICY,
             "preempt is on in the group, which takes the role back at once",
-            "set preempt false, or take the policy away",
+            "set preempt false, or remove the policy",
         ));
     }
 }

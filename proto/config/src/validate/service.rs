@@ -1,4 +1,4 @@
-//! Services and session-types: who is let in, and that no two of them claim the same packets.
+//! Validates services and session-types: access policies, and that no two match the same packets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +36,7 @@ pub(super) fn check(authority: &Block, findings: &mut Findings) {
         if !named.contains(policy.key()) {
             findings.warning(policy.complain(
                 "it has no effect: no service names it",
-                "name it in a service, or take it away",
+                "name it in a service, or remove it",
             ));
         }
     }
@@ -76,7 +76,7 @@ fn check_transports(block: &Block, findings: &mut Findings) {
         let icmp = transport.peek(&PROTOCOL) == Some(TransportProtocol::Icmp);
         for range in transport.blocks(&PORT_RANGE) {
             if icmp {
-                findings.error(range.complain("ICMP has no ports", "take the port-range away"));
+                findings.error(range.complain("ICMP has no ports", "remove the port-range"));
             }
             let first: Option<u16> = range.peek(&START_PORT);
             let last: Option<u16> = range.peek(&END_PORT);
@@ -107,7 +107,7 @@ fn check_access(service: &Block, tenants: &BTreeSet<&str>, findings: &mut Findin
         if let Some(first) = sources.insert((source.tenant, source.prefix), access.key()) {
             findings.error(access.blame(
                 &SOURCE,
-                format!("the access-policy {first} is about the same source"),
+                format!("the access-policy {first} has the same source"),
                 "keep one of the two",
             ));
         }
@@ -115,7 +115,7 @@ fn check_access(service: &Block, tenants: &BTreeSet<&str>, findings: &mut Findin
     let private = service.peek(&SCOPE) == Some(Scope::Private);
     if private && !somebody && service.peek(&SERVICE_ENABLED) == Some(true) {
         findings.warning(service.complain(
-            "it is private and no access-policy allows anybody: nobody can use it",
+            "it is private and no access-policy allows any source, so it is unusable",
             "add an access-policy with a tenant, or set scope public",
         ));
     }
@@ -184,7 +184,7 @@ fn check_type_claims(authority: &Block, findings: &mut Findings) {
             if first != kind.key() {
                 findings.error(kind.complain(
                     format!("session-type {first} covers the same ports already"),
-                    "take the transport out of one of the two",
+                    "remove the transport from one of the two",
                 ));
             }
         }

@@ -1,4 +1,4 @@
-//! Service-routes: one way of delivery each, over interfaces that can do it on both nodes.
+//! Validates that each service-route has one delivery method that works on both nodes.
 
 use std::collections::BTreeMap;
 
@@ -68,11 +68,11 @@ fn check_delivery(route: &Block, findings: &mut Findings) {
     let mut ways = ways.into_iter().filter_map(|(is, way)| is.then_some(way));
     match (ways.next(), ways.next()) {
         (Some(one), Some(other)) => findings.error(route.complain(
-            format!("it has two ways of delivery: {one} and {other}"),
+            format!("it has two delivery methods: {one} and {other}"),
             "keep one of the two",
         )),
         (None, _) => findings.error(route.complain(
-            "it has no way of delivery",
+            "it has no delivery method",
             "add next-hop with a node and an interface, or a peer, or set use-learned-routes true",
         )),
         (Some(_), None) => {}
@@ -175,7 +175,7 @@ fn check_other_half(hop: &Block, half: &Interface<'_>, hops: &[&Block], findings
         Some(other) if !crate::value::same(hop, other, &GATEWAY_IP) => {
             findings.error(hop.blame(
                 &GATEWAY_IP,
-                format!("the next-hop of node {} has another", half.node),
+                format!("the next-hop of node {} has a different value", half.node),
                 "type the same for both halves of a shared interface",
             ));
         }
@@ -203,7 +203,7 @@ fn warn_of_idle_gateways(router: &Router<'_>, left_by: &[&Block], findings: &mut
                 findings.warning(address.block.blame(
                     &GATEWAY,
                     "it has no effect: no service-route has a next-hop through this interface",
-                    "add a next-hop or a static-route, or take the gateway away",
+                    "add a next-hop or a static-route, or remove the gateway",
                 ));
             }
         }

@@ -40,7 +40,7 @@ fn check_route(router: &Router<'_>, route: &Block, findings: &mut Findings) {
         .count()
     {
         0 => findings.error(route.complain(
-            "it leads nowhere",
+            "it has no target",
             "add next-hop, next-hop-interface or blackhole true",
         )),
         1 => {}
@@ -71,7 +71,7 @@ fn check_tracked(router: &Router<'_>, route: &Block, findings: &mut Findings) {
     if !tracked.any(|track| track.peek(&TRACK_ADDRESS) == Some(next_hop)) {
         findings.error(route.blame(
             &TRACKED,
-            format!("nobody asks {next_hop} whether it is there"),
+            format!("{next_hop} is not tracked"),
             format!("add track {next_hop} to the redundancy-group of its interface"),
         ));
     }
@@ -117,7 +117,7 @@ fn check_gateway(router: &Router<'_>, route: &Block, next_hop: IpAddr, findings:
         findings.warning(route.blame(
             &STATIC_NEXT_HOP,
             format!(
-                "node {} has no interface in its subnet, so not this route",
+                "node {} has no interface in its subnet, so it lacks this route",
                 node.name
             ),
             "give both nodes an interface there, if both are to have the route",
@@ -151,7 +151,7 @@ fn check_on_link(router: &Router<'_>, route: &Block, findings: &mut Findings) {
     {
         findings.warning(route.complain(
             format!(
-                "node {} has no interface for it, so not this route",
+                "node {} has no interface for it, so it lacks this route",
                 node.name
             ),
             format!("add next-hop-interface {} with an interface", node.name),

@@ -1,4 +1,4 @@
-//! Tenants: who belongs to them, and where their traffic arrives.
+//! Validates tenant members and their neighborhoods.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,8 +29,8 @@ pub(super) fn check(authority: &Block, routers: &[Router<'_>], findings: &mut Fi
     for member in members().filter(|member| !offered.contains(member.key())) {
         findings.error(member.blame(
             &MEMBER_NEIGHBORHOOD,
-            "no network-interface is in this neighborhood, so the member covers nobody",
-            "add neighborhood to the network-interfaces that it is about",
+            "no network-interface is in this neighborhood, so the member matches no traffic",
+            "add neighborhood to the relevant network-interfaces",
         ));
     }
     check_claims(authority, findings);
@@ -49,7 +49,7 @@ fn check_claims(authority: &Block, findings: &mut Findings) {
                 if first != tenant.key() {
                     findings.error(member.complain(
                         format!("{prefix} is a member of tenant {first} already"),
-                        "take it out of one of the two tenants",
+                        "remove it from one of the two tenants",
                     ));
                 }
             }
@@ -81,12 +81,12 @@ fn check_interface(
         if tenant.is_some() {
             findings.warning(neighborhood.complain(
                 "it has no effect: the network-interface names its tenant itself",
-                "take away the neighborhood or the tenant",
+                "remove the neighborhood or the tenant",
             ));
         } else if !wanted.contains(neighborhood.key()) {
             findings.warning(neighborhood.complain(
                 "it has no effect: no tenant has a member in this neighborhood",
-                "add a member to a tenant, or take the neighborhood away",
+                "add a member to a tenant, or remove the neighborhood",
             ));
         }
     }

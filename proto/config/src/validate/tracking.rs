@@ -1,4 +1,5 @@
-//! Tracked neighbours: on a network of the group, somebody else's, and heavy enough to matter.
+//! Validates tracked neighbours: on a network of the group, not local, and with enough weight to cause a
+//! switchover.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -56,7 +57,7 @@ pub(super) fn check(
             findings.error(tracked.blame(
                 &TRACK_ADDRESS,
                 "it is tracked already, written in another way",
-                "take one of the two away",
+                "remove one of the two",
             ));
         }
     }
@@ -93,12 +94,12 @@ fn check_interfaces(router: &Router<'_>, group: &Block, findings: &mut Findings)
             Ok(device) if device.vrrp.is_some() => findings.error(tracked.blame(
                 &TRACKED_DEVICE,
                 "it is shared, and its link counts for its own group already",
-                "take this entry away",
+                "remove this entry",
             )),
             Ok(device) if device.interfaces.is_empty() => findings.error(tracked.blame(
                 &TRACKED_DEVICE,
-                "it has no network-interface, so nobody looks at its link",
-                "give it one, or take this entry away",
+                "it has no network-interface, so its link is not monitored",
+                "give it one, or remove this entry",
             )),
             Ok(_) => {}
             Err(problem) => findings.error(problem),
@@ -141,7 +142,7 @@ fn check_between_nodes(
         ));
     } else if !members.iter().all(has_own_address) {
         findings.error(bfd.complain(
-            "a member has no address of its own to speak from",
+            "a member has no address of its own to send from",
             "give each one a utility-ip-address",
         ));
     }
@@ -154,12 +155,12 @@ fn check_other_router(router: &Router<'_>, tracked: &Block, findings: &mut Findi
     } else if router.nodes.len() > 1 {
         (
             "this router has two nodes, which know each other's addresses",
-            "take this track away, and type bfd below the redundancy-group",
+            "remove this track, and type bfd below the redundancy-group",
         )
     } else if tracked.words(&TRACK_GATEWAY).next().is_some() {
         (
-            "the other router is a neighbour, and behind nobody",
-            "take gateway-ip away",
+            "the other router must be directly connected",
+            "remove gateway-ip",
         )
     } else if bfd.is_none_or(|bfd| bfd.peek(&BFD_ENABLED) == Some(false)) {
         (
@@ -178,14 +179,14 @@ fn check_method(tracked: &Block, findings: &mut Findings) {
     if has(&TRACK_TCP_PORT) && tracked.block(&BFD).is_some() {
         findings.error(tracked.blame(
             &TRACK_TCP_PORT,
-            "with BFD that alone says whether the neighbour is reached",
-            "take one of the two away",
+            "with BFD, only BFD determines reachability",
+            "remove one of the two",
         ));
     }
     if has(&TRACK_HTTP_PATH) && !has(&TRACK_TCP_PORT) {
         findings.error(tracked.blame(
             &TRACK_HTTP_PATH,
-            "nothing says on which port the page is served",
+            "the port of the HTTP probe is missing",
             "add tcp-port, which is usually 80",
         ));
     }
@@ -209,8 +210,8 @@ fn check_behind(
     {
         findings.error(tracked.blame(
             &TRACK_ADDRESS,
-            "it is on a network of this router, and behind nobody",
-            "take gateway-ip away: neighbours are asked by ARP or Neighbor Discovery",
+            "it is on a network of this router and needs no gateway",
+            "remove gateway-ip: neighbours are probed by ARP or Neighbor Discovery",
         ));
     } else if host.is_ipv4() != gateway.is_ipv4() {
         findings.error(tracked.blame(
@@ -279,7 +280,7 @@ fn check_neighbour(
         None => findings.error(tracked.blame(
             leaf,
             "no shared interface of the group has a subnet with it",
-            "type the address of a neighbour there: others are not asked by ARP or Neighbor Discovery",
+            "type the address of a neighbour there: others cannot be probed by ARP or Neighbor Discovery",
         )),
     }
 }
@@ -303,8 +304,8 @@ fn check_weights(group: &Block, members: &[&Device<'_>], findings: &mut Findings
     {
         findings.warning(first.complain(
             format!(
-                "all weights together are {sum}, and the priorities of the nodes differ by {difference}: nothing that is \
-                 lost takes the role from the better node"
+                "all weights together are {sum}, and the priorities of the nodes differ by {difference}: \
+                 tracking can never cause a switchover"
             ),
             "give the neighbours more weight than that",
         ));

@@ -1,6 +1,6 @@
-//! Routers as the rules look at them: the blocks beside what could be read from them.
+//! A partly parsed view of each router for the validation rules.
 //!
-//! A value that cannot be read is missing here; it has been reported where it stands.
+//! Invalid values are omitted; they have already been reported.
 
 use std::net::IpAddr;
 

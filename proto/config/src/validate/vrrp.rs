@@ -1,4 +1,4 @@
-//! Virtual routers: who may own addresses, and that advertisements reach whoever would take over without them.
+//! Validates VRRP address owners and unicast peers.
 
 use std::net::IpAddr;
 
@@ -53,7 +53,7 @@ fn check_owner(router: &Router<'_>, vrrp: &Block, findings: &mut Findings) {
         findings.error(vrrp.blame(
             &ACCEPT_MODE,
             "an owner always answers for its addresses",
-            "take it away, or type a priority of 254 or less",
+            "remove it, or type a priority of 254 or less",
         ));
     }
 }

@@ -1,4 +1,4 @@
-//! Each value alone: of its leaf's kind, and there when it is required.
+//! Validates the type of each value and the presence of required ones.
 
 use crate::candidate::Block;
 use crate::problem::Problem;

@@ -1,4 +1,4 @@
-//! Who the members are, how they hear each other and how they prove who they are.
+//! Tests of members, HA links and authentication in `node.toml`.
 
 use config::bootstrap::PortChoice;
 use config::parse;
@@ -24,7 +24,7 @@ fn members_are_told_apart() {
             "198.18.0.3:7400",
             "198.18.0.1:7400",
             "member[3]",
-            "this address stands here twice",
+            "this address is listed twice",
         ),
         (
             "kind = \"witness\"",

@@ -1,4 +1,4 @@
-//! Whether a node goes on without a quorum, and on what evidence.
+//! Tests of the `without-quorum` policy.
 
 use config::bootstrap::WithoutQuorum;
 
@@ -33,10 +33,10 @@ fn a_survivor_s_evidence_must_be_somebody_else_s_answer() {
     for (anchor, reason) in [
         ("192.0.2", "not an IP address"),
         ("198.18.0.2", "a member of the cluster"),
-        ("127.0.0.1", "no neighbour's address"),
-        ("0.0.0.0", "no neighbour's address"),
-        ("224.0.0.18", "no neighbour's address"),
-        ("192.0.2.1", "stands here twice"),
+        ("127.0.0.1", "not a valid neighbour address"),
+        ("0.0.0.0", "not a valid neighbour address"),
+        ("224.0.0.18", "not a valid neighbour address"),
+        ("192.0.2.1", "is listed twice"),
     ] {
         let anchors = format!("anchors = [\"192.0.2.1\", \"{anchor}\"]");
         fails(&survive(&anchors), &[("ha.anchors[2]", reason)]);
@@ -44,19 +44,19 @@ fn a_survivor_s_evidence_must_be_somebody_else_s_answer() {
     let many: Vec<_> = (1..=9).map(|last| format!("\"192.0.2.{last}\"")).collect();
     fails(
         &survive(&format!("anchors = [{}]", many.join(", "))),
-        &[("ha.anchors[9]", "8 anchors are enough")],
+        &[("ha.anchors[9]", "at most 8 anchors are allowed")],
     );
     for (hold, reason) in [
         ("1s", "outside 2s–1h"),
         ("61m", "outside 2s–1h"),
-        ("3", "not a number with"),
+        ("3", "not a number followed by"),
     ] {
         let rest = format!("anchors = [\"192.0.2.1\"]\nhold-time = \"{hold}\"");
         fails(&survive(&rest), &[("ha.hold-time", reason)]);
     }
     fails(
         &pair("[ha]\nwithout-quorum = \"panic\""),
-        &[("ha.without-quorum", "none of the choices")],
+        &[("ha.without-quorum", "not a valid choice")],
     );
 }
 

@@ -44,7 +44,7 @@ fn the_store_is_one_of_two_on_every_member() {
         assert_eq!(good(&store(&text, "\"redb\"")).store, StoreChoice::Redb);
         fails(
             &store(&text, "\"paper\""),
-            &[("store", "none of the choices")],
+            &[("store", "not a valid choice")],
         );
     }
 }

@@ -66,7 +66,7 @@ const WRONG_VALUES: &[(&str, &str, &str, &str)] = &[
         "cluster = \"example\"",
         "cluster = \"ex ample\"",
         "cluster",
-        "no place in a name",
+        "not allowed in a name",
     ),
     (
         "insecure-lab = true",
@@ -78,7 +78,7 @@ const WRONG_VALUES: &[(&str, &str, &str, &str)] = &[
         "port = \"raw\"",
         "port = \"dpdk\"",
         "port",
-        "none of the choices",
+        "not a valid choice",
     ),
     (
         "\"/var/lib/tandem\"",
@@ -86,14 +86,14 @@ const WRONG_VALUES: &[(&str, &str, &str, &str)] = &[
         "data-directory",
         "it is empty",
     ),
-    ("id = 1", "id = 0", "member[1].id", "0 is nobody's number"),
+    ("id = 1", "id = 0", "member[1].id", "id 0 is reserved"),
     ("id = 1", "id = 256", "member[1].id", "outside 1–255"),
     ("id = 1", "id = -1", "member[1].id", "outside 1–255"),
     (
         "kind = \"node\"",
         "kind = \"nod\"",
         "member[1].kind",
-        "none of the choices",
+        "not a valid choice",
     ),
     (
         "198.18.0.1:7400",

@@ -1,4 +1,4 @@
-//! The manual page of the configuration comes from the schema, and the committed page is that one.
+//! Generates the configuration reference from the schema and compares it with the committed page.
 
 #![expect(clippy::unwrap_used, reason = "a test may fail where it stands")]
 
@@ -22,7 +22,7 @@ fn the_committed_manual_is_the_schema_s() {
     let committed = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         committed == page,
-        "docs/operate/configuration.md is not what the schema says; write it anew with {UPDATE}=1"
+        "docs/operate/configuration.md differs from the schema; regenerate it with {UPDATE}=1"
     );
 }
 

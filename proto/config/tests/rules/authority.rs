@@ -52,13 +52,13 @@ fn one_source_stands_once_in_an_access_list() {
         .with("authority service internet access-policy 2001:0db8::/32 permission deny")
         .fails(&[(
             "authority service internet access-policy 2001:0db8::/32 source",
-            "is about the same source",
+            "has the same source",
         )]);
 }
 
 #[test]
 fn a_private_service_that_admits_nobody_is_doubted() {
-    let nobody = "it is private and no access-policy allows anybody";
+    let nobody = "it is private and no access-policy allows any source";
     let site = || Site::good().without("authority service internet access-policy");
     site().warns(&[("authority service internet", nobody)]);
     site()

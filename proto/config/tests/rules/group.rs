@@ -14,14 +14,14 @@ fn a_member_brings_its_other_half() {
             ),
             (
                 " node b device-interface wan vrrp",
-                "no redundancy-group moves this shared interface",
+                "this shared interface is in no redundancy-group",
             ),
         ]);
 }
 
 #[test]
 fn every_shared_interface_is_in_the_group() {
-    let apart = "no redundancy-group moves this shared interface";
+    let apart = "this shared interface is in no redundancy-group";
     Site::good()
         .without("R redundancy-group pair member a wan")
         .without("R redundancy-group pair member b wan")
@@ -106,7 +106,7 @@ fn members_of_a_node_are_elected_together() {
         .with("A device-interface lan vrrp priority 110")
         .fails(&[(
             " node a device-interface wan vrrp priority",
-            "lan of the same group and node has another",
+            "lan of the same group and node has a different value",
         )]);
     Site::good()
         .with("A device-interface lan vrrp priority 110")
@@ -118,11 +118,11 @@ fn members_of_a_node_are_elected_together() {
         .warns(&[
             (
                 " node a device-interface wan vrrp advertisement-interval",
-                "lan of the same group and node has another",
+                "lan of the same group and node has a different value",
             ),
             (
                 " node b device-interface wan vrrp advertisement-interval",
-                "lan of the same group and node has another",
+                "lan of the same group and node has a different value",
             ),
         ]);
 }
@@ -171,7 +171,7 @@ fn a_service_is_tracked_where_it_can_answer_and_without_bfd() {
         .with(&format!("{track} bfd multiplier 3"))
         .fails(&[(
             " redundancy-group pair track 203.0.113.254 tcp-port",
-            "with BFD that alone says",
+            "only BFD determines",
         )]);
 }
 
@@ -220,7 +220,7 @@ fn a_page_is_tracked_on_a_port_and_by_a_path() {
     let port = format!("{track} tcp-port 80");
     let leaf = " redundancy-group pair track 203.0.113.254 http-path";
     page("/health?full=1").with(&port).is_good();
-    page("/").fails(&[(leaf, "on which port")]);
+    page("/").fails(&[(leaf, "port of the HTTP probe")]);
     for wrong in ["health", "\"/a b\""] {
         page(wrong)
             .with(&port)
@@ -288,7 +288,7 @@ fn a_host_behind_a_neighbour_is_tracked_where_it_can_answer() {
             "bfd multiplier 3",
         ],
         "tcp-port",
-        "with BFD that alone says",
+        "only BFD determines",
     );
 }
 
@@ -367,7 +367,7 @@ fn the_role_has_one_way_back() {
         .with("R redundancy-group pair revert window-start 23")
         .fails(&[(
             " redundancy-group pair revert window-start",
-            "the policy does not read it",
+            "the policy does not use it",
         )]);
     let preempting = ["A", "B"].iter().fold(better(), |site, node| {
         site.with(&format!("{node} device-interface lan vrrp preempt true"))

@@ -40,7 +40,6 @@ fn the_defaults_are_those_of_the_seed() {
     );
 }
 
-/// observability.md O-15.
 #[test]
 fn thresholds_leave_room_between_them_and_windows_go_in_steps() {
     let clear = format!(" {THRESHOLDS} alarm-clear-threshold");
@@ -64,7 +63,7 @@ fn each_tier_is_made_of_whole_points_of_the_one_before_while_those_are_there() {
         ),
         (&at("interval"), "whole points of the intermediate tier"),
     ]);
-    tier("short duration 5m").fails(&[(&at("short duration"), "would be gone before")]);
+    tier("short duration 5m").fails(&[(&at("short duration"), "would expire before")]);
     tier("long duration 5h").fails(&[(&at("long duration"), "would have 5 points")]);
     tier("short duration 30d").fails(&[(&at("short duration"), "would have 518400 points")]);
     tier("short interval 100s").fails(&[(&at("short interval"), "a minute apart at most")]);
@@ -133,10 +132,10 @@ fn what_would_do_nothing_is_refused() {
                 "authority metrics-profile p filter peer parameter",
                 "no such label",
             ),
-            ("authority alarm-shelving shelf all", "which alarms"),
+            ("authority alarm-shelving shelf all", "no match criteria"),
             (
                 "authority alarm-shelving shelf odd message-regex",
-                "no regular expression",
+                "not a regular expression",
             ),
             (
                 " system metrics profile q name",
@@ -163,7 +162,7 @@ fn users_have_the_roles_that_they_name_and_an_account_is_one_of_them() {
     let at = |words: &str| format!("authority access-management {words}");
     with(site(), "user v uid 7").fails(&[(&at("user v uid"), "another user")]);
     with(site(), "user u role s").fails(&[(&at("user u role s name"), "no role of this name")]);
-    with(site(), "user u password-hash plain").fails(&[(&at("user u password-hash"), "no hash")]);
+    with(site(), "user u password-hash plain").fails(&[(&at("user u password-hash"), "not a hash")]);
     with(site(), "role r resource /authority/tenants")
-        .fails(&[(&at("role r resource /authority/tenants id"), "no path")]);
+        .fails(&[(&at("role r resource /authority/tenants id"), "not a configuration path")]);
 }

@@ -47,11 +47,11 @@ fn manual_mode_and_a_count_belong_together() {
     both("session-processor-count 2").fails(&[
         (
             " node a session-processor-count",
-            "it counts in manual mode only",
+            "it applies in manual mode only",
         ),
         (
             " node b session-processor-count",
-            "it counts in manual mode only",
+            "it applies in manual mode only",
         ),
     ]);
     both("session-processor-count 0").validate().unwrap_err();

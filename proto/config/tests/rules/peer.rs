@@ -117,7 +117,7 @@ fn loss_is_a_percentage_with_two_decimals() {
         [50, 5, 200, 10_000]
     );
     for wrong in ["100.01", "0.005", ".5", "1.", "+1", "700"] {
-        site(wrong).fails(&[(&format!("{policy} max-loss"), "no percentage")]);
+        site(wrong).fails(&[(&format!("{policy} max-loss"), "not a percentage")]);
     }
 }
 

@@ -52,7 +52,7 @@ fn a_router_that_speaks_has_a_name_of_32_bits() {
     nameless().fails(&[(&format!("{I} router-id"), "required")]);
     let cases = [
         ("router-id 2001:db8::1", "router-id", "32 bits"),
-        ("router-id 0.0.0.0", "router-id", "no router's"),
+        ("router-id 0.0.0.0", "router-id", "not a valid router ID"),
     ];
     each_fails(nameless, &cases);
 }
@@ -162,7 +162,7 @@ fn a_recursive_gateway_may_be_anywhere_and_a_tracked_one_has_to_be_asked() {
     let tracked = format!("{route} tracked");
     each_fails(
         near,
-        &[(&format!("{tracked} true"), &tracked, "nobody asks")],
+        &[(&format!("{tracked} true"), &tracked, "is not tracked")],
     );
     near()
         .with(&format!("R{I} {tracked} true"))

@@ -8,11 +8,11 @@ use super::support::Site;
 fn a_service_route_delivers_in_exactly_one_way() {
     Site::good()
         .without("R service-route internet use-learned-routes")
-        .fails(&[(" service-route internet", "it has no way of delivery")]);
+        .fails(&[(" service-route internet", "it has no delivery method")]);
     Site::good()
         .with("R service-route internet next-hop a wan node-name a")
         .with("R service-route internet next-hop b wan node-name b")
-        .fails(&[(" service-route internet", "it has two ways of delivery")]);
+        .fails(&[(" service-route internet", "it has two delivery methods")]);
 }
 
 #[test]
@@ -91,11 +91,11 @@ fn both_halves_of_a_shared_interface_are_next_hops_alike() {
         .fails(&[
             (
                 " service-route internet next-hop a wan gateway-ip",
-                "the next-hop of node b has another",
+                "the next-hop of node b has a different value",
             ),
             (
                 " service-route internet next-hop b wan gateway-ip",
-                "the next-hop of node a has another",
+                "the next-hop of node a has a different value",
             ),
         ]);
 }
@@ -166,7 +166,7 @@ fn a_static_route_has_exactly_one_target() {
     let path = " routing default-instance static-route 198.51.100.0/24 1";
     Site::good()
         .with(&format!("{STATIC} 198.51.100.0/24 1 blackhole false"))
-        .fails(&[(path, "it leads nowhere")]);
+        .fails(&[(path, "it has no target")]);
     Site::good()
         .with(&format!("{STATIC} 198.51.100.0/24 1 blackhole true"))
         .with(&format!("{STATIC} 198.51.100.0/24 1 next-hop 203.0.113.9"))

@@ -7,7 +7,7 @@ const WRONG_VALUES: &[(&str, &str, &str)] = &[
     (
         "A role conductor",
         " node a role",
-        "nothing that would act on it",
+        "not supported in this release",
     ),
     (
         "A session-setup-scaling maybe",
@@ -17,12 +17,12 @@ const WRONG_VALUES: &[(&str, &str, &str)] = &[
     (
         "A device-interface lan type bond",
         " node a device-interface lan type",
-        "nothing that would act",
+        "not supported in this release",
     ),
     (
         "A device-interface lan forwarding false",
         " node a device-interface lan forwarding",
-        "nothing that would act",
+        "not supported in this release",
     ),
     (
         "A device-interface lan vrrp priority 0",
@@ -47,7 +47,7 @@ const WRONG_VALUES: &[(&str, &str, &str)] = &[
     (
         "A device-interface lan network-interface lan vlan 7",
         " node a device-interface lan network-interface lan vlan",
-        "nothing that would act",
+        "not supported in this release",
     ),
     (
         "A device-interface lan network-interface lan type fabric",
@@ -67,12 +67,12 @@ const WRONG_VALUES: &[(&str, &str, &str)] = &[
     (
         "authority session-type dns transport sctp protocol sctp",
         "authority session-type dns transport sctp protocol",
-        "none of the choices",
+        "not a valid choice",
     ),
     (
         "authority service internet scope privat",
         "authority service internet scope",
-        "none of the choices",
+        "not a valid choice",
     ),
     (
         "authority tenant a..b name a..b",
@@ -82,12 +82,12 @@ const WRONG_VALUES: &[(&str, &str, &str)] = &[
     (
         "authority router x/y name x/y",
         "authority router x/y name",
-        "no place in a name",
+        "not allowed in a name",
     ),
     (
         "R routing vrf-7 type vrf-7",
         " routing vrf-7 type",
-        "nothing that would act",
+        "not supported in this release",
     ),
 ];
 

@@ -1,4 +1,4 @@
-//! The registry's pages of sessions, packets, peers and routes; a line for each metric.
+//! Session, packet, peer and route metrics.
 
 use super::{Row, Table, counter, detail, gauge};
 
@@ -8,16 +8,16 @@ pub(super) static THREADS: Table = Table {
     title: "Process Thread Metrics",
     labels: &["process-name", "thread-name"],
     rows: &[
-        gauge("cpu/iowait", "%", "Share of a core that it waits for a disk."),
-        gauge("cpu/system-usage", "%", "Share of a core that it spends in the kernel."),
-        gauge("cpu/usage", "%", "Share of a core that it uses."),
-        gauge("cpu/user-usage", "%", "Share of a core that it spends in its own code."),
-        gauge("queue/delay", "us", "How long a packet waits for it."),
-        gauge("queue/depth", "packets", "How many wait."),
-        counter("queue/total", "packets", "How many have come."),
-        counter("task/errors", "packets", "Those that it could not finish."),
-        gauge("task/execution-time", "us", "How long it works on one."),
-        counter("task/total", "packets", "Those that it has worked on."),
+        gauge("cpu/iowait", "%", "Time waiting for disk I/O, as a share of one core."),
+        gauge("cpu/system-usage", "%", "Kernel CPU time, as a share of one core."),
+        gauge("cpu/usage", "%", "Total CPU time, as a share of one core."),
+        gauge("cpu/user-usage", "%", "User CPU time, as a share of one core."),
+        gauge("queue/delay", "us", "Queueing delay per packet."),
+        gauge("queue/depth", "packets", "Packets in the queue."),
+        counter("queue/total", "packets", "Packets received."),
+        counter("task/errors", "packets", "Packets that failed processing."),
+        gauge("task/execution-time", "us", "Processing time per packet."),
+        counter("task/total", "packets", "Packets processed."),
     ],
 };
 
@@ -27,18 +27,18 @@ pub(super) static INTERNAL_APPLICATION: Table = Table {
     title: "Internal Application Traffic Engineering Stats",
     labels: &["internal-application"],
     rows: &[
-        counter("per-traffic-class/buffer-capacity-exceeded-packets", "packets", "Found no room in the queue."),
-        counter("per-traffic-class/dequeue-aqm-drop-packets", "packets", "Dropped before the queue was full, which no queue here does."),
-        counter("per-traffic-class/dequeue-max-latency-drop-packets", "packets", "Waited for too long."),
-        counter("per-traffic-class/dequeue-success-packets", "packets", "Left the queue in time."),
-        counter("per-traffic-class/schedule-failure-packets", "packets", "Were not queued."),
-        counter("per-traffic-class/schedule-success-packets", "packets", "Were queued."),
-        counter("schedule-failure", "packets", "Were not queued, of all classes."),
-        counter("schedule-success", "packets", "Were queued, of all classes."),
-        counter("scheduler-reset", "times", "A new configuration was put in force."),
-        counter("sent-retry", "packets", "Were taken up again after waiting."),
+        counter("per-traffic-class/buffer-capacity-exceeded-packets", "packets", "Dropped because the queue was full."),
+        counter("per-traffic-class/dequeue-aqm-drop-packets", "packets", "Dropped by active queue management, which is not used."),
+        counter("per-traffic-class/dequeue-max-latency-drop-packets", "packets", "Dropped after the queue timeout."),
+        counter("per-traffic-class/dequeue-success-packets", "packets", "Dequeued in time."),
+        counter("per-traffic-class/schedule-failure-packets", "packets", "Packets not enqueued."),
+        counter("per-traffic-class/schedule-success-packets", "packets", "Packets enqueued."),
+        counter("schedule-failure", "packets", "Packets not enqueued, all classes."),
+        counter("schedule-success", "packets", "Packets enqueued, all classes."),
+        counter("scheduler-reset", "times", "Configurations applied."),
+        counter("sent-retry", "packets", "Packets retried after waiting."),
         counter("sent-success", "packets", "Reached a session processor in time."),
-        counter("sent-timeout", "packets", "Did not: steady growth means overload."),
+        counter("sent-timeout", "packets", "Timed out in the queue; steady growth means overload."),
     ],
 };
 
@@ -48,37 +48,37 @@ pub(super) static SESSIONS: Table = Table {
     title: "Aggregate Session Stats",
     labels: &[],
     rows: &[
-        gauge("bandwidth", "bit/s", "Of the sessions that this node forwards, both ways, from the IP header on."),
-        gauge("bandwidth-tcp", "bit/s", "By TCP."),
-        gauge("bandwidth-udp", "bit/s", "By UDP."),
-        counter("fabric-packets-crossed", "packets", "Went to the other node for a redundancy group that is active there."),
-        counter("fabric-sessions-taken", "sessions", "Have moved here from the other node."),
-        gauge("modify-queue-depth", "sessions", "Wait to be decided anew after a change."),
-        gauge("packets", "packets/s", "Of the sessions that this node forwards, both ways."),
-        gauge("session-arrival-rate", "sessions/s", "Begin here."),
-        gauge("session-count", "sessions", "In the tables, copies of the other node's included."),
-        gauge("session-departure-rate", "sessions/s", "Are ended here."),
-        counter("session-modified", "sessions", "Were decided anew."),
-        gauge("session-processor-utilization", "%", "Their average, which the alarm goes by: on a core, or waiting for one."),
+        gauge("bandwidth", "bit/s", "IP traffic forwarded by this node, both directions."),
+        gauge("bandwidth-tcp", "bit/s", "TCP bandwidth."),
+        gauge("bandwidth-udp", "bit/s", "UDP bandwidth."),
+        counter("fabric-packets-crossed", "packets", "Sent to the other node for a redundancy group that is active there."),
+        counter("fabric-sessions-taken", "sessions", "Sessions moved from the other node."),
+        gauge("modify-queue-depth", "sessions", "Sessions awaiting revalidation."),
+        gauge("packets", "packets/s", "Packets forwarded by this node, both directions."),
+        gauge("session-arrival-rate", "sessions/s", "Sessions created on this node."),
+        gauge("session-count", "sessions", "Sessions in the tables, including replicas."),
+        gauge("session-departure-rate", "sessions/s", "Sessions ended on this node."),
+        counter("session-modified", "sessions", "Sessions revalidated."),
+        gauge("session-processor-utilization", "%", "Mean time running or runnable; the alarm uses this value."),
         gauge("source-nat-port-count", "ports", "In use for source NAT."),
     ],
 };
 
 #[rustfmt::skip]
 const SHARE: &[Row] = &[
-    gauge("bandwidth", "bit/s", "Of its sessions that this node forwards, both ways, from the IP header on."),
-    detail("bandwidth-received", "bit/s", "What comes from it."),
-    detail("bandwidth-received-tcp", "bit/s", "By TCP."),
-    detail("bandwidth-received-udp", "bit/s", "By UDP."),
-    detail("bandwidth-tcp", "bit/s", "Both ways by TCP."),
-    detail("bandwidth-transmitted", "bit/s", "What goes to it."),
-    detail("bandwidth-transmitted-tcp", "bit/s", "By TCP."),
-    detail("bandwidth-transmitted-udp", "bit/s", "By UDP."),
-    detail("bandwidth-udp", "bit/s", "Both ways by UDP."),
-    detail("packets", "packets/s", "Both ways."),
-    gauge("session-arrival-rate", "sessions/s", "Begin here."),
-    gauge("session-count", "sessions", "In the tables, copies of the other node's included."),
-    gauge("session-departure-rate", "sessions/s", "Are ended here."),
+    gauge("bandwidth", "bit/s", "IP traffic forwarded by this node, both directions."),
+    detail("bandwidth-received", "bit/s", "Bandwidth received."),
+    detail("bandwidth-received-tcp", "bit/s", "TCP bandwidth."),
+    detail("bandwidth-received-udp", "bit/s", "UDP bandwidth."),
+    detail("bandwidth-tcp", "bit/s", "TCP bandwidth, both directions."),
+    detail("bandwidth-transmitted", "bit/s", "Bandwidth transmitted."),
+    detail("bandwidth-transmitted-tcp", "bit/s", "TCP bandwidth."),
+    detail("bandwidth-transmitted-udp", "bit/s", "UDP bandwidth."),
+    detail("bandwidth-udp", "bit/s", "UDP bandwidth, both directions."),
+    detail("packets", "packets/s", "Packet rate, both directions."),
+    gauge("session-arrival-rate", "sessions/s", "Sessions created on this node."),
+    gauge("session-count", "sessions", "Sessions in the tables, including replicas."),
+    gauge("session-departure-rate", "sessions/s", "Sessions ended on this node."),
 ];
 
 #[rustfmt::skip]
@@ -127,15 +127,15 @@ pub(super) static METADATA: Table = Table {
     title: "Metadata Stats",
     labels: &["peer"],
     rows: &[
-        counter("add-false-positive-correction", "packets", "Began like metadata and were disguised."),
-        counter("added", "packets", "Were given metadata."),
-        counter("duplication/eliminated", "packets", "Came after their copy, and went no further."),
-        counter("duplication/sent", "packets", "Went on a second path as well."),
-        counter("duplication/too-big", "packets", "Had no room for a number, and went one way."),
-        counter("hmac/invalid", "packets", "Came in the peer's name with a wrong signature."),
-        counter("moved", "sessions", "Went to another path."),
-        counter("removed", "packets", "Came with the peer's metadata."),
-        counter("stale", "packets", "Were signed, and outdated or seen before."),
+        counter("add-false-positive-correction", "packets", "Payloads escaped because they resembled metadata."),
+        counter("added", "packets", "Packets sent with metadata."),
+        counter("duplication/eliminated", "packets", "Duplicates discarded."),
+        counter("duplication/sent", "packets", "Packets duplicated on a second path."),
+        counter("duplication/too-big", "packets", "Not duplicated: no room for a sequence number."),
+        counter("hmac/invalid", "packets", "Packets with an invalid signature."),
+        counter("moved", "sessions", "Sessions moved to another path."),
+        counter("removed", "packets", "Packets received with metadata."),
+        counter("stale", "packets", "Signed packets that were outdated or replayed."),
     ],
 };
 
@@ -145,19 +145,19 @@ pub(super) static SESSION_RECOVERY: Table = Table {
     title: "Session Recovery Stats",
     labels: &["peer"],
     rows: &[
-        counter("lost", "sessions", "The peer did not answer about them."),
-        counter("peer-restarts", "times", "The peer has begun anew, or its other node has taken over without any of our sessions."),
-        counter("probing", "sessions", "Were asked about."),
-        counter("rebuilt", "sessions", "Were got back from the peer."),
-        counter("received-enable-metadata", "packets", "Requests of the peer for metadata that were believed."),
-        counter("recovered", "sessions", "Were given back to the peer."),
+        counter("lost", "sessions", "Sessions whose probes were not answered."),
+        counter("peer-restarts", "times", "Peer restarts, and peer failovers that kept none of this router's sessions."),
+        counter("probing", "sessions", "Sessions probed."),
+        counter("rebuilt", "sessions", "Sessions rebuilt from the peer."),
+        counter("received-enable-metadata", "packets", "Metadata requests accepted from the peer."),
+        counter("recovered", "sessions", "Sessions restored to the peer."),
         counter("sent-enable-metadata", "packets", "Requests for metadata to the peer."),
-        counter("stale-answers", "packets", "Signed words that were outdated."),
-        counter("suspect", "sessions", "Nothing came of them for the inactivity timeout."),
+        counter("stale-answers", "packets", "Outdated signed replies."),
+        counter("suspect", "sessions", "Sessions silent for the inactivity timeout."),
         counter("time-to-recover/1-ms", "sessions", "Recovered within a millisecond."),
-        counter("time-to-recover/10-ms", "sessions", "Within 10 ms, and no sooner."),
-        counter("time-to-recover/100-ms", "sessions", "Within 100 ms, and no sooner."),
-        counter("time-to-recover/1000-ms", "sessions", "Within a second, and no sooner."),
+        counter("time-to-recover/10-ms", "sessions", "Recovered in 1 to 10 ms."),
+        counter("time-to-recover/100-ms", "sessions", "Recovered in 10 to 100 ms."),
+        counter("time-to-recover/1000-ms", "sessions", "Recovered in 100 ms to 1 s."),
         counter("time-to-recover/longer", "sessions", "Later."),
     ],
 };
@@ -169,9 +169,9 @@ pub(super) static PEER_PATHS: Table = Table {
     labels: &["peer", "path"],
     rows: &[
         gauge("jitter", "us", "How much the latency varies."),
-        gauge("latency", "us", "As the link tests measure it."),
-        gauge("loss", "%", "Of the link tests' packets."),
-        gauge("up", "0/1", "Whether sessions may take it."),
+        gauge("latency", "us", "Latency measured by link tests."),
+        gauge("loss", "%", "Link test packets lost."),
+        gauge("up", "0/1", "Whether the path is usable."),
     ],
 };
 
@@ -181,11 +181,11 @@ pub(super) static INTERFACES: Table = Table {
     title: "Interface Stats",
     labels: &["interface"],
     rows: &[
-        counter("received/bytes", "bytes", "In the frames that have come in."),
-        counter("received/dropped", "packets", "Were lost before anybody looked at them."),
-        counter("received/packets", "packets", "Have come in."),
-        counter("sent/bytes", "bytes", "In the frames that have left."),
-        counter("sent/packets", "packets", "Have left."),
+        counter("received/bytes", "bytes", "Frame bytes received."),
+        counter("received/dropped", "packets", "Frames dropped before processing."),
+        counter("received/packets", "packets", "Frames received."),
+        counter("sent/bytes", "bytes", "Frame bytes sent."),
+        counter("sent/packets", "packets", "Frames sent."),
         gauge("up", "0/1", "Whether it has a link."),
     ],
 };
@@ -196,7 +196,7 @@ pub(super) static DROPS: Table = Table {
     title: "Packet Processing Stats",
     labels: &["reason"],
     rows: &[
-        counter("dropped", "packets", "Ended here: docs/operate/drop-reasons.md says why."),
+        counter("dropped", "packets", "Packets dropped; see docs/operate/drop-reasons.md."),
     ],
 };
 
@@ -206,8 +206,8 @@ pub(super) static FIB: Table = Table {
     title: "FIB Stats",
     labels: &["origin"],
     rows: &[
-        gauge("entries", "routes", "That packets follow."),
-        gauge("programming-latency", "us", "From news of routes until packets followed them, the last time; of origin 'all'."),
+        gauge("entries", "routes", "Routes installed."),
+        gauge("programming-latency", "us", "Time to install the last route update; origin 'all' only."),
         gauge("stale-entries", "routes", "Held until their protocol has converged."),
     ],
 };
@@ -218,8 +218,8 @@ pub(super) static RIB: Table = Table {
     title: "RIB Stats",
     labels: &["origin"],
     rows: &[
-        gauge("convergence-time", "ms", "For how long its routes were held the last time that they had to be learnt anew."),
-        gauge("routes", "routes", "That this node knows of itself, whether packets follow them or not."),
+        gauge("convergence-time", "ms", "How long routes were held during the last reconvergence."),
+        gauge("routes", "routes", "Routes known locally, installed or not."),
     ],
 };
 
@@ -229,8 +229,8 @@ pub(super) static ROUTE_UPDATES: Table = Table {
     title: "Route Update Stats",
     labels: &[],
     rows: &[
-        counter("received/add", "routes", "New or changed, by the word of this node's routing stack."),
-        counter("received/delete", "routes", "Withdrawn by it."),
+        counter("received/add", "routes", "Routes added or changed by the local routing stack."),
+        counter("received/delete", "routes", "Routes withdrawn by the local routing stack."),
         counter("received/total", "routes", "Both."),
     ],
 };

@@ -1,4 +1,4 @@
-//! The registry's pages of the pair: roles, consensus, links and replication; a line for each metric.
+//! Role, consensus, HA link and replication metrics.
 
 use super::{Table, counter, gauge};
 
@@ -8,9 +8,9 @@ pub(super) static WHAT_IF: Table = Table {
     title: "Cost of a Failure",
     labels: &["part", "name"],
     rows: &[
-        gauge("gap-ms", "ms", "For how long nothing would be forwarded."),
-        gauge("sessions-lost", "sessions", "How many would end."),
-        gauge("survived", "0/1", "Whether forwarding would go on at all."),
+        gauge("gap-ms", "ms", "Predicted forwarding outage."),
+        gauge("sessions-lost", "sessions", "Predicted session loss."),
+        gauge("survived", "0/1", "Whether forwarding would continue."),
     ],
 };
 
@@ -21,9 +21,9 @@ pub(super) static PAIR: Table = Table {
     labels: &[],
     rows: &[
         gauge("active", "0/1", "Whether this node forwards for a redundancy group."),
-        gauge("failed-checks", "checks", "How many of those of 'show ha' fail."),
+        gauge("failed-checks", "checks", "Failed checks of 'show ha'."),
         gauge("protected", "0/1", "Whether either node may fail now without a loss."),
-        gauge("ready", "0/1", "Whether this node has all that its role needs."),
+        gauge("ready", "0/1", "Whether this node is ready for its role."),
     ],
 };
 
@@ -33,11 +33,11 @@ pub(super) static FAILOVERS: Table = Table {
     title: "Failover Stats",
     labels: &["redundancy-group"],
     rows: &[
-        counter("count", "times", "This node has taken the role."),
-        gauge("detect-time", "us", "Of the last time: from the other node's last word until it was missed."),
-        gauge("duration", "us", "From that word until this node forwarded."),
-        gauge("sessions-adopted", "sessions", "Stood ready then."),
-        gauge("sessions-lost", "sessions", "Turned out to be missing in the next ten seconds."),
+        counter("count", "times", "Takeovers by this node."),
+        gauge("detect-time", "us", "Last failover: time from the peer's last message to detection."),
+        gauge("duration", "us", "Last failover: time from the peer's last message to forwarding."),
+        gauge("sessions-adopted", "sessions", "Sessions present at takeover."),
+        gauge("sessions-lost", "sessions", "Sessions found missing within ten seconds of takeover."),
     ],
 };
 
@@ -47,16 +47,16 @@ pub(super) static RAFT: Table = Table {
     title: "Consensus Stats",
     labels: &["group"],
     rows: &[
-        counter("append-failures", "times", "Entries or heartbeats of this node as the leader did not reach a member."),
-        gauge("applied-index", "entries", "The last one that is applied here."),
-        gauge("commit-index", "entries", "The last one that is known to be agreed on."),
-        gauge("last-index", "entries", "The last one in this node's log."),
+        counter("append-failures", "times", "Appends or heartbeats from this leader that did not reach a member."),
+        gauge("applied-index", "entries", "Last applied log index."),
+        gauge("commit-index", "entries", "Last known committed log index."),
+        gauge("last-index", "entries", "Last local log index."),
         gauge("leader", "0/1", "Whether this node leads."),
-        counter("leader-changes", "times", "This node has seen a leader follow another, or be elected again."),
-        gauge("proposal-latency", "us", "Until a proposal of this node is agreed on; a moving mean of about eight."),
-        counter("proposals", "proposals", "Of this node, that were agreed on."),
-        gauge("snapshot-bytes", "bytes", "Of the last one that has gone to the other node, or come from it."),
-        gauge("term", "terms", "Grows with each election; that of the control group may leap to the time of a start."),
+        counter("leader-changes", "times", "Leader changes and re-elections seen."),
+        gauge("proposal-latency", "us", "Commit latency of local proposals; a moving mean of about eight."),
+        counter("proposals", "proposals", "Local proposals committed."),
+        gauge("snapshot-bytes", "bytes", "Size of the last snapshot sent to or received from the other node."),
+        gauge("term", "terms", "Raft term; the control group's may jump to a startup timestamp."),
     ],
 };
 
@@ -66,14 +66,14 @@ pub(super) static LINKS: Table = Table {
     title: "HA Link Stats",
     labels: &["link"],
     rows: &[
-        counter("bytes", "bytes", "Have passed its device either way: heartbeats, replication, the fabric, and whatever shares it."),
-        counter("heard", "heartbeats", "Of the other node."),
-        gauge("loss", "%", "Of those, lately."),
-        counter("lost", "heartbeats", "Of the other node, that did not come."),
-        gauge("rtt", "us", "There and back."),
-        counter("sent", "heartbeats", "Of this node."),
+        counter("bytes", "bytes", "All traffic on the link's device, both directions."),
+        counter("heard", "heartbeats", "Heartbeats received."),
+        gauge("loss", "%", "Recent heartbeat loss."),
+        counter("lost", "heartbeats", "Peer heartbeats lost."),
+        gauge("rtt", "us", "Round-trip time."),
+        counter("sent", "heartbeats", "Heartbeats sent."),
         gauge("up", "0/1", "Whether it works both ways."),
-        counter("up-transitions", "times", "The other node has begun to be heard on it."),
+        counter("up-transitions", "times", "Times that heartbeats began to arrive."),
     ],
 };
 
@@ -83,12 +83,12 @@ pub(super) static SESSION_SYNC: Table = Table {
     title: "Session Replication Stats",
     labels: &[],
     rows: &[
-        gauge("bulk-progress", "%", "How much has arrived of a whole table that is on its way to this node; 100 while none is."),
-        counter("bytes", "bytes", "In the changes of this node that were agreed on."),
-        counter("committed", "changes", "Were agreed on, and given to the session processors."),
-        counter("dropped", "changes", "Found no room to wait in."),
-        gauge("lag", "ms", "How long the oldest one has waited to be applied here."),
-        gauge("pending", "changes", "Wait to be agreed on."),
+        gauge("bulk-progress", "%", "Progress of an incoming table transfer; 100 when idle."),
+        counter("bytes", "bytes", "Size of committed local changes."),
+        counter("committed", "changes", "Changes committed and passed to the session processors."),
+        counter("dropped", "changes", "Changes dropped because the queue was full."),
+        gauge("lag", "ms", "Age of the oldest change not yet applied here."),
+        gauge("pending", "changes", "Changes awaiting commit."),
     ],
 };
 
@@ -99,12 +99,12 @@ pub(super) static VRRP: Table = Table {
     labels: &["interface", "family"],
     rows: &[
         gauge("active", "0/1", "Whether the virtual router is Active here."),
-        counter("advertisements-received", "packets", "Of other routers."),
-        counter("advertisements-sent", "packets", "Of this one."),
+        counter("advertisements-received", "packets", "Advertisements received."),
+        counter("advertisements-sent", "packets", "Advertisements sent."),
         counter("garp-sent", "packets", "Gratuitous ARP and unsolicited neighbour advertisements."),
         counter("invalid", "packets", "Advertisements that were refused."),
-        gauge("priority", "1-255", "After all that is tracked."),
-        counter("priority-zero", "packets", "Resignations of other routers."),
-        counter("transitions", "times", "Its state has changed."),
+        gauge("priority", "1-255", "Effective priority after tracking."),
+        counter("priority-zero", "packets", "Priority 0 advertisements received."),
+        counter("transitions", "times", "State transitions."),
     ],
 };

@@ -1,4 +1,4 @@
-//! The registry's pages of the machine, and of what operators use; a line for each metric.
+//! Host and management metrics.
 
 use super::{Table, counter, gauge};
 
@@ -9,8 +9,8 @@ pub(super) static TABLES: Table = Table {
     labels: &["table"],
     rows: &[
         gauge("entries", "entries", "In use: sessions, neighbours, or ports of an address for source NAT in its busiest protocol."),
-        gauge("limit", "entries", "How many there is room for."),
-        gauge("usage", "%", "The one of the other."),
+        gauge("limit", "entries", "Table capacity."),
+        gauge("usage", "%", "Entries as a share of capacity."),
     ],
 };
 
@@ -20,10 +20,10 @@ pub(super) static HOST: Table = Table {
     title: "System Stats",
     labels: &[],
     rows: &[
-        gauge("cpu/usage", "%", "Of all cores of the machine."),
-        gauge("disk/usage", "%", "Of the file system with the data directory."),
-        gauge("memory/resident", "bytes", "Of the node's process."),
-        gauge("memory/usage", "%", "Of the machine's, without what the kernel can give back."),
+        gauge("cpu/usage", "%", "CPU usage across all cores."),
+        gauge("disk/usage", "%", "Usage of the data directory's file system."),
+        gauge("memory/resident", "bytes", "Resident memory of the node process."),
+        gauge("memory/usage", "%", "Host memory usage, excluding reclaimable memory."),
     ],
 };
 
@@ -33,7 +33,7 @@ pub(super) static ALARMS: Table = Table {
     title: "Alarm Stats",
     labels: &["severity"],
     rows: &[
-        gauge("active", "alarms", "Of the router, the shelved ones included."),
+        gauge("active", "alarms", "Active alarms of the router, including shelved ones."),
     ],
 };
 
@@ -43,7 +43,7 @@ pub(super) static AUDIT: Table = Table {
     title: "Audit Stats",
     labels: &[],
     rows: &[
-        counter("events/produced", "events", "Were added to the audit trail by this node."),
+        counter("events/produced", "events", "Audit events recorded by this node."),
     ],
 };
 
@@ -53,8 +53,8 @@ pub(super) static CONFIG: Table = Table {
     title: "Configuration Stats",
     labels: &[],
     rows: &[
-        gauge("committed-revision", "revisions", "The newest one that this node knows of."),
-        gauge("running-revision", "revisions", "The one that is in force here."),
+        gauge("committed-revision", "revisions", "Newest known committed revision."),
+        gauge("running-revision", "revisions", "Revision running on this node."),
     ],
 };
 
@@ -64,10 +64,10 @@ pub(super) static STORE: Table = Table {
     title: "Metrics Store Stats",
     labels: &[],
     rows: &[
-        gauge("bytes", "bytes", "On this node's disk, the other node's history included."),
-        gauge("compaction-time", "us", "Of the last sample: to write it, roll it up, rewrite old files and delete older ones."),
-        counter("dropped", "values", "Were not kept: beyond the budget, without room, or from before the last sample."),
-        gauge("series", "series", "Of this node in the last sample."),
+        gauge("bytes", "bytes", "Disk usage, including the other node's history."),
+        gauge("compaction-time", "us", "Time to write and roll up the last sample, and to compact and expire files."),
+        counter("dropped", "values", "Values dropped: over budget, out of space or out of order."),
+        gauge("series", "series", "Local series in the last sample."),
     ],
 };
 
@@ -77,19 +77,19 @@ pub(super) static WEBSOCKET: Table = Table {
     title: "WebSocket Stats",
     labels: &[],
     rows: &[
-        gauge("cache-bytes", "bytes", "In the resend caches, the copies of the other node's included."),
-        counter("conflated", "messages", "Were replaced by newer ones while their client was behind."),
+        gauge("cache-bytes", "bytes", "Size of the resend caches, including replicas."),
+        counter("conflated", "messages", "Messages superseded while their client was behind."),
         gauge("connections", "connections", "Open now."),
-        counter("messages", "messages", "Were numbered."),
+        counter("messages", "messages", "Messages given a sequence number."),
         counter("recoveries/here", "attempts", "Succeeded with a session of this node."),
         counter("recoveries/moved", "attempts", "Succeeded with a session of the other node."),
         counter("recoveries/refused", "attempts", "Failed."),
-        gauge("sessions/attached", "sessions", "Have a connection here."),
-        gauge("sessions/copies", "sessions", "Of the other node, which could go on here."),
-        gauge("sessions/detached", "sessions", "Wait for their client."),
-        gauge("sessions/unreplicated", "sessions", "Are recoverable, and on this node only."),
-        counter("slow-disconnects", "connections", "Were closed because their client did not read."),
-        gauge("subscriptions", "subscriptions", "Of this node's sessions."),
+        gauge("sessions/attached", "sessions", "Sessions connected to this node."),
+        gauge("sessions/copies", "sessions", "Replicas of the other node's sessions."),
+        gauge("sessions/detached", "sessions", "Sessions awaiting reconnection."),
+        gauge("sessions/unreplicated", "sessions", "Recoverable sessions without a replica."),
+        counter("slow-disconnects", "connections", "Closed because their client did not read."),
+        gauge("subscriptions", "subscriptions", "Subscriptions of local sessions."),
     ],
 };
 
@@ -99,10 +99,10 @@ pub(super) static TELEMETRY: Table = Table {
     title: "OpenTelemetry Export Stats",
     labels: &["signal"],
     rows: &[
-        counter("dropped", "items", "Spans, log records or data points that found no room to wait in."),
-        counter("exported", "items", "Were taken by the collector."),
-        counter("failures", "requests", "Did not get through, and are tried again."),
-        gauge("queue-bytes", "bytes", "Wait for the collector."),
-        counter("rejected", "items", "Were refused by the collector for good."),
+        counter("dropped", "items", "Spans, log records or data points dropped from a full queue."),
+        counter("exported", "items", "Items accepted by the collector."),
+        counter("failures", "requests", "Failed requests, which are retried."),
+        gauge("queue-bytes", "bytes", "Size of the export queue."),
+        counter("rejected", "items", "Items permanently rejected by the collector."),
     ],
 };

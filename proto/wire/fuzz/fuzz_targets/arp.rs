@@ -1,4 +1,4 @@
-//! ARP packets: what is read is what stands there.
+//! Fuzzes the ARP parser: parsed fields match the input bytes.
 
 #![no_main]
 

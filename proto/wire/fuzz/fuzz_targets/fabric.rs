@@ -1,4 +1,4 @@
-//! What the nodes of a pair carry for each other: what is read can be written and read again.
+//! Fuzzes the round trip of fabric messages.
 
 #![no_main]
 

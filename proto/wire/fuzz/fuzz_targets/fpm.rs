@@ -1,4 +1,4 @@
-//! Routes from a routing stack: a frame counts wholly or not at all, and what is read can be written again.
+//! Fuzzes FPM: a frame is accepted or rejected whole, and messages round-trip.
 
 #![no_main]
 

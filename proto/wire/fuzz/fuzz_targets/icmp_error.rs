@@ -1,5 +1,4 @@
-//! ICMP errors whose quotation the fuzzer writes: translated, the error is intact and quotes the new
-//! flow key; translated back, it is the same.
+//! Fuzzes ICMP error translation: the result is valid, quotes the new flow key and is reversible.
 
 #![no_main]
 

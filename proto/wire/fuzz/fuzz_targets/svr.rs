@@ -1,4 +1,4 @@
-//! A peer's metadata: what is read can be written again and says the same.
+//! Fuzzes the round trip of SVR metadata.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! VRRP messages as they come and with a checksum made right; what is read can be written again.
+//! Fuzzes the round trip of VRRP messages, with raw and corrected checksums.
 
 #![no_main]
 

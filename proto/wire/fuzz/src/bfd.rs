@@ -1,4 +1,4 @@
-//! BFD control packets: what is read can be written again, and a frame is one only if its message is.
+//! Fuzzes BFD: packets round-trip, and a frame is valid only if its message is.
 
 use wire::bfd::{LEN, parse, read, write};
 

@@ -1,4 +1,4 @@
-//! What the nodes of a pair carry for each other, unsigned and signed: what is read can be written and read again.
+//! Fuzzes the round trip of signed and unsigned fabric messages.
 
 use types::NodeId;
 use wire::fabric::{Codec, Message};

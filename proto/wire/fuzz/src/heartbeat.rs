@@ -1,4 +1,4 @@
-//! Heartbeats of the pair, unsigned and signed: what is read can be written and read again.
+//! Fuzzes the round trip of signed and unsigned heartbeats.
 
 use std::time::Duration;
 

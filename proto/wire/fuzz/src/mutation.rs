@@ -1,5 +1,5 @@
-//! Changed copies of known inputs for tests with the stable compiler: no search for new paths as a
-//! fuzzer does, but the same bodies, run thousands of times, the same each time.
+//! Deterministic mutations of seed inputs, for running the fuzz bodies on stable Rust without coverage
+//! guidance.
 
 use std::path::Path;
 

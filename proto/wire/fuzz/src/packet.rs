@@ -1,5 +1,5 @@
-//! Any frame: parsed without a panic, its layout inside the frame; rewritten, it parses to the new
-//! flow key, its checksums are as right as they were, and back it is the same.
+//! Fuzzes frame parsing and rewriting: offsets stay in bounds, and a rewrite yields the new flow key,
+//! preserves checksum validity and is reversible.
 
 use super::shared::{endpoint, repair_ipv4, sums};
 use types::{FlowKey, MacAddr, Protocol};

@@ -1,5 +1,5 @@
-//! What the fuzz targets share: chosen bytes become a frame whose checksums are right, since a
-//! fuzzer seldom guesses those, and a check from scratch of what was rewritten.
+//! Builds frames with valid checksums, which a fuzzer seldom finds, and verifies rewritten frames
+//! independently.
 
 use std::net::IpAddr;
 

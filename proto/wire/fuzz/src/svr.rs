@@ -1,4 +1,4 @@
-//! A peer's metadata: what is read can be written again and says the same, encrypted or not, and no key takes it for signed.
+//! Fuzzes SVR metadata: it round-trips with and without encryption, and never passes signature verification.
 
 use wire::svr::{Attributes, Block, Key, write};
 

@@ -1,4 +1,4 @@
-//! Pings: asking, and answering in the frame that asked.
+//! Builds ICMP echo requests, and replies in place.
 
 use std::net::IpAddr;
 

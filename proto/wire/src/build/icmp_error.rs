@@ -1,4 +1,4 @@
-//! Telling a sender by ICMP that its packet went no further.
+//! Builds ICMP errors for dropped packets.
 
 use std::net::{IpAddr, Ipv4Addr};
 

@@ -1,4 +1,4 @@
-//! Whole frames into a buffer that the caller keeps: it is cleared first, and grows once.
+//! Builds frames in a caller-owned buffer, which is cleared first and grows once.
 
 mod arp;
 mod bfd;

@@ -1,4 +1,4 @@
-//! A packet with another payload, or in another transport: what changes its length is written anew, not rewritten.
+//! Rebuilds a packet with another payload or transport, for changes that alter its length.
 
 use types::{FlowKey, MacAddr, Protocol};
 

@@ -1,4 +1,4 @@
-//! TCP segments of our own: telling a TCP that its connection does not exist here, asking for one, and asking on it.
+//! Builds locally originated TCP segments: resets, SYNs and probe requests.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! What has come before: a window over the numbers of the latest messages, as in RFC 6479.
+//! An anti-replay window over message sequence numbers, as in RFC 6479.
 
 /// Numbers in one word.
 const WORD: u64 = u64::BITS as u64;

@@ -1,4 +1,4 @@
-//! Netlink's numbers (`rtnetlink.h`, `nexthop.h`), and its way to put things behind each other.
+//! Netlink constants (`rtnetlink.h`, `nexthop.h`) and attribute framing.
 
 use super::Malformed;
 use crate::bytes::array;

@@ -1,4 +1,4 @@
-//! Frames to messages. What is not about unicast routes of the main table is passed over.
+//! Decodes FPM frames, skipping everything but unicast routes of the main table.
 
 use std::net::IpAddr;
 

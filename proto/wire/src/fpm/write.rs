@@ -1,4 +1,4 @@
-//! Messages to frames, for whoever plays zebra: the laboratory.
+//! Encodes FPM frames, so that the lab can emulate zebra.
 
 use std::net::IpAddr;
 

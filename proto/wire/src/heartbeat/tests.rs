@@ -1,4 +1,4 @@
-//! What is refused, and that what was written is read.
+//! Tests of heartbeat round trips and rejections.
 
 use proptest::prelude::*;
 

@@ -1,5 +1,4 @@
-//! Echoes as a raw ICMP socket sends and receives them: a request of ours, and whether a packet is its
-//! reply.
+//! Builds echo requests and matches replies for a raw ICMP socket.
 
 use std::net::IpAddr;
 

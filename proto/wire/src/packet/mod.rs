@@ -1,8 +1,7 @@
-//! A frame as forwarding sees it: one pass from bytes to a small `Copy` value.
+//! The parsed form of a frame: a small `Copy` value built in one pass.
 //!
-//! Lengths, the IPv4 header checksum and the order of headers are verified here, so that whoever
-//! holds an [`IpPacket`] may trust its offsets. Whether its addresses make sense, and what shall
-//! become of it, is for the pipeline.
+//! Parsing verifies lengths, the IPv4 header checksum and header order, so the offsets of an [`IpPacket`] are
+//! valid. Address checks and forwarding decisions belong to the pipeline.
 
 mod parse;
 mod quoted;

@@ -1,4 +1,4 @@
-//! From bytes to [`Frame`].
+//! Parses bytes into a [`Frame`].
 
 use std::net::IpAddr;
 

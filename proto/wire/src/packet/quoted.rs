@@ -1,4 +1,4 @@
-//! The packet inside an ICMP error: cut off, its checksums possibly stale, read leniently.
+//! Parses the packet quoted in an ICMP error, which may be truncated and have stale checksums.
 //!
 //! Eight bytes of the transport header suffice (RFC 792); they hold both ports or the identifier.
 

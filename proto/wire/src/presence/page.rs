@@ -1,10 +1,11 @@
-//! A page of a web server, asked for as far as its status (RFC 9112 §4).
+//! An HTTP probe that reads only the status line (RFC 9112 §4).
 //!
 //! ```text
 //!   SYN ──►   ◄── SYN, ACK   GET /health ──►   ◄── HTTP/1.1 200 …   RST ──►
 //! ```
-//! The kernel has no address on these links, so this is all the TCP there is: one segment each way, and nothing is sent again.
-//! A lost segment is a question without an answer, as a lost ping is.
+//!
+//! The kernel has no address on these links, so the probe implements minimal TCP: one segment each way,
+//! without retransmission. A lost segment counts as a failed probe.
 
 use std::net::{IpAddr, SocketAddr};
 

@@ -1,4 +1,4 @@
-//! Addresses and TTL of an IP header, wherever in a frame it stands.
+//! Rewrites the addresses and TTL of an IP header at any offset in a frame.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 

@@ -1,4 +1,4 @@
-//! The attributes that say which session it is, and may be encrypted.
+//! The metadata attributes that identify the session. They may be encrypted.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! The attributes in clear: what a receiver needs before it has a key, and what is about one packet rather than a session.
+//! The cleartext metadata attributes: those needed to select a key, and those that describe a single packet.
 
 use types::Endpoint;
 

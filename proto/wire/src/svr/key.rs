@@ -1,5 +1,6 @@
-//! Who has written metadata, and that nobody else reads it: HMAC-SHA-256-128 over the whole payload, AES-256-CBC over
-//! the attributes. The cipher is never used without the signature, and nothing is decrypted before that is verified.
+//! Authenticates and encrypts metadata: HMAC-SHA-256-128 over the whole payload, AES-256-CBC over the
+//! attributes. The cipher is never used without the signature, and nothing is decrypted before that is
+//! verified.
 
 use core::fmt;
 

@@ -1,4 +1,4 @@
-//! What a redundancy group wants done, in the order in which it must be done.
+//! The ordered actions and reports that a redundancy group emits.
 
 use core::fmt;
 use core::time::Duration;
@@ -40,7 +40,7 @@ pub enum Action {
     Report(Report),
 }
 
-/// What people and other parts of the node should know.
+/// A notification for operators and other subsystems.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Report {
     /// The group's state changed.
@@ -75,7 +75,7 @@ pub enum Report {
     },
 }
 
-/// Both nodes of a pair had the role. Only the one that gives way says so: once for each time.
+/// A dual-active incident, reported once by the node that steps down.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct DualActive {
     /// What told it.
@@ -86,7 +86,7 @@ pub struct DualActive {
     pub ended_at: Instant,
 }
 
-/// What can tell a node that the other one is Active too.
+/// How a node detected that its peer is also Active.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Messenger {
     /// A heartbeat on an HA link.
@@ -110,7 +110,7 @@ impl fmt::Display for DualActive {
         let millis = self.at_most.as_micros().div_ceil(1_000);
         write!(
             f,
-            "both nodes were active for at most {millis} ms, until {by} told"
+            "both nodes were active for at most {millis} ms, detected by {by}"
         )
     }
 }
@@ -146,7 +146,7 @@ impl fmt::Display for StateName {
     }
 }
 
-/// A change of the group's state, for the log and for the failover's film.
+/// A change of the group's state, for the log and for the failover timeline.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Transition {
     /// The state until now.
@@ -226,16 +226,16 @@ impl fmt::Display for Cause {
             Self::PeerSilent => f.write_str("heartbeats and adverts of the peer stopped"),
             Self::PriorityZero => f.write_str("the active router resigned"),
             Self::PeerReleased(parting) => {
-                f.write_str("the peer gave way")?;
+                f.write_str("the peer stepped down")?;
                 f.write_str(match parting {
                     None => "",
-                    Some(Parting::Order) => ": an operator wants the role here",
-                    Some(Parting::Stop) => ": it stops",
-                    Some(Parting::OutOfReach) => ": this node reaches more",
-                    Some(Parting::Revert) => ": the role belongs here",
-                    Some(Parting::Maintenance) => ": somebody works on it",
+                    Some(Parting::Order) => ": operator request",
+                    Some(Parting::Stop) => ": it is shutting down",
+                    Some(Parting::OutOfReach) => ": this node has better reachability",
+                    Some(Parting::Revert) => ": revert to this node",
+                    Some(Parting::Maintenance) => ": it is in maintenance",
                     Some(Parting::Drill | Parting::Recall) => " for a drill",
-                    Some(Parting::Apart) => ": the fabric is lost, and the first group is here",
+                    Some(Parting::Apart) => ": the fabric is down and the first group is active here",
                 })
             }
             Self::HigherEpoch(epoch) => write!(f, "epoch {epoch} is higher"),
@@ -244,15 +244,15 @@ impl fmt::Display for Cause {
             Self::LinkDown(member) => write!(f, "link of member {member} went down"),
             Self::LinkRestored => f.write_str("all links are back"),
             Self::Release(Parting::Order) => f.write_str("released by an operator"),
-            Self::Release(Parting::Stop) => f.write_str("this node stops"),
+            Self::Release(Parting::Stop) => f.write_str("this node is shutting down"),
             Self::Release(Parting::OutOfReach) => {
-                f.write_str("the peer reaches more, as far as this node knows")
+                f.write_str("the peer appears to have better reachability")
             }
-            Self::Release(Parting::Revert) => f.write_str("the role belongs to the peer"),
+            Self::Release(Parting::Revert) => f.write_str("revert to the peer"),
             Self::Release(Parting::Maintenance) => f.write_str("maintenance of this node"),
             Self::Release(Parting::Drill | Parting::Recall) => f.write_str("a drill"),
             Self::Release(Parting::Apart) => {
-                f.write_str("the fabric is lost, and the peer has the first group")
+                f.write_str("the fabric is down and the peer has the first group")
             }
         }
     }

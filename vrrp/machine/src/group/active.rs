@@ -1,4 +1,4 @@
-//! The group with the role: rivals, and the ways to give the role up.
+//! The Active state: handles competing routers and releases the role.
 
 use core::cmp::Ordering;
 

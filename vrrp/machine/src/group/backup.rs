@@ -1,4 +1,4 @@
-//! The group on standby: when it takes over, and what keeps it from doing so.
+//! The Backup state: decides when to take over.
 
 use core::time::Duration;
 

@@ -1,12 +1,14 @@
-//! Both nodes are Active and heartbeats do not get through: what passes on the shared links has to settle it.
+//! Resolves a dual-active conflict over the shared links when heartbeats do not arrive.
 //!
 //! ```text
-//!   first word of the other ──► a probe ──► its probe ──► a probe that says "heard"       (both know both epochs)
-//!   who is right:  says so at once ──── 3/4 interval ────► says so again
-//!   who is wrong:  ──────────── a word more than half an interval after the first ──► Backup
+//! first peer message ──► probe ──► peer's probe ──► acknowledging probe    (both know both epochs)
+//! winner:  asserts at once ──── 3/4 interval ────► asserts again
+//! loser:   ──── a message more than half an interval after the first ──► Backup
 //! ```
-//! By then a split that heals everywhere has brought a heartbeat, and a last word of somebody who is gone has no second. Both
-//! have to judge by one rule, so epochs count only for who knows that the other one has its own; else priorities do.
+//!
+//! The delay lets a fully healed partition deliver a heartbeat, and ignores the last message of a dead peer.
+//! Both nodes must apply the same rule, so a node compares epochs only once it knows that the peer has
+//! received its epoch. Otherwise priorities decide.
 
 use core::cmp::Ordering;
 use core::time::Duration;

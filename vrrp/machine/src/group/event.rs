@@ -1,4 +1,4 @@
-//! What can happen to a redundancy group, and what it is made from.
+//! The input events and configuration of a redundancy group.
 
 use core::fmt;
 use core::time::Duration;
@@ -32,7 +32,7 @@ pub struct MemberPlan {
     pub source: IpAddr,
 }
 
-/// What an operator decides about a redundancy group.
+/// The configuration of a redundancy group.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct GroupPlan {
     /// This node.
@@ -100,7 +100,7 @@ pub struct PeerClaim {
     pub boot: u64,
 }
 
-/// What can happen to a group.
+/// An input to the group state machine.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Event {
     /// The process is ready; links that are up have been reported.

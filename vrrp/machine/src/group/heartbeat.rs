@@ -1,4 +1,4 @@
-//! What the peer says on the HA links, and its silence there.
+//! Handles peer heartbeats and their timeout.
 
 use core::time::Duration;
 

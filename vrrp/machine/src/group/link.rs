@@ -1,8 +1,8 @@
-//! Links of members that go down and come back.
+//! Handles member links going down and up.
 //!
-//! Who has the role gives it to a node with more links. When that has no more either, the rest is served: a switch that fails
-//! for both nodes must not end what passes through the others. While the peer is not heard, the role is offered by VRRP, and
-//! advertisements say by the lowest priority that there may be better routers.
+//! The Active node hands over to a peer with more links. Otherwise it serves its remaining links, so that a
+//! switch failure common to both nodes does not stop other traffic. While the peer is silent, the node offers
+//! the role through VRRP and advertises the lowest priority.
 
 use types::{Instant, PeerState};
 

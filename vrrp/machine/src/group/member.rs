@@ -1,4 +1,4 @@
-//! A virtual router with what the group knows around it: its link and who spoke on it last.
+//! A group member: its virtual router, link state and last received advertisement.
 
 use core::time::Duration;
 use std::net::IpAddr;

@@ -1,4 +1,4 @@
-//! What the group knows about the other node of its pair.
+//! The group's view of the peer node.
 
 use std::net::IpAddr;
 

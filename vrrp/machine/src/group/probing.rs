@@ -1,7 +1,7 @@
-//! An Active node that is out of touch with its peer probes for its own addresses, by ARP and Neighbor Discovery.
+//! Sends ARP and Neighbor Discovery conflict probes while an Active node has no contact with its peer.
 //!
-//! Probes pass wherever hosts can use a gateway at all, and have the epoch that adverts lack. They settle a
-//! [contest](super::contest), and where no adverts pass they keep the loser Backup.
+//! Probes pass wherever hosts can use a gateway, and carry the epoch that adverts lack. They resolve a
+//! [dual-active conflict](super::dual_active), and keep the loser Backup where adverts are blocked.
 
 use core::time::Duration;
 

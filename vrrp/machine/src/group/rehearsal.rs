@@ -1,15 +1,16 @@
-//! A rehearsal of this node's death: it says nothing any more, on no link, and forwards until the other node has the role.
+//! Simulates a node or link failure for a drill, without losing packets.
 //!
 //! ```text
-//!   Active ──PlayDead──► Active, silent ──the peer is Active──► Backup, forwards what still comes, wants the role back
-//!     ▲                        │
-//!     └── nobody has noticed, or a third party has, or the peer has gone or lacks a link ──┘
+//! Active ──PlayDead──► Active, silent ──peer is Active──► Backup, drains, requests the role back
+//!   ▲                        │
+//!   └────────────────────────┘ no takeover, a third party took over, or the peer is down or lacks a link
 //! ```
-//! The peer cannot tell the difference, and takes over as it would from a dead node. So the silence lasts as long as nobody
-//! would have forwarded, and no packet is lost by it.
 //!
-//! The loss of a link is rehearsed in the same spirit: its virtual routers fall silent, heartbeats say that it is down, and what
-//! comes there is forwarded until the other node has the role.
+//! The node goes silent on every link but forwards until the peer is Active. The peer takes over as from a
+//! dead node, so the silence lasts as long as a real outage would.
+//!
+//! For a link failure, that link's virtual routers go silent and heartbeats report it down, while forwarding
+//! on it continues until the peer is Active.
 
 use types::{Instant, Parting, PeerState};
 

@@ -1,9 +1,11 @@
-//! What a node is worth now: its priority, less what it does not reach: tracked neighbours, and whole links. Somebody who works
-//! on it counts like neighbours that are all lost: less than any link, so that it still serves what the other one cannot.
+//! Computes the effective priority: the configured priority less penalties for lost neighbours and links.
 //!
-//! Within the pair nobody *takes* the role for that. The nodes tell each other what they have lost, and the one that has the
-//! role gives it, as on an operator's word: whoever judges that knows more than this machine, such as whether the other node
-//! has all sessions. Routers of third parties hear of it by a lower priority, and a little later: the pair comes first.
+//! Maintenance counts as losing all neighbours, which is less than any link, so the node still serves links
+//! that its peer cannot.
+//!
+//! Penalties never cause preemption within the pair. The nodes exchange them, and the caller decides on a
+//! switchover because it knows more, such as whether the peer has all sessions. Third-party routers see the
+//! lower priority slightly later, so that the peer goes first.
 
 use core::cmp::Reverse;
 use core::time::Duration;

@@ -1,4 +1,4 @@
-//! A link that is only said to be down, and a lent role that is called back.
+//! Tests of simulated link failures and of reclaiming the role after a drill.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
-//! Whatever breaks in whatever order: what stays true of the pair, and that it recovers.
+//! Tests that the pair keeps its invariants and recovers under random faults.
 //!
-//! Each case is a script of faults from a seed that a failure prints, made as short as it still fails.
+//! Each case is a seeded fault script. A failure prints the seed and the minimized script.
 
 mod script;
 

@@ -1,4 +1,4 @@
-//! The role that is given, given back and taken back in order.
+//! Tests of switchover and revert.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Links that both nodes have lost: what is left goes on.
+//! Tests that the remaining links are served when both nodes lose a link.
 
 use std::time::Duration;
 

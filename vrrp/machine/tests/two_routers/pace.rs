@@ -1,4 +1,4 @@
-//! The pace of these tests, and a router that is neither of the two.
+//! Test timers and a third-party router.
 
 use std::time::Duration;
 

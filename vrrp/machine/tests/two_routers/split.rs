@@ -1,4 +1,4 @@
-//! Two that do not hear each other, and what heals.
+//! Tests of partitions and their recovery.
 
 use std::time::Duration;
 

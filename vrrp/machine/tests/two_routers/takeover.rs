@@ -1,4 +1,4 @@
-//! Who becomes active, and how soon, when a node, a link or the heartbeats are lost.
+//! Tests of takeover and its timing after the loss of a node, a link or heartbeats.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A router on the shared interface that is neither of the two.
+//! Tests with a third-party router on the shared interface.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Neighbours that a node has lost: within the pair nobody takes the role for that, whatever the priorities say.
+//! Tests that lost neighbours never cause preemption within the pair.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Several groups, and no fabric between them.
+//! Tests of several groups with the fabric down.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Drills, maintenance, and links that come back.
+//! Tests of drills, maintenance and link recovery.
 
 use super::*;
 

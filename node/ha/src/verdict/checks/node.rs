@@ -1,4 +1,4 @@
-//! What each node says of itself.
+//! Health checks on the state that each node reports.
 
 use core::time::Duration;
 
@@ -39,37 +39,37 @@ pub(super) fn each_node(node: &NodeFacts, failed: &mut Vec<Failed>) {
         failed.push(node.lacks(
             Check::Interfaces,
             &format!("interface {interface} is down"),
-            "see show interfaces there, then the cable and the switch",
+            "check 'tandem show interfaces' on that node, then the cable and the switch",
         ));
     }
     for neighbor in &node.neighbors_lost {
         failed.push(node.lacks(
             Check::Neighbors,
-            &format!("tracked neighbour {neighbor} does not answer, not for long yet, or not by BFD"),
-            "see whether it runs, then the switches on the way to it, and 'tandem show redundancy-groups' on both nodes",
+            &format!("tracked neighbour {neighbor} does not answer, has only just recovered, or has BFD down"),
+            "check the neighbour, the switches on the path to it, and 'tandem show redundancy-groups' on both nodes",
         ));
     }
     for condition in &node.conditions_failed {
         failed.push(node.lacks(
             Check::Conditions,
-            &format!("tracked {condition} is not in order, or not for long yet"),
-            "'tandem show redundancy-groups' there says what that takes from its priority",
+            &format!("tracked {condition} is down or has only just recovered"),
+            "see 'tandem show redundancy-groups' on that node for the priority penalty",
         ));
     }
     for found in &node.contested {
         failed.push(node.lacks(
             Check::Addresses,
             found,
-            "the switches know at which port that MAC address is: give a host there another address. With the gateway's own MAC \
-             address it is a second router that is active unheard, or a loop between switches",
+            "find that MAC address in the switches' tables and readdress the host. If it is the gateway's \
+             own MAC address, look for a second active router or a switching loop",
         ));
     }
     if node.keeps_candidates {
         failed.push(node.lacks(
             Check::Candidates,
-            "configurations that were committed while the nodes were apart wait, and there is no room for them",
-            "read the candidates that there are, and drop them with 'tandem request cluster drop-candidate NAME …': the \
-             others follow by themselves",
+            "configurations committed during a partition are waiting because the candidate list is full",
+            "review the existing candidates and delete them with 'tandem request cluster drop-candidate NAME \
+             …'; the waiting ones are then added automatically",
         ));
     }
     suits(node, failed);
@@ -98,30 +98,31 @@ fn suits(node: &NodeFacts, failed: &mut Vec<Failed>) {
         failed.push(node.lacks(
             Check::Addresses,
             found,
-            "the kernel would answer there as well, and end sessions of others: 'ip address delete' it on that machine",
+            "the kernel would also answer on that address and reset forwarded sessions: remove it with 'ip address delete' on that machine",
         ));
     }
     for found in &node.out_of_service {
         failed.push(node.lacks_while_active(
             Check::Devices,
             &format!("interface {found}"),
-            "it comes into service by itself as soon as that is mended",
+            "fix the device; the interface then enters service automatically",
         ));
     }
     if let Some(outdated) = node.needs_start {
         let (found, next_step) = match outdated {
             Outdated::Settings => (
-                "VRRP's timers, priorities or VRIDs have changed since it started, and the former ones count",
-                "start that node again when it suits, the standby first. Where VRIDs have changed, only the HA links tell the nodes of \
-                 each other until both have; an interface that is shared no more keeps its device until then",
+                "VRRP timers, priorities or VRIDs have changed since it started; the old values still apply",
+                "restart that node when convenient, the standby first. After a VRID change the nodes detect each \
+                 other only over the HA links until both have restarted; an interface that is no longer shared \
+                 keeps its device until then",
             ),
             Outdated::Groups => (
-                "the redundancy-groups have changed since it started, and the former ones count",
-                "start both nodes again, one after the other: until then their groups do not match, and none goes back by itself",
+                "the redundancy-groups have changed since it started; the old groups still apply",
+                "restart both nodes, one at a time: until then their groups do not match and none reverts automatically",
             ),
             Outdated::Addresses => (
-                "an interface is shared, or has addresses of a family, only since it started, and it does not serve them",
-                "start that node again, the standby first",
+                "a shared interface or address family was added since it started and is not in service",
+                "restart that node, the standby first",
             ),
         };
         let lacks = node.lacks_while_active(Check::Configuration, found, next_step);
@@ -139,7 +140,7 @@ fn suits(node: &NodeFacts, failed: &mut Vec<Failed>) {
         failed.push(node.lacks_while_active(
             Check::Configuration,
             &format!("configuration {committed} is committed, {running} is running"),
-            "see the log there for why the data plane refused it, and commit a mended one",
+            "check that node's log for why the data plane rejected it, and commit a corrected configuration",
         ));
     }
 }
@@ -161,7 +162,7 @@ pub(super) fn stopped(nodes: &[&NodeFacts], failed: &mut Vec<Failed>) {
                     ..node.lacks(
                         Check::Groups,
                         &format!("the {group} group has stopped there: {why}"),
-                        "mend that and restart the node; packets go on meanwhile",
+                        "fix the cause and restart the node; forwarding continues meanwhile",
                     )
                 });
             }
@@ -184,7 +185,7 @@ pub(super) fn lent([active, other]: [&NodeFacts; 2], failed: &mut Vec<Failed>) {
                 "node {} uses the link of node {} on {interface}: both nodes and an HA link between them are needed",
                 active.name, other.name
             ),
-            next_step: "mend the links that are down: 'tandem show interfaces' on both nodes names them".to_owned(),
+            next_step: "repair the links that are down; see 'tandem show interfaces' on both nodes".to_owned(),
         });
     }
 }
@@ -202,7 +203,7 @@ pub(super) fn clocks(here: &NodeFacts, peer: &PeerFacts) -> Option<Failed> {
             in_words(peer.apart)
         ),
         next_step:
-            "set the one that is wrong ('timedatectl' on both), and let both follow a time server"
+            "correct the wrong clock (check 'timedatectl' on both nodes) and synchronize both with a time server"
                 .to_owned(),
     })
 }
@@ -214,16 +215,18 @@ pub(super) fn deaf(node: &NodeFacts, failed: &mut Vec<Failed>) {
         let (beside, next_step) = if node.interfaces_reached.contains(interface) {
             (
                 "and hosts there answer",
-                "a filter or a switch holds back VRRP (IP protocol 112, to 224.0.0.18 and ff02::12), or the network is in two parts: \
-                 see the switches between the nodes. If it is the active node that is cut off, it gives the role away within seconds"
+                "a filter or a switch blocks VRRP (IP protocol 112, to 224.0.0.18 and ff02::12), or the network \
+                 is partitioned: check the switches between the nodes. If the active node is isolated, it \
+                 switches over within seconds"
                     .to_owned(),
             )
         } else {
             (
                 "and no host there has answered it so far",
                 format!(
-                    "see whether a filter or a switch holds back VRRP (IP protocol 112, to 224.0.0.18 and ff02::12). If hosts use that \
-                     network and still none answers in half a minute, node {name} is cut off though its link is up: see its switch port"
+                    "check whether a filter or a switch blocks VRRP (IP protocol 112, to 224.0.0.18 and ff02::12). \
+                     If hosts use that network and still none answers in half a minute, node {name} is isolated \
+                     though its link is up: check its switch port"
                 ),
             )
         };
@@ -245,24 +248,24 @@ fn storage(node: &NodeFacts, failed: &mut Vec<Failed>) {
     // It was repaired by the other members, and nobody knows what becomes of the disk.
     if let Some(newest) = node.storage.damaged.last() {
         let found = match node.storage.damaged.len() {
-            1 => format!("its store was damaged, and the others restored it: {newest}"),
+            1 => format!("its store was damaged and restored from the cluster: {newest}"),
             count => format!(
-                "its store was damaged {count} times, and the others restored it: {newest} was the last"
+                "its store was damaged {count} times and restored from the cluster: {newest} was the last"
             ),
         };
         failed.push(node.lacks(
             Check::Storage,
             &found,
-            "see whether the disk fails (its SMART values, the kernel's log); then delete what is beside the store, and \
-             this is over",
+            "check the disk (SMART values, kernel log), then delete the damaged copy next to the store to \
+             clear this check",
         ));
     }
     if let Some(why) = &node.storage.lacks_room {
         failed.push(node.lacks(
             Check::Storage,
             why,
-            "make room on the disk of the data directory, or see what is wrong with it: the node goes on by itself, \
-             packets do meanwhile",
+            "free space on the data directory's disk, or check it for faults; the node resumes automatically \
+             and forwarding continues meanwhile",
         ));
     } else if let Some(free) = node.storage.free_percent
         && free < DISK_LOW_PERCENT
@@ -270,7 +273,7 @@ fn storage(node: &NodeFacts, failed: &mut Vec<Failed>) {
         failed.push(node.lacks(
             Check::Storage,
             &format!("{free} % of the data directory's disk is free"),
-            "make room before the control group has to wait for it",
+            "free disk space before the control group stalls",
         ));
     }
 }
@@ -279,32 +282,32 @@ fn replication(node: &NodeFacts, failed: &mut Vec<Failed>) {
     if node.lag > MAX_LAG {
         failed.push(node.lacks(
             Check::Replication,
-            &format!("session changes are {} ms late", node.lag.as_millis()),
-            "nothing is replicated without a quorum; with one, see show ha drift for the direction, then the load and the HA links",
+            &format!("session replication is {} ms behind", node.lag.as_millis()),
+            "replication needs a quorum; if there is one, find the direction with 'tandem show ha drift', then check the load and the HA links",
         ));
     }
     if node.capacity > 0 && node.pending.saturating_mul(2) > node.capacity {
         let (pending, capacity) = (node.pending, node.capacity);
         failed.push(node.lacks(
             Check::Replication,
-            &format!("{pending} session changes wait, {capacity} may"),
-            "packets go on, new sessions may not be replicated: see the load and show cluster",
+            &format!("{pending} session changes are queued (limit {capacity})"),
+            "forwarding continues, but new sessions may not be replicated: check the load and 'tandem show cluster'",
         ));
     }
     if node.untold > 0 {
         let untold = node.untold;
         failed.push(node.lacks(
             Check::Replication,
-            &format!("{untold} session changes are still to be told again: the state group has begun anew"),
-            "nothing to do: that takes seconds, unless the load or the HA links leave no room for it",
+            &format!("{untold} session changes remain to be republished: the state group was recreated"),
+            "no action needed: this takes seconds unless the node or the HA links are overloaded",
         ));
     }
     if node.refused_lately > 0 {
         let refused = node.refused_lately;
         failed.push(node.lacks(
             Check::Refusals,
-            &format!("{refused} session changes were given up in the last minute"),
-            "nothing to do: they are found and told again as soon as there is room; see show ha drift",
+            &format!("{refused} session changes were dropped in the last minute"),
+            "no action needed: they are republished when the queue has room; see 'tandem show ha drift'",
         ));
     }
 }
@@ -314,8 +317,8 @@ fn drift(node: &NodeFacts, failed: &mut Vec<Failed>) {
         let shards = node.shards_different;
         failed.push(node.lacks(
             Check::Drift,
-            &format!("{shards} shards hold other sessions than the cluster"),
-            "nothing to do while there is a quorum: it is mended within seconds; see show ha drift",
+            &format!("{shards} shards differ from the committed session table"),
+            "no action needed while there is a quorum: they are repaired within seconds; see 'tandem show ha drift'",
         ));
     } else if node
         .verified_ago
@@ -324,7 +327,7 @@ fn drift(node: &NodeFacts, failed: &mut Vec<Failed>) {
         failed.push(node.lacks(
             Check::Drift,
             "the session tables have not been verified for minutes",
-            "see show ha drift and the load of the session processors",
+            "check 'tandem show ha drift' and the load of the session processors",
         ));
     }
 }

@@ -1,4 +1,4 @@
-//! Who has the role, and who could take it: asked of each redundancy group.
+//! Checks that each redundancy group has one active node and a ready standby.
 
 use super::node;
 use crate::readiness::NodeRole;
@@ -32,9 +32,9 @@ pub(super) fn roles(facts: &PairFacts, failed: &mut Vec<Failed>) {
             may_go: false,
             check: Check::Roles,
             verdict: Verdict::SplitBrain,
-            found: format!("both nodes are active, under the epochs {here} and {there}"),
-            next_step: "one of them gives way as soon as both hear each other: look for what \
-                        separates the nodes on the shared interfaces"
+            found: format!("both nodes are active, with epochs {here} and {there}"),
+            next_step: "one node steps down as soon as they reach each other: check connectivity between them on the \
+             shared interfaces"
                 .to_owned(),
         }),
         (None, None) if peer.map_or(!facts.hears_other_router, |peer| peer.heard) => failed.push(Failed {
@@ -43,8 +43,8 @@ pub(super) fn roles(facts: &PairFacts, failed: &mut Vec<Failed>) {
             verdict: Verdict::Unprotected,
             found: "no node is active".to_owned(),
             next_step:
-                "see show vrrp: no node has the role without a single shared interface that is up, nor while another \
-                 router has it, such as a node that was removed from this cluster and runs on"
+                "check 'tandem show vrrp': a node cannot become active while all its shared interfaces are down \
+                 or another router is active, such as a removed node that is still running"
                     .to_owned(),
         }),
         // Silent, the peer may be active: that is the next check's business.
@@ -74,9 +74,9 @@ pub(super) fn standby(facts: &PairFacts, failed: &mut Vec<Failed>) {
         verdict,
         found: format!("node {} is {}", standby.name, standby.role),
         next_step: if facts.here.active.is_some() {
-            format!("see show ha on node {} for its own reasons", standby.name)
+            format!("run 'tandem show ha' on node {} for the reasons", standby.name)
         } else {
-            "the reasons stand below".to_owned()
+            "see the reasons below".to_owned()
         },
     });
 }
@@ -101,7 +101,7 @@ pub(super) fn unheard(group: &GroupFacts) -> Option<Failed> {
             group.name
         ),
         next_step: format!(
-            "let UDP port {port} pass on the HA links; if the groups have changed since the other node started, start it again"
+            "allow UDP port {port} on the HA links; if the groups have changed since the peer started, restart it"
         ),
     })
 }

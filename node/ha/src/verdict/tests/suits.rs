@@ -1,4 +1,4 @@
-//! Machines and processes that do not suit the configuration.
+//! Tests of hosts and processes that do not match the configuration.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! The values of the operator's plane: times, metrics, texts, hashes.
+//! Value types of management settings: durations, metrics, text and hashes.
 
 use types::retention::parse_span;
 use types::stat::Metric;
@@ -9,7 +9,7 @@ use crate::text;
 pub(super) fn check_span(text: &str) -> Result<(), Fault> {
     let fault = || {
         Fault::new(
-            "it is no time",
+            "it is not a duration",
             "type a number with s, m, h or d, such as 5m",
         )
     };
@@ -47,7 +47,7 @@ pub(super) fn check_text(text: &str) -> Result<(), Fault> {
 pub(super) fn check_pattern(text: &str) -> Result<(), Fault> {
     regex_lite::Regex::new(text).map(drop).map_err(|error| {
         Fault::new(
-            format!("it is no regular expression ({error})"),
+            format!("it is not a regular expression ({error})"),
             "type one such as 'wan|lan'",
         )
     })
@@ -61,8 +61,8 @@ pub(super) fn check_hash(text: &str, method: &str) -> Result<(), Fault> {
         return Ok(());
     }
     Err(Fault::new(
-        format!("it is no hash that begins with {method}"),
-        "let the shell make it: 'set password USER', or 'create api-key NAME'",
+        format!("it is not a hash that begins with {method}"),
+        "generate it in the shell: 'set password USER', or 'create api-key NAME'",
     ))
 }
 
@@ -91,7 +91,7 @@ pub(super) fn check_origin(text: &str) -> Result<(), Fault> {
         return Ok(());
     }
     Err(Fault::new(
-        "it is no URL that ends with its host or port",
+        "it is not a URL that ends with its host or port",
         "type one such as https://noc.example:8443",
     ))
 }

@@ -1,4 +1,4 @@
-//! What may happen to the pair.
+//! The faults that a script can inject.
 
 use proptest::prelude::*;
 

@@ -1,8 +1,9 @@
-//! Two groups, the wires between them and a clock that jumps: what the shell does, without it.
+//! Simulates two groups and their links in virtual time.
 //!
-//! Both members' LANs and the HA link deliver after [`LATENCY`]; each can be cut, for one direction alone as well, and lose
-//! some of what they carry. Heartbeats leave every 5 ms and are missed after 15 ms, as the shell does it with 10 ms adverts.
-//! A process may stand still: what comes waits for it, and its gate counts for two intervals.
+//! Both members' LANs and the HA link deliver after [`LATENCY`]; each can be cut, for one direction alone as
+//! well, and lose some of what they carry. Heartbeats leave every 5 ms and are missed after 15 ms, as in the
+//! driver with 10 ms adverts. A process may stall: its input is queued, and its epoch fence stays valid for
+//! two intervals.
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,

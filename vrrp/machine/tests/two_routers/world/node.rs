@@ -1,4 +1,4 @@
-//! One node: its group, its gate, and what its shell remembers.
+//! A simulated node: its group, epoch fence and driver state.
 
 use std::time::Duration;
 

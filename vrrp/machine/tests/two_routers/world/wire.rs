@@ -1,4 +1,4 @@
-//! What goes from one node to the other, and what a node does beside.
+//! Delivers simulated messages and performs a node's actions.
 
 use types::Probe;
 use vrrp_machine::{Action, Advert, AdvertInterval, Event, MemberId, PeerClaim};
