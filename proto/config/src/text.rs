@@ -30,43 +30,20 @@ pub(crate) fn without_mark(text: &str) -> &str {
 
 /// The known word that `typed` was probably meant to be.
 pub fn nearest<'a>(typed: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    // No keyword or name is this long, and the comparison takes quadratic time.
+    if typed.chars().count() > 64 {
+        return None;
+    }
     // Beyond this many wrong letters a suggestion is a guess, and a guess misleads.
     let limit = typed.chars().count().div_ceil(3).clamp(1, 4);
     known
         .into_iter()
         // Each letter more or less is one step by itself.
         .filter(|word| word.len().abs_diff(typed.len()) <= 4 * limit)
-        .map(|word| (distance(typed, word), word))
+        .map(|word| (strsim::levenshtein(typed, word), word))
         .filter(|(distance, _)| *distance <= limit)
         .min()
         .map(|(_, word)| word)
-}
-
-/// How many letters must be put in, taken out or replaced to make `b` of `a` (Levenshtein).
-fn distance(a: &str, b: &str) -> usize {
-    // A word much longer than any of ours is unlike all of them, and not worth the square.
-    if a.chars().count() > 64 {
-        return usize::MAX;
-    }
-    let mut row: Vec<usize> = (0..=b.chars().count()).collect();
-    for (i, from) in a.chars().enumerate() {
-        let mut left = i + 1;
-        let mut diagonal = i;
-        for (cell, to) in row
-            .iter_mut()
-            .zip(core::iter::once(None).chain(b.chars().map(Some)))
-        {
-            let above = *cell;
-            *cell = match to {
-                None => left,
-                Some(to) if to == from => diagonal,
-                Some(_) => 1 + diagonal.min(above).min(left),
-            };
-            left = *cell;
-            diagonal = above;
-        }
-    }
-    row.last().copied().unwrap_or(usize::MAX)
 }
 
 /// Hundredths of a percent: 50 of `0.5`.
@@ -82,19 +59,6 @@ pub(crate) fn percentage(text: &str) -> Option<u16> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn distances_are_those_of_the_textbook() {
-        for (a, b, expected) in [
-            ("kitten", "sitting", 3),
-            ("", "abc", 3),
-            ("abc", "", 3),
-            ("same", "same", 0),
-            ("flaw", "lawn", 2),
-        ] {
-            assert_eq!(distance(a, b), expected, "{a} {b}");
-        }
-    }
 
     #[test]
     fn a_text_is_repeated_up_to_80_characters() {
