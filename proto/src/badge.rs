@@ -10,7 +10,7 @@ const USER: &str = "tandem-user-bin";
 const PASSWORD: &str = "tandem-password-bin";
 const KEY: &str = "tandem-key-bin";
 
-/// Both.
+/// The credentials and target node of a call.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Badge {
     /// What the caller shows.

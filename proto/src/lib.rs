@@ -27,10 +27,10 @@ pub mod ops {
 }
 
 pub mod badge;
-mod guest;
+mod connection;
 mod stamp;
 
-pub use guest::Guest;
+pub use connection::Guest;
 pub use stamp::{Stamp, Stamped};
 
 /// All schemas as an encoded `FileDescriptorSet`, for reflection.

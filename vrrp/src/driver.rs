@@ -5,8 +5,8 @@
 
 mod act;
 mod devices;
-mod feint;
-mod orders;
+mod fault_injection;
+mod requests;
 mod snapshot;
 mod tracking;
 
@@ -27,13 +27,13 @@ use vrrp_machine::{
     Cause, DualActive, Event as MachineEvent, Group, Handicap, MemberId, PeerClaim,
 };
 
+use crate::bound_member::BoundMember;
 use crate::event::{Event, Transition};
 use crate::ha_links::{self, HaLinks};
-use crate::handle::Orders;
+use crate::handle::Requests;
 use crate::member::{self, Member};
 use crate::monitor::Monitor;
 use crate::neighbors::Neighbors;
-use crate::placed::Placed;
 use crate::plan::{GroupPlan, NeighborPlan, StartError};
 use crate::status::{GroupStatus, Handover, Scheduling};
 
@@ -69,11 +69,11 @@ pub(crate) struct Driver {
     handicap: Handicap,
     in_maintenance: bool,
     is_paired: bool,
-    feint: Option<feint::Feint>,
+    injected_fault: Option<fault_injection::InjectedFault>,
     /// What the members follow.
-    followed: Arc<Vec<Placed>>,
+    followed: Arc<Vec<BoundMember>>,
     monitor: Monitor,
-    orders: Arc<Orders>,
+    orders: Arc<Requests>,
     outputs: Outputs,
     /// The last word of the peer, while it is heard.
     peer: Option<PeerClaim>,
@@ -109,7 +109,7 @@ impl Driver {
         group: Group,
         members: Vec<Member>,
         monitor: Monitor,
-        orders: Arc<Orders>,
+        orders: Arc<Requests>,
         outputs: Outputs,
     ) -> Result<Self, StartError> {
         let now = outputs.clock.now();
@@ -125,7 +125,7 @@ impl Driver {
             handicap: Handicap::default(),
             in_maintenance: false,
             is_paired: false,
-            feint: None,
+            injected_fault: None,
             followed: orders.members(),
             seen_epoch: plan.initial_epoch,
             plan,
@@ -196,7 +196,7 @@ impl Driver {
         self.drain_members(now);
         self.drain_links(now);
         self.drain_probes(now);
-        self.end_feint_if_over(now);
+        self.clear_expired_fault(now);
         self.look_at_neighbors(now);
         self.note_lateness(late, now);
         self.check_links(now);

@@ -1,8 +1,8 @@
 //! Sends each heartbeat on all HA links and accepts the newest one received.
 
+mod failure_detection;
 mod loss;
 mod one_link;
-mod race;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -17,9 +17,9 @@ use crate::link::{LinkTracker, Taken};
 use crate::plan::{GroupPlan, StartError};
 use crate::status::LinkStatus;
 
+use failure_detection::FailureDetector;
 pub(crate) use one_link::LinkChange;
 use one_link::{Arrival, Link};
-use race::Race;
 
 /// A heartbeat that is newer than all before it.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ pub(crate) struct HaLinks {
     codec: Codec,
     /// What heartbeats promise, and the peer's patience is counted in.
     interval: Duration,
-    race: Race,
+    race: FailureDetector,
     boot: u64,
     sequence: u64,
     /// Run and sequence of the newest heartbeat of the peer on any link.
@@ -73,7 +73,7 @@ impl HaLinks {
                 plan.heartbeat_key.clone(),
             ),
             interval: plan.heartbeat_interval(),
-            race: Race::default(),
+            race: FailureDetector::default(),
             boot,
             sequence: 0,
             newest: None,
@@ -108,7 +108,7 @@ impl HaLinks {
     /// Between two heartbeats. More of them than were promised make nobody dead sooner, but a link.
     fn pace(&self) -> Duration {
         if self.links.len() > 1 {
-            self.interval.min(race::PACE)
+            self.interval.min(failure_detection::PACE)
         } else {
             self.interval
         }

@@ -9,11 +9,11 @@ use runtime::{Clock, Outlet, Subsystem};
 use types::{Epoch, EpochGate, Giid, Instant, NodeId, Parting, PerGroup};
 use vrrp_machine::{AdvertInterval, Group, Handicap, InvalidGroup, MemberId, Priority};
 
+use crate::bound_member::BoundMember;
 use crate::driver::{Driver, Outputs};
 use crate::event::Event;
 use crate::member::Member;
 use crate::monitor::Monitor;
-use crate::placed::Placed;
 use crate::plan::{GroupPlan, MemberPlan, NeighborPlan, StartError};
 use crate::status::GroupStatus;
 
@@ -36,28 +36,28 @@ const NO_RELEASE: u8 = u8::MAX;
 /// Beyond every node's number.
 const NOBODY: u16 = u16::MAX;
 
-/// Orders on their way to the thread. Each is a value and no queue: the highest epoch is all that
-/// counts, a release that was ordered twice is one release, and only the newest peer and list of neighbours are one.
+/// Pending requests to the thread. Each is a single value rather than a queue: the highest epoch wins,
+/// repeated releases merge, and the newest peer and neighbour list replace older ones.
 #[derive(Debug)]
-pub(crate) struct Orders {
+pub(crate) struct Requests {
     seen_epoch: AtomicU64,
     other_groups_epoch: AtomicU64,
     /// A place in [`PARTINGS`].
     release: AtomicU8,
     peer: AtomicU16,
     neighbors: ArcSwap<Vec<NeighborPlan>>,
-    members: ArcSwap<Vec<Placed>>,
+    members: ArcSwap<Vec<BoundMember>>,
     handicap: ArcSwap<Handicap>,
     in_maintenance: AtomicBool,
     announce: AtomicBool,
     play_dead: AtomicBool,
     /// The number of an interface, or one that none has.
-    feint: AtomicU32,
+    injected_fault: AtomicU32,
     recall: AtomicBool,
     pub(crate) wake: EventFd,
 }
 
-impl Orders {
+impl Requests {
     /// The highest epoch that was handed in.
     pub(crate) fn seen_epoch(&self) -> Epoch {
         Epoch(self.seen_epoch.load(Ordering::Acquire))
@@ -82,7 +82,7 @@ impl Orders {
     }
 
     /// What the virtual routers are to be like, in the order of the start; another list is another `Arc`.
-    pub(crate) fn members(&self) -> Arc<Vec<Placed>> {
+    pub(crate) fn members(&self) -> Arc<Vec<BoundMember>> {
         self.members.load_full()
     }
 
@@ -107,8 +107,8 @@ impl Orders {
     }
 
     /// The interface whose link is to seem down.
-    pub(crate) fn take_feint(&self) -> Option<Giid> {
-        let number = self.feint.swap(u32::MAX, Ordering::AcqRel);
+    pub(crate) fn take_injected_fault(&self) -> Option<Giid> {
+        let number = self.injected_fault.swap(u32::MAX, Ordering::AcqRel);
         u16::try_from(number).ok().map(Giid)
     }
 
@@ -131,7 +131,7 @@ fn number_of(peer: Option<NodeId>) -> u16 {
 /// A handle to the heartbeat thread; cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Handle {
-    orders: Arc<Orders>,
+    orders: Arc<Requests>,
     status: Arc<ArcSwap<GroupStatus>>,
 }
 
@@ -184,7 +184,7 @@ impl Handle {
         let mut both = before.iter().zip(&next);
         if !both.all(|(known, plan)| known.is_done(plan)) {
             let both = next.into_iter().zip(&*before);
-            let placed = both.map(|(plan, before)| Placed::open(plan, Some(before)));
+            let placed = both.map(|(plan, before)| BoundMember::open(plan, Some(before)));
             self.orders.members.store(Arc::new(placed.collect()));
             self.wake();
         }
@@ -229,7 +229,7 @@ impl Handle {
     pub fn feign_link_loss(&self, interface: Giid) {
         tracing::info!(%interface, "redundancy group is asked to simulate a link failure");
         self.orders
-            .feint
+            .injected_fault
             .store(interface.0.into(), Ordering::Release);
         self.wake();
     }
@@ -262,14 +262,16 @@ pub fn start(
 ) -> Result<Handle, StartError> {
     gate.close();
     let placed = plan.members.iter().cloned();
-    let placed: Vec<_> = placed.map(|member| Placed::open(member, None)).collect();
+    let placed: Vec<_> = placed
+        .map(|member| BoundMember::open(member, None))
+        .collect();
     let members = new_members(&plan, &placed)?;
     // Wall time makes later runs greater without a file that counts them. With the time since, it tells the peer this clock.
     let boot = clock.unix_nanos(Instant::START).max(1);
     let group = group(&plan, &members, boot)?;
     let thread = |errno: nix::errno::Errno| StartError::Thread(errno.into());
     let flags = EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC;
-    let orders = Arc::new(Orders {
+    let orders = Arc::new(Requests {
         seen_epoch: AtomicU64::new(plan.initial_epoch.0),
         other_groups_epoch: AtomicU64::new(0),
         release: AtomicU8::new(NO_RELEASE),
@@ -280,7 +282,7 @@ pub fn start(
         in_maintenance: AtomicBool::new(false),
         announce: AtomicBool::new(false),
         play_dead: AtomicBool::new(false),
-        feint: AtomicU32::new(u32::MAX),
+        injected_fault: AtomicU32::new(u32::MAX),
         recall: AtomicBool::new(false),
         wake: EventFd::from_value_and_flags(0, flags).map_err(thread)?,
     });
@@ -299,7 +301,7 @@ pub fn start(
     Ok(Handle { orders, status })
 }
 
-fn new_members(plan: &GroupPlan, placed: &[Placed]) -> Result<Vec<Member>, StartError> {
+fn new_members(plan: &GroupPlan, placed: &[BoundMember]) -> Result<Vec<Member>, StartError> {
     let count = u8::try_from(plan.members.len())
         .map_err(|_| StartError::Group(InvalidGroup::TooManyMembers(plan.members.len())))?;
     placed

@@ -21,6 +21,7 @@ pub mod plan;
 pub mod status;
 
 mod bfd;
+mod bound_member;
 mod driver;
 mod filter;
 mod ha_links;
@@ -28,7 +29,6 @@ mod member;
 mod monitor;
 mod neighbors;
 mod peer_socket;
-mod placed;
 mod socket;
 mod unicast;
 

@@ -13,8 +13,8 @@ use wire::vrrp::ChecksumForm;
 use wire::{build, probe};
 
 use crate::announce::Announcer;
+use crate::bound_member::BoundMember;
 use crate::frame::{Framer, Invalid};
-use crate::placed::Placed;
 use crate::plan::{Addresses, MemberPlan};
 use crate::socket::FramePort;
 use crate::status::{MemberStatus, OlderRouter, Step};
@@ -36,13 +36,13 @@ pub(crate) struct Member {
     probes: Option<Arc<FramePort>>,
     pub(crate) link_up: bool,
     pub(crate) announcer: Announcer,
-    figures: Figures,
+    figures: Counters,
     frame: Vec<u8>,
 }
 
 /// What `show vrrp` counts.
 #[derive(Debug, Default)]
-struct Figures {
+struct Counters {
     adverts_sent: u64,
     send_errors: u64,
     adverts_received: u64,
@@ -64,8 +64,8 @@ struct Figures {
 }
 
 impl Member {
-    pub(crate) fn new(id: MemberId, placed: Placed, checksum: ChecksumForm) -> Self {
-        let Placed {
+    pub(crate) fn new(id: MemberId, placed: BoundMember, checksum: ChecksumForm) -> Self {
+        let BoundMember {
             plan,
             port,
             peers,
@@ -82,7 +82,7 @@ impl Member {
             unicast,
             probes,
             link_up: false,
-            figures: Figures::default(),
+            figures: Counters::default(),
             frame: Vec::with_capacity(2_048),
             plan,
             checksum,
@@ -99,14 +99,14 @@ impl Member {
     }
 
     /// Does as `next` says from now on; whether neighbours have to hear of it.
-    pub(crate) fn follow(&mut self, next: &Placed) -> bool {
+    pub(crate) fn follow(&mut self, next: &BoundMember) -> bool {
         let told = |plan: &MemberPlan| {
             let addresses = plan.addresses.clone();
             let how = (plan.is_announced, plan.max_refresh);
             (plan.found, plan.mac, how, addresses)
         };
         let is_news = told(&next.plan) != told(&self.plan);
-        let Placed {
+        let BoundMember {
             plan,
             port,
             peers,

@@ -1,7 +1,7 @@
 //! Probes tracked neighbours and hosts behind them from this node's own address, and runs BFD where
 //! configured.
 
-mod way;
+mod prober;
 
 use std::net::IpAddr;
 use std::num::NonZeroU32;
@@ -17,7 +17,7 @@ use crate::bfd::{Bfd, Verdict};
 use crate::plan::NeighborPlan;
 use crate::socket::close_elsewhere;
 use crate::status::NeighborStatus;
-use way::Way;
+use prober::Prober;
 
 /// A host behind a neighbour, or a service, is not asked more often: its network is somebody else's.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
@@ -49,7 +49,7 @@ struct Neighbor {
     plan: NeighborPlan,
     tracker: Tracker,
     /// `None` while there is no device, or the kernel refuses.
-    way: Option<Way>,
+    way: Option<Prober>,
     /// From where it answered last.
     mac: Option<MacAddr>,
     /// The last question by ARP or Neighbor Discovery is open.
@@ -187,7 +187,7 @@ impl Neighbors {
     /// What to poll.
     pub(crate) fn readable(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
         self.tracked.iter().flat_map(|neighbor| {
-            let way = neighbor.way.iter().flat_map(Way::readable);
+            let way = neighbor.way.iter().flat_map(Prober::readable);
             way.chain(neighbor.bfd.as_ref().map(Bfd::readable))
         })
     }
@@ -312,7 +312,7 @@ impl Neighbor {
         self.is_asked = true;
         self.asked += 1;
         if self.way.is_none() {
-            self.way = Way::open(&self.plan);
+            self.way = Prober::open(&self.plan);
         }
         let Some(way) = &mut self.way else { return };
         way.ask(&self.plan, known, frame);

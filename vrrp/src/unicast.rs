@@ -26,7 +26,7 @@ pub(crate) struct PeerPort {
 
 /// The peers of one virtual router.
 #[derive(Debug, Default)]
-pub(crate) struct UnicastPeers(Vec<(PeerPort, Whereabouts)>);
+pub(crate) struct UnicastPeers(Vec<(PeerPort, PeerLocation)>);
 
 impl UnicastPeers {
     /// These from now on; what is known of one is kept.
@@ -84,7 +84,7 @@ fn bits(address: IpAddr) -> u128 {
 
 /// Where a peer is.
 #[derive(Clone, Copy, Debug, Default)]
-struct Whereabouts {
+struct PeerLocation {
     /// From where it answered last.
     mac: Option<MacAddr>,
     /// Questions since then.
@@ -92,7 +92,7 @@ struct Whereabouts {
     ask_at: Instant,
 }
 
-impl Whereabouts {
+impl PeerLocation {
     const fn hear(&mut self, answer: Option<MacAddr>) {
         if answer.is_some() {
             (self.mac, self.unanswered) = (answer, 0);
@@ -127,7 +127,7 @@ mod tests {
     #[test]
     fn who_does_not_answer_is_spoken_to_where_it_was_and_everywhere() {
         const MAC: MacAddr = MacAddr([2, 0, 0, 0, 0, 1]);
-        let mut known = Whereabouts::default();
+        let mut known = PeerLocation::default();
         let mut after = |seconds, answer| {
             assert!(known.asks(Instant::START + ASK_EVERY * seconds));
             assert!(!known.asks(Instant::START + ASK_EVERY * seconds));

@@ -17,7 +17,7 @@ use types::{DIGEST_SHARDS, Digest, Epoch, Instant, SessionId, ShardDigest};
 
 /// Looks in a row at which a shard must differ before its sessions are listed, where differences are
 /// normal for a moment.
-const PATIENCE: u8 = 3;
+const MISMATCH_SAMPLES: u8 = 3;
 /// Shards that are listed at once: a quarter of a million sessions at a million of them.
 const AT_ONCE: usize = 256;
 
@@ -106,7 +106,7 @@ impl Monitor {
                     0
                 };
                 match precision {
-                    Precision::InMotion if shard.still < PATIENCE => equality.moving += 1,
+                    Precision::InMotion if shard.still < MISMATCH_SAMPLES => equality.moving += 1,
                     Precision::InMotion | Precision::Exact => equality.different += 1,
                 }
             }
@@ -120,7 +120,7 @@ impl Monitor {
     pub fn to_list(&self, precision: Precision) -> Vec<usize> {
         let least = match precision {
             Precision::Exact => 1,
-            Precision::InMotion => PATIENCE,
+            Precision::InMotion => MISMATCH_SAMPLES,
         };
         let mut shards: Vec<_> = self
             .shards

@@ -1,7 +1,7 @@
 //! Predicts the effect of each single failure, from the same inputs as the HA verdict.
 
-mod between;
-mod heir;
+mod failover_target;
+mod links_and_witness;
 
 use core::time::Duration;
 
@@ -9,7 +9,7 @@ use types::Name;
 
 use crate::readiness::NodeRole;
 use crate::verdict::PairFacts;
-use heir::Heir;
+use failover_target::FailoverTarget;
 
 /// Failure detection times under the running timers.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -100,12 +100,12 @@ pub fn explain(site: &Site<'_>) -> Vec<Consequence> {
     } else {
         ((there_name, report), (&*here.name, Some(here)))
     };
-    let heir = Heir::of(standby, site, active);
-    let mut all = vec![site.active_fails(active.0, &heir)];
+    let target = FailoverTarget::of(standby, site, active);
+    let mut all = vec![site.active_fails(active.0, &target)];
     if there.is_some() {
-        all.push(site.standby_fails(standby.0, active.0, &heir));
+        all.push(site.standby_fails(standby.0, active.0, &target));
     }
-    let interface = |name: &Name| heir.takes_interface(name, site);
+    let interface = |name: &Name| target.takes_interface(name, site);
     all.extend(site.interfaces.iter().map(interface));
     all.extend(facts.links.iter().map(|link| site.link_fails(&link.name)));
     all.extend(
@@ -132,9 +132,9 @@ impl Site<'_> {
         nodes.map(unchanged).collect()
     }
 
-    fn active_fails(&self, name: &str, heir: &Heir) -> Consequence {
+    fn active_fails(&self, name: &str, target: &FailoverTarget) -> Consequence {
         let part = Part::Active(name.to_owned());
-        if !heir.serves {
+        if !target.serves {
             return Consequence {
                 part,
                 effect: match self.facts.peer {
@@ -148,21 +148,21 @@ impl Site<'_> {
         }
         let hears = self.facts.links.iter().any(|link| link.up);
         // Whoever lacks a link lets others go first.
-        let courtesy = match heir.lacks {
+        let courtesy = match target.lacks {
             Some(NodeRole::Failed) => self.timers.advertisement * 5,
             Some(_) | None => Duration::ZERO,
         };
         Consequence {
             part,
-            effect: format!("{}{}", heir.takes_over(), self.without_a_node()),
-            gap: heir.gap(self.timers.takeover(hears) + courtesy),
-            sessions_lost: heir.lost,
+            effect: format!("{}{}", target.takes_over(), self.without_a_node()),
+            gap: target.gap(self.timers.takeover(hears) + courtesy),
+            sessions_lost: target.lost,
         }
     }
 
-    fn standby_fails(&self, name: &str, active: &str, heir: &Heir) -> Consequence {
+    fn standby_fails(&self, name: &str, active: &str, target: &FailoverTarget) -> Consequence {
         let part = Part::Standby(name.to_owned());
-        let lent: Vec<_> = heir.lent().map(Name::as_str).collect();
+        let lent: Vec<_> = target.lent().map(Name::as_str).collect();
         if !lent.is_empty() && self.facts.links.iter().any(|link| link.up) {
             let lent = lent.join(" and ");
             return Consequence {

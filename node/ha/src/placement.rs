@@ -12,18 +12,18 @@
 //! node knows best what would be lost.
 
 mod budget;
-mod outlook;
+mod effective_priority;
+mod next_action;
 mod policy;
-mod worth;
 
 use core::time::Duration;
 
 use types::{Instant, Parting};
 
 use self::budget::{BUDGET, Budget};
-pub use self::outlook::Outlook;
+pub use self::effective_priority::Worth;
+pub use self::next_action::Outlook;
 pub use self::policy::{Hours, Policy};
-pub use self::worth::Worth;
 
 /// Who gets the role knows why from the next heartbeat.
 const WORD: Duration = Duration::from_millis(100);
@@ -36,7 +36,7 @@ pub const RETURN: Duration = Duration::from_secs(5);
 /// For heartbeats to come back, and for what is lost.
 const UNHEARD: Duration = Duration::from_millis(500);
 /// For a node that has more links to get the sessions that it lacks.
-const PATIENCE: Duration = Duration::from_secs(10);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 /// For both nodes to have seen the same carrier: a switch that restarts gives both links back.
 const CARRIER: Duration = Duration::from_millis(100);
 
@@ -310,7 +310,7 @@ impl Placement {
             Outlook::Doubts
         } else if facts.successor >= Successor::Fit {
             Outlook::Leaves
-        } else if able_since.is_some_and(|since| now - since >= PATIENCE) {
+        } else if able_since.is_some_and(|since| now - since >= SYNC_TIMEOUT) {
             // Sessions that it lacks are fewer than the packets that get lost here.
             Outlook::Leaves
         } else {

@@ -30,7 +30,7 @@ mod tests;
 pub use reason::{Doubt, Verdict};
 
 /// A lack of quorum that is shorter is an election, or a disk's bad moment.
-pub const PATIENCE: Duration = Duration::from_secs(2);
+pub const ELECTION_GRACE: Duration = Duration::from_secs(2);
 /// Two looks that are further apart mean that this node was not awake.
 const LATE: Duration = Duration::from_millis(500);
 /// After having been late: time for what waited in the kernel to be heard.
@@ -120,7 +120,7 @@ impl Survivor {
     /// When the verdict may change although nothing else does; a look is due by then.
     pub fn next_deadline(&self) -> Option<Instant> {
         let lacking_since = self.lacking_since?;
-        let patient = lacking_since + PATIENCE;
+        let patient = lacking_since + ELECTION_GRACE;
         match self.policy {
             Policy::Witness | Policy::Freeze => Some(patient),
             Policy::Survive { hold } => {
@@ -193,9 +193,9 @@ impl Survivor {
         };
         let lacking = now - lacking_since;
         let mut doubts = Vec::new();
-        if lacking < PATIENCE {
+        if lacking < ELECTION_GRACE {
             doubts.push(Doubt::Election {
-                left: PATIENCE.saturating_sub(lacking),
+                left: ELECTION_GRACE.saturating_sub(lacking),
             });
         }
         let hold = match self.policy {

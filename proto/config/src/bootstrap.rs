@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use types::{Edition, Name, NodeId};
 
-mod against;
 mod check;
+mod cross_check;
 mod file;
 mod part;
 mod policy;

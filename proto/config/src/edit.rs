@@ -37,7 +37,7 @@ pub enum Edit {
     Move(Path, Whither),
 }
 
-/// A place in a list.
+/// The target position of a move within a list.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Whither {
     /// Its beginning.

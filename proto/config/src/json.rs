@@ -10,7 +10,7 @@ use crate::edit::{EditError, Path};
 use crate::grammar::quote;
 use crate::schema::{Branch, CONFIG, Item, Kind, Leaf, Presence};
 
-/// Where a JSON value is not what the schema has there.
+/// A JSON value that does not match the schema.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("{path}: {reason}")]
 pub struct Misshapen {

@@ -218,7 +218,7 @@ impl fmt::Display for PeerState {
     }
 }
 
-/// Why a node gives its role away in peace.
+/// Why a node releases the active role.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
 pub enum Parting {
     /// An operator wants it.

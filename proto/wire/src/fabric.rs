@@ -15,11 +15,11 @@ use core::sync::atomic::{AtomicU64, Ordering};
 
 use types::{Giid, NodeId};
 
-pub use crate::seal::{DecodeError, TAG_LEN};
-use crate::seal::{PairKey, Seal};
-pub use seen::{Mark, Seen};
+use crate::auth::{Authenticator, PairKey};
+pub use crate::auth::{DecodeError, TAG_LEN};
+pub use replay_window::{Mark, Seen};
 
-mod seen;
+mod replay_window;
 
 const FRAME: u8 = 0xf3;
 const TERMS: u8 = 0xf4;
@@ -73,7 +73,7 @@ pub struct Terms {
 /// Reads and writes the messages of one pair.
 #[derive(Debug)]
 pub struct Codec {
-    seal: Seal,
+    seal: Authenticator,
     node: NodeId,
     life: u32,
     written: AtomicU64,
@@ -88,7 +88,7 @@ impl Codec {
         (node, life): (NodeId, u32),
     ) -> Self {
         Self {
-            seal: Seal::new(cluster, group, key.into()),
+            seal: Authenticator::new(cluster, group, key.into()),
             node,
             life,
             written: AtomicU64::new(0),

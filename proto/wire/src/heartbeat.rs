@@ -16,8 +16,8 @@ use std::time::Duration;
 use types::extensions::Extensions;
 use types::{Epoch, NodeId, Parting, PeerState};
 
-pub use crate::seal::{DecodeError, TAG_LEN};
-use crate::seal::{PairKey, Seal};
+use crate::auth::{Authenticator, PairKey};
+pub use crate::auth::{DecodeError, TAG_LEN};
 
 /// The format's version, the first byte.
 pub const VERSION: u8 = 1;
@@ -66,12 +66,12 @@ pub struct Echo {
 
 /// Reads and writes the heartbeats of one pair.
 #[derive(Clone, Debug)]
-pub struct Codec(Seal);
+pub struct Codec(Authenticator);
 
 impl Codec {
     /// The codec of one redundancy group in one cluster.
     pub fn new(cluster: &str, group: &str, key: impl Into<PairKey>) -> Self {
-        Self(Seal::new(cluster, group, key.into()))
+        Self(Authenticator::new(cluster, group, key.into()))
     }
 
     /// Writes `datagram` into `out`, which is cleared first.

@@ -13,8 +13,8 @@
 
 #![forbid(unsafe_code)]
 
+mod auth;
 mod bytes;
-mod seal;
 
 pub mod arp;
 pub mod bfd;
@@ -38,5 +38,5 @@ pub mod tcp;
 pub mod udp;
 pub mod vrrp;
 
+pub use auth::PairKey;
 pub use packet::{Frame, IpPacket, Payload};
-pub use seal::PairKey;

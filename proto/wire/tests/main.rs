@@ -1,8 +1,8 @@
 //! The integration tests of `wire`, linked as one executable.
 
-mod answering;
 mod fpm;
 mod fuzz_bodies;
+mod generated_packets;
 mod naive;
 mod neighbours;
 mod parsing;

@@ -20,31 +20,31 @@
 mod action;
 mod active;
 mod backup;
-mod contest;
+mod dual_active;
+mod effective_priority;
 mod event;
 mod heartbeat;
 mod link;
 mod member;
 mod peer;
 mod probing;
-mod rehearsal;
-mod weight;
+mod simulated_failure;
 
 use types::{Epoch, Instant, NodeId, PeerState};
 
 pub use self::action::{Action, Cause, DualActive, Messenger, Report, StateName, Transition};
+pub use self::effective_priority::{LINK, links_down};
 pub use self::event::{Event, GroupPlan, InvalidGroup, MemberId, MemberPlan, PeerClaim};
 pub use self::probing::PROBE_HOLDS;
-pub use self::rehearsal::REHEARSAL;
-pub use self::weight::{LINK, links_down};
+pub use self::simulated_failure::REHEARSAL;
 
 use self::backup::Backup;
-use self::contest::Contest;
+use self::dual_active::Conflict;
+use self::effective_priority::Weight;
 use self::member::Member;
 use self::peer::Peer;
 use self::probing::Probing;
-use self::rehearsal::Silence;
-use self::weight::Weight;
+use self::simulated_failure::Silence;
 use crate::advert::{Advert, Priority};
 use crate::router::{RouterEvent, VirtualRouter};
 
@@ -82,12 +82,12 @@ pub struct Group {
     members: Vec<Member>,
     role: Role,
     peer: Peer,
-    contest: Contest,
+    conflict: Conflict,
     probing: Probing,
     weight: Weight,
     /// Others are to take this node for dead.
     silence: Option<Silence>,
-    /// See [`Event::Feint`].
+    /// See [`Event::InjectedFault`].
     is_feint: bool,
     /// The highest epoch that anybody has claimed, as far as this node knows.
     highest: Epoch,
@@ -122,7 +122,7 @@ impl Group {
             members,
             role: Role::Initialize,
             peer: Peer::new(plan.peer_sources.clone()),
-            contest: Contest::default(),
+            conflict: Conflict::default(),
             probing: Probing::default(),
             weight: Weight::of(plan.priority),
             silence: None,
@@ -216,7 +216,7 @@ impl Group {
                 .iter()
                 .filter_map(|member| member.router.next_deadline())
                 .chain(self.silence.map(|silence| silence.ends_at))
-                .chain(self.contest.reminder)
+                .chain(self.conflict.reminder)
                 .chain(self.probe_due_at())
                 .min(),
         }
@@ -262,7 +262,7 @@ impl Group {
                 Vec::new()
             }
             Event::PlayDead => self.play_dead(now),
-            Event::Feint(begins) => {
+            Event::InjectedFault(begins) => {
                 self.is_feint = begins;
                 Vec::new()
             }

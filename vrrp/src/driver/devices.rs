@@ -15,7 +15,9 @@ impl Driver {
     pub(super) fn check_devices(&mut self, now: Instant) {
         let mut changed = Vec::new();
         for (member, plan) in self.members.iter_mut().zip(&self.plan.members) {
-            let up = self.feint.is_none_or(|feint| feint.interface != plan.giid)
+            let up = self
+                .injected_fault
+                .is_none_or(|injected_fault| injected_fault.interface != plan.giid)
                 && member.port().is_some_and(FramePort::has_device)
                 && self.monitor.is_up(member.device());
             if member.look(up) {
@@ -53,12 +55,12 @@ impl Driver {
         self.check_devices(now);
         for (member, source) in changed {
             self.give(MachineEvent::Source { member, source }, now);
-            self.announce_anew(member, now);
+            self.restart_announcements(member, now);
         }
     }
 
     /// Neighbours hear of what is new from the node that is active.
-    fn announce_anew(&mut self, member: MemberId, now: Instant) {
+    fn restart_announcements(&mut self, member: MemberId, now: Instant) {
         let speaks = self.speaks();
         let member = self.members.get_mut(usize::from(member.0));
         if let Some(member) = member.filter(|member| speaks && member.link_up) {

@@ -19,9 +19,9 @@ const PERIOD: Duration = Duration::from_secs(10);
 /// Fewer lost heartbeats than these say nothing.
 const FEW: u64 = 5;
 
-/// Remembers how the counters stood.
+/// Earlier counter values, from which recent loss is computed.
 #[derive(Debug, Default)]
-pub(super) struct Lately {
+pub(super) struct RecentLoss {
     /// At the beginning of the period before this one.
     before: Arrivals,
     /// At the beginning of this one.
@@ -29,7 +29,7 @@ pub(super) struct Lately {
     begun: Instant,
 }
 
-impl Lately {
+impl RecentLoss {
     /// Has to be told at least once a period.
     pub(super) fn note(&mut self, arrivals: Arrivals, now: Instant) {
         if now.saturating_since(self.begun) >= PERIOD {
@@ -66,7 +66,7 @@ mod tests {
 
     #[test]
     fn what_was_lost_is_forgotten_after_two_periods() {
-        let mut lately = Lately::default();
+        let mut lately = RecentLoss::default();
         let mut arrivals = Arrivals::default();
         let mut shares = Vec::new();
         for second in 0..=40 {
@@ -84,7 +84,7 @@ mod tests {
 
     #[test]
     fn an_outage_is_no_scattered_loss_and_a_few_are_none() {
-        let lately = Lately::default();
+        let lately = RecentLoss::default();
         let percent = |received, lost, scattered| {
             lately.scattered_percent(Arrivals {
                 received,
@@ -99,6 +99,6 @@ mod tests {
 
     #[test]
     fn nothing_heard_is_nothing_lost() {
-        assert!(Lately::default().loss(Arrivals::default()).abs() < f64::EPSILON);
+        assert!(RecentLoss::default().loss(Arrivals::default()).abs() < f64::EPSILON);
     }
 }

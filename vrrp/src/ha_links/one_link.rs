@@ -7,8 +7,8 @@ use std::time::Duration;
 use types::{Instant, Name};
 use wire::icmp::Echo;
 
-use super::loss::{Arrivals, Lately};
-use super::race::Runner;
+use super::failure_detection::LinkSample;
+use super::loss::{Arrivals, RecentLoss};
 use crate::link::LinkTracker;
 use crate::peer_socket::{EchoPort, HeartbeatPort};
 use crate::plan::{LinkPlan, StartError};
@@ -36,7 +36,7 @@ pub(super) struct Link {
     /// What others have been told.
     told_up: bool,
     up_transitions: u64,
-    lately: Lately,
+    lately: RecentLoss,
 }
 
 /// The way to the peer's kernel: an echo over a silent link.
@@ -90,7 +90,7 @@ impl Link {
             refusal_noted: false,
             told_up: false,
             up_transitions: 0,
-            lately: Lately::default(),
+            lately: RecentLoss::default(),
         })
     }
 
@@ -155,8 +155,8 @@ impl Link {
     }
 
     /// What it is compared with the others by, in the peer's run `boot`.
-    pub(super) fn runner(&self, boot: u64) -> Runner {
-        Runner {
+    pub(super) fn runner(&self, boot: u64) -> LinkSample {
+        LinkSample {
             end: self.plan.remote.ip(),
             progress: self.tracker.progress(boot),
         }

@@ -1,6 +1,6 @@
 //! Tests of failure predictions, changing one input at a time.
 
-use super::heir::{FABRIC, LINK_EVENT};
+use super::failover_target::{FABRIC, LINK_EVENT};
 use super::*;
 use crate::verdict::tests::{healthy, report};
 

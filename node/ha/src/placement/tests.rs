@@ -1,7 +1,7 @@
 //! Tests of switchovers for reachability and priority, and of the conditions that block them.
 
-mod company;
-mod wishes;
+mod multiple_groups;
+mod operator_requests;
 
 use super::*;
 

@@ -107,9 +107,7 @@ impl fmt::Display for Doubt {
                     left.as_millis()
                 )
             }
-            Self::NoAnchor => {
-                f.write_str("no anchor answers: this node may be isolated")
-            }
+            Self::NoAnchor => f.write_str("no anchor answers: this node may be isolated"),
         }
     }
 }

@@ -158,7 +158,7 @@ fn a_pair_with_a_quorum_never_splits_however_silent_the_links_are() {
     };
     assert_eq!(watch.watch(&alone, Duration::from_mins(1)), []);
     // The links were silent for long; the quorum has only just gone.
-    assert_eq!(watch.watch(&silent(), PATIENCE), []);
+    assert_eq!(watch.watch(&silent(), ELECTION_GRACE), []);
     assert!(matches!(watch.doubts(), [Doubt::Election { .. }]));
     assert_eq!(watch.watch(&silent(), LOOK).len(), 1);
 }
@@ -167,7 +167,7 @@ fn a_pair_with_a_quorum_never_splits_however_silent_the_links_are() {
 fn witness_and_freeze_never_survive() {
     for policy in [Policy::Witness, Policy::Freeze] {
         let mut watch = Watch::new(policy);
-        assert_eq!(watch.watch(&silent(), PATIENCE), []);
+        assert_eq!(watch.watch(&silent(), ELECTION_GRACE), []);
         assert!(matches!(watch.doubts(), [Doubt::Election { .. }]));
         assert_eq!(watch.watch(&silent(), Duration::from_mins(10)), []);
         assert_eq!(watch.machine.verdict(), &Verdict::Frozen);
@@ -221,5 +221,8 @@ fn the_deadline_is_when_patience_and_hold_are_over() {
     assert_eq!(watch.machine.next_deadline(), Some(at(100) + HOLD));
     let mut watch = Watch::new(Policy::Freeze);
     watch.watch(&silent(), LOOK);
-    assert_eq!(watch.machine.next_deadline(), Some(at(100) + PATIENCE));
+    assert_eq!(
+        watch.machine.next_deadline(),
+        Some(at(100) + ELECTION_GRACE)
+    );
 }

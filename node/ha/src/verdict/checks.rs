@@ -333,8 +333,7 @@ fn untried(standby: &Untried) -> Failed {
         } else {
             format!("node {name} was last active {days} days ago")
         },
-        next_step: "run 'tandem request ha drill' to test it within ten seconds"
-            .to_owned(),
+        next_step: "run 'tandem request ha drill' to test it within ten seconds".to_owned(),
     }
 }
 

@@ -37,9 +37,7 @@ impl RoutingLack {
             Self::Namespace(_) => {
                 "run the node as root, with permission to create namespaces; it retries automatically"
             }
-            Self::Daemon(_) => {
-                "it restarts automatically; its last output is in the node's log"
-            }
+            Self::Daemon(_) => "it restarts automatically; its last output is in the node's log",
             Self::Convergence { .. } => {
                 "wait, or see 'tandem show routing convergence' there: neighbors may withdraw this router's \
                  routes if it restarts again meanwhile"

@@ -7,7 +7,7 @@ use types::{Epoch, Name, Revision};
 use super::*;
 use crate::readiness::NodeRole;
 
-mod suits;
+mod host_mismatch;
 
 const EPOCH: Epoch = Epoch(0x101);
 

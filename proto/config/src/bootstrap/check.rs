@@ -139,10 +139,7 @@ fn check_members(root: &Table<'_>, members: &[Given<Member>], file: &mut File<'_
     ] {
         let of_kind = members.iter().filter(|member| member.value.kind == kind);
         for extra in of_kind.skip(limit) {
-            let fault = Fault::new(
-                format!("a cluster has {noun} at most"),
-                "remove the member",
-            );
+            let fault = Fault::new(format!("a cluster has {noun} at most"), "remove the member");
             file.object(&extra.clone().map(|member| member.name), fault);
         }
     }

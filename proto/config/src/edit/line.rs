@@ -10,8 +10,7 @@ impl Edit {
             word,
             reason: reason.to_owned(),
         };
-        let words =
-            split(line).map_err(|_| misread(0, "it has an invalid quote or character"))?;
+        let words = split(line).map_err(|_| misread(0, "it has an invalid quote or character"))?;
         let mut words = words.into_iter().map(|(word, _)| word).peekable();
         let deletes = words.next_if_eq("delete").is_some();
         words.next_if_eq("config");

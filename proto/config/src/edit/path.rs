@@ -57,7 +57,7 @@ pub enum End {
     List(&'static Branch, Vec<String>),
 }
 
-/// A word that makes no sense where it stands.
+/// A word that is invalid at its position in a path.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("{reason}")]
 pub struct Misread {

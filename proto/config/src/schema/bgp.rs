@@ -131,9 +131,13 @@ pub static NEIGHBOR_AS: Leaf = Leaf::new(
 .disturbs(Disturbs::Flow);
 
 /// A neighbour that rests.
-pub static SHUTDOWN: Leaf = Leaf::new("shutdown", Kind::Flag, "Administratively disables the session.")
-    .default("false")
-    .disturbs(Disturbs::Flow);
+pub static SHUTDOWN: Leaf = Leaf::new(
+    "shutdown",
+    Kind::Flag,
+    "Administratively disables the session.",
+)
+.default("false")
+.disturbs(Disturbs::Flow);
 
 /// RFC 2385.
 pub static PASSWORD: Leaf = Leaf::new(

@@ -1,6 +1,6 @@
 //! Value types of leaves, and the errors for invalid values.
 
-mod plane;
+mod management;
 
 use std::net::IpAddr;
 
@@ -123,12 +123,12 @@ impl Kind {
                 "type the secret itself",
             )),
             Self::Password => check_password(text),
-            Self::Hash(method) => plane::check_hash(text, method),
-            Self::Origin => plane::check_origin(text),
-            Self::Span => plane::check_span(text),
-            Self::Metric => plane::check_metric(text),
-            Self::Text => plane::check_text(text),
-            Self::Pattern => plane::check_pattern(text),
+            Self::Hash(method) => management::check_hash(text, method),
+            Self::Origin => management::check_origin(text),
+            Self::Span => management::check_span(text),
+            Self::Metric => management::check_metric(text),
+            Self::Text => management::check_text(text),
+            Self::Pattern => management::check_pattern(text),
             Self::Percentage => text::percentage(text).map(drop).ok_or_else(|| {
                 Fault::new(
                     "it is not a percentage",

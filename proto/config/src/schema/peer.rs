@@ -309,10 +309,13 @@ pub static COST: Leaf = Leaf::new(
 .disturbs(Disturbs::Flow);
 
 /// Lower end of a range.
-pub static FIRST_WAYPORT: Leaf =
-    Leaf::new("start-port", Kind::number(1_025, 65_024), "First port of the range.")
-        .default("16384")
-        .disturbs(Disturbs::Flow);
+pub static FIRST_WAYPORT: Leaf = Leaf::new(
+    "start-port",
+    Kind::number(1_025, 65_024),
+    "First port of the range.",
+)
+.default("16384")
+.disturbs(Disturbs::Flow);
 
 /// Upper end of a range.
 pub static LAST_WAYPORT: Leaf = Leaf::new(

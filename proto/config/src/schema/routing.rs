@@ -11,8 +11,12 @@ use crate::keyword::words;
 use crate::valid::{Placement, RouteSource};
 
 /// Key of a static route: the destination.
-pub static DESTINATION_PREFIX: Leaf =
-    Leaf::new("destination-prefix", Kind::Prefix, "The destination prefix.").disturbs(Disturbs::Flow);
+pub static DESTINATION_PREFIX: Leaf = Leaf::new(
+    "destination-prefix",
+    Kind::Prefix,
+    "The destination prefix.",
+)
+.disturbs(Disturbs::Flow);
 
 /// Key of a static route: the distance.
 pub static DISTANCE: Leaf = Leaf::new(
@@ -31,8 +35,14 @@ pub static STATIC_NEXT_HOP: Leaf = Leaf::new(
 .disturbs(Disturbs::Flow);
 
 /// A static route by way of another one.
-pub static RECURSIVE: Leaf = Leaf::new("recursive", Kind::Flag, "Resolve the next-hop through other static or learnt routes, except the default route; if it \
- does not resolve, the route is not installed.").default("false").disturbs(Disturbs::Flow);
+pub static RECURSIVE: Leaf = Leaf::new(
+    "recursive",
+    Kind::Flag,
+    "Resolve the next-hop through other static or learnt routes, except the default route; if it \
+ does not resolve, the route is not installed.",
+)
+.default("false")
+.disturbs(Disturbs::Flow);
 
 /// A static route that goes with its neighbour.
 pub static TRACKED: Leaf = Leaf::new("tracked", Kind::Flag, "The route holds only while the next-hop answers, as a redundancy-group tracks it: by ARP, ping or BFD.").default("false").disturbs(Disturbs::Flow);
@@ -83,7 +93,12 @@ pub static ROUTING_TYPE: Leaf = Leaf::new(
 .disturbs(Disturbs::Flow);
 
 /// The name of the router in routing protocols.
-pub static ROUTER_ID: Leaf = Leaf::new("router-id", Kind::Address, "The BGP and OSPF router ID: an IPv4 address, the same on both nodes. Required with either.").disturbs(Disturbs::Flow);
+pub static ROUTER_ID: Leaf = Leaf::new(
+    "router-id",
+    Kind::Address,
+    "The BGP and OSPF router ID: an IPv4 address, the same on both nodes. Required with either.",
+)
+.disturbs(Disturbs::Flow);
 
 /// Key of what is redistributed.
 pub static SOURCE: Leaf = Leaf::new(

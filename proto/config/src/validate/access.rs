@@ -32,11 +32,7 @@ pub(super) fn check(authority: &Block, findings: &mut Findings) {
             .peek::<u32>(&UID)
             .is_some_and(|uid| !accounts.insert(uid))
         {
-            findings.error(user.blame(
-                &UID,
-                "another user has this uid",
-                "give it to one of them",
-            ));
+            findings.error(user.blame(&UID, "another user has this uid", "give it to one of them"));
         }
     }
     for key in access.blocks(&API_KEY) {

@@ -195,7 +195,10 @@ fn compare(leaf: &'static Leaf, first: &Device<'_>, device: &Device<'_>, finding
     {
         findings.error(vrrp.blame(
             leaf,
-            format!("{} of the same group and node has a different value", first.name),
+            format!(
+                "{} of the same group and node has a different value",
+                first.name
+            ),
             format!("type the same {} for all members of a node", leaf.name),
         ));
     }

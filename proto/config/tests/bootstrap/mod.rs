@@ -2,8 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a test may fail where it stands")]
 
+mod keys;
 mod members;
 mod policy;
 mod sample;
 mod tuning;
-mod words;

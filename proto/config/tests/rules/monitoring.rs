@@ -162,7 +162,10 @@ fn users_have_the_roles_that_they_name_and_an_account_is_one_of_them() {
     let at = |words: &str| format!("authority access-management {words}");
     with(site(), "user v uid 7").fails(&[(&at("user v uid"), "another user")]);
     with(site(), "user u role s").fails(&[(&at("user u role s name"), "no role of this name")]);
-    with(site(), "user u password-hash plain").fails(&[(&at("user u password-hash"), "not a hash")]);
-    with(site(), "role r resource /authority/tenants")
-        .fails(&[(&at("role r resource /authority/tenants id"), "not a configuration path")]);
+    with(site(), "user u password-hash plain")
+        .fails(&[(&at("user u password-hash"), "not a hash")]);
+    with(site(), "role r resource /authority/tenants").fails(&[(
+        &at("role r resource /authority/tenants id"),
+        "not a configuration path",
+    )]);
 }

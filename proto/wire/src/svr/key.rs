@@ -10,7 +10,7 @@ use aes::cipher::{BlockModeDecrypt as _, BlockModeEncrypt as _, InnerIvInit as _
 use ring::hmac;
 
 use super::Invalid;
-use crate::seal::same;
+use crate::auth::same;
 
 /// How many bytes of the HMAC are sent.
 pub const TAG_LEN: usize = 16;

@@ -235,7 +235,9 @@ impl fmt::Display for Cause {
                     Some(Parting::Revert) => ": revert to this node",
                     Some(Parting::Maintenance) => ": it is in maintenance",
                     Some(Parting::Drill | Parting::Recall) => " for a drill",
-                    Some(Parting::Apart) => ": the fabric is down and the first group is active here",
+                    Some(Parting::Apart) => {
+                        ": the fabric is down and the first group is active here"
+                    }
                 })
             }
             Self::HigherEpoch(epoch) => write!(f, "epoch {epoch} is higher"),

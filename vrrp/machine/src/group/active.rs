@@ -6,7 +6,7 @@ use types::{Epoch, Instant, Parting, PeerState};
 
 use super::action::{Action, Cause, DualActive, Messenger, Report};
 use super::backup::Backup;
-use super::contest::Word;
+use super::dual_active::PeerMessage;
 use super::event::{MemberId, PeerClaim};
 use super::{Group, Role};
 use crate::advert::{Advert, Priority};
@@ -37,7 +37,7 @@ impl Group {
             // Its heartbeat brings the epoch, which decides; an answer here would only echo.
             (Some(claim), _) if claim.hears_us => Vec::new(),
             (Some(_) | None, Some(node)) => {
-                self.contest(id, Word::Advert(advert.priority, node), now)
+                self.resolve_dual_active(id, PeerMessage::Advert(advert.priority, node), now)
             }
             (Some(_) | None, None) => self.heard_by_rfc(id, advert, now),
         }

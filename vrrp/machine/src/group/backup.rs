@@ -5,7 +5,7 @@ use core::time::Duration;
 use types::{Instant, Parting, PeerState};
 
 use super::action::{Action, Cause, Report};
-use super::event::{MemberId, PeerClaim, gives_way};
+use super::event::{MemberId, PeerClaim, is_stepping_down};
 use super::{Group, Role};
 use crate::advert::{Advert, Priority};
 use crate::router::RouterEvent;
@@ -47,9 +47,9 @@ impl Evidence {
 /// called a switch back: the next node's second advert or announcement, which comes before this, sets it right.
 const LAST_FRAMES: Duration = Duration::from_millis(110);
 
-/// A role that was handed over while packets were coming.
+/// Forwarding that continues briefly after a switchover.
 #[derive(Clone, Copy, Debug)]
-struct Farewell {
+struct Drain {
     begun_at: Instant,
     /// Nothing comes any more; `None` until somebody else has the role.
     ends_at: Option<Instant>,
@@ -65,7 +65,7 @@ pub(super) struct Backup {
     /// Why this node has given the role away, unless it has lost it otherwise.
     pub(super) parting: Option<Parting>,
     /// We still forward.
-    farewell: Option<Farewell>,
+    drain: Option<Drain>,
     /// Not before, because our own thread was late; granted once in each silence.
     grace_until: Option<Instant>,
     evidence: Evidence,
@@ -79,7 +79,7 @@ impl Backup {
             hold_until,
             told: PeerState::Initialize,
             parting: None,
-            farewell: None,
+            drain: None,
             grace_until: None,
             evidence: Evidence::None,
             unheard_reported: false,
@@ -96,7 +96,7 @@ impl Backup {
                 PeerState::Released
             },
             parting: Some(parting),
-            farewell: Some(Farewell {
+            drain: Some(Drain {
                 begun_at: now,
                 ends_at: None,
             }),
@@ -106,17 +106,17 @@ impl Backup {
 
     /// Whether what still comes is forwarded.
     pub(super) const fn lingers(&self) -> bool {
-        self.farewell.is_some()
+        self.drain.is_some()
     }
 
     /// Nothing comes any more.
     pub(super) const fn stop_lingering(&mut self) {
-        self.farewell = None;
+        self.drain = None;
     }
 
     /// Until when, once that is known.
     pub(super) fn lingers_until(&self) -> Option<Instant> {
-        self.farewell?.ends_at
+        self.drain?.ends_at
     }
 
     /// Holding is not "ready to take over", and the peer must not wait for us.
@@ -160,12 +160,12 @@ impl Group {
         let Role::Backup(backup) = &mut self.role else {
             return None;
         };
-        let farewell = backup.farewell.as_mut()?;
-        if farewell.ends_at.is_some() {
+        let drain = backup.drain.as_mut()?;
+        if drain.ends_at.is_some() {
             return None;
         }
-        farewell.ends_at = Some(now + rest);
-        let after = now - farewell.begun_at;
+        drain.ends_at = Some(now + rest);
+        let after = now - drain.begun_at;
         // Should that one die next, we are needed.
         backup.hold_until = backup.hold_until.min(now);
         Some(Action::Report(Report::HandedOver { after }))
@@ -296,7 +296,7 @@ impl Group {
         let from = self.state_name();
         let epoch = self.claim_next_epoch();
         self.peer.note_takeover(now);
-        self.forget_contest();
+        self.clear_conflict();
         self.weigh(now);
         let mut actions = vec![Action::OpenGate(epoch)];
         let (adverts, announcements): (Vec<_>, Vec<_>) = self
@@ -377,7 +377,7 @@ impl Group {
         if claim.state == PeerState::Active {
             backup.evidence = Evidence::None;
             self.note_successor(now).into_iter().collect()
-        } else if was_active && gives_way(claim.state) {
+        } else if was_active && is_stepping_down(claim.state) {
             backup.evidence = Evidence::GaveWay(now);
             self.take_over_if_due(now)
         } else {

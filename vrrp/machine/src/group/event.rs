@@ -72,7 +72,7 @@ pub enum InvalidGroup {
 }
 
 /// Whether a peer that was Active and now says this has left the addresses to us.
-pub(super) const fn gives_way(state: PeerState) -> bool {
+pub(super) const fn is_stepping_down(state: PeerState) -> bool {
     match state {
         PeerState::Initialize | PeerState::Fault | PeerState::Released => true,
         PeerState::Backup | PeerState::Active => false,
@@ -152,7 +152,7 @@ pub enum Event {
     /// The peer is to take over as if this node were dead.
     PlayDead,
     /// Links that are said to be down from now on are so for a drill, or no longer: packets still pass there.
-    Feint(bool),
+    InjectedFault(bool),
     /// A role that was lent for a drill is wanted back now.
     Recall,
     /// The role is handed over.

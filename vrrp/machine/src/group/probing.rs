@@ -8,7 +8,7 @@ use core::time::Duration;
 use types::{Epoch, Instant, Probe};
 
 use super::action::Action;
-use super::contest::Word;
+use super::dual_active::PeerMessage;
 use super::event::MemberId;
 use super::{Group, Role};
 
@@ -96,7 +96,7 @@ impl Group {
         actions.push(Action::Probe(Probe {
             epoch: Probe::told(epoch),
             links_down: u8::try_from(self.links_down()).unwrap_or(u8::MAX),
-            hears_us: self.contest.has_probe(self.plan.interval.duration(), now),
+            hears_us: self.conflict.has_probe(self.plan.interval.duration(), now),
         }));
     }
 
@@ -124,7 +124,9 @@ impl Group {
             Some(_) | None => self.end_holds(),
         }
         match self.role {
-            Role::Active { .. } => return self.contest(id, Word::Probe(probe), now),
+            Role::Active { .. } => {
+                return self.resolve_dual_active(id, PeerMessage::Probe(probe), now);
+            }
             Role::Backup(_) if holds => self.active_heard_at = Some(now),
             Role::Initialize | Role::Backup(_) => {}
         }

@@ -15,7 +15,7 @@ fn parting(world: &World) -> Option<Parting> {
 fn a_feint_moves_the_role_as_a_lost_link_does_and_costs_no_packet() {
     for members in [&[0][..], &[0, 1]] {
         let mut world = World::settled(&Setup::default());
-        world.give(0, Event::Feint(true));
+        world.give(0, Event::InjectedFault(true));
         for member in members {
             world.give(0, Event::LinkDown(MemberId(*member)));
         }

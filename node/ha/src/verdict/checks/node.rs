@@ -298,7 +298,9 @@ fn replication(node: &NodeFacts, failed: &mut Vec<Failed>) {
         let untold = node.untold;
         failed.push(node.lacks(
             Check::Replication,
-            &format!("{untold} session changes remain to be republished: the state group was recreated"),
+            &format!(
+                "{untold} session changes remain to be republished: the state group was recreated"
+            ),
             "no action needed: this takes seconds unless the node or the HA links are overloaded",
         ));
     }

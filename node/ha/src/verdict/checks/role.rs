@@ -74,7 +74,10 @@ pub(super) fn standby(facts: &PairFacts, failed: &mut Vec<Failed>) {
         verdict,
         found: format!("node {} is {}", standby.name, standby.role),
         next_step: if facts.here.active.is_some() {
-            format!("run 'tandem show ha' on node {} for the reasons", standby.name)
+            format!(
+                "run 'tandem show ha' on node {} for the reasons",
+                standby.name
+            )
         } else {
             "see the reasons below".to_owned()
         },

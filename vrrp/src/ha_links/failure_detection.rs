@@ -15,7 +15,7 @@ use crate::link::Progress;
 /// Between two heartbeats at most, where there are links to compare.
 pub(super) const PACE: Duration = Duration::from_millis(10);
 /// How far the best link may go on while another one stands: two heartbeats, and not three.
-const PATIENCE: Duration = Duration::from_millis(25);
+const STALL_TIMEOUT: Duration = Duration::from_millis(25);
 /// A link that is back within this time was full. The patience with it is doubled, so that what fills it gets through.
 const HICCUP: Duration = Duration::from_millis(300);
 /// How often that is done at most.
@@ -23,29 +23,29 @@ const DOUBLINGS: u8 = 4;
 /// After this time without one, hiccups are forgotten.
 const FORGIVEN: Duration = Duration::from_secs(10);
 
-/// One link as it is now.
+/// The current state of one link.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Runner {
+pub(super) struct LinkSample {
     /// The peer's end of it.
     pub(super) end: IpAddr,
     pub(super) progress: Progress,
 }
 
-/// Remembers how far each link had come.
+/// Compares the heartbeat progress of the links.
 #[derive(Debug, Default)]
-pub(super) struct Race {
-    lanes: Vec<Lane>,
+pub(super) struct FailureDetector {
+    lanes: Vec<LinkProgress>,
     dead: BTreeSet<IpAddr>,
 }
 
-impl Race {
+impl FailureDetector {
     /// The peer's addresses to which nothing passes while something does to another one, if they are others than before.
     pub(super) fn look(
         &mut self,
-        links: &(impl ExactSizeIterator<Item = Runner> + Clone),
+        links: &(impl ExactSizeIterator<Item = LinkSample> + Clone),
         now: Instant,
     ) -> Option<BTreeSet<IpAddr>> {
-        self.lanes.resize_with(links.len(), Lane::default);
+        self.lanes.resize_with(links.len(), LinkProgress::default);
         let best = Progress {
             heard: links.clone().filter_map(|link| link.progress.heard).max(),
             echoed: links.clone().filter_map(|link| link.progress.echoed).max(),
@@ -65,9 +65,9 @@ impl Race {
     }
 }
 
-/// One link, both ways.
+/// The progress of one link in both directions.
 #[derive(Debug, Default)]
-struct Lane {
+struct LinkProgress {
     inward: Direction,
     outward: Direction,
     is_dead: bool,
@@ -77,17 +77,17 @@ struct Lane {
     hiccups: u8,
 }
 
-impl Lane {
+impl LinkProgress {
     fn look(&mut self, own: Progress, best: Progress, now: Instant) {
         let inward = self.inward.stands_for(own.heard, best.heard);
         let outward = self.outward.stands_for(own.echoed, best.echoed);
         let stands_for = inward.max(outward);
-        if stands_for >= PATIENCE {
+        if stands_for >= STALL_TIMEOUT {
             self.stood_at = now;
         } else if now - self.stood_at >= FORGIVEN {
             self.hiccups = 0;
         }
-        let is_dead = stands_for >= PATIENCE * (1 << self.hiccups);
+        let is_dead = stands_for >= STALL_TIMEOUT * (1 << self.hiccups);
         match (std::mem::replace(&mut self.is_dead, is_dead), is_dead) {
             (false, true) => self.died_at = now,
             (true, false) if now - self.died_at < HICCUP => {
@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     fn a_thread_that_stood_still_between_two_links_blames_neither() {
-        let mut race = Race::default();
+        let mut race = FailureDetector::default();
         for (first, second) in [(0, 0), (0, 500), (0, 500), (510, 510)] {
             let links = [to(1, both(first)), to(2, both(second))];
             assert_eq!(race.look(&links.into_iter(), Instant::START), None);
@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn an_address_is_dead_only_if_no_link_leads_there_and_one_leads_elsewhere() {
-        let (mut twins, mut silent) = (Race::default(), Race::default());
+        let (mut twins, mut silent) = (FailureDetector::default(), FailureDetector::default());
         for ms in (0..100).step_by(10) {
             let links = [to(1, both(0)), to(1, both(ms))];
             assert_eq!(twins.look(&links.into_iter(), Instant::START), None);
@@ -182,7 +182,7 @@ mod tests {
 
     /// When a link with this progress dies or lives again, in a minute beside a sound one.
     fn news(progress: impl Fn(u64) -> Progress) -> Vec<(u64, bool)> {
-        let mut race = Race::default();
+        let mut race = FailureDetector::default();
         let look = |ms| {
             let [odd, sound] = [to(1, progress(ms)), to(2, both(ms))];
             let dead = race.look(
@@ -203,8 +203,8 @@ mod tests {
         }
     }
 
-    fn to(last: u8, progress: Progress) -> Runner {
-        Runner {
+    fn to(last: u8, progress: Progress) -> LinkSample {
+        LinkSample {
             end: IpAddr::from([198, 18, 0, last]),
             progress,
         }

@@ -18,7 +18,7 @@ const SILENCE: Duration = Duration::from_secs(3);
 /// The preface of HTTP/2, and less than any greeting of TLS: with fewer bytes nothing has been said.
 const FIRST_WORDS: usize = 24;
 
-/// The connection `S`, with its place `P`.
+/// The connection `S` with its admission permit `P`.
 pub struct Guest<S, P> {
     stream: S,
     /// Bytes that it has said, up to [`FIRST_WORDS`].

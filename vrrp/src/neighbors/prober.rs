@@ -16,9 +16,9 @@ use crate::socket::{Device, FramePort};
 /// What a web server that is well says: a success, or where else to ask (RFC 9110 §15).
 const WELL: Range<u16> = 200..400;
 
-/// The device that leads there, with a socket for each kind of answer.
+/// The device towards a neighbour, with a socket for each kind of reply.
 #[derive(Debug)]
-pub(super) struct Way {
+pub(super) struct Prober {
     pub(super) device: Device,
     /// Who asks.
     pub(super) source: IpAddr,
@@ -42,7 +42,7 @@ pub(super) struct Heard {
     pub(super) is_answered: bool,
 }
 
-impl Way {
+impl Prober {
     pub(super) fn open(plan: &NeighborPlan) -> Option<Self> {
         let device = plan.found?;
         let presence = FramePort::open(device, &Filter::answers(plan.on_link())).ok()?;

@@ -19,9 +19,9 @@ impl MemberPlan {
     }
 }
 
-/// A plan that can be followed at once.
+/// A member plan with its sockets already open.
 #[derive(Clone, Debug)]
-pub(crate) struct Placed {
+pub(crate) struct BoundMember {
     pub(crate) plan: MemberPlan,
     /// `None` while there is no device, or the kernel refuses.
     pub(crate) port: Option<Arc<FramePort>>,
@@ -30,7 +30,7 @@ pub(crate) struct Placed {
     pub(crate) probes: Option<Arc<FramePort>>,
 }
 
-impl Placed {
+impl BoundMember {
     /// Opens what the same virtual router did not have `before`. No two share a socket: each frame is handed over once.
     pub(crate) fn open(plan: MemberPlan, before: Option<&Self>) -> Self {
         let family = plan.addresses.family();

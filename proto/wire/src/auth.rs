@@ -74,12 +74,12 @@ impl PairKey {
 
 /// The pair's name and key.
 #[derive(Clone, Debug)]
-pub(crate) struct Seal {
+pub(crate) struct Authenticator {
     cluster: u64,
     key: PairKey,
 }
 
-impl Seal {
+impl Authenticator {
     /// The seal of one redundancy group in one cluster.
     pub(crate) fn new(cluster: &str, group: &str, key: PairKey) -> Self {
         let mut context = digest::Context::new(&digest::SHA256);
@@ -154,7 +154,7 @@ pub(crate) fn same(left: &[u8; TAG_LEN], right: &[u8; TAG_LEN]) -> bool {
 mod tests {
     use super::*;
 
-    fn sealed(seal: &Seal) -> Vec<u8> {
+    fn sealed(seal: &Authenticator) -> Vec<u8> {
         let mut bytes = b"a word".to_vec();
         seal.close(&mut bytes);
         bytes
@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     fn the_former_key_is_used_until_the_new_one_is_heard() {
-        let seal = |key: &PairKey| Seal::new("west", "lan", key.clone());
+        let seal = |key: &PairKey| Authenticator::new("west", "lan", key.clone());
         let [here, leaving, newcomer] =
             [[1; 32], [1; 32], [2; 32]].map(|key| PairKey::from(Some(key)));
         let [here, leaving, newcomer] = [
@@ -174,8 +174,8 @@ mod tests {
             // Nobody came with the first one.
             here.1.renew(key);
         }
-        let hears = |by: &Seal, from: &Seal| by.open(&sealed(from)).is_ok();
-        let talk = |with: &Seal| [hears(&here.0, with), hears(with, &here.0)];
+        let hears = |by: &Authenticator, from: &Authenticator| by.open(&sealed(from)).is_ok();
+        let talk = |with: &Authenticator| [hears(&here.0, with), hears(with, &here.0)];
         assert_eq!(
             talk(&leaving.0),
             [true; 2],

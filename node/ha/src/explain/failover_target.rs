@@ -13,8 +13,8 @@ pub(super) const LINK_EVENT: Duration = Duration::from_millis(20);
 /// For both nodes to agree on whose link is used.
 pub(super) const FABRIC: Duration = Duration::from_millis(20);
 
-/// Who would forward next.
-pub(super) struct Heir {
+/// The node that would take over.
+pub(super) struct FailoverTarget {
     name: String,
     /// Whether it could forward.
     pub(super) serves: bool,
@@ -31,7 +31,7 @@ pub(super) struct Heir {
     before: (String, Vec<Name>),
 }
 
-impl Heir {
+impl FailoverTarget {
     pub(super) fn of(
         (name, standby): (&str, Option<&NodeFacts>),
         site: &Site<'_>,
@@ -157,7 +157,10 @@ impl Heir {
         } else if self.serves && lends {
             Consequence {
                 part,
-                effect: format!("node {active} keeps forwarding through node {}'s link", self.name),
+                effect: format!(
+                    "node {active} keeps forwarding through node {}'s link",
+                    self.name
+                ),
                 gap: Some(FABRIC),
                 sessions_lost: Some(0),
             }

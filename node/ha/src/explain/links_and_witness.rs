@@ -48,12 +48,12 @@ impl Site<'_> {
             return self.fabric_fails(name);
         }
         let effect = match others.find(|link| link.up && link.peer_hears_us) {
-            _ if this.iter().any(|link| !link.up) => {
-                "no change: it is already down".to_owned()
-            }
+            _ if this.iter().any(|link| !link.up) => "no change: it is already down".to_owned(),
             Some(other) => format!("no effect: {} carries the heartbeats", other.name),
-            None => "only VRRP connects the nodes: failover is slower and switchover is unavailable"
-                .to_owned(),
+            None => {
+                "only VRRP connects the nodes: failover is slower and switchover is unavailable"
+                    .to_owned()
+            }
         };
         Consequence {
             part: Part::HaLink(name.clone()),

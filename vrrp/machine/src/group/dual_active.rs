@@ -24,16 +24,16 @@ use crate::election::{self, Verdict};
 /// For a claim to be agreed on, an election included.
 const ON_RECORD: Duration = Duration::from_secs(2);
 
-/// What the other Active node is heard to say.
+/// A message from the other Active node.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Word {
+pub(super) enum PeerMessage {
     Advert(Priority, NodeId),
     Probe(Probe),
 }
 
-/// What an Active node remembers of it.
+/// The state of a dual-active conflict.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Contest {
+pub(super) struct Conflict {
     row: Option<Row>,
     /// When the other one last was wrong.
     beaten_at: Option<Instant>,
@@ -61,7 +61,7 @@ impl Row {
     }
 }
 
-impl Contest {
+impl Conflict {
     /// Whether a probe of the other one has come in the present row.
     pub(super) fn has_probe(&self, interval: Duration, now: Instant) -> bool {
         self.row(interval, now)
@@ -74,9 +74,14 @@ impl Contest {
 }
 
 impl Group {
-    pub(super) fn contest(&mut self, id: MemberId, word: Word, now: Instant) -> Vec<Action> {
+    pub(super) fn resolve_dual_active(
+        &mut self,
+        id: MemberId,
+        word: PeerMessage,
+        now: Instant,
+    ) -> Vec<Action> {
         let interval = self.plan.interval.duration();
-        let known = self.contest.row(interval, now);
+        let known = self.conflict.row(interval, now);
         let mut row = known.unwrap_or(Row {
             first_at: now,
             last_at: now,
@@ -87,14 +92,14 @@ impl Group {
         });
         row.last_at = now;
         let is_news = match word {
-            Word::Advert(priority, node) => {
+            PeerMessage::Advert(priority, node) => {
                 row.advert = Some((priority, node));
                 known.is_none()
             }
-            Word::Probe(probe) => row.probe.replace(probe).is_none(),
+            PeerMessage::Probe(probe) => row.probe.replace(probe).is_none(),
         };
         self.probing.answer(is_news, now);
-        self.contest.row = Some(row);
+        self.conflict.row = Some(row);
         let is_due = now - row.first_at >= interval * 5 / 8;
         match self.judge(&row) {
             None => Vec::new(),
@@ -105,7 +110,7 @@ impl Group {
                 actions
             }
             Some((Verdict::Yield, cause)) => {
-                (self.contest.beaten_at, self.contest.reminder) = (None, None);
+                (self.conflict.beaten_at, self.conflict.reminder) = (None, None);
                 if is_due {
                     let by = row
                         .advert
@@ -115,7 +120,7 @@ impl Group {
                 // If its "heard" were lost, the other one might give way too, by priority.
                 if row.mutual().is_some() && !row.is_conceded {
                     self.probing.repeat_at(row.first_at + interval / 2);
-                    self.contest.row = Some(Row {
+                    self.conflict.row = Some(Row {
                         is_conceded: true,
                         ..row
                     });
@@ -139,37 +144,37 @@ impl Group {
     /// The other one is told that it is wrong, but not with each word: it might think the same of this node for a moment.
     fn stay(&mut self, id: MemberId, mut row: Row, now: Instant) -> Vec<Action> {
         let interval = self.plan.interval.duration();
-        let was_right = self.contest.beaten_at.replace(now).is_some();
+        let was_right = self.conflict.beaten_at.replace(now).is_some();
         let answered_at = row.answered_at.filter(|_| was_right);
         if answered_at.is_some_and(|at| now - at < interval * 5 / 8) {
             return Vec::new();
         }
         row.answered_at = Some(now);
-        self.contest.row = Some(row);
+        self.conflict.row = Some(row);
         if answered_at.is_some() {
             return self.assert_role(id);
         }
-        self.contest.reminder = Some(now + interval * 3 / 4);
+        self.conflict.reminder = Some(now + interval * 3 / 4);
         vec![self.advert_on(id)]
     }
 
     /// This node takes the role: nothing of an earlier time goes on.
-    pub(super) fn forget_contest(&mut self) {
-        self.contest = Contest::default();
+    pub(super) fn clear_conflict(&mut self) {
+        self.conflict = Conflict::default();
         self.probing.begin();
         self.end_holds();
     }
 
     /// Whether the cluster's news of a higher epoch may be of a claim that has given way to this node since.
     pub(super) fn has_just_won(&self, now: Instant) -> bool {
-        self.contest
+        self.conflict
             .beaten_at
             .is_some_and(|at| now - at < ON_RECORD)
     }
 
     /// The second word to a rival. That one's own last frames may have called the switches away, so it is said on all members.
     pub(super) fn remind_rival(&mut self, now: Instant) -> Vec<Action> {
-        if self.contest.reminder.take_if(|at| *at <= now).is_none() {
+        if self.conflict.reminder.take_if(|at| *at <= now).is_none() {
             return Vec::new();
         }
         self.probing.answer(true, now);

@@ -35,8 +35,8 @@ impl Driver {
                 }
             }
         }
-        if let Some(interface) = self.orders.take_feint() {
-            self.begin_feint(interface, now);
+        if let Some(interface) = self.orders.take_injected_fault() {
+            self.inject_fault(interface, now);
         }
         if self.orders.take_recall() {
             self.give(MachineEvent::Recall, now);
