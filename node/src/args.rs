@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 
-use crate::machine;
+use crate::bootstrap;
 
 /// Two Linux machines, one gateway: a session-smart router that survives its own death.
 #[derive(Debug, Parser)]
@@ -105,12 +105,12 @@ pub(crate) enum Command {
     #[command(
         after_help = "The file holds private keys and is not encrypted.\n\nExamples:\n  tandem backup /root/west.backup"
     )]
-    Backup(machine::backup::BackupArgs),
+    Backup(bootstrap::backup::BackupArgs),
     /// Rebuild a lost cluster from a backup. Run it on each empty machine.
     #[command(
         after_help = "While any node of the cluster still runs, use 'tandem cluster replace' instead.\n\nExamples:\n  tandem restore west.backup --node a\n  tandem restore west.backup --node b"
     )]
-    Restore(machine::restore::RestoreArgs),
+    Restore(bootstrap::restore::RestoreArgs),
     /// Check a configuration file, or a node.toml, without touching anything.
     Validate(cli::ValidateArgs),
 }

@@ -1,8 +1,8 @@
 //! Readiness, computed from what all the parts say and proven against the cluster's own table; and the
 //! verdict on the pair, from the facts of both nodes.
 
+mod address_conflicts;
 mod candidates;
-mod claims;
 mod drill;
 mod groups;
 mod pair;
@@ -22,13 +22,13 @@ use runtime::{Clock, Shutdown};
 use tokio::sync::watch;
 use types::{Instant, Name, Revision};
 
-use crate::drift::DriftStatus;
-use crate::drill::tally;
-use crate::notice;
+use crate::configuration::running::Running;
+use crate::peer::status_message;
+use crate::process::site::Site;
+use crate::process::threads::{Census, Meter};
+use crate::redundancy::drill::tally;
+use crate::replication::drift::DriftStatus;
 use crate::roles::Roles;
-use crate::running::Running;
-use crate::site::Site;
-use crate::threads::{Census, Meter};
 use candidates::Alarms;
 use storage::Alarm;
 
@@ -82,7 +82,7 @@ pub(crate) struct Watchman {
     pub(crate) running: watch::Receiver<Running>,
     pub(crate) drift: watch::Receiver<DriftStatus>,
     pub(crate) routing: watch::Receiver<crate::routing::View>,
-    pub(crate) conditions: watch::Receiver<Vec<crate::conditions::Found>>,
+    pub(crate) conditions: watch::Receiver<Vec<crate::redundancy::tracking::Found>>,
     pub(crate) verdict: watch::Sender<Verdict>,
     pub(crate) census: watch::Sender<Census>,
     pub(crate) data_directory: PathBuf,
@@ -142,7 +142,7 @@ impl Watchman {
             if memory.is_news(&facts) || is_metered || self.is_tried() {
                 let tally = tally(&self.data_plane, self.clock);
                 let report = pair::report(facts, &self.drift.borrow(), tally);
-                notice::post(&self.cluster.state, report);
+                status_message::post(&self.cluster.state, report);
             }
             let valid = Arc::clone(&self.running.borrow().valid);
             let limits = valid.router(&self.site.router).map(|it| &it.monitoring);

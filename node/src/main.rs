@@ -8,49 +8,27 @@
 //!              └─ shell, top, show, request, configure, validate ─ the operator's client
 //! ```
 
-mod aftermath;
-mod anchors;
-mod anew;
+mod api;
 mod args;
-mod chronicle;
-mod conditions;
-mod counsel;
-mod coverage;
-mod devices;
-mod drift;
-mod drill;
-mod export;
-mod film;
-mod handover;
+mod bootstrap;
+mod configuration;
 mod health;
-mod heartbeat_key;
-mod isolation;
-mod lifetime;
-mod lobby;
-mod machine;
-mod notice;
-mod operator;
-mod oversight;
-mod placing;
+mod monitoring;
+mod peer;
 mod plan;
-mod port_blocks;
-mod programming;
-mod reconcile;
-mod removed;
-mod replicate;
-mod restart;
+mod probe;
+mod process;
+mod quorum;
+mod records;
+mod redundancy;
+mod replication;
 mod roles;
 mod routing;
-mod running;
-mod site;
-mod survivor;
-mod takeover;
-mod threads;
-mod trace;
-mod trial;
+mod shutdown;
+mod status;
+mod telemetry;
 mod wiring;
 mod witness;
-mod words;
 
 use std::io::IsTerminal;
 use std::path::Path;
@@ -58,7 +36,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
-use config::bootstrap::{self, Bootstrap};
+use config::bootstrap::Bootstrap;
 use config::text_file::MAX_BOOTSTRAP_BYTES;
 use tracing_subscriber::EnvFilter;
 
@@ -95,10 +73,10 @@ fn main() -> ExitCode {
         Command::Show(command) => client(cli::run_show(command)),
         Command::Request(command) => client(cli::run_request(command)),
         Command::Configure(command) => client(cli::run_configure(command)),
-        Command::Cluster(command) => machine::run(command),
-        Command::Backup(args) => machine::backup::run(&args),
-        Command::Restore(args) => machine::restore::run(&args),
-        Command::Validate(args) => cli::run_validate(&args, machine::inspect),
+        Command::Cluster(command) => bootstrap::run(command),
+        Command::Backup(args) => bootstrap::backup::run(&args),
+        Command::Restore(args) => bootstrap::restore::run(&args),
+        Command::Validate(args) => cli::run_validate(&args, bootstrap::inspect),
     }
 }
 
@@ -129,13 +107,15 @@ fn process(file: &Path, kind: Kind) -> ExitCode {
     match run(file, kind) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            if let Some(contradicted) = error.downcast_ref::<anew::Contradicted>() {
+            if let Some(contradicted) =
+                error.downcast_ref::<replication::divergence::Contradicted>()
+            {
                 let refused = contradicted.start_again();
                 eprintln!("error: it cannot start again by itself: {refused}; start it");
             }
             eprintln!("error: {error:#}");
-            match error.downcast_ref::<removed::Removed>() {
-                Some(_) => ExitCode::from(removed::EXIT),
+            match error.downcast_ref::<bootstrap::removed::Removed>() {
+                Some(_) => ExitCode::from(bootstrap::removed::EXIT),
                 None => ExitCode::FAILURE,
             }
         }
@@ -144,8 +124,8 @@ fn process(file: &Path, kind: Kind) -> ExitCode {
 
 fn run(file: &Path, kind: Kind) -> anyhow::Result<()> {
     let bootstrap = read_bootstrap(file)?;
-    removed::check(&bootstrap.data_directory)?;
-    for problem in machine::exposed(&bootstrap) {
+    bootstrap::removed::check(&bootstrap.data_directory)?;
+    for problem in bootstrap::exposed(&bootstrap) {
         tracing::warn!(%problem, "node.toml");
     }
     // Two providers in one process would panic at the first handshake; this one is chosen here.
@@ -180,7 +160,7 @@ fn run(file: &Path, kind: Kind) -> anyhow::Result<()> {
 fn read_bootstrap(file: &Path) -> anyhow::Result<Bootstrap> {
     let text = cli::text_of(file, MAX_BOOTSTRAP_BYTES)
         .with_context(|| format!("cannot read {}; name another with --config", file.display()))?;
-    let bootstrap = bootstrap::read(&text).map_err(|problems| {
+    let bootstrap = config::bootstrap::read(&text).map_err(|problems| {
         let list: Vec<_> = problems.iter().map(ToString::to_string).collect();
         anyhow::anyhow!("{} is not valid:\n{}", file.display(), list.join("\n"))
     })?;

@@ -1,5 +1,8 @@
 //! The redundancy groups of this node: none where no addresses are shared, usually one, several where both nodes forward.
 
+pub(crate) mod history;
+pub(crate) mod switchover;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +11,7 @@ use raft_state::ControlState;
 use types::{Epoch, Gates, GroupId, Instant, Name, Parting, PeerState};
 use vrrp::GroupStatus;
 
-use crate::handover::{Role, heir};
+use crate::roles::switchover::{Role, heir};
 
 /// For the fabric to come back while heartbeats pass: its thread is an ordinary one, and may be kept waiting.
 const FILTERED: Duration = Duration::from_secs(2);

@@ -9,8 +9,8 @@
 //! At a takeover the data plane has the routes already, and goes on with the same. The actor has a thread of its own: a full
 //! table keeps it busy for seconds.
 
-pub(crate) mod film;
-mod here;
+pub(crate) mod convergence;
+mod local;
 mod next_hops;
 mod replica;
 mod updates;
@@ -31,11 +31,12 @@ use tokio::sync::{oneshot, watch};
 use types::{GroupId, Instant};
 use vrrp::Standing;
 
-use crate::plan::{self, routes::Intent};
+use crate::configuration::running::Running;
+use crate::plan;
+use crate::plan::routes::Intent;
+use crate::process::site::Site;
 use crate::roles::Roles;
-use crate::running::Running;
-use crate::site::Site;
-use here::Here;
+use local::Here;
 use updates::Updates;
 pub(crate) use view::{StackView, Swept, View};
 
@@ -201,7 +202,7 @@ impl Router {
                 .roles
                 .first()
                 .filter(|_| is_shared && ends_takeover);
-            if let Some(record) = role.and_then(|role| film::of(&swept, role)) {
+            if let Some(record) = role.and_then(|role| convergence::of(&swept, role)) {
                 let _logged_anyway = self.around.film.offer(record);
             }
             self.updates.swept(&swept.sweep);
@@ -255,7 +256,7 @@ impl Router {
                 tracing::info!("the routing stack is not this node's to run any more");
                 self.copy = here.rib.learnt().clone();
             }
-            self.taken_over = intent.protocols.iter().flat_map(here::spoken).collect();
+            self.taken_over = intent.protocols.iter().flat_map(local::spoken).collect();
             let agreed = self.around.state.routes();
             if !self.is_shared() {
                 self.copy = Fib::default();

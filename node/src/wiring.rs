@@ -39,19 +39,22 @@ use runtime::{Clock, Subsystem};
 use types::Gates;
 use wire::PairKey;
 
-use crate::lobby;
-use crate::machine::keep_members;
-use crate::operator::Desk;
-use crate::oversight::{self, Oversight};
+use crate::api::{Desk, startup};
+use crate::bootstrap::removed::Farewell;
+use crate::bootstrap::{heartbeat_key, keep_members};
+use crate::configuration::running::Running;
+use crate::configuration::{reconcile, running};
+use crate::monitoring;
+use crate::monitoring::Oversight;
+use crate::plan;
 use crate::plan::forwarding::Process;
 use crate::plan::redundancy::Grouping;
-use crate::reconcile;
-use crate::removed::Farewell;
-use crate::replicate;
+use crate::process::site::Site;
+use crate::quorum;
+use crate::replication::{latency, publish};
 use crate::roles::{Roles, seen_epoch};
-use crate::running::{self, Running};
-use crate::site::Site;
-use crate::{export, heartbeat_key, lifetime, plan, survivor, trace};
+use crate::shutdown;
+use crate::telemetry;
 
 /// Runs a node until it is told to stop or a part of it ends.
 pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()> {
@@ -69,7 +72,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     let seeds = keep_members(file.to_owned(), bootstrap.local, cluster.control.clone());
     subsystem.spawn("node.toml", seeds);
     tracing::info!(cluster = %bootstrap.cluster, node = site.node, "waiting for a configuration");
-    let operators = NodeSlot::empty(lobby::waits_for(site.clone(), cluster.control.clone()));
+    let operators = NodeSlot::empty(startup::waits_for(site.clone(), cluster.control.clone()));
     ops::serve(&bootstrap.api_socket, operators.clone(), &mut subsystem)
         .await
         .context("operators cannot be served")?;
@@ -79,7 +82,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     let running = tokio::select! {
         running = running::obtain(&cluster.control, first, &site, clock) => running?,
         removed = farewell.come() => return Err(removed.into()),
-        end = subsystem.first_end() => return lifetime::ended(end),
+        end = subsystem.first_end() => return shutdown::ended(end),
     };
     for problem in bootstrap.check_against(&running.valid) {
         tracing::warn!(%problem, "node.toml and configuration");
@@ -104,19 +107,19 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     // Whoever holds on to the desk keeps the parts from ending, which have to hear that nobody asks them any more.
     drop(operators);
     tracing::info!(socket = %bootstrap.api_socket.display(), "node runs");
-    lifetime::until_the_end(subsystem, farewell, Some(contradiction), Some(departure)).await
+    shutdown::until_the_end(subsystem, farewell, Some(contradiction), Some(departure)).await
 }
 
 /// Starts all that looks at the node for people and programs.
 fn look_in(
     desk: &Desk,
-    ends: oversight::Ends,
+    ends: monitoring::Ends,
     operators: &NodeSlot,
     directory: PathBuf,
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<()> {
-    oversight::start(desk, ends, operators.clone(), directory.clone(), subsystem)?;
-    export::start(desk, subsystem);
+    monitoring::start(desk, ends, operators.clone(), directory.clone(), subsystem)?;
+    telemetry::start(desk, subsystem);
     let started = desk.web.start(
         desk.clone(),
         operators.clone(),
@@ -150,7 +153,7 @@ fn start(
     oversight: Oversight,
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<Desk> {
-    let (packets, packet_events) = mailbox(replicate::BOUND);
+    let (packets, packet_events) = mailbox(publish::BOUND);
     let process = process(bootstrap, &cluster);
     let (router, node) = plan::locate(&running.valid, &site.router, &site.node)?;
     let gates = Gates::closed(router.redundancy_groups.len());
@@ -190,9 +193,9 @@ fn start(
         pair_key: heartbeat_key.clone(),
         oversight,
     };
-    let (traces, followed) = mailbox(trace::BOUND);
+    let (traces, followed) = mailbox(latency::BOUND);
     let films = outward::start(&parts, (packet_events, traces), role_events, subsystem);
-    let without_quorum = survivor::policy(&bootstrap.without_quorum);
+    let without_quorum = quorum::policy(&bootstrap.without_quorum);
     let told = (films, followed);
     inward::start(&parts, running, told, without_quorum, subsystem)
 }

@@ -6,10 +6,10 @@ use anyhow::{Context, bail};
 use config::bootstrap::Bootstrap;
 use runtime::{Clock, Subsystem};
 
-use crate::lifetime;
-use crate::machine::keep_members;
+use crate::bootstrap::keep_members;
+use crate::bootstrap::removed::Farewell;
 use crate::plan;
-use crate::removed::Farewell;
+use crate::shutdown;
 
 /// Votes until it is told to stop.
 pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()> {
@@ -25,5 +25,5 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     subsystem.spawn("node.toml", seeds);
     tracing::info!(cluster = %bootstrap.cluster, "witness votes");
     let farewell = Farewell::new(bootstrap, &cluster.control);
-    lifetime::until_the_end(subsystem, farewell, None, None).await
+    shutdown::until_the_end(subsystem, farewell, None, None).await
 }

@@ -14,7 +14,7 @@ mod input;
 mod members;
 #[path = "../../proto/wire/fuzz/src/mutation.rs"]
 mod mutation;
-#[path = "../../node/src/notice.rs"]
+#[path = "../../node/src/peer/status_message.rs"]
 #[expect(dead_code, reason = "a node also sends them")]
 mod notice;
 #[path = "../fuzz/src/notices.rs"]

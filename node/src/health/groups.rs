@@ -9,9 +9,9 @@ use vrrp::{GroupStatus, MemberStatus, NeighborStatus, Standing, StateName};
 
 use super::pair::claimed;
 use super::{Watchman, drill};
-use crate::handover::Role;
 use crate::plan;
-use crate::site::Peer;
+use crate::process::site::Peer;
+use crate::roles::switchover::Role;
 
 /// Advertisements that are missed before an interface counts as deaf, and the least time: a takeover is no silence.
 const MISSED: u32 = 5;

@@ -15,9 +15,9 @@ use vrrp::{GroupStatus as Redundancy, Standing};
 
 use super::groups::deaf_devices;
 use super::{Memory, Watchman};
-use crate::drift::DriftStatus;
-use crate::restart;
-use crate::site::Peer;
+use crate::configuration::restart;
+use crate::process::site::Peer;
+use crate::replication::drift::DriftStatus;
 
 /// A member is heard several times a second.
 const MUTE: Duration = Duration::from_secs(2);

@@ -7,7 +7,7 @@ use vrrp::{BfdPlan, NeighborPlan};
 
 use super::other_node;
 use super::redundancy::{Found, devices, found_for};
-use crate::anchors::{OnLink, on_link};
+use crate::probe::{OnLink, on_link};
 
 /// All that `node` asks for `group`, with the way to each.
 pub(crate) fn of(

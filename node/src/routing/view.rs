@@ -12,7 +12,7 @@ use routing::{Computed, Convergence, DependentRoute, Sweep, Unresolved};
 use types::Instant;
 
 use super::Router;
-use super::here::Here;
+use super::local::Here;
 use super::updates::Updates;
 use crate::plan::routes::Intent;
 

@@ -13,22 +13,25 @@ use tokio::sync::watch;
 use types::Name;
 
 use super::Parts;
-use crate::conditions::{Found, Inspector};
-use crate::coverage::Surveyor;
-use crate::devices;
-use crate::drift::{Auditor, DriftStatus};
-use crate::drill::{self, Instructor};
-use crate::handover::Role;
+use crate::api::Desk;
+use crate::configuration::reconcile::Follow;
+use crate::configuration::running::Running;
+use crate::configuration::{devices, running};
 use crate::health::{Verdict, Watchman};
-use crate::isolation::Scout;
-use crate::operator::Desk;
-use crate::placing::{self, Placer};
-use crate::programming::{self, Programming};
-use crate::reconcile::Follow;
-use crate::running::{self, Running};
-use crate::survivor::{self, Judge};
-use crate::threads::Census;
-use crate::trace::Trace;
+use crate::process::threads::Census;
+use crate::quorum;
+use crate::quorum::Judge;
+use crate::redundancy::drill::Instructor;
+use crate::redundancy::isolation::Scout;
+use crate::redundancy::placement::Placer;
+use crate::redundancy::tracking::{Found, Inspector};
+use crate::redundancy::{drill, placement};
+use crate::replication::drift::{Auditor, DriftStatus};
+use crate::replication::install;
+use crate::replication::install::Programming;
+use crate::replication::latency::Trace;
+use crate::replication::sync_state::Surveyor;
+use crate::roles::switchover::Role;
 
 /// Starts what listens to both groups, and gives what operators ask.
 pub(super) fn start(
@@ -93,7 +96,7 @@ pub(super) fn start(
         web: ops::web::Web::default(),
         telemetry: telemetry::Exporter::default(),
         tally: telemetry::Tally::default(),
-        moves: crate::export::Moves::default(),
+        moves: crate::telemetry::Moves::default(),
         machine: watch::Sender::default(),
         doorkeepers: Default::default(),
         pair_key: parts.pair_key.clone(),
@@ -201,8 +204,8 @@ fn start_placer(
     role: &Role,
     (running, verdict): (&watch::Receiver<Running>, &watch::Receiver<Verdict>),
     subsystem: &mut Subsystem,
-) -> (watch::Receiver<placing::View>, watch::Receiver<Vec<Name>>) {
-    let (view, shown) = watch::channel(placing::View::default());
+) -> (watch::Receiver<placement::View>, watch::Receiver<Vec<Name>>) {
+    let (view, shown) = watch::channel(placement::View::default());
     let (found, cut_off) = watch::channel(BTreeSet::new());
     let (answered, reached) = watch::channel(Vec::new());
     let scout = Scout {
@@ -238,7 +241,7 @@ fn start_programming(
     traces: Mailbox<Trace>,
     subsystem: &mut Subsystem,
 ) -> watch::Receiver<DriftStatus> {
-    let (audits, asked) = mailbox(programming::AUDITS);
+    let (audits, asked) = mailbox(install::AUDITS);
     let (status, drift) = watch::channel(DriftStatus::default());
     let programming = Programming {
         changes: parts.cluster.state.changes(),
@@ -267,7 +270,7 @@ fn start_judge(
     running: watch::Receiver<Running>,
     (policy, anchors): (Policy, Vec<IpAddr>),
     subsystem: &mut Subsystem,
-) -> watch::Receiver<Option<survivor::View>> {
+) -> watch::Receiver<Option<quorum::View>> {
     let (view, shown) = watch::channel(None);
     let judge = Judge {
         clock: parts.clock,

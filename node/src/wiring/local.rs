@@ -7,9 +7,9 @@ use runtime::{Clock, Mailbox, Outlet, Subsystem};
 use types::{Epoch, Gates, GroupId};
 use vrrp::GroupPlan;
 
-use crate::handover::Role;
+use crate::redundancy::takeover;
 use crate::roles::Roles;
-use crate::takeover;
+use crate::roles::switchover::Role;
 
 pub(super) fn start_data_plane(
     (plan, unresolved): (forwarding::Plan, Vec<routing::Unresolved>),

@@ -7,15 +7,17 @@ use tokio::sync::watch;
 use types::Instant;
 
 use super::Parts;
-use crate::aftermath::Assessor;
-use crate::chronicle::Chronicler;
-use crate::film::{self, Scene};
-use crate::handover::Role;
-use crate::oversight::Logbook;
-use crate::port_blocks::PortBlocks;
-use crate::replicate::Replicate;
-use crate::takeover::{self, Takeover};
-use crate::trace::Trace;
+use crate::records::role_events::Logbook;
+use crate::redundancy::takeover;
+use crate::redundancy::takeover::Takeover;
+use crate::replication::latency::Trace;
+use crate::replication::nat_port_blocks::PortBlocks;
+use crate::replication::publish::Replicate;
+use crate::roles::history::recorder::Chronicler;
+use crate::roles::history::session_loss::Assessor;
+use crate::roles::history::timeline;
+use crate::roles::history::timeline::Scene;
+use crate::roles::switchover::Role;
 
 /// Claims for port blocks that wait: one or two for each address that is short of them.
 const CLAIMS: usize = 1_024;
@@ -70,9 +72,9 @@ fn start_group(
     subsystem: &mut Subsystem,
 ) -> (Outlet<Scene>, watch::Receiver<Timeline>) {
     let (node, control) = (parts.process.node, parts.cluster.control.clone());
-    let (film, scenes) = mailbox(film::BOUND);
+    let (film, scenes) = mailbox(timeline::BOUND);
     let (films_sender, films) = watch::channel(Timeline::default());
-    subsystem.spawn("film", film::run(scenes, films_sender));
+    subsystem.spawn("film", timeline::run(scenes, films_sender));
     let (role_sender, role) = watch::channel(None);
     let takeover = Takeover {
         site: parts.site.clone(),

@@ -6,8 +6,8 @@ use runtime::{Outlet, Subsystem};
 use tokio::sync::watch;
 
 use super::Parts;
-use crate::routing::{Order, Router, Surroundings, View, film};
-use crate::running::Running;
+use crate::configuration::running::Running;
+use crate::routing::{Order, Router, Surroundings, View, convergence};
 
 /// Gives what the actor shows of itself, and the way to give it orders: one waits, and a second restart would add nothing.
 pub(super) fn start(
@@ -18,7 +18,7 @@ pub(super) fn start(
     let (shared, wanted) = watch::channel(None);
     let (view, shown) = watch::channel(View::default());
     let (desk, orders) = mailbox(1);
-    let (film, records) = mailbox(film::BOUND);
+    let (film, records) = mailbox(convergence::BOUND);
     let router = Router::new(Surroundings {
         site: parts.site.clone(),
         clock: parts.clock,
@@ -36,7 +36,7 @@ pub(super) fn start(
     let started = subsystem.spawn_thread("routing", route);
     started.context("the routing actor cannot be started")?;
     let sharing = parts.cluster.state.clone().share_routes(wanted);
-    let recording = film::record(records, parts.cluster.control.clone(), parts.clock);
+    let recording = convergence::record(records, parts.cluster.control.clone(), parts.clock);
     let mut shutdown = subsystem.shutdown();
     subsystem.spawn("routes", async move {
         // Cancel safe: whoever learns routes next compares again.

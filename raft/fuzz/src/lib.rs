@@ -7,7 +7,7 @@ mod input;
 #[path = "../../tests/memory/mod.rs"]
 mod memory;
 /// The product's own: a node reads reports with this file.
-#[path = "../../../node/src/notice.rs"]
+#[path = "../../../node/src/peer/status_message.rs"]
 #[expect(dead_code, reason = "a node also sends them")]
 mod notice;
 

@@ -1,0 +1,6 @@
+//! x
+
+pub(crate) mod commit;
+pub(crate) mod history;
+pub(crate) mod impact;
+pub(crate) mod proposal;

@@ -1,0 +1,79 @@
+//! Events of the journal as the WebSocket's channels carry them: each on `events`, and on the channel of what it is about.
+
+use alarms::{Change, Event, Group, JournalView, Topic};
+use recovery::{Channel, Cursor, Entry, Position, Role};
+use serde_json::{Value, json};
+
+use super::Desk;
+
+impl Desk {
+    /// The events of `picture` that `cursor` has not passed yet.
+    pub(super) fn entries(&self, picture: &JournalView, cursor: &mut Cursor) -> Vec<Entry> {
+        let valid = self.valid();
+        let shelves = self.shelves(&valid);
+        let entry = |(event, position): (&Event, Position)| {
+            let mut data =
+                serde_json::to_value(self.event(event, shelves.as_ref())).unwrap_or_default();
+            if let Some(data) = data.as_object_mut() {
+                if let Some((raised_by, number)) = &event.raised {
+                    data.insert("id".to_owned(), self.alarm_id(raised_by, *number).into());
+                }
+                if let Some(Value::Object(more)) = event.change.as_ref().map(fields) {
+                    data.extend(more);
+                }
+            }
+            let own = types(event)
+                .iter()
+                .map(|(channel, kind)| (*channel, (*kind).to_owned()));
+            let everywhere = (Channel::Events, format!("event.{}", event.topic.as_str()));
+            let is_guarded = matches!(event.topic, Topic::Audit | Topic::Config);
+            Entry {
+                position,
+                types: own.chain([everywhere]).collect(),
+                role: if is_guarded {
+                    Role::Operator
+                } else {
+                    Role::Viewer
+                },
+                data,
+            }
+        };
+        let news = crate::monitoring::news(picture, cursor);
+        news.into_iter().map(entry).collect()
+    }
+}
+
+/// The channels beside `events` that it comes on, with its type there.
+fn types(event: &Event) -> &'static [(Channel, &'static str)] {
+    match (&event.change, &event.alarm) {
+        (Some(Change::Role { from, to, .. }), _) if to == "active" && from != to => &[
+            (Channel::Vrrp, "vrrp.transition"),
+            (Channel::Cluster, "failover.done"),
+        ],
+        (Some(Change::Role { .. }), _) => &[(Channel::Vrrp, "vrrp.transition")],
+        (Some(Change::Conflict { .. }), _) => &[(Channel::Vrrp, "vrrp.conflict")],
+        (Some(Change::Link { .. }), _) => &[(Channel::Interfaces, "interface.state")],
+        (Some(Change::Verdict { .. }), _) => &[(Channel::Cluster, "cluster.verdict")],
+        (Some(Change::Leader { .. }), _) => &[(Channel::Cluster, "cluster.leader")],
+        (Some(Change::Peer { .. }), _) => &[(Channel::Cluster, "cluster.node")],
+        (None, Some(("add", _))) => &[(Channel::Alarms, "alarm.raised")],
+        (None, Some(("clear", _))) => &[(Channel::Alarms, "alarm.cleared")],
+        (None, Some(_)) => &[(Channel::Alarms, "alarm.acked")],
+        (None, None) if event.topic == Topic::Config => &[(Channel::Config, "config.committed")],
+        (None, None) => &[],
+    }
+}
+
+#[rustfmt::skip]
+fn fields(change: &Change) -> Value {
+    match change {
+        Change::Role { group: Group { name, virtual_routers }, from, to, epoch, cause } =>
+            json!({ "group": name, "virtual_routers": virtual_routers, "from": from, "to": to, "epoch": epoch, "cause": cause }),
+        Change::Conflict { group: Group { name, virtual_routers }, is_over } =>
+            json!({ "group": name, "virtual_routers": virtual_routers, "is_over": is_over }),
+        Change::Link { name, oper, down_for_ms } => json!({ "name": name, "oper": oper, "down_for_ms": down_for_ms }),
+        Change::Verdict { verdict } => json!({ "verdict": verdict }),
+        Change::Leader { group, leader } => json!({ "group": group, "leader": leader }),
+        Change::Peer { peer, answers } => json!({ "peer": peer, "answers": answers }),
+    }
+}

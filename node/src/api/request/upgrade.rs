@@ -1,0 +1,51 @@
+//! `tandem cluster upgrade …`, and the version check of a commit.
+
+use config::Candidate;
+use ops::ApiError;
+use proto::ops::{UpgradeMember, UpgradeReply};
+use raft::{Control, FinalizeError, MemberBuild, UpgradeStatus};
+
+use crate::api::configure::commit::because;
+use crate::api::members::refused;
+
+pub(crate) async fn finalize(control: &Control) -> Result<UpgradeReply, ApiError> {
+    match control.finalize_upgrade().await {
+        Ok(status) => Ok(reply(&status)),
+        Err(error @ FinalizeError::Blocked(_)) => Err(refused(&error.to_string())),
+        Err(FinalizeError::Propose(error)) => Err(because(&error)),
+    }
+}
+
+pub(crate) fn reply(status: &UpgradeStatus) -> UpgradeReply {
+    let member = |MemberBuild { name, kind, build }: &MemberBuild| UpgradeMember {
+        name: name.to_string(),
+        kind: kind.word().to_owned(),
+        software: build.as_ref().map(|build| build.software.clone()),
+        oldest_version: build.as_ref().map(|build| build.versions.start().0),
+        newest_version: build.as_ref().map(|build| build.versions.end().0),
+    };
+    UpgradeReply {
+        cluster_version: status.version.0,
+        target_version: status.target().0,
+        can_finalize: status.can_finalize(),
+        next_step: status.next_step(),
+        members: status.members.iter().map(member).collect(),
+        ..UpgradeReply::default()
+    }
+}
+
+/// Refuses a setting that is newer than the cluster version, because an older build could not start with it.
+pub(crate) async fn check_settings(
+    control: &Control,
+    candidate: &Candidate,
+) -> Result<(), ApiError> {
+    let version = control.state().cluster_version();
+    let Some((setting, required)) = candidate.newer_than(version) else {
+        return Ok(());
+    };
+    let next = control.upgrade_status().await.next_step();
+    Err(refused(&format!(
+        "'{setting}' needs cluster version {required}, and the cluster is at {version}; nothing was changed. Next: {}",
+        next.as_deref().unwrap_or("commit again")
+    )))
+}

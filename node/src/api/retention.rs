@@ -1,0 +1,217 @@
+//! `show stats … since`, `show metrics retention`: what this node's disk has of both nodes.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use metrics::{Function, History, Point};
+use ops::{ApiError, HistoryQuery};
+use proto::ops::{
+    Gap, KeptMetric, RetentionReply, RetentionTier, SeriesHistory, StatPoint, StatsHistoryReply,
+};
+use types::retention::{MAX_SERIES, Tier};
+use types::stat::{Kind, Metric};
+
+use super::Desk;
+use super::members::refused;
+use crate::process::format::millis;
+use crate::records::writer::Vault;
+
+/// Most points that one query reads: about a second, for which the next sample has to wait.
+const POINTS: usize = 1_000_000;
+
+/// A query, and what the configuration makes of it.
+struct Search {
+    query: HistoryQuery,
+    function: Option<Function>,
+    time: Range<u64>,
+    tier: Tier,
+    /// Seconds between two samples.
+    period: u64,
+}
+
+impl Desk {
+    pub(super) async fn answer_stats_history(
+        &self,
+        query: HistoryQuery,
+    ) -> Result<StatsHistoryReply, ApiError> {
+        let function = query.function.as_deref().map(str::parse).transpose();
+        let function = function.map_err(|reason| ApiError::Refused { reason })?;
+        let tiers = self.tiers();
+        let covering = tiers
+            .iter()
+            .find(|tier| tier.duration >= query.since)
+            .or(tiers.last());
+        let (Some(finest), Some(covering)) = (tiers.first(), covering) else {
+            return Err(refused(
+                "no history is kept: system metrics retention short is not enabled",
+            ));
+        };
+        let now = self.clock.unix_millis() / 1_000;
+        let time = now.saturating_sub(query.since.as_secs())..now;
+        let table = query.selection.family.table();
+        let reply = StatsHistoryReply {
+            title: table.title.to_owned(),
+            labels: table.labels.iter().map(ToString::to_string).collect(),
+            tier: covering.tier.as_str().to_owned(),
+            from_unix_ms: time.start * 1_000,
+            function: query.function.clone(),
+            ..StatsHistoryReply::default()
+        };
+        let search = Search {
+            query,
+            function,
+            time,
+            tier: covering.tier,
+            period: finest.interval.as_secs(),
+        };
+        let series = self
+            .oversight
+            .vault(move |vault| search.run(vault))
+            .await??;
+        Ok(StatsHistoryReply { series, ..reply })
+    }
+
+    pub(super) async fn answer_retention(&self) -> Result<RetentionReply, ApiError> {
+        let enabled = self.tiers();
+        let usage = move |vault: &mut Vault| {
+            let each = Tier::ALL
+                .into_iter()
+                .flat_map(|tier| vault.stores().map(move |store| (tier, store)));
+            let rows = each.map(|(tier, (node, store))| {
+                let (usage, kept) = (store.usage(tier), enabled.iter().find(|it| it.tier == tier));
+                RetentionTier {
+                    tier: tier.as_str().to_owned(),
+                    of_node: node.to_owned(),
+                    interval_ms: kept.map(|it| millis(it.interval)),
+                    duration_ms: kept.map(|it| millis(it.duration)),
+                    series: usage.series.try_into().unwrap_or(u64::MAX),
+                    disk_bytes: usage.bytes,
+                    since_unix_ms: usage.since.map(unix_ms),
+                }
+            });
+            rows.collect()
+        };
+        let valid = self.valid();
+        let profiles = valid
+            .router(&self.site.router)
+            .into_iter()
+            .flat_map(|it| &it.monitoring.profiles);
+        let kept = profiles.flat_map(|profile| {
+            profile
+                .metrics
+                .iter()
+                .map(|(metric, description)| KeptMetric {
+                    profile: profile.name.to_string(),
+                    retention: profile.retention.as_str().to_owned(),
+                    metric: metric.id(),
+                    description: description.as_deref().unwrap_or(metric.row.help).to_owned(),
+                })
+        });
+        Ok(RetentionReply {
+            kept: kept.collect(),
+            tiers: self.oversight.vault(usage).await?,
+            series_budget: MAX_SERIES.try_into().unwrap_or(u64::MAX),
+            ..RetentionReply::default()
+        })
+    }
+}
+
+impl Search {
+    fn run(&self, vault: &Vault) -> Result<Vec<SeriesHistory>, ApiError> {
+        let HistoryQuery {
+            selection,
+            node: wanted,
+            ..
+        } = &self.query;
+        if let Some(node) = wanted
+            .as_ref()
+            .filter(|it| vault.stores().all(|(node, _)| node != *it))
+        {
+            return Err(refused(&format!("nothing is kept of a node '{node}'")));
+        }
+        let (mut found, mut read) = (Vec::new(), 0);
+        for (node, store) in vault
+            .stores()
+            .filter(|(node, _)| wanted.as_ref().is_none_or(|it| it == node))
+        {
+            for series in store.series() {
+                let metric =
+                    Metric::find(&series.metric).filter(|it| it.family == selection.family);
+                let Some(metric) =
+                    metric.filter(|it| selection.admits(&it.words(), &series.labels))
+                else {
+                    continue;
+                };
+                let history = store.history(series, self.time.clone(), self.tier);
+                read += history.0.len();
+                if read > POINTS {
+                    return Err(refused(
+                        "that is too much at once: name a metric, a label's value or a shorter time",
+                    ));
+                }
+                let row = self.row(metric, &history);
+                found.extend(row.map(|row| SeriesHistory {
+                    node: node.to_owned(),
+                    labels: series.labels.clone(),
+                    ..row
+                }));
+            }
+        }
+        found.sort_by(|a, b| (&a.metric, &a.node, &a.labels).cmp(&(&b.metric, &b.node, &b.labels)));
+        Ok(found)
+    }
+
+    fn row(&self, metric: Metric, history: &History) -> Option<SeriesHistory> {
+        let whole = Point {
+            time: history.0.first()?.time.start..history.0.last()?.time.end,
+            bucket: history.whole()?,
+        };
+        let is_counter = metric.row.kind == Kind::Counter;
+        let points =
+            (self.query.points > 0).then(|| history.thinned(self.time.clone(), self.query.points));
+        let gap = |gap: Range<u64>| Gap {
+            from_unix_ms: unix_ms(gap.start),
+            to_unix_ms: unix_ms(gap.end),
+        };
+        Some(SeriesHistory {
+            metric: metric.words(),
+            unit: format!("{}{}", metric.row.unit, if is_counter { "/s" } else { "" }),
+            whole: Some(self.point(&whole)),
+            // A gauge has no rate.
+            value: self
+                .function
+                .filter(|it| is_counter || *it != Function::Rate)
+                .and_then(|it| history.apply(it)),
+            points: points
+                .unwrap_or_default()
+                .0
+                .iter()
+                .map(|it| self.point(it))
+                .collect(),
+            // The other node's newest sample may be on its way.
+            gaps: history
+                .gaps(self.time.clone(), self.period + 3)
+                .into_iter()
+                .map(gap)
+                .collect(),
+            ..SeriesHistory::default()
+        })
+    }
+
+    fn point(&self, Point { time, bucket }: &Point) -> StatPoint {
+        StatPoint {
+            from_unix_ms: unix_ms(time.start),
+            to_unix_ms: unix_ms(time.end),
+            min: bucket.min,
+            max: bucket.max,
+            sum: bucket.sum,
+            count: bucket.count,
+            last: bucket.last,
+            partial: 2 * u64::from(bucket.count) * self.period < time.end - time.start,
+        }
+    }
+}
+
+fn unix_ms(seconds: u64) -> u64 {
+    millis(Duration::from_secs(seconds))
+}

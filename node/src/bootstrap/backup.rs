@@ -1,0 +1,174 @@
+//! `tandem backup`. It reads the node's files, because the API never returns secrets.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use clap::{Args, FromArgMatches as _, Subcommand as _};
+use config::bootstrap::{Bootstrap, Security};
+use identity::backup::{self, Files};
+use identity::files::{self, Readers};
+use serde_json::{Value, json};
+
+use super::{Made, report};
+use crate::configuration::running::copy;
+
+// Names inside a backup.
+pub(super) const NODE_TOML: &str = "node.toml";
+pub(super) const CONFIGURATION: &str = "restored.conf";
+pub(super) const CA: &str = "ca.pem";
+pub(super) const CA_KEY: &str = "ca-key.pem";
+pub(super) const CERTIFICATE: &str = "member.pem";
+/// Present only if the key is not in the certificate's file.
+pub(super) const KEY: &str = "member-key.pem";
+pub(super) const HEARTBEAT_KEY: &str = "heartbeat.key";
+
+/// The node writes its copy of the configuration shortly after a commit.
+const COPY_ATTEMPTS: u32 = 10;
+const COPY_PAUSE: Duration = Duration::from_millis(200);
+
+/// The arguments of `tandem backup`.
+#[derive(Debug, Args)]
+pub(crate) struct BackupArgs {
+    /// The file to write. An earlier backup is replaced; any other file is not.
+    file: PathBuf,
+    /// The node's bootstrap file.
+    #[arg(long, value_name = "FILE", default_value = "/etc/tandem/node.toml")]
+    config: PathBuf,
+    /// Print one JSON object instead of sentences.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) fn run(args: &BackupArgs) -> ExitCode {
+    report(crate::client_runtime(save(args)), args.json)
+}
+
+async fn save(args: &BackupArgs) -> Result<Made> {
+    let bootstrap = crate::read_bootstrap(&args.config)?;
+    ensure!(
+        !bootstrap.is_witness(),
+        "a witness holds no configuration; run 'tandem backup' on a node"
+    );
+    let file = args.file.display();
+    let is_empty = args
+        .file
+        .metadata()
+        .ok()
+        .is_none_or(|it| it.is_file() && it.len() == 0);
+    ensure!(
+        is_empty || read(&args.file).is_ok(),
+        "{file} exists and is not a valid backup; choose another name"
+    );
+
+    let (configuration, revision) = running_configuration(&bootstrap).await?;
+    let mut content = keys(&bootstrap)?;
+    content.insert(NODE_TOML.to_owned(), files::read(&args.config)?);
+    content.insert(CONFIGURATION.to_owned(), configuration);
+    files::replace(&args.file, &backup::encode(&content), Readers::Owner)
+        .map_err(|error| error.source)
+        .with_context(|| format!("cannot write {file}"))?;
+
+    let which = match revision {
+        Some(revision) => format!("configuration revision {revision}"),
+        None => "the configuration that this node last ran (the node does not answer)".to_owned(),
+    };
+    Ok(Made {
+        text: format!(
+            "Saved cluster {} with {which} in {file}.\nThe file holds private keys. Keep it off this machine, and protect it like a password.\n",
+            bootstrap.cluster
+        ),
+        object: json!({ "cluster": bootstrap.cluster.as_str(), "file": file.to_string(), "revision": revision }),
+    })
+}
+
+/// Reads and verifies a backup.
+pub(super) fn read(file: &Path) -> Result<Files> {
+    let context = || format!("cannot use {}", file.display());
+    backup::decode(&cli::text_of(file, backup::MAX_BYTES).with_context(context)?)
+        .with_context(context)
+}
+
+/// Whether a file of the data directory is a certificate of the HTTPS API.
+pub(super) fn is_api_certificate(name: &str) -> bool {
+    name.rsplit_once('.').is_some_and(|(stem, extension)| {
+        (stem == "api" || stem.starts_with("api-")) && ["pem", "crt"].contains(&extension)
+    })
+}
+
+fn keys(bootstrap: &Bootstrap) -> Result<Files> {
+    let mut content = Files::new();
+    if let Security::Tls {
+        ca,
+        certificate,
+        key,
+        authority_key,
+        heartbeat_key_file,
+    } = &bootstrap.security
+    {
+        for (name, path) in [
+            (CA, Some(ca)),
+            (CA_KEY, authority_key.as_ref()),
+            (CERTIFICATE, Some(certificate)),
+            (KEY, (key != certificate).then_some(key)),
+            (HEARTBEAT_KEY, heartbeat_key_file.as_ref()),
+        ] {
+            if let Some(path) = path {
+                content.insert(name.to_owned(), files::read(path)?);
+            }
+        }
+    }
+    for entry in bootstrap.data_directory.read_dir()? {
+        let entry = entry?;
+        if let Some(name) = entry
+            .file_name()
+            .to_str()
+            .filter(|it| is_api_certificate(it))
+        {
+            content.insert(name.to_owned(), files::read(&entry.path())?);
+        }
+    }
+    Ok(content)
+}
+
+/// The node's copy of its configuration, and its revision if the node confirms that the copy is current.
+async fn running_configuration(bootstrap: &Bootstrap) -> Result<(String, Option<u64>)> {
+    let path = bootstrap.data_directory.join(copy::NAME);
+    for _ in 0..COPY_ATTEMPTS {
+        let shown = show_config(&bootstrap.api_socket).await;
+        let text = cli::text_of(&path, types::MAX_CONFIGURATION_BYTES).with_context(|| {
+            format!(
+                "cannot read {}, which the node writes when it runs",
+                path.display()
+            )
+        })?;
+        match shown {
+            None => return Ok((text, None)),
+            Some((shown, revision)) if shown == config::secrets::hide(&text) => {
+                return Ok((text, Some(revision)));
+            }
+            Some(_) => tokio::time::sleep(COPY_PAUSE).await,
+        }
+    }
+    bail!(
+        "{} is not the running configuration; check the free disk space, or back up the other node",
+        path.display()
+    )
+}
+
+/// The text and the revision that `tandem show config` reports.
+async fn show_config(socket: &Path) -> Option<(String, u64)> {
+    let parser = cli::ShowCommand::augment_subcommands(clap::Command::new("show"));
+    let matches = parser
+        .try_get_matches_from(["show", "config", "--json", "--socket", socket.to_str()?])
+        .ok()?;
+    let page = cli::show(&cli::ShowCommand::from_arg_matches(&matches).ok()?)
+        .await
+        .ok()?;
+    let reply: Value = serde_json::from_str(&page.out).ok()?;
+    Some((
+        reply.get("text")?.as_str()?.to_owned(),
+        reply.get("revision")?.as_u64()?,
+    ))
+}

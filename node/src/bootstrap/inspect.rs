@@ -1,0 +1,224 @@
+//! Certificates and keys that a node.toml names, looked at before a start would.
+
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use config::bootstrap::{Bootstrap, Security};
+use config::{Problem, Severity};
+use raft::StartError;
+
+use super::heartbeat_key;
+use crate::plan;
+
+/// Its key in node.toml.
+const HEARTBEATS: &str = "heartbeat-key-file";
+
+/// What would keep a member with this node.toml from starting. Files that cannot be read are doubtful and no more: whoever
+/// asks may be on another machine, or may not read keys.
+pub(crate) fn inspect(bootstrap: &Bootstrap) -> Vec<Problem> {
+    let files = named(&bootstrap.security).into_iter();
+    let unread = files.filter_map(|(key, path)| {
+        let error = identity::files::bytes(path).err()?;
+        Some((key, unreadable(key, path, &error)))
+    });
+    let (unread, mut problems): (Vec<_>, Vec<_>) = unread.unzip();
+    let mut plan = plan::cluster::compile(bootstrap);
+    let of_authority = unread.contains(&"tls.authority-key");
+    if let Some(files) = plan.tls.as_mut().filter(|_| of_authority) {
+        files.issuing = None;
+    }
+    let of_member = ["tls.ca", "tls.certificate", "tls.key"];
+    if !of_member.iter().any(|key| unread.contains(key))
+        && let Err(error) = raft::check_identity(&plan)
+    {
+        problems.push(unfit(error));
+    }
+    if !unread.contains(&HEARTBEATS)
+        && let Err(error) = heartbeat_key::load(bootstrap)
+    {
+        let next = "copy it from the other node";
+        let reason = format!("{error:#}");
+        problems.push(problem(Severity::Error, HEARTBEATS, reason, next));
+    }
+    problems.extend(exposed(bootstrap));
+    problems
+}
+
+/// Keys that every user of this machine may read. A group may be meant to.
+pub(crate) fn exposed(bootstrap: &Bootstrap) -> impl Iterator<Item = Problem> {
+    let files = named(&bootstrap.security).into_iter();
+    let secrets = files.filter(|(key, _)| !["tls.ca", "tls.certificate"].contains(key));
+    secrets.filter_map(|(key, path)| {
+        let mode = |path: &Path| Some(std::fs::metadata(path).ok()?.permissions().mode());
+        let path = path.canonicalize().ok()?;
+        let mut folders = path.ancestors().skip(1);
+        let lets_pass = |folder| mode(folder).is_none_or(|mode| mode & 0o001 != 0);
+        let is_open = mode(&path)? & 0o007 != 0 && folders.all(lets_pass);
+        let reason = "every user of this machine may read it, and speak for this member".to_owned();
+        is_open.then(|| Problem {
+            value: Some(path.display().to_string()),
+            ..problem(
+                Severity::Warning,
+                key,
+                reason,
+                &format!("chmod o= {}", path.display()),
+            )
+        })
+    })
+}
+
+fn problem(severity: Severity, path: &str, reason: String, next_step: &str) -> Problem {
+    Problem {
+        severity,
+        at: None,
+        path: path.to_owned(),
+        value: None,
+        reason,
+        next_step: next_step.to_owned(),
+    }
+}
+
+fn unreadable(key: &str, path: &Path, error: &std::io::Error) -> Problem {
+    let next = "see to it that it is there, and ask as the user that runs the member";
+    Problem {
+        value: Some(path.display().to_string()),
+        ..problem(
+            Severity::Warning,
+            key,
+            format!("it cannot be read: {error}"),
+            next,
+        )
+    }
+}
+
+fn unfit(error: StartError) -> Problem {
+    if let StartError::TlsFileDamaged { path, reason, next } = error {
+        let fault = problem(Severity::Error, "tls", reason, &next);
+        let value = Some(path.display().to_string());
+        return Problem { value, ..fault };
+    }
+    let reason = format!("{:#}", anyhow::Error::from(error));
+    problem(
+        Severity::Error,
+        "tls",
+        reason,
+        "put back a copy of the file",
+    )
+}
+
+/// The files, with their keys in node.toml.
+fn named(security: &Security) -> Vec<(&'static str, &Path)> {
+    let Security::Tls {
+        ca,
+        certificate,
+        key,
+        authority_key,
+        heartbeat_key_file,
+    } = security
+    else {
+        return Vec::new();
+    };
+    let files = [
+        ("tls.ca", Some(ca)),
+        ("tls.certificate", Some(certificate)),
+        ("tls.key", Some(key)),
+        ("tls.authority-key", authority_key.as_ref()),
+        (HEARTBEATS, heartbeat_key_file.as_ref()),
+    ];
+    let named = files.into_iter();
+    named
+        .filter_map(|(key, path)| Some((key, path?.as_path())))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use cli::{InitArgs, MachineArgs};
+
+    use super::*;
+    use crate::bootstrap::init;
+
+    /// What is found in the folder of a node that was just founded, after `spoil`.
+    fn found(spoil: impl FnOnce(&Path)) -> Vec<(Severity, String)> {
+        let folder = tempfile::tempdir().unwrap();
+        let directory = folder.path();
+        let examples = concat!(env!("CARGO_MANIFEST_DIR"), "/../proto/config/examples");
+        let machine = MachineArgs {
+            addresses: vec!["127.0.0.1:7601".parse().unwrap()],
+            ha_links: Vec::new(),
+            directory: directory.to_owned(),
+            data_directory: directory.join("data"),
+            json: false,
+        };
+        init::run(&InitArgs {
+            cluster: "lab".to_owned(),
+            router: "pair".to_owned(),
+            node: "a".to_owned(),
+            configuration: Path::new(examples).join("site.conf"),
+            machine,
+        })
+        .unwrap();
+        spoil(&directory.join("identity"));
+        let text = std::fs::read_to_string(directory.join("node.toml")).unwrap();
+        let bootstrap = config::bootstrap::read(&text).unwrap().rooted_in(directory);
+        let problems = inspect(&bootstrap).into_iter();
+        problems
+            .map(|problem| (problem.severity, problem.to_string()))
+            .collect()
+    }
+
+    fn only(spoil: impl FnOnce(&Path), severity: Severity, words: &[&str]) {
+        let problems = found(spoil);
+        let [(as_bad, text)] = &*problems else {
+            panic!("{problems:?}");
+        };
+        assert_eq!(*as_bad, severity);
+        assert!(words.iter().all(|word| text.contains(word)), "{text}");
+    }
+
+    #[test]
+    fn what_would_keep_a_node_from_starting_is_found_before() {
+        assert_eq!(found(|_| ()), []);
+        let spoil = |name: &'static str, text: &'static str| {
+            move |folder: &Path| std::fs::write(folder.join(name), text).unwrap()
+        };
+        let named = ["member.pem", "no certificate"];
+        only(spoil("member.pem", "none"), Severity::Error, &named);
+        let named = ["heartbeat-key-file", "64 hexadecimal digits"];
+        only(spoil("heartbeat.key", "none"), Severity::Error, &named);
+        only(
+            spoil("ca-key.pem", "none"),
+            Severity::Error,
+            &["ca-key.pem"],
+        );
+    }
+
+    #[test]
+    fn a_key_that_everybody_may_read_is_named_with_what_closes_it() {
+        let set = |path: &Path, mode: u32| {
+            std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();
+        };
+        let behind_a_door = |folder: &Path| set(&folder.join("ca-key.pem"), 0o644);
+        assert_eq!(found(behind_a_door), []);
+        let open = |folder: &Path| {
+            behind_a_door(folder);
+            set(folder, 0o755);
+            set(folder.parent().unwrap(), 0o755);
+        };
+        only(
+            open,
+            Severity::Warning,
+            &["tls.authority-key", "every user", "chmod o= "],
+        );
+    }
+
+    #[test]
+    fn keys_that_are_not_here_are_doubtful_only() {
+        let lose = |folder: &Path| std::fs::remove_file(folder.join("ca-key.pem")).unwrap();
+        only(
+            lose,
+            Severity::Warning,
+            &["tls.authority-key", "ca-key.pem"],
+        );
+    }
+}

@@ -1,0 +1,250 @@
+//! `tandem restore`: writes the files of one member from the backup of any node.
+//!
+//! The members start with empty stores, so the first node bootstraps the cluster with the saved configuration.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use clap::Args;
+use config::bootstrap::{self, Bootstrap};
+use identity::backup::Files;
+use identity::files::{self, Readers};
+use identity::{Authority, Certificate, Label, MemberKey, Subject};
+use raft::{Member, MemberKind};
+use runtime::Clock;
+use serde_json::json;
+use toml::{Table, Value};
+use types::Edition;
+
+use super::backup::{CA, CA_KEY, CERTIFICATE, CONFIGURATION, HEARTBEAT_KEY, KEY, NODE_TOML};
+use super::{FOLDER, Made, backup, node_toml, report};
+
+/// The arguments of `tandem restore`.
+#[derive(Debug, Args)]
+pub(crate) struct RestoreArgs {
+    /// A file written by `tandem backup`.
+    file: PathBuf,
+    /// The member that this machine becomes: either node, or the witness.
+    #[arg(long, value_name = "NAME")]
+    node: String,
+    /// Where node.toml, the configuration and the folder `identity` go.
+    #[arg(long, value_name = "PATH", default_value = "/etc/tandem")]
+    directory: PathBuf,
+    /// Where the member keeps its state.
+    #[arg(long, value_name = "PATH", default_value = "/var/lib/tandem")]
+    data_directory: PathBuf,
+    /// Print one JSON object instead of sentences.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) fn run(args: &RestoreArgs) -> ExitCode {
+    report(restore(args), args.json)
+}
+
+fn restore(args: &RestoreArgs) -> Result<Made> {
+    let mut content = backup::read(&args.file)?;
+    let saved = bootstrap::read(get(&content, NODE_TOML)?)
+        .map_err(|problems| invalid(NODE_TOML, &problems))?;
+    config::load(get(&content, CONFIGURATION)?)
+        .map_err(|problems| invalid("configuration", &problems))?;
+    let members = crate::plan::cluster::compile(&saved).members;
+    let member = members
+        .iter()
+        .find(|it| it.name.as_str() == args.node)
+        .with_context(|| {
+            let names: Vec<_> = members.iter().map(|it| it.name.as_str()).collect();
+            format!(
+                "the backup has no member {:?}; its members are {}",
+                args.node,
+                names.join(", ")
+            )
+        })?;
+    adapt_files(&mut content, &saved, member)?;
+    let data_directory = std::path::absolute(&args.data_directory)?;
+    let settings = settings(&content, &saved, member, &data_directory)?;
+    // Without an edition, the list allows the first node to bootstrap.
+    let list = node_toml::members(&members, Edition::default());
+    let text = format!("# Made by `tandem restore`.\n{settings}\n{list}");
+    node_toml::check(&text)?;
+    let file = write(&content, &text, &args.directory, &data_directory)?;
+
+    let (cluster, kind, file) = (&saved.cluster, member.kind.word(), file.display());
+    Ok(Made {
+        text: format!(
+            "Restored {kind} {} of cluster {cluster}.\nCheck the addresses and device names in {file}, and restore the other members.\nNext: tandem {kind} --config {file}\n",
+            member.name
+        ),
+        object: json!({ "cluster": cluster.as_str(), "node": args.node, "kind": kind, "node_toml": file.to_string() }),
+    })
+}
+
+fn get<'a>(content: &'a Files, name: &str) -> Result<&'a str> {
+    content
+        .get(name)
+        .map(String::as_str)
+        .with_context(|| format!("the backup has no {name}"))
+}
+
+fn invalid(what: &str, problems: &[config::Problem]) -> anyhow::Error {
+    let list: Vec<_> = problems.iter().map(ToString::to_string).collect();
+    anyhow!(
+        "this build cannot use the backup's {what}:\n{}",
+        list.join("\n")
+    )
+}
+
+/// Gives `member` its certificate, and drops the files that it must not have.
+fn adapt_files(content: &mut Files, saved: &Bootstrap, member: &Member) -> Result<()> {
+    let is_source = member.id == saved.local;
+    if content.contains_key(CA_KEY) {
+        // The saved certificate may have expired, so its owner gets a new one too.
+        let issued = issue_certificate(content, saved, member)?;
+        content.insert(CERTIFICATE.to_owned(), issued);
+        content.remove(KEY);
+    } else {
+        ensure!(
+            is_source || !content.contains_key(CA),
+            "the backup has no CA key, so it restores only the node that wrote it"
+        );
+    }
+    content.retain(|name, _| is_source || !backup::is_api_certificate(name));
+    if member.kind == MemberKind::Witness {
+        content.retain(|name, _| [NODE_TOML, CA, CERTIFICATE].contains(&name.as_str()));
+    }
+    Ok(())
+}
+
+fn issue_certificate(content: &Files, saved: &Bootstrap, member: &Member) -> Result<String> {
+    let subject = Subject {
+        cluster: Label::new(saved.cluster.as_str())?,
+        member: Label::new(member.name.as_str())?,
+    };
+    let ca = Certificate::all_from_pem(get(content, CA)?.as_bytes())?
+        .into_iter()
+        .next();
+    let authority = Authority::from_pem(
+        subject.cluster.clone(),
+        ca.context("the backup has no CA certificate")?,
+        get(content, CA_KEY)?,
+    )?;
+    let (key, now) = (MemberKey::generate()?, Clock::start().unix_millis() / 1_000);
+    let request = key.request(&subject)?;
+    let certificate = authority.sign(
+        (&subject.member, member.kind),
+        &request,
+        now,
+        Authority::MEMBER_LIFETIME,
+    )?;
+    Ok(certificate.to_pem() + &key.to_pem())
+}
+
+/// The saved node.toml, rewritten for `member` and without the member list.
+fn settings(
+    content: &Files,
+    saved: &Bootstrap,
+    member: &Member,
+    data_directory: &Path,
+) -> Result<Table> {
+    let mut table: Table = get(content, NODE_TOML)?.parse()?;
+    for key in [
+        "member",
+        "membership",
+        "name",
+        "configuration",
+        "heartbeat-key-file",
+    ] {
+        table.remove(key);
+    }
+    table.insert("node".into(), member.name.as_str().into());
+    table.insert(
+        "data-directory".into(),
+        data_directory
+            .to_str()
+            .context("--data-directory is not UTF-8")?
+            .into(),
+    );
+    let path = |(key, name): (&str, &str)| {
+        content
+            .contains_key(name)
+            .then(|| (key.to_owned(), Value::from(format!("{FOLDER}/{name}"))))
+    };
+    table.extend(path(("heartbeat-key-file", HEARTBEAT_KEY)));
+    if content.contains_key(CA) {
+        // A separate key file, if there is one, overrides the entry before it.
+        let tls = [
+            ("ca", CA),
+            ("certificate", CERTIFICATE),
+            ("key", CERTIFICATE),
+            ("key", KEY),
+            ("authority-key", CA_KEY),
+        ];
+        table.insert(
+            "tls".into(),
+            Value::Table(tls.into_iter().filter_map(path).collect()),
+        );
+    }
+    if member.kind == MemberKind::Witness {
+        table.remove("ha-link");
+        table.remove("ha");
+        return Ok(table);
+    }
+    table.insert("configuration".into(), CONFIGURATION.into());
+    if member.id != saved.local {
+        let links = table.get_mut("ha-link").and_then(Value::as_array_mut);
+        for link in links.into_iter().flatten().filter_map(Value::as_table_mut) {
+            if let (Some(local), Some(remote)) = (link.remove("local"), link.remove("remote")) {
+                link.extend([("local".to_owned(), remote), ("remote".to_owned(), local)]);
+            }
+        }
+    }
+    Ok(table)
+}
+
+/// Writes node.toml last and returns its path, so an interrupted restore can be repeated.
+fn write(
+    content: &Files,
+    node_toml: &str,
+    directory: &Path,
+    data_directory: &Path,
+) -> Result<PathBuf> {
+    let identity = directory.join(FOLDER);
+    let folder_of = |name: &str| match name {
+        CONFIGURATION => directory,
+        _ if backup::is_api_certificate(name) => data_directory,
+        _ => &identity,
+    };
+    let others = content.iter().filter(|(name, _)| *name != NODE_TOML);
+    let others: Vec<_> = others
+        .map(|(name, text)| (folder_of(name).join(name), text))
+        .collect();
+
+    // An interrupted restore leaves equal files, except for the certificate that it issued.
+    let is_ours = |path: &Path, text: &str| {
+        files::read(path).is_ok_and(|found| found == text)
+            || (path.ends_with(CERTIFICATE) && identity.join(CA).exists())
+    };
+    let file = directory.join(NODE_TOML);
+    let state = [
+        file.clone(),
+        data_directory.join("control"),
+        data_directory.join("removed"),
+    ];
+    let foreign = others.iter().filter(|(path, text)| !is_ours(path, text));
+    for path in state.iter().chain(foreign.map(|(path, _)| path)) {
+        ensure!(
+            !path.exists(),
+            "{} exists; restore needs an empty machine: move node.toml, identity and the data directory away. Nothing was written",
+            path.display()
+        );
+    }
+
+    files::make_folder(data_directory)?;
+    files::make_folder(&identity)?;
+    for (path, text) in &others {
+        files::replace(path, text, Readers::Owner)?;
+    }
+    files::create(&file, node_toml, Readers::Everybody)?;
+    Ok(file)
+}

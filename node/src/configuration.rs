@@ -1,0 +1,7 @@
+//! x
+
+pub(crate) mod confirm;
+pub(crate) mod devices;
+pub(crate) mod reconcile;
+pub(crate) mod restart;
+pub(crate) mod running;

@@ -1,0 +1,114 @@
+//! Network devices that a configuration names: what this machine could not take into service, before anybody agrees on it, and
+//! those that come and go while it runs.
+
+use std::time::Duration;
+
+use config::Valid;
+use forwarding::DeviceError;
+use runtime::{Clock, Shutdown};
+use tokio::sync::watch;
+
+use super::running::Running;
+use crate::plan;
+use crate::plan::redundancy::Grouping;
+use crate::process::site::Site;
+use crate::roles::Roles;
+
+/// Between two looks at them.
+const LOOK: Duration = Duration::from_millis(100);
+/// Between two attempts to open what the system refuses.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Why interfaces of this node would be out of service with `configuration`, a reason for each.
+pub(crate) fn obstacles(configuration: &Valid, site: &Site) -> Vec<DeviceError> {
+    let Ok((_, node)) = plan::locate(configuration, &site.router, &site.node) else {
+        return Vec::new();
+    };
+    let grouping = Grouping::default();
+    let interfaces = plan::forwarding::interfaces(node, &grouping);
+    interfaces
+        .filter_map(|interface| forwarding::check_device(&interface).err())
+        .collect()
+}
+
+/// The same in one sentence.
+pub(crate) fn sentence(obstacles: &[DeviceError]) -> String {
+    let mut said: Vec<_> = obstacles.iter().map(ToString::to_string).collect();
+    // Several interfaces may be on one device.
+    said.dedup();
+    said.join(", and ")
+}
+
+/// Lets the data plane follow the devices, and the virtual routers the data plane: they speak where packets are forwarded.
+pub(crate) struct Watch {
+    pub(crate) site: Site,
+    pub(crate) clock: Clock,
+    pub(crate) data_plane: forwarding::Handle,
+    pub(crate) roles: Roles,
+    pub(crate) running: watch::Receiver<Running>,
+    /// Where addresses are told that the kernel has as well.
+    pub(crate) kernel_addresses: watch::Sender<Vec<String>>,
+}
+
+impl Watch {
+    /// Until the node stops.
+    pub(crate) async fn run(mut self, mut shutdown: Shutdown) {
+        let start = self.clock.now();
+        let (mut look_at, mut tell_at, mut pause) = (start, start + PATIENCE, LOOK);
+        loop {
+            // Cancel safe: all three only wait.
+            let is_news = tokio::select! {
+                Ok(()) = self.running.changed() => true,
+                () = self.clock.wait_until(Some(look_at)) => {
+                    let is_news = self.follow().await;
+                    // A device may go while it is opened; what stays refused is tried ever more rarely.
+                    pause = if is_news.is_err() { (pause * 2).min(PATIENCE) } else { LOOK };
+                    look_at = self.clock.now() + pause;
+                    is_news.unwrap_or(true)
+                }
+                () = shutdown.requested() => return,
+            };
+            let now = self.clock.now();
+            if is_news || now >= tell_at {
+                self.tell_redundancy().await;
+                tell_at = now + PATIENCE;
+            }
+        }
+    }
+
+    /// A device that was made again is another one to the kernel, and an interface may have had none until now. Says whether there
+    /// is something to tell.
+    async fn follow(&self) -> anyhow::Result<bool> {
+        let followed = self.data_plane.follow_devices().await;
+        followed.map_err(|error| {
+            let error = anyhow::Error::from(error);
+            tracing::warn!(error = %format!("{error:#}"), "network devices have come or gone, and are not all taken into service yet");
+            error
+        })
+    }
+
+    async fn tell_redundancy(&mut self) {
+        let running = self.running.borrow_and_update().clone();
+        let (data_plane, roles) = (self.data_plane.clone(), self.roles.clone());
+        let site = self.site.clone();
+        // The kernel may take its time, for sockets too.
+        let telling = tokio::task::spawn_blocking(move || {
+            if let Ok((router, node)) = plan::locate(&running.valid, &site.router, &site.node) {
+                let found = data_plane.devices();
+                // Each group picks those that it started with.
+                let members = plan::redundancy::members(node.device_interfaces.iter(), &found);
+                for role in roles.iter() {
+                    let tracked = |group| plan::neighbors::of((router, node), group, &found);
+                    role.redundancy.follow(&members);
+                    role.redundancy
+                        .track(role.configured(router).map(tracked).unwrap_or_default());
+                }
+            }
+            data_plane.contradictions()
+        });
+        match telling.await {
+            Ok(found) => drop(self.kernel_addresses.send_replace(found)),
+            Err(error) => tracing::error!(%error, "VRRP does not hear where to speak"),
+        }
+    }
+}

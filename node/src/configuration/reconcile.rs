@@ -1,0 +1,225 @@
+//! The second bridge: what the cluster agreed on → what this node does.
+//!
+//! Two tasks. [`crate::replication::install`] programs the session processors from the state group, so that the
+//! standby is hot. [`Follow`] follows the control group: configurations, epochs, port blocks.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use forwarding::ReconfigureError;
+use raft::Control;
+use raft_state::port_block::{PREASSIGNED, not_granted, preassigned};
+use raft_state::{ControlLineage, ControlState};
+use runtime::{Clock, Shutdown};
+use tokio::sync::watch;
+use types::{Instant, NodeId, Revision};
+
+use super::running;
+use super::running::Running;
+use crate::plan;
+use crate::plan::forwarding::Process;
+use crate::plan::redundancy::Grouping;
+use crate::process::site::Site;
+use crate::roles::Roles;
+
+/// Between two looks whether this node has become a member of what it is joining: that may come without a change
+/// of what is agreed on, which is all that can be waited for.
+const JOINING: Duration = Duration::from_millis(100);
+
+/// Between two attempts at a configuration that does not suit this machine: a device may still come.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Why a configuration is not in force here.
+pub(crate) struct Refused {
+    revision: Revision,
+    why: String,
+    /// When it is tried again.
+    until: Instant,
+}
+
+/// Packets never wait for a quorum, so a node outlives its Raft groups: it goes on with what it has,
+/// and readiness says why it is not ready.
+pub(crate) async fn outlive(group: &str, shutdown: &mut Shutdown) {
+    if !shutdown.is_requested() {
+        tracing::error!(
+            group,
+            "the group has ended here; forwarding goes on without it"
+        );
+    }
+    shutdown.requested().await;
+}
+
+/// Follows the control group.
+pub(crate) struct Follow {
+    pub(crate) process: Process,
+    pub(crate) grouping: Grouping,
+    pub(crate) site: Site,
+    /// Among whom the blocks of ports that need no grant are shared; none before the first look.
+    pub(crate) nodes: Vec<NodeId>,
+    /// In which lineage of the control group the others were granted; `None` before the first look.
+    pub(crate) granted_in: Option<ControlLineage>,
+    pub(crate) clock: Clock,
+    pub(crate) control: Control,
+    pub(crate) data_plane: forwarding::Handle,
+    pub(crate) roles: Roles,
+    pub(crate) running: watch::Sender<Running>,
+    pub(crate) refused: Option<Refused>,
+    pub(crate) shutdown: Shutdown,
+}
+
+impl Follow {
+    /// Applies every agreed change until the node stops.
+    pub(crate) async fn run(mut self) {
+        let mut agreed = self.control.watch();
+        loop {
+            // Before the state: what is known of a later lineage is looked at again.
+            let lineage = self.control.lineage().lineage;
+            let has_caught_up = self.control.has_caught_up();
+            let state = Arc::clone(&agreed.borrow_and_update());
+            self.follow(&state, lineage, has_caught_up).await;
+            let joining = (!has_caught_up).then(|| self.clock.now() + JOINING);
+            let refused = self.refused.as_ref().map(|refused| refused.until);
+            let again = joining.into_iter().chain(refused).min();
+            // Cancel safe: both only wait.
+            let changed = tokio::select! {
+                changed = agreed.changed() => changed,
+                () = self.clock.wait_until(again) => Ok(()),
+            };
+            if changed.is_err() {
+                return outlive("control", &mut self.shutdown).await;
+            }
+        }
+    }
+
+    async fn follow(
+        &mut self,
+        state: &ControlState,
+        lineage: Option<ControlLineage>,
+        has_caught_up: bool,
+    ) {
+        for role in self.roles.iter() {
+            role.redundancy
+                .expect_peer(self.site.peer().map(|peer| peer.id));
+        }
+        self.roles.follow_epochs(state);
+        self.take_over(state, has_caught_up).await;
+        let running = self.running.borrow().clone();
+        let nodes = self.site.nodes();
+        if nodes != self.nodes {
+            share_reserve(&self.data_plane, &nodes, &self.site, &running);
+            self.nodes = nodes;
+        }
+        let is_new = has_caught_up && lineage != self.granted_in;
+        for address in translated_addresses(&running, &self.site) {
+            let granted = state.granted(self.process.node, address);
+            self.data_plane.grant(address, &granted);
+            if is_new {
+                // What was granted in a lineage that gave way may be the other node's. Sessions that use it go on.
+                self.data_plane.revoke(address, &not_granted(&granted));
+            }
+        }
+        if is_new {
+            self.granted_in = lineage;
+        }
+    }
+
+    /// Puts in force what is agreed on, or remembers why not and when to try again.
+    async fn take_over(&mut self, state: &ControlState, has_caught_up: bool) {
+        let is_replaced = self.running.borrow().is_replaced_by(state, has_caught_up);
+        let next = is_replaced.then(|| running::check(state)).flatten();
+        let Some(next) = next else {
+            self.refused = None;
+            return;
+        };
+        let (revision, now) = (state.revision(), self.clock.now());
+        let before = self
+            .refused
+            .take_if(|before| before.revision != revision || before.until <= now);
+        if self.refused.is_some() {
+            return;
+        }
+        let outcome = match next {
+            Ok(next) => self.apply(next).await,
+            Err(error) => Err(error.into()),
+        };
+        if let Err(error) = outcome {
+            let why = format!("{error:#}");
+            if before.is_none_or(|before| before.why != why) {
+                tracing::error!(%why, %revision, "this node keeps the old configuration");
+            }
+            let until = self.clock.now() + PATIENCE;
+            self.refused = Some(Refused {
+                revision,
+                why,
+                until,
+            });
+        }
+    }
+
+    async fn apply(&self, next: Running) -> anyhow::Result<()> {
+        let revision = next.revision;
+        let (router, node) = plan::locate(&next.valid, &self.site.router, &self.site.node)?;
+        let (plan, unresolved) = plan::forwarding::compile(
+            (self.process, &self.grouping),
+            next.valid.authority(),
+            router,
+            node,
+        );
+        for route in unresolved {
+            tracing::warn!(reason = %route.reason, prefix = %route.route.prefix, "static route");
+        }
+        match self.data_plane.reconfigure(plan).await {
+            Ok(()) => {}
+            Err(error @ ReconfigureError::Workers { .. }) => {
+                let error = format!("{:#}", anyhow::Error::from(error));
+                tracing::error!(%error, %revision, "the next commit tries again");
+            }
+            Err(
+                error @ (ReconfigureError::OutOfService { .. }
+                | ReconfigureError::Start(_)
+                | ReconfigureError::Stopped(_)),
+            ) => return Err(error.into()),
+        }
+        share_reserve(&self.data_plane, &self.nodes, &self.site, &next);
+        tracing::info!(%revision, "configuration in force");
+        self.running.send_replace(next);
+        Ok(())
+    }
+}
+
+/// Every address that this node translates sessions to.
+pub(crate) fn translated_addresses(running: &Running, site: &Site) -> BTreeSet<IpAddr> {
+    let Ok((_, node)) = plan::locate(&running.valid, &site.router, &site.node) else {
+        return BTreeSet::new();
+    };
+    let interfaces = node
+        .device_interfaces
+        .iter()
+        .flat_map(|device| &device.network_interfaces);
+    interfaces
+        .filter(|interface| interface.source_nat)
+        .flat_map(|interface| &interface.addresses)
+        .map(|address| address.interface.ip)
+        .collect()
+}
+
+/// Gives the data plane the blocks that need no grant, as `nodes` share them, and takes those from it that
+/// are the other node's: a node has all of them only while it is alone. Sessions that use them go on.
+pub(crate) fn share_reserve(
+    data_plane: &forwarding::Handle,
+    nodes: &[NodeId],
+    site: &Site,
+    running: &Running,
+) {
+    let ours = preassigned(site.id, nodes);
+    let theirs: Vec<u16> = (0..PREASSIGNED)
+        .filter(|block| !ours.contains(block))
+        .collect();
+    for address in translated_addresses(running, site) {
+        // In this order: an address without any would ask the cluster for more.
+        data_plane.grant(address, &ours);
+        data_plane.revoke(address, &theirs);
+    }
+}

@@ -1,0 +1,390 @@
+//! All that this node finds wrong now, under the names of the catalog.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use alarms::{Condition, Key, Reading};
+use ha::placement::Outlook;
+use ha::verdict::Check;
+use proto::ops::{BgpNeighbor, ClusterMember, PeerPath};
+use raft_state::Trial;
+
+use crate::api::Desk;
+use crate::process::format::millis;
+
+/// Where the machine's alarms are raised and cleared, in percent (ssr-model 11.2).
+const MEMORY: (u8, u8) = (90, 80);
+const CPU: (u8, u8) = (85, 70);
+const TABLES: (u8, u8) = (90, 80);
+
+/// Certificates are renewed months before they run out.
+const LAST_DAYS: Duration = Duration::from_hours(14 * 24);
+
+/// For how long what was over in a moment stays an alarm, so that somebody sees it.
+const LATCHED: Duration = Duration::from_mins(10);
+
+pub(super) fn all(desk: &Desk) -> Vec<Condition> {
+    let mut found = Found {
+        desk,
+        all: Vec::new(),
+    };
+    found.checks();
+    found.roles();
+    found.load();
+    found.tables();
+    found.members();
+    found.interfaces();
+    found.routing();
+    found.peers();
+    found.onlookers();
+    if desk.oversight.kept.borrow().is_dropping {
+        found.of_node(
+            "metrics-dropped",
+            "",
+            "samples of metrics are not kept".to_owned(),
+        );
+    }
+    let agreed = desk.cluster.control.state();
+    if let Some(Trial::Open { until_unix_ms }) = agreed.trial() {
+        let (revision, until) = (
+            agreed.revision().0.to_string(),
+            cli::date_line(until_unix_ms),
+        );
+        found.of_router(
+            "unconfirmed-commit",
+            &revision,
+            format!("revision {revision} is rolled back {until} unless it is confirmed"),
+        );
+    }
+    found.all
+}
+
+pub(super) fn is_established(neighbor: &BgpNeighbor) -> bool {
+    neighbor.state.eq_ignore_ascii_case("established")
+}
+
+/// Kind, subject and message of what is wrong with `members` at `unix_ms`.
+fn of_members(members: &[ClusterMember], unix_ms: u64) -> Vec<(&'static str, &str, String)> {
+    let mut found = Vec::new();
+    let nodes = members
+        .iter()
+        .filter(|it| it.kind == "node" && it.standing == "member");
+    let versions =
+        nodes.filter_map(|it| Some((&it.name, it.software.as_ref().filter(|it| !it.is_empty())?)));
+    if let [(one, its), (other, theirs)] = versions.collect::<Vec<_>>()[..]
+        && its != theirs
+    {
+        found.push((
+            "version",
+            "",
+            format!("node {one} runs version {its}, node {other} {theirs}"),
+        ));
+    }
+    for member in members {
+        if let Some(until) = member
+            .valid_until_unix_ms
+            .filter(|it| *it < unix_ms + millis(LAST_DAYS))
+        {
+            let message = format!(
+                "the certificate of {} is valid until {}",
+                member.name,
+                cli::date_line(until)
+            );
+            found.push(("certificate", &member.name, message));
+        }
+    }
+    found
+}
+
+struct Found<'a> {
+    desk: &'a Desk,
+    all: Vec<Condition>,
+}
+
+impl Found<'_> {
+    fn of_router(&mut self, kind: &str, subject: &str, message: String) -> &mut Condition {
+        let key = Key {
+            kind: kind.to_owned(),
+            node: None,
+            subject: subject.to_owned(),
+        };
+        self.all.push_mut(Condition {
+            key,
+            message,
+            next_step: None,
+            reading: Reading::High,
+        })
+    }
+
+    /// The API over HTTPS, and the collector.
+    fn onlookers(&mut self) {
+        let desk = self.desk;
+        if let Some(why) = desk.web.trouble() {
+            self.of_node(
+                "api-unavailable",
+                "",
+                format!("the API is not served: {why}"),
+            );
+        }
+        let alone = desk.web.census().unreplicated;
+        let valid = desk.valid();
+        let is_wanted = valid
+            .router(&desk.site.router)
+            .is_some_and(|it| it.api.replication != config::valid::Replication::Off);
+        if alone > 0 && is_wanted && desk.site.peer().is_some() {
+            self.of_node(
+                "api-sessions-unreplicated",
+                "",
+                "recoverable WebSocket sessions are on this node only".to_owned(),
+            );
+        }
+        if let Some(why) = desk.telemetry.trouble() {
+            self.of_node(
+                "collector-unreachable",
+                "",
+                format!("the collector takes no telemetry: {why}"),
+            );
+        }
+    }
+
+    fn of_node(&mut self, kind: &str, subject: &str, message: String) -> &mut Condition {
+        let node = self.desk.site.node.clone();
+        let condition = self.of_router(kind, subject, message);
+        condition.key.node = Some(node);
+        condition
+    }
+
+    /// Both nodes judge the whole pair, so what both find has one key.
+    fn checks(&mut self) {
+        let failed = self.desk.verdict.borrow().judgement.failed.clone();
+        // Who has built a router of one node knows that.
+        let is_alone = self.desk.site.peer().is_none();
+        for failed in failed
+            .into_iter()
+            .filter(|it| it.check != Check::Maintenance && !(is_alone && it.check == Check::Peer))
+        {
+            let kind = failed.check.as_str();
+            match self.all.iter_mut().find(|it| it.key.kind == kind) {
+                Some(first) => first.message.extend(["; ", &failed.found]),
+                None => self.of_router(kind, "", failed.found).next_step = Some(failed.next_step),
+            }
+        }
+    }
+
+    fn roles(&mut self) {
+        let desk = self.desk;
+        for (status, placement) in desk.roles.statuses().iter().zip(&desk.placements) {
+            let (group, node) = (status.group.as_str(), &desk.site.node);
+            let report = status.last_dual_active;
+            if let Some(report) = report.filter(|it| desk.clock.now() - it.ended_at < LATCHED) {
+                let at = cli::date_line(desk.clock.unix_nanos(report.ended_at) / 1_000_000);
+                let message = format!("{report}; node {node} has given {group} up {at}");
+                // Each time has an alarm of its own, so that no id is one text here and another there.
+                let time = format!("{group} on {node} at {}", report.ended_at);
+                self.of_router("dual-active", &time, message);
+            }
+            // Of a dead node there is another alarm.
+            let is_there = status.peer.is_some() || desk.site.peer().is_none();
+            for other in status
+                .neighbors
+                .iter()
+                .filter(|it| it.is_other_router && is_there)
+            {
+                if other
+                    .bfd
+                    .is_none_or(|bfd| bfd.state != types::bfd::State::Up)
+                {
+                    let message =
+                        format!("BFD with {} on {} is not up", other.address, other.device);
+                    self.of_node("other-router-bfd", &other.device, message);
+                }
+            }
+            let outlook = placement.borrow().outlook;
+            if matches!(outlook, Outlook::IsHeld(_)) {
+                let message = format!("{group} has moved too often, and stays on node {node}");
+                self.of_router("role-held", group, message);
+            }
+            if matches!(
+                outlook,
+                Outlook::AwaitsReadiness
+                    | Outlook::Holds(_)
+                    | Outlook::AwaitsOrder
+                    | Outlook::AwaitsWindow
+            ) {
+                self.of_router(
+                    "revert-pending",
+                    group,
+                    format!("{group} is on node {node}: {outlook}"),
+                );
+            }
+        }
+    }
+
+    fn load(&mut self) {
+        let (load, host, waiting) = {
+            let census = self.desk.census.borrow();
+            let delays = census
+                .threads
+                .values()
+                .filter_map(|it| Some(it.tasks?.delay_us));
+            (census.load, census.host, delays.fold(0.0, f64::max))
+        };
+        if load.of_average.raised_for().is_some() {
+            let message = format!(
+                "session processing threshold exceeded: {:.0} % on average, busiest {:.0} %, queue delay {waiting:.0} us",
+                load.average, load.busiest
+            );
+            self.of_node("session-processing", "", message);
+        }
+        if load.of_busiest.raised_for().is_some() {
+            self.of_node(
+                "session-processing-thread",
+                "",
+                format!("one session processor is {:.0} % busy", load.busiest),
+            );
+        }
+        for (kind, what, percent, (trigger, clear)) in [
+            ("memory", "memory", host.memory, MEMORY),
+            ("host-cpu", "cores", host.cpu, CPU),
+        ] {
+            let read = percent.map(|percent| (percent, Reading::of(percent, trigger, clear)));
+            if let Some((percent, reading)) = read.filter(|(_, reading)| *reading != Reading::Low) {
+                self.of_node(
+                    kind,
+                    "",
+                    format!("{percent:.0} % of the machine's {what} in use"),
+                )
+                .reading = reading;
+            }
+        }
+    }
+
+    /// Both nodes have the same in them.
+    fn tables(&mut self) {
+        // NAT ports are shared once all are in use; `nat-ports` reports a real shortage.
+        for table in self
+            .desk
+            .tables()
+            .iter()
+            .filter(|it| !it.name.starts_with("source-nat/"))
+        {
+            let reading = Reading::of(table.percent(), TABLES.0, TABLES.1);
+            if reading != Reading::Low {
+                let (name, used, limit) = (&table.name, table.used, table.limit);
+                let message = format!(
+                    "table {name} is {:.0} % full: {used} of {limit}",
+                    table.percent()
+                );
+                self.of_router("table-full", name, message).reading = reading;
+            }
+        }
+    }
+
+    fn members(&mut self) {
+        let members = self.desk.answer_members().members;
+        for (kind, subject, message) in of_members(&members, self.desk.clock.unix_millis()) {
+            self.of_router(kind, subject, message);
+        }
+    }
+
+    fn interfaces(&mut self) {
+        for it in self.desk.answer_interfaces().interfaces {
+            if it.admin != "up" {
+                self.of_node(
+                    "interface-disabled",
+                    &it.name,
+                    format!("interface {} is administratively down", it.name),
+                );
+            } else if it.oper != "up" {
+                self.of_node(
+                    "interface-down",
+                    &it.name,
+                    format!("interface {} is operationally down", it.name),
+                );
+            }
+        }
+    }
+
+    fn routing(&mut self) {
+        let routing = self.desk.answer_routing();
+        for it in routing
+            .bgp_neighbors
+            .iter()
+            .filter(|it| !is_established(it))
+        {
+            self.of_router(
+                "bgp-neighbor-down",
+                &it.address,
+                format!("BGP neighbour {} is not established", it.address),
+            );
+        }
+        for it in routing
+            .daemons
+            .iter()
+            .filter(|it| it.process_id.is_none() && it.failures > 0)
+        {
+            self.of_node(
+                "process-exited",
+                &it.name,
+                format!("{} has exited unexpectedly", it.name),
+            );
+        }
+    }
+
+    fn peers(&mut self) {
+        let paths = self.desk.answer_peers().paths;
+        let mut by_peer = BTreeMap::<_, Vec<&PeerPath>>::new();
+        for path in paths.iter().filter(|it| it.status != "standby") {
+            by_peer.entry(&path.peer).or_default().push(path);
+        }
+        for (peer, paths) in by_peer {
+            if paths.iter().all(|it| it.status != "up") {
+                self.of_router(
+                    "peer-unreachable",
+                    peer,
+                    format!("peer {peer} is not reachable"),
+                );
+                continue;
+            }
+            for it in paths.iter().filter(|it| it.status != "up") {
+                let path = format!("{} by {}", it.destination, it.interface);
+                self.of_router(
+                    "peer-path-down",
+                    &path,
+                    format!("the path to peer {peer} at {path} is {}", it.status),
+                );
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_of_nodes_are_compared_and_certificates_of_all_members_are_watched() {
+        const DAY: u64 = 86_400_000;
+        let member = |name: &str, kind: &str, software: &str, days: u64| ClusterMember {
+            name: name.to_owned(),
+            kind: kind.to_owned(),
+            standing: "member".to_owned(),
+            software: Some(software.to_owned()),
+            valid_until_unix_ms: Some(days * DAY),
+            ..ClusterMember::default()
+        };
+        let found = |b: &str, days| {
+            let members = [
+                member("a", "node", "1", 99),
+                member("b", "node", b, 99),
+                member("w", "witness", "0", days),
+            ];
+            let found = of_members(&members, DAY).into_iter();
+            found
+                .map(|(kind, subject, _)| format!("{kind} {subject}"))
+                .collect::<Vec<_>>()
+        };
+        assert!(found("1", 16).is_empty());
+        assert_eq!(found("2", 14), ["version ", "certificate w"]);
+    }
+}

@@ -1,0 +1,233 @@
+//! Owns the journal: looks at the node once a second, and takes what operators and the other node have to add.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use alarms::{
+    AlarmEvaluator, Author, Entry, Fact, Journal, JournalView, Note, SequenceParity, Topic,
+};
+use runtime::Mailbox;
+use tokio::sync::{oneshot, watch};
+use types::Instant;
+
+use super::Board;
+use super::peer_losses::Losses;
+use super::state_changes::States;
+use crate::api::Desk;
+use crate::peer::rpc::ENTRIES;
+
+/// Between two questions to the other node, and for its answer.
+const FOLLOWING: Duration = Duration::from_secs(1);
+/// For the answer that an entry of an operator waits for.
+const HEARING: Duration = Duration::from_millis(200);
+/// After so long without an answer, what that node saw is not known to be so any more.
+const SILENT: Duration = Duration::from_secs(10);
+
+/// Something for the journal.
+pub(crate) enum Post {
+    /// Of this node, and who waits for it to be on the board.
+    Own(Fact, Option<oneshot::Sender<()>>),
+    /// The other node has answered.
+    Theirs(Vec<Entry>),
+}
+
+struct Warden<'a> {
+    desk: &'a Desk,
+    author: Author,
+    journal: Journal,
+    /// The board has an older one.
+    is_changed: bool,
+    sentry: AlarmEvaluator,
+    states: States,
+    losses: Losses,
+    peer_heard_at: Instant,
+    /// Notes that found no room, as far as that is in the journal.
+    lost: u64,
+    audited: u64,
+}
+
+/// Runs until the node's health is not looked at any more.
+pub(crate) async fn run(
+    desk: &Desk,
+    found: oneshot::Receiver<Journal>,
+    mut posts: Mailbox<Post>,
+    board: &watch::Sender<Board>,
+) {
+    let journal = caught_up(desk, found.await.unwrap_or_default()).await;
+    let now = desk.clock.now();
+    let mut warden = Warden {
+        desk,
+        author: Author {
+            node: desk.site.node.clone(),
+            life: desk.clock.unix_nanos(now),
+        },
+        sentry: AlarmEvaluator::new(&desk.site.node, &JournalView::of(&journal), now),
+        journal,
+        is_changed: false,
+        states: States::default(),
+        losses: Losses::default(),
+        peer_heard_at: now,
+        lost: 0,
+        audited: 0,
+    };
+    warden.write(
+        Note::new(
+            Topic::System,
+            concat!("the node has started, version ", env!("CARGO_PKG_VERSION")),
+        )
+        .into(),
+    );
+    let (mut census, mut waiting) = (desk.census.clone(), Vec::new());
+    loop {
+        warden.publish(board);
+        waiting
+            .drain(..)
+            .for_each(|done: oneshot::Sender<()>| done.send(()).unwrap_or_default());
+        // Cancel safe: nothing is taken until one of them wins.
+        tokio::select! {
+            Some(post) = posts.next() => {
+                let batch: Vec<_> = [post].into_iter().chain(std::iter::from_fn(|| posts.try_next())).take(ENTRIES).collect();
+                if batch.iter().any(|post| matches!(post, Post::Own(..))) {
+                    warden.hear_first().await;
+                }
+                waiting.extend(batch.into_iter().filter_map(|post| warden.take(post)));
+            }
+            news = census.changed() => match news {
+                Ok(()) => warden.look(board),
+                Err(_) => return,
+            },
+        }
+    }
+}
+
+impl Warden<'_> {
+    /// What an operator has done at the other node before is to have the lower number, however shortly before.
+    async fn hear_first(&mut self) {
+        // The events of a failover are not to wait for the node that has failed. Heartbeats tell first, where there is a role.
+        let roles = &self.desk.roles;
+        if roles.first().is_some() && !roles.hears_peer() {
+            return;
+        }
+        if let Ok(entries) = self
+            .desk
+            .their_journal(self.journal.knowledge(), HEARING)
+            .await
+        {
+            self.take(Post::Theirs(entries));
+        }
+    }
+
+    fn take(&mut self, post: Post) -> Option<oneshot::Sender<()>> {
+        match post {
+            Post::Own(fact, done) => {
+                self.write(fact);
+                done
+            }
+            Post::Theirs(entries) => {
+                self.peer_heard_at = self.desk.clock.now();
+                self.is_changed |= self.journal.merge(entries);
+                None
+            }
+        }
+    }
+
+    fn look(&mut self, board: &watch::Sender<Board>) {
+        let now = self.desk.clock.now();
+        let losses = self.losses.news(&self.desk.data_plane.peers().paths, now);
+        let losses = losses.into_iter().map(Fact::from);
+        for fact in self.states.news(self.desk).into_iter().chain(losses) {
+            self.write(fact);
+        }
+        let lost = self.desk.oversight.lost();
+        if lost > self.lost {
+            let message = format!("{} calls came too fast to be recorded", lost - self.lost);
+            self.write(Note::new(Topic::Audit, &message).into());
+            self.lost = lost;
+        }
+        let mut conditions = super::conditions::all(self.desk);
+        conditions.extend(self.losses.conditions());
+        let peer = self
+            .desk
+            .site
+            .peer()
+            .filter(|_| now - self.peer_heard_at < SILENT);
+        let picture = Arc::clone(&board.borrow().picture);
+        for fact in self.sentry.look(
+            &conditions,
+            &picture,
+            peer.as_ref().map(|it| it.name.as_str()),
+            now,
+        ) {
+            if let Fact::Holds { key, message } = &fact {
+                tracing::info!(
+                    event = "alarm",
+                    kind = key.kind,
+                    found = message,
+                    "see 'tandem show alarms'"
+                );
+            }
+            self.write(fact);
+        }
+        board.send_modify(|board| board.conditions = conditions.into());
+    }
+
+    fn write(&mut self, fact: Fact) {
+        self.audited += u64::from(matches!(&fact, Fact::Noted(note) if note.topic == Topic::Audit));
+        let peer = self.desk.site.peer();
+        let lane = SequenceParity::of(&self.author.node, peer.as_ref().map(|it| it.name.as_str()));
+        self.journal
+            .write(&self.author, lane, self.desk.clock.unix_millis(), fact);
+        self.is_changed = true;
+    }
+
+    fn publish(&mut self, board: &watch::Sender<Board>) {
+        if std::mem::take(&mut self.is_changed) {
+            let next = (
+                Arc::new(self.journal.clone()),
+                Arc::new(JournalView::of(&self.journal)),
+            );
+            board.send_modify(|board| {
+                (board.journal, board.picture) = next;
+                board.audited = self.audited;
+            });
+        }
+    }
+}
+
+/// `journal` with what the other node has, if that answers: a node that is new, or was away, goes on from there with its numbers.
+async fn caught_up(desk: &Desk, mut journal: Journal) -> Journal {
+    for _ in 0..=Journal::CAPACITY / ENTRIES {
+        let entries = desk
+            .their_journal(journal.knowledge(), FOLLOWING)
+            .await
+            .unwrap_or_default();
+        let is_all = entries.len() < ENTRIES;
+        journal.merge(entries);
+        if is_all {
+            break;
+        }
+    }
+    journal
+}
+
+/// Fetches what the other node's journal has beyond this one's.
+pub(crate) async fn follow_peer(desk: &Desk) {
+    loop {
+        let known = desk.oversight.board.borrow().journal.knowledge();
+        let answer = desk.their_journal(known, FOLLOWING).await;
+        let is_behind = answer
+            .as_ref()
+            .is_ok_and(|entries| entries.len() >= ENTRIES);
+        if let Ok(entries) = answer
+            && desk
+                .oversight
+                .posts
+                .send(Post::Theirs(entries))
+                .await
+                .is_err()
+        {
+            return;
+        }
+        tokio::time::sleep(if is_behind { FOLLOWING / 20 } else { FOLLOWING }).await;
+    }
+}

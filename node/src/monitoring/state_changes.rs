@@ -1,0 +1,124 @@
+//! Events, as the differences between one look at the node and the next. What comes and goes within a second is not among
+//! them: roles and links, where that matters, are in the [`super::Logbook`].
+
+use std::collections::BTreeMap;
+
+use alarms::{Change, Fact, Note, Topic};
+
+use crate::api::Desk;
+
+/// What the events of one begin with.
+pub(crate) const PEER_PATH: &str = "the path to peer";
+
+/// How each thing was at the last look.
+#[derive(Debug, Default)]
+pub(super) struct States(BTreeMap<String, String>);
+
+/// A thing with its state: together a sentence.
+type Seen = (Topic, String, String);
+
+impl States {
+    pub(super) fn news(&mut self, desk: &Desk) -> Vec<Fact> {
+        let of_pair = of_pair(desk)
+            .into_iter()
+            .map(|(seen, change)| (seen, Some(change)));
+        let others = others(desk).into_iter().map(|seen| (seen, None));
+        let (before, mut news) = (std::mem::take(&mut self.0), Vec::new());
+        for ((topic, thing, state), change) in others.chain(of_pair) {
+            if before.get(&thing) != Some(&state) {
+                let note = Note::new(topic, &format!("{thing} {state}"));
+                news.push(match change {
+                    Some(change) => Fact::Changed(note, change),
+                    None => Fact::Noted(note),
+                });
+            }
+            self.0.insert(thing, state);
+        }
+        news
+    }
+}
+
+/// What the WebSocket has channels for.
+fn of_pair(desk: &Desk) -> Vec<(Seen, Change)> {
+    let mut all = Vec::new();
+    for it in desk.answer_interfaces().interfaces {
+        let seen = (
+            Topic::System,
+            format!("interface {}", it.name),
+            format!("is {}", it.oper),
+        );
+        let (name, oper, down_for_ms) = (it.name, it.oper, None);
+        all.push((
+            seen,
+            Change::Link {
+                name,
+                oper,
+                down_for_ms,
+            },
+        ));
+    }
+    if let Some(peer) = desk.site.peer().map(|it| it.name.to_string()) {
+        let answers = desk.is_heard(&peer);
+        let state = if answers {
+            "answers"
+        } else {
+            "does not answer"
+        };
+        let seen = (Topic::Ha, format!("node {peer}"), state.to_owned());
+        all.push((seen, Change::Peer { peer, answers }));
+    }
+    for status in [desk.cluster.control.status(), desk.cluster.state.status()] {
+        let (group, leader) = (
+            status.group.to_string(),
+            status.leader.map(|id| desk.site.name(id)),
+        );
+        let state = format!("is led by {}", leader.as_deref().unwrap_or("nobody"));
+        let seen = (Topic::Ha, format!("the {group} group"), state);
+        all.push((seen, Change::Leader { group, leader }));
+    }
+    let verdict = desk.verdict.borrow().judgement.verdict.to_string();
+    let seen = (Topic::Ha, "the verdict".to_owned(), format!("is {verdict}"));
+    all.push((seen, Change::Verdict { verdict }));
+    all
+}
+
+fn others(desk: &Desk) -> Vec<Seen> {
+    let record = desk.running.borrow().record.clone();
+    let committed = format!(
+        "revision {} by {} is in force",
+        record.revision.0, record.author
+    );
+    let mut all = vec![(Topic::Config, "configuration".to_owned(), committed)];
+    let routing = desk.answer_routing();
+    for it in routing.protocols {
+        all.push((Topic::Routing, it.name, format!("is {}", it.state)));
+    }
+    for it in routing.bgp_neighbors {
+        // One that is not goes from Idle to Active and back all day.
+        let state = if super::conditions::is_established(&it) {
+            "is established"
+        } else {
+            "is down"
+        };
+        all.push((
+            Topic::Routing,
+            format!("BGP neighbour {}", it.address),
+            state.to_owned(),
+        ));
+    }
+    for it in routing.ospf_neighbors {
+        let thing = format!(
+            "OSPFv{} neighbour {} on {}",
+            it.version, it.router_id, it.interface
+        );
+        all.push((Topic::Routing, thing, format!("is {}", it.state)));
+    }
+    for it in desk.answer_peers().paths {
+        let thing = format!(
+            "{PEER_PATH} {} at {} by {}",
+            it.peer, it.destination, it.interface
+        );
+        all.push((Topic::Routing, thing, format!("is {}", it.status)));
+    }
+    all
+}

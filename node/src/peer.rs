@@ -1,0 +1,4 @@
+//! x
+
+pub(crate) mod rpc;
+pub(crate) mod status_message;

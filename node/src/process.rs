@@ -1,0 +1,5 @@
+//! x
+
+pub(crate) mod format;
+pub(crate) mod site;
+pub(crate) mod threads;

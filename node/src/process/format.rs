@@ -1,0 +1,92 @@
+//! What operators read about the role's moves: nodes and interfaces by their names, where machines have numbers.
+
+use std::time::Duration;
+
+use ha::timeline::Reason;
+use types::{Giid, Parting};
+use vrrp::{Cause, GroupStatus, Transition};
+
+use super::site::Site;
+
+/// The operators' name of an interface; its number when the plan in force has none.
+pub(crate) fn interface(data_plane: &forwarding::Handle, giid: Giid) -> String {
+    let interfaces = data_plane.interfaces();
+    let found = interfaces.iter().find(|interface| interface.giid == giid);
+    found.map_or_else(
+        || format!("giid {giid}"),
+        |interface| interface.name.to_string(),
+    )
+}
+
+/// Why a role moved.
+pub(crate) fn cause(
+    cause: Cause,
+    site: &Site,
+    (status, data_plane): (&GroupStatus, &forwarding::Handle),
+) -> String {
+    match cause {
+        Cause::BetterPeer(node) => format!("node {} is better", site.name(node)),
+        Cause::LinkDown(member) => {
+            let member = status.members.get(usize::from(member.0));
+            let name = member.map(|member| interface(data_plane, member.giid));
+            name.map_or_else(
+                || cause.to_string(),
+                |name| format!("interface {name} went down"),
+            )
+        }
+        Cause::PeerSilent if site.peer().is_none() => "BFD of the other router stopped".to_owned(),
+        Cause::ActiveDownTimer if site.peer().is_none() && status.preempt => {
+            "adverts of the active router stopped, or had a lower priority".to_owned()
+        }
+        Cause::Startup
+        | Cause::Shutdown
+        | Cause::ActiveDownTimer
+        | Cause::NobodyElse
+        | Cause::PeerSilent
+        | Cause::PriorityZero
+        | Cause::PeerReleased(_)
+        | Cause::HigherEpoch(_)
+        | Cause::BetterRouter(_)
+        | Cause::LinkRestored
+        | Cause::Release(_) => cause.to_string(),
+    }
+}
+
+/// The same in one word; `None` where nobody had the role.
+pub(crate) fn reason(transition: &Transition) -> Option<Reason> {
+    Some(match transition.cause {
+        _ if transition.dual_active.is_some() => Reason::SplitBrainResolved,
+        Cause::Startup | Cause::NobodyElse | Cause::LinkRestored => return None,
+        Cause::ActiveDownTimer if transition.last_heard_at.is_none() => return None,
+        // Who stops in order has given the role away before.
+        Cause::Shutdown => Reason::ProcessDead,
+        Cause::PeerSilent | Cause::ActiveDownTimer | Cause::PeerReleased(None)
+            if transition.is_peer_process_gone =>
+        {
+            Reason::ProcessDead
+        }
+        Cause::PeerSilent | Cause::ActiveDownTimer => Reason::NodeDead,
+        Cause::PriorityZero | Cause::BetterRouter(_) | Cause::BetterPeer(_) => Reason::Priority,
+        Cause::HigherEpoch(_) => Reason::SplitBrainResolved,
+        Cause::LinkDown(_) | Cause::PeerReleased(None) => Reason::InterfaceDown,
+        Cause::Release(parting) | Cause::PeerReleased(Some(parting)) => match parting {
+            Parting::Order | Parting::Maintenance | Parting::Drill | Parting::Recall => {
+                Reason::Admin
+            }
+            Parting::Stop => Reason::Upgrade,
+            Parting::OutOfReach if transition.is_link_lost => Reason::InterfaceDown,
+            Parting::OutOfReach | Parting::Apart => Reason::PathDown,
+            Parting::Revert => Reason::Preempt,
+        },
+    })
+}
+
+/// Whole milliseconds, as replies and records have them.
+pub(crate) fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Whole microseconds.
+pub(crate) fn micros(time: Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+}

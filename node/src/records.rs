@@ -1,0 +1,5 @@
+//! x
+
+pub(crate) mod role_events;
+pub(crate) mod traffic;
+pub(crate) mod writer;

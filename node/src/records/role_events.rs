@@ -1,0 +1,123 @@
+//! What a heartbeat thread tells, put on record as it comes: a role or a link may be back before anybody has looked.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use alarms::{Change, Fact, Group, Note, Topic, VirtualRouter};
+use types::alarm::Severity;
+use types::{Epoch, Instant};
+use vrrp::StateName;
+
+use crate::monitoring::{Oversight, Stray};
+use crate::process::format;
+use crate::roles::switchover::Role;
+
+/// What is down for longer is found by the looks of each second.
+const BRIEF: Duration = Duration::from_secs(2);
+
+/// Of one redundancy group.
+pub(crate) struct Logbook {
+    oversight: Oversight,
+    role: Role,
+    data_plane: forwarding::Handle,
+    down_since: BTreeMap<String, Instant>,
+}
+
+impl Logbook {
+    pub(crate) const fn new(
+        oversight: Oversight,
+        role: Role,
+        data_plane: forwarding::Handle,
+    ) -> Self {
+        Self {
+            oversight,
+            role,
+            data_plane,
+            down_since: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn transition(&self, (from, to): (StateName, StateName), epoch: Epoch, cause: &str) {
+        let name = &self.role.name;
+        let message = format!("redundancy-group {name} is {to} here, epoch {epoch}: {cause}");
+        let change = Change::Role {
+            group: self.group(),
+            from: from.to_string(),
+            to: to.to_string(),
+            epoch: epoch.to_string(),
+            cause: cause.to_owned(),
+        };
+        self.write(Stray::Role, (Topic::Ha, Severity::Info), &message, change);
+    }
+
+    pub(crate) fn conflict(&self, is_over: bool) {
+        let (severity, state) = if is_over {
+            (Severity::Info, "no more")
+        } else {
+            (Severity::Major, "too")
+        };
+        let name = &self.role.name;
+        let message = format!("redundancy-group {name} is active on the other node {state}");
+        let group = self.group();
+        let change = Change::Conflict { group, is_over };
+        self.write(Stray::Role, (Topic::Ha, severity), &message, change);
+    }
+
+    pub(crate) fn link(&mut self, device: String, is_up: bool) {
+        let now = self.role.clock.now();
+        if !is_up {
+            self.down_since.insert(device, now);
+            return;
+        }
+        let lasted = self.down_since.remove(&device).map(|since| now - since);
+        let status = self.role.redundancy.status();
+        let member = status.members.iter().find(|it| it.device == device);
+        if let (Some(ms), Some(member)) =
+            (lasted.filter(|it| *it < BRIEF).map(format::millis), member)
+        {
+            let change = Change::Link {
+                name: format::interface(&self.data_plane, member.giid),
+                oper: "up".to_owned(),
+                down_for_ms: Some(ms),
+            };
+            let message = format!("device {device} has lost its link for {ms} ms");
+            self.write(
+                Stray::Flap,
+                (Topic::System, Severity::Minor),
+                &message,
+                change,
+            );
+        }
+    }
+
+    fn group(&self) -> Group {
+        let status = self.role.redundancy.status();
+        let routers = status.members.iter().map(|member| VirtualRouter {
+            interface: format::interface(&self.data_plane, member.giid),
+            vrid: member.vrid.get(),
+        });
+        Group {
+            name: self.role.name.to_string(),
+            virtual_routers: routers.collect::<BTreeSet<_>>().into_iter().collect(),
+        }
+    }
+
+    fn write(
+        &self,
+        kind: Stray,
+        (topic, severity): (Topic, Severity),
+        message: &str,
+        change: Change,
+    ) {
+        let message = match self.oversight.stray(kind, self.role.clock.now()) {
+            Some(0) => message.to_owned(),
+            Some(skipped) => format!("{message}; {skipped} earlier ones are not on record"),
+            None => return,
+        };
+        let note = Note {
+            severity,
+            ..Note::new(topic, &message)
+        };
+        self.oversight.note(Fact::Changed(note, change));
+    }
+}

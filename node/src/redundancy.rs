@@ -1,0 +1,7 @@
+//! x
+
+pub(crate) mod drill;
+pub(crate) mod isolation;
+pub(crate) mod placement;
+pub(crate) mod takeover;
+pub(crate) mod tracking;

@@ -1,0 +1,182 @@
+//! Shared networks from which this node is cut off while it has the role, though its links there are up.
+//!
+//! ```text
+//!   the standby misses advertisements on a network ─► both nodes ask the hosts there that both know
+//!        ─► somebody answers the active one, or the standby itself does: multicast is lost, or the network is in two halves ─► the
+//!           role stays
+//!        ─► nobody does, and hosts answer the standby ─► it is cut off ─► the role goes (see `placing`)
+//! ```
+//! A carrier says only that something is at the other end: a switch that has lost its way to the others keeps it up. While the nodes
+//! do not hear each other anywhere both are active, and the one that is cut off may be the one that wins when they do again.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::Valid;
+use config::valid::{DeviceInterface, Node};
+use runtime::{Clock, Shutdown};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use types::{Giid, Name, Vrid};
+
+use crate::configuration::running::Running;
+use crate::health::Verdict;
+use crate::plan;
+use crate::plan::{other_node, vrid_of};
+use crate::probe::anybody_answers;
+use crate::process::site::Site;
+use crate::roles::switchover::Role;
+
+/// Between two looks.
+const LOOK: Duration = Duration::from_secs(1);
+/// Most hosts that are asked on one network, and how often.
+const HOSTS: usize = 64;
+const TRIES: u32 = 2;
+
+/// Asks around where the nodes do not hear each other.
+pub(crate) struct Scout {
+    pub(crate) site: Site,
+    pub(crate) clock: Clock,
+    pub(crate) role: Role,
+    pub(crate) data_plane: forwarding::Handle,
+    pub(crate) running: watch::Receiver<Running>,
+    pub(crate) verdict: watch::Receiver<Verdict>,
+    /// Virtual routers of the networks from which this node is cut off.
+    pub(crate) cut_off: watch::Sender<BTreeSet<Vrid>>,
+    /// Devices on which hosts answer while this node stands by and misses advertisements there.
+    pub(crate) reached: watch::Sender<Vec<Name>>,
+}
+
+/// A network that is asked, by this node's device, and whether anybody has answered.
+type Asked = (Name, Vrid, JoinHandle<bool>);
+
+impl Scout {
+    /// Until the subsystem stops.
+    pub(crate) async fn run(self, mut shutdown: Shutdown) {
+        loop {
+            // Cancel safe: all three only wait.
+            tokio::select! {
+                () = self.look() => {}
+                () = shutdown.requested() => return,
+            }
+            tokio::select! {
+                () = self.clock.wait_until(Some(self.clock.now() + LOOK)) => {}
+                () = shutdown.requested() => return,
+            }
+        }
+    }
+
+    async fn look(&self) {
+        let (mut cut_off, mut reached) = (BTreeSet::new(), Vec::new());
+        let is_active = self.role.is_ours();
+        for (device, vrid, answered) in self.ask() {
+            let is_answered = answered.await.unwrap_or(is_active);
+            if is_active && !is_answered {
+                cut_off.insert(vrid);
+            } else if !is_active && is_answered {
+                reached.push(device);
+            }
+        }
+        self.cut_off.send_replace(cut_off);
+        self.reached.send_replace(reached);
+    }
+
+    /// Asks on all networks in question at once.
+    fn ask(&self) -> Vec<Asked> {
+        let valid = Arc::clone(&self.running.borrow().valid);
+        let located = plan::locate(&valid, &self.site.router, &self.site.node).ok();
+        let both = located.and_then(|(router, here)| Some((here, other_node(router, here)?)));
+        let Some((here, there)) = both else {
+            return Vec::new();
+        };
+        let is_active = self.role.is_ours();
+        let asked = self.in_question(is_active, here, there).into_iter();
+        asked
+            .filter_map(|(device, vrid)| {
+                let mut known = self.hosts(device);
+                // Who knows no host there knows nothing: the other node may be the one that nobody reaches.
+                if known.is_empty() {
+                    return None;
+                }
+                if is_active {
+                    known.extend(own_addresses(there, vrid));
+                }
+                let name = Name::from(device.interface_name.as_str());
+                let asking = self.ask_on(name.clone(), known, Arc::clone(&valid));
+                Some((name, vrid, asking))
+            })
+            .collect()
+    }
+
+    /// Where the standby misses advertisements, and the active node, if this is the one, has a link: by its own word that node
+    /// is answered by hosts there.
+    fn in_question<'a>(
+        &self,
+        is_active: bool,
+        here: &'a Node,
+        there: &Node,
+    ) -> Vec<(&'a DeviceInterface, Vrid)> {
+        let verdict = self.verdict.borrow().clone();
+        let Some(pair) = verdict.pair else {
+            return Vec::new();
+        };
+        let told = pair.peer.as_ref().and_then(|peer| peer.report.as_ref());
+        let vrids: BTreeSet<Vrid> = if is_active {
+            let reached = told.iter().flat_map(|told| &told.interfaces_reached);
+            reached
+                .filter_map(|device| vrid_of(there, device.as_str()))
+                .collect()
+        } else {
+            let deaf = pair.here.interfaces_deaf.iter();
+            deaf.filter_map(|device| vrid_of(here, device.as_str()))
+                .collect()
+        };
+        let status = self.role.redundancy.status();
+        let has_link = |device: &DeviceInterface| {
+            let mut members = status.members.iter();
+            members.any(|member| member.device == device.interface_name && member.link_up)
+        };
+        let devices = here.device_interfaces.iter();
+        devices
+            .filter_map(|device| Some((device, device.vrrp?.vrid)))
+            .filter(|(device, vrid)| vrids.contains(vrid) && has_link(device))
+            .collect()
+    }
+
+    /// Hosts on a device that have been resolved, here or on the other node: as many from each part of the list.
+    fn hosts(&self, device: &DeviceInterface) -> Vec<IpAddr> {
+        let interfaces = device.network_interfaces.iter();
+        let interfaces: BTreeSet<Giid> = interfaces.map(|interface| interface.giid).collect();
+        let known = self.data_plane.neighbors().into_iter();
+        let known: Vec<_> = known
+            .filter(|host| interfaces.contains(&host.interface))
+            .map(|host| host.ip)
+            .collect();
+        let step = known.len().div_ceil(HOSTS).max(1);
+        known.into_iter().step_by(step).collect()
+    }
+
+    fn ask_on(&self, device: Name, known: Vec<IpAddr>, valid: Arc<Valid>) -> JoinHandle<bool> {
+        let (site, clock) = (self.site.clone(), self.clock);
+        tokio::task::spawn_blocking(move || {
+            let Ok((_, node)) = plan::locate(&valid, &site.router, &site.node) else {
+                return false;
+            };
+            let ask = || anybody_answers((device.as_str(), node), &known, clock);
+            (0..TRIES).any(|_| ask())
+        })
+    }
+}
+
+/// Where `node` answers for itself on the network of a virtual router, whatever its role.
+fn own_addresses(node: &Node, vrid: Vrid) -> Vec<IpAddr> {
+    let devices = node.device_interfaces.iter();
+    let there = devices.filter(|device| device.vrrp.is_some_and(|vrrp| vrrp.vrid == vrid));
+    let interfaces = there.flat_map(|device| &device.network_interfaces);
+    let addresses = interfaces.flat_map(|interface| &interface.addresses);
+    addresses
+        .filter_map(|address| address.interface.utility)
+        .collect()
+}

@@ -1,0 +1,279 @@
+//! The role goes to the node that should have it: the facts of both, judged by `ha::placement`, and the handover.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use ha::placement::{Company, Facts, Outlook, Placement, Policy, Successor, Wish, Worth};
+use ha::verdict::NodeFacts;
+use raft::Control;
+use runtime::{Clock, Shutdown};
+use tokio::sync::watch;
+use types::{Instant, Parting, Vrid};
+use vrrp::{GroupStatus, Standing, StateName};
+
+use crate::configuration::running::Running;
+use crate::health::Verdict;
+use crate::plan;
+use crate::plan::{other_node, vrid_of};
+use crate::process::site::Site;
+use crate::roles::Roles;
+use crate::roles::switchover::{Role, successor, would_lose_something};
+
+/// Between two looks: packets vanish while a node is cut off.
+const INTERVAL: Duration = Duration::from_millis(50);
+/// A node that gave the role away because it reached less says a little later what it does not reach.
+const UNSAID: Duration = Duration::from_secs(5);
+/// For the other node to take the role.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// What operators see of it.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub(crate) struct View {
+    pub(crate) policy: Policy,
+    pub(crate) outlook: Outlook,
+}
+
+/// Gives the role away when its time has come.
+pub(crate) struct Placer {
+    pub(crate) site: Site,
+    pub(crate) control: Control,
+    pub(crate) clock: Clock,
+    pub(crate) role: Role,
+    /// All groups of the node, that one among them.
+    pub(crate) roles: Roles,
+    pub(crate) data_plane: forwarding::Handle,
+    pub(crate) running: watch::Receiver<Running>,
+    pub(crate) verdict: watch::Receiver<Verdict>,
+    /// Where this node is cut off.
+    pub(crate) cut_off: watch::Receiver<BTreeSet<Vrid>>,
+    pub(crate) view: watch::Sender<View>,
+}
+
+impl Placer {
+    /// Looks until the subsystem stops.
+    pub(crate) async fn run(self, mut shutdown: Shutdown) {
+        let mut placement = Placement::default();
+        let mut is_deaf_there = false;
+        loop {
+            is_deaf_there = self.is_deaf_there().unwrap_or(is_deaf_there);
+            let worked_at = self.data_plane.fabric_worked_at();
+            let company = match self.roles.is_stray(&self.role, worked_at, self.clock.now()) {
+                false => Company::Kept,
+                true if is_deaf_there => Company::Useless,
+                true => Company::Lost,
+            };
+            // Either way the role had better be elsewhere, whatever the priorities say.
+            self.role
+                .redundancy
+                .maintain(self.is_worked_on() || company == Company::Lost);
+            let (policy, hold_time) = self.policy();
+            let facts = self.facts(&self.role.redundancy.status(), company);
+            let outlook = placement.look((policy, hold_time), &facts, self.clock.now());
+            let before = self.view.send_replace(View { policy, outlook });
+            if std::mem::discriminant(&outlook) != std::mem::discriminant(&before.outlook) {
+                self.tell(outlook);
+            }
+            let parting = match outlook {
+                Outlook::Leaves if facts.is_worked_on => Some(Parting::Maintenance),
+                Outlook::Leaves | Outlook::IsOffered => Some(Parting::OutOfReach),
+                Outlook::GoesBack => Some(Parting::Revert),
+                Outlook::Joins => Some(Parting::Apart),
+                Outlook::AtHome
+                | Outlook::IsStranded
+                | Outlook::Stays
+                | Outlook::IsWantedHere
+                | Outlook::IsCutOff
+                | Outlook::Doubts
+                | Outlook::AwaitsReadiness
+                | Outlook::Holds(_)
+                | Outlook::AwaitsOrder
+                | Outlook::AwaitsWindow
+                | Outlook::IsHeld(_) => None,
+            };
+            if let Some(parting) = parting {
+                let outcome = self.role.hand_over(parting, PATIENCE).await;
+                tracing::info!(reason = ?parting, ?outcome, "the role was given to the other node");
+            }
+            let next = Some(self.clock.now() + INTERVAL);
+            // Cancel safe: both only wait.
+            tokio::select! {
+                () = self.clock.wait_until(next) => {}
+                () = shutdown.requested() => return,
+            }
+        }
+    }
+
+    fn tell(&self, outlook: Outlook) {
+        match outlook {
+            Outlook::Joins => {
+                tracing::warn!(event = "fabric", group = %self.role.name, "{outlook}");
+            }
+            Outlook::IsCutOff | Outlook::IsStranded => {
+                tracing::warn!(event = "cut-off", "{outlook}");
+            }
+            Outlook::IsHeld(_) => tracing::warn!(event = "revert-held", "{outlook}"),
+            Outlook::AtHome
+            | Outlook::Stays
+            | Outlook::IsWantedHere
+            | Outlook::Doubts
+            | Outlook::AwaitsReadiness
+            | Outlook::Holds(_)
+            | Outlook::AwaitsOrder
+            | Outlook::AwaitsWindow
+            | Outlook::Leaves
+            | Outlook::IsOffered
+            | Outlook::GoesBack => tracing::debug!(node = self.site.node, "{outlook}"),
+        }
+    }
+
+    /// Whether the other node misses advertisements on a network of this group; `None` while it says nothing.
+    fn is_deaf_there(&self) -> Option<bool> {
+        let pair = self.verdict.borrow().pair.clone()?;
+        let told = pair.peer.as_ref()?.report.as_ref()?;
+        let running = self.running.borrow();
+        let (router, here) =
+            plan::locate(&running.valid, &self.site.router, &self.site.node).ok()?;
+        let mut devices =
+            plan::redundancy::devices(self.role.configured(router)?, other_node(router, here)?);
+        Some(devices.any(|device| {
+            told.interfaces_deaf
+                .iter()
+                .any(|deaf| deaf.as_str() == device.interface_name)
+        }))
+    }
+
+    /// Work on this node begins and ends by the cluster's word and this node's clock.
+    fn is_worked_on(&self) -> bool {
+        let state = self.control.state();
+        let now = self.clock.unix_millis();
+        state.maintenances().of(self.site.id, now).is_some()
+    }
+
+    fn policy(&self) -> (Policy, Duration) {
+        let running = self.running.borrow();
+        let located = plan::locate(&running.valid, &self.site.router, &self.site.node).ok();
+        located
+            .and_then(|(router, _)| plan::redundancy::revert(self.role.configured(router)?))
+            .unwrap_or_default()
+    }
+
+    fn facts(&self, status: &GroupStatus, company: Company) -> Facts {
+        let verdict = self.verdict.borrow().clone();
+        // Not what it said before it was silent: it may have been restarted, with nothing in its tables.
+        let peer = verdict.pair.as_ref().and_then(|pair| pair.peer.as_ref());
+        let told = peer.and_then(|peer| peer.report.as_ref());
+        let last = status.last_transition;
+        let has_peer = self.site.peer().is_some();
+        let is_ours = has_peer && self.role.is_ours();
+        let active = last.filter(|last| last.to == StateName::Active && is_ours);
+        let active_since = active.map(|last| last.decided_at);
+        let parting = status.peer.and_then(|peer| peer.parting);
+        let cut_off = self.cut_off.borrow().clone();
+        let had_for = active_since.map(|since| self.clock.now() - since);
+        let is_unsaid = parting == Some(Parting::OutOfReach) && had_for < Some(UNSAID);
+        let judgement = &verdict.judgement;
+        let successor = match (successor(status), told) {
+            (Err(_), _) => Successor::Nobody,
+            (Ok(_), _) if parting == Some(Parting::Stop) => Successor::Nobody,
+            (Ok(_), Some(_)) if !judgement.failed.iter().any(would_lose_something) => {
+                Successor::Whole
+            }
+            (Ok(_), Some(told)) if self.is_fit(status, told, &cut_off) => Successor::Fit,
+            (Ok(_), Some(_) | None) => Successor::Able,
+        };
+        Facts {
+            active_since,
+            ours: worth_here(status).without(cut_off.len()),
+            theirs: worth_there(status),
+            theirs_at_best: self.worth_at_best(),
+            successor,
+            doubt: status.doubt,
+            wish: self.wish(parting, active_since),
+            reaches_all: !is_unsaid
+                && told.is_some_and(|told| {
+                    told.neighbors_lost.is_empty()
+                        && told.conditions_failed.is_empty()
+                        && told.interfaces_deaf.is_empty()
+                }),
+            in_maintenance: judgement.is_maintenance(),
+            is_worked_on: self.is_worked_on(),
+            company,
+            hour: u8::try_from(self.clock.unix_millis() / 3_600_000 % 24).unwrap_or(0),
+        }
+    }
+
+    /// What an operator wants, as far as the other node has a part in it.
+    fn wish(&self, parting: Option<Parting>, active_since: Option<Instant>) -> Wish {
+        let now = self.clock.unix_millis();
+        let state = self.control.state();
+        let peer = self.site.peer();
+        if peer.is_some_and(|peer| state.maintenances().of(peer.id, now).is_some()) {
+            return Wish::HereForNow;
+        }
+        let had_for = active_since.map(|since| self.clock.now() - since);
+        Wish::told_by(parting, had_for.unwrap_or_default())
+    }
+
+    /// What the other node is worth when it has lost nothing, by the configuration.
+    fn worth_at_best(&self) -> Worth {
+        let running = self.running.borrow();
+        let located = plan::locate(&running.valid, &self.site.router, &self.site.node).ok();
+        let priority = located.and_then(|(router, here)| {
+            let (group, there) = (self.role.configured(router)?, other_node(router, here)?);
+            plan::redundancy::devices(group, there).find_map(|device| device.vrrp)
+        });
+        Worth {
+            priority: priority.map_or(0, |vrrp| vrrp.priority),
+            ..Worth::default()
+        }
+    }
+
+    /// Whether the other node has all sessions and interfaces. That it does not hear this one where this one is cut off
+    /// says nothing against it.
+    fn is_fit(&self, status: &GroupStatus, told: &NodeFacts, silent: &BTreeSet<Vrid>) -> bool {
+        let running = self.running.borrow();
+        let located = plan::locate(&running.valid, &self.site.router, &self.site.node).ok();
+        let Some((router, here)) = located else {
+            return false;
+        };
+        let Some(there) = other_node(router, here) else {
+            return false;
+        };
+        let neighbors = status.weighed_by();
+        let lost = neighbors.filter(|neighbor| neighbor.standing == Standing::Lost);
+        let without = status.members.iter().filter(|member| !member.link_up);
+        let devices = lost.map(|lost| &lost.device);
+        let devices = devices.chain(without.map(|member| &member.device));
+        let cut_off = devices.filter_map(|device| vrid_of(here, device));
+        let cut_off: BTreeSet<_> = cut_off.chain(silent.iter().copied()).collect();
+        let mut deaf = told.interfaces_deaf.iter();
+        let is_of_group = |vrid| status.members.iter().any(|member| member.vrid == vrid);
+        let is_excused = deaf.all(|device| {
+            let vrid = vrid_of(there, device.as_str());
+            vrid.is_some_and(|vrid| cut_off.contains(&vrid) || !is_of_group(vrid))
+        });
+        // Of its links the heartbeats know more.
+        let has_links = status.peer.is_some_and(|peer| peer.links_down() == 0);
+        // What it said as the active node proves nothing of its tables, unless it is that for other groups all the time.
+        let stands_by = told.active.is_none() || self.roles.gates().are_several();
+        stands_by && told.holds_everything && has_links && is_excused
+    }
+}
+
+/// What this node is worth.
+pub(crate) fn worth_here(status: &GroupStatus) -> Worth {
+    Worth {
+        priority: status.priority,
+        lost: status.lost,
+        links_down: status.links_down(),
+    }
+}
+
+/// What the other node is worth, while it is heard.
+pub(crate) fn worth_there(status: &GroupStatus) -> Option<Worth> {
+    status.peer.map(|peer| Worth {
+        priority: peer.priority,
+        lost: peer.lost,
+        links_down: peer.links_down(),
+    })
+}

@@ -1,0 +1,62 @@
+//! Tells the data plane whether its tables hold all that the cluster knows.
+
+use std::time::Duration;
+
+use ha::coverage::{Facts, Judge, Peer};
+use raft::{Health, StateGroup};
+use runtime::{Clock, Shutdown};
+use types::{GroupId, PerGroup};
+
+use crate::process::site::Site;
+use crate::roles::Roles;
+
+/// How often the facts are looked at; well below the time that a judgement takes.
+const INTERVAL: Duration = Duration::from_millis(100);
+
+/// Looks at the state group on behalf of the data plane.
+pub(crate) struct Surveyor {
+    pub(crate) site: Site,
+    pub(crate) clock: Clock,
+    pub(crate) state: StateGroup,
+    pub(crate) roles: Roles,
+    pub(crate) data_plane: forwarding::Handle,
+}
+
+impl Surveyor {
+    /// Judges until the subsystem stops.
+    pub(crate) async fn run(self, mut shutdown: Shutdown) {
+        let mut judges = PerGroup::<Judge>::default();
+        let mut told = PerGroup::default();
+        loop {
+            for (group, gate) in self.roles.gates().iter() {
+                let coverage = judges[group].judge(self.facts(group), self.clock.now());
+                if told[group] != Some(coverage) {
+                    if gate.role().is_some() {
+                        tracing::info!(%coverage, ?group, "what this node knows of the cluster's sessions");
+                    }
+                    self.data_plane.cover(group, coverage);
+                    told[group] = Some(coverage);
+                }
+            }
+            let next = Some(self.clock.now() + INTERVAL);
+            // Cancel safe: both only wait.
+            tokio::select! {
+                () = self.clock.wait_until(next) => {}
+                () = shutdown.requested() => return,
+            }
+        }
+    }
+
+    fn facts(&self, group: GroupId) -> Facts {
+        let status = self.state.status();
+        Facts {
+            peer: match self.site.peer() {
+                None => Peer::None,
+                Some(_) if self.roles.hears_peer() => Peer::Heard,
+                Some(_) => Peer::Silent,
+            },
+            active: self.roles.gates().of(group).role().is_some(),
+            state_current: status.health == Health::Ok && status.applied >= status.last_log,
+        }
+    }
+}

@@ -1,0 +1,5 @@
+//! x
+
+pub(crate) mod recorder;
+pub(crate) mod session_loss;
+pub(crate) mod timeline;

@@ -1,0 +1,119 @@
+//! What this node has seen of its roles, told to the control group: there both nodes and the next life of each can read it.
+
+use std::time::Duration;
+
+use ha::{Departure, Failover, Timeline};
+use raft::Control;
+use raft_state::{ControlCommand, RoleChange, RoleChanges, TakeoverPhases};
+use runtime::Clock;
+use tokio::sync::watch;
+use types::{Instant, Name, NodeId};
+
+use crate::process::format::micros;
+
+/// For the first packet to come: with it the record of a takeover is whole.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// Between two looks at whether all is on record: a lineage that lost takes its records with it.
+const INTERVAL: Duration = Duration::from_secs(5);
+
+/// Tells it, for as long as there is something that is not on record.
+pub(crate) struct Chronicler {
+    pub(crate) node: NodeId,
+    pub(crate) group: Name,
+    pub(crate) control: Control,
+    pub(crate) clock: Clock,
+    pub(crate) films: watch::Receiver<Timeline>,
+}
+
+impl Chronicler {
+    /// Watches until nobody keeps films any more.
+    pub(crate) async fn run(mut self) {
+        loop {
+            let now = self.clock.now();
+            let mut next_look = now + INTERVAL;
+            for change in self.all_that_happened(now) {
+                if self.control.state().role_changes().knows(&change) {
+                    continue;
+                }
+                let command = ControlCommand::RecordRoleChange(change);
+                if let Err(error) = self.control.propose(command).await {
+                    tracing::debug!(%error, "a change of the role waits to be recorded");
+                    break;
+                }
+            }
+            if self.awaits_first_packet(now) {
+                next_look = now + PATIENCE;
+            }
+            // Cancel safe: both only wait.
+            tokio::select! {
+                () = self.clock.wait_until(Some(next_look)) => {}
+                news = self.films.changed() => {
+                    if news.is_err() {
+                        return;
+                    }
+                }
+            }
+        }
+    }
+
+    fn awaits_first_packet(&self, now: Instant) -> bool {
+        let timeline = self.films.borrow();
+        timeline.films().any(|film| !is_whole(film, now))
+    }
+
+    /// Everything that can be told by now.
+    fn all_that_happened(&mut self, now: Instant) -> Vec<RoleChange> {
+        let timeline = self.films.borrow_and_update().clone();
+        let taken = timeline.films().filter(|film| is_whole(film, now));
+        let taken = taken.map(|film| self.taken(film));
+        let left = timeline.departures().map(|departure| self.left(departure));
+        taken.chain(left).collect()
+    }
+
+    fn taken(&self, film: &Failover) -> RoleChange {
+        let before = |at: Instant| micros(film.decided.saturating_since(at));
+        // A frame may be forwarded before the thread that decided has noted its own time.
+        let after = |at: Instant| micros(at.saturating_since(film.decided));
+        RoleChange {
+            group: self.group.clone(),
+            epoch: film.epoch,
+            node: self.node,
+            at_unix_ms: self.unix_ms(film.decided),
+            cause: short(&film.cause),
+            takeover: Some(TakeoverPhases {
+                last_heard_us: film.last_heard.map(before),
+                detected_us: before(film.detected),
+                programmed_us: after(film.programmed),
+                announced_us: film.announced.map(after),
+                first_packet_us: film.first_packet.map(after),
+                sessions: film.sessions,
+            }),
+        }
+    }
+
+    fn left(&self, departure: &Departure) -> RoleChange {
+        RoleChange {
+            group: self.group.clone(),
+            epoch: departure.epoch,
+            node: self.node,
+            at_unix_ms: self.unix_ms(departure.decided),
+            cause: short(&departure.cause),
+            takeover: None,
+        }
+    }
+
+    fn unix_ms(&self, at: Instant) -> u64 {
+        self.clock.unix_nanos(at) / 1_000_000
+    }
+}
+
+/// Whether nothing more is to come, or not soon.
+fn is_whole(film: &Failover, now: Instant) -> bool {
+    film.first_packet.is_some() || now - film.decided >= PATIENCE
+}
+
+/// Longer causes are no records.
+fn short(cause: &str) -> String {
+    let end = cause.floor_char_boundary(RoleChanges::MAX_CAUSE);
+    cause.get(..end).unwrap_or_default().to_owned()
+}

@@ -1,0 +1,210 @@
+//! `show ha history`.
+
+use std::collections::BTreeMap;
+
+use ha::Timeline;
+use proto::ops::{DrillReport, HaHistoryReply, LostSessions, Stat, Takeover};
+use raft_state::{ControlState, RoleChange, TakeoverPhases};
+use tokio::sync::watch;
+
+use super::stats::{exact, stats};
+use crate::api::Desk;
+use crate::roles::switchover::Role;
+
+impl Desk {
+    pub(crate) fn answer_history(&self) -> HaHistoryReply {
+        let state = self.cluster.control.state();
+        let changes = in_time(state.role_changes().iter()).into_iter().rev();
+        HaHistoryReply {
+            changes: changes
+                .map(|change| self.role_change(change, &state))
+                .collect(),
+            drills: state
+                .drills()
+                .iter()
+                .rev()
+                .map(|report| self.drill_report(report))
+                .collect(),
+            ..HaHistoryReply::default()
+        }
+    }
+
+    /// How often this node has taken each role since its start, and what is on record of the last time.
+    pub(crate) fn failover_stats(&self) -> Vec<Stat> {
+        let state = self.cluster.control.state();
+        let of = |(role, films): (&Role, &watch::Receiver<Timeline>)| {
+            let changes = state.role_changes().iter().rev();
+            let mut ours = changes.filter(|it| it.node == self.site.id && it.group == role.name);
+            let last = ours.find_map(|it| Some(film(it, it.takeover?, &state)));
+            let missing = last.as_ref().and_then(|it| it.lost);
+            let figures = [
+                ("count", Some(films.borrow().takeovers())),
+                ("detect-time", last.as_ref().map(|it| it.detected_us)),
+                ("duration", last.as_ref().map(|it| it.programmed_us)),
+                ("sessions-adopted", last.map(|it| it.sessions)),
+                (
+                    "sessions-lost",
+                    missing.map(|it| it.not_replicated + it.no_room + it.port_collision),
+                ),
+            ];
+            stats(
+                &[role.name.as_str()],
+                figures.map(|(name, value)| (name, value.map(exact))),
+            )
+        };
+        self.roles.iter().zip(&self.films).flat_map(of).collect()
+    }
+
+    fn drill_report(&self, report: &raft_state::DrillReport) -> DrillReport {
+        DrillReport {
+            at_unix_ms: report.at_unix_ms,
+            name: self.site.name(report.tried),
+            group: report.group.to_string(),
+            kind: report.kind.clone(),
+            by: report.by.clone(),
+            outcome: report.outcome.as_str().to_owned(),
+            finding: report.finding.clone(),
+            taken_after_us: report.taken_after_us,
+            loss_percent: report.loss_percent.map(u32::from),
+        }
+    }
+
+    fn role_change(&self, change: &RoleChange, state: &ControlState) -> proto::ops::RoleChange {
+        let takeover = change.takeover;
+        proto::ops::RoleChange {
+            name: self.site.name(change.node),
+            group: change.group.to_string(),
+            change: if takeover.is_some() { "took" } else { "left" }.to_owned(),
+            epoch: change.epoch.to_string(),
+            cause: change.cause.clone(),
+            at_unix_ms: change.at_unix_ms,
+            takeover: takeover.map(|taken| film(change, taken, state)),
+        }
+    }
+}
+
+/// Changes that are `by_epoch`, oldest first by the clock. A clock that is wrong puts nothing before its group's last takeover.
+fn in_time<'a>(by_epoch: impl Iterator<Item = &'a RoleChange>) -> Vec<&'a RoleChange> {
+    let mut last_taken = BTreeMap::new();
+    let mut timed: Vec<_> = by_epoch
+        .map(|change| {
+            let taken_at = last_taken.entry(&change.group).or_default();
+            let at = change.at_unix_ms.max(*taken_at);
+            if change.takeover.is_some() {
+                *taken_at = at;
+            }
+            (at, change)
+        })
+        .collect();
+    timed.sort_by_key(|(at, _)| *at);
+    timed.into_iter().map(|(_, change)| change).collect()
+}
+
+/// All that is on record of one takeover, from both nodes.
+fn film(taken: &RoleChange, own: TakeoverPhases, state: &ControlState) -> Takeover {
+    let aftermath = state.aftermaths().of(&taken.group, taken.epoch);
+    let clock_ahead_us = aftermath.and_then(|told| told.clock_ahead_us);
+    let mut earlier = state.role_changes().iter().rev();
+    let before = earlier.find(|other| other.group == taken.group && other.epoch < taken.epoch);
+    let left = before.filter(|before| before.takeover.is_none() && before.node != taken.node);
+    let left_unix_ms = left.map(|left| left.at_unix_ms);
+    let after = |(left, ahead): (u64, i64)| {
+        let apart_ms = i128::from(left) - i128::from(taken.at_unix_ms);
+        i64::try_from(apart_ms * 1_000 - i128::from(ahead)).ok()
+    };
+    let back = state.convergences().of(&taken.group, taken.epoch);
+    Takeover {
+        lost: aftermath.map(|told| LostSessions {
+            not_replicated: told.lost.not_replicated,
+            no_room: told.lost.no_room,
+            port_collision: told.lost.port_collision,
+        }),
+        routing: back
+            .map(|told| super::routing::on_record(told, taken.at_unix_ms))
+            .collect(),
+        clock_ahead_us,
+        left_unix_ms,
+        left_after_us: left_unix_ms.zip(clock_ahead_us).and_then(after),
+        ..phases(own)
+    }
+}
+
+/// As `show ha` prints them: since the former active node was last heard, or since its loss was noticed.
+fn phases(phases: TakeoverPhases) -> Takeover {
+    let decided = phases.last_heard_us.unwrap_or(phases.detected_us);
+    Takeover {
+        detected_us: decided.saturating_sub(phases.detected_us),
+        decided_us: decided,
+        programmed_us: decided + phases.programmed_us,
+        announced_us: phases.announced_us.map(|us| decided + us),
+        first_packet_us: phases.first_packet_us.map(|us| decided + us),
+        sessions: phases.sessions,
+        ..Takeover::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_state::{ControlCommand, FailoverImpact};
+    use types::{Epoch, NodeId};
+
+    use super::*;
+
+    #[test]
+    fn changes_go_by_the_clock_but_never_before_the_takeover_that_they_follow() {
+        let by_epoch = [
+            ("one", 1, 100, true),
+            // It had not heard that the other node was active too.
+            ("one", 1, 300, false),
+            ("two", 1, 400, true),
+            ("one", 2, 200, true),
+            ("one", 3, 5, true),
+        ];
+        let by_epoch = by_epoch.map(|(group, count, at_unix_ms, is_taken)| RoleChange {
+            group: group.into(),
+            epoch: Epoch::new(count, NodeId(1)),
+            node: NodeId(1),
+            at_unix_ms,
+            cause: String::new(),
+            takeover: is_taken.then(TakeoverPhases::default),
+        });
+        let times = in_time(by_epoch.iter()).into_iter().map(|it| it.at_unix_ms);
+        assert_eq!(times.collect::<Vec<_>>(), [100, 200, 5, 300, 400]);
+    }
+
+    #[test]
+    fn the_other_nodes_part_is_put_on_this_nodes_clock() {
+        let change = |node, epoch, at_unix_ms, takeover| RoleChange {
+            group: "pair".into(),
+            epoch: Epoch(epoch),
+            node: NodeId(node),
+            at_unix_ms,
+            cause: String::new(),
+            takeover,
+        };
+        let phases = TakeoverPhases::default();
+        let taken = change(2, 0x202, 50_000, Some(phases));
+        let mut state = ControlState::default();
+        state.apply(&ControlCommand::RecordRoleChange(change(
+            1,
+            0x101,
+            9,
+            Some(phases),
+        )));
+        state.apply(&ControlCommand::RecordAftermath(FailoverImpact {
+            group: "pair".into(),
+            epoch: taken.epoch,
+            clock_ahead_us: Some(3_000_000),
+            lost: raft_state::LostSessions::default(),
+        }));
+        assert_eq!(
+            film(&taken, phases, &state).left_after_us,
+            None,
+            "it has died"
+        );
+        state.apply(&ControlCommand::RecordRoleChange(change(
+            1, 0x101, 52_998, None,
+        )));
+        assert_eq!(film(&taken, phases, &state).left_after_us, Some(-2_000));
+    }
+}

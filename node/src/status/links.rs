@@ -1,0 +1,76 @@
+//! `show ha links`, and their figures.
+
+use ::vrrp::LinkStatus;
+use proto::ops::{HaLinkDetail, HaLinksReply, Stat};
+
+use super::stats::{count, exact, flag, stats};
+use crate::api::Desk;
+
+impl Desk {
+    pub(crate) fn answer_links(&self) -> HaLinksReply {
+        let redundancy = self.roles.status();
+        let has_peer = self.site.peer().is_some();
+        HaLinksReply {
+            links: redundancy
+                .iter()
+                .flat_map(|status| &status.links)
+                .map(|of| link(of, has_peer))
+                .collect(),
+            ..HaLinksReply::default()
+        }
+    }
+
+    pub(crate) fn link_stats(&self) -> Vec<Stat> {
+        let (redundancy, has_peer) = (self.roles.status(), self.site.peer().is_some());
+        let of = |status: &LinkStatus| {
+            let shown = link(status, has_peer);
+            let figures = [
+                (
+                    "bytes",
+                    forwarding::bytes_at(status.local.ip()).map(|[came, went]| exact(came + went)),
+                ),
+                ("heard", count(shown.heard)),
+                ("loss", Some(shown.loss_percent)),
+                ("lost", count(shown.lost)),
+                ("rtt", shown.rtt_us.map(exact)),
+                ("sent", count(shown.sent)),
+                ("up", flag(shown.state == "up")),
+                ("up-transitions", count(status.up_transitions)),
+            ];
+            stats(&[&shown.name], figures)
+        };
+        redundancy
+            .iter()
+            .flat_map(|status| &status.links)
+            .flat_map(of)
+            .collect()
+    }
+}
+
+/// How a link is, in a word.
+pub(crate) const fn state(link: &LinkStatus, has_peer: bool) -> &'static str {
+    match (has_peer, link.up, link.peer_hears_us) {
+        (false, _, _) => "no-peer",
+        (true, true, true) => "up",
+        (true, true, false) => "one-way",
+        (true, false, _) => "down",
+    }
+}
+
+fn link(link: &LinkStatus, has_peer: bool) -> HaLinkDetail {
+    HaLinkDetail {
+        name: link.name.to_string(),
+        local: link.local.to_string(),
+        remote: link.remote.to_string(),
+        state: state(link, has_peer).to_owned(),
+        rtt_us: link
+            .rtt
+            .map(|rtt| u64::try_from(rtt.as_micros()).unwrap_or(u64::MAX)),
+        loss_percent: if has_peer { link.loss * 100.0 } else { 0.0 },
+        sent: link.sent,
+        send_errors: link.send_errors,
+        heard: link.received,
+        lost: link.lost,
+        undecoded: link.refused,
+    }
+}

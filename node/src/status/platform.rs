@@ -1,0 +1,138 @@
+//! `show platform`: the machine, and what the node makes of it.
+
+use std::collections::BTreeMap;
+use std::env::consts::ARCH;
+
+use forwarding::{Driver, Way};
+use ops::ApiError;
+use proto::ops::{PlatformDevice, PlatformReply};
+
+use crate::api::Desk;
+use crate::plan;
+use crate::plan::forwarding::{cores, why_so_many};
+
+impl Desk {
+    pub(crate) async fn answer_platform(&self) -> Result<PlatformReply, ApiError> {
+        let mut devices = self.devices();
+        // The kernel may take its time, and keeps files for what it says of itself.
+        let asking = tokio::task::spawn_blocking(move || {
+            for (name, device) in &mut devices {
+                let Driver {
+                    name: driver,
+                    bus,
+                    receive_queues,
+                } = forwarding::driver(name);
+                (device.driver, device.bus) = (driver, bus);
+                device.receive_queues = receive_queues;
+            }
+            machine(devices.into_values().collect())
+        });
+        let part = "thread that asks the kernel";
+        let machine = asking.await.map_err(|_| ApiError::NotRunning { part })?;
+        let cores = cores();
+        let processors = self.data_plane.processors().len();
+        Ok(PlatformReply {
+            cores: number(cores),
+            session_processors: number(processors),
+            session_processors_reason: self.why_so_many(cores),
+            heartbeats: self.heartbeats(),
+            ..machine
+        })
+    }
+
+    /// By their names, without what only the kernel knows.
+    fn devices(&self) -> BTreeMap<String, PlatformDevice> {
+        let mut devices = BTreeMap::new();
+        for interface in self.data_plane.interfaces() {
+            let device =
+                devices
+                    .entry(interface.device.clone())
+                    .or_insert_with(|| PlatformDevice {
+                        name: interface.device,
+                        fast_path: match interface.path {
+                            Way::Fast(mode) => mode.as_str(),
+                            Way::Slow(_) => "no",
+                        }
+                        .to_owned(),
+                        port: interface.port.to_owned(),
+                        ..PlatformDevice::default()
+                    });
+            device.interfaces.push(interface.name.to_string());
+        }
+        devices
+    }
+
+    fn why_so_many(&self, cores: usize) -> String {
+        let running = self.running.borrow();
+        let located = plan::locate(&running.valid, &self.site.router, &self.site.node);
+        located.map_or_else(
+            |_| String::new(),
+            |(_, node)| why_so_many(node.session_processors, cores),
+        )
+    }
+
+    fn heartbeats(&self) -> String {
+        let status = self.roles.status();
+        status.map_or_else(String::new, |status| status.scheduling.to_string())
+    }
+}
+
+/// What the kernel and the system say of the machine.
+fn machine(devices: Vec<PlatformDevice>) -> PlatformReply {
+    let read = |path| std::fs::read_to_string(path).unwrap_or_default();
+    let memory = read("/proc/meminfo");
+    let bytes = |name| {
+        let amount = field(&memory, name, ':').and_then(|text| text.strip_suffix("kB"));
+        amount
+            .and_then(|amount| amount.trim().parse::<u64>().ok())
+            .map_or(0, |amount| amount * 1024)
+    };
+    let release = read("/proc/sys/kernel/osrelease");
+    let processor = read("/proc/cpuinfo");
+    let system = read("/etc/os-release");
+    PlatformReply {
+        system: field(&system, "PRETTY_NAME", '=')
+            .unwrap_or_default()
+            .trim_matches('"')
+            .to_owned(),
+        kernel: format!("{} {ARCH}", release.trim()),
+        processor: field(&processor, "model name", ':')
+            .unwrap_or_default()
+            .to_owned(),
+        memory_bytes: bytes("MemTotal"),
+        memory_available_bytes: bytes("MemAvailable"),
+        devices,
+        ..PlatformReply::default()
+    }
+}
+
+/// The value behind `name` in a list of such lines.
+fn field<'a>(text: &'a str, name: &str, separator: char) -> Option<&'a str> {
+    let fields = text.lines().filter_map(|line| line.split_once(separator));
+    let mut named = fields.filter(|(known, _)| known.trim() == name);
+    named.next().map(|(_, value)| value.trim())
+}
+
+fn number(count: usize) -> u32 {
+    u32::try_from(count).unwrap_or(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_of_the_system_are_read_by_name() {
+        let files = "processor\t: 0\nmodel name\t: Some CPU: fast\nmodel name\t: Another\nodd";
+        assert_eq!(field(files, "model name", ':'), Some("Some CPU: fast"));
+        assert_eq!(field(files, "model", ':'), None);
+    }
+
+    #[test]
+    fn this_machine_has_memory_and_a_kernel() {
+        let machine = machine(Vec::new());
+        assert!(machine.memory_bytes > machine.memory_available_bytes);
+        assert!(machine.memory_available_bytes > 0);
+        assert!(machine.kernel.ends_with(ARCH) && machine.kernel != format!(" {ARCH}"));
+    }
+}

@@ -1,0 +1,151 @@
+//! `show redundancy-groups`.
+
+use std::time::Duration;
+
+use ::vrrp::{BfdStatus, GroupState, GroupStatus, NeighborStatus, PeerStatus, Standing};
+use proto::ops::{
+    BfdSession, GroupMember, RedundancyGroup, RedundancyGroupsReply, TrackedCondition,
+    TrackedNeighbor,
+};
+use types::Instant;
+
+use crate::api::Desk;
+use crate::process::format;
+use crate::redundancy::placement;
+use crate::redundancy::tracking::Found;
+
+impl Desk {
+    pub(crate) fn answer_redundancy_groups(&self) -> RedundancyGroupsReply {
+        let statuses = self.roles.statuses();
+        RedundancyGroupsReply {
+            groups: statuses
+                .iter()
+                .zip(&self.placements)
+                .map(|(status, placement)| self.redundancy_group(status, *placement.borrow()))
+                .collect(),
+            ..RedundancyGroupsReply::default()
+        }
+    }
+
+    /// The interfaces of a group.
+    pub(crate) fn interfaces_of(&self, status: &GroupStatus) -> Vec<String> {
+        let members = status.members.iter();
+        let mut interfaces: Vec<_> = members
+            .map(|member| self.interface_name(member.giid))
+            .collect();
+        // Once for both families.
+        interfaces.dedup();
+        interfaces
+    }
+
+    fn redundancy_group(
+        &self,
+        status: &GroupStatus,
+        placement: placement::View,
+    ) -> RedundancyGroup {
+        let peer = status.peer.map(|peer| self.of_peer(peer));
+        RedundancyGroup {
+            name: status.group.to_string(),
+            preempt: status.preempt,
+            interfaces: self.interfaces_of(status),
+            nodes: std::iter::once(self.of_this(status)).chain(peer).collect(),
+            revert_policy: placement.policy.to_string(),
+            placement: placement.outlook.to_string(),
+            tracked: status
+                .neighbors
+                .iter()
+                .map(|neighbor| self.tracked(neighbor))
+                .collect(),
+            conditions: self
+                .conditions
+                .borrow()
+                .iter()
+                .filter(|it| it.group == status.group)
+                .map(condition)
+                .collect(),
+        }
+    }
+
+    fn of_this(&self, status: &GroupStatus) -> GroupMember {
+        let last = status.last_transition;
+        GroupMember {
+            name: self.site.node.clone(),
+            state: match &status.state {
+                GroupState::Initialize => "initialize",
+                GroupState::Backup => "backup",
+                GroupState::Active { .. } => "active",
+                GroupState::Fault { .. } => "fault",
+            }
+            .to_owned(),
+            epoch: status.epoch.to_string(),
+            priority_configured: u32::from(status.priority),
+            priority_effective: effective(status.priority, status.lost),
+            transitions: Some(status.transitions),
+            last_change_unix_ms: last.map(|last| self.unix_ms(last.decided_at)),
+            last_cause: last
+                .map(|last| format::cause(last.cause, &self.site, (status, &self.data_plane))),
+        }
+    }
+
+    /// As far as its heartbeats tell.
+    fn of_peer(&self, peer: PeerStatus) -> GroupMember {
+        GroupMember {
+            name: self.site.name(peer.node),
+            state: peer.state.to_string(),
+            epoch: peer.epoch.to_string(),
+            priority_configured: u32::from(peer.priority),
+            priority_effective: effective(peer.priority, peer.lost),
+            ..GroupMember::default()
+        }
+    }
+
+    fn tracked(&self, neighbor: &NeighborStatus) -> TrackedNeighbor {
+        TrackedNeighbor {
+            address: neighbor.address.to_string(),
+            gateway: neighbor.gateway.map(|gateway| gateway.to_string()),
+            tcp_port: neighbor.tcp_port.map(u32::from),
+            http_path: neighbor.http_path.clone(),
+            http_status: neighbor.http_status.map(u32::from),
+            device: neighbor.device.clone(),
+            weight: u32::from(neighbor.weight),
+            state: neighbor.standing.to_string(),
+            asked: neighbor.asked,
+            answered: neighbor.answered,
+            last_answer_unix_ms: neighbor.answered_at.map(|at| self.unix_ms(at)),
+            bfd: neighbor.bfd.map(session),
+        }
+    }
+
+    fn unix_ms(&self, at: Instant) -> u64 {
+        self.clock.unix_nanos(at) / 1_000_000
+    }
+}
+
+fn condition(found: &Found) -> TrackedCondition {
+    TrackedCondition {
+        name: found.name.clone(),
+        weight: found.tracked.weight.into(),
+        state: match found.tracked.standing {
+            Standing::Reached => "holds",
+            Standing::Lost => "fails",
+            Standing::Returning => "returning",
+        }
+        .to_owned(),
+    }
+}
+
+/// What tracking leaves of a priority; at least 1, as advertisements have it.
+fn effective(priority: u8, lost: u16) -> u32 {
+    u32::from(priority).saturating_sub(lost.into()).max(1)
+}
+
+fn session(status: BfdStatus) -> BfdSession {
+    let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+    BfdSession {
+        state: status.state.to_string(),
+        remote_state: status.remote_state.to_string(),
+        diagnostic: u32::from(status.diagnostic.code()),
+        tx_interval_us: status.tx_interval.map(micros),
+        detection_time_us: status.detection_time.map(micros),
+    }
+}

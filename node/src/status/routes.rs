@@ -1,0 +1,269 @@
+//! `show fib` and `show rib`. Both read versions that nobody changes, on a thread that may take its time for a full table.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use fib::{Fib, Origin, Path, Target};
+use ipnet::IpNet;
+use ops::ports::ApiError;
+use ops::{FibFilter, RibFilter};
+use proto::ops::{FibReply, RibReply, Route, RouteSource, Stat};
+use routing::{StaticRoute, StaticTarget};
+use types::Giid;
+
+use super::stats::{count, exact, stats};
+use crate::api::Desk;
+use crate::routing::View;
+
+/// The tables of one moment.
+pub(crate) struct Routes {
+    view: View,
+    /// In force in the data plane: of the configuration, and of the moment.
+    tables: [Fib; 2],
+    names: BTreeMap<Giid, String>,
+}
+
+/// A route of the RIB that the configuration names, and why it leads nowhere if it does not.
+type Typed = (IpNet, Path, Option<String>);
+
+impl Desk {
+    pub(crate) fn routes(&self) -> Routes {
+        let interfaces = self.data_plane.interfaces().into_iter();
+        Routes {
+            view: self.routing.borrow().clone(),
+            tables: self.data_plane.fib(),
+            names: interfaces
+                .map(|it| (it.giid, it.name.to_string()))
+                .collect(),
+        }
+    }
+
+    pub(crate) fn fib_stats(&self) -> Vec<Stat> {
+        let routes = self.routes();
+        let of = |origin: Origin| {
+            let source = routes.source(origin, &[]);
+            stats(
+                &[origin.as_str()],
+                [
+                    ("entries", count(source.in_fib)),
+                    ("stale-entries", count(source.stale)),
+                ],
+            )
+        };
+        let latency = routes.view.updates.latency.map(|it| it.as_secs_f64() * 1e6);
+        Origin::ALL
+            .into_iter()
+            .flat_map(of)
+            .chain(stats(&["all"], [("programming-latency", latency)]))
+            .collect()
+    }
+
+    pub(crate) fn route_update_stats(&self) -> Vec<Stat> {
+        let updates = self.routing.borrow().updates;
+        let figures = [
+            ("received add", count(updates.added)),
+            ("received delete", count(updates.withdrawn)),
+            ("received total", count(updates.added + updates.withdrawn)),
+        ];
+        stats(&[], figures)
+    }
+
+    pub(crate) fn rib_stats(&self) -> Vec<Stat> {
+        let sweeps = self.answer_routing().sweeps;
+        let of = |(origin, routes): (Origin, u64)| {
+            let last = sweeps.iter().rfind(|it| it.protocol == origin.as_str());
+            let figures = [
+                ("convergence-time", last.map(|it| exact(it.held_ms))),
+                ("routes", Some(exact(routes))),
+            ];
+            stats(&[origin.as_str()], figures)
+        };
+        self.routes().rib_sizes().into_iter().flat_map(of).collect()
+    }
+
+    pub(crate) async fn read_routes<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Routes) -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let routes = self.routes();
+        let reading = tokio::task::spawn_blocking(move || read(&routes));
+        reading.await.map_err(|_| ApiError::NotRunning {
+            part: "routing actor",
+        })
+    }
+}
+
+impl Routes {
+    pub(crate) fn fib(&self, filter: FibFilter) -> FibReply {
+        let [configured, moment] = &self.tables;
+        let rows = |route: fib::Route<'_>| self.rows(route.prefix, route.path, self.age(route));
+        let (routes, address) = match filter {
+            FibFilter::First(limit) => (
+                configured
+                    .iter_with(moment)
+                    .take(limit)
+                    .flat_map(rows)
+                    .collect(),
+                None,
+            ),
+            FibFilter::Lookup(address) => {
+                let found = configured.lookup_with(moment, address).map(rows);
+                (found.unwrap_or_default(), Some(address.to_string()))
+            }
+        };
+        FibReply {
+            routes,
+            total: Origin::ALL.map(|origin| self.in_fib(origin)).iter().sum(),
+            learnt_checksum: format!("{:016x}", self.view.learnt.checksum()),
+            address,
+            ..FibReply::default()
+        }
+    }
+
+    pub(crate) fn rib(&self, filter: &RibFilter) -> RibReply {
+        let is_wanted = |origin: Origin| {
+            filter
+                .origin
+                .as_ref()
+                .is_none_or(|it| it == origin.as_str())
+        };
+        let typed = self.typed();
+        let sources = Origin::ALL.map(|origin| (origin, self.source(origin, &typed)));
+        let wanted = sources.iter().filter(|(origin, _)| is_wanted(*origin));
+        let total = wanted.map(|(_, source)| source.routes).sum();
+        let learnt = self.view.stack.iter().flat_map(|_| self.view.learnt.iter());
+        let learnt =
+            learnt.filter(|route| is_wanted(route.path.origin()) && self.age(*route) == "fresh");
+        let learnt = learnt
+            .take(filter.limit)
+            .map(|it| (it.prefix, Path::clone(it.path), None));
+        let mut all: Vec<_> = typed
+            .into_iter()
+            .filter(|(_, path, _)| is_wanted(path.origin()))
+            .chain(learnt)
+            .collect();
+        all.sort_by_key(|(prefix, path, _)| (*prefix, path.distance()));
+        let rows = all
+            .iter()
+            .take(filter.limit)
+            .flat_map(|(prefix, path, obstacle)| {
+                let is_selected = self
+                    .selected(*prefix)
+                    .is_some_and(|it| it.says_the_same(path));
+                let state = if is_selected { "selected" } else { "beaten" };
+                self.rows(*prefix, path, obstacle.as_deref().unwrap_or(state))
+            });
+        let sources = sources.into_iter().map(|(_, source)| source);
+        RibReply {
+            routes: rows.collect(),
+            total,
+            sources: sources.filter(|it| it.routes + it.in_fib > 0).collect(),
+            is_elsewhere: self.view.intent.protocols.is_some() && self.view.stack.is_none(),
+            ..RibReply::default()
+        }
+    }
+
+    /// How many routes the RIB has of each origin.
+    fn rib_sizes(&self) -> [(Origin, u64); Origin::ALL.len()] {
+        let typed = self.typed();
+        Origin::ALL.map(|origin| (origin, self.source(origin, &typed).routes))
+    }
+
+    fn age(&self, route: fib::Route<'_>) -> &'static str {
+        match (route.path.since_unix_s(), &self.view.stack) {
+            (Some(_), None) => "copy",
+            (Some(_), Some(stack)) if stack.stale.get(route.prefix).is_some() => "stale",
+            (Some(_), Some(_)) | (None, _) => "fresh",
+        }
+    }
+
+    fn selected(&self, prefix: IpNet) -> Option<&Arc<Path>> {
+        let paths = self.tables.iter().filter_map(|table| table.get(prefix));
+        paths.min_by_key(|path| (path.distance(), path.origin()))
+    }
+
+    fn in_fib(&self, origin: Origin) -> u64 {
+        let [configured, moment] = &self.tables;
+        // Of a prefix that both have, one route is beaten.
+        let beaten = configured.iter().filter_map(|route| {
+            let both = [route.path, moment.get(route.prefix)?].into_iter();
+            both.map(|path| (path.distance(), path.origin())).max()
+        });
+        let beaten = beaten.filter(|(_, its)| *its == origin).count();
+        (configured.len_of(origin) + moment.len_of(origin) - beaten) as u64
+    }
+
+    pub(crate) fn source(&self, origin: Origin, typed: &[Typed]) -> RouteSource {
+        let stack = self.view.stack.as_ref();
+        let learnt = stack.and_then(|stack| stack.selected.get(&origin).copied());
+        let typed = typed.iter().filter(|(_, path, _)| path.origin() == origin);
+        RouteSource {
+            origin: origin.as_str().to_owned(),
+            routes: (typed.count() + learnt.unwrap_or_default()) as u64,
+            in_fib: self.in_fib(origin),
+            stale: stack.map_or(0, |stack| stack.stale.len_of(origin) as u64),
+        }
+    }
+
+    /// Connected and static routes, each as it is resolved whether it is the best one or not.
+    fn typed(&self) -> Vec<Typed> {
+        let (view, intent) = (&self.view, &self.view.intent);
+        let connected = routing::compute(&intent.connected, &[]).fib;
+        let mut all: Vec<_> = connected
+            .iter()
+            .map(|it| (it.prefix, Path::clone(it.path), None))
+            .collect();
+        let dependent = view.dependent.iter().map(|route| StaticRoute::from(*route));
+        for route in intent.fixed.iter().cloned().chain(dependent) {
+            let mut unresolved = intent.configured.unresolved.iter().chain(&view.unresolved);
+            let obstacle = unresolved
+                .find(|it| it.route == route)
+                .map(|it| it.reason.to_string());
+            let is_it = |path: &&Arc<Path>| {
+                (path.origin(), path.distance()) == (Origin::Static, route.distance)
+            };
+            let path = match self.selected(route.prefix).filter(is_it) {
+                Some(path) => Path::clone(path),
+                None => Path::new(Origin::Static, route.distance, as_typed(route.target)),
+            };
+            all.push((route.prefix, path, obstacle));
+        }
+        all
+    }
+
+    fn rows(&self, prefix: IpNet, path: &Path, state: &str) -> Vec<Route> {
+        let blackhole = Route {
+            prefix: prefix.to_string(),
+            via: "blackhole".to_owned(),
+            interface: None,
+            origin: path.origin().as_str().to_owned(),
+            distance: path.distance().into(),
+            weight: 1,
+            since_unix_ms: path.since_unix_s().map(|second| u64::from(second) * 1000),
+            state: state.to_owned(),
+        };
+        let by = |hop: &fib::NextHop| Route {
+            via: hop
+                .gateway
+                .map_or_else(|| "connected".to_owned(), |it| it.to_string()),
+            interface: self.names.get(&hop.interface).cloned(),
+            weight: hop.weight.into(),
+            ..blackhole.clone()
+        };
+        match path.target() {
+            Target::Hops(hops) => hops.iter().map(by).collect(),
+            Target::Blackhole => vec![blackhole],
+        }
+    }
+}
+
+/// No interface has the number 0.
+fn as_typed(target: StaticTarget) -> Target {
+    match target {
+        StaticTarget::Gateway { gateway, via } => {
+            Target::hop(via.unwrap_or(Giid(0)), Some(gateway))
+        }
+        StaticTarget::OnLink(via) => Target::hop(via, None),
+        StaticTarget::Blackhole => Target::Blackhole,
+    }
+}

@@ -1,0 +1,111 @@
+//! This node's takeovers of this life, as counters and histograms (observability.md 4.3). They are counted from its own films,
+//! with or without a quorum; phases and losses are those of the record, so that they agree with the trace.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use ha::timeline::Reason;
+use raft_state::{RoleChange, TakeoverPhases};
+use telemetry::kinds::{FAILOVER, FAILOVER_SESSIONS, FAILOVERS, OUTAGE};
+use types::{Epoch, Name};
+
+use super::failover_trace::{CAUSE, PHASE, parts, whole};
+use crate::api::Desk;
+use crate::status::stats::exact;
+
+#[rustfmt::skip]
+const PHASES: [&str; 6] = ["detect", "decide", "dataplane", "vip", "forwarding", "total"];
+
+/// What is counted of each takeover that there is a film of.
+#[derive(Debug)]
+pub(super) struct Counted(BTreeMap<(Name, Epoch), Done>);
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Done {
+    phases: bool,
+    losses: bool,
+}
+
+impl Counted {
+    pub(super) fn new(desk: &Desk) -> Self {
+        for phase in PHASES {
+            desk.tally.expect(&FAILOVER, &[(PHASE, phase)]);
+        }
+        for reason in Reason::ALL {
+            desk.tally.expect(&FAILOVERS, &named(reason));
+            desk.tally.expect(&OUTAGE, &[(CAUSE, reason.as_str())]);
+        }
+        for outcome in ["adopted", "lost"] {
+            desk.tally
+                .expect(&FAILOVER_SESSIONS, &[("outcome", outcome)]);
+        }
+        Self(BTreeMap::new())
+    }
+
+    pub(super) fn look(&mut self, desk: &Desk) {
+        let (state, before) = (desk.cluster.control.state(), std::mem::take(&mut self.0));
+        let sessions = |outcome, count| {
+            desk.tally
+                .add(&FAILOVER_SESSIONS, &[("outcome", outcome)], exact(count));
+        };
+        for (role, films) in desk.roles.iter().zip(&desk.films) {
+            let films = films.borrow();
+            for (film, reason) in films.films().filter_map(|it| Some((it, it.reason?))) {
+                let key = (role.name.clone(), film.epoch);
+                let mut done = before.get(&key).copied().unwrap_or_else(|| {
+                    desk.tally.add(&FAILOVERS, &named(reason), 1.0);
+                    sessions("adopted", film.sessions);
+                    Done::default()
+                });
+                let mut records = state
+                    .role_changes()
+                    .iter()
+                    .filter(|it| (&it.group, it.epoch) == (&key.0, key.1));
+                if !done.phases
+                    && let Some((taken, phases)) = records.find_map(|it| Some((it, it.takeover?)))
+                {
+                    time(desk, taken, phases, reason);
+                    done.phases = true;
+                }
+                if !done.losses
+                    && let Some(lost) = state.aftermaths().of(&key.0, key.1).map(|it| it.lost)
+                {
+                    sessions(
+                        "lost",
+                        lost.not_replicated + lost.no_room + lost.port_collision,
+                    );
+                    done.losses = true;
+                }
+                self.0.insert(key, done);
+            }
+        }
+    }
+}
+
+const fn named(reason: Reason) -> [(&'static str, &'static str); 2] {
+    let planned = if reason.is_planned() { "true" } else { "false" };
+    [
+        (CAUSE, reason.as_str()),
+        ("tandem.failover.planned", planned),
+    ]
+}
+
+fn time(desk: &Desk, taken: &RoleChange, phases: TakeoverPhases, reason: Reason) {
+    let parts = parts(taken, phases).into_iter();
+    let parts: Vec<_> = parts
+        .filter_map(|(_, phase, time)| Some((phase, time?)))
+        .collect();
+    let all = whole(parts.iter().map(|(_, time)| time));
+    let length = |time: &Range<u64>| Duration::from_nanos(time.end.saturating_sub(time.start));
+    for (phase, time) in parts.iter().chain([&("total", all.clone())]) {
+        desk.tally.time(&FAILOVER, &[(PHASE, phase)], length(time));
+        if *phase == "forwarding" {
+            desk.tally.time(
+                &OUTAGE,
+                &[(CAUSE, reason.as_str())],
+                length(&(all.start..time.end)),
+            );
+        }
+    }
+}

@@ -1,0 +1,285 @@
+//! The spans and log records of one takeover. When each is told is the matter of `failover.rs`.
+
+use std::ops::Range;
+
+use ha::timeline::Reason;
+use raft_state::{ControlState, Convergence, FailoverImpact, RoleChange, TakeoverPhases};
+use telemetry::{ExportPriority, Record, Span, TraceId};
+use types::alarm::Severity;
+
+use crate::api::Desk;
+use crate::status::stats::exact;
+
+const STATE: &str = "tandem.vrrp.state";
+pub(super) const PHASE: &str = "tandem.failover.phase";
+pub(super) const CAUSE: &str = "tandem.failover.cause";
+
+pub(super) struct Film<'a> {
+    pub(super) desk: &'a Desk,
+    pub(super) state: &'a ControlState,
+    pub(super) taken: &'a RoleChange,
+    /// The takeover before it.
+    pub(super) before: Option<&'a RoleChange>,
+}
+
+impl Film<'_> {
+    fn trace(&self, taken: &RoleChange) -> TraceId {
+        TraceId::derive(&[
+            "failover",
+            self.desk.cluster.id(),
+            taken.group.as_str(),
+            &taken.epoch.to_string(),
+        ])
+    }
+
+    fn marked(&self, span: Span, phase: &str) -> Span {
+        let ahead_us = self.desk.roles.status().and_then(|it| it.clock_ahead_us());
+        let span = span
+            .with_known("tandem.clock.offset", ahead_us.map(super::seconds))
+            .with("tandem.node.name", self.desk.site.node.as_str())
+            .with(PHASE, phase);
+        span.with("tandem.ha.epoch", self.taken.epoch.to_string().as_str())
+            .with("tandem.ha.group", self.taken.group.as_str())
+    }
+
+    pub(super) fn took(&self, phases: TakeoverPhases) {
+        let (taken, trace, node) = (self.taken, self.trace(self.taken), &self.desk.site.node);
+        let parts = parts(taken, phases);
+        let decided = nanos(taken.at_unix_ms);
+        let announced =
+            decided.saturating_add(phases.announced_us.unwrap_or(0).saturating_mul(1_000));
+        let transition = self.transition(decided..announced, "active");
+        let part = |(name, phase, time): (_, _, Option<_>)| {
+            let span = self.marked(Span::child(trace, node, name, time?), phase);
+            Some(if phase == "vip" {
+                span.below(&transition)
+            } else {
+                span
+            })
+        };
+        let mut spans: Vec<_> = parts.into_iter().filter_map(part).collect();
+        let Range { start: begun, end } = whole(spans.iter().map(|it| &it.time));
+        spans.push(transition);
+        self.desk.telemetry.spans(spans, ExportPriority::Failure);
+        let body = format!("node {node} is to take {}: {}", taken.group, taken.cause);
+        self.log("tandem.ha.failover.started", begun, body);
+        self.log(
+            "tandem.ha.failover.completed",
+            end,
+            format!("node {node} has taken {}: {}", taken.group, taken.cause),
+        );
+    }
+
+    /// The root, which is told after its phases: it has what came of them.
+    pub(super) fn ended(&self, phases: TakeoverPhases) {
+        let (taken, site) = (self.taken, &self.desk.site);
+        let parts @ [.., (_, _, first_packet)] = &parts(taken, phases);
+        let time = whole(parts.iter().filter_map(|(_, _, time)| time.as_ref()));
+        let outage_ns = first_packet
+            .as_ref()
+            .map(|it| it.end.saturating_sub(time.start));
+        let lost = self
+            .aftermath()
+            .map(|it| it.lost.not_replicated + it.lost.no_room + it.lost.port_collision);
+        let from = self.before.map(|it| site.name(it.node));
+        let root = Span::root(self.trace(taken), "ha.failover", time)
+            .after(self.before.map(|it| self.trace(it)))
+            .with_known("tandem.failover.from", from.as_deref())
+            .with("tandem.failover.to", site.node.as_str())
+            .with_known(
+                "tandem.failover.outage_s",
+                outage_ns.map(|ns| exact(ns) / 1e9),
+            )
+            .with("tandem.failover.sessions.kept", phases.sessions)
+            .with_known("tandem.failover.sessions.lost", lost);
+        let root = explained(
+            self.marked(root, "total"),
+            (reason(self.desk, taken), &taken.cause),
+        );
+        self.desk
+            .telemetry
+            .spans(vec![root], ExportPriority::Failure);
+    }
+
+    pub(super) fn aftermath(&self) -> Option<&FailoverImpact> {
+        self.state
+            .aftermaths()
+            .of(&self.taken.group, self.taken.epoch)
+    }
+
+    /// Of all virtual routers of the group, which move as one.
+    fn transition(&self, time: Range<u64>, to: &str) -> Span {
+        let span = Span::child(
+            self.trace(self.taken),
+            &self.desk.site.node,
+            "vrrp.transition",
+            time,
+        );
+        self.marked(span.with(STATE, to), "vip")
+    }
+
+    /// Tells of the WebSocket sessions that have followed the role; `None` while there is nothing to tell.
+    pub(super) fn adopted(&self, is_last: bool) -> Option<()> {
+        let (desk, begun) = (self.desk, self.taken.at_unix_ms);
+        let (count, last) = desk.moves.after(begun, desk.clock.unix_millis(), is_last)?;
+        let span = Span::child(
+            self.trace(self.taken),
+            &desk.site.node,
+            "ops.takeover",
+            nanos(begun)..nanos(last),
+        );
+        let span = self.marked(span.with("tandem.ws.sessions.adopted", count), "ops");
+        desk.telemetry.spans(vec![span], ExportPriority::Failure);
+        Some(())
+    }
+
+    /// Packets have passed all the while, so the root does not wait for it.
+    pub(super) fn converged(&self, protocol: &Convergence) {
+        let begun = self.taken.at_unix_ms;
+        let [start, end] = [begun, begun.saturating_add(protocol.held_ms)].map(nanos);
+        let part = format!("{}/{}", self.desk.site.node, protocol.protocol);
+        let mut span = Span::child(
+            self.trace(self.taken),
+            &part,
+            "routing.takeover",
+            start..end,
+        )
+        .with("tandem.routing.protocol", protocol.protocol.as_str())
+        .with("tandem.routing.routes.kept", protocol.kept)
+        .with("tandem.routing.routes.swept", protocol.swept);
+        span.is_error = !protocol.awaited.is_empty();
+        self.desk
+            .telemetry
+            .spans(vec![self.marked(span, "control")], ExportPriority::Failure);
+    }
+
+    pub(super) fn died(&self, back_ms: u64) {
+        let (at, why) = (self.taken.at_unix_ms, "its process had ended");
+        self.left(at..back_ms, (Some(Reason::ProcessDead), why));
+        let body = format!("node {} had ended without a word", self.desk.site.node);
+        self.log(super::logs::EXITED, nanos(at), body);
+    }
+
+    pub(super) fn gave_way(&self, left: &RoleChange) {
+        let at = left.at_unix_ms;
+        self.left(at..at, (reason(self.desk, left), &left.cause));
+        let transition = self.transition(nanos(at)..nanos(at), "backup");
+        self.desk
+            .telemetry
+            .spans(vec![transition], ExportPriority::Failure);
+    }
+
+    fn left(&self, unix_ms: Range<u64>, why @ (_, cause): (Option<Reason>, &str)) {
+        let (node, [start, end]) = (
+            &self.desk.site.node,
+            [unix_ms.start, unix_ms.end].map(nanos),
+        );
+        let span = self.marked(
+            Span::child(self.trace(self.taken), node, "ha.demote", start..end),
+            "demote",
+        );
+        self.desk
+            .telemetry
+            .spans(vec![explained(span, why)], ExportPriority::Failure);
+        self.log(
+            "tandem.ha.demoted",
+            start,
+            format!("node {node} has left {}: {cause}", self.taken.group),
+        );
+    }
+
+    fn log(&self, name: &'static str, unix_ns: u64, body: String) {
+        let attributes = vec![(
+            "tandem.ha.epoch",
+            self.taken.epoch.to_string().as_str().into(),
+        )];
+        let record = Record {
+            name,
+            unix_ns,
+            severity: Severity::Info,
+            body,
+            attributes,
+            trace: Some(self.trace(self.taken)),
+        };
+        self.desk.telemetry.record(record, ExportPriority::Failure);
+    }
+}
+
+/// Of a change that this node has made in this life: the record has only the sentence.
+pub(super) fn reason(desk: &Desk, change: &RoleChange) -> Option<Reason> {
+    let mut groups = desk.roles.iter().zip(&desk.films);
+    let films = groups
+        .find(|(role, _)| role.name == change.group)?
+        .1
+        .borrow();
+    match change.takeover {
+        Some(_) => films.films().find(|it| it.epoch == change.epoch)?.reason,
+        None => {
+            films
+                .departures()
+                .find(|it| it.epoch == change.epoch)?
+                .reason
+        }
+    }
+}
+
+const fn nanos(millis: u64) -> u64 {
+    millis.saturating_mul(1_000_000)
+}
+
+fn explained(span: Span, (reason, sentence): (Option<Reason>, &str)) -> Span {
+    let span = span.with("tandem.failover.description", sentence);
+    match reason {
+        Some(it) => span
+            .with(CAUSE, it.as_str())
+            .with("tandem.failover.planned", it.is_planned()),
+        None => span,
+    }
+}
+
+/// From the first beginning to the last end.
+pub(super) fn whole<'a>(times: impl Iterator<Item = &'a Range<u64>>) -> Range<u64> {
+    let both = |all: Range<u64>, it: Range<u64>| all.start.min(it.start)..all.end.max(it.end);
+    times.cloned().reduce(both).unwrap_or_default()
+}
+
+/// The spans of a takeover, each with its phase and, if it has come to that, its time.
+pub(super) fn parts(
+    taken: &RoleChange,
+    phases: TakeoverPhases,
+) -> [(&'static str, &'static str, Option<Range<u64>>); 5] {
+    let decided = nanos(taken.at_unix_ms);
+    let earlier = |us: u64| decided.saturating_sub(us.saturating_mul(1_000));
+    let later = |us: u64| decided.saturating_add(us.saturating_mul(1_000));
+    let (begun, programmed) = (
+        earlier(phases.last_heard_us.unwrap_or(phases.detected_us)),
+        later(phases.programmed_us),
+    );
+    [
+        (
+            "ha.detect",
+            "detect",
+            Some(begun..earlier(phases.detected_us)),
+        ),
+        (
+            "ha.decide",
+            "decide",
+            Some(earlier(phases.detected_us)..decided),
+        ),
+        ("session.activate", "dataplane", Some(decided..programmed)),
+        (
+            "vrrp.garp",
+            "vip",
+            phases
+                .announced_us
+                .map(|us| programmed.min(later(us))..later(us)),
+        ),
+        (
+            "ha.first_packet",
+            "forwarding",
+            phases
+                .first_packet_us
+                .map(|us| programmed.min(later(us))..later(us)),
+        ),
+    ]
+}

@@ -1,0 +1,209 @@
+//! The machine and the process, in the names of OpenTelemetry's conventions (observability.md 4.5), from `/proc` (proc(5)).
+//!
+//! Drivers and sensors may take their time, so a thread that may wait asks, and whoever exports has its last answer.
+
+use std::path::Path;
+use std::time::Duration;
+
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::{TimeVal, TimeValLike as _};
+use ops::web::WebPort as _;
+use telemetry::{Measure, kinds};
+use types::Instant;
+
+use super::ports::Ports;
+use super::sensors;
+use crate::api::Desk;
+use crate::process::threads::{TICKS_A_SECOND, numbers};
+use crate::status::stats::exact;
+use crate::telemetry::GLANCE;
+
+/// Between two looks.
+const PERIOD: Duration = Duration::from_secs(5);
+
+/// Keeps [`Desk::machine`] fresh while there is a collector or Prometheus may ask.
+pub(in crate::telemetry) async fn follow_machine(desk: &Desk) {
+    let mut ports = Ports::default();
+    loop {
+        if desk.collector().is_none() && !desk.settings().is_some_and(|it| it.prometheus) {
+            desk.machine.send_replace(Vec::new());
+            tokio::time::sleep(GLANCE).await;
+            continue;
+        }
+        let (interfaces, now) = (desk.data_plane.interfaces(), desk.clock.now());
+        let asked = tokio::task::spawn_blocking(move || {
+            let all = [
+                of_system(|name| read(&format!("/proc/{name}"))),
+                of_process(now),
+                ports.look(&interfaces, now),
+                sensors::all(Path::new("/sys/class/hwmon")),
+            ];
+            (ports, all.concat())
+        });
+        let (next, mut all) = asked.await.unwrap_or_default();
+        ports = next;
+        if let Some(disk) = desk.answer_ha().storage.filter(|it| it.total_bytes > 0) {
+            let used = disk.total_bytes.saturating_sub(disk.free_bytes);
+            let states = [("used", used), ("free", disk.free_bytes)];
+            all.extend(kinds::FILESYSTEM_USAGE.by(&[], "system.filesystem.state", states));
+            all.push(kinds::FILESYSTEM_LIMIT.of(&[], disk.total_bytes));
+        }
+        desk.machine.send_replace(all);
+        tokio::time::sleep(PERIOD).await;
+    }
+}
+
+/// Empty where it is hidden.
+pub(super) fn read(path: &str) -> String {
+    std::fs::read_to_string(path).unwrap_or_default()
+}
+
+fn first(text: &str, name: &str) -> Option<f64> {
+    numbers(text, name).first().copied()
+}
+
+/// `file` gives the text of one below `/proc`.
+fn of_system(file: impl Fn(&str) -> String) -> Vec<Measure> {
+    let mut all = of_memory(&file("meminfo"));
+    all.extend(first(&file("uptime"), "").map(|it| kinds::SYSTEM_UPTIME.of(&[], it)));
+    if let [user, nice, system, idle, iowait, irq, softirq, steal, ..] =
+        *numbers(&file("stat"), "cpu ")
+    {
+        #[rustfmt::skip]
+        let modes = [
+            ("user", user), ("nice", nice), ("system", system), ("idle", idle),
+            ("iowait", iowait), ("interrupt", irq + softirq), ("steal", steal),
+        ];
+        let modes = modes.map(|(mode, ticks)| (mode, ticks / TICKS_A_SECOND));
+        all.extend(kinds::CPU_TIME.by(&[], "cpu.mode", modes));
+    }
+    let vmstat = file("vmstat");
+    let figures = |names: [&str; 2]| first(&vmstat, names[0]).zip(first(&vmstat, names[1]));
+    if let Some((faults, major)) = figures(["pgfault ", "pgmajfault "]) {
+        let types = [("major", major), ("minor", faults - major)];
+        all.extend(kinds::PAGING_FAULTS.by(&[], "system.paging.fault.type", types));
+    }
+    if let Some((came, went)) = figures(["pswpin ", "pswpout "]) {
+        let ways = [("in", came), ("out", went)];
+        all.extend(kinds::PAGING_OPERATIONS.by(&[], "system.paging.direction", ways));
+    }
+    let sockets = file("self/net/sockstat") + &file("self/net/sockstat6");
+    let transports = [("tcp", "TCP"), ("udp", "UDP")]
+        .into_iter()
+        .filter_map(|(word, name)| {
+            let [v4, v6] =
+                ["", "6"].map(|family| first(&sockets, &format!("{name}{family}: inuse")));
+            Some((word, v4? + v6.unwrap_or(0.0)))
+        });
+    all.extend(kinds::CONNECTIONS.by(&[], "network.transport", transports));
+    all
+}
+
+fn of_memory(meminfo: &str) -> Vec<Measure> {
+    let count = |name: &str| first(meminfo, &format!("{name}:"));
+    let bytes = |name| count(name).map(|kib| kib * 1_024.0);
+    let mut all = Vec::new();
+    if let [Some(total), Some(free), Some(buffers), Some(cached)] =
+        ["MemTotal", "MemFree", "Buffers", "Cached"].map(bytes)
+    {
+        let used = total - free - buffers - cached;
+        let states = [
+            ("used", used),
+            ("free", free),
+            ("buffers", buffers),
+            ("cached", cached),
+        ];
+        all.extend(kinds::MEMORY_USAGE.by(&[], "system.memory.state", states));
+        all.push(kinds::MEMORY_LIMIT.of(&[], total));
+    }
+    let swap = bytes("SwapTotal").zip(bytes("SwapFree"));
+    let huge = count("HugePages_Total").zip(count("HugePages_Free"));
+    for (pool, state, usage, utilization) in [
+        (
+            swap,
+            "system.paging.state",
+            &kinds::PAGING_USAGE,
+            &kinds::PAGING_UTILIZATION,
+        ),
+        (
+            huge,
+            "system.memory.linux.hugepages.state",
+            &kinds::HUGEPAGES_USAGE,
+            &kinds::HUGEPAGES_UTILIZATION,
+        ),
+    ] {
+        let Some((total, free)) = pool else { continue };
+        let states = [("used", total - free), ("free", free)];
+        all.extend(usage.by(&[], state, states));
+        all.extend(utilization.by(
+            &[],
+            state,
+            states.map(|(word, it)| (word, it / total.max(1.0))),
+        ));
+    }
+    for (kind, value) in [
+        (&kinds::HUGEPAGES_LIMIT, count("HugePages_Total")),
+        (&kinds::HUGEPAGES_RESERVED, count("HugePages_Rsvd")),
+        (&kinds::HUGEPAGES_SURPLUS, count("HugePages_Surp")),
+        (&kinds::HUGEPAGES_SIZE, bytes("Hugepagesize")),
+    ] {
+        all.extend(value.map(|it| kind.of(&[], it)));
+    }
+    all
+}
+
+fn of_process(now: Instant) -> Vec<Measure> {
+    let mut all = vec![kinds::UPTIME.of(&[], (now - Instant::START).as_secs_f64())];
+    let threads = first(&read("/proc/self/status"), "Threads:");
+    all.extend(threads.map(|it| kinds::THREADS.of(&[], it)));
+    // One of them is that of the folder.
+    let open = std::fs::read_dir("/proc/self/fd")
+        .ok()
+        .map(|it| it.skip(1).count());
+    all.extend(open.map(|it| kinds::DESCRIPTORS.of(&[], it)));
+    if let Ok(usage) = getrusage(UsageWho::RUSAGE_SELF) {
+        let seconds = |time: TimeVal| exact(time.num_microseconds().unsigned_abs()) / 1e6;
+        let modes = [
+            ("user", seconds(usage.user_time())),
+            ("system", seconds(usage.system_time())),
+        ];
+        let switches = [
+            ("voluntary", usage.voluntary_context_switches()),
+            ("involuntary", usage.involuntary_context_switches()),
+        ];
+        let switches = switches.map(|(word, count)| (word, u64::try_from(count).unwrap_or(0)));
+        all.extend(kinds::PROCESS_TIME.by(&[], "cpu.mode", modes));
+        all.extend(kinds::CONTEXT_SWITCHES.by(&[], "process.context_switch.type", switches));
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_kernels_units_become_base_units_and_what_is_hidden_is_a_gap() {
+        assert_eq!(of_system(|_| String::new()), []);
+        let all = of_system(|name| {
+            match name {
+                "meminfo" => "MemTotal: 10 kB\nMemFree: 1 kB\nBuffers: 2 kB\nCached: 3 kB\nSwapTotal: 8 kB\nSwapFree: 6 kB\n",
+                "stat" => "cpu  250 0 0 0 0 10 40 0\n",
+                "vmstat" => "pgfault 9\npgmajfault 2\n",
+                "self/net/sockstat" => "sockets: used 9\nTCP: inuse 4 orphan 0\n",
+                "self/net/sockstat6" => "TCP6: inuse 3\n",
+                _ => "",
+            }
+            .to_owned()
+        });
+        for wanted in [
+            kinds::MEMORY_USAGE.of(&[("system.memory.state", "used")], 4_096.0),
+            kinds::PAGING_UTILIZATION.of(&[("system.paging.state", "used")], 0.25),
+            kinds::CPU_TIME.of(&[("cpu.mode", "interrupt")], 0.5),
+            kinds::PAGING_FAULTS.of(&[("system.paging.fault.type", "minor")], 7.0),
+            kinds::CONNECTIONS.of(&[("network.transport", "tcp")], 7.0),
+        ] {
+            assert!(all.contains(&wanted), "{wanted:?}");
+        }
+    }
+}
