@@ -4,18 +4,18 @@
 //! up the node.
 
 pub(crate) mod configure;
+pub(crate) mod error;
 mod event_stream;
 mod management;
 mod members;
+pub(crate) mod peer_rpc;
 pub(crate) mod request;
 mod retention;
 pub(crate) mod startup;
-pub(crate) mod web;
+mod web;
 
 use std::sync::Arc;
 
-use ::ha::Timeline;
-use config::Valid;
 use ops::ports::Answer;
 use ops::{
     Commit, Drill, FibFilter, Header, Maintain, QuorumRecovery, RibFilter, SessionFilter,
@@ -28,109 +28,58 @@ use proto::ops::{
     RedundancyGroupsReply, RestartRoutingReply, RibReply, RoutingReply, SessionsReply, Stat,
     SwitchoverReply, VersionReply, VrrpReply,
 };
-use raft::Cluster;
-use runtime::{Clock, Outlet};
-use tokio::sync::watch;
-use types::Giid;
+use runtime::Outlet;
 use types::stat::Family;
 
-use crate::configuration::running::Running;
-use crate::health::Verdict;
-use crate::monitoring::Oversight;
-use crate::process::format;
-use crate::process::site::Site;
-use crate::process::threads::Census;
-use crate::quorum;
-use crate::redundancy::placement;
-use crate::replication::divergence::Contradiction;
-use crate::replication::drift::DriftStatus;
-use crate::roles::Roles;
-use crate::shutdown::Departure;
+use crate::peer::rpc::PeerClient;
+use crate::records::Oversight;
+use crate::status::NodeView;
+use crate::status::alarms::alarm_count;
+use crate::status::cluster::answer_cluster;
+use crate::status::drift::answer_drift;
+use crate::status::explain::answer_explain;
+use crate::status::ha::{answer_ha, await_role_status};
+use crate::status::history::answer_history;
+use crate::status::interfaces::answer_interfaces;
+use crate::status::links::answer_links;
+use crate::status::peers::answer_peers;
+use crate::status::platform::answer_platform;
+use crate::status::redundancy::answer_redundancy_groups;
+use crate::status::routes::read_routes;
+use crate::status::routing::answer_routing;
+use crate::status::sessions::answer_sessions;
+use crate::status::stats::answer_stats;
+use crate::status::threads::answer_processors;
+use crate::status::vrrp::answer_vrrp;
+use crate::telemetry::Telemetry;
+use crate::telemetry::measures::services::count_commit;
+use crate::telemetry::spans::trace_commit;
+use configure::commit::{answer_config, commit_config};
+use request::candidates::drop_candidates;
+use request::drill::run_drill;
+use request::force_quorum::force_quorum;
+use request::maintenance::set_maintenance;
+use request::routing::restart_routing;
+use request::switchover::switch_over;
 
-/// Where operators' questions are answered. Clones are the same.
-#[derive(Clone)]
-pub(crate) struct Desk {
-    pub(crate) site: Site,
-    pub(crate) clock: Clock,
-    pub(crate) cluster: Cluster,
-    pub(crate) data_plane: forwarding::Handle,
-    pub(crate) roles: Roles,
-    pub(crate) running: watch::Receiver<Running>,
-    /// What the parts that cannot change while they run were made from.
-    pub(crate) started_with: Arc<Valid>,
-    pub(crate) verdict: watch::Receiver<Verdict>,
-    pub(crate) drift: watch::Receiver<DriftStatus>,
-    /// Of each redundancy group, in their order.
-    pub(crate) films: Vec<watch::Receiver<Timeline>>,
-    pub(crate) census: watch::Receiver<Census>,
-    /// Empty while the router has one node.
-    pub(crate) survivor: watch::Receiver<Option<quorum::View>>,
-    /// Of each redundancy group, too.
-    pub(crate) placements: Vec<watch::Receiver<placement::View>>,
+/// Implements the backend traits of `ops`, and owns the command senders. Clones share their state.
+#[derive(Debug, Clone)]
+pub(crate) struct Api {
+    pub(crate) view: NodeView,
+    pub(crate) records: Oversight,
+    pub(crate) peer: PeerClient,
+    pub(crate) telemetry: Telemetry,
     pub(crate) drills: Outlet<crate::redundancy::drill::Job>,
-    pub(crate) routing: watch::Receiver<crate::routing::View>,
     pub(crate) routing_orders: Outlet<crate::routing::Order>,
-    pub(crate) conditions: watch::Receiver<Vec<crate::redundancy::tracking::Found>>,
-    /// Whoever wants the role to move has it for as long as that takes.
+    /// Held for the duration of a switchover or drill.
     pub(crate) turn: Arc<tokio::sync::Mutex<()>>,
-    pub(crate) oversight: Oversight,
-    pub(crate) web: ops::web::Web,
-    pub(crate) telemetry: telemetry::Exporter,
-    pub(crate) tally: telemetry::Tally,
-    pub(crate) moves: crate::telemetry::Moves,
-    /// What the kernel has last said of the machine, for monitoring systems.
-    pub(crate) machine: watch::Sender<Vec<telemetry::Measure>>,
     /// One password is checked at a time: each takes memory, and counts before the next one is looked at.
-    /// The socket has one and the network another, so that nobody there can lock an operator out of the shell.
+    /// The socket has one and the network another, so that a remote client cannot lock an operator out of the shell.
     pub(crate) doorkeepers: [Arc<tokio::sync::Mutex<access::Authenticator>>; 2],
     pub(crate) pair_key: wire::PairKey,
 }
 
-impl Desk {
-    /// What may make this node start again.
-    pub(crate) fn contradiction(&self) -> Contradiction {
-        Contradiction {
-            clock: self.clock,
-            role: self.roles.first().cloned(),
-            state: self.cluster.state.clone(),
-            drift: self.drift.clone(),
-        }
-    }
-
-    /// What it has to do before it stops.
-    pub(crate) fn departure(&self) -> Departure {
-        Departure {
-            roles: self.roles.clone(),
-            is_alone: self.site.peer().is_none(),
-            routing: (self.routing.clone(), self.routing_orders.clone()),
-        }
-    }
-
-    /// The configuration in force.
-    pub(crate) fn valid(&self) -> Arc<Valid> {
-        Arc::clone(&self.running.borrow().valid)
-    }
-
-    /// The tiers of metrics that it enables.
-    pub(crate) fn tiers(&self) -> Vec<types::retention::Retention> {
-        let valid = self.valid();
-        let router = valid.router(&self.site.router);
-        router
-            .map(|it| it.monitoring.retention.clone())
-            .unwrap_or_default()
-    }
-
-    /// The operators' name of an interface; its number when the plan in force has none.
-    pub(crate) fn interface_name(&self, giid: Giid) -> String {
-        format::interface(&self.data_plane, giid)
-    }
-
-    pub(crate) fn unix_string(&self, at: types::Instant) -> String {
-        self.clock.unix_nanos(at).to_string()
-    }
-}
-
-impl ops::Node for Desk {
+impl ops::Node for Api {
     fn members_port(&self) -> Option<&dyn ops::MembersPort> {
         Some(self)
     }
@@ -141,73 +90,73 @@ impl ops::Node for Desk {
 
     fn header(&self) -> Header {
         Header {
-            node: self.site.node.clone(),
-            router: self.site.router.clone(),
-            unix_ms: self.clock.unix_millis(),
+            node: self.view.site.node.clone(),
+            router: self.view.site.router.clone(),
+            unix_ms: self.view.clock.unix_millis(),
         }
     }
 
     fn ha(&self) -> Answer<'_, HaReply> {
         Box::pin(async {
-            self.see_roles().await;
-            Ok(self.answer_ha())
+            await_role_status(&self.view).await;
+            Ok(answer_ha(&self.view))
         })
     }
 
     fn ha_drift(&self) -> Answer<'_, HaDriftReply> {
-        Box::pin(async { Ok(self.answer_drift()) })
+        Box::pin(async { Ok(answer_drift(&self.view)) })
     }
 
     fn ha_links(&self) -> Answer<'_, HaLinksReply> {
-        Box::pin(async { Ok(self.answer_links()) })
+        Box::pin(async { Ok(answer_links(&self.view)) })
     }
 
     fn ha_explain(&self) -> Answer<'_, HaExplainReply> {
-        Box::pin(self.answer_explain())
+        Box::pin(answer_explain(&self.view))
     }
 
     fn ha_history(&self) -> Answer<'_, HaHistoryReply> {
-        Box::pin(async { Ok(self.answer_history()) })
+        Box::pin(async { Ok(answer_history(&self.view)) })
     }
 
     fn vrrp(&self) -> Answer<'_, VrrpReply> {
-        Box::pin(async { Ok(self.answer_vrrp()) })
+        Box::pin(async { Ok(answer_vrrp(&self.view)) })
     }
 
     fn redundancy_groups(&self) -> Answer<'_, RedundancyGroupsReply> {
-        Box::pin(async { Ok(self.answer_redundancy_groups()) })
+        Box::pin(async { Ok(answer_redundancy_groups(&self.view)) })
     }
 
     fn interfaces(&self) -> Answer<'_, InterfacesReply> {
-        Box::pin(async { Ok(self.answer_interfaces()) })
+        Box::pin(async { Ok(answer_interfaces(&self.view)) })
     }
 
     fn sessions(&self, filter: SessionFilter) -> Answer<'_, SessionsReply> {
-        Box::pin(self.answer_sessions(filter))
+        Box::pin(answer_sessions(&self.view, filter))
     }
 
     fn cluster(&self) -> Answer<'_, ClusterReply> {
-        Box::pin(async { Ok(self.answer_cluster()) })
+        Box::pin(async { Ok(answer_cluster(&self.view)) })
     }
 
     fn fib(&self, filter: FibFilter) -> Answer<'_, FibReply> {
-        Box::pin(self.read_routes(move |routes| routes.fib(filter)))
+        Box::pin(read_routes(&self.view, move |routes| routes.fib(filter)))
     }
 
     fn rib(&self, filter: RibFilter) -> Answer<'_, RibReply> {
-        Box::pin(self.read_routes(move |routes| routes.rib(&filter)))
+        Box::pin(read_routes(&self.view, move |routes| routes.rib(&filter)))
     }
 
     fn routing(&self) -> Answer<'_, RoutingReply> {
-        Box::pin(async { Ok(self.answer_routing()) })
+        Box::pin(async { Ok(answer_routing(&self.view)) })
     }
 
     fn restart_routing(&self, by: String) -> Answer<'_, RestartRoutingReply> {
-        Box::pin(async move { self.start_routing_anew(&by) })
+        Box::pin(async move { restart_routing(self, &by) })
     }
 
     fn drops(&self) -> Answer<'_, DropsReply> {
-        let drops = self.data_plane.drops();
+        let drops = self.view.data_plane.drops();
         Box::pin(async {
             Ok(ops::view::drops(
                 drops.into_iter().map(|drop| (drop.reason, drop.count)),
@@ -216,73 +165,73 @@ impl ops::Node for Desk {
     }
 
     fn config(&self, candidate: Option<String>) -> Answer<'_, ConfigReply> {
-        Box::pin(async move { self.answer_config(candidate.as_deref()) })
+        Box::pin(async move { answer_config(&self.view, candidate.as_deref()) })
     }
 
     fn commit(&self, commit: Commit, by: String) -> Answer<'_, CommitConfigReply> {
         Box::pin(async move {
-            let begun = self.clock.now();
-            let reply = self.commit_config(commit, by.clone()).await?;
-            let (outcome, took) = (reply.outcome.as_str(), self.clock.now() - begun);
-            self.count_commit(outcome, took);
+            let begun = self.view.clock.now();
+            let reply = commit_config(self, commit, by.clone()).await?;
+            let (outcome, took) = (reply.outcome.as_str(), self.view.clock.now() - begun);
+            count_commit(&self.telemetry, outcome, took);
             if outcome == "committed" {
-                self.trace_commit(types::Revision(reply.revision), &by, took);
+                trace_commit(&self.telemetry, types::Revision(reply.revision), &by, took);
             }
             Ok(reply)
         })
     }
 
     fn go_on(&self, order: QuorumRecovery, by: String) -> Answer<'_, LineageReply> {
-        Box::pin(self.go_on_alone(order, by))
+        Box::pin(force_quorum(&self.view, order, by))
     }
 
     fn switch_over(&self, order: SwitchOver, by: String) -> Answer<'_, SwitchoverReply> {
-        Box::pin(self.give_role_away(order, by))
+        Box::pin(switch_over(self, order, by))
     }
 
     fn maintain(&self, order: Maintain, by: String) -> Answer<'_, MaintenanceReply> {
-        Box::pin(self.maintenance(order, by))
+        Box::pin(set_maintenance(self, order, by))
     }
 
     fn drill(&self, order: Drill, by: String) -> Answer<'_, DrillReply> {
-        Box::pin(self.lend_role(order, by))
+        Box::pin(run_drill(self, order, by))
     }
 
     fn drop_candidates(&self, names: Vec<String>) -> Answer<'_, DropCandidatesReply> {
-        Box::pin(self.forget(names))
+        Box::pin(drop_candidates(&self.view, names))
     }
 
     fn neighbors(&self) -> Answer<'_, NeighborsReply> {
         Box::pin(async {
-            let records = self.data_plane.neighbors();
+            let records = self.view.data_plane.neighbors();
             Ok(ops::view::neighbors(records, |giid| {
-                self.interface_name(giid)
+                self.view.interface_name(giid)
             }))
         })
     }
 
     fn processors(&self) -> Answer<'_, ProcessorsReply> {
-        Box::pin(async { Ok(self.answer_processors()) })
+        Box::pin(async { Ok(answer_processors(&self.view)) })
     }
 
     fn peers(&self) -> Answer<'_, PeersReply> {
-        Box::pin(async { Ok(self.answer_peers()) })
+        Box::pin(async { Ok(answer_peers(&self.view)) })
     }
 
     fn stats(&self, family: Family) -> Answer<'_, Vec<Stat>> {
-        Box::pin(async move { Ok(self.answer_stats(family)) })
+        Box::pin(async move { Ok(answer_stats(&self.view, family)) })
     }
 
     fn platform(&self) -> Answer<'_, PlatformReply> {
-        Box::pin(self.answer_platform())
+        Box::pin(answer_platform(&self.view))
     }
 
     fn version(&self) -> Answer<'_, VersionReply> {
         Box::pin(async {
             Ok(VersionReply {
                 version: env!("CARGO_PKG_VERSION").to_owned(),
-                uptime_ms: self.clock.now().as_nanos() / 1_000_000,
-                alarms: self.alarm_count(),
+                uptime_ms: self.view.clock.now().as_nanos() / 1_000_000,
+                alarms: alarm_count(&self.view),
                 ..VersionReply::default()
             })
         })

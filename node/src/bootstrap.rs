@@ -8,7 +8,7 @@ pub(crate) mod heartbeat_key;
 mod init;
 mod inspect;
 mod join;
-mod node_toml;
+pub(crate) mod node_toml;
 pub(crate) mod removed;
 pub(crate) mod restore;
 mod seeds;
@@ -23,6 +23,8 @@ use anyhow::{Context, bail};
 use cli::{ClusterCommand, MachineArgs, MembersAction};
 use identity::{MemberKey, files};
 use serde_json::{Value, json};
+
+use crate::process::client::{client, client_runtime};
 
 pub(crate) use inspect::{exposed, inspect};
 pub(crate) use seeds::keep_members;
@@ -45,7 +47,7 @@ pub(crate) fn run(command: ClusterCommand) -> ExitCode {
     let asked = match command {
         ClusterCommand::Init(args) => return report(init::run(&args), args.machine.json),
         ClusterCommand::Join(args) => {
-            return report(crate::client_runtime(join::run(&args)), args.machine.json);
+            return report(client_runtime(join::run(&args)), args.machine.json);
         }
         ClusterCommand::Token(args) => MembersAction::Token(args),
         ClusterCommand::Revoke(args) => MembersAction::Revoke(args),
@@ -55,7 +57,7 @@ pub(crate) fn run(command: ClusterCommand) -> ExitCode {
         ClusterCommand::Status(options) => MembersAction::Status(options),
         ClusterCommand::Upgrade(command) => MembersAction::Upgrade(command),
     };
-    crate::client(cli::run_members(asked))
+    client(cli::run_members(asked))
 }
 
 /// What was made, for people and for programs.

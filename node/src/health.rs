@@ -3,11 +3,12 @@
 
 mod address_conflicts;
 mod candidates;
+pub(crate) mod conditions;
 mod drill;
 mod groups;
 mod pair;
 mod storage;
-mod traffic;
+pub(crate) mod traffic;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -26,11 +27,12 @@ use crate::configuration::running::Running;
 use crate::peer::status_message;
 use crate::process::site::Site;
 use crate::process::threads::{Census, Meter};
-use crate::redundancy::drill::tally;
 use crate::replication::drift::DriftStatus;
 use crate::roles::Roles;
 use candidates::Alarms;
+use conditions::Found;
 use storage::Alarm;
+use traffic::tally;
 
 /// How often the facts are looked at.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -82,7 +84,7 @@ pub(crate) struct Watchman {
     pub(crate) running: watch::Receiver<Running>,
     pub(crate) drift: watch::Receiver<DriftStatus>,
     pub(crate) routing: watch::Receiver<crate::routing::View>,
-    pub(crate) conditions: watch::Receiver<Vec<crate::redundancy::tracking::Found>>,
+    pub(crate) conditions: watch::Receiver<Vec<Found>>,
     pub(crate) verdict: watch::Sender<Verdict>,
     pub(crate) census: watch::Sender<Census>,
     pub(crate) data_directory: PathBuf,

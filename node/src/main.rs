@@ -36,10 +36,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
-use config::bootstrap::Bootstrap;
-use config::text_file::MAX_BOOTSTRAP_BYTES;
 use tracing_subscriber::EnvFilter;
 
+use crate::bootstrap::node_toml::read_bootstrap;
+use crate::process::client::client;
 use args::{Arguments, Command};
 
 /// Log lines that are worth reading while nothing is wrong; `TANDEM_LOG` overrides it.
@@ -155,30 +155,4 @@ fn run(file: &Path, kind: Kind) -> anyhow::Result<()> {
     // A question to a device's driver may take longer than anybody waits.
     runtime.shutdown_timeout(LAST_QUESTIONS);
     ended
-}
-
-fn read_bootstrap(file: &Path) -> anyhow::Result<Bootstrap> {
-    let text = cli::text_of(file, MAX_BOOTSTRAP_BYTES)
-        .with_context(|| format!("cannot read {}; name another with --config", file.display()))?;
-    let bootstrap = config::bootstrap::read(&text).map_err(|problems| {
-        let list: Vec<_> = problems.iter().map(ToString::to_string).collect();
-        anyhow::anyhow!("{} is not valid:\n{}", file.display(), list.join("\n"))
-    })?;
-    let directory = file.parent().unwrap_or(Path::new("."));
-    Ok(bootstrap.rooted_in(directory))
-}
-
-fn client(work: impl Future<Output = ExitCode>) -> ExitCode {
-    client_runtime(async { Ok(work.await) }).unwrap_or_else(|error| {
-        eprintln!("error: {error:#}");
-        ExitCode::FAILURE
-    })
-}
-
-fn client_runtime<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .context("no runtime for the client")?
-        .block_on(work)
 }

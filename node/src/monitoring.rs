@@ -12,206 +12,33 @@ mod conditions;
 mod journal;
 mod peer_losses;
 mod recorder;
-pub(crate) mod state_changes;
+mod state_changes;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
-use alarms::{Condition, Fact, Journal, JournalView};
 use anyhow::Context as _;
-use ops::{ApiError, NodeSlot};
-use parking_lot::Mutex;
-use recovery::{Cursor, Position};
-use runtime::mailbox::mailbox;
-use runtime::{Mailbox, Outlet, Subsystem};
-use tokio::sync::{oneshot, watch};
-use types::Instant;
+use runtime::Subsystem;
+use tokio::sync::oneshot;
 
-use crate::api::Desk;
 use crate::configuration::confirm;
-use crate::monitoring::journal::Post;
-use crate::records::traffic::Shares;
-use crate::records::writer::{Job, Vault};
-use crate::records::{traffic, writer};
+use crate::peer::rpc::PeerClient;
+use crate::records::{Ends, Oversight, traffic, writer};
+use crate::status::NodeView;
 
-/// Notes that wait for the warden. Those of the audit trail never wait for room: one too many is counted, and the count is noted.
-const POSTS: usize = 1_024;
-/// Jobs that wait for the disk; who has one more waits, for as long as it has patience.
-const JOBS: usize = 16;
-
-/// Refusals, logins, recoveries, flaps and roles go on record so many at once, and then one in this time: it takes them days to fill the journal.
-const STRAYS: u32 = 1_000;
-const STRAY: Duration = Duration::from_secs(30);
-
-/// Whose they are: guessing passwords must not hide who has logged in.
-#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub(crate) enum Stray {
-    Known,
-    Stranger,
-    /// A loose cable's.
-    Flap,
-    /// That of a role which goes to and fro.
-    Role,
-}
-
-/// The way to all of it. Clones are the same.
-#[derive(Clone)]
-pub(crate) struct Oversight {
-    pub(crate) board: watch::Receiver<Board>,
-    pub(crate) kept: watch::Receiver<Kept>,
-    pub(crate) shares: watch::Receiver<Arc<Shares>>,
-    posts: Outlet<Post>,
-    jobs: Outlet<Job>,
-    /// When the strays that are on record are paid for, and how many were skipped since the last.
-    strays: Arc<Mutex<BTreeMap<Stray, (Instant, u64)>>>,
-}
-
-/// The journal, and what it comes to.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Board {
-    pub(crate) journal: Arc<Journal>,
-    pub(crate) picture: Arc<JournalView>,
-    /// What this node finds wrong now, for long enough or not.
-    pub(crate) conditions: Arc<[Condition]>,
-    /// Entries that this node has added to the audit trail since its start.
-    pub(crate) audited: u64,
-}
-
-/// How the store of metrics is.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Kept {
-    pub(crate) bytes: u64,
-    pub(crate) series: u64,
-    /// The work on the last sample.
-    pub(crate) took: std::time::Duration,
-    /// That on each.
-    pub(crate) times: types::Durations,
-    /// Samples that were taken a second after their time, or later.
-    pub(crate) late: u64,
-    /// Values, since the start.
-    pub(crate) dropped: u64,
-    /// Some of the last sample were.
-    pub(crate) is_dropping: bool,
-}
-
-/// The other ends of an [`Oversight`], for the parts that need a desk, which has one.
-pub(crate) struct Ends {
-    board: watch::Sender<Board>,
-    kept: watch::Sender<Kept>,
-    shares: watch::Sender<Arc<Shares>>,
-    posts: Mailbox<Post>,
-    jobs: Mailbox<Job>,
-}
-
-impl Oversight {
-    /// Notes that have found no room to wait in.
-    pub(crate) fn lost(&self) -> u64 {
-        self.posts.lost()
-    }
-
-    pub(crate) fn new() -> (Self, Ends) {
-        let ((board_sender, board), (kept_sender, kept)) = (
-            watch::channel(Board::default()),
-            watch::channel(Kept::default()),
-        );
-        let (shares_sender, shares) = watch::channel(Arc::default());
-        let ((posts, posted), (jobs, queued)) = (mailbox(POSTS), mailbox(JOBS));
-        (
-            Self {
-                board,
-                kept,
-                shares,
-                posts,
-                jobs,
-                strays: Arc::default(),
-            },
-            Ends {
-                board: board_sender,
-                kept: kept_sender,
-                shares: shares_sender,
-                posts: posted,
-                jobs: queued,
-            },
-        )
-    }
-
-    /// Puts `note` into the journal soon.
-    pub(crate) fn note(&self, note: impl Into<Fact>) {
-        let _counted = self.posts.offer(Post::Own(note.into(), None));
-    }
-
-    /// Whether one more of what anybody can cause at will may go on record; if so, how many before it did not.
-    pub(crate) fn stray(&self, kind: Stray, now: Instant) -> Option<u64> {
-        let mut strays = self.strays.lock();
-        let (paid, skipped) = strays.entry(kind).or_default();
-        if *paid > now + STRAY * STRAYS {
-            *skipped += 1;
-            return None;
-        }
-        *paid = now.max(*paid) + STRAY;
-        Some(std::mem::take(skipped))
-    }
-
-    /// Puts `fact` into the journal, and waits until it is on the board.
-    pub(crate) async fn write(&self, fact: Fact) -> Result<(), ApiError> {
-        let (done, written) = oneshot::channel();
-        let _or_dropped = self.posts.send(Post::Own(fact, Some(done))).await;
-        written
-            .await
-            .map_err(|_| ApiError::NotRunning { part: "journal" })
-    }
-
-    /// What `work` makes of the files, on their thread. Cancelled, it may not be done.
-    pub(crate) async fn vault<T: Send + 'static>(
-        &self,
-        work: impl FnOnce(&mut Vault) -> T + Send + 'static,
-    ) -> Result<T, ApiError> {
-        let (done, result) = oneshot::channel();
-        let job: Job = Box::new(move |vault| {
-            // Who has given up waiting is owed nothing.
-            if !done.is_closed() {
-                drop(done.send(work(vault)));
-            }
-        });
-        let _or_dropped = self.jobs.send(job).await;
-        result
-            .await
-            .map_err(|_| ApiError::NotRunning { part: "archive" })
-    }
-}
-
-/// The events of `picture` that `cursor` has not passed, each with its position; it has passed them afterwards.
-pub(crate) fn news<'a>(
-    picture: &'a JournalView,
-    cursor: &mut Cursor,
-) -> Vec<(&'a alarms::Event, Position)> {
-    let mut strands = BTreeMap::new();
-    let mut news = Vec::new();
-    for event in &picture.events {
-        let epoch = strands
-            .entry((&event.node, event.life))
-            .or_insert_with(|| format!("{}-{:x}", event.node, event.life));
-        if cursor.is_before(epoch, event.sequence) {
-            let (_, position) = news.push_mut((
-                event,
-                Position {
-                    epoch: epoch.clone(),
-                    offset: event.sequence,
-                },
-            ));
-            cursor.pass(position);
-        }
-    }
-    news
+/// The handles that the monitoring tasks share.
+#[derive(Debug, Clone)]
+pub(crate) struct Monitor {
+    pub(crate) view: NodeView,
+    pub(crate) records: Oversight,
+    pub(crate) peer: PeerClient,
 }
 
 /// Starts all parts; they keep their files in `directory`, and answer the other node's operators at `place`.
 pub(crate) fn start(
-    desk: &Desk,
+    ctx: &Monitor,
     ends: Ends,
-    place: NodeSlot,
+    answering: impl Future<Output = ()> + Send + 'static,
     directory: PathBuf,
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<()> {
@@ -225,23 +52,17 @@ pub(crate) fn start(
     let (found, journal) = oneshot::channel();
     let started = subsystem.spawn_thread("archive", move |_| writer::run(directory, found, jobs));
     started.context("nobody can keep metrics and events")?;
-    let (desk, mut shutdown) = (desk.clone(), subsystem.shutdown());
+    let (ctx, mut shutdown) = (ctx.clone(), subsystem.shutdown());
     subsystem.spawn("oversight", async move {
-        let answering = async {
-            match &desk.cluster.counsel {
-                Some(counsel) => desk.counsel(counsel.listen(), &place).await,
-                None => std::future::pending().await,
-            }
-        };
         // Cancel safe: each goes on from what is on the disk and agreed on.
         tokio::select! {
-            () = journal::run(&desk, journal, posts, &board) => {}
-            () = journal::follow_peer(&desk) => {}
-            () = writer::keep_journal(&desk.oversight) => {}
-            () = recorder::record(&desk, &kept) => {}
-            () = recorder::follow_peer(&desk) => {}
-            () = traffic::follow(&desk, &shares) => {}
-            () = confirm::watch(desk.cluster.control.clone(), desk.clock) => {}
+            () = journal::run(&ctx, journal, posts, &board) => {}
+            () = journal::follow_peer(&ctx) => {}
+            () = writer::keep_journal(&ctx.records) => {}
+            () = recorder::record(&ctx, &kept) => {}
+            () = recorder::follow_peer(&ctx) => {}
+            () = traffic::follow(&ctx.view.site, ctx.view.clock, &ctx.view.data_plane, &ctx.view.running, &shares) => {}
+            () = confirm::watch(ctx.view.cluster.control.clone(), ctx.view.clock) => {}
             () = answering => {}
             () = shutdown.requested() => {}
         }
@@ -251,8 +72,7 @@ pub(crate) fn start(
         let journal = Arc::clone(&board.borrow().journal);
         // An empty one has not been read yet.
         if journal.entries().next().is_some() {
-            let _or_lost = desk
-                .oversight
+            let _or_lost = ctx.records
                 .vault(move |vault| vault.journal.keep(&journal))
                 .await;
         }

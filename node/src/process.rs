@@ -1,5 +1,6 @@
 //! x
 
+pub(crate) mod client;
 pub(crate) mod format;
 pub(crate) mod site;
 pub(crate) mod threads;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::bootstrap::WithoutQuorum;
-use ha::survivor::{Action, Event, Facts, Policy, Survivor, Verdict};
+use ha::survivor::{Action, Doubt, Event, Facts, Policy, Survivor, Verdict};
 use raft::{Control, Health, MemberKind};
 use raft_state::SurvivalReason;
 use runtime::{Clock, Shutdown};
@@ -255,5 +255,26 @@ fn report(verdict: &Verdict) {
              if that is off for good"
         ),
         Verdict::Surviving => tracing::warn!("no quorum, and the other node is gone"),
+    }
+}
+
+impl View {
+    /// Why this node does not go on by itself.
+    pub(crate) fn doubts(&self) -> Vec<String> {
+        match &self.verdict {
+            Verdict::Waiting(doubts) => doubts.iter().map(ToString::to_string).collect(),
+            Verdict::Settled | Verdict::Frozen | Verdict::Surviving => Vec::new(),
+        }
+    }
+
+    /// Whether the lack of a quorum is more than an election.
+    pub(crate) fn stands_still(&self) -> bool {
+        match &self.verdict {
+            Verdict::Frozen => true,
+            Verdict::Waiting(doubts) => !doubts
+                .iter()
+                .any(|doubt| matches!(doubt, Doubt::Election { .. })),
+            Verdict::Settled | Verdict::Surviving => false,
+        }
     }
 }

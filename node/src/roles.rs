@@ -11,7 +11,7 @@ use raft_state::ControlState;
 use types::{Epoch, Gates, GroupId, Instant, Name, Parting, PeerState};
 use vrrp::GroupStatus;
 
-use crate::roles::switchover::{Role, heir};
+use switchover::{Role, heir};
 
 /// For the fabric to come back while heartbeats pass: its thread is an ordinary one, and may be kept waiting.
 const FILTERED: Duration = Duration::from_secs(2);

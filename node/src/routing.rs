@@ -38,6 +38,7 @@ use crate::process::site::Site;
 use crate::roles::Roles;
 use local::Here;
 use updates::Updates;
+
 pub(crate) use view::{StackView, Swept, View};
 
 /// Between two looks at the role, at tracked gateways and at the agreed routes; and when none of them counts.

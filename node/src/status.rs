@@ -8,9 +8,11 @@ pub(crate) mod ha;
 pub(crate) mod history;
 pub(crate) mod interfaces;
 pub(crate) mod links;
+pub(crate) mod members;
 pub(crate) mod peers;
 pub(crate) mod platform;
 pub(crate) mod quorum;
+pub(crate) mod readings;
 pub(crate) mod redundancy;
 pub(crate) mod routes;
 pub(crate) mod routing;
@@ -19,3 +21,96 @@ pub(crate) mod stats;
 pub(crate) mod tables;
 pub(crate) mod threads;
 pub(crate) mod vrrp;
+
+use std::sync::Arc;
+
+use ::ha::Timeline;
+use config::Valid;
+use ops::web::Settings;
+use raft::Cluster;
+use runtime::Clock;
+use tokio::sync::watch;
+use types::Giid;
+
+use crate::configuration::running::Running;
+use crate::health::Verdict;
+use crate::health::conditions::Found;
+use crate::peer::rpc::is_heard;
+use crate::plan;
+use crate::process::format;
+use crate::process::site::Site;
+use crate::process::threads::Census;
+use crate::quorum;
+use crate::records::RecordsReader;
+use crate::redundancy::placement;
+use crate::replication::drift::DriftStatus;
+use crate::roles::Roles;
+
+/// The state of a running node, for status queries, monitoring and telemetry.
+///
+/// It holds no command channel of the node's tasks. Its handles to other crates are shared; this module only reads them.
+#[derive(Debug, Clone)]
+pub(crate) struct NodeView {
+    pub(crate) site: Site,
+    pub(crate) clock: Clock,
+    pub(crate) cluster: Cluster,
+    pub(crate) data_plane: forwarding::Handle,
+    pub(crate) roles: Roles,
+    pub(crate) running: watch::Receiver<Running>,
+    /// What the parts that cannot change while they run were made from.
+    pub(crate) started_with: Arc<Valid>,
+    pub(crate) verdict: watch::Receiver<Verdict>,
+    pub(crate) drift: watch::Receiver<DriftStatus>,
+    /// Of each redundancy group, in their order.
+    pub(crate) films: Vec<watch::Receiver<Timeline>>,
+    pub(crate) census: watch::Receiver<Census>,
+    /// Empty while the router has one node.
+    pub(crate) survivor: watch::Receiver<Option<quorum::View>>,
+    /// Of each redundancy group, too.
+    pub(crate) placements: Vec<watch::Receiver<placement::View>>,
+    pub(crate) routing: watch::Receiver<crate::routing::View>,
+    pub(crate) conditions: watch::Receiver<Vec<Found>>,
+    pub(crate) web: ops::web::Web,
+    pub(crate) records: RecordsReader,
+    pub(crate) exporter: telemetry::Exporter,
+}
+
+impl NodeView {
+    /// The running configuration.
+    pub(crate) fn valid(&self) -> Arc<Valid> {
+        Arc::clone(&self.running.borrow().valid)
+    }
+
+    /// The tiers of metrics that it enables.
+    pub(crate) fn tiers(&self) -> Vec<types::retention::Retention> {
+        let valid = self.valid();
+        let router = valid.router(&self.site.router);
+        router
+            .map(|it| it.monitoring.retention.clone())
+            .unwrap_or_default()
+    }
+
+    /// The operators' name of an interface; its number when the running plan has none.
+    pub(crate) fn interface_name(&self, giid: Giid) -> String {
+        format::interface(&self.data_plane, giid)
+    }
+
+    pub(crate) fn unix_string(&self, at: types::Instant) -> String {
+        self.clock.unix_nanos(at).to_string()
+    }
+
+    /// Whether member `name` has answered recently.
+    pub(crate) fn is_heard(&self, name: &str) -> bool {
+        is_heard(&self.cluster, name)
+    }
+
+    /// The settings of the HTTPS API, if it is enabled.
+    pub(crate) fn api_settings(&self) -> Option<Settings> {
+        let peer = self.site.peer().map(|peer| peer.name.to_string());
+        plan::management::api(
+            self.valid().router(&self.site.router)?,
+            &self.site.node,
+            peer,
+        )
+    }
+}

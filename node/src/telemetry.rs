@@ -6,9 +6,9 @@ mod failover;
 mod failover_counts;
 mod failover_trace;
 mod logs;
-mod measures;
+pub(crate) mod measures;
 mod moved_sessions;
-mod spans;
+pub(crate) mod spans;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,65 +16,93 @@ use std::time::Duration;
 use recovery::Cursor;
 use runtime::Subsystem;
 use telemetry::{ExportPriority, MetricValue, Resource, Span};
+use tokio::sync::watch;
 use types::Instant;
 
-use crate::api::Desk;
 use crate::plan;
-use crate::status::stats::exact;
-pub(crate) use moved_sessions::Moves;
+use crate::process::format::exact;
+use crate::records::news;
+use crate::status::NodeView;
+use crate::status::readings::all_readings;
+use measures::all_measures;
+use moved_sessions::Moves;
+use spans::{commit_trace, trace_setups};
 
 /// Between two looks at what has happened.
 const GLANCE: Duration = Duration::from_secs(1);
 /// For what waits when the node stops.
 const LAST_WORDS: Duration = Duration::from_secs(1);
 
+/// Accumulates the counters and host metrics that exist only for export. Clones share their state.
+#[derive(Debug, Clone)]
+pub(crate) struct Telemetry {
+    view: NodeView,
+    tally: telemetry::Tally,
+    moves: Moves,
+    /// The latest host metrics.
+    machine: watch::Sender<Vec<telemetry::Measure>>,
+}
+
+impl Telemetry {
+    pub(crate) fn new(view: NodeView) -> Self {
+        Self {
+            view,
+            tally: telemetry::Tally::default(),
+            moves: Moves::default(),
+            machine: watch::Sender::default(),
+        }
+    }
+}
+
 /// Exports whenever the configuration names a collector.
-pub(crate) fn start(desk: &Desk, subsystem: &mut Subsystem) {
-    let (desk, mut shutdown) = (desk.clone(), subsystem.shutdown());
+pub(crate) fn start(ctx: &Telemetry, subsystem: &mut Subsystem) {
+    let (ctx, mut shutdown) = (ctx.clone(), subsystem.shutdown());
     subsystem.spawn("export", async move {
         let mut teller = Teller {
-            desk: &desk,
+            ctx: &ctx,
             logs: logs::Told::default(),
-            alarms: measures::AlarmCounter::new(&desk),
+            alarms: measures::AlarmCounter::new(&ctx),
             failovers: failover::Told::default(),
-            counted: failover_counts::Counted::new(&desk),
+            counted: failover_counts::Counted::new(&ctx),
         };
-        measures::expect_rare(&desk);
-        let now = || desk.clock.now();
+        measures::expect_rare(&ctx);
+        let now = || ctx.view.clock.now();
         // Cancel safe: what is taken from the queue goes back into it.
         tokio::select! {
-            () = desk.telemetry.run(now) => {}
-            () = follow_configuration(&desk) => {}
-            () = measures::follow_machine(&desk) => {}
+            () = ctx.view.exporter.run(now) => {}
+            () = follow_configuration(&ctx) => {}
+            () = measures::follow_machine(&ctx) => {}
             () = teller.run() => {}
             () = shutdown.requested() => {}
         }
         teller.tell(true);
-        let _or_lost = tokio::time::timeout(LAST_WORDS, desk.telemetry.flush(now)).await;
+        let _or_lost = tokio::time::timeout(LAST_WORDS, ctx.view.exporter.flush(now)).await;
         shutdown.requested().await;
     });
 }
 
 /// Aims the exporter, and traces each revision that comes into force.
-async fn follow_configuration(desk: &Desk) {
-    let (mut running, mut last) = (desk.running.clone(), None);
+async fn follow_configuration(ctx: &Telemetry) {
+    let (mut running, mut last) = (ctx.view.running.clone(), None);
     loop {
         let record = running.borrow_and_update().record.clone();
-        let collector = desk
+        let collector = ctx
+            .view
             .valid()
-            .router(&desk.site.router)
+            .router(&ctx.view.site.router)
             .and_then(plan::management::collector);
-        desk.telemetry
-            .aim(collector.map(|collector| (collector, desk.resource())));
+        ctx.view
+            .exporter
+            .aim(collector.map(|collector| (collector, otel_resource(&ctx.view))));
         if last
             .replace(record.revision)
             .is_some_and(|last| last != record.revision)
         {
-            let time = record.at_unix_ms.saturating_mul(1_000_000)..desk.unix_nanos();
-            desk.telemetry.spans(
+            let time = record.at_unix_ms.saturating_mul(1_000_000)..unix_nanos(&ctx.view);
+            ctx.view.exporter.spans(
                 vec![Span::child(
-                    desk.commit_trace(record.revision),
-                    &desk.site.node,
+                    commit_trace(&ctx.view, record.revision),
+                    &ctx.view.site.node,
                     "config.apply",
                     time,
                 )],
@@ -93,24 +121,24 @@ struct Reader(Cursor, Arc<alarms::JournalView>);
 
 impl Reader {
     /// Shows `take` what this node has put on record in this life, and is not read yet.
-    fn each(&mut self, desk: &Desk, take: impl FnMut(&alarms::Event)) {
-        let picture = Arc::clone(&desk.oversight.board.borrow().picture);
+    fn each(&mut self, ctx: &Telemetry, take: impl FnMut(&alarms::Event)) {
+        let picture = Arc::clone(&ctx.view.records.board.borrow().picture);
         if Arc::ptr_eq(
             &std::mem::replace(&mut self.1, Arc::clone(&picture)),
             &picture,
         ) {
             return;
         }
-        let started = desk.clock.unix_nanos(Instant::START);
-        let news = crate::monitoring::news(&picture, &mut self.0).into_iter();
+        let started = ctx.view.clock.unix_nanos(Instant::START);
+        let news = news(&picture, &mut self.0).into_iter();
         news.map(|(event, _)| event)
-            .filter(|event| event.node == desk.site.node && event.life >= started)
+            .filter(|event| event.node == ctx.view.site.node && event.life >= started)
             .for_each(take);
     }
 }
 
 struct Teller<'a> {
-    desk: &'a Desk,
+    ctx: &'a Telemetry,
     logs: logs::Told,
     alarms: measures::AlarmCounter,
     failovers: failover::Told,
@@ -119,32 +147,34 @@ struct Teller<'a> {
 
 impl Teller<'_> {
     async fn run(&mut self) {
-        let (desk, mut sampled) = (self.desk, 0);
+        let (ctx, mut sampled) = (self.ctx, 0);
         loop {
             tokio::time::sleep(GLANCE).await;
             self.tell(false);
-            let step = desk
-                .collector()
-                .map(|it| desk.clock.unix_millis() / 1_000 / it.interval.as_secs().max(1));
+            let step = configured_collector(&ctx.view)
+                .map(|it| ctx.view.clock.unix_millis() / 1_000 / it.interval.as_secs().max(1));
             if step.is_some_and(|step| std::mem::replace(&mut sampled, step) != step) {
-                desk.telemetry
-                    .figures(&desk.figures(), &desk.measures(), desk.unix_nanos());
+                ctx.view.exporter.figures(
+                    &metric_values(&ctx.view),
+                    &all_measures(ctx),
+                    unix_nanos(&ctx.view),
+                );
             }
         }
     }
 
     /// What has happened here in this life, and is not told yet.
     fn tell(&mut self, is_last: bool) {
-        let desk = self.desk;
+        let ctx = self.ctx;
         // Prometheus is no collector.
-        self.counted.look(desk);
-        self.alarms.look(desk);
-        if desk.collector().is_none() {
+        self.counted.look(ctx);
+        self.alarms.look(ctx);
+        if configured_collector(&ctx.view).is_none() {
             return;
         }
-        self.failovers.tell(desk, is_last);
-        self.logs.tell(desk, is_last);
-        desk.trace_setups();
+        self.failovers.tell(ctx, is_last);
+        self.logs.tell(ctx, is_last);
+        trace_setups(ctx);
     }
 }
 
@@ -169,54 +199,52 @@ fn architecture() -> &'static str {
     }
 }
 
-impl Desk {
-    fn collector(&self) -> Option<config::valid::Collector> {
-        self.valid().router(&self.site.router)?.collector.clone()
-    }
+fn configured_collector(ctx: &NodeView) -> Option<config::valid::Collector> {
+    ctx.valid().router(&ctx.site.router)?.collector.clone()
+}
 
-    /// Who this node is to a monitoring system (observability.md 2).
-    pub(crate) fn resource(&self) -> Resource {
-        let (cluster, router, node) = (self.cluster.id(), &self.site.router, &self.site.node);
-        let host = line_of("/etc/machine-id");
-        // Machines that were cloned have one id.
-        let instance = telemetry::instance_id(&format!("{host}/{cluster}/{router}/{node}"));
-        let attributes = [
-            ("service.namespace", self.valid().authority().name.as_str()),
-            ("service.name", "tandem"),
-            ("service.instance.id", &instance),
-            ("service.version", env!("CARGO_PKG_VERSION")),
-            ("service.criticality", "critical"),
-            ("host.id", &host),
-            ("host.name", node),
-            ("host.arch", architecture()),
-            ("os.type", std::env::consts::OS),
-            ("os.version", &line_of("/proc/sys/kernel/osrelease")),
-            ("tandem.cluster.id", cluster),
-            ("tandem.router.name", router),
-            ("tandem.node.name", node),
-        ]
-        .map(|(name, value)| (name, value.to_owned()));
-        Resource {
-            attributes: attributes
-                .into_iter()
-                .filter(|(_, it)| !it.is_empty())
-                .collect(),
-            started_unix_ns: self.clock.unix_nanos(Instant::START),
-        }
-    }
-
-    pub(crate) fn figures(&self) -> Vec<MetricValue> {
-        self.readings()
+/// Who this node is to a monitoring system (observability.md 2).
+pub(crate) fn otel_resource(ctx: &NodeView) -> Resource {
+    let (cluster, router, node) = (ctx.cluster.id(), &ctx.site.router, &ctx.site.node);
+    let host = line_of("/etc/machine-id");
+    // Machines that were cloned have one id.
+    let instance = telemetry::instance_id(&format!("{host}/{cluster}/{router}/{node}"));
+    let attributes = [
+        ("service.namespace", ctx.valid().authority().name.as_str()),
+        ("service.name", "tandem"),
+        ("service.instance.id", &instance),
+        ("service.version", env!("CARGO_PKG_VERSION")),
+        ("service.criticality", "critical"),
+        ("host.id", &host),
+        ("host.name", node),
+        ("host.arch", architecture()),
+        ("os.type", std::env::consts::OS),
+        ("os.version", &line_of("/proc/sys/kernel/osrelease")),
+        ("tandem.cluster.id", cluster),
+        ("tandem.router.name", router),
+        ("tandem.node.name", node),
+    ]
+    .map(|(name, value)| (name, value.to_owned()));
+    Resource {
+        attributes: attributes
             .into_iter()
-            .map(|(metric, it)| MetricValue {
-                metric,
-                labels: it.series.labels,
-                value: it.value,
-            })
-            .collect()
+            .filter(|(_, it)| !it.is_empty())
+            .collect(),
+        started_unix_ns: ctx.clock.unix_nanos(Instant::START),
     }
+}
 
-    fn unix_nanos(&self) -> u64 {
-        self.clock.unix_millis().saturating_mul(1_000_000)
-    }
+pub(crate) fn metric_values(ctx: &NodeView) -> Vec<MetricValue> {
+    all_readings(ctx)
+        .into_iter()
+        .map(|(metric, it)| MetricValue {
+            metric,
+            labels: it.series.labels,
+            value: it.value,
+        })
+        .collect()
+}
+
+fn unix_nanos(ctx: &NodeView) -> u64 {
+    ctx.clock.unix_millis().saturating_mul(1_000_000)
 }

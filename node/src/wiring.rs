@@ -39,21 +39,25 @@ use runtime::{Clock, Subsystem};
 use types::Gates;
 use wire::PairKey;
 
-use crate::api::{Desk, startup};
+use crate::api::peer_rpc::serve_peer;
+use crate::api::{Api, startup};
 use crate::bootstrap::removed::Farewell;
 use crate::bootstrap::{heartbeat_key, keep_members};
 use crate::configuration::running::Running;
 use crate::configuration::{reconcile, running};
 use crate::monitoring;
-use crate::monitoring::Oversight;
+use crate::monitoring::Monitor;
 use crate::plan;
 use crate::plan::forwarding::Process;
 use crate::plan::redundancy::Grouping;
 use crate::process::site::Site;
 use crate::quorum;
+use crate::records::{Ends, Oversight};
+use crate::replication::divergence::Contradiction;
 use crate::replication::{latency, publish};
 use crate::roles::{Roles, seen_epoch};
 use crate::shutdown;
+use crate::shutdown::Departure;
 use crate::telemetry;
 
 /// Runs a node until it is told to stop or a part of it ends.
@@ -99,10 +103,15 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
         oversight,
         &mut subsystem,
     )?;
-    heartbeat_key::follow(bootstrap, &parts.cluster, heartbeat_key, &mut subsystem);
+    heartbeat_key::follow(
+        bootstrap,
+        &parts.view.cluster,
+        heartbeat_key,
+        &mut subsystem,
+    );
     let directory = bootstrap.data_directory.clone();
     look_in(&parts, ends, &operators, directory, &mut subsystem)?;
-    let (contradiction, departure) = (parts.contradiction(), parts.departure());
+    let (contradiction, departure) = (contradiction(&parts), departure(&parts));
     operators.take(parts);
     // Whoever holds on to the desk keeps the parts from ending, which have to hear that nobody asks them any more.
     drop(operators);
@@ -112,18 +121,25 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
 
 /// Starts all that looks at the node for people and programs.
 fn look_in(
-    desk: &Desk,
-    ends: monitoring::Ends,
+    api: &Api,
+    ends: Ends,
     operators: &NodeSlot,
     directory: PathBuf,
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<()> {
-    monitoring::start(desk, ends, operators.clone(), directory.clone(), subsystem)?;
-    telemetry::start(desk, subsystem);
-    let started = desk.web.start(
-        desk.clone(),
+    let monitor = Monitor {
+        view: api.view.clone(),
+        records: api.records.clone(),
+        peer: api.peer.clone(),
+    };
+    let (server, slot) = (api.clone(), operators.clone());
+    let peer_rpc = async move { serve_peer(&server, &slot).await };
+    monitoring::start(&monitor, ends, peer_rpc, directory.clone(), subsystem)?;
+    telemetry::start(&api.telemetry, subsystem);
+    let started = api.view.web.start(
+        api.clone(),
         operators.clone(),
-        (desk.clock, directory),
+        (api.view.clock, directory),
         subsystem,
     );
     started.context("nobody can serve the API over HTTPS")
@@ -152,7 +168,7 @@ fn start(
     heartbeat_key: &PairKey,
     oversight: Oversight,
     subsystem: &mut Subsystem,
-) -> anyhow::Result<Desk> {
+) -> anyhow::Result<Api> {
     let (packets, packet_events) = mailbox(publish::BOUND);
     let process = process(bootstrap, &cluster);
     let (router, node) = plan::locate(&running.valid, &site.router, &site.node)?;
@@ -209,5 +225,24 @@ fn process(bootstrap: &Bootstrap, cluster: &Cluster) -> Process {
         cores: plan::forwarding::cores(),
         port: bootstrap.port,
         fast_path: bootstrap.fast_path,
+    }
+}
+
+/// Builds the monitor that restarts a node whose state has diverged.
+fn contradiction(api: &Api) -> Contradiction {
+    Contradiction {
+        clock: api.view.clock,
+        role: api.view.roles.first().cloned(),
+        state: api.view.cluster.state.clone(),
+        drift: api.view.drift.clone(),
+    }
+}
+
+/// Builds the steps that precede a shutdown.
+fn departure(api: &Api) -> Departure {
+    Departure {
+        roles: api.view.roles.clone(),
+        is_alone: api.view.site.peer().is_none(),
+        routing: (api.view.routing.clone(), api.routing_orders.clone()),
     }
 }

@@ -4,43 +4,47 @@ use alarms::{Change, Event, Group, JournalView, Topic};
 use recovery::{Channel, Cursor, Entry, Position, Role};
 use serde_json::{Value, json};
 
-use super::Desk;
+use crate::records::news;
+use crate::status::NodeView;
+use crate::status::alarms::{alarm_id, alarm_shelves, event_row};
 
-impl Desk {
-    /// The events of `picture` that `cursor` has not passed yet.
-    pub(super) fn entries(&self, picture: &JournalView, cursor: &mut Cursor) -> Vec<Entry> {
-        let valid = self.valid();
-        let shelves = self.shelves(&valid);
-        let entry = |(event, position): (&Event, Position)| {
-            let mut data =
-                serde_json::to_value(self.event(event, shelves.as_ref())).unwrap_or_default();
-            if let Some(data) = data.as_object_mut() {
-                if let Some((raised_by, number)) = &event.raised {
-                    data.insert("id".to_owned(), self.alarm_id(raised_by, *number).into());
-                }
-                if let Some(Value::Object(more)) = event.change.as_ref().map(fields) {
-                    data.extend(more);
-                }
+/// The events of `picture` that `cursor` has not passed yet.
+pub(super) fn stream_entries(
+    ctx: &NodeView,
+    picture: &JournalView,
+    cursor: &mut Cursor,
+) -> Vec<Entry> {
+    let valid = ctx.valid();
+    let shelves = alarm_shelves(ctx, &valid);
+    let entry = |(event, position): (&Event, Position)| {
+        let mut data =
+            serde_json::to_value(event_row(ctx, event, shelves.as_ref())).unwrap_or_default();
+        if let Some(data) = data.as_object_mut() {
+            if let Some((raised_by, number)) = &event.raised {
+                data.insert("id".to_owned(), alarm_id(ctx, raised_by, *number).into());
             }
-            let own = types(event)
-                .iter()
-                .map(|(channel, kind)| (*channel, (*kind).to_owned()));
-            let everywhere = (Channel::Events, format!("event.{}", event.topic.as_str()));
-            let is_guarded = matches!(event.topic, Topic::Audit | Topic::Config);
-            Entry {
-                position,
-                types: own.chain([everywhere]).collect(),
-                role: if is_guarded {
-                    Role::Operator
-                } else {
-                    Role::Viewer
-                },
-                data,
+            if let Some(Value::Object(more)) = event.change.as_ref().map(fields) {
+                data.extend(more);
             }
-        };
-        let news = crate::monitoring::news(picture, cursor);
-        news.into_iter().map(entry).collect()
-    }
+        }
+        let own = types(event)
+            .iter()
+            .map(|(channel, kind)| (*channel, (*kind).to_owned()));
+        let everywhere = (Channel::Events, format!("event.{}", event.topic.as_str()));
+        let is_guarded = matches!(event.topic, Topic::Audit | Topic::Config);
+        Entry {
+            position,
+            types: own.chain([everywhere]).collect(),
+            role: if is_guarded {
+                Role::Operator
+            } else {
+                Role::Viewer
+            },
+            data,
+        }
+    };
+    let news = news(picture, cursor);
+    news.into_iter().map(entry).collect()
 }
 
 /// The channels beside `events` that it comes on, with its type there.

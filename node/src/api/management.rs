@@ -16,19 +16,24 @@ use types::Revision;
 use types::access::{Caller, Credentials};
 use types::alarm::Severity;
 
-use super::Desk;
-use super::configure::commit::aside;
-use super::members::refused;
-use crate::monitoring::Stray;
+use super::Api;
+use super::configure::commit::{answer_committed, aside};
+use super::configure::history::{answer_compare, answer_config_history, confirm_config};
+use super::request::alarms::acknowledge_alarms;
+use super::retention::{answer_retention, answer_stats_history};
 use crate::peer::rpc::Question;
+use crate::process::format::refused;
+use crate::records::Stray;
+use crate::status::alarms::{answer_alarms, answer_events};
+use crate::telemetry::spans::trace_command;
 
 /// For the other node's answer: longer than its longest order takes, and shorter than a client waits.
 const RELAY: Duration = Duration::from_millis(29_500);
 
-impl ManagementPort for Desk {
+impl ManagementPort for Api {
     fn admit(&self, uid: u32, credentials: Credentials) -> Answer<'_, Caller> {
         Box::pin(async move {
-            let (valid, own_uid) = (self.valid(), nix::unistd::geteuid().as_raw());
+            let (valid, own_uid) = (self.view.valid(), nix::unistd::geteuid().as_raw());
             let access = &valid.authority().access;
             let by_key =
                 |key| access::recognize(access, [uid, own_uid], key).map_err(|why| denied(&why));
@@ -43,7 +48,10 @@ impl ManagementPort for Desk {
                         if is_known { &user } else { "an unknown user" }
                     );
                     let [door, _] = &self.doorkeepers;
-                    (what, self.check_password(door, uid, (user, password)).await)
+                    (
+                        what,
+                        check_password(self, door, uid, (user, password)).await,
+                    )
                 }
             };
             admitted.inspect_err(|why| {
@@ -53,13 +61,13 @@ impl ManagementPort for Desk {
     }
 
     fn audit_stray(&self, by: &str, what: &str, failure: Option<&str>) {
-        self.audit_sparingly(Stray::Known, by, what, failure);
+        audit_rate_limited(self, Stray::Known, by, what, failure);
     }
 
     fn audit(&self, by: &str, what: &str, failure: Option<&str>) {
         let message =
             failure.map_or_else(|| what.to_owned(), |why| format!("{what} failed: {why}"));
-        self.oversight.note(Note {
+        self.records.note(Note {
             by: Some(by.to_owned()),
             severity: failure.map_or(Severity::Info, |_| Severity::Minor),
             ..Note::new(Topic::Audit, &message)
@@ -67,22 +75,24 @@ impl ManagementPort for Desk {
     }
 
     fn commanded(&self, method: &str, status: u8, took: std::time::Duration) {
-        self.trace_command(method, status, took);
+        trace_command(&self.telemetry, method, status, took);
     }
 
     fn relay(&self, node: String, call: Relayed) -> Answer<'_, RelayedReply> {
         Box::pin(async move {
             if self
+                .view
                 .site
                 .peer()
                 .is_none_or(|peer| peer.name.as_str() != node)
             {
                 return Err(refused(&format!(
                     "router {} has no node '{node}'",
-                    self.site.router
+                    self.view.site.router
                 )));
             }
-            self.consult(Question::Relay(call), RELAY)
+            self.peer
+                .consult(Question::Relay(call), RELAY)
                 .await
                 .map_err(|failure| match failure {
                     Failure::Late(_) | Failure::Broken(_) => ApiError::OutcomeUnknown {
@@ -99,7 +109,7 @@ impl ManagementPort for Desk {
     }
 
     fn config_history(&self) -> Answer<'_, ConfigHistoryReply> {
-        Box::pin(async { Ok(self.answer_config_history()) })
+        Box::pin(async { Ok(answer_config_history(&self.view)) })
     }
 
     fn compare(
@@ -107,20 +117,20 @@ impl ManagementPort for Desk {
         old: Option<Revision>,
         new: Option<Revision>,
     ) -> Answer<'_, CompareConfigReply> {
-        let desk = self.clone();
-        Box::pin(aside(move || desk.answer_compare(old, new)))
+        let owned = self.clone();
+        Box::pin(aside(move || answer_compare(&owned.view, old, new)))
     }
 
     fn confirm(&self, by: Caller) -> Answer<'_, ConfirmConfigReply> {
-        Box::pin(self.confirm_config(by))
+        Box::pin(confirm_config(&self.view, by))
     }
 
     fn committed(&self) -> Answer<'_, ConfigReply> {
-        Box::pin(async { self.answer_committed() })
+        Box::pin(async { answer_committed(&self.view) })
     }
 
     fn alarms(&self, shelved: bool, id: Option<String>) -> Answer<'_, AlarmsReply> {
-        Box::pin(async move { self.answer_alarms(shelved, id.as_deref()) })
+        Box::pin(async move { answer_alarms(&self.view, shelved, id.as_deref()) })
     }
 
     fn acknowledge(
@@ -129,58 +139,62 @@ impl ManagementPort for Desk {
         comment: String,
         by: String,
     ) -> Answer<'_, AcknowledgeAlarmsReply> {
-        Box::pin(self.acknowledge_alarms(ids, comment, by))
+        Box::pin(acknowledge_alarms(self, ids, comment, by))
     }
 
     fn events(&self, filter: EventFilter) -> Answer<'_, EventsReply> {
-        Box::pin(async move { self.answer_events(&filter) })
+        Box::pin(async move { answer_events(&self.view, &filter) })
     }
 
     fn history(&self, query: HistoryQuery) -> Answer<'_, StatsHistoryReply> {
-        Box::pin(self.answer_stats_history(query))
+        Box::pin(answer_stats_history(self, query))
     }
 
     fn reports(&self) -> Vec<Report> {
-        crate::plan::management::reports(self.valid().authority())
+        crate::plan::management::reports(self.view.valid().authority())
     }
 
     fn retention(&self) -> Answer<'_, RetentionReply> {
-        Box::pin(self.answer_retention())
+        Box::pin(answer_retention(self))
     }
 }
 
-impl Desk {
-    pub(super) fn audit_sparingly(&self, kind: Stray, by: &str, what: &str, failure: Option<&str>) {
-        match self.oversight.stray(kind, self.clock.now()) {
-            Some(0) => self.audit(by, what, failure),
-            Some(skipped) => self.audit(
-                by,
-                &format!("{what} (after {skipped} others that are not recorded)"),
-                failure,
-            ),
-            None => {}
-        }
+pub(super) fn audit_rate_limited(
+    ctx: &Api,
+    kind: Stray,
+    by: &str,
+    what: &str,
+    failure: Option<&str>,
+) {
+    match ctx.records.stray(kind, ctx.view.clock.now()) {
+        Some(0) => ctx.audit(by, what, failure),
+        Some(skipped) => ctx.audit(
+            by,
+            &format!("{what} (after {skipped} others that are not recorded)"),
+            failure,
+        ),
+        None => {}
     }
+}
 
-    pub(super) async fn check_password(
-        &self,
-        door: &Arc<Mutex<Authenticator>>,
-        uid: u32,
-        (user, password): (String, String),
-    ) -> Result<Caller, ApiError> {
-        let (desk, mut door) = (self.clone(), Arc::clone(door).lock_owned().await);
-        aside(move || {
-            let valid = desk.valid();
-            let access = &valid.authority().access;
-            let admitted = door.admit(access, uid, (&user, &password), desk.clock.now());
-            if admitted == Err(Denied::Password) && door.is_locked_out(access, &user) {
-                let seconds = access.password_policy.unlock_time.as_secs();
-                desk.audit_stray(&user, &format!("is locked out for {seconds} s"), None);
-            }
-            admitted.map_err(|why| denied(&why))
-        })
-        .await
-    }
+pub(super) async fn check_password(
+    ctx: &Api,
+    door: &Arc<Mutex<Authenticator>>,
+    uid: u32,
+    (user, password): (String, String),
+) -> Result<Caller, ApiError> {
+    let (owned, mut door) = (ctx.clone(), Arc::clone(door).lock_owned().await);
+    aside(move || {
+        let valid = owned.view.valid();
+        let access = &valid.authority().access;
+        let admitted = door.admit(access, uid, (&user, &password), owned.view.clock.now());
+        if admitted == Err(Denied::Password) && door.is_locked_out(access, &user) {
+            let seconds = access.password_policy.unlock_time.as_secs();
+            owned.audit_stray(&user, &format!("is locked out for {seconds} s"), None);
+        }
+        admitted.map_err(|why| denied(&why))
+    })
+    .await
 }
 
 fn denied(why: &Denied) -> ApiError {

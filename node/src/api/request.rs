@@ -1,7 +1,10 @@
 //! x
 
+pub(crate) mod alarms;
+pub(crate) mod candidates;
 pub(crate) mod drill;
 pub(crate) mod force_quorum;
 pub(crate) mod maintenance;
+pub(crate) mod routing;
 pub(crate) mod switchover;
 pub(crate) mod upgrade;

@@ -11,9 +11,8 @@ use proto::ops::{
 use types::retention::{MAX_SERIES, Tier};
 use types::stat::{Kind, Metric};
 
-use super::Desk;
-use super::members::refused;
-use crate::process::format::millis;
+use super::Api;
+use crate::process::format::{millis, refused};
 use crate::records::writer::Vault;
 
 /// Most points that one query reads: about a second, for which the next sample has to wait.
@@ -29,91 +28,86 @@ struct Search {
     period: u64,
 }
 
-impl Desk {
-    pub(super) async fn answer_stats_history(
-        &self,
-        query: HistoryQuery,
-    ) -> Result<StatsHistoryReply, ApiError> {
-        let function = query.function.as_deref().map(str::parse).transpose();
-        let function = function.map_err(|reason| ApiError::Refused { reason })?;
-        let tiers = self.tiers();
-        let covering = tiers
-            .iter()
-            .find(|tier| tier.duration >= query.since)
-            .or(tiers.last());
-        let (Some(finest), Some(covering)) = (tiers.first(), covering) else {
-            return Err(refused(
-                "no history is kept: system metrics retention short is not enabled",
-            ));
-        };
-        let now = self.clock.unix_millis() / 1_000;
-        let time = now.saturating_sub(query.since.as_secs())..now;
-        let table = query.selection.family.table();
-        let reply = StatsHistoryReply {
-            title: table.title.to_owned(),
-            labels: table.labels.iter().map(ToString::to_string).collect(),
-            tier: covering.tier.as_str().to_owned(),
-            from_unix_ms: time.start * 1_000,
-            function: query.function.clone(),
-            ..StatsHistoryReply::default()
-        };
-        let search = Search {
-            query,
-            function,
-            time,
-            tier: covering.tier,
-            period: finest.interval.as_secs(),
-        };
-        let series = self
-            .oversight
-            .vault(move |vault| search.run(vault))
-            .await??;
-        Ok(StatsHistoryReply { series, ..reply })
-    }
+pub(super) async fn answer_stats_history(
+    ctx: &Api,
+    query: HistoryQuery,
+) -> Result<StatsHistoryReply, ApiError> {
+    let function = query.function.as_deref().map(str::parse).transpose();
+    let function = function.map_err(|reason| ApiError::Refused { reason })?;
+    let tiers = ctx.view.tiers();
+    let covering = tiers
+        .iter()
+        .find(|tier| tier.duration >= query.since)
+        .or(tiers.last());
+    let (Some(finest), Some(covering)) = (tiers.first(), covering) else {
+        return Err(refused(
+            "no history is kept: system metrics retention short is not enabled",
+        ));
+    };
+    let now = ctx.view.clock.unix_millis() / 1_000;
+    let time = now.saturating_sub(query.since.as_secs())..now;
+    let table = query.selection.family.table();
+    let reply = StatsHistoryReply {
+        title: table.title.to_owned(),
+        labels: table.labels.iter().map(ToString::to_string).collect(),
+        tier: covering.tier.as_str().to_owned(),
+        from_unix_ms: time.start * 1_000,
+        function: query.function.clone(),
+        ..StatsHistoryReply::default()
+    };
+    let search = Search {
+        query,
+        function,
+        time,
+        tier: covering.tier,
+        period: finest.interval.as_secs(),
+    };
+    let series = ctx.records.vault(move |vault| search.run(vault)).await??;
+    Ok(StatsHistoryReply { series, ..reply })
+}
 
-    pub(super) async fn answer_retention(&self) -> Result<RetentionReply, ApiError> {
-        let enabled = self.tiers();
-        let usage = move |vault: &mut Vault| {
-            let each = Tier::ALL
-                .into_iter()
-                .flat_map(|tier| vault.stores().map(move |store| (tier, store)));
-            let rows = each.map(|(tier, (node, store))| {
-                let (usage, kept) = (store.usage(tier), enabled.iter().find(|it| it.tier == tier));
-                RetentionTier {
-                    tier: tier.as_str().to_owned(),
-                    of_node: node.to_owned(),
-                    interval_ms: kept.map(|it| millis(it.interval)),
-                    duration_ms: kept.map(|it| millis(it.duration)),
-                    series: usage.series.try_into().unwrap_or(u64::MAX),
-                    disk_bytes: usage.bytes,
-                    since_unix_ms: usage.since.map(unix_ms),
-                }
-            });
-            rows.collect()
-        };
-        let valid = self.valid();
-        let profiles = valid
-            .router(&self.site.router)
+pub(super) async fn answer_retention(ctx: &Api) -> Result<RetentionReply, ApiError> {
+    let enabled = ctx.view.tiers();
+    let usage = move |vault: &mut Vault| {
+        let each = Tier::ALL
             .into_iter()
-            .flat_map(|it| &it.monitoring.profiles);
-        let kept = profiles.flat_map(|profile| {
-            profile
-                .metrics
-                .iter()
-                .map(|(metric, description)| KeptMetric {
-                    profile: profile.name.to_string(),
-                    retention: profile.retention.as_str().to_owned(),
-                    metric: metric.id(),
-                    description: description.as_deref().unwrap_or(metric.row.help).to_owned(),
-                })
+            .flat_map(|tier| vault.stores().map(move |store| (tier, store)));
+        let rows = each.map(|(tier, (node, store))| {
+            let (usage, kept) = (store.usage(tier), enabled.iter().find(|it| it.tier == tier));
+            RetentionTier {
+                tier: tier.as_str().to_owned(),
+                of_node: node.to_owned(),
+                interval_ms: kept.map(|it| millis(it.interval)),
+                duration_ms: kept.map(|it| millis(it.duration)),
+                series: usage.series.try_into().unwrap_or(u64::MAX),
+                disk_bytes: usage.bytes,
+                since_unix_ms: usage.since.map(unix_ms),
+            }
         });
-        Ok(RetentionReply {
-            kept: kept.collect(),
-            tiers: self.oversight.vault(usage).await?,
-            series_budget: MAX_SERIES.try_into().unwrap_or(u64::MAX),
-            ..RetentionReply::default()
-        })
-    }
+        rows.collect()
+    };
+    let valid = ctx.view.valid();
+    let profiles = valid
+        .router(&ctx.view.site.router)
+        .into_iter()
+        .flat_map(|it| &it.monitoring.profiles);
+    let kept = profiles.flat_map(|profile| {
+        profile
+            .metrics
+            .iter()
+            .map(|(metric, description)| KeptMetric {
+                profile: profile.name.to_string(),
+                retention: profile.retention.as_str().to_owned(),
+                metric: metric.id(),
+                description: description.as_deref().unwrap_or(metric.row.help).to_owned(),
+            })
+    });
+    Ok(RetentionReply {
+        kept: kept.collect(),
+        tiers: ctx.records.vault(usage).await?,
+        series_budget: MAX_SERIES.try_into().unwrap_or(u64::MAX),
+        ..RetentionReply::default()
+    })
 }
 
 impl Search {

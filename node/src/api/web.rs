@@ -17,15 +17,15 @@ use types::access::Holder;
 use types::{Instant, NodeId, Parting};
 use vrrp::Cause;
 
-use super::Desk;
-use super::members::refused;
-use crate::monitoring::Stray;
+use super::Api;
+use super::event_stream::stream_entries;
+use super::management::{audit_rate_limited, check_password};
 use crate::peer::rpc::Question;
-use crate::plan;
-
-/// What their entries of the audit trail begin with.
-pub(crate) const LOGGING_IN: &str = "Login";
-pub(crate) const RECOVERING: &str = "RecoverSession";
+use crate::process::format::refused;
+use crate::records::{LOGGING_IN, RECOVERING, Stray};
+use crate::telemetry::measures::all_measures;
+use crate::telemetry::spans::{trace_call, trace_recovery};
+use crate::telemetry::{metric_values, otel_resource};
 
 /// For how long a login is good: a shift.
 const LOGIN: Duration = Duration::from_hours(8);
@@ -36,71 +36,65 @@ const SINCE: Duration = Duration::from_millis(150);
 /// For the other node's answer to a letter. Sessions go on without it much sooner; this is when the next one is tried.
 const LETTER: Duration = Duration::from_secs(5);
 
-impl WebPort for Desk {
+impl WebPort for Api {
     fn settings(&self) -> Option<Settings> {
-        let peer = self.site.peer().map(|peer| peer.name.to_string());
-        plan::management::api(
-            self.valid().router(&self.site.router)?,
-            &self.site.node,
-            peer,
-        )
+        self.view.api_settings()
     }
 
     fn bearer(&self, secret: &str) -> Option<Holder> {
-        self.realm(&self.valid())
-            .bearer(secret, self.clock.unix_millis() / 1_000)
+        realm(self, &self.view.valid()).bearer(secret, self.view.clock.unix_millis() / 1_000)
     }
 
     fn holder(&self, id: &str) -> Option<Holder> {
-        self.realm(&self.valid())
-            .holder(id, self.clock.unix_millis() / 1_000)
+        realm(self, &self.view.valid()).holder(id, self.view.clock.unix_millis() / 1_000)
     }
 
     fn login(&self, user: String, password: String, from: IpAddr) -> Answer<'_, String> {
         Box::pin(async move {
             // The token is signed with the password that is checked, not with one that has replaced it meanwhile.
-            let (valid, begun) = (self.valid(), self.clock.now());
+            let (valid, begun) = (self.view.valid(), self.view.clock.now());
             let [_, door] = &self.doorkeepers;
-            if let Err(denied) = self.check_password(door, 0, (user.clone(), password)).await {
+            if let Err(denied) = check_password(self, door, 0, (user.clone(), password)).await {
                 let is_known = valid
                     .authority()
                     .access
                     .users
                     .iter()
                     .any(|it| it.name.as_str() == user);
-                self.audit_sparingly(
+                audit_rate_limited(
+                    self,
                     Stray::Stranger,
                     &format!("{} from {from}", if is_known { &user } else { "nobody" }),
                     LOGGING_IN,
                     Some(&denied.to_string()),
                 );
                 // Neither the words nor the time tell a stranger who exists.
-                self.clock.wait_until(Some(begun + REFUSAL)).await;
+                self.view.clock.wait_until(Some(begun + REFUSAL)).await;
                 return Err(refused(
                     "the name or the password is wrong, or has been so too often",
                 ));
             }
-            let until = self.clock.unix_millis() / 1_000 + LOGIN.as_secs();
+            let until = self.view.clock.unix_millis() / 1_000 + LOGIN.as_secs();
             self.audit_stray(&format!("{user} from {from}"), LOGGING_IN, None);
-            let token =
-                identity::random().and_then(|nonce| self.realm(&valid).login(&user, until, &nonce));
+            let token = identity::random()
+                .and_then(|nonce| realm(self, &valid).login(&user, until, &nonce));
             token.ok_or_else(|| refused("no token could be made: try again"))
         })
     }
 
     /// Dead is who is silent on every HA link, while this node leads a quorum without it.
     fn peer(&self) -> Peer {
-        let Some(peer) = self.site.peer() else {
+        let Some(peer) = self.view.site.peer() else {
             return Peer::Silent;
         };
-        let is_silent = !self.roles.hears_peer();
-        let does_without = |group: GroupStatus| leads_without(&group, self.site.id, peer.id);
+        let is_silent = !self.view.roles.hears_peer();
+        let does_without = |group: GroupStatus| leads_without(&group, self.view.site.id, peer.id);
         if is_silent
-            && (does_without(self.cluster.state.status())
-                || does_without(self.cluster.control.status()))
+            && (does_without(self.view.cluster.state.status())
+                || does_without(self.view.cluster.control.status()))
         {
             Peer::Dead
-        } else if self.is_heard(peer.name.as_str()) {
+        } else if self.view.is_heard(peer.name.as_str()) {
             Peer::Heard
         } else {
             Peer::Silent
@@ -109,7 +103,7 @@ impl WebPort for Desk {
 
     /// A drill gives the role back in a moment.
     fn given_way(&self) -> Option<Instant> {
-        let statuses = self.roles.statuses();
+        let statuses = self.view.roles.statuses();
         let ordered = statuses.iter().filter(|it| {
             matches!(
                 it.last_departure,
@@ -117,12 +111,13 @@ impl WebPort for Desk {
             )
         });
         let last = ordered.filter_map(|it| Some(it.last_handover?.at)).max();
-        last.filter(|_| !self.roles.is_active())
+        last.filter(|_| !self.view.roles.is_active())
     }
 
     fn post(&self, letter: Vec<u8>) -> Answer<'_, Vec<u8>> {
         Box::pin(async move {
             let answer = self
+                .peer
                 .consult::<bytes::Bytes>(Question::Sessions(letter.into()), LETTER)
                 .await;
             answer.map(Vec::from).map_err(|_| ApiError::NotRunning {
@@ -133,10 +128,11 @@ impl WebPort for Desk {
 
     fn log(&self) -> BoxStream<'static, Vec<Entry>> {
         let start = (self.clone(), Cursor::default(), Arc::default());
-        let next = async |(mut desk, mut cursor, seen): (Self, Cursor, Arc<JournalView>)| {
+        let next = async |(mut owned, mut cursor, seen): (Self, Cursor, Arc<JournalView>)| {
             let picture = Arc::clone(
-                &desk
-                    .oversight
+                &owned
+                    .view
+                    .records
                     .board
                     .wait_for(|board| {
                         !Arc::ptr_eq(&board.picture, &seen) && !board.picture.events.is_empty()
@@ -145,21 +141,28 @@ impl WebPort for Desk {
                     .ok()?
                     .picture,
             );
-            Some((desk.entries(&picture, &mut cursor), (desk, cursor, picture)))
+            Some((
+                stream_entries(&owned.view, &picture, &mut cursor),
+                (owned, cursor, picture),
+            ))
         };
         futures::stream::unfold(start, next).boxed()
     }
 
     fn exposition(&self) -> String {
-        telemetry::exposition(&self.resource(), &self.figures(), &self.measures())
+        telemetry::exposition(
+            &otel_resource(&self.view),
+            &metric_values(&self.view),
+            &all_measures(&self.telemetry),
+        )
     }
 
     fn served(&self, call: Served<'_>) {
-        self.trace_call(call);
+        trace_call(&self.telemetry, call);
     }
 
     fn recovered(&self, attempt: &Attempt) {
-        self.trace_recovery(attempt);
+        trace_recovery(&self.telemetry, attempt);
         // Strangers are counted only.
         if let Some(by) = &attempt.by {
             let replayed = attempt.outcome.map(|count| {
@@ -198,11 +201,9 @@ fn leads_without(group: &GroupStatus, own: NodeId, peer: NodeId) -> bool {
     group.health == Health::Ok && group.leader == Some(own) && is_backed
 }
 
-impl Desk {
-    fn realm<'a>(&self, valid: &'a Valid) -> Realm<'a> {
-        Realm {
-            access: &valid.authority().access,
-            secret: self.pair_key.derive("logins"),
-        }
+fn realm<'a>(ctx: &Api, valid: &'a Valid) -> Realm<'a> {
+    Realm {
+        access: &valid.authority().access,
+        secret: ctx.pair_key.derive("logins"),
     }
 }

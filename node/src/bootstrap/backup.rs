@@ -7,12 +7,15 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, FromArgMatches as _, Subcommand as _};
 use config::bootstrap::{Bootstrap, Security};
-use identity::backup::{self, Files};
-use identity::files::{self, Readers};
+use identity::backup::Files;
+use identity::files::Readers;
+use identity::{backup, files};
 use serde_json::{Value, json};
 
+use super::node_toml::read_bootstrap;
 use super::{Made, report};
 use crate::configuration::running::copy;
+use crate::process::client::client_runtime;
 
 // Names inside a backup.
 pub(super) const NODE_TOML: &str = "node.toml";
@@ -42,11 +45,11 @@ pub(crate) struct BackupArgs {
 }
 
 pub(crate) fn run(args: &BackupArgs) -> ExitCode {
-    report(crate::client_runtime(save(args)), args.json)
+    report(client_runtime(save(args)), args.json)
 }
 
 async fn save(args: &BackupArgs) -> Result<Made> {
-    let bootstrap = crate::read_bootstrap(&args.config)?;
+    let bootstrap = read_bootstrap(&args.config)?;
     ensure!(
         !bootstrap.is_witness(),
         "a witness holds no configuration; run 'tandem backup' on a node"

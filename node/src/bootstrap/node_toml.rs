@@ -1,12 +1,14 @@
 //! The text of `node.toml`, as `init` and `join` write it.
 
-use core::fmt::Write as _;
 use std::path::Path;
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use cli::HaLinkArg;
 use config::bootstrap;
+use config::bootstrap::Bootstrap;
+use config::text_file::MAX_BOOTSTRAP_BYTES;
 use raft::{Member, Pace};
+use toml_edit::{Array, ArrayOfTables, DocumentMut, Table, value};
 use types::{Edition, MemberKind};
 
 /// Between these lines stand the members, which the running member keeps up to date.
@@ -37,76 +39,78 @@ impl NodeToml<'_> {
 
     fn text(&self) -> String {
         let is_node = self.kind == MemberKind::Node;
-        let mut text = String::from("# Made by `tandem cluster`.\n");
-        line(&mut text, "cluster", self.cluster);
-        line(&mut text, "router", self.router);
-        line(&mut text, "node", self.member);
-        line(
-            &mut text,
+        let mut root = Table::from_iter([
+            ("cluster", self.cluster),
+            ("router", self.router),
+            ("node", self.member),
+        ]);
+        root.insert(
             "data-directory",
-            &self.data_directory.display().to_string(),
+            value(self.data_directory.display().to_string()),
         );
-        if let Some(configuration) = self.configuration {
-            line(
-                &mut text,
-                "configuration",
-                &configuration.display().to_string(),
-            );
-        }
+        root.extend(
+            self.configuration
+                .map(|path| ("configuration", path.display().to_string())),
+        );
         for (key, ms) in [
             ("rtt-ms", self.pace.rtt_ms),
             ("election-timeout-ms", self.pace.election_timeout_ms),
         ] {
             if ms != 0 {
-                let _infallible = writeln!(text, "{key} = {ms}");
+                root.insert(key, value(i64::from(ms)));
             }
         }
+        let mut tls = Table::from_iter([
+            ("ca", "identity/ca.pem"),
+            ("certificate", "identity/member.pem"),
+            ("key", "identity/member.pem"),
+        ]);
         if is_node {
-            line(&mut text, "heartbeat-key-file", "identity/heartbeat.key");
+            root.insert("heartbeat-key-file", value("identity/heartbeat.key"));
+            tls.insert("authority-key", value("identity/ca-key.pem"));
         }
-        text.push_str("\n[tls]\n");
-        line(&mut text, "ca", "identity/ca.pem");
-        line(&mut text, "certificate", "identity/member.pem");
-        line(&mut text, "key", "identity/member.pem");
+        root.insert("tls", tls.into());
         if is_node {
-            line(&mut text, "authority-key", "identity/ca-key.pem");
+            let links: ArrayOfTables = self.ha_links.iter().map(link_table).collect();
+            root.insert("ha-link", links.into());
         }
-        for link in self.ha_links.iter().filter(|_| is_node) {
-            text.push_str("\n[[ha-link]]\n");
-            line(&mut text, "name", &link.name);
-            line(&mut text, "local", &link.local.to_string());
-            line(&mut text, "remote", &link.remote.to_string());
-            if let Some(device) = &link.device {
-                line(&mut text, "device", device);
-            }
-        }
-        text.push('\n');
-        text.push_str(&members(self.members, self.edition));
-        text
+        let (settings, members) = (DocumentMut::from(root), members(self.members, self.edition));
+        format!("# Made by `tandem cluster`.\n{settings}\n{members}")
     }
 }
 
-/// The members, between their two lines.
+fn link_table(link: &HaLinkArg) -> Table {
+    let mut table = Table::from_iter([
+        ("name", link.name.clone()),
+        ("local", link.local.to_string()),
+        ("remote", link.remote.to_string()),
+    ]);
+    table.extend(link.device.as_deref().map(|device| ("device", device)));
+    table
+}
+
+fn member_table(member: &Member) -> Table {
+    let addresses: Array = member.addresses.iter().map(ToString::to_string).collect();
+    Table::from_iter([
+        ("id", value(i64::from(member.id.0))),
+        ("name", value(member.name.as_str())),
+        ("kind", value(member.kind.word())),
+        ("addresses", value(addresses)),
+    ])
+}
+
+/// Renders the member list with its marker comments. Released builds search for the same markers.
 pub(super) fn members(members: &[Member], edition: Edition) -> String {
-    let mut text = String::from(BEGIN);
+    let mut document = DocumentMut::new();
     if edition.is_agreed() {
-        text.push_str("[membership]\n");
-        line(&mut text, "edition", &edition.to_string());
-        text.push('\n');
+        document.insert(
+            "membership",
+            Table::from_iter([("edition", edition.to_string())]).into(),
+        );
     }
-    for member in members {
-        let _infallible = writeln!(text, "[[member]]\nid = {}", member.id);
-        line(&mut text, "name", member.name.as_str());
-        line(&mut text, "kind", member.kind.word());
-        let addresses: Vec<_> = member
-            .addresses
-            .iter()
-            .map(|a| format!("\"{a}\""))
-            .collect();
-        let _infallible = writeln!(text, "addresses = [{}]\n", addresses.join(", "));
-    }
-    text.push_str(END);
-    text
+    let tables: ArrayOfTables = members.iter().map(member_table).collect();
+    document.insert("member", tables.into());
+    format!("{BEGIN}{document}\n{END}")
 }
 
 /// Whether a member can be started with `text`.
@@ -116,11 +120,6 @@ pub(super) fn check(text: &str) -> anyhow::Result<()> {
         bail!("node.toml would not be valid:\n{}", list.join("\n"));
     }
     Ok(())
-}
-
-/// TOML's basic string: a JSON string is one, too.
-fn line(text: &mut String, key: &str, value: &str) {
-    let _infallible = writeln!(text, "{key} = {}", serde_json::Value::from(value));
 }
 
 #[cfg(test)]
@@ -202,4 +201,15 @@ pub(super) mod tests {
         .unwrap_err();
         assert!(refused.to_string().contains("two words"), "{refused}");
     }
+}
+
+pub(crate) fn read_bootstrap(file: &Path) -> anyhow::Result<Bootstrap> {
+    let text = cli::text_of(file, MAX_BOOTSTRAP_BYTES)
+        .with_context(|| format!("cannot read {}; name another with --config", file.display()))?;
+    let bootstrap = bootstrap::read(&text).map_err(|problems| {
+        let list: Vec<_> = problems.iter().map(ToString::to_string).collect();
+        anyhow::anyhow!("{} is not valid:\n{}", file.display(), list.join("\n"))
+    })?;
+    let directory = file.parent().unwrap_or(Path::new("."));
+    Ok(bootstrap.rooted_in(directory))
 }

@@ -7,10 +7,11 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::Args;
-use config::bootstrap::{self, Bootstrap};
+use config::bootstrap;
+use config::bootstrap::Bootstrap;
 use identity::backup::Files;
-use identity::files::{self, Readers};
-use identity::{Authority, Certificate, Label, MemberKey, Subject};
+use identity::files::Readers;
+use identity::{Authority, Certificate, Label, MemberKey, Subject, files};
 use raft::{Member, MemberKind};
 use runtime::Clock;
 use serde_json::json;

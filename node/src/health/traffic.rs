@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ha::drill::Tally;
 use ha::verdict::TrafficFaults;
+use runtime::Clock;
 use types::{DropReason, Instant};
 
 use super::Watchman;
@@ -42,5 +44,20 @@ impl Watchman {
             table_full: is_rising(DropReason::SessionTableFull),
             no_next_hop: (forwards && !names.is_empty()).then(|| names.join(", ")),
         }
+    }
+}
+
+/// What has come in by each interface of this node, and did not end here.
+pub(crate) fn tally(data_plane: &forwarding::Handle, clock: Clock) -> Tally {
+    let interfaces = data_plane.interfaces().into_iter();
+    let taken = |it: forwarding::InterfaceStatus| {
+        (
+            it.giid,
+            it.traffic.rx_packets.saturating_sub(it.traffic.rx_drops),
+        )
+    };
+    Tally {
+        packets: interfaces.map(taken).collect(),
+        at: clock.now(),
     }
 }

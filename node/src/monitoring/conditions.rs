@@ -9,8 +9,13 @@ use ha::verdict::Check;
 use proto::ops::{BgpNeighbor, ClusterMember, PeerPath};
 use raft_state::Trial;
 
-use crate::api::Desk;
 use crate::process::format::millis;
+use crate::status::NodeView;
+use crate::status::interfaces::answer_interfaces;
+use crate::status::members::answer_members;
+use crate::status::peers::answer_peers;
+use crate::status::routing::answer_routing;
+use crate::status::tables::table_usage;
 
 /// Where the machine's alarms are raised and cleared, in percent (ssr-model 11.2).
 const MEMORY: (u8, u8) = (90, 80);
@@ -23,9 +28,9 @@ const LAST_DAYS: Duration = Duration::from_hours(14 * 24);
 /// For how long what was over in a moment stays an alarm, so that somebody sees it.
 const LATCHED: Duration = Duration::from_mins(10);
 
-pub(super) fn all(desk: &Desk) -> Vec<Condition> {
+pub(super) fn all(ctx: &NodeView) -> Vec<Condition> {
     let mut found = Found {
-        desk,
+        ctx,
         all: Vec::new(),
     };
     found.checks();
@@ -37,14 +42,14 @@ pub(super) fn all(desk: &Desk) -> Vec<Condition> {
     found.routing();
     found.peers();
     found.onlookers();
-    if desk.oversight.kept.borrow().is_dropping {
+    if ctx.records.kept.borrow().is_dropping {
         found.of_node(
             "metrics-dropped",
             "",
             "samples of metrics are not kept".to_owned(),
         );
     }
-    let agreed = desk.cluster.control.state();
+    let agreed = ctx.cluster.control.state();
     if let Some(Trial::Open { until_unix_ms }) = agreed.trial() {
         let (revision, until) = (
             agreed.revision().0.to_string(),
@@ -97,7 +102,7 @@ fn of_members(members: &[ClusterMember], unix_ms: u64) -> Vec<(&'static str, &st
 }
 
 struct Found<'a> {
-    desk: &'a Desk,
+    ctx: &'a NodeView,
     all: Vec<Condition>,
 }
 
@@ -118,27 +123,27 @@ impl Found<'_> {
 
     /// The API over HTTPS, and the collector.
     fn onlookers(&mut self) {
-        let desk = self.desk;
-        if let Some(why) = desk.web.trouble() {
+        let ctx = self.ctx;
+        if let Some(why) = ctx.web.trouble() {
             self.of_node(
                 "api-unavailable",
                 "",
                 format!("the API is not served: {why}"),
             );
         }
-        let alone = desk.web.census().unreplicated;
-        let valid = desk.valid();
+        let alone = ctx.web.census().unreplicated;
+        let valid = ctx.valid();
         let is_wanted = valid
-            .router(&desk.site.router)
+            .router(&ctx.site.router)
             .is_some_and(|it| it.api.replication != config::valid::Replication::Off);
-        if alone > 0 && is_wanted && desk.site.peer().is_some() {
+        if alone > 0 && is_wanted && ctx.site.peer().is_some() {
             self.of_node(
                 "api-sessions-unreplicated",
                 "",
                 "recoverable WebSocket sessions are on this node only".to_owned(),
             );
         }
-        if let Some(why) = desk.telemetry.trouble() {
+        if let Some(why) = ctx.exporter.trouble() {
             self.of_node(
                 "collector-unreachable",
                 "",
@@ -148,7 +153,7 @@ impl Found<'_> {
     }
 
     fn of_node(&mut self, kind: &str, subject: &str, message: String) -> &mut Condition {
-        let node = self.desk.site.node.clone();
+        let node = self.ctx.site.node.clone();
         let condition = self.of_router(kind, subject, message);
         condition.key.node = Some(node);
         condition
@@ -156,9 +161,9 @@ impl Found<'_> {
 
     /// Both nodes judge the whole pair, so what both find has one key.
     fn checks(&mut self) {
-        let failed = self.desk.verdict.borrow().judgement.failed.clone();
+        let failed = self.ctx.verdict.borrow().judgement.failed.clone();
         // Who has built a router of one node knows that.
-        let is_alone = self.desk.site.peer().is_none();
+        let is_alone = self.ctx.site.peer().is_none();
         for failed in failed
             .into_iter()
             .filter(|it| it.check != Check::Maintenance && !(is_alone && it.check == Check::Peer))
@@ -172,19 +177,19 @@ impl Found<'_> {
     }
 
     fn roles(&mut self) {
-        let desk = self.desk;
-        for (status, placement) in desk.roles.statuses().iter().zip(&desk.placements) {
-            let (group, node) = (status.group.as_str(), &desk.site.node);
+        let ctx = self.ctx;
+        for (status, placement) in ctx.roles.statuses().iter().zip(&ctx.placements) {
+            let (group, node) = (status.group.as_str(), &ctx.site.node);
             let report = status.last_dual_active;
-            if let Some(report) = report.filter(|it| desk.clock.now() - it.ended_at < LATCHED) {
-                let at = cli::date_line(desk.clock.unix_nanos(report.ended_at) / 1_000_000);
+            if let Some(report) = report.filter(|it| ctx.clock.now() - it.ended_at < LATCHED) {
+                let at = cli::date_line(ctx.clock.unix_nanos(report.ended_at) / 1_000_000);
                 let message = format!("{report}; node {node} has given {group} up {at}");
                 // Each time has an alarm of its own, so that no id is one text here and another there.
                 let time = format!("{group} on {node} at {}", report.ended_at);
                 self.of_router("dual-active", &time, message);
             }
             // Of a dead node there is another alarm.
-            let is_there = status.peer.is_some() || desk.site.peer().is_none();
+            let is_there = status.peer.is_some() || ctx.site.peer().is_none();
             for other in status
                 .neighbors
                 .iter()
@@ -222,7 +227,7 @@ impl Found<'_> {
 
     fn load(&mut self) {
         let (load, host, waiting) = {
-            let census = self.desk.census.borrow();
+            let census = self.ctx.census.borrow();
             let delays = census
                 .threads
                 .values()
@@ -262,9 +267,7 @@ impl Found<'_> {
     /// Both nodes have the same in them.
     fn tables(&mut self) {
         // NAT ports are shared once all are in use; `nat-ports` reports a real shortage.
-        for table in self
-            .desk
-            .tables()
+        for table in table_usage(self.ctx)
             .iter()
             .filter(|it| !it.name.starts_with("source-nat/"))
         {
@@ -281,14 +284,14 @@ impl Found<'_> {
     }
 
     fn members(&mut self) {
-        let members = self.desk.answer_members().members;
-        for (kind, subject, message) in of_members(&members, self.desk.clock.unix_millis()) {
+        let members = answer_members(self.ctx).members;
+        for (kind, subject, message) in of_members(&members, self.ctx.clock.unix_millis()) {
             self.of_router(kind, subject, message);
         }
     }
 
     fn interfaces(&mut self) {
-        for it in self.desk.answer_interfaces().interfaces {
+        for it in answer_interfaces(self.ctx).interfaces {
             if it.admin != "up" {
                 self.of_node(
                     "interface-disabled",
@@ -306,7 +309,7 @@ impl Found<'_> {
     }
 
     fn routing(&mut self) {
-        let routing = self.desk.answer_routing();
+        let routing = answer_routing(self.ctx);
         for it in routing
             .bgp_neighbors
             .iter()
@@ -332,7 +335,7 @@ impl Found<'_> {
     }
 
     fn peers(&mut self) {
-        let paths = self.desk.answer_peers().paths;
+        let paths = answer_peers(self.ctx).paths;
         let mut by_peer = BTreeMap::<_, Vec<&PeerPath>>::new();
         for path in paths.iter().filter(|it| it.status != "standby") {
             by_peer.entry(&path.peer).or_default().push(path);

@@ -3,18 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alarms::{
-    AlarmEvaluator, Author, Entry, Fact, Journal, JournalView, Note, SequenceParity, Topic,
-};
+use alarms::{AlarmEvaluator, Author, Fact, Journal, JournalView, Note, SequenceParity, Topic};
 use runtime::Mailbox;
 use tokio::sync::{oneshot, watch};
 use types::Instant;
 
-use super::Board;
+use super::Monitor;
 use super::peer_losses::Losses;
 use super::state_changes::States;
-use crate::api::Desk;
 use crate::peer::rpc::ENTRIES;
+use crate::records::{Board, Post};
 
 /// Between two questions to the other node, and for its answer.
 const FOLLOWING: Duration = Duration::from_secs(1);
@@ -23,16 +21,8 @@ const HEARING: Duration = Duration::from_millis(200);
 /// After so long without an answer, what that node saw is not known to be so any more.
 const SILENT: Duration = Duration::from_secs(10);
 
-/// Something for the journal.
-pub(crate) enum Post {
-    /// Of this node, and who waits for it to be on the board.
-    Own(Fact, Option<oneshot::Sender<()>>),
-    /// The other node has answered.
-    Theirs(Vec<Entry>),
-}
-
 struct Warden<'a> {
-    desk: &'a Desk,
+    ctx: &'a Monitor,
     author: Author,
     journal: Journal,
     /// The board has an older one.
@@ -48,20 +38,20 @@ struct Warden<'a> {
 
 /// Runs until the node's health is not looked at any more.
 pub(crate) async fn run(
-    desk: &Desk,
+    ctx: &Monitor,
     found: oneshot::Receiver<Journal>,
     mut posts: Mailbox<Post>,
     board: &watch::Sender<Board>,
 ) {
-    let journal = caught_up(desk, found.await.unwrap_or_default()).await;
-    let now = desk.clock.now();
+    let journal = caught_up(ctx, found.await.unwrap_or_default()).await;
+    let now = ctx.view.clock.now();
     let mut warden = Warden {
-        desk,
+        ctx,
         author: Author {
-            node: desk.site.node.clone(),
-            life: desk.clock.unix_nanos(now),
+            node: ctx.view.site.node.clone(),
+            life: ctx.view.clock.unix_nanos(now),
         },
-        sentry: AlarmEvaluator::new(&desk.site.node, &JournalView::of(&journal), now),
+        sentry: AlarmEvaluator::new(&ctx.view.site.node, &JournalView::of(&journal), now),
         journal,
         is_changed: false,
         states: States::default(),
@@ -77,7 +67,7 @@ pub(crate) async fn run(
         )
         .into(),
     );
-    let (mut census, mut waiting) = (desk.census.clone(), Vec::new());
+    let (mut census, mut waiting) = (ctx.view.census.clone(), Vec::new());
     loop {
         warden.publish(board);
         waiting
@@ -104,12 +94,13 @@ impl Warden<'_> {
     /// What an operator has done at the other node before is to have the lower number, however shortly before.
     async fn hear_first(&mut self) {
         // The events of a failover are not to wait for the node that has failed. Heartbeats tell first, where there is a role.
-        let roles = &self.desk.roles;
+        let roles = &self.ctx.view.roles;
         if roles.first().is_some() && !roles.hears_peer() {
             return;
         }
         if let Ok(entries) = self
-            .desk
+            .ctx
+            .peer
             .their_journal(self.journal.knowledge(), HEARING)
             .await
         {
@@ -124,7 +115,7 @@ impl Warden<'_> {
                 done
             }
             Post::Theirs(entries) => {
-                self.peer_heard_at = self.desk.clock.now();
+                self.peer_heard_at = self.ctx.view.clock.now();
                 self.is_changed |= self.journal.merge(entries);
                 None
             }
@@ -132,22 +123,25 @@ impl Warden<'_> {
     }
 
     fn look(&mut self, board: &watch::Sender<Board>) {
-        let now = self.desk.clock.now();
-        let losses = self.losses.news(&self.desk.data_plane.peers().paths, now);
+        let now = self.ctx.view.clock.now();
+        let losses = self
+            .losses
+            .news(&self.ctx.view.data_plane.peers().paths, now);
         let losses = losses.into_iter().map(Fact::from);
-        for fact in self.states.news(self.desk).into_iter().chain(losses) {
+        for fact in self.states.news(&self.ctx.view).into_iter().chain(losses) {
             self.write(fact);
         }
-        let lost = self.desk.oversight.lost();
+        let lost = self.ctx.view.records.lost();
         if lost > self.lost {
             let message = format!("{} calls came too fast to be recorded", lost - self.lost);
             self.write(Note::new(Topic::Audit, &message).into());
             self.lost = lost;
         }
-        let mut conditions = super::conditions::all(self.desk);
+        let mut conditions = super::conditions::all(&self.ctx.view);
         conditions.extend(self.losses.conditions());
         let peer = self
-            .desk
+            .ctx
+            .view
             .site
             .peer()
             .filter(|_| now - self.peer_heard_at < SILENT);
@@ -173,10 +167,10 @@ impl Warden<'_> {
 
     fn write(&mut self, fact: Fact) {
         self.audited += u64::from(matches!(&fact, Fact::Noted(note) if note.topic == Topic::Audit));
-        let peer = self.desk.site.peer();
+        let peer = self.ctx.view.site.peer();
         let lane = SequenceParity::of(&self.author.node, peer.as_ref().map(|it| it.name.as_str()));
         self.journal
-            .write(&self.author, lane, self.desk.clock.unix_millis(), fact);
+            .write(&self.author, lane, self.ctx.view.clock.unix_millis(), fact);
         self.is_changed = true;
     }
 
@@ -195,9 +189,10 @@ impl Warden<'_> {
 }
 
 /// `journal` with what the other node has, if that answers: a node that is new, or was away, goes on from there with its numbers.
-async fn caught_up(desk: &Desk, mut journal: Journal) -> Journal {
+async fn caught_up(ctx: &Monitor, mut journal: Journal) -> Journal {
     for _ in 0..=Journal::CAPACITY / ENTRIES {
-        let entries = desk
+        let entries = ctx
+            .peer
             .their_journal(journal.knowledge(), FOLLOWING)
             .await
             .unwrap_or_default();
@@ -211,20 +206,15 @@ async fn caught_up(desk: &Desk, mut journal: Journal) -> Journal {
 }
 
 /// Fetches what the other node's journal has beyond this one's.
-pub(crate) async fn follow_peer(desk: &Desk) {
+pub(crate) async fn follow_peer(ctx: &Monitor) {
     loop {
-        let known = desk.oversight.board.borrow().journal.knowledge();
-        let answer = desk.their_journal(known, FOLLOWING).await;
+        let known = ctx.view.records.board.borrow().journal.knowledge();
+        let answer = ctx.peer.their_journal(known, FOLLOWING).await;
         let is_behind = answer
             .as_ref()
             .is_ok_and(|entries| entries.len() >= ENTRIES);
         if let Ok(entries) = answer
-            && desk
-                .oversight
-                .posts
-                .send(Post::Theirs(entries))
-                .await
-                .is_err()
+            && ctx.records.posts.send(Post::Theirs(entries)).await.is_err()
         {
             return;
         }

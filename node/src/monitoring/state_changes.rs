@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 
 use alarms::{Change, Fact, Note, Topic};
 
-use crate::api::Desk;
-
-/// What the events of one begin with.
-pub(crate) const PEER_PATH: &str = "the path to peer";
+use crate::records::PEER_PATH;
+use crate::status::NodeView;
+use crate::status::interfaces::answer_interfaces;
+use crate::status::peers::answer_peers;
+use crate::status::routing::answer_routing;
 
 /// How each thing was at the last look.
 #[derive(Debug, Default)]
@@ -18,11 +19,11 @@ pub(super) struct States(BTreeMap<String, String>);
 type Seen = (Topic, String, String);
 
 impl States {
-    pub(super) fn news(&mut self, desk: &Desk) -> Vec<Fact> {
-        let of_pair = of_pair(desk)
+    pub(super) fn news(&mut self, ctx: &NodeView) -> Vec<Fact> {
+        let of_pair = of_pair(ctx)
             .into_iter()
             .map(|(seen, change)| (seen, Some(change)));
-        let others = others(desk).into_iter().map(|seen| (seen, None));
+        let others = others(ctx).into_iter().map(|seen| (seen, None));
         let (before, mut news) = (std::mem::take(&mut self.0), Vec::new());
         for ((topic, thing, state), change) in others.chain(of_pair) {
             if before.get(&thing) != Some(&state) {
@@ -39,9 +40,9 @@ impl States {
 }
 
 /// What the WebSocket has channels for.
-fn of_pair(desk: &Desk) -> Vec<(Seen, Change)> {
+fn of_pair(ctx: &NodeView) -> Vec<(Seen, Change)> {
     let mut all = Vec::new();
-    for it in desk.answer_interfaces().interfaces {
+    for it in answer_interfaces(ctx).interfaces {
         let seen = (
             Topic::System,
             format!("interface {}", it.name),
@@ -57,8 +58,8 @@ fn of_pair(desk: &Desk) -> Vec<(Seen, Change)> {
             },
         ));
     }
-    if let Some(peer) = desk.site.peer().map(|it| it.name.to_string()) {
-        let answers = desk.is_heard(&peer);
+    if let Some(peer) = ctx.site.peer().map(|it| it.name.to_string()) {
+        let answers = ctx.is_heard(&peer);
         let state = if answers {
             "answers"
         } else {
@@ -67,29 +68,29 @@ fn of_pair(desk: &Desk) -> Vec<(Seen, Change)> {
         let seen = (Topic::Ha, format!("node {peer}"), state.to_owned());
         all.push((seen, Change::Peer { peer, answers }));
     }
-    for status in [desk.cluster.control.status(), desk.cluster.state.status()] {
+    for status in [ctx.cluster.control.status(), ctx.cluster.state.status()] {
         let (group, leader) = (
             status.group.to_string(),
-            status.leader.map(|id| desk.site.name(id)),
+            status.leader.map(|id| ctx.site.name(id)),
         );
         let state = format!("is led by {}", leader.as_deref().unwrap_or("nobody"));
         let seen = (Topic::Ha, format!("the {group} group"), state);
         all.push((seen, Change::Leader { group, leader }));
     }
-    let verdict = desk.verdict.borrow().judgement.verdict.to_string();
+    let verdict = ctx.verdict.borrow().judgement.verdict.to_string();
     let seen = (Topic::Ha, "the verdict".to_owned(), format!("is {verdict}"));
     all.push((seen, Change::Verdict { verdict }));
     all
 }
 
-fn others(desk: &Desk) -> Vec<Seen> {
-    let record = desk.running.borrow().record.clone();
+fn others(ctx: &NodeView) -> Vec<Seen> {
+    let record = ctx.running.borrow().record.clone();
     let committed = format!(
         "revision {} by {} is in force",
         record.revision.0, record.author
     );
     let mut all = vec![(Topic::Config, "configuration".to_owned(), committed)];
-    let routing = desk.answer_routing();
+    let routing = answer_routing(ctx);
     for it in routing.protocols {
         all.push((Topic::Routing, it.name, format!("is {}", it.state)));
     }
@@ -113,7 +114,7 @@ fn others(desk: &Desk) -> Vec<Seen> {
         );
         all.push((Topic::Routing, thing, format!("is {}", it.state)));
     }
-    for it in desk.answer_peers().paths {
+    for it in answer_peers(ctx).paths {
         let thing = format!(
             "{PEER_PATH} {} at {} by {}",
             it.peer, it.destination, it.interface

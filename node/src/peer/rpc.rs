@@ -4,22 +4,17 @@ use std::time::Duration;
 
 use alarms::{Entry, VersionVector};
 use archive::Wanted;
-use futures::StreamExt as _;
-use ops::{NodeSlot, Relayed};
-use raft::PeerRequest;
+use ops::Relayed;
+use raft::Cluster;
 use raft::seam::Failure;
 use raft_state::Versioned;
-use runtime::Mailbox;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::api::Desk;
+use crate::process::site::Site;
 
-/// Questions that are worked on at once: an order may take half a minute.
-const AT_ONCE: usize = 16;
 /// Most entries of the journal, and about the most bytes of metrics, in one answer: heartbeats share the link.
 pub(crate) const ENTRIES: usize = 500;
-const SHIPMENT: usize = 256 << 10;
 
 /// Each says what its answer is. New ones come at the end.
 #[derive(Debug, Serialize, Deserialize)]
@@ -40,17 +35,36 @@ pub(crate) enum Question {
 
 /// A question or an answer on its way.
 #[derive(Serialize, Deserialize)]
-struct Letter<T>(T);
+pub(crate) struct Letter<T>(pub(crate) T);
 
 impl<T: Serialize + DeserializeOwned> Versioned for Letter<T> {
     const VERSION: u8 = 1;
 }
 
-fn letter<T: Serialize + DeserializeOwned>(content: T) -> Option<Vec<u8>> {
+pub(crate) fn letter<T: Serialize + DeserializeOwned>(content: T) -> Option<Vec<u8>> {
     Letter(content).encode().ok()
 }
 
-impl Desk {
+/// A member that was not heard for that long is taken for lost.
+const SILENT: Duration = Duration::from_secs(2);
+
+/// Whether the member of that name answers.
+pub(crate) fn is_heard(cluster: &Cluster, name: &str) -> bool {
+    let status = cluster.control.status();
+    let mut members = status.members.iter();
+    let found = members.find(|member| member.name.as_str() == name);
+    let heard_ago = found.and_then(|member| member.heard_ago);
+    heard_ago.is_some_and(|ago| ago < SILENT)
+}
+
+/// Sends requests to the peer node.
+#[derive(Debug, Clone)]
+pub(crate) struct PeerClient {
+    pub(crate) site: Site,
+    pub(crate) cluster: Cluster,
+}
+
+impl PeerClient {
     /// Asks the other node, unless it is known to be silent.
     pub(crate) async fn consult<T: Serialize + DeserializeOwned>(
         &self,
@@ -60,7 +74,7 @@ impl Desk {
         let peer = self
             .site
             .peer()
-            .filter(|peer| self.is_heard(peer.name.as_str()));
+            .filter(|peer| is_heard(&self.cluster, peer.name.as_str()));
         let (Some(peer), Some(counsel), Some(question)) =
             (peer, &self.cluster.counsel, letter(question))
         else {
@@ -87,50 +101,6 @@ impl Desk {
                     .await
             }
             answer => answer,
-        }
-    }
-
-    /// Answers the other node's questions for as long as they come.
-    pub(crate) async fn counsel(&self, questions: Mailbox<PeerRequest>, place: &NodeSlot) {
-        let questions =
-            futures::stream::unfold(questions, async |mut all| Some((all.next().await?, all)));
-        let answer = async |PeerRequest { question, answer }| {
-            if let Some(bytes) = self.answer(&question, place).await {
-                let _gone = answer.send(bytes.into());
-            }
-        };
-        questions.for_each_concurrent(AT_ONCE, answer).await;
-    }
-
-    async fn answer(&self, question: &[u8], place: &NodeSlot) -> Option<Vec<u8>> {
-        let Letter(question) = Letter::decode(question).ok()?;
-        let beyond = |known| self.oversight.board.borrow().journal.beyond(known, ENTRIES);
-        match question {
-            Question::Relay(call) => letter(call.answer(place).await),
-            Question::Sessions(about) => {
-                letter(bytes::Bytes::from(self.web.deliver(about.into()).await?))
-            }
-            Question::Objections(text) => {
-                let desk = self.clone();
-                let checked = tokio::task::spawn_blocking(move || desk.check(&text).err()).await;
-                letter(checked.ok()?.map(|objection| objection.to_string()))
-            }
-            Question::Journal(known) => letter(beyond(&known)),
-            Question::JournalInWords(known) => letter(
-                beyond(&known)
-                    .into_iter()
-                    .map(Entry::in_words)
-                    .collect::<Vec<_>>(),
-            ),
-            Question::Metrics(wanted) => {
-                let node = self.site.node.clone();
-                letter(
-                    self.oversight
-                        .vault(move |vault| vault.store(&node).ship(wanted, SHIPMENT))
-                        .await
-                        .ok()?,
-                )
-            }
         }
     }
 }

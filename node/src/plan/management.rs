@@ -2,7 +2,8 @@
 
 use std::net::SocketAddr;
 
-use config::valid::{self, Api, Authority, Graph, OtlpProtocol, Router};
+use config::valid;
+use config::valid::{Api, Authority, Graph, OtlpProtocol, Router};
 use ops::web::Settings;
 use proto::ops::{Report, ReportGraph};
 use recovery::{BufferLimits, Limits, Replication, Site};

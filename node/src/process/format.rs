@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ha::timeline::Reason;
+use ops::ApiError;
 use types::{Giid, Parting};
 use vrrp::{Cause, GroupStatus, Transition};
 
@@ -89,4 +90,19 @@ pub(crate) fn millis(time: Duration) -> u64 {
 /// Whole microseconds.
 pub(crate) fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+}
+
+pub(crate) fn refused(reason: &str) -> ApiError {
+    ApiError::Refused {
+        reason: reason.to_owned(),
+    }
+}
+
+/// Counters of packets stay far below the 2^53 that a float holds exactly.
+#[expect(
+    clippy::cast_precision_loss,
+    reason = "2^53 packets are years at any rate"
+)]
+pub(crate) const fn exact(count: u64) -> f64 {
+    count as f64
 }

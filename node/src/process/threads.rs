@@ -14,9 +14,10 @@ use forwarding::{ProcessorStatus, Work};
 use types::Instant;
 
 use host::Host;
-pub(crate) use host::numbers;
 use load::Load;
 use peak::Peak;
+
+pub(crate) use host::numbers;
 
 /// Over how long figures are means.
 const WINDOW: Duration = Duration::from_secs(5);

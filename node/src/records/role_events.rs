@@ -8,7 +8,7 @@ use types::alarm::Severity;
 use types::{Epoch, Instant};
 use vrrp::StateName;
 
-use crate::monitoring::{Oversight, Stray};
+use super::{Oversight, Stray};
 use crate::process::format;
 use crate::roles::switchover::Role;
 

@@ -6,14 +6,16 @@ use std::time::Duration;
 
 use config::valid::{Authority, Node, Router};
 use forwarding::lives::Transport;
+use runtime::Clock;
 use session::Share;
 use tokio::sync::watch;
 use types::stat::Family;
 use types::{Giid, Instant, Name, Protocol};
 
-use crate::api::Desk;
+use crate::configuration::running::Running;
 use crate::plan;
-use crate::status::stats::exact;
+use crate::process::format::exact;
+use crate::process::site::Site;
 
 /// Between two looks, and how many of them a rate is the mean of.
 const LOOK: Duration = Duration::from_secs(1);
@@ -224,18 +226,24 @@ impl Shares {
 }
 
 /// Asks the session processors for as long as there are any.
-pub(crate) async fn follow(desk: &Desk, shares: &watch::Sender<Arc<Shares>>) {
-    let (mut looks, mut last_at): (_, Instant) = (VecDeque::new(), desk.clock.now());
+pub(crate) async fn follow(
+    site: &Site,
+    clock: Clock,
+    data_plane: &forwarding::Handle,
+    running: &watch::Receiver<Running>,
+    shares: &watch::Sender<Arc<Shares>>,
+) {
+    let (mut looks, mut last_at): (_, Instant) = (VecDeque::new(), clock.now());
     loop {
         tokio::time::sleep(LOOK).await;
-        let Ok(look) = desk.data_plane.take_shares().await else {
+        let Ok(look) = data_plane.take_shares().await else {
             return std::future::pending().await;
         };
-        let now = desk.clock.now();
+        let now = clock.now();
         looks.push_back((now - std::mem::replace(&mut last_at, now), look));
         looks.drain(..looks.len().saturating_sub(LOOKS));
-        let valid = desk.valid();
-        let names = plan::locate(&valid, &desk.site.router, &desk.site.node)
+        let valid = Arc::clone(&running.borrow().valid);
+        let names = plan::locate(&valid, &site.router, &site.node)
             .map(|(router, node)| Names::of(valid.authority(), router, node));
         let next = shares.borrow().next(&looks, &names.unwrap_or_default());
         shares.send_replace(Arc::new(next));

@@ -11,7 +11,7 @@ use runtime::Mailbox;
 use tokio::sync::oneshot;
 use types::retention::{Retention, Tier};
 
-use crate::monitoring::Oversight;
+use super::Oversight;
 
 /// After the journal was written, and after it could not be: who gives many orders must not keep the disk from the Raft log.
 const RESTS: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(5)];

@@ -19,11 +19,13 @@ use tokio::sync::{OwnedMutexGuard, oneshot};
 use types::{Giid, Instant, NodeId};
 use vrrp::{GroupState, GroupStatus, StateName, Transition};
 
+use crate::health::traffic::tally;
 use crate::peer::status_message;
 use crate::process::format;
 use crate::process::format::micros;
 use crate::process::site::Site;
 use crate::roles::switchover::Role;
+
 pub(crate) use scenario::Rehearsal;
 
 /// One at a time: whoever orders one has the turn to move roles.
@@ -302,19 +304,4 @@ fn unheard(status: &GroupStatus, lent_at: Instant) -> Option<Giid> {
     let found = members
         .find(|member| status.at > member.heard_at.unwrap_or_default().max(lent_at) + patience);
     found.map(|member| member.giid)
-}
-
-/// What has come in by each interface of this node, and did not end here.
-pub(crate) fn tally(data_plane: &forwarding::Handle, clock: Clock) -> Tally {
-    let interfaces = data_plane.interfaces().into_iter();
-    let taken = |it: forwarding::InterfaceStatus| {
-        (
-            it.giid,
-            it.traffic.rx_packets.saturating_sub(it.traffic.rx_drops),
-        )
-    };
-    Tally {
-        packets: interfaces.map(taken).collect(),
-        at: clock.now(),
-    }
 }

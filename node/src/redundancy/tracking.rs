@@ -6,11 +6,12 @@ use std::time::Duration;
 use config::valid::{Condition, Node, Placement, Router, Vrrp};
 use runtime::{Clock, Shutdown};
 use tokio::sync::watch;
-use types::{Instant, Name};
+use types::Instant;
 use vrrp::{Handicap, Tracked, Tracker};
 
 use crate::configuration::running::Running;
 use crate::health::Verdict;
+use crate::health::conditions::Found;
 use crate::plan;
 use crate::process::site::Site;
 use crate::roles::Roles;
@@ -24,15 +25,6 @@ const SLOW: Duration = Duration::from_millis(500);
 const CONNECTING: Duration = Duration::from_secs(5);
 /// Bytes of a process's name that the kernel keeps.
 const NAME: usize = 15;
-
-/// What is known of one condition.
-#[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) struct Found {
-    pub(crate) group: Name,
-    /// As operators read it.
-    pub(crate) name: String,
-    pub(crate) tracked: Tracked,
-}
 
 /// Looks at the conditions of all groups.
 pub(crate) struct Inspector {

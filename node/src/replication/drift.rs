@@ -25,12 +25,11 @@ use runtime::{Clock, Outlet, Shutdown};
 use tokio::sync::{oneshot, watch};
 use types::{DIGEST_SHARDS, Digest, Instant, ShardSet};
 
-use audit_state::Memory;
-
 use super::install::{Audit, Audited};
 use super::publish;
 use crate::process::site::{Peer, Site};
 use crate::roles::Roles;
+use audit_state::Memory;
 
 /// Between two audits.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -2,180 +2,152 @@
 
 use std::sync::Arc;
 
-use alarms::{Definition, Fact, Key, Shelves, Topic};
+use alarms::{Definition, Key, Shelves, Topic};
 use config::Valid;
 use ops::{ApiError, EventFilter};
-use proto::ops::{AcknowledgeAlarmsReply, Alarm, AlarmsReply, Event, EventsReply};
+use proto::ops::{Alarm, AlarmsReply, Event, EventsReply};
 
-use crate::api::Desk;
-use crate::api::configure::history::check_comment;
-use crate::api::members::refused;
-use crate::process::format::millis;
+use super::NodeView;
+use crate::process::format::{millis, refused};
 
-impl Desk {
-    pub(crate) fn answer_alarms(
-        &self,
-        shelved: bool,
-        id: Option<&str>,
-    ) -> Result<AlarmsReply, ApiError> {
-        let all = self.all_alarms();
-        let count = all.iter().filter(|(_, it)| it.shelved.is_some()).count();
-        let alarms = match id {
-            Some(id) => vec![find(&all, id)?.1.clone()],
-            None => all
-                .into_iter()
-                .map(|(_, it)| it)
-                .filter(|it| it.shelved.is_some() == shelved)
-                .collect(),
-        };
-        Ok(AlarmsReply {
-            alarms,
-            shelved: count.try_into().unwrap_or(u32::MAX),
-            ..AlarmsReply::default()
-        })
-    }
+pub(crate) fn answer_alarms(
+    ctx: &NodeView,
+    shelved: bool,
+    id: Option<&str>,
+) -> Result<AlarmsReply, ApiError> {
+    let all = all_alarms(ctx);
+    let count = all.iter().filter(|(_, it)| it.shelved.is_some()).count();
+    let alarms = match id {
+        Some(id) => vec![find(&all, id)?.1.clone()],
+        None => all
+            .into_iter()
+            .map(|(_, it)| it)
+            .filter(|it| it.shelved.is_some() == shelved)
+            .collect(),
+    };
+    Ok(AlarmsReply {
+        alarms,
+        shelved: count.try_into().unwrap_or(u32::MAX),
+        ..AlarmsReply::default()
+    })
+}
 
-    /// Those that are not shelved.
-    pub(crate) fn alarm_count(&self) -> u32 {
-        let all = self.all_alarms();
-        let shown = all.iter().filter(|(_, it)| it.shelved.is_none());
-        shown.count().try_into().unwrap_or(u32::MAX)
-    }
+/// Those that are not shelved.
+pub(crate) fn alarm_count(ctx: &NodeView) -> u32 {
+    let all = all_alarms(ctx);
+    let shown = all.iter().filter(|(_, it)| it.shelved.is_none());
+    shown.count().try_into().unwrap_or(u32::MAX)
+}
 
-    pub(crate) async fn acknowledge_alarms(
-        &self,
-        ids: Vec<String>,
-        comment: String,
-        by: String,
-    ) -> Result<AcknowledgeAlarmsReply, ApiError> {
-        check_comment(&comment)?;
-        let all = self.all_alarms();
-        let meant = ids
-            .iter()
-            .map(|id| find(&all, id))
-            .collect::<Result<Vec<_>, _>>()?;
-        let mut reply = AcknowledgeAlarmsReply::default();
-        for (key, alarm) in all.iter().filter(|it| meant.contains(it)) {
-            let fact = Fact::Acknowledged {
-                key: key.clone(),
-                by: by.clone(),
-                comment: comment.clone(),
-            };
-            self.oversight.write(fact).await?;
-            reply.ids.push(alarm.id.clone());
-        }
-        Ok(reply)
-    }
-
-    pub(crate) fn answer_events(&self, filter: &EventFilter) -> Result<EventsReply, ApiError> {
-        let topic = filter.topic.as_deref();
-        if topic == Some(Topic::Audit.as_str()) && !filter.with_audit {
-            return Err(ApiError::Denied {
-                reason: "reading the audit trail takes config-read".to_owned(),
-            });
-        }
-        let (picture, valid) = (
-            Arc::clone(&self.oversight.board.borrow().picture),
-            self.valid(),
-        );
-        let shelves = self.shelves(&valid);
-        let from = filter.since.map_or(0, |since| {
-            self.clock.unix_millis().saturating_sub(millis(since))
+pub(crate) fn answer_events(ctx: &NodeView, filter: &EventFilter) -> Result<EventsReply, ApiError> {
+    let topic = filter.topic.as_deref();
+    if topic == Some(Topic::Audit.as_str()) && !filter.with_audit {
+        return Err(ApiError::Denied {
+            reason: "reading the audit trail takes config-read".to_owned(),
         });
-        let is_wanted = |it: &&alarms::Event| {
-            let may_read = filter.with_audit || !matches!(it.topic, Topic::Audit | Topic::Config);
-            may_read && it.unix_ms >= from && topic.is_none_or(|topic| topic == it.topic.as_str())
-        };
-        let wanted: Vec<_> = picture.events.iter().filter(is_wanted).collect();
-        let row = |it: &&alarms::Event| self.event(it, shelves.as_ref());
-        let older = filter
-            .limit
-            .map_or(0, |limit| wanted.len().saturating_sub(limit));
-        Ok(EventsReply {
-            events: wanted.iter().skip(older).map(row).collect(),
-            matched: wanted.len().try_into().unwrap_or(u64::MAX),
-            ..EventsReply::default()
-        })
     }
+    let (picture, valid) = (Arc::clone(&ctx.records.board.borrow().picture), ctx.valid());
+    let shelves = alarm_shelves(ctx, &valid);
+    let from = filter.since.map_or(0, |since| {
+        ctx.clock.unix_millis().saturating_sub(millis(since))
+    });
+    let is_wanted = |it: &&alarms::Event| {
+        let may_read = filter.with_audit || !matches!(it.topic, Topic::Audit | Topic::Config);
+        may_read && it.unix_ms >= from && topic.is_none_or(|topic| topic == it.topic.as_str())
+    };
+    let wanted: Vec<_> = picture.events.iter().filter(is_wanted).collect();
+    let row = |it: &&alarms::Event| event_row(ctx, it, shelves.as_ref());
+    let older = filter
+        .limit
+        .map_or(0, |limit| wanted.len().saturating_sub(limit));
+    Ok(EventsReply {
+        events: wanted.iter().skip(older).map(row).collect(),
+        matched: wanted.len().try_into().unwrap_or(u64::MAX),
+        ..EventsReply::default()
+    })
+}
 
-    pub(crate) fn event(&self, it: &alarms::Event, shelves: Option<&Shelves<'_>>) -> Event {
-        let key = it.alarm.as_ref().map(|(_, key)| key);
-        Event {
-            sequence: it.sequence,
-            node: it.node.clone(),
-            at_unix_ms: it.unix_ms,
-            topic: it.topic.as_str().to_owned(),
-            severity: it.severity.as_str().to_owned(),
-            by: it.by.clone(),
-            message: it.message.clone(),
-            change: it.alarm.as_ref().map(|(change, _)| (*change).to_owned()),
-            source: key.map(|key| self.source(key)),
-            category: key.map(|key| Definition::of(&key.kind).category.as_str().to_owned()),
-            shelved: key.and_then(|key| shelves?.reason(key, &it.message)),
-        }
-    }
-
-    pub(crate) fn alarm_id(&self, raised_by: &str, number: u64) -> String {
-        format!("{raised_by}.{}:{number}", self.site.router)
-    }
-
-    /// The most urgent first, then the oldest.
-    fn all_alarms(&self) -> Vec<(Key, Alarm)> {
-        let (board, valid) = (self.oversight.board.borrow().clone(), self.valid());
-        let shelves = self.shelves(&valid);
-        let mut all: Vec<_> = board.picture.alarms.iter().collect();
-        all.sort_by_key(|(key, it)| {
-            (
-                core::cmp::Reverse(Definition::of(&key.kind).severity),
-                it.number,
-            )
-        });
-        let row = |(key, alarm): (&Key, &alarms::Alarm)| {
-            let definition = Definition::of(&key.kind);
-            // What this node finds now is better than what was found first.
-            let found = board.conditions.iter().find(|it| it.key == *key);
-            let message = found.map_or(&alarm.message, |it| &it.message);
-            let (acknowledged_by, comment) = alarm.acknowledged.clone().unzip();
-            let row = Alarm {
-                id: self.alarm_id(&alarm.raised_by, alarm.number),
-                at_unix_ms: alarm.unix_ms,
-                severity: definition.severity.as_str().to_owned(),
-                source: self.source(key),
-                category: definition.category.as_str().to_owned(),
-                kind: key.kind.clone(),
-                message: message.clone(),
-                cause: definition.cause.to_owned(),
-                impact: definition.impact.to_owned(),
-                next_step: found
-                    .and_then(|it| it.next_step.as_deref())
-                    .unwrap_or(definition.next_step)
-                    .to_owned(),
-                seen_by: alarm.holders.iter().cloned().collect(),
-                acknowledged_by,
-                comment: comment.unwrap_or_default(),
-                shelved: shelves
-                    .as_ref()
-                    .and_then(|it| it.reason(key, &alarm.message)),
-            };
-            (key.clone(), row)
-        };
-        all.into_iter().map(row).collect()
-    }
-
-    pub(crate) fn shelves<'a>(&self, valid: &'a Valid) -> Option<Shelves<'a>> {
-        Some(Shelves::new(
-            &valid.authority().shelves,
-            valid.router(&self.site.router)?,
-        ))
-    }
-
-    fn source(&self, key: &Key) -> String {
-        key.node.as_ref().unwrap_or(&self.site.router).clone()
+pub(crate) fn event_row(
+    ctx: &NodeView,
+    it: &alarms::Event,
+    shelves: Option<&Shelves<'_>>,
+) -> Event {
+    let key = it.alarm.as_ref().map(|(_, key)| key);
+    Event {
+        sequence: it.sequence,
+        node: it.node.clone(),
+        at_unix_ms: it.unix_ms,
+        topic: it.topic.as_str().to_owned(),
+        severity: it.severity.as_str().to_owned(),
+        by: it.by.clone(),
+        message: it.message.clone(),
+        change: it.alarm.as_ref().map(|(change, _)| (*change).to_owned()),
+        source: key.map(|key| alarm_source(ctx, key)),
+        category: key.map(|key| Definition::of(&key.kind).category.as_str().to_owned()),
+        shelved: key.and_then(|key| shelves?.reason(key, &it.message)),
     }
 }
 
+pub(crate) fn alarm_id(ctx: &NodeView, raised_by: &str, number: u64) -> String {
+    format!("{raised_by}.{}:{number}", ctx.site.router)
+}
+
+/// The most urgent first, then the oldest.
+pub(crate) fn all_alarms(ctx: &NodeView) -> Vec<(Key, Alarm)> {
+    let (board, valid) = (ctx.records.board.borrow().clone(), ctx.valid());
+    let shelves = alarm_shelves(ctx, &valid);
+    let mut all: Vec<_> = board.picture.alarms.iter().collect();
+    all.sort_by_key(|(key, it)| {
+        (
+            core::cmp::Reverse(Definition::of(&key.kind).severity),
+            it.number,
+        )
+    });
+    let row = |(key, alarm): (&Key, &alarms::Alarm)| {
+        let definition = Definition::of(&key.kind);
+        // What this node finds now is better than what was found first.
+        let found = board.conditions.iter().find(|it| it.key == *key);
+        let message = found.map_or(&alarm.message, |it| &it.message);
+        let (acknowledged_by, comment) = alarm.acknowledged.clone().unzip();
+        let row = Alarm {
+            id: alarm_id(ctx, &alarm.raised_by, alarm.number),
+            at_unix_ms: alarm.unix_ms,
+            severity: definition.severity.as_str().to_owned(),
+            source: alarm_source(ctx, key),
+            category: definition.category.as_str().to_owned(),
+            kind: key.kind.clone(),
+            message: message.clone(),
+            cause: definition.cause.to_owned(),
+            impact: definition.impact.to_owned(),
+            next_step: found
+                .and_then(|it| it.next_step.as_deref())
+                .unwrap_or(definition.next_step)
+                .to_owned(),
+            seen_by: alarm.holders.iter().cloned().collect(),
+            acknowledged_by,
+            comment: comment.unwrap_or_default(),
+            shelved: shelves
+                .as_ref()
+                .and_then(|it| it.reason(key, &alarm.message)),
+        };
+        (key.clone(), row)
+    };
+    all.into_iter().map(row).collect()
+}
+
+pub(crate) fn alarm_shelves<'a>(ctx: &NodeView, valid: &'a Valid) -> Option<Shelves<'a>> {
+    Some(Shelves::new(
+        &valid.authority().shelves,
+        valid.router(&ctx.site.router)?,
+    ))
+}
+
+fn alarm_source(ctx: &NodeView, key: &Key) -> String {
+    key.node.as_ref().unwrap_or(&ctx.site.router).clone()
+}
+
 /// The alarm with this id, or the only one with this number.
-fn find<'a>(all: &'a [(Key, Alarm)], id: &str) -> Result<&'a (Key, Alarm), ApiError> {
+pub(crate) fn find<'a>(all: &'a [(Key, Alarm)], id: &str) -> Result<&'a (Key, Alarm), ApiError> {
     let mut found = all
         .iter()
         .filter(|(_, it)| it.id == id || it.id.rsplit(':').next() == Some(id));

@@ -5,77 +5,76 @@ use raft::{GroupStatus, MemberKind, MemberStatus};
 use raft_state::ControlState;
 use types::NodeId;
 
-use crate::api::Desk;
+use super::NodeView;
+use super::quorum::quorum_view;
 use crate::process::format::millis;
 
-impl Desk {
-    pub(crate) fn answer_cluster(&self) -> ClusterReply {
-        let agreed = self.cluster.control.state();
-        let (control, state) = (self.cluster.control.status(), self.cluster.state.status());
-        let state_founder = agreed.lineage().map(|lineage| lineage.founder);
-        ClusterReply {
-            groups: vec![
-                self.group(&control, control.founder),
-                self.group(&state, state_founder.filter(|_| state.generation != 0)),
-            ],
-            quorum: self.quorum(),
-            survivals: self.survivals(&agreed),
-            candidates: self.candidates(&agreed),
-            ..ClusterReply::default()
-        }
+pub(crate) fn answer_cluster(ctx: &NodeView) -> ClusterReply {
+    let agreed = ctx.cluster.control.state();
+    let (control, state) = (ctx.cluster.control.status(), ctx.cluster.state.status());
+    let state_founder = agreed.lineage().map(|lineage| lineage.founder);
+    ClusterReply {
+        groups: vec![
+            raft_group(ctx, &control, control.founder),
+            raft_group(ctx, &state, state_founder.filter(|_| state.generation != 0)),
+        ],
+        quorum: quorum_view(ctx),
+        survivals: survivals(ctx, &agreed),
+        candidates: candidates(ctx, &agreed),
+        ..ClusterReply::default()
     }
+}
 
-    fn group(&self, status: &GroupStatus, founder: Option<NodeId>) -> RaftGroup {
-        RaftGroup {
-            name: status.group.to_string(),
-            leader: status.leader.map(|leader| self.site.name(leader)),
-            term: status.term,
-            last_log_index: Some(status.last_log),
-            applied_index: Some(status.applied),
-            members: status.members.iter().map(member).collect(),
-            generation: (status.generation != 0).then_some(status.generation),
-            founder: founder.map(|founder| self.site.name(founder)),
-        }
+fn raft_group(ctx: &NodeView, status: &GroupStatus, founder: Option<NodeId>) -> RaftGroup {
+    RaftGroup {
+        name: status.group.to_string(),
+        leader: status.leader.map(|leader| ctx.site.name(leader)),
+        term: status.term,
+        last_log_index: Some(status.last_log),
+        applied_index: Some(status.applied),
+        members: status.members.iter().map(member).collect(),
+        generation: (status.generation != 0).then_some(status.generation),
+        founder: founder.map(|founder| ctx.site.name(founder)),
     }
+}
 
-    fn survivals(&self, agreed: &ControlState) -> Vec<Survival> {
-        let mark = |gave_way| move |survival| (survival, gave_way);
-        let won = agreed.survivals().iter().map(mark(false));
-        let mut survivals: Vec<_> = won
-            .chain(agreed.given_way().iter().map(mark(true)))
-            .collect();
-        survivals.sort_by_key(|(survival, _)| survival.at_unix_ms);
-        survivals
-            .into_iter()
-            .map(|(survival, gave_way)| Survival {
-                generation: survival.lineage.generation,
-                founder: self.site.name(survival.lineage.founder),
-                reason: survival.reason.to_string(),
-                by: survival.by.clone(),
-                at_unix_ms: survival.at_unix_ms,
-                revision: survival.revision.0,
-                gave_way,
-            })
-            .collect()
-    }
+fn survivals(ctx: &NodeView, agreed: &ControlState) -> Vec<Survival> {
+    let mark = |gave_way| move |survival| (survival, gave_way);
+    let won = agreed.survivals().iter().map(mark(false));
+    let mut survivals: Vec<_> = won
+        .chain(agreed.given_way().iter().map(mark(true)))
+        .collect();
+    survivals.sort_by_key(|(survival, _)| survival.at_unix_ms);
+    survivals
+        .into_iter()
+        .map(|(survival, gave_way)| Survival {
+            generation: survival.lineage.generation,
+            founder: ctx.site.name(survival.lineage.founder),
+            reason: survival.reason.to_string(),
+            by: survival.by.clone(),
+            at_unix_ms: survival.at_unix_ms,
+            revision: survival.revision.0,
+            gave_way,
+        })
+        .collect()
+}
 
-    fn candidates(&self, agreed: &ControlState) -> Vec<Candidate> {
-        let mut candidates: Vec<_> = agreed.candidates().iter().collect();
-        // By name 10 would come before 9.
-        candidates.sort_by_key(|(_, candidate)| (candidate.node, candidate.record.revision));
-        candidates
-            .into_iter()
-            .map(|(name, candidate)| Candidate {
-                name: name.to_string(),
-                revision: candidate.record.revision.0,
-                author: candidate.record.author.clone(),
-                at_unix_ms: candidate.record.at_unix_ms,
-                held_by: self.site.name(candidate.node),
-                lineage: candidate.lineage.to_string(),
-                text_bytes: candidate.record.text.len().to_string(),
-            })
-            .collect()
-    }
+fn candidates(ctx: &NodeView, agreed: &ControlState) -> Vec<Candidate> {
+    let mut candidates: Vec<_> = agreed.candidates().iter().collect();
+    // By name 10 would come before 9.
+    candidates.sort_by_key(|(_, candidate)| (candidate.node, candidate.record.revision));
+    candidates
+        .into_iter()
+        .map(|(name, candidate)| Candidate {
+            name: name.to_string(),
+            revision: candidate.record.revision.0,
+            author: candidate.record.author.clone(),
+            at_unix_ms: candidate.record.at_unix_ms,
+            held_by: ctx.site.name(candidate.node),
+            lineage: candidate.lineage.to_string(),
+            text_bytes: candidate.record.text.len().to_string(),
+        })
+        .collect()
 }
 
 fn member(member: &MemberStatus) -> RaftMember {

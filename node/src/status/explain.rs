@@ -9,96 +9,96 @@ use ops::ApiError;
 use proto::ops::{HaConsequence, HaExplainReply};
 use types::Name;
 
-use crate::api::Desk;
+use super::NodeView;
+use super::ha::failed_checks;
+use super::redundancy::interfaces_of;
 use crate::plan;
 use crate::probe::Neighbour;
 
-impl Desk {
-    pub(crate) async fn answer_explain(&self) -> Result<HaExplainReply, ApiError> {
-        let peer = self
-            .verdict
-            .borrow()
-            .pair
-            .as_ref()
-            .and_then(|facts| facts.peer.clone());
-        let answers_on = if peer.is_some_and(|peer| !peer.heard) {
-            self.peer_answers_on().await
-        } else {
-            None
-        };
-        let failed = self.verdict.borrow().judgement.failed.clone();
-        Ok(HaExplainReply {
-            checks: self.checks(failed),
-            consequences: self.consequences(answers_on.as_ref())?,
-            ..HaExplainReply::default()
-        })
-    }
-
-    /// The same for figures, which ask nobody: a node that is not heard is not counted on. None where nobody could take over.
-    pub(crate) fn what_if(&self) -> Vec<HaConsequence> {
-        self.consequences(None).unwrap_or_default()
-    }
-
-    fn consequences(&self, answers_on: Option<&Name>) -> Result<Vec<HaConsequence>, ApiError> {
-        let missing = "shared interface, and so nobody who could take over";
-        self.roles.first().ok_or(ApiError::NotYet { missing })?;
-        let verdict = self.verdict.borrow().clone();
-        let missing = "verdict";
-        let pair = verdict.pair.ok_or(ApiError::NotYet { missing })?;
-        let is_unheard = verdict
-            .assessment
-            .reasons
-            .contains(&Reason::SessionsUnheard);
-        let (mut all, mut between) = (Vec::new(), Vec::new());
-        for role in self.roles.iter() {
-            let status = role.redundancy.status();
-            let names = self.interfaces_of(&status);
-            let interfaces: Vec<Name> = names.iter().map(|name| name.as_str().into()).collect();
-            let group = pair.groups.iter().find(|group| group.name == role.name);
-            let of_group = group.map(|group| pair.of_group(group));
-            let consequences = explain(&Site {
-                answers_on,
-                facts: of_group.as_ref().unwrap_or(&pair),
-                sessions: Some(verdict.programmed.sessions).filter(|_| !is_unheard),
-                interfaces: &interfaces,
-                timers: timers(&status),
-            });
-            let is_between =
-                |told: &Consequence| matches!(told.part, Part::HaLink(_) | Part::Witness(_));
-            let (shared, own): (Vec<_>, Vec<_>) = consequences.into_iter().partition(is_between);
-            all.extend(
-                own.into_iter()
-                    .map(|told| consequence(told, self.roles.label(role))),
-            );
-            // They are the same for every group.
-            if between.is_empty() {
-                between = shared;
-            }
-        }
-        all.extend(between.into_iter().map(|told| consequence(told, None)));
-        Ok(all)
-    }
-
-    /// Asks the other node at its own addresses on the shared interfaces; the first device on which it answers.
-    async fn peer_answers_on(&self) -> Option<Name> {
-        let valid = self.running.borrow().valid.clone();
-        let (router, node) = plan::locate(&valid, &self.site.router, &self.site.node).ok()?;
-        let peer = router.node(self.site.peer()?.name.as_str())?;
-        let clock = self.clock;
-        let ask = |(device, neighbour): (Name, Neighbour)| {
-            tokio::task::spawn_blocking(move || neighbour.answers(clock).then_some(device))
-        };
-        let asked: Vec<_> = Neighbour::of_peer(node, peer)
-            .into_iter()
-            .map(ask)
-            .collect();
-        for question in asked {
-            if let Ok(Some(device)) = question.await {
-                return Some(device);
-            }
-        }
+pub(crate) async fn answer_explain(ctx: &NodeView) -> Result<HaExplainReply, ApiError> {
+    let peer = ctx
+        .verdict
+        .borrow()
+        .pair
+        .as_ref()
+        .and_then(|facts| facts.peer.clone());
+    let answers_on = if peer.is_some_and(|peer| !peer.heard) {
+        peer_answers_on(ctx).await
+    } else {
         None
+    };
+    let failed = ctx.verdict.borrow().judgement.failed.clone();
+    Ok(HaExplainReply {
+        checks: failed_checks(ctx, failed),
+        consequences: consequences(ctx, answers_on.as_ref())?,
+        ..HaExplainReply::default()
+    })
+}
+
+/// The same for figures, which ask nobody: a node that is not heard is not counted on. None where nobody could take over.
+pub(crate) fn what_if(ctx: &NodeView) -> Vec<HaConsequence> {
+    consequences(ctx, None).unwrap_or_default()
+}
+
+fn consequences(ctx: &NodeView, answers_on: Option<&Name>) -> Result<Vec<HaConsequence>, ApiError> {
+    let missing = "shared interface, and so nobody who could take over";
+    ctx.roles.first().ok_or(ApiError::NotYet { missing })?;
+    let verdict = ctx.verdict.borrow().clone();
+    let missing = "verdict";
+    let pair = verdict.pair.ok_or(ApiError::NotYet { missing })?;
+    let is_unheard = verdict
+        .assessment
+        .reasons
+        .contains(&Reason::SessionsUnheard);
+    let (mut all, mut between) = (Vec::new(), Vec::new());
+    for role in ctx.roles.iter() {
+        let status = role.redundancy.status();
+        let names = interfaces_of(ctx, &status);
+        let interfaces: Vec<Name> = names.iter().map(|name| name.as_str().into()).collect();
+        let group = pair.groups.iter().find(|group| group.name == role.name);
+        let of_group = group.map(|group| pair.of_group(group));
+        let consequences = explain(&Site {
+            answers_on,
+            facts: of_group.as_ref().unwrap_or(&pair),
+            sessions: Some(verdict.programmed.sessions).filter(|_| !is_unheard),
+            interfaces: &interfaces,
+            timers: timers(&status),
+        });
+        let is_between =
+            |told: &Consequence| matches!(told.part, Part::HaLink(_) | Part::Witness(_));
+        let (shared, own): (Vec<_>, Vec<_>) = consequences.into_iter().partition(is_between);
+        all.extend(
+            own.into_iter()
+                .map(|told| consequence(told, ctx.roles.label(role))),
+        );
+        // They are the same for every group.
+        if between.is_empty() {
+            between = shared;
+        }
     }
+    all.extend(between.into_iter().map(|told| consequence(told, None)));
+    Ok(all)
+}
+
+/// Asks the other node at its own addresses on the shared interfaces; the first device on which it answers.
+async fn peer_answers_on(ctx: &NodeView) -> Option<Name> {
+    let valid = ctx.running.borrow().valid.clone();
+    let (router, node) = plan::locate(&valid, &ctx.site.router, &ctx.site.node).ok()?;
+    let peer = router.node(ctx.site.peer()?.name.as_str())?;
+    let clock = ctx.clock;
+    let ask = |(device, neighbour): (Name, Neighbour)| {
+        tokio::task::spawn_blocking(move || neighbour.answers(clock).then_some(device))
+    };
+    let asked: Vec<_> = Neighbour::of_peer(node, peer)
+        .into_iter()
+        .map(ask)
+        .collect();
+    for question in asked {
+        if let Ok(Some(device)) = question.await {
+            return Some(device);
+        }
+    }
+    None
 }
 
 /// The standby's skew is that of its priority, whichever of the two it is.

@@ -10,8 +10,9 @@ use proto::ops::{FailedCheck, HaGroup, HaLink, HaPeer, HaReply, HaStorage, Leade
 use raft::GroupStatus as RaftStatus;
 use types::{Epoch, PeerState};
 
-use super::links;
-use crate::api::Desk;
+use super::quorum::advice_without_quorum;
+use super::redundancy::interfaces_of;
+use super::{NodeView, links};
 use crate::health::Verdict;
 use crate::process::format::millis;
 use crate::roles::switchover::Role;
@@ -19,179 +20,177 @@ use crate::roles::switchover::Role;
 /// Longer than between two looks at this node.
 const SEEN: Duration = Duration::from_secs(1);
 
-impl Desk {
-    /// Until the verdict is one on the roles as they are. It is made ten times a second and a role moves in a millisecond:
-    /// told as it stands, it would call a node active whose successor says the same already.
-    pub(crate) async fn see_roles(&self) {
-        let is_current = |verdict: &Verdict| {
-            let groups = verdict.pair.iter().flat_map(|pair| &pair.groups);
-            let mut groups = groups.zip(self.roles.several());
-            (verdict.assessment.role == NodeRole::Active) == self.roles.is_active()
-                && groups.all(|(seen, role)| seen.here.is_some() == role.is_ours())
-        };
-        let mut verdict = self.verdict.clone();
-        let given_up = Some(self.clock.now() + SEEN);
-        // Cancel safe: both only wait.
-        tokio::select! {
-            _ = verdict.wait_for(is_current) => {}
-            () = self.clock.wait_until(given_up) => {}
-        }
+/// Until the verdict is one on the roles as they are. It is made ten times a second and a role moves in a millisecond:
+/// told as it stands, it would call a node active whose successor says the same already.
+pub(crate) async fn await_role_status(ctx: &NodeView) {
+    let is_current = |verdict: &Verdict| {
+        let groups = verdict.pair.iter().flat_map(|pair| &pair.groups);
+        let mut groups = groups.zip(ctx.roles.several());
+        (verdict.assessment.role == NodeRole::Active) == ctx.roles.is_active()
+            && groups.all(|(seen, role)| seen.here.is_some() == role.is_ours())
+    };
+    let mut verdict = ctx.verdict.clone();
+    let given_up = Some(ctx.clock.now() + SEEN);
+    // Cancel safe: both only wait.
+    tokio::select! {
+        _ = verdict.wait_for(is_current) => {}
+        () = ctx.clock.wait_until(given_up) => {}
     }
+}
 
-    pub(crate) fn answer_ha(&self) -> HaReply {
-        let verdict = self.verdict.borrow().clone();
-        let redundancy = self.roles.status();
-        let recorded = self.cluster.control.state().highest_epoch();
-        let statuses = self.roles.statuses();
-        let epoch = statuses
+pub(crate) fn answer_ha(ctx: &NodeView) -> HaReply {
+    let verdict = ctx.verdict.borrow().clone();
+    let redundancy = ctx.roles.status();
+    let recorded = ctx.cluster.control.state().highest_epoch();
+    let statuses = ctx.roles.statuses();
+    let epoch = statuses
+        .iter()
+        .map(|status| status.epoch)
+        .fold(recorded, Epoch::max);
+    let reasons = verdict.assessment.reasons.iter();
+    let has_peer = ctx.site.peer().is_some();
+    HaReply {
+        role: verdict.assessment.role.to_string(),
+        epoch: epoch.to_string(),
+        ready: verdict.assessment.ready,
+        reasons: reasons.map(ToString::to_string).collect(),
+        peer: peer_status(ctx, &statuses, &verdict),
+        leaders: Some(Leaders {
+            control: leader_name(ctx, &ctx.cluster.control.status()),
+            state: leader_name(ctx, &ctx.cluster.state.status()),
+        }),
+        config_revision: ctx.running.borrow().revision.0,
+        sessions: verdict.programmed.sessions,
+        sessions_checksum: format!("{:016x}", verdict.programmed.checksum),
+        sessions_agreed: Some(verdict.agreed.sessions),
+        sessions_agreed_checksum: Some(format!("{:016x}", verdict.agreed.checksum)),
+        session_lag_ms: millis(verdict.lag),
+        links: redundancy
             .iter()
-            .map(|status| status.epoch)
-            .fold(recorded, Epoch::max);
-        let reasons = verdict.assessment.reasons.iter();
-        let has_peer = self.site.peer().is_some();
-        HaReply {
-            role: verdict.assessment.role.to_string(),
-            epoch: epoch.to_string(),
-            ready: verdict.assessment.ready,
-            reasons: reasons.map(ToString::to_string).collect(),
-            peer: self.peer(&statuses, &verdict),
-            leaders: Some(Leaders {
-                control: self.leader(&self.cluster.control.status()),
-                state: self.leader(&self.cluster.state.status()),
-            }),
-            config_revision: self.running.borrow().revision.0,
-            sessions: verdict.programmed.sessions,
-            sessions_checksum: format!("{:016x}", verdict.programmed.checksum),
-            sessions_agreed: Some(verdict.agreed.sessions),
-            sessions_agreed_checksum: Some(format!("{:016x}", verdict.agreed.checksum)),
-            session_lag_ms: millis(verdict.lag),
-            links: redundancy
-                .iter()
-                .flat_map(|status| &status.links)
-                .map(|of| link(of, has_peer))
-                .collect(),
-            failovers: self.films(),
-            groups: self
-                .roles
-                .several()
-                .iter()
-                .map(|role| self.who_has(role))
-                .collect(),
-            verdict: verdict.judgement.verdict.to_string(),
-            checks: self.checks(verdict.judgement.failed),
-            storage: self.storage(),
-            ..HaReply::default()
-        }
+            .flat_map(|status| &status.links)
+            .map(|of| link(of, has_peer))
+            .collect(),
+        failovers: failovers(ctx),
+        groups: ctx
+            .roles
+            .several()
+            .iter()
+            .map(|role| group_owner(ctx, role))
+            .collect(),
+        verdict: verdict.judgement.verdict.to_string(),
+        checks: failed_checks(ctx, verdict.judgement.failed),
+        storage: storage_status(ctx),
+        ..HaReply::default()
     }
+}
 
-    /// The failed checks. What to do about a lack of a quorum is said in the words of `show cluster`.
-    pub(crate) fn checks(&self, failed: Vec<Failed>) -> Vec<FailedCheck> {
-        let way_on = self.way_on_without_quorum();
-        let with_way_on = |failed: Failed| match (failed.check, &way_on) {
-            (Check::Quorum, Some(way_on)) => Failed {
-                next_step: way_on.clone(),
-                ..failed
-            },
-            (_, Some(_) | None) => failed,
-        };
-        failed.into_iter().map(with_way_on).map(check).collect()
-    }
+/// The failed checks. What to do about a lack of a quorum is said in the words of `show cluster`.
+pub(crate) fn failed_checks(ctx: &NodeView, failed: Vec<Failed>) -> Vec<FailedCheck> {
+    let way_on = advice_without_quorum(ctx);
+    let with_way_on = |failed: Failed| match (failed.check, &way_on) {
+        (Check::Quorum, Some(way_on)) => Failed {
+            next_step: way_on.clone(),
+            ..failed
+        },
+        (_, Some(_) | None) => failed,
+    };
+    failed.into_iter().map(with_way_on).map(check).collect()
+}
 
-    fn storage(&self) -> Option<HaStorage> {
-        let health = self.cluster.control.storage();
-        let room = health.room?;
-        let waiting = health.full.map(|full| self.clock.now() - full.since);
-        Some(HaStorage {
-            free_bytes: room.free,
-            total_bytes: room.total,
-            needed_bytes: room.needed,
-            waiting_ms: waiting.map(millis),
-        })
-    }
+fn storage_status(ctx: &NodeView) -> Option<HaStorage> {
+    let health = ctx.cluster.control.storage();
+    let room = health.room?;
+    let waiting = health.full.map(|full| ctx.clock.now() - full.since);
+    Some(HaStorage {
+        free_bytes: room.free,
+        total_bytes: room.total,
+        needed_bytes: room.needed,
+        waiting_ms: waiting.map(millis),
+    })
+}
 
-    fn leader(&self, status: &RaftStatus) -> Option<String> {
-        status.leader.map(|leader| self.site.name(leader))
-    }
+fn leader_name(ctx: &NodeView, status: &RaftStatus) -> Option<String> {
+    status.leader.map(|leader| ctx.site.name(leader))
+}
 
-    fn peer(&self, statuses: &[Arc<GroupStatus>], verdict: &Verdict) -> Option<HaPeer> {
-        let peer = self.site.peer()?;
-        let mut heard = statuses.iter().filter_map(|status| status.peer);
-        let epoch = heard.clone().map(|peer| peer.epoch).max();
-        let active = heard.clone().find(|peer| peer.state == PeerState::Active);
-        let heard = active.or_else(|| heard.next());
-        let control = self.cluster.control.status();
-        let state = self.cluster.state.status();
-        let heard_ago = [&control, &state]
+fn peer_status(ctx: &NodeView, statuses: &[Arc<GroupStatus>], verdict: &Verdict) -> Option<HaPeer> {
+    let peer = ctx.site.peer()?;
+    let mut heard = statuses.iter().filter_map(|status| status.peer);
+    let epoch = heard.clone().map(|peer| peer.epoch).max();
+    let active = heard.clone().find(|peer| peer.state == PeerState::Active);
+    let heard = active.or_else(|| heard.next());
+    let control = ctx.cluster.control.status();
+    let state = ctx.cluster.state.status();
+    let heard_ago = [&control, &state]
+        .into_iter()
+        .filter_map(|status| status.member(peer.id)?.heard_ago)
+        .min();
+    // Heartbeats are faster: a report from before the role has moved is not told.
+    let facts = verdict.pair.as_ref().and_then(|pair| pair.peer.as_ref());
+    let report = facts.and_then(|peer| peer.report.as_ref());
+    let report = report.filter(|it| heard.is_some() && it.active.is_some() == active.is_some());
+    let standby = report.filter(|it| it.active.is_none());
+    Some(HaPeer {
+        name: peer.name.to_string(),
+        role: report
+            .map(|it| it.role.to_string())
+            .or_else(|| heard.map(|peer| peer.state.to_string())),
+        config_revision: report.map(|it| it.revision.0),
+        session_lag_ms: report.map(|it| millis(it.lag)),
+        ready: standby.map(|it| it.role == NodeRole::StandbyReady),
+        epoch: epoch.map(|epoch| epoch.to_string()),
+        last_heard_ms: heard_ago.map(millis),
+    })
+}
+
+fn group_owner(ctx: &NodeView, role: &Role) -> HaGroup {
+    let status = role.redundancy.status();
+    let here = role.is_ours().then(|| ctx.site.node.clone());
+    let there = status.peer.filter(|peer| peer.state == PeerState::Active);
+    HaGroup {
+        name: role.name.to_string(),
+        active_on: here
             .into_iter()
-            .filter_map(|status| status.member(peer.id)?.heard_ago)
-            .min();
-        // Heartbeats are faster: a report from before the role has moved is not told.
-        let facts = verdict.pair.as_ref().and_then(|pair| pair.peer.as_ref());
-        let report = facts.and_then(|peer| peer.report.as_ref());
-        let report = report.filter(|it| heard.is_some() && it.active.is_some() == active.is_some());
-        let standby = report.filter(|it| it.active.is_none());
-        Some(HaPeer {
-            name: peer.name.to_string(),
-            role: report
-                .map(|it| it.role.to_string())
-                .or_else(|| heard.map(|peer| peer.state.to_string())),
-            config_revision: report.map(|it| it.revision.0),
-            session_lag_ms: report.map(|it| millis(it.lag)),
-            ready: standby.map(|it| it.role == NodeRole::StandbyReady),
-            epoch: epoch.map(|epoch| epoch.to_string()),
-            last_heard_ms: heard_ago.map(millis),
-        })
+            .chain(there.map(|peer| ctx.site.name(peer.node)))
+            .collect(),
+        epoch: status.epoch.to_string(),
+        interfaces: interfaces_of(ctx, &status),
     }
+}
 
-    fn who_has(&self, role: &Role) -> HaGroup {
-        let status = role.redundancy.status();
-        let here = role.is_ours().then(|| self.site.node.clone());
-        let there = status.peer.filter(|peer| peer.state == PeerState::Active);
-        HaGroup {
-            name: role.name.to_string(),
-            active_on: here
-                .into_iter()
-                .chain(there.map(|peer| self.site.name(peer.node)))
-                .collect(),
-            epoch: status.epoch.to_string(),
-            interfaces: self.interfaces_of(&status),
-        }
+/// Of all groups, oldest first.
+fn failovers(ctx: &NodeView) -> Vec<proto::ops::Failover> {
+    let mut all = Vec::new();
+    for (role, films) in ctx.roles.iter().zip(&ctx.films) {
+        let told = |film: &Failover| (film.decided, failover_row(ctx, film, ctx.roles.label(role)));
+        all.extend(films.borrow().films().map(told));
     }
+    all.sort_by_key(|(decided, _)| *decided);
+    all.into_iter().map(|(_, film)| film).collect()
+}
 
-    /// Of all groups, oldest first.
-    fn films(&self) -> Vec<proto::ops::Failover> {
-        let mut all = Vec::new();
-        for (role, films) in self.roles.iter().zip(&self.films) {
-            let told = |film: &Failover| (film.decided, self.film(film, self.roles.label(role)));
-            all.extend(films.borrow().films().map(told));
-        }
-        all.sort_by_key(|(decided, _)| *decided);
-        all.into_iter().map(|(_, film)| film).collect()
-    }
-
-    fn film(&self, film: &Failover, group: Option<String>) -> proto::ops::Failover {
-        let Failover {
-            epoch,
-            cause,
-            last_heard,
-            detected,
-            decided,
-            programmed,
-            ..
-        } = film;
-        let text = |epoch: &Epoch| epoch.to_string();
-        proto::ops::Failover {
-            epoch: text(epoch),
-            cause: cause.clone(),
-            last_heard_unix_ns: last_heard.map(|at| self.unix_string(at)),
-            detected_unix_ns: self.unix_string(*detected),
-            decided_unix_ns: self.unix_string(*decided),
-            programmed_unix_ns: self.unix_string(*programmed),
-            announced_unix_ns: film.announced.map(|at| self.unix_string(at)),
-            first_packet_unix_ns: film.first_packet.map(|at| self.unix_string(at)),
-            sessions: film.sessions,
-            group,
-        }
+fn failover_row(ctx: &NodeView, film: &Failover, group: Option<String>) -> proto::ops::Failover {
+    let Failover {
+        epoch,
+        cause,
+        last_heard,
+        detected,
+        decided,
+        programmed,
+        ..
+    } = film;
+    let text = |epoch: &Epoch| epoch.to_string();
+    proto::ops::Failover {
+        epoch: text(epoch),
+        cause: cause.clone(),
+        last_heard_unix_ns: last_heard.map(|at| ctx.unix_string(at)),
+        detected_unix_ns: ctx.unix_string(*detected),
+        decided_unix_ns: ctx.unix_string(*decided),
+        programmed_unix_ns: ctx.unix_string(*programmed),
+        announced_unix_ns: film.announced.map(|at| ctx.unix_string(at)),
+        first_packet_unix_ns: film.first_packet.map(|at| ctx.unix_string(at)),
+        sessions: film.sessions,
+        group,
     }
 }
 

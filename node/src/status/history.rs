@@ -7,79 +7,82 @@ use proto::ops::{DrillReport, HaHistoryReply, LostSessions, Stat, Takeover};
 use raft_state::{ControlState, RoleChange, TakeoverPhases};
 use tokio::sync::watch;
 
-use super::stats::{exact, stats};
-use crate::api::Desk;
+use super::NodeView;
+use super::stats::stats;
+use crate::process::format::exact;
 use crate::roles::switchover::Role;
 
-impl Desk {
-    pub(crate) fn answer_history(&self) -> HaHistoryReply {
-        let state = self.cluster.control.state();
-        let changes = in_time(state.role_changes().iter()).into_iter().rev();
-        HaHistoryReply {
-            changes: changes
-                .map(|change| self.role_change(change, &state))
-                .collect(),
-            drills: state
-                .drills()
-                .iter()
-                .rev()
-                .map(|report| self.drill_report(report))
-                .collect(),
-            ..HaHistoryReply::default()
-        }
+pub(crate) fn answer_history(ctx: &NodeView) -> HaHistoryReply {
+    let state = ctx.cluster.control.state();
+    let changes = in_time(state.role_changes().iter()).into_iter().rev();
+    HaHistoryReply {
+        changes: changes
+            .map(|change| role_change(ctx, change, &state))
+            .collect(),
+        drills: state
+            .drills()
+            .iter()
+            .rev()
+            .map(|report| drill_report(ctx, report))
+            .collect(),
+        ..HaHistoryReply::default()
     }
+}
 
-    /// How often this node has taken each role since its start, and what is on record of the last time.
-    pub(crate) fn failover_stats(&self) -> Vec<Stat> {
-        let state = self.cluster.control.state();
-        let of = |(role, films): (&Role, &watch::Receiver<Timeline>)| {
-            let changes = state.role_changes().iter().rev();
-            let mut ours = changes.filter(|it| it.node == self.site.id && it.group == role.name);
-            let last = ours.find_map(|it| Some(film(it, it.takeover?, &state)));
-            let missing = last.as_ref().and_then(|it| it.lost);
-            let figures = [
-                ("count", Some(films.borrow().takeovers())),
-                ("detect-time", last.as_ref().map(|it| it.detected_us)),
-                ("duration", last.as_ref().map(|it| it.programmed_us)),
-                ("sessions-adopted", last.map(|it| it.sessions)),
-                (
-                    "sessions-lost",
-                    missing.map(|it| it.not_replicated + it.no_room + it.port_collision),
-                ),
-            ];
-            stats(
-                &[role.name.as_str()],
-                figures.map(|(name, value)| (name, value.map(exact))),
-            )
-        };
-        self.roles.iter().zip(&self.films).flat_map(of).collect()
+/// How often this node has taken each role since its start, and what is on record of the last time.
+pub(crate) fn failover_stats(ctx: &NodeView) -> Vec<Stat> {
+    let state = ctx.cluster.control.state();
+    let of = |(role, films): (&Role, &watch::Receiver<Timeline>)| {
+        let changes = state.role_changes().iter().rev();
+        let mut ours = changes.filter(|it| it.node == ctx.site.id && it.group == role.name);
+        let last = ours.find_map(|it| Some(film(it, it.takeover?, &state)));
+        let missing = last.as_ref().and_then(|it| it.lost);
+        let figures = [
+            ("count", Some(films.borrow().takeovers())),
+            ("detect-time", last.as_ref().map(|it| it.detected_us)),
+            ("duration", last.as_ref().map(|it| it.programmed_us)),
+            ("sessions-adopted", last.map(|it| it.sessions)),
+            (
+                "sessions-lost",
+                missing.map(|it| it.not_replicated + it.no_room + it.port_collision),
+            ),
+        ];
+        stats(
+            &[role.name.as_str()],
+            figures.map(|(name, value)| (name, value.map(exact))),
+        )
+    };
+    ctx.roles.iter().zip(&ctx.films).flat_map(of).collect()
+}
+
+fn drill_report(ctx: &NodeView, report: &raft_state::DrillReport) -> DrillReport {
+    DrillReport {
+        at_unix_ms: report.at_unix_ms,
+        name: ctx.site.name(report.tried),
+        group: report.group.to_string(),
+        kind: report.kind.clone(),
+        by: report.by.clone(),
+        outcome: report.outcome.as_str().to_owned(),
+        finding: report.finding.clone(),
+        taken_after_us: report.taken_after_us,
+        loss_percent: report.loss_percent.map(u32::from),
     }
+}
 
-    fn drill_report(&self, report: &raft_state::DrillReport) -> DrillReport {
-        DrillReport {
-            at_unix_ms: report.at_unix_ms,
-            name: self.site.name(report.tried),
-            group: report.group.to_string(),
-            kind: report.kind.clone(),
-            by: report.by.clone(),
-            outcome: report.outcome.as_str().to_owned(),
-            finding: report.finding.clone(),
-            taken_after_us: report.taken_after_us,
-            loss_percent: report.loss_percent.map(u32::from),
-        }
-    }
-
-    fn role_change(&self, change: &RoleChange, state: &ControlState) -> proto::ops::RoleChange {
-        let takeover = change.takeover;
-        proto::ops::RoleChange {
-            name: self.site.name(change.node),
-            group: change.group.to_string(),
-            change: if takeover.is_some() { "took" } else { "left" }.to_owned(),
-            epoch: change.epoch.to_string(),
-            cause: change.cause.clone(),
-            at_unix_ms: change.at_unix_ms,
-            takeover: takeover.map(|taken| film(change, taken, state)),
-        }
+fn role_change(
+    ctx: &NodeView,
+    change: &RoleChange,
+    state: &ControlState,
+) -> proto::ops::RoleChange {
+    let takeover = change.takeover;
+    proto::ops::RoleChange {
+        name: ctx.site.name(change.node),
+        group: change.group.to_string(),
+        change: if takeover.is_some() { "took" } else { "left" }.to_owned(),
+        epoch: change.epoch.to_string(),
+        cause: change.cause.clone(),
+        at_unix_ms: change.at_unix_ms,
+        takeover: takeover.map(|taken| film(change, taken, state)),
     }
 }
 

@@ -5,77 +5,77 @@ use forwarding::{InterfaceRole, InterfaceStatus, Way};
 use proto::ops::{Interface, InterfacesReply};
 use types::InterfaceAddress;
 
-use crate::api::Desk;
+use super::NodeView;
 use crate::plan;
 
-impl Desk {
-    pub(crate) fn answer_interfaces(&self) -> InterfacesReply {
-        let interfaces = self.data_plane.interfaces();
-        InterfacesReply {
-            interfaces: interfaces
-                .iter()
-                .map(|interface| self.interface(interface))
-                .collect(),
-            ..InterfacesReply::default()
-        }
+pub(crate) fn answer_interfaces(ctx: &NodeView) -> InterfacesReply {
+    let interfaces = ctx.data_plane.interfaces();
+    InterfacesReply {
+        interfaces: interfaces
+            .iter()
+            .map(|interface| interface_row(ctx, interface))
+            .collect(),
+        ..InterfacesReply::default()
     }
+}
 
-    fn interface(&self, status: &InterfaceStatus) -> Interface {
-        let redundancy = match status.role {
-            InterfaceRole::Unshared => "non-redundant",
-            InterfaceRole::Active => "vrrp-active",
-            InterfaceRole::Borrowed => "vrrp-active, by the other node",
-            InterfaceRole::Standby => "vrrp-standby",
-            InterfaceRole::Lent => "vrrp-standby, lent",
-        };
-        let answers_virtually =
-            matches!(status.role, InterfaceRole::Active | InterfaceRole::Borrowed);
-        let mac = status
-            .virtual_mac
-            .filter(|_| answers_virtually)
-            .unwrap_or(status.mac);
-        let (fast_path, fast_path_missing) = match &status.path {
-            Way::Fast(mode) => (mode.as_str(), String::new()),
-            Way::Slow(why) => ("no", why.clone()),
-        };
-        let (device_interface, addresses) = self.configured(status).unwrap_or_default();
-        let gateways = addresses.iter().filter_map(|it| it.gateway);
-        Interface {
-            device_interface,
-            gateways: gateways.map(|it| it.to_string()).collect(),
-            tx_errors: status.traffic.tx_drops,
-            fast_path: fast_path.to_owned(),
-            fast_path_missing,
-            name: status.name.to_string(),
-            device: status.device.clone(),
-            giid: u32::from(status.giid.0),
-            admin: up_or_down(status.link.admin_up),
-            oper: up_or_down(status.link.oper_up),
-            redundancy: redundancy.to_owned(),
-            mac: mac.to_string(),
-            addresses: addresses.iter().map(|it| text(&it.interface)).collect(),
-            port: status.port.to_owned(),
-            port_reason: status.port_reason.clone(),
-            rx_packets: status.traffic.rx_packets,
-            rx_bytes: status.traffic.rx_bytes.to_string(),
-            tx_packets: status.traffic.tx_packets,
-            tx_bytes: status.traffic.tx_bytes.to_string(),
-            drops: status.traffic.rx_drops,
-        }
+fn interface_row(ctx: &NodeView, status: &InterfaceStatus) -> Interface {
+    let redundancy = match status.role {
+        InterfaceRole::Unshared => "non-redundant",
+        InterfaceRole::Active => "vrrp-active",
+        InterfaceRole::Borrowed => "vrrp-active, by the other node",
+        InterfaceRole::Standby => "vrrp-standby",
+        InterfaceRole::Lent => "vrrp-standby, lent",
+    };
+    let answers_virtually = matches!(status.role, InterfaceRole::Active | InterfaceRole::Borrowed);
+    let mac = status
+        .virtual_mac
+        .filter(|_| answers_virtually)
+        .unwrap_or(status.mac);
+    let (fast_path, fast_path_missing) = match &status.path {
+        Way::Fast(mode) => (mode.as_str(), String::new()),
+        Way::Slow(why) => ("no", why.clone()),
+    };
+    let (device_interface, addresses) = configured_addresses(ctx, status).unwrap_or_default();
+    let gateways = addresses.iter().filter_map(|it| it.gateway);
+    Interface {
+        device_interface,
+        gateways: gateways.map(|it| it.to_string()).collect(),
+        tx_errors: status.traffic.tx_drops,
+        fast_path: fast_path.to_owned(),
+        fast_path_missing,
+        name: status.name.to_string(),
+        device: status.device.clone(),
+        giid: u32::from(status.giid.0),
+        admin: up_or_down(status.link.admin_up),
+        oper: up_or_down(status.link.oper_up),
+        redundancy: redundancy.to_owned(),
+        mac: mac.to_string(),
+        addresses: addresses.iter().map(|it| text(&it.interface)).collect(),
+        port: status.port.to_owned(),
+        port_reason: status.port_reason.clone(),
+        rx_packets: status.traffic.rx_packets,
+        rx_bytes: status.traffic.rx_bytes.to_string(),
+        tx_packets: status.traffic.tx_packets,
+        tx_bytes: status.traffic.tx_bytes.to_string(),
+        drops: status.traffic.rx_drops,
     }
+}
 
-    /// Its device-interface, and its addresses.
-    fn configured(&self, status: &InterfaceStatus) -> Option<(String, Vec<Address>)> {
-        let valid = self.valid();
-        let (_, node) = plan::locate(&valid, &self.site.router, &self.site.node).ok()?;
-        node.device_interfaces.iter().find_map(|device| {
-            let interface = device
-                .network_interfaces
-                .iter()
-                .find(|it| it.giid == status.giid)?;
-            Some((device.name.to_string(), interface.addresses.clone()))
-        })
-    }
+/// Its device-interface, and its addresses.
+fn configured_addresses(
+    ctx: &NodeView,
+    status: &InterfaceStatus,
+) -> Option<(String, Vec<Address>)> {
+    let valid = ctx.valid();
+    let (_, node) = plan::locate(&valid, &ctx.site.router, &ctx.site.node).ok()?;
+    node.device_interfaces.iter().find_map(|device| {
+        let interface = device
+            .network_interfaces
+            .iter()
+            .find(|it| it.giid == status.giid)?;
+        Some((device.name.to_string(), interface.addresses.clone()))
+    })
 }
 
 fn text(address: &InterfaceAddress) -> String {

@@ -3,48 +3,47 @@
 use ::vrrp::LinkStatus;
 use proto::ops::{HaLinkDetail, HaLinksReply, Stat};
 
-use super::stats::{count, exact, flag, stats};
-use crate::api::Desk;
+use super::NodeView;
+use super::stats::{count, flag, stats};
+use crate::process::format::exact;
 
-impl Desk {
-    pub(crate) fn answer_links(&self) -> HaLinksReply {
-        let redundancy = self.roles.status();
-        let has_peer = self.site.peer().is_some();
-        HaLinksReply {
-            links: redundancy
-                .iter()
-                .flat_map(|status| &status.links)
-                .map(|of| link(of, has_peer))
-                .collect(),
-            ..HaLinksReply::default()
-        }
-    }
-
-    pub(crate) fn link_stats(&self) -> Vec<Stat> {
-        let (redundancy, has_peer) = (self.roles.status(), self.site.peer().is_some());
-        let of = |status: &LinkStatus| {
-            let shown = link(status, has_peer);
-            let figures = [
-                (
-                    "bytes",
-                    forwarding::bytes_at(status.local.ip()).map(|[came, went]| exact(came + went)),
-                ),
-                ("heard", count(shown.heard)),
-                ("loss", Some(shown.loss_percent)),
-                ("lost", count(shown.lost)),
-                ("rtt", shown.rtt_us.map(exact)),
-                ("sent", count(shown.sent)),
-                ("up", flag(shown.state == "up")),
-                ("up-transitions", count(status.up_transitions)),
-            ];
-            stats(&[&shown.name], figures)
-        };
-        redundancy
+pub(crate) fn answer_links(ctx: &NodeView) -> HaLinksReply {
+    let redundancy = ctx.roles.status();
+    let has_peer = ctx.site.peer().is_some();
+    HaLinksReply {
+        links: redundancy
             .iter()
             .flat_map(|status| &status.links)
-            .flat_map(of)
-            .collect()
+            .map(|of| link(of, has_peer))
+            .collect(),
+        ..HaLinksReply::default()
     }
+}
+
+pub(crate) fn link_stats(ctx: &NodeView) -> Vec<Stat> {
+    let (redundancy, has_peer) = (ctx.roles.status(), ctx.site.peer().is_some());
+    let of = |status: &LinkStatus| {
+        let shown = link(status, has_peer);
+        let figures = [
+            (
+                "bytes",
+                forwarding::bytes_at(status.local.ip()).map(|[came, went]| exact(came + went)),
+            ),
+            ("heard", count(shown.heard)),
+            ("loss", Some(shown.loss_percent)),
+            ("lost", count(shown.lost)),
+            ("rtt", shown.rtt_us.map(exact)),
+            ("sent", count(shown.sent)),
+            ("up", flag(shown.state == "up")),
+            ("up-transitions", count(status.up_transitions)),
+        ];
+        stats(&[&shown.name], figures)
+    };
+    redundancy
+        .iter()
+        .flat_map(|status| &status.links)
+        .flat_map(of)
+        .collect()
 }
 
 /// How a link is, in a word.

@@ -7,74 +7,71 @@ use forwarding::{Driver, Way};
 use ops::ApiError;
 use proto::ops::{PlatformDevice, PlatformReply};
 
-use crate::api::Desk;
+use super::NodeView;
 use crate::plan;
 use crate::plan::forwarding::{cores, why_so_many};
 
-impl Desk {
-    pub(crate) async fn answer_platform(&self) -> Result<PlatformReply, ApiError> {
-        let mut devices = self.devices();
-        // The kernel may take its time, and keeps files for what it says of itself.
-        let asking = tokio::task::spawn_blocking(move || {
-            for (name, device) in &mut devices {
-                let Driver {
-                    name: driver,
-                    bus,
-                    receive_queues,
-                } = forwarding::driver(name);
-                (device.driver, device.bus) = (driver, bus);
-                device.receive_queues = receive_queues;
-            }
-            machine(devices.into_values().collect())
-        });
-        let part = "thread that asks the kernel";
-        let machine = asking.await.map_err(|_| ApiError::NotRunning { part })?;
-        let cores = cores();
-        let processors = self.data_plane.processors().len();
-        Ok(PlatformReply {
-            cores: number(cores),
-            session_processors: number(processors),
-            session_processors_reason: self.why_so_many(cores),
-            heartbeats: self.heartbeats(),
-            ..machine
-        })
-    }
-
-    /// By their names, without what only the kernel knows.
-    fn devices(&self) -> BTreeMap<String, PlatformDevice> {
-        let mut devices = BTreeMap::new();
-        for interface in self.data_plane.interfaces() {
-            let device =
-                devices
-                    .entry(interface.device.clone())
-                    .or_insert_with(|| PlatformDevice {
-                        name: interface.device,
-                        fast_path: match interface.path {
-                            Way::Fast(mode) => mode.as_str(),
-                            Way::Slow(_) => "no",
-                        }
-                        .to_owned(),
-                        port: interface.port.to_owned(),
-                        ..PlatformDevice::default()
-                    });
-            device.interfaces.push(interface.name.to_string());
+pub(crate) async fn answer_platform(ctx: &NodeView) -> Result<PlatformReply, ApiError> {
+    let mut devices = platform_devices(ctx);
+    // The kernel may take its time, and keeps files for what it says of itself.
+    let asking = tokio::task::spawn_blocking(move || {
+        for (name, device) in &mut devices {
+            let Driver {
+                name: driver,
+                bus,
+                receive_queues,
+            } = forwarding::driver(name);
+            (device.driver, device.bus) = (driver, bus);
+            device.receive_queues = receive_queues;
         }
-        devices
-    }
+        machine(devices.into_values().collect())
+    });
+    let part = "thread that asks the kernel";
+    let machine = asking.await.map_err(|_| ApiError::NotRunning { part })?;
+    let cores = cores();
+    let processors = ctx.data_plane.processors().len();
+    Ok(PlatformReply {
+        cores: number(cores),
+        session_processors: number(processors),
+        session_processors_reason: processor_count_reason(ctx, cores),
+        heartbeats: heartbeats(ctx),
+        ..machine
+    })
+}
 
-    fn why_so_many(&self, cores: usize) -> String {
-        let running = self.running.borrow();
-        let located = plan::locate(&running.valid, &self.site.router, &self.site.node);
-        located.map_or_else(
-            |_| String::new(),
-            |(_, node)| why_so_many(node.session_processors, cores),
-        )
+/// By their names, without what only the kernel knows.
+fn platform_devices(ctx: &NodeView) -> BTreeMap<String, PlatformDevice> {
+    let mut devices = BTreeMap::new();
+    for interface in ctx.data_plane.interfaces() {
+        let device = devices
+            .entry(interface.device.clone())
+            .or_insert_with(|| PlatformDevice {
+                name: interface.device,
+                fast_path: match interface.path {
+                    Way::Fast(mode) => mode.as_str(),
+                    Way::Slow(_) => "no",
+                }
+                .to_owned(),
+                port: interface.port.to_owned(),
+                ..PlatformDevice::default()
+            });
+        device.interfaces.push(interface.name.to_string());
     }
+    devices
+}
 
-    fn heartbeats(&self) -> String {
-        let status = self.roles.status();
-        status.map_or_else(String::new, |status| status.scheduling.to_string())
-    }
+fn processor_count_reason(ctx: &NodeView, cores: usize) -> String {
+    let running = ctx.running.borrow();
+    let located = plan::locate(&running.valid, &ctx.site.router, &ctx.site.node);
+    located.map_or_else(
+        |_| String::new(),
+        |(_, node)| why_so_many(node.session_processors, cores),
+    )
+}
+
+fn heartbeats(ctx: &NodeView) -> String {
+    let status = ctx.roles.status();
+    status.map_or_else(String::new, |status| status.scheduling.to_string())
 }
 
 /// What the kernel and the system say of the machine.

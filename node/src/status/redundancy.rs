@@ -9,116 +9,114 @@ use proto::ops::{
 };
 use types::Instant;
 
-use crate::api::Desk;
+use super::NodeView;
+use crate::health::conditions::Found;
 use crate::process::format;
 use crate::redundancy::placement;
-use crate::redundancy::tracking::Found;
 
-impl Desk {
-    pub(crate) fn answer_redundancy_groups(&self) -> RedundancyGroupsReply {
-        let statuses = self.roles.statuses();
-        RedundancyGroupsReply {
-            groups: statuses
-                .iter()
-                .zip(&self.placements)
-                .map(|(status, placement)| self.redundancy_group(status, *placement.borrow()))
-                .collect(),
-            ..RedundancyGroupsReply::default()
+pub(crate) fn answer_redundancy_groups(ctx: &NodeView) -> RedundancyGroupsReply {
+    let statuses = ctx.roles.statuses();
+    RedundancyGroupsReply {
+        groups: statuses
+            .iter()
+            .zip(&ctx.placements)
+            .map(|(status, placement)| redundancy_group(ctx, status, *placement.borrow()))
+            .collect(),
+        ..RedundancyGroupsReply::default()
+    }
+}
+
+/// The interfaces of a group.
+pub(crate) fn interfaces_of(ctx: &NodeView, status: &GroupStatus) -> Vec<String> {
+    let members = status.members.iter();
+    let mut interfaces: Vec<_> = members
+        .map(|member| ctx.interface_name(member.giid))
+        .collect();
+    // Once for both families.
+    interfaces.dedup();
+    interfaces
+}
+
+fn redundancy_group(
+    ctx: &NodeView,
+    status: &GroupStatus,
+    placement: placement::View,
+) -> RedundancyGroup {
+    let peer = status.peer.map(|peer| of_peer(ctx, peer));
+    RedundancyGroup {
+        name: status.group.to_string(),
+        preempt: status.preempt,
+        interfaces: interfaces_of(ctx, status),
+        nodes: std::iter::once(of_this(ctx, status)).chain(peer).collect(),
+        revert_policy: placement.policy.to_string(),
+        placement: placement.outlook.to_string(),
+        tracked: status
+            .neighbors
+            .iter()
+            .map(|neighbor| tracked(ctx, neighbor))
+            .collect(),
+        conditions: ctx
+            .conditions
+            .borrow()
+            .iter()
+            .filter(|it| it.group == status.group)
+            .map(condition)
+            .collect(),
+    }
+}
+
+fn of_this(ctx: &NodeView, status: &GroupStatus) -> GroupMember {
+    let last = status.last_transition;
+    GroupMember {
+        name: ctx.site.node.clone(),
+        state: match &status.state {
+            GroupState::Initialize => "initialize",
+            GroupState::Backup => "backup",
+            GroupState::Active { .. } => "active",
+            GroupState::Fault { .. } => "fault",
         }
+        .to_owned(),
+        epoch: status.epoch.to_string(),
+        priority_configured: u32::from(status.priority),
+        priority_effective: effective(status.priority, status.lost),
+        transitions: Some(status.transitions),
+        last_change_unix_ms: last.map(|last| unix_ms(ctx, last.decided_at)),
+        last_cause: last
+            .map(|last| format::cause(last.cause, &ctx.site, (status, &ctx.data_plane))),
     }
+}
 
-    /// The interfaces of a group.
-    pub(crate) fn interfaces_of(&self, status: &GroupStatus) -> Vec<String> {
-        let members = status.members.iter();
-        let mut interfaces: Vec<_> = members
-            .map(|member| self.interface_name(member.giid))
-            .collect();
-        // Once for both families.
-        interfaces.dedup();
-        interfaces
+/// As far as its heartbeats tell.
+fn of_peer(ctx: &NodeView, peer: PeerStatus) -> GroupMember {
+    GroupMember {
+        name: ctx.site.name(peer.node),
+        state: peer.state.to_string(),
+        epoch: peer.epoch.to_string(),
+        priority_configured: u32::from(peer.priority),
+        priority_effective: effective(peer.priority, peer.lost),
+        ..GroupMember::default()
     }
+}
 
-    fn redundancy_group(
-        &self,
-        status: &GroupStatus,
-        placement: placement::View,
-    ) -> RedundancyGroup {
-        let peer = status.peer.map(|peer| self.of_peer(peer));
-        RedundancyGroup {
-            name: status.group.to_string(),
-            preempt: status.preempt,
-            interfaces: self.interfaces_of(status),
-            nodes: std::iter::once(self.of_this(status)).chain(peer).collect(),
-            revert_policy: placement.policy.to_string(),
-            placement: placement.outlook.to_string(),
-            tracked: status
-                .neighbors
-                .iter()
-                .map(|neighbor| self.tracked(neighbor))
-                .collect(),
-            conditions: self
-                .conditions
-                .borrow()
-                .iter()
-                .filter(|it| it.group == status.group)
-                .map(condition)
-                .collect(),
-        }
+fn tracked(ctx: &NodeView, neighbor: &NeighborStatus) -> TrackedNeighbor {
+    TrackedNeighbor {
+        address: neighbor.address.to_string(),
+        gateway: neighbor.gateway.map(|gateway| gateway.to_string()),
+        tcp_port: neighbor.tcp_port.map(u32::from),
+        http_path: neighbor.http_path.clone(),
+        http_status: neighbor.http_status.map(u32::from),
+        device: neighbor.device.clone(),
+        weight: u32::from(neighbor.weight),
+        state: neighbor.standing.to_string(),
+        asked: neighbor.asked,
+        answered: neighbor.answered,
+        last_answer_unix_ms: neighbor.answered_at.map(|at| unix_ms(ctx, at)),
+        bfd: neighbor.bfd.map(session),
     }
+}
 
-    fn of_this(&self, status: &GroupStatus) -> GroupMember {
-        let last = status.last_transition;
-        GroupMember {
-            name: self.site.node.clone(),
-            state: match &status.state {
-                GroupState::Initialize => "initialize",
-                GroupState::Backup => "backup",
-                GroupState::Active { .. } => "active",
-                GroupState::Fault { .. } => "fault",
-            }
-            .to_owned(),
-            epoch: status.epoch.to_string(),
-            priority_configured: u32::from(status.priority),
-            priority_effective: effective(status.priority, status.lost),
-            transitions: Some(status.transitions),
-            last_change_unix_ms: last.map(|last| self.unix_ms(last.decided_at)),
-            last_cause: last
-                .map(|last| format::cause(last.cause, &self.site, (status, &self.data_plane))),
-        }
-    }
-
-    /// As far as its heartbeats tell.
-    fn of_peer(&self, peer: PeerStatus) -> GroupMember {
-        GroupMember {
-            name: self.site.name(peer.node),
-            state: peer.state.to_string(),
-            epoch: peer.epoch.to_string(),
-            priority_configured: u32::from(peer.priority),
-            priority_effective: effective(peer.priority, peer.lost),
-            ..GroupMember::default()
-        }
-    }
-
-    fn tracked(&self, neighbor: &NeighborStatus) -> TrackedNeighbor {
-        TrackedNeighbor {
-            address: neighbor.address.to_string(),
-            gateway: neighbor.gateway.map(|gateway| gateway.to_string()),
-            tcp_port: neighbor.tcp_port.map(u32::from),
-            http_path: neighbor.http_path.clone(),
-            http_status: neighbor.http_status.map(u32::from),
-            device: neighbor.device.clone(),
-            weight: u32::from(neighbor.weight),
-            state: neighbor.standing.to_string(),
-            asked: neighbor.asked,
-            answered: neighbor.answered,
-            last_answer_unix_ms: neighbor.answered_at.map(|at| self.unix_ms(at)),
-            bfd: neighbor.bfd.map(session),
-        }
-    }
-
-    fn unix_ms(&self, at: Instant) -> u64 {
-        self.clock.unix_nanos(at) / 1_000_000
-    }
+fn unix_ms(ctx: &NodeView, at: Instant) -> u64 {
+    ctx.clock.unix_nanos(at) / 1_000_000
 }
 
 fn condition(found: &Found) -> TrackedCondition {

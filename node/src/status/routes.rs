@@ -11,8 +11,10 @@ use proto::ops::{FibReply, RibReply, Route, RouteSource, Stat};
 use routing::{StaticRoute, StaticTarget};
 use types::Giid;
 
-use super::stats::{count, exact, stats};
-use crate::api::Desk;
+use super::NodeView;
+use super::routing::answer_routing;
+use super::stats::{count, stats};
+use crate::process::format::exact;
 use crate::routing::View;
 
 /// The tables of one moment.
@@ -26,71 +28,73 @@ pub(crate) struct Routes {
 /// A route of the RIB that the configuration names, and why it leads nowhere if it does not.
 type Typed = (IpNet, Path, Option<String>);
 
-impl Desk {
-    pub(crate) fn routes(&self) -> Routes {
-        let interfaces = self.data_plane.interfaces().into_iter();
-        Routes {
-            view: self.routing.borrow().clone(),
-            tables: self.data_plane.fib(),
-            names: interfaces
-                .map(|it| (it.giid, it.name.to_string()))
-                .collect(),
-        }
+pub(crate) fn route_tables(ctx: &NodeView) -> Routes {
+    let interfaces = ctx.data_plane.interfaces().into_iter();
+    Routes {
+        view: ctx.routing.borrow().clone(),
+        tables: ctx.data_plane.fib(),
+        names: interfaces
+            .map(|it| (it.giid, it.name.to_string()))
+            .collect(),
     }
+}
 
-    pub(crate) fn fib_stats(&self) -> Vec<Stat> {
-        let routes = self.routes();
-        let of = |origin: Origin| {
-            let source = routes.source(origin, &[]);
-            stats(
-                &[origin.as_str()],
-                [
-                    ("entries", count(source.in_fib)),
-                    ("stale-entries", count(source.stale)),
-                ],
-            )
-        };
-        let latency = routes.view.updates.latency.map(|it| it.as_secs_f64() * 1e6);
-        Origin::ALL
-            .into_iter()
-            .flat_map(of)
-            .chain(stats(&["all"], [("programming-latency", latency)]))
-            .collect()
-    }
+pub(crate) fn fib_stats(ctx: &NodeView) -> Vec<Stat> {
+    let routes = route_tables(ctx);
+    let of = |origin: Origin| {
+        let source = routes.source(origin, &[]);
+        stats(
+            &[origin.as_str()],
+            [
+                ("entries", count(source.in_fib)),
+                ("stale-entries", count(source.stale)),
+            ],
+        )
+    };
+    let latency = routes.view.updates.latency.map(|it| it.as_secs_f64() * 1e6);
+    Origin::ALL
+        .into_iter()
+        .flat_map(of)
+        .chain(stats(&["all"], [("programming-latency", latency)]))
+        .collect()
+}
 
-    pub(crate) fn route_update_stats(&self) -> Vec<Stat> {
-        let updates = self.routing.borrow().updates;
+pub(crate) fn route_update_stats(ctx: &NodeView) -> Vec<Stat> {
+    let updates = ctx.routing.borrow().updates;
+    let figures = [
+        ("received add", count(updates.added)),
+        ("received delete", count(updates.withdrawn)),
+        ("received total", count(updates.added + updates.withdrawn)),
+    ];
+    stats(&[], figures)
+}
+
+pub(crate) fn rib_stats(ctx: &NodeView) -> Vec<Stat> {
+    let sweeps = answer_routing(ctx).sweeps;
+    let of = |(origin, routes): (Origin, u64)| {
+        let last = sweeps.iter().rfind(|it| it.protocol == origin.as_str());
         let figures = [
-            ("received add", count(updates.added)),
-            ("received delete", count(updates.withdrawn)),
-            ("received total", count(updates.added + updates.withdrawn)),
+            ("convergence-time", last.map(|it| exact(it.held_ms))),
+            ("routes", Some(exact(routes))),
         ];
-        stats(&[], figures)
-    }
+        stats(&[origin.as_str()], figures)
+    };
+    route_tables(ctx)
+        .rib_sizes()
+        .into_iter()
+        .flat_map(of)
+        .collect()
+}
 
-    pub(crate) fn rib_stats(&self) -> Vec<Stat> {
-        let sweeps = self.answer_routing().sweeps;
-        let of = |(origin, routes): (Origin, u64)| {
-            let last = sweeps.iter().rfind(|it| it.protocol == origin.as_str());
-            let figures = [
-                ("convergence-time", last.map(|it| exact(it.held_ms))),
-                ("routes", Some(exact(routes))),
-            ];
-            stats(&[origin.as_str()], figures)
-        };
-        self.routes().rib_sizes().into_iter().flat_map(of).collect()
-    }
-
-    pub(crate) async fn read_routes<T: Send + 'static>(
-        &self,
-        read: impl FnOnce(&Routes) -> T + Send + 'static,
-    ) -> Result<T, ApiError> {
-        let routes = self.routes();
-        let reading = tokio::task::spawn_blocking(move || read(&routes));
-        reading.await.map_err(|_| ApiError::NotRunning {
-            part: "routing actor",
-        })
-    }
+pub(crate) async fn read_routes<T: Send + 'static>(
+    ctx: &NodeView,
+    read: impl FnOnce(&Routes) -> T + Send + 'static,
+) -> Result<T, ApiError> {
+    let routes = route_tables(ctx);
+    let reading = tokio::task::spawn_blocking(move || read(&routes));
+    reading.await.map_err(|_| ApiError::NotRunning {
+        part: "routing actor",
+    })
 }
 
 impl Routes {

@@ -4,130 +4,106 @@ use std::net::IpAddr;
 
 use config::valid::{OspfVersion, Placement};
 use ha::verdict::RoutingLack;
-use ops::ports::ApiError;
 use proto::ops::{
-    Absence, BgpNeighbor, OspfNeighbor, RestartRoutingReply, RouteSweep, RoutingDaemon,
-    RoutingProtocol, RoutingReply,
+    Absence, BgpNeighbor, OspfNeighbor, RouteSweep, RoutingDaemon, RoutingProtocol, RoutingReply,
 };
 use routing::{Convergence, SweepCause};
 
-use crate::api::Desk;
+use super::NodeView;
 use crate::process::format::millis;
-use crate::routing::{Order, StackView, Swept, View};
+use crate::routing::{StackView, Swept, View};
 
 /// Causes of a sweep.
 const CONVERGED: &str = "converged";
 const HOLD_TIME: &str = "hold time";
 
-impl Desk {
-    pub(crate) fn answer_routing(&self) -> RoutingReply {
-        let view = self.routing.borrow().clone();
-        let placement = view.intent.protocols.as_ref().map(|it| match it.placement {
-            Placement::Active => "active".to_owned(),
-            Placement::Both => "both".to_owned(),
-        });
-        let lacks = view.lacks.iter();
-        let troubles = lacks.filter(|lack| !matches!(lack, RoutingLack::Convergence { .. }));
-        let elsewhere = RoutingReply {
-            placement,
-            troubles: troubles
-                .map(|lack| format!("{lack}; {}", lack.next_step()))
-                .collect(),
-            sweeps: view.sweeps.iter().map(sweep).collect(),
-            ..RoutingReply::default()
-        };
-        let Some(stack) = &view.stack else {
-            return elsewhere;
-        };
-        let seen = &stack.status.observation;
-        RoutingReply {
-            is_here: true,
-            is_connected: stack.is_connected,
-            protocols: self.protocols(&view, stack),
-            daemons: self.daemons(stack),
-            bgp_neighbors: seen.sessions.iter().map(bgp_neighbor).collect(),
-            ospf_neighbors: seen
-                .adjacencies
-                .iter()
-                .map(|it| self.ospf_neighbor(it))
-                .collect(),
-            ..elsewhere
-        }
-    }
-
-    pub(crate) fn start_routing_anew(&self, by: &str) -> Result<RestartRoutingReply, ApiError> {
-        let view = self.routing.borrow().clone();
-        let refused = |reason: &str| ApiError::Refused {
-            reason: reason.to_owned(),
-        };
-        if view.intent.protocols.is_none() {
-            return Err(refused("the configuration has no routing protocol"));
-        } else if view.stack.is_none() {
-            return Err(refused(
-                "the routing stack runs on the active node: ask there",
-            ));
-        }
-        tracing::info!(by, "the routing stack is started anew on request");
-        let _one_waits_already = self.routing_orders.offer(Order::Restart);
-        Ok(RestartRoutingReply {
-            held: view.learnt.len() as u64,
-            ..RestartRoutingReply::default()
-        })
-    }
-
-    fn protocols(&self, view: &View, stack: &StackView) -> Vec<RoutingProtocol> {
-        let hold = view.intent.protocols.as_ref().map(|it| it.hold_fib_time);
-        let protocols = stack.protocols.iter().map(|(&origin, protocol)| {
-            let (state, since) = match *protocol {
-                Convergence::Waiting { since, .. } => ("waiting", since),
-                Convergence::Settling { since, .. } => ("settling", since),
-                Convergence::Converged { since } => ("converged", since),
-            };
-            let until = protocol
-                .holds_since()
-                .zip(hold)
-                .map(|(since, hold)| since + hold);
-            RoutingProtocol {
-                name: origin.as_str().to_owned(),
-                state: state.to_owned(),
-                since_unix_ms: self.clock.unix_nanos(since) / 1_000_000,
-                routes: view.learnt.len_of(origin) as u64,
-                stale: stack.stale.len_of(origin) as u64,
-                hold_left_ms: until.map(|until| millis(self.clock.until(until))),
-                awaits: protocol.awaited(),
-            }
-        });
-        protocols.collect()
-    }
-
-    fn daemons(&self, stack: &StackView) -> Vec<RoutingDaemon> {
-        let now = self.clock.now();
-        let daemons = stack
-            .status
-            .daemons
+pub(crate) fn answer_routing(ctx: &NodeView) -> RoutingReply {
+    let view = ctx.routing.borrow().clone();
+    let placement = view.intent.protocols.as_ref().map(|it| match it.placement {
+        Placement::Active => "active".to_owned(),
+        Placement::Both => "both".to_owned(),
+    });
+    let lacks = view.lacks.iter();
+    let troubles = lacks.filter(|lack| !matches!(lack, RoutingLack::Convergence { .. }));
+    let elsewhere = RoutingReply {
+        placement,
+        troubles: troubles
+            .map(|lack| format!("{lack}; {}", lack.next_step()))
+            .collect(),
+        sweeps: view.sweeps.iter().map(sweep).collect(),
+        ..RoutingReply::default()
+    };
+    let Some(stack) = &view.stack else {
+        return elsewhere;
+    };
+    let seen = &stack.status.observation;
+    RoutingReply {
+        is_here: true,
+        is_connected: stack.is_connected,
+        protocols: protocol_rows(ctx, &view, stack),
+        daemons: daemon_rows(ctx, stack),
+        bgp_neighbors: seen.sessions.iter().map(bgp_neighbor).collect(),
+        ospf_neighbors: seen
+            .adjacencies
             .iter()
-            .map(|(daemon, state)| RoutingDaemon {
-                name: daemon.to_string(),
-                process_id: state.running.map(|(id, _)| id),
-                uptime_ms: state
-                    .running
-                    .map(|(_, since)| millis(now.saturating_since(since))),
-                failures: state.failures,
-                last_failure: state.last_failure.clone().map(|(_, why)| why),
-            });
-        daemons.collect()
+            .map(|it| ospf_neighbor(ctx, it))
+            .collect(),
+        ..elsewhere
     }
+}
 
-    fn ospf_neighbor(&self, adjacency: &frr::OspfAdjacency) -> OspfNeighbor {
-        OspfNeighbor {
-            version: match adjacency.version {
-                OspfVersion::V2 => 2,
-                OspfVersion::V3 => 3,
-            },
-            router_id: adjacency.router_id.clone(),
-            interface: self.interface_name(adjacency.interface),
-            state: adjacency.state.clone(),
+fn protocol_rows(ctx: &NodeView, view: &View, stack: &StackView) -> Vec<RoutingProtocol> {
+    let hold = view.intent.protocols.as_ref().map(|it| it.hold_fib_time);
+    let protocols = stack.protocols.iter().map(|(&origin, protocol)| {
+        let (state, since) = match *protocol {
+            Convergence::Waiting { since, .. } => ("waiting", since),
+            Convergence::Settling { since, .. } => ("settling", since),
+            Convergence::Converged { since } => ("converged", since),
+        };
+        let until = protocol
+            .holds_since()
+            .zip(hold)
+            .map(|(since, hold)| since + hold);
+        RoutingProtocol {
+            name: origin.as_str().to_owned(),
+            state: state.to_owned(),
+            since_unix_ms: ctx.clock.unix_nanos(since) / 1_000_000,
+            routes: view.learnt.len_of(origin) as u64,
+            stale: stack.stale.len_of(origin) as u64,
+            hold_left_ms: until.map(|until| millis(ctx.clock.until(until))),
+            awaits: protocol.awaited(),
         }
+    });
+    protocols.collect()
+}
+
+fn daemon_rows(ctx: &NodeView, stack: &StackView) -> Vec<RoutingDaemon> {
+    let now = ctx.clock.now();
+    let daemons = stack
+        .status
+        .daemons
+        .iter()
+        .map(|(daemon, state)| RoutingDaemon {
+            name: daemon.to_string(),
+            process_id: state.running.map(|(id, _)| id),
+            uptime_ms: state
+                .running
+                .map(|(_, since)| millis(now.saturating_since(since))),
+            failures: state.failures,
+            last_failure: state.last_failure.clone().map(|(_, why)| why),
+        });
+    daemons.collect()
+}
+
+fn ospf_neighbor(ctx: &NodeView, adjacency: &frr::OspfAdjacency) -> OspfNeighbor {
+    OspfNeighbor {
+        version: match adjacency.version {
+            OspfVersion::V2 => 2,
+            OspfVersion::V3 => 3,
+        },
+        router_id: adjacency.router_id.clone(),
+        interface: ctx.interface_name(adjacency.interface),
+        state: adjacency.state.clone(),
     }
 }
 

@@ -9,86 +9,84 @@ use proto::ops::{SessionsReply, Stat};
 use types::stat::Family;
 use types::{Direction, Giid, Name};
 
+use super::NodeView;
 use super::stats::{count, stats};
-use crate::api::Desk;
 use crate::records::traffic::Turnover;
 
-impl Desk {
-    pub(crate) async fn answer_sessions(
-        &self,
-        filter: SessionFilter,
-    ) -> Result<SessionsReply, ApiError> {
-        let stopped = |_: Stopped| ApiError::NotRunning { part: "data plane" };
-        let mut selection = Selection::new(filter);
-        let listed = self
-            .data_plane
-            .sessions(|it| selection.offer(it.record, it.bandwidth));
-        listed.await.map_err(stopped)?;
-        let volumes = self.data_plane.volumes(&selection.ids()).await;
-        let volumes: HashMap<_, _> = volumes.map_err(stopped)?.into_iter().collect();
-        let volume = |id, direction| {
-            let volumes: &Volumes = volumes.get(&id)?;
-            Some(match direction {
-                Direction::Forward => volumes.forward,
-                Direction::Reverse => volumes.reverse,
-            })
-        };
-        let interfaces = self.data_plane.interfaces();
-        let name = |giid: Giid| {
-            let found = interfaces.iter().find(|interface| interface.giid == giid);
-            found.map_or_else(
-                || format!("giid {giid}"),
-                |interface| interface.name.to_string(),
-            )
-        };
-        let ids = selection.ids();
-        let mut reply = selection.reply(self.clock.unix_millis(), name, volume);
-        for (session, id) in reply.sessions.iter_mut().zip(ids) {
-            let state = volumes.get(&id).and_then(|it| it.dialogue);
-            if let Some((peer, state)) = session.peer.as_mut().zip(state) {
-                state.as_str().clone_into(&mut peer.state);
-            }
+pub(crate) async fn answer_sessions(
+    ctx: &NodeView,
+    filter: SessionFilter,
+) -> Result<SessionsReply, ApiError> {
+    let stopped = |_: Stopped| ApiError::NotRunning { part: "data plane" };
+    let mut selection = Selection::new(filter);
+    let listed = ctx
+        .data_plane
+        .sessions(|it| selection.offer(it.record, it.bandwidth));
+    listed.await.map_err(stopped)?;
+    let volumes = ctx.data_plane.volumes(&selection.ids()).await;
+    let volumes: HashMap<_, _> = volumes.map_err(stopped)?.into_iter().collect();
+    let volume = |id, direction| {
+        let volumes: &Volumes = volumes.get(&id)?;
+        Some(match direction {
+            Direction::Forward => volumes.forward,
+            Direction::Reverse => volumes.reverse,
+        })
+    };
+    let interfaces = ctx.data_plane.interfaces();
+    let name = |giid: Giid| {
+        let found = interfaces.iter().find(|interface| interface.giid == giid);
+        found.map_or_else(
+            || format!("giid {giid}"),
+            |interface| interface.name.to_string(),
+        )
+    };
+    let ids = selection.ids();
+    let mut reply = selection.reply(ctx.clock.unix_millis(), name, volume);
+    for (session, id) in reply.sessions.iter_mut().zip(ids) {
+        let state = volumes.get(&id).and_then(|it| it.dialogue);
+        if let Some((peer, state)) = session.peer.as_mut().zip(state) {
+            state.as_str().clone_into(&mut peer.state);
         }
-        Ok(reply)
     }
+    Ok(reply)
+}
 
-    pub(crate) fn session_stats(&self) -> Vec<Stat> {
-        let (counts, all) = (self.data_plane.counts(), self.oversight.shares.borrow().all);
-        let figures = [
-            ("bandwidth", Some(all.received.all + all.transmitted.all)),
-            (
-                "bandwidth-tcp",
-                Some(all.received.tcp + all.transmitted.tcp),
-            ),
-            (
-                "bandwidth-udp",
-                Some(all.received.udp + all.transmitted.udp),
-            ),
-            ("fabric-packets-crossed", count(counts.crossed)),
-            ("fabric-sessions-taken", count(counts.moved_in)),
-            ("modify-queue-depth", count(counts.to_modify)),
-            ("packets", Some(all.packets)),
-            ("session-arrival-rate", Some(self.census.borrow().arrivals)),
-            ("session-count", count(counts.sessions)),
-            ("session-departure-rate", Some(all.departures)),
-            ("session-modified", count(counts.modified)),
-            (
-                "session-processor-utilization",
-                Some(self.census.borrow().load.average),
-            ),
-            ("source-nat-port-count", count(counts.nat_ports.into())),
-        ];
-        stats(&[], figures)
-    }
+pub(crate) fn session_stats(ctx: &NodeView) -> Vec<Stat> {
+    let (counts, all) = (ctx.data_plane.counts(), ctx.records.shares.borrow().all);
+    let figures = [
+        ("bandwidth", Some(all.received.all + all.transmitted.all)),
+        (
+            "bandwidth-tcp",
+            Some(all.received.tcp + all.transmitted.tcp),
+        ),
+        (
+            "bandwidth-udp",
+            Some(all.received.udp + all.transmitted.udp),
+        ),
+        ("fabric-packets-crossed", count(counts.crossed)),
+        ("fabric-sessions-taken", count(counts.moved_in)),
+        ("modify-queue-depth", count(counts.to_modify)),
+        ("packets", Some(all.packets)),
+        ("session-arrival-rate", Some(ctx.census.borrow().arrivals)),
+        ("session-count", count(counts.sessions)),
+        ("session-departure-rate", Some(all.departures)),
+        ("session-modified", count(counts.modified)),
+        (
+            "session-processor-utilization",
+            Some(ctx.census.borrow().load.average),
+        ),
+        ("source-nat-port-count", count(counts.nat_ports.into())),
+    ];
+    stats(&[], figures)
+}
 
-    pub(crate) fn share_stats(&self, family: Family) -> Vec<Stat> {
-        self.oversight
-            .shares
-            .borrow()
-            .of(family)
-            .flat_map(of_share)
-            .collect()
-    }
+pub(crate) fn share_stats(ctx: &NodeView, family: Family) -> Vec<Stat> {
+    ctx.records
+        .shares
+        .borrow()
+        .of(family)
+        .flat_map(of_share)
+        .collect()
 }
 
 fn of_share((name, it): (&Name, &Turnover)) -> Vec<Stat> {

@@ -11,194 +11,197 @@ use types::DropReason;
 use types::alarm::Severity;
 use types::stat::Family;
 
-use super::tables::Table;
-use crate::api::Desk;
-use crate::process::format::millis;
+use super::NodeView;
+use super::explain::what_if;
+use super::ha::answer_ha;
+use super::history::failover_stats;
+use super::interfaces::answer_interfaces;
+use super::links::link_stats;
+use super::peers::{answer_peers, metadata_stats, recovery_stats};
+use super::routes::{fib_stats, rib_stats, route_update_stats};
+use super::sessions::{session_stats, share_stats};
+use super::tables::{Table, table_usage};
+use super::threads::{service_area_stats, thread_stats};
+use super::vrrp::answer_vrrp;
+use crate::process::format::{exact, millis};
 
 /// A metric in words, and its value if that is known.
 pub(crate) type Figure = (&'static str, Option<f64>);
 
-impl Desk {
-    #[expect(clippy::too_many_lines, reason = "a table with a row for each family")]
-    pub(crate) fn answer_stats(&self, family: Family) -> Vec<Stat> {
-        match family {
-            Family::Threads => self.thread_stats(),
-            Family::InternalApplication => self.service_area_stats(),
-            Family::Sessions => self.session_stats(),
-            Family::ByService
-            | Family::ByTenant
-            | Family::ByServiceRoute
-            | Family::ByDeviceInterface
-            | Family::ByNetworkInterface => self.share_stats(family),
-            Family::Failovers => self.failover_stats(),
-            Family::Rib => self.rib_stats(),
-            Family::Tables => self.tables().iter().flat_map(of_table).collect(),
-            Family::Alarms => self.alarm_stats(),
-            Family::Audit => stats(
+#[expect(clippy::too_many_lines, reason = "a table with a row for each family")]
+pub(crate) fn answer_stats(ctx: &NodeView, family: Family) -> Vec<Stat> {
+    match family {
+        Family::Threads => thread_stats(ctx),
+        Family::InternalApplication => service_area_stats(ctx),
+        Family::Sessions => session_stats(ctx),
+        Family::ByService
+        | Family::ByTenant
+        | Family::ByServiceRoute
+        | Family::ByDeviceInterface
+        | Family::ByNetworkInterface => share_stats(ctx, family),
+        Family::Failovers => failover_stats(ctx),
+        Family::Rib => rib_stats(ctx),
+        Family::Tables => table_usage(ctx).iter().flat_map(of_table).collect(),
+        Family::Alarms => alarm_stats(ctx),
+        Family::Audit => stats(
+            &[],
+            [("events produced", count(ctx.records.board.borrow().audited))],
+        ),
+        Family::Config => config_stats(ctx),
+        Family::Metadata => metadata_stats(ctx),
+        Family::SessionRecovery => recovery_stats(ctx),
+        Family::PeerPaths => answer_peers(ctx).paths.iter().flat_map(of_path).collect(),
+        Family::WhatIf => what_if(ctx).iter().flat_map(cost).collect(),
+        Family::Pair => pair_stats(ctx),
+        Family::Raft => {
+            let (control, state) = (&ctx.cluster.control, &ctx.cluster.state);
+            [
+                of_group(ctx, &control.status(), &control.effort()),
+                of_group(ctx, &state.status(), &state.effort()),
+            ]
+            .concat()
+        }
+        Family::Links => link_stats(ctx),
+        Family::SessionSync => replication_stats(ctx),
+        Family::Vrrp => answer_vrrp(ctx)
+            .virtual_routers
+            .iter()
+            .flat_map(of_router)
+            .collect(),
+        Family::Interfaces => answer_interfaces(ctx)
+            .interfaces
+            .iter()
+            .flat_map(of_interface)
+            .collect(),
+        Family::Drops => drop_stats(ctx),
+        Family::Fib => fib_stats(ctx),
+        Family::RouteUpdates => route_update_stats(ctx),
+        Family::Host => host_stats(ctx),
+        Family::WebSocket => of_sockets(&ctx.web.census()),
+        Family::Telemetry => Signal::ALL
+            .into_iter()
+            .flat_map(|it| of_signal(it, ctx.exporter.counts(it)))
+            .collect(),
+        Family::Store => {
+            let kept = *ctx.records.kept.borrow();
+            stats(
                 &[],
-                [(
-                    "events produced",
-                    count(self.oversight.board.borrow().audited),
-                )],
-            ),
-            Family::Config => self.config_stats(),
-            Family::Metadata => self.metadata_stats(),
-            Family::SessionRecovery => self.recovery_stats(),
-            Family::PeerPaths => self.answer_peers().paths.iter().flat_map(of_path).collect(),
-            Family::WhatIf => self.what_if().iter().flat_map(cost).collect(),
-            Family::Pair => self.pair_stats(),
-            Family::Raft => {
-                let (control, state) = (&self.cluster.control, &self.cluster.state);
                 [
-                    self.of_group(&control.status(), &control.effort()),
-                    self.of_group(&state.status(), &state.effort()),
-                ]
-                .concat()
-            }
-            Family::Links => self.link_stats(),
-            Family::SessionSync => self.replication_stats(),
-            Family::Vrrp => self
-                .answer_vrrp()
-                .virtual_routers
-                .iter()
-                .flat_map(of_router)
-                .collect(),
-            Family::Interfaces => self
-                .answer_interfaces()
-                .interfaces
-                .iter()
-                .flat_map(of_interface)
-                .collect(),
-            Family::Drops => self.drop_stats(),
-            Family::Fib => self.fib_stats(),
-            Family::RouteUpdates => self.route_update_stats(),
-            Family::Host => self.host_stats(),
-            Family::WebSocket => of_sockets(&self.web.census()),
-            Family::Telemetry => Signal::ALL
-                .into_iter()
-                .flat_map(|it| of_signal(it, self.telemetry.counts(it)))
-                .collect(),
-            Family::Store => {
-                let kept = *self.oversight.kept.borrow();
-                stats(
-                    &[],
-                    [
-                        ("bytes", count(kept.bytes)),
-                        ("compaction-time", Some(kept.took.as_secs_f64() * 1e6)),
-                        ("dropped", count(kept.dropped)),
-                        ("series", count(kept.series)),
-                    ],
-                )
-            }
+                    ("bytes", count(kept.bytes)),
+                    ("compaction-time", Some(kept.took.as_secs_f64() * 1e6)),
+                    ("dropped", count(kept.dropped)),
+                    ("series", count(kept.series)),
+                ],
+            )
         }
     }
+}
 
-    fn alarm_stats(&self) -> Vec<Stat> {
-        let picture = Arc::clone(&self.oversight.board.borrow().picture);
-        let of = |(word, severity): &(&str, Severity)| {
-            let keys = picture.alarms.keys();
-            let active = keys.filter(|key| Definition::of(&key.kind).severity == *severity);
-            stats(&[word], [("active", size(active.count()))])
-        };
-        Severity::WORDS.iter().flat_map(of).collect()
-    }
+fn alarm_stats(ctx: &NodeView) -> Vec<Stat> {
+    let picture = Arc::clone(&ctx.records.board.borrow().picture);
+    let of = |(word, severity): &(&str, Severity)| {
+        let keys = picture.alarms.keys();
+        let active = keys.filter(|key| Definition::of(&key.kind).severity == *severity);
+        stats(&[word], [("active", size(active.count()))])
+    };
+    Severity::WORDS.iter().flat_map(of).collect()
+}
 
-    fn config_stats(&self) -> Vec<Stat> {
-        let figures = [
-            (
-                "committed-revision",
-                count(self.cluster.control.state().revision().0),
-            ),
-            (
-                "running-revision",
-                count(self.running.borrow().record.revision.0),
-            ),
-        ];
-        stats(&[], figures)
-    }
+fn config_stats(ctx: &NodeView) -> Vec<Stat> {
+    let figures = [
+        (
+            "committed-revision",
+            count(ctx.cluster.control.state().revision().0),
+        ),
+        (
+            "running-revision",
+            count(ctx.running.borrow().record.revision.0),
+        ),
+    ];
+    stats(&[], figures)
+}
 
-    fn pair_stats(&self) -> Vec<Stat> {
-        let verdict = self.verdict.borrow();
-        let figures = [
-            ("active", flag(self.roles.is_active())),
-            (
-                "failed-checks",
-                count(verdict.judgement.failed.len() as u64),
-            ),
-            (
-                "protected",
-                flag(verdict.judgement.verdict == ha::verdict::Verdict::Protected),
-            ),
-            ("ready", flag(verdict.assessment.ready)),
-        ];
-        stats(&[], figures)
-    }
+fn pair_stats(ctx: &NodeView) -> Vec<Stat> {
+    let verdict = ctx.verdict.borrow();
+    let figures = [
+        ("active", flag(ctx.roles.is_active())),
+        (
+            "failed-checks",
+            count(verdict.judgement.failed.len() as u64),
+        ),
+        (
+            "protected",
+            flag(verdict.judgement.verdict == ha::verdict::Verdict::Protected),
+        ),
+        ("ready", flag(verdict.assessment.ready)),
+    ];
+    stats(&[], figures)
+}
 
-    fn of_group(&self, group: &GroupStatus, effort: &RaftStats) -> Vec<Stat> {
-        let figures = [
-            ("append-failures", count(effort.append_failures)),
-            ("applied-index", count(group.applied)),
-            ("commit-index", count(group.committed)),
-            ("last-index", count(group.last_log)),
-            ("leader", flag(group.leader == Some(self.site.id))),
-            ("leader-changes", count(effort.leader_changes)),
-            (
-                "proposal-latency",
-                Some(effort.proposal_latency.as_secs_f64() * 1e6),
-            ),
-            ("proposals", count(effort.proposals)),
-            ("snapshot-bytes", count(effort.snapshot_bytes)),
-            ("term", count(group.term)),
-        ];
-        stats(&[&group.group.to_string()], figures)
-    }
+fn of_group(ctx: &NodeView, group: &GroupStatus, effort: &RaftStats) -> Vec<Stat> {
+    let figures = [
+        ("append-failures", count(effort.append_failures)),
+        ("applied-index", count(group.applied)),
+        ("commit-index", count(group.committed)),
+        ("last-index", count(group.last_log)),
+        ("leader", flag(group.leader == Some(ctx.site.id))),
+        ("leader-changes", count(effort.leader_changes)),
+        (
+            "proposal-latency",
+            Some(effort.proposal_latency.as_secs_f64() * 1e6),
+        ),
+        ("proposals", count(effort.proposals)),
+        ("snapshot-bytes", count(effort.snapshot_bytes)),
+        ("term", count(group.term)),
+    ];
+    stats(&[&group.group.to_string()], figures)
+}
 
-    fn replication_stats(&self) -> Vec<Stat> {
-        let arriving = self.cluster.state.arriving();
-        let figures = [
-            (
-                "bulk-progress",
-                Some(arriving.map_or(100.0, |(some, all)| 100.0 * exact(some) / exact(all.max(1)))),
-            ),
-            ("bytes", count(self.cluster.state.effort().proposed_bytes)),
-            ("committed", count(self.data_plane.counts().installed)),
-            ("dropped", count(self.cluster.state.refused())),
-            ("lag", count(millis(self.verdict.borrow().lag))),
-            (
-                "pending",
-                self.cluster.state.pending().try_into().ok().map(exact),
-            ),
-        ];
-        stats(&[], figures)
-    }
+fn replication_stats(ctx: &NodeView) -> Vec<Stat> {
+    let arriving = ctx.cluster.state.arriving();
+    let figures = [
+        (
+            "bulk-progress",
+            Some(arriving.map_or(100.0, |(some, all)| 100.0 * exact(some) / exact(all.max(1)))),
+        ),
+        ("bytes", count(ctx.cluster.state.effort().proposed_bytes)),
+        ("committed", count(ctx.data_plane.counts().installed)),
+        ("dropped", count(ctx.cluster.state.refused())),
+        ("lag", count(millis(ctx.verdict.borrow().lag))),
+        (
+            "pending",
+            ctx.cluster.state.pending().try_into().ok().map(exact),
+        ),
+    ];
+    stats(&[], figures)
+}
 
-    /// Reasons that have never dropped anything are there too: a series that begins with its first drop would hide that one.
-    fn drop_stats(&self) -> Vec<Stat> {
-        let drops = self.data_plane.drops();
-        let of = |reason: &DropReason| {
-            let dropped = drops
-                .iter()
-                .find(|it| it.reason == *reason)
-                .map_or(0, |it| it.count);
-            stat("dropped", &[&reason.to_string()], exact(dropped))
-        };
-        DropReason::ALL.iter().map(of).collect()
-    }
+/// Reasons that have never dropped anything are there too: a series that begins with its first drop would hide that one.
+fn drop_stats(ctx: &NodeView) -> Vec<Stat> {
+    let drops = ctx.data_plane.drops();
+    let of = |reason: &DropReason| {
+        let dropped = drops
+            .iter()
+            .find(|it| it.reason == *reason)
+            .map_or(0, |it| it.count);
+        stat("dropped", &[&reason.to_string()], exact(dropped))
+    };
+    DropReason::ALL.iter().map(of).collect()
+}
 
-    fn host_stats(&self) -> Vec<Stat> {
-        let host = self.census.borrow().host;
-        let disk = self.answer_ha().storage.filter(|disk| disk.total_bytes > 0);
-        let figures = [
-            ("cpu usage", host.cpu),
-            (
-                "disk usage",
-                disk.map(|it| 100.0 * (1.0 - exact(it.free_bytes) / exact(it.total_bytes))),
-            ),
-            ("memory resident", host.resident),
-            ("memory usage", host.memory),
-        ];
-        stats(&[], figures)
-    }
+fn host_stats(ctx: &NodeView) -> Vec<Stat> {
+    let host = ctx.census.borrow().host;
+    let disk = answer_ha(ctx).storage.filter(|disk| disk.total_bytes > 0);
+    let figures = [
+        ("cpu usage", host.cpu),
+        (
+            "disk usage",
+            disk.map(|it| 100.0 * (1.0 - exact(it.free_bytes) / exact(it.total_bytes))),
+        ),
+        ("memory resident", host.resident),
+        ("memory usage", host.memory),
+    ];
+    stats(&[], figures)
 }
 
 fn of_table(table: &Table) -> Vec<Stat> {
@@ -326,13 +329,4 @@ fn size(size: usize) -> Option<f64> {
 
 pub(crate) fn flag(is_so: bool) -> Option<f64> {
     count(is_so.into())
-}
-
-/// Counters of packets stay far below the 2^53 that a float holds exactly.
-#[expect(
-    clippy::cast_precision_loss,
-    reason = "2^53 packets are years at any rate"
-)]
-pub(crate) const fn exact(count: u64) -> f64 {
-    count as f64
 }

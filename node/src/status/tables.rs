@@ -1,7 +1,7 @@
 //! What of the data plane can be full.
 
-use super::stats::exact;
-use crate::api::Desk;
+use super::NodeView;
+use crate::process::format::exact;
 
 /// One such thing.
 pub(crate) struct Table {
@@ -16,27 +16,25 @@ impl Table {
     }
 }
 
-impl Desk {
-    /// Sessions, neighbours, and the ports of each address that sessions are translated to.
-    pub(crate) fn tables(&self) -> Vec<Table> {
-        let table = |name: &str, used, limit| Table {
-            name: name.to_owned(),
-            used,
-            limit,
-        };
-        let neighbors = self.data_plane.neighbors().len() as u64;
-        let mut tables = vec![
-            table(
-                "sessions",
-                self.data_plane.counts().sessions,
-                self.data_plane.max_sessions(),
-            ),
-            table("neighbors", neighbors, forwarding::MAX_NEIGHBORS as u64),
-        ];
-        for (address, used) in self.data_plane.ports_in_use() {
-            let name = format!("source-nat/{address}");
-            tables.push(table(&name, used.into(), forwarding::PORTS_OF_AN_ADDRESS));
-        }
-        tables
+/// Sessions, neighbours, and the ports of each address that sessions are translated to.
+pub(crate) fn table_usage(ctx: &NodeView) -> Vec<Table> {
+    let table = |name: &str, used, limit| Table {
+        name: name.to_owned(),
+        used,
+        limit,
+    };
+    let neighbors = ctx.data_plane.neighbors().len() as u64;
+    let mut tables = vec![
+        table(
+            "sessions",
+            ctx.data_plane.counts().sessions,
+            ctx.data_plane.max_sessions(),
+        ),
+        table("neighbors", neighbors, forwarding::MAX_NEIGHBORS as u64),
+    ];
+    for (address, used) in ctx.data_plane.ports_in_use() {
+        let name = format!("source-nat/{address}");
+        tables.push(table(&name, used.into(), forwarding::PORTS_OF_AN_ADDRESS));
     }
+    tables
 }

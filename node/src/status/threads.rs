@@ -2,9 +2,9 @@
 
 use proto::ops::{Processor, ProcessorsReply, Stat};
 
-use super::stats::{exact, stat};
-use crate::api::Desk;
-use crate::process::format::millis;
+use super::NodeView;
+use super::stats::stat;
+use crate::process::format::{exact, millis};
 use crate::process::threads::{PROCESSOR, Tasks, Thread};
 
 /// The process as operators of session-smart routers know it.
@@ -14,55 +14,53 @@ const PIPELINE: &str = "SessionPipeline";
 /// Who works on first packets.
 const SERVICE_AREA: &str = "Service Area";
 
-impl Desk {
-    pub(crate) fn answer_processors(&self) -> ProcessorsReply {
-        let census = self.census.borrow();
-        let processors = self.data_plane.processors().into_iter();
-        let processors = processors.map(|processor| {
-            let thread = census.threads.get(processor.thread);
-            Processor {
-                thread: processor.thread.to_owned(),
-                utilization_percent: thread.map(Thread::utilization),
-                peak_percent: thread.map_or(0.0, |thread| thread.peak),
-                sessions: processor.sessions,
-                packets: processor.packets,
-                forwarded: processor.forwarded,
-                handed_over: processor.handed_over,
-                queue_depth: u64::try_from(processor.queue_depth).unwrap_or(u64::MAX),
-            }
-        });
-        ProcessorsReply {
-            processors: processors.collect(),
-            average_percent: census.load.average,
-            triggered_for_ms: census.load.of_average.raised_for().map(millis),
-            changes_in_ms: census
-                .load
-                .of_average
-                .ends_at()
-                .map(|at| millis(at.saturating_since(self.clock.now()))),
-            alarm_state: census.load.of_average.state().as_str().to_owned(),
-            ..ProcessorsReply::default()
+pub(crate) fn answer_processors(ctx: &NodeView) -> ProcessorsReply {
+    let census = ctx.census.borrow();
+    let processors = ctx.data_plane.processors().into_iter();
+    let processors = processors.map(|processor| {
+        let thread = census.threads.get(processor.thread);
+        Processor {
+            thread: processor.thread.to_owned(),
+            utilization_percent: thread.map(Thread::utilization),
+            peak_percent: thread.map_or(0.0, |thread| thread.peak),
+            sessions: processor.sessions,
+            packets: processor.packets,
+            forwarded: processor.forwarded,
+            handed_over: processor.handed_over,
+            queue_depth: u64::try_from(processor.queue_depth).unwrap_or(u64::MAX),
         }
+    });
+    ProcessorsReply {
+        processors: processors.collect(),
+        average_percent: census.load.average,
+        triggered_for_ms: census.load.of_average.raised_for().map(millis),
+        changes_in_ms: census
+            .load
+            .of_average
+            .ends_at()
+            .map(|at| millis(at.saturating_since(ctx.clock.now()))),
+        alarm_state: census.load.of_average.state().as_str().to_owned(),
+        ..ProcessorsReply::default()
     }
+}
 
-    pub(crate) fn thread_stats(&self) -> Vec<Stat> {
-        let census = self.census.borrow();
-        let each = census
-            .threads
-            .iter()
-            .flat_map(|(name, thread)| of_thread(name, thread));
-        let tasks = census.threads.values().filter_map(|thread| thread.tasks);
-        each.chain(queues(PIPELINE, pipeline(tasks))).collect()
-    }
+pub(crate) fn thread_stats(ctx: &NodeView) -> Vec<Stat> {
+    let census = ctx.census.borrow();
+    let each = census
+        .threads
+        .iter()
+        .flat_map(|(name, thread)| of_thread(name, thread));
+    let tasks = census.threads.values().filter_map(|thread| thread.tasks);
+    each.chain(queues(PIPELINE, pipeline(tasks))).collect()
+}
 
-    pub(crate) fn service_area_stats(&self) -> Vec<Stat> {
-        let census = self.census.borrow();
-        let processors = census
-            .threads
-            .iter()
-            .filter(|(name, _)| name.starts_with(PROCESSOR));
-        service_area(pipeline(processors.filter_map(|(_, thread)| thread.tasks)))
-    }
+pub(crate) fn service_area_stats(ctx: &NodeView) -> Vec<Stat> {
+    let census = ctx.census.borrow();
+    let processors = census
+        .threads
+        .iter()
+        .filter(|(name, _)| name.starts_with(PROCESSOR));
+    service_area(pipeline(processors.filter_map(|(_, thread)| thread.tasks)))
 }
 
 fn of_thread(name: &str, thread: &Thread) -> Vec<Stat> {

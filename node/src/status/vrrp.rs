@@ -8,53 +8,51 @@ use ::vrrp::{Family, MemberStatus, Priority};
 use proto::ops::{InvalidAdverts, VirtualRouter, VrrpReply};
 use types::MacAddr;
 
-use crate::api::Desk;
+use super::NodeView;
 use crate::process::format::{micros, millis};
 
-impl Desk {
-    pub(crate) fn answer_vrrp(&self) -> VrrpReply {
-        let status = self.roles.statuses();
-        let routers = status.iter().flat_map(|status| {
-            let members = status.members.iter();
-            members.map(|member| self.virtual_router(status.priority, member))
-        });
-        VrrpReply {
-            virtual_routers: routers.collect(),
-            ..VrrpReply::default()
-        }
+pub(crate) fn answer_vrrp(ctx: &NodeView) -> VrrpReply {
+    let status = ctx.roles.statuses();
+    let routers = status.iter().flat_map(|status| {
+        let members = status.members.iter();
+        members.map(|member| virtual_router(ctx, status.priority, member))
+    });
+    VrrpReply {
+        virtual_routers: routers.collect(),
+        ..VrrpReply::default()
     }
+}
 
-    fn virtual_router(&self, configured: u8, member: &MemberStatus) -> VirtualRouter {
-        VirtualRouter {
-            interface: self.interface_name(member.giid),
-            vrid: u32::from(member.vrid.get()),
-            family: member.family.to_string().to_lowercase(),
-            state: member.state.to_string(),
-            priority_configured: u32::from(configured),
-            priority_effective: u32::from(member.priority),
-            interval_ms: u32::try_from(millis(member.interval.duration())).unwrap_or(u32::MAX),
-            active_router: member.active_router.map(|address| address.to_string()),
-            transitions: member.became_active,
-            last_change_unix_ms: member
-                .last_change
-                .map(|at| self.clock.unix_nanos(at) / 1_000_000),
-            adverts_sent: member.adverts_sent,
-            adverts_received: member.adverts_received,
-            adverts_invalid: member.invalid.iter().map(|(_, count)| count).sum(),
-            garps_sent: member.announcements_sent,
-            device: member.device.clone(),
-            link_up: member.link_up,
-            mac: mac(member).to_string(),
-            addresses: member.addresses.iter().map(IpAddr::to_string).collect(),
-            source: member.source.to_string(),
-            down_interval_us: micros(down_interval(member)),
-            heard_ms: member.heard_at.map(|at| millis(self.clock.now() - at)),
-            resignations_received: member.resignations_received,
-            send_errors: member.send_errors,
-            invalid: member.invalid.iter().map(invalid).collect(),
-            other_addresses: member.other_addresses,
-            pseudo_header_checksums: member.pseudo_header_checksums,
-        }
+fn virtual_router(ctx: &NodeView, configured: u8, member: &MemberStatus) -> VirtualRouter {
+    VirtualRouter {
+        interface: ctx.interface_name(member.giid),
+        vrid: u32::from(member.vrid.get()),
+        family: member.family.to_string().to_lowercase(),
+        state: member.state.to_string(),
+        priority_configured: u32::from(configured),
+        priority_effective: u32::from(member.priority),
+        interval_ms: u32::try_from(millis(member.interval.duration())).unwrap_or(u32::MAX),
+        active_router: member.active_router.map(|address| address.to_string()),
+        transitions: member.became_active,
+        last_change_unix_ms: member
+            .last_change
+            .map(|at| ctx.clock.unix_nanos(at) / 1_000_000),
+        adverts_sent: member.adverts_sent,
+        adverts_received: member.adverts_received,
+        adverts_invalid: member.invalid.iter().map(|(_, count)| count).sum(),
+        garps_sent: member.announcements_sent,
+        device: member.device.clone(),
+        link_up: member.link_up,
+        mac: mac(member).to_string(),
+        addresses: member.addresses.iter().map(IpAddr::to_string).collect(),
+        source: member.source.to_string(),
+        down_interval_us: micros(down_interval(member)),
+        heard_ms: member.heard_at.map(|at| millis(ctx.clock.now() - at)),
+        resignations_received: member.resignations_received,
+        send_errors: member.send_errors,
+        invalid: member.invalid.iter().map(invalid).collect(),
+        other_addresses: member.other_addresses,
+        pseudo_header_checksums: member.pseudo_header_checksums,
     }
 }
 

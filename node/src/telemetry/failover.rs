@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use types::{Epoch, Instant, Name};
 
+use super::Telemetry;
 use super::failover_trace::Film;
 use super::moved_sessions::ADOPTION;
-use crate::api::Desk;
 use crate::roles::history::session_loss::WATCHED;
 
 /// For the count of lost sessions, which is recorded after the takeover.
@@ -45,9 +45,9 @@ impl Seen {
 }
 
 impl Told {
-    pub(super) fn tell(&mut self, desk: &Desk, is_last: bool) {
-        let (state, now) = (desk.cluster.control.state(), desk.clock.now());
-        let started_ms = desk.clock.unix_nanos(Instant::START) / 1_000_000;
+    pub(super) fn tell(&mut self, ctx: &Telemetry, is_last: bool) {
+        let (state, now) = (ctx.view.cluster.control.state(), ctx.view.clock.now());
+        let started_ms = ctx.view.clock.unix_nanos(Instant::START) / 1_000_000;
         let all = || state.role_changes().iter();
         self.0
             .retain(|(group, epoch), _| all().any(|it| (&it.group, it.epoch) == (group, *epoch)));
@@ -59,12 +59,12 @@ impl Told {
                 .filter(|it| it.takeover.is_some() && it.epoch < taken.epoch)
                 .max_by_key(|it| it.epoch);
             let film = Film {
-                desk,
+                ctx,
                 state: &state,
                 taken,
                 before,
             };
-            if taken.node == desk.site.id && taken.at_unix_ms >= started_ms {
+            if taken.node == ctx.view.site.id && taken.at_unix_ms >= started_ms {
                 if !std::mem::replace(&mut seen.is_told, true) {
                     film.took(phases);
                 }
@@ -82,8 +82,8 @@ impl Told {
                     seen.has_adopted = film.adopted(is_last).is_some();
                 }
             } else if !seen.is_told
-                && taken.node != desk.site.id
-                && let Some(had) = before.filter(|it| it.node == desk.site.id)
+                && taken.node != ctx.view.site.id
+                && let Some(had) = before.filter(|it| it.node == ctx.view.site.id)
             {
                 let left = of_group().find(|it| {
                     it.takeover.is_none()

@@ -10,9 +10,9 @@ use raft_state::{RoleChange, TakeoverPhases};
 use telemetry::kinds::{FAILOVER, FAILOVER_SESSIONS, FAILOVERS, OUTAGE};
 use types::{Epoch, Name};
 
+use super::Telemetry;
 use super::failover_trace::{CAUSE, PHASE, parts, whole};
-use crate::api::Desk;
-use crate::status::stats::exact;
+use crate::process::format::exact;
 
 #[rustfmt::skip]
 const PHASES: [&str; 6] = ["detect", "decide", "dataplane", "vip", "forwarding", "total"];
@@ -28,33 +28,36 @@ struct Done {
 }
 
 impl Counted {
-    pub(super) fn new(desk: &Desk) -> Self {
+    pub(super) fn new(ctx: &Telemetry) -> Self {
         for phase in PHASES {
-            desk.tally.expect(&FAILOVER, &[(PHASE, phase)]);
+            ctx.tally.expect(&FAILOVER, &[(PHASE, phase)]);
         }
         for reason in Reason::ALL {
-            desk.tally.expect(&FAILOVERS, &named(reason));
-            desk.tally.expect(&OUTAGE, &[(CAUSE, reason.as_str())]);
+            ctx.tally.expect(&FAILOVERS, &named(reason));
+            ctx.tally.expect(&OUTAGE, &[(CAUSE, reason.as_str())]);
         }
         for outcome in ["adopted", "lost"] {
-            desk.tally
+            ctx.tally
                 .expect(&FAILOVER_SESSIONS, &[("outcome", outcome)]);
         }
         Self(BTreeMap::new())
     }
 
-    pub(super) fn look(&mut self, desk: &Desk) {
-        let (state, before) = (desk.cluster.control.state(), std::mem::take(&mut self.0));
+    pub(super) fn look(&mut self, ctx: &Telemetry) {
+        let (state, before) = (
+            ctx.view.cluster.control.state(),
+            std::mem::take(&mut self.0),
+        );
         let sessions = |outcome, count| {
-            desk.tally
+            ctx.tally
                 .add(&FAILOVER_SESSIONS, &[("outcome", outcome)], exact(count));
         };
-        for (role, films) in desk.roles.iter().zip(&desk.films) {
+        for (role, films) in ctx.view.roles.iter().zip(&ctx.view.films) {
             let films = films.borrow();
             for (film, reason) in films.films().filter_map(|it| Some((it, it.reason?))) {
                 let key = (role.name.clone(), film.epoch);
                 let mut done = before.get(&key).copied().unwrap_or_else(|| {
-                    desk.tally.add(&FAILOVERS, &named(reason), 1.0);
+                    ctx.tally.add(&FAILOVERS, &named(reason), 1.0);
                     sessions("adopted", film.sessions);
                     Done::default()
                 });
@@ -65,7 +68,7 @@ impl Counted {
                 if !done.phases
                     && let Some((taken, phases)) = records.find_map(|it| Some((it, it.takeover?)))
                 {
-                    time(desk, taken, phases, reason);
+                    time(ctx, taken, phases, reason);
                     done.phases = true;
                 }
                 if !done.losses
@@ -91,7 +94,7 @@ const fn named(reason: Reason) -> [(&'static str, &'static str); 2] {
     ]
 }
 
-fn time(desk: &Desk, taken: &RoleChange, phases: TakeoverPhases, reason: Reason) {
+fn time(ctx: &Telemetry, taken: &RoleChange, phases: TakeoverPhases, reason: Reason) {
     let parts = parts(taken, phases).into_iter();
     let parts: Vec<_> = parts
         .filter_map(|(_, phase, time)| Some((phase, time?)))
@@ -99,9 +102,9 @@ fn time(desk: &Desk, taken: &RoleChange, phases: TakeoverPhases, reason: Reason)
     let all = whole(parts.iter().map(|(_, time)| time));
     let length = |time: &Range<u64>| Duration::from_nanos(time.end.saturating_sub(time.start));
     for (phase, time) in parts.iter().chain([&("total", all.clone())]) {
-        desk.tally.time(&FAILOVER, &[(PHASE, phase)], length(time));
+        ctx.tally.time(&FAILOVER, &[(PHASE, phase)], length(time));
         if *phase == "forwarding" {
-            desk.tally.time(
+            ctx.tally.time(
                 &OUTAGE,
                 &[(CAUSE, reason.as_str())],
                 length(&(all.start..time.end)),

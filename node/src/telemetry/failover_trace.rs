@@ -7,15 +7,15 @@ use raft_state::{ControlState, Convergence, FailoverImpact, RoleChange, Takeover
 use telemetry::{ExportPriority, Record, Span, TraceId};
 use types::alarm::Severity;
 
-use crate::api::Desk;
-use crate::status::stats::exact;
+use super::Telemetry;
+use crate::process::format::exact;
 
 const STATE: &str = "tandem.vrrp.state";
 pub(super) const PHASE: &str = "tandem.failover.phase";
 pub(super) const CAUSE: &str = "tandem.failover.cause";
 
 pub(super) struct Film<'a> {
-    pub(super) desk: &'a Desk,
+    pub(super) ctx: &'a Telemetry,
     pub(super) state: &'a ControlState,
     pub(super) taken: &'a RoleChange,
     /// The takeover before it.
@@ -26,24 +26,29 @@ impl Film<'_> {
     fn trace(&self, taken: &RoleChange) -> TraceId {
         TraceId::derive(&[
             "failover",
-            self.desk.cluster.id(),
+            self.ctx.view.cluster.id(),
             taken.group.as_str(),
             &taken.epoch.to_string(),
         ])
     }
 
     fn marked(&self, span: Span, phase: &str) -> Span {
-        let ahead_us = self.desk.roles.status().and_then(|it| it.clock_ahead_us());
+        let ahead_us = self
+            .ctx
+            .view
+            .roles
+            .status()
+            .and_then(|it| it.clock_ahead_us());
         let span = span
             .with_known("tandem.clock.offset", ahead_us.map(super::seconds))
-            .with("tandem.node.name", self.desk.site.node.as_str())
+            .with("tandem.node.name", self.ctx.view.site.node.as_str())
             .with(PHASE, phase);
         span.with("tandem.ha.epoch", self.taken.epoch.to_string().as_str())
             .with("tandem.ha.group", self.taken.group.as_str())
     }
 
     pub(super) fn took(&self, phases: TakeoverPhases) {
-        let (taken, trace, node) = (self.taken, self.trace(self.taken), &self.desk.site.node);
+        let (taken, trace, node) = (self.taken, self.trace(self.taken), &self.ctx.view.site.node);
         let parts = parts(taken, phases);
         let decided = nanos(taken.at_unix_ms);
         let announced =
@@ -60,7 +65,7 @@ impl Film<'_> {
         let mut spans: Vec<_> = parts.into_iter().filter_map(part).collect();
         let Range { start: begun, end } = whole(spans.iter().map(|it| &it.time));
         spans.push(transition);
-        self.desk.telemetry.spans(spans, ExportPriority::Failure);
+        self.ctx.view.exporter.spans(spans, ExportPriority::Failure);
         let body = format!("node {node} is to take {}: {}", taken.group, taken.cause);
         self.log("tandem.ha.failover.started", begun, body);
         self.log(
@@ -72,7 +77,7 @@ impl Film<'_> {
 
     /// The root, which is told after its phases: it has what came of them.
     pub(super) fn ended(&self, phases: TakeoverPhases) {
-        let (taken, site) = (self.taken, &self.desk.site);
+        let (taken, site) = (self.taken, &self.ctx.view.site);
         let parts @ [.., (_, _, first_packet)] = &parts(taken, phases);
         let time = whole(parts.iter().filter_map(|(_, _, time)| time.as_ref()));
         let outage_ns = first_packet
@@ -94,10 +99,11 @@ impl Film<'_> {
             .with_known("tandem.failover.sessions.lost", lost);
         let root = explained(
             self.marked(root, "total"),
-            (reason(self.desk, taken), &taken.cause),
+            (reason(self.ctx, taken), &taken.cause),
         );
-        self.desk
-            .telemetry
+        self.ctx
+            .view
+            .exporter
             .spans(vec![root], ExportPriority::Failure);
     }
 
@@ -111,7 +117,7 @@ impl Film<'_> {
     fn transition(&self, time: Range<u64>, to: &str) -> Span {
         let span = Span::child(
             self.trace(self.taken),
-            &self.desk.site.node,
+            &self.ctx.view.site.node,
             "vrrp.transition",
             time,
         );
@@ -120,16 +126,18 @@ impl Film<'_> {
 
     /// Tells of the WebSocket sessions that have followed the role; `None` while there is nothing to tell.
     pub(super) fn adopted(&self, is_last: bool) -> Option<()> {
-        let (desk, begun) = (self.desk, self.taken.at_unix_ms);
-        let (count, last) = desk.moves.after(begun, desk.clock.unix_millis(), is_last)?;
+        let (ctx, begun) = (self.ctx, self.taken.at_unix_ms);
+        let (count, last) = ctx
+            .moves
+            .after(begun, ctx.view.clock.unix_millis(), is_last)?;
         let span = Span::child(
             self.trace(self.taken),
-            &desk.site.node,
+            &ctx.view.site.node,
             "ops.takeover",
             nanos(begun)..nanos(last),
         );
         let span = self.marked(span.with("tandem.ws.sessions.adopted", count), "ops");
-        desk.telemetry.spans(vec![span], ExportPriority::Failure);
+        ctx.view.exporter.spans(vec![span], ExportPriority::Failure);
         Some(())
     }
 
@@ -137,7 +145,7 @@ impl Film<'_> {
     pub(super) fn converged(&self, protocol: &Convergence) {
         let begun = self.taken.at_unix_ms;
         let [start, end] = [begun, begun.saturating_add(protocol.held_ms)].map(nanos);
-        let part = format!("{}/{}", self.desk.site.node, protocol.protocol);
+        let part = format!("{}/{}", self.ctx.view.site.node, protocol.protocol);
         let mut span = Span::child(
             self.trace(self.taken),
             &part,
@@ -148,38 +156,41 @@ impl Film<'_> {
         .with("tandem.routing.routes.kept", protocol.kept)
         .with("tandem.routing.routes.swept", protocol.swept);
         span.is_error = !protocol.awaited.is_empty();
-        self.desk
-            .telemetry
+        self.ctx
+            .view
+            .exporter
             .spans(vec![self.marked(span, "control")], ExportPriority::Failure);
     }
 
     pub(super) fn died(&self, back_ms: u64) {
         let (at, why) = (self.taken.at_unix_ms, "its process had ended");
         self.left(at..back_ms, (Some(Reason::ProcessDead), why));
-        let body = format!("node {} had ended without a word", self.desk.site.node);
+        let body = format!("node {} had ended without a word", self.ctx.view.site.node);
         self.log(super::logs::EXITED, nanos(at), body);
     }
 
     pub(super) fn gave_way(&self, left: &RoleChange) {
         let at = left.at_unix_ms;
-        self.left(at..at, (reason(self.desk, left), &left.cause));
+        self.left(at..at, (reason(self.ctx, left), &left.cause));
         let transition = self.transition(nanos(at)..nanos(at), "backup");
-        self.desk
-            .telemetry
+        self.ctx
+            .view
+            .exporter
             .spans(vec![transition], ExportPriority::Failure);
     }
 
     fn left(&self, unix_ms: Range<u64>, why @ (_, cause): (Option<Reason>, &str)) {
         let (node, [start, end]) = (
-            &self.desk.site.node,
+            &self.ctx.view.site.node,
             [unix_ms.start, unix_ms.end].map(nanos),
         );
         let span = self.marked(
             Span::child(self.trace(self.taken), node, "ha.demote", start..end),
             "demote",
         );
-        self.desk
-            .telemetry
+        self.ctx
+            .view
+            .exporter
             .spans(vec![explained(span, why)], ExportPriority::Failure);
         self.log(
             "tandem.ha.demoted",
@@ -201,13 +212,16 @@ impl Film<'_> {
             attributes,
             trace: Some(self.trace(self.taken)),
         };
-        self.desk.telemetry.record(record, ExportPriority::Failure);
+        self.ctx
+            .view
+            .exporter
+            .record(record, ExportPriority::Failure);
     }
 }
 
 /// Of a change that this node has made in this life: the record has only the sentence.
-pub(super) fn reason(desk: &Desk, change: &RoleChange) -> Option<Reason> {
-    let mut groups = desk.roles.iter().zip(&desk.films);
+pub(super) fn reason(ctx: &Telemetry, change: &RoleChange) -> Option<Reason> {
+    let mut groups = ctx.view.roles.iter().zip(&ctx.view.films);
     let films = groups
         .find(|(role, _)| role.name == change.group)?
         .1

@@ -8,10 +8,9 @@ use telemetry::{Attribute, ExportPriority, Record};
 use types::Instant;
 use types::alarm::Severity;
 
-use super::Reader;
-use crate::api::Desk;
-use crate::api::web::{LOGGING_IN, RECOVERING};
-use crate::monitoring::state_changes::PEER_PATH;
+use super::{Reader, Telemetry, unix_nanos};
+use crate::records::{LOGGING_IN, PEER_PATH, RECOVERING};
+use crate::status::alarms::answer_alarms;
 
 pub(super) const EXITED: &str = "tandem.process.exited";
 
@@ -23,55 +22,62 @@ pub(super) struct Told {
 }
 
 impl Told {
-    pub(super) fn tell(&mut self, desk: &Desk, is_last: bool) {
-        self.journal.each(desk, |event| {
+    pub(super) fn tell(&mut self, ctx: &Telemetry, is_last: bool) {
+        self.journal.each(ctx, |event| {
             let is_wanted = matches!(event.topic, Topic::Alarm | Topic::Ha);
             let worth = if is_wanted {
                 ExportPriority::Failure
             } else {
                 ExportPriority::Rare
             };
-            desk.telemetry.record(record(desk, event), worth);
+            ctx.view.exporter.record(record(ctx, event), worth);
         });
         let before = std::mem::take(&mut self.shelved);
-        let shelved = desk.answer_alarms(true, None).unwrap_or_default().alarms;
+        let shelved = answer_alarms(&ctx.view, true, None)
+            .unwrap_or_default()
+            .alarms;
         for alarm in shelved
             .into_iter()
-            .filter(|it| it.seen_by.contains(&desk.site.node))
+            .filter(|it| it.seen_by.contains(&ctx.view.site.node))
         {
             if !before.contains(&alarm.id) {
                 let body = format!("{} is shelved by {}", alarm.message, alarm.shelved());
                 let kind = ("tandem.alarm.kind", alarm.kind.as_str().into());
-                tell_now(desk, "tandem.alarm.shelved", body, Some(kind));
+                tell_now(ctx, "tandem.alarm.shelved", body, Some(kind));
             }
             self.shelved.insert(alarm.id);
         }
         if is_last {
-            tell_now(desk, EXITED, format!("node {} stops", desk.site.node), None);
+            tell_now(
+                ctx,
+                EXITED,
+                format!("node {} stops", ctx.view.site.node),
+                None,
+            );
         }
     }
 }
 
 fn tell_now(
-    desk: &Desk,
+    ctx: &Telemetry,
     name: &'static str,
     body: String,
     more: Option<(&'static str, Attribute)>,
 ) {
     let record = Record {
         name,
-        unix_ns: desk.unix_nanos(),
+        unix_ns: unix_nanos(&ctx.view),
         severity: Severity::Info,
         body,
-        attributes: process(desk).into_iter().chain(more).collect(),
+        attributes: process(ctx).into_iter().chain(more).collect(),
         trace: None,
     };
-    desk.telemetry.record(record, ExportPriority::Failure);
+    ctx.view.exporter.record(record, ExportPriority::Failure);
 }
 
 /// Not in the resource, where each restart would end all series.
-fn process(desk: &Desk) -> Vec<(&'static str, Attribute)> {
-    let started = UNIX_EPOCH + Duration::from_nanos(desk.clock.unix_nanos(Instant::START));
+fn process(ctx: &Telemetry) -> Vec<(&'static str, Attribute)> {
+    let started = UNIX_EPOCH + Duration::from_nanos(ctx.view.clock.unix_nanos(Instant::START));
     let started = humantime::format_rfc3339_seconds(started).to_string();
     vec![
         ("process.pid", u64::from(std::process::id()).into()),
@@ -80,7 +86,7 @@ fn process(desk: &Desk) -> Vec<(&'static str, Attribute)> {
     ]
 }
 
-fn record(desk: &Desk, event: &alarms::Event) -> Record {
+fn record(ctx: &Telemetry, event: &alarms::Event) -> Record {
     let is_of = |beginning| event.message.starts_with(beginning);
     let (name, severity) = match (event.topic, event.alarm.as_ref().map(|(change, _)| *change)) {
         (Topic::Alarm, Some("add")) => ("tandem.alarm.raised", event.severity),
@@ -102,7 +108,7 @@ fn record(desk: &Desk, event: &alarms::Event) -> Record {
         Some(Change::Leader { .. }) => "tandem.raft.leader.changed",
         Some(Change::Verdict { .. } | Change::Peer { .. }) | None => name,
     };
-    let mut attributes = process(desk);
+    let mut attributes = process(ctx);
     attributes.push(("tandem.event.sequence", event.sequence.into()));
     attributes.extend(event.by.as_deref().map(|by| ("user.name", by.into())));
     if let Some((_, key)) = &event.alarm {

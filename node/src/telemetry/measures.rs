@@ -6,12 +6,16 @@ mod pair;
 mod ports;
 mod routing;
 mod sensors;
-mod services;
+pub(crate) mod services;
 mod sessions;
 
 use telemetry::Measure;
 
-use crate::api::Desk;
+use super::Telemetry;
+use super::measures::pair::of_pair;
+use super::measures::routing::of_routing;
+use super::measures::services::of_services;
+use super::measures::sessions::{of_sessions, of_threads};
 
 pub(super) use machine::follow_machine;
 pub(super) use services::{AlarmCounter, expect_rare, recovery_outcome};
@@ -19,20 +23,18 @@ pub(super) use services::{AlarmCounter, expect_rare, recovery_outcome};
 const ERROR: &str = "error.type";
 const INTERFACE: &str = "network.interface.name";
 
-impl Desk {
-    pub(crate) fn measures(&self) -> Vec<Measure> {
-        [
-            self.of_threads(),
-            self.of_sessions(),
-            self.of_pair(),
-            self.of_routing(),
-            self.of_services(),
-            self.machine.borrow().clone(),
-            self.telemetry.measures(),
-            self.tally.measures(),
-        ]
-        .into_iter()
-        .flatten()
-        .collect()
-    }
+pub(crate) fn all_measures(ctx: &Telemetry) -> Vec<Measure> {
+    [
+        of_threads(&ctx.view),
+        of_sessions(&ctx.view),
+        of_pair(&ctx.view),
+        of_routing(&ctx.view),
+        of_services(&ctx.view),
+        ctx.machine.borrow().clone(),
+        ctx.view.exporter.measures(),
+        ctx.tally.measures(),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }

@@ -13,18 +13,20 @@ use tokio::sync::watch;
 use types::Name;
 
 use super::Parts;
-use crate::api::Desk;
+use crate::api::Api;
 use crate::configuration::reconcile::Follow;
 use crate::configuration::running::Running;
 use crate::configuration::{devices, running};
+use crate::health::conditions::Found;
 use crate::health::{Verdict, Watchman};
+use crate::peer::rpc::PeerClient;
 use crate::process::threads::Census;
 use crate::quorum;
 use crate::quorum::Judge;
 use crate::redundancy::drill::Instructor;
 use crate::redundancy::isolation::Scout;
 use crate::redundancy::placement::Placer;
-use crate::redundancy::tracking::{Found, Inspector};
+use crate::redundancy::tracking::Inspector;
 use crate::redundancy::{drill, placement};
 use crate::replication::drift::{Auditor, DriftStatus};
 use crate::replication::install;
@@ -32,6 +34,8 @@ use crate::replication::install::Programming;
 use crate::replication::latency::Trace;
 use crate::replication::sync_state::Surveyor;
 use crate::roles::switchover::Role;
+use crate::status::NodeView;
+use crate::telemetry::Telemetry;
 
 /// Starts what listens to both groups, and gives what operators ask.
 pub(super) fn start(
@@ -40,7 +44,7 @@ pub(super) fn start(
     (films, traces): (Vec<watch::Receiver<Timeline>>, Mailbox<Trace>),
     without_quorum: (Policy, Vec<IpAddr>),
     subsystem: &mut Subsystem,
-) -> anyhow::Result<Desk> {
+) -> anyhow::Result<Api> {
     let started_with = Arc::clone(&running.valid);
     let (running_sender, running) = watch::channel(running);
     let (verdict_sender, verdict) = watch::channel(Verdict::default());
@@ -73,7 +77,7 @@ pub(super) fn start(
     let survivor = start_judge(parts, running.clone(), without_quorum, subsystem);
     start_surveyor(parts, subsystem);
     start_follow(parts, (running_sender, &running), subsystem);
-    Ok(Desk {
+    let view = NodeView {
         site: parts.site.clone(),
         clock: parts.clock,
         cluster: parts.cluster.clone(),
@@ -87,20 +91,36 @@ pub(super) fn start(
         census,
         survivor,
         placements,
-        drills: start_instructor(parts, subsystem),
         routing,
-        routing_orders,
         conditions,
-        turn: Arc::default(),
-        oversight: parts.oversight.clone(),
+        records: parts.oversight.reader(),
         web: ops::web::Web::default(),
-        telemetry: telemetry::Exporter::default(),
-        tally: telemetry::Tally::default(),
-        moves: crate::telemetry::Moves::default(),
-        machine: watch::Sender::default(),
+        exporter: telemetry::Exporter::default(),
+    };
+    Ok(start_api(parts, view, routing_orders, subsystem))
+}
+
+/// Starts the drill task and assembles the API backend.
+fn start_api(
+    parts: &Parts,
+    view: NodeView,
+    routing_orders: Outlet<crate::routing::Order>,
+    subsystem: &mut Subsystem,
+) -> Api {
+    Api {
+        telemetry: Telemetry::new(view.clone()),
+        view,
+        records: parts.oversight.clone(),
+        peer: PeerClient {
+            site: parts.site.clone(),
+            cluster: parts.cluster.clone(),
+        },
+        drills: start_instructor(parts, subsystem),
+        routing_orders,
+        turn: Arc::default(),
         doorkeepers: Default::default(),
         pair_key: parts.pair_key.clone(),
-    })
+    }
 }
 
 /// Looks at what is tracked of this node itself.

@@ -17,7 +17,7 @@ pub(super) fn start(
 ) -> anyhow::Result<(watch::Receiver<View>, Outlet<Order>)> {
     let (shared, wanted) = watch::channel(None);
     let (view, shown) = watch::channel(View::default());
-    let (desk, orders) = mailbox(1);
+    let (order_sender, orders) = mailbox(1);
     let (film, records) = mailbox(convergence::BOUND);
     let router = Router::new(Surroundings {
         site: parts.site.clone(),
@@ -46,5 +46,5 @@ pub(super) fn start(
             () = shutdown.requested() => {}
         }
     });
-    Ok((shown, desk))
+    Ok((shown, order_sender))
 }

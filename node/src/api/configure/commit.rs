@@ -13,311 +13,320 @@ use raft::{MemberKind, ProposeError};
 use raft_state::{ConfigRecord, ControlCommand, ControlOutcome, ControlState, Remark, Trial};
 use types::Revision;
 
+use super::impact::commit_impact;
 use super::proposal::Proposal;
-use crate::api::Desk;
-use crate::api::members::refused;
+use crate::api::Api;
+use crate::api::error::because;
 use crate::api::request::upgrade;
 use crate::configuration::{devices, restart, running};
 use crate::peer::rpc::Question;
 use crate::plan;
 use crate::plan::NotConfigured;
-use crate::process::format::millis;
+use crate::process::format::{millis, refused};
+use crate::status::NodeView;
+use crate::status::quorum::quorum_error;
+use crate::telemetry::spans::trace_agreement;
 
 /// What is agreed on is applied here some milliseconds later; longer than this, something is wrong.
 const APPLYING: Duration = Duration::from_secs(2);
 /// For the other node to check a configuration.
 const OBJECTING: Duration = Duration::from_secs(1);
 
-impl Desk {
-    /// Gets `commit` agreed on, and waits until this node runs it.
-    pub(crate) async fn commit_config(
-        &self,
-        commit: Commit,
-        author: String,
-    ) -> Result<CommitConfigReply, ApiError> {
-        let begun = self.clock.now();
-        if let Some(base) = commit
-            .base
-            .filter(|_| commit.text.contains(HIDDEN) || !commit.edits.is_empty())
-        {
-            // Its secrets are those of the base, which may have been read at the other node a moment ago.
-            self.agreed(base).await;
-        }
-        let (known, by) = (self.cluster.control.state(), author.clone());
-        let proposal = Arc::new(aside(move || Proposal::of(commit, &by, known)).await?);
-        upgrade::check_settings(&self.cluster.control, proposal.tree()).await?;
-        let reply = self.examine(&proposal).await?;
-        if reply.outcome == "stale" || proposal.commit.dry_run {
-            return Ok(reply);
-        }
-        let (base, examined) = (proposal.base, self.clock.now());
-        let at_unix_ms = self.clock.unix_millis();
-        let confirm_by_unix_ms = self.remark(&proposal, &author, at_unix_ms).await?;
-        let command = ControlCommand::SetConfig {
-            base,
-            text: proposal.text.clone(),
-            author,
-            at_unix_ms,
-        };
-        let outcome = self.cluster.control.propose(command).await;
-        if let Ok(ControlOutcome::ConfigSet { revision }) = outcome {
-            self.trace_agreement(revision, begun..examined);
-        }
-        match outcome {
-            Ok(ControlOutcome::ConfigSet { revision }) => Ok(CommitConfigReply {
-                outcome: "committed".to_owned(),
-                revision: revision.0,
-                in_force: self.runs(revision).await,
-                cut_off: self.cut_off(),
-                confirm_by_unix_ms,
-                ..reply
-            }),
-            Ok(ControlOutcome::ConfigStale { current, .. }) => {
-                let known = self.agreed(current).await;
-                if known.revision() < current {
-                    let reason = self.is_behind(known.revision(), current);
-                    return Err(ApiError::Refused { reason });
-                }
-                aside(move || Ok(proposal.stale(&known))).await
-            }
-            Ok(refused) => Err(ApiError::Refused {
-                reason: refused.to_string(),
-            }),
-            Err(ProposeError::NoLeader { .. }) if let Some(reason) = self.standstill() => {
-                Err(ApiError::Refused { reason })
-            }
-            Err(error) => Err(because(&error)),
-        }
+/// Gets `commit` agreed on, and waits until this node runs it.
+pub(crate) async fn commit_config(
+    ctx: &Api,
+    commit: Commit,
+    author: String,
+) -> Result<CommitConfigReply, ApiError> {
+    let begun = ctx.view.clock.now();
+    if let Some(base) = commit
+        .base
+        .filter(|_| commit.text.contains(HIDDEN) || !commit.edits.is_empty())
+    {
+        // Its secrets are those of the base, which may have been read at the other node a moment ago.
+        await_revision(&ctx.view, base).await;
     }
-
-    /// All that both nodes can say of `proposal`. Each of the three parts reads a whole configuration, so they go side by side.
-    async fn examine(&self, proposal: &Arc<Proposal>) -> Result<CommitConfigReply, ApiError> {
-        let (desk, [checked, compared]) = (self.clone(), [proposal; 2].map(Arc::clone));
-        let (effects, reply, unchecked) = tokio::join!(
-            aside(move || {
-                let valid = desk.check_tree(checked.tree(), &checked.text)?;
-                Ok((desk.impact(&valid), desk.after_restart(&valid)))
-            }),
-            aside(move || if compared.is_stale() {
-                Ok(compared.stale(&compared.known))
-            } else {
-                compared.preview()
-            }),
-            self.ask_for_objections(proposal),
-        );
-        let (impact, after_restart) = effects?;
-        if let Some(reason) = self.standstill().filter(|_| !proposal.commit.dry_run) {
-            return Err(ApiError::Refused { reason });
-        }
-        let reply = reply?;
-        if proposal.is_stale() {
-            return Ok(reply);
-        }
-        Ok(CommitConfigReply {
-            impact,
-            after_restart,
-            unchecked: unchecked?,
+    let (known, by) = (ctx.view.cluster.control.state(), author.clone());
+    let proposal = Arc::new(aside(move || Proposal::of(commit, &by, known)).await?);
+    upgrade::check_settings(&ctx.view.cluster.control, proposal.tree()).await?;
+    let reply = examine(ctx, &proposal).await?;
+    if reply.outcome == "stale" || proposal.commit.dry_run {
+        return Ok(reply);
+    }
+    let (base, examined) = (proposal.base, ctx.view.clock.now());
+    let at_unix_ms = ctx.view.clock.unix_millis();
+    let confirm_by_unix_ms = remark(&ctx.view, &proposal, &author, at_unix_ms).await?;
+    let command = ControlCommand::SetConfig {
+        base,
+        text: proposal.text.clone(),
+        author,
+        at_unix_ms,
+    };
+    let outcome = ctx.view.cluster.control.propose(command).await;
+    if let Ok(ControlOutcome::ConfigSet { revision }) = outcome {
+        trace_agreement(&ctx.telemetry, revision, begun..examined);
+    }
+    match outcome {
+        Ok(ControlOutcome::ConfigSet { revision }) => Ok(CommitConfigReply {
+            outcome: "committed".to_owned(),
+            revision: revision.0,
+            in_force: await_running(&ctx.view, revision).await,
+            cut_off: unreachable_peer(&ctx.view),
+            confirm_by_unix_ms,
             ..reply
-        })
-    }
-
-    /// The newest configuration that is agreed on, whether it runs here or not.
-    pub(crate) fn answer_committed(&self) -> Result<ConfigReply, ApiError> {
-        let agreed = self.cluster.control.state();
-        let record = agreed.config().ok_or(ApiError::NotYet {
-            missing: "committed configuration",
-        })?;
-        Ok(shown(record, record.revision))
-    }
-
-    /// Gets agreed on what is said about the commit, if anything is; gives when its trial ends.
-    async fn remark(
-        &self,
-        proposal: &Proposal,
-        author: &str,
-        at_unix_ms: u64,
-    ) -> Result<Option<u64>, ApiError> {
-        let Commit {
-            comment,
-            confirm_within,
-            ..
-        } = &proposal.commit;
-        let until = confirm_within.map(|time| at_unix_ms.saturating_add(millis(time)));
-        if comment.is_empty() && until.is_none() {
-            return Ok(None);
-        }
-        let remark = Remark {
-            revision: Revision(proposal.base.0.saturating_add(1)),
-            author: author.to_owned(),
-            at_unix_ms,
-            comment: comment.clone(),
-            trial: until.map(|until_unix_ms| Trial::Open { until_unix_ms }),
-        };
-        match self
-            .cluster
-            .control
-            .propose(ControlCommand::Remark(remark))
-            .await
-        {
-            Ok(_) => Ok(until),
-            // Whatever becomes of it, it is about nothing.
-            Err(error) => Err(refused(&format!(
-                "{error}; nothing was changed. See 'tandem show cluster'"
-            ))),
-        }
-    }
-
-    /// Refuses what the other node objects to. One that does not answer objects to nothing, for a configuration may be needed
-    /// most when it is away: gives why it has not.
-    async fn ask_for_objections(&self, proposal: &Proposal) -> Result<Option<String>, ApiError> {
-        let is_asked = !proposal.commit.validate_local && !proposal.is_stale();
-        let Some(peer) = self.site.peer().filter(|_| is_asked) else {
-            return Ok(None);
-        };
-        match self
-            .consult(Question::Objections(proposal.text.clone()), OBJECTING)
-            .await
-        {
-            Ok(None::<String>) => Ok(None),
-            Ok(Some(objection)) => Err(refused(&format!(
-                "node {} objects: {objection}. With validate-local it is not asked",
-                peer.name
-            ))),
-            Err(failure) => Ok(Some(format!(
-                "Node {} has not checked it ({failure}).",
-                peer.name
-            ))),
-        }
-    }
-
-    /// The operator's own check has said all this already; another caller's has not.
-    pub(crate) fn check(&self, text: &str) -> Result<Valid, ApiError> {
-        self.check_tree(&config::parse(text).unwrap_or_default(), text)
-    }
-
-    /// The same for `text` that was read as `tree`, which is empty if that could not be done.
-    fn check_tree(&self, tree: &Candidate, text: &str) -> Result<Valid, ApiError> {
-        let refused = |reason| ApiError::Refused { reason };
-        let valid = tree
-            .validate()
-            .or_else(|_| config::check(text))
-            .map_err(|problems| {
-                let list: Vec<_> = problems.iter().map(ToString::to_string).collect();
-                refused(format!(
-                    "the configuration is not valid:\n{}",
-                    list.join("\n")
-                ))
-            })?;
-        self.has_devices_of(&valid)?;
-        // A node that is not in it could not run it.
-        for member in self.cluster.control.status().members {
-            if member.kind == MemberKind::Node {
-                let located = plan::locate(&valid, &self.site.router, member.name.as_str());
-                located.map_err(|error| match error {
-                    NotConfigured::Node { router, node } => refused(format!(
-                        "router {router} has no node {node} in it, which is a member of this cluster: 'tandem cluster remove \
-                         {node}' first, if it is to go"
-                    )),
-                    error @ NotConfigured::Router { .. } => refused(error.to_string()),
-                })?;
+        }),
+        Ok(ControlOutcome::ConfigStale { current, .. }) => {
+            let known = await_revision(&ctx.view, current).await;
+            if known.revision() < current {
+                let reason = is_behind(&ctx.view, known.revision(), current);
+                return Err(ApiError::Refused { reason });
             }
+            aside(move || Ok(proposal.stale(&known))).await
         }
-        Ok(valid)
-    }
-
-    /// Refuses what would put an interface out of service. One that is so already is no reason to refuse the rest.
-    fn has_devices_of(&self, next: &Valid) -> Result<(), ApiError> {
-        let mut obstacles = devices::obstacles(next, &self.site);
-        if obstacles.is_empty() {
-            return Ok(());
+        Ok(refused) => Err(ApiError::Refused {
+            reason: refused.to_string(),
+        }),
+        Err(ProposeError::NoLeader { .. }) if let Some(reason) = quorum_error(&ctx.view) => {
+            Err(ApiError::Refused { reason })
         }
-        let committed = running::check(&self.cluster.control.state());
-        let committed = committed.and_then(Result::ok);
-        let committed = committed.map(|committed| devices::obstacles(&committed.valid, &self.site));
-        let mut known = devices::obstacles(&self.running.borrow().valid, &self.site);
-        known.extend(committed.unwrap_or_default());
-        let known: Vec<_> = known.iter().map(ToString::to_string).collect();
-        obstacles.retain(|obstacle| !known.contains(&obstacle.to_string()));
-        if obstacles.is_empty() {
-            return Ok(());
+        Err(error) => Err(because(&error)),
+    }
+}
+
+/// All that both nodes can say of `proposal`. Each of the three parts reads a whole configuration, so they go side by side.
+async fn examine(ctx: &Api, proposal: &Arc<Proposal>) -> Result<CommitConfigReply, ApiError> {
+    let (owned, [checked, compared]) = (ctx.clone(), [proposal; 2].map(Arc::clone));
+    let (effects, reply, unchecked) = tokio::join!(
+        aside(move || {
+            let valid = check_tree(&owned.view, checked.tree(), &checked.text)?;
+            Ok((
+                commit_impact(&owned.view, &valid),
+                restart_reasons(&owned.view, &valid),
+            ))
+        }),
+        aside(move || if compared.is_stale() {
+            Ok(compared.stale(&compared.known))
+        } else {
+            compared.preview()
+        }),
+        validate_on_peer(ctx, proposal),
+    );
+    let (impact, after_restart) = effects?;
+    if let Some(reason) = quorum_error(&ctx.view).filter(|_| !proposal.commit.dry_run) {
+        return Err(ApiError::Refused { reason });
+    }
+    let reply = reply?;
+    if proposal.is_stale() {
+        return Ok(reply);
+    }
+    Ok(CommitConfigReply {
+        impact,
+        after_restart,
+        unchecked: unchecked?,
+        ..reply
+    })
+}
+
+/// The newest configuration that is agreed on, whether it runs here or not.
+pub(crate) fn answer_committed(ctx: &NodeView) -> Result<ConfigReply, ApiError> {
+    let agreed = ctx.cluster.control.state();
+    let record = agreed.config().ok_or(ApiError::NotYet {
+        missing: "committed configuration",
+    })?;
+    Ok(shown(record, record.revision))
+}
+
+/// Gets agreed on what is said about the commit, if anything is; gives when its trial ends.
+async fn remark(
+    ctx: &NodeView,
+    proposal: &Proposal,
+    author: &str,
+    at_unix_ms: u64,
+) -> Result<Option<u64>, ApiError> {
+    let Commit {
+        comment,
+        confirm_within,
+        ..
+    } = &proposal.commit;
+    let until = confirm_within.map(|time| at_unix_ms.saturating_add(millis(time)));
+    if comment.is_empty() && until.is_none() {
+        return Ok(None);
+    }
+    let remark = Remark {
+        revision: Revision(proposal.base.0.saturating_add(1)),
+        author: author.to_owned(),
+        at_unix_ms,
+        comment: comment.clone(),
+        trial: until.map(|until_unix_ms| Trial::Open { until_unix_ms }),
+    };
+    match ctx
+        .cluster
+        .control
+        .propose(ControlCommand::Remark(remark))
+        .await
+    {
+        Ok(_) => Ok(until),
+        // Whatever becomes of it, it is about nothing.
+        Err(error) => Err(refused(&format!(
+            "{error}; nothing was changed. See 'tandem show cluster'"
+        ))),
+    }
+}
+
+/// Refuses what the other node objects to. One that does not answer objects to nothing, for a configuration may be needed
+/// most when it is away: gives why it has not.
+async fn validate_on_peer(ctx: &Api, proposal: &Proposal) -> Result<Option<String>, ApiError> {
+    let is_asked = !proposal.commit.validate_local && !proposal.is_stale();
+    let Some(peer) = ctx.view.site.peer().filter(|_| is_asked) else {
+        return Ok(None);
+    };
+    match ctx
+        .peer
+        .consult(Question::Objections(proposal.text.clone()), OBJECTING)
+        .await
+    {
+        Ok(None::<String>) => Ok(None),
+        Ok(Some(objection)) => Err(refused(&format!(
+            "node {} objects: {objection}. With validate-local it is not asked",
+            peer.name
+        ))),
+        Err(failure) => Ok(Some(format!(
+            "Node {} has not checked it ({failure}).",
+            peer.name
+        ))),
+    }
+}
+
+/// The operator's own check has said all this already; another caller's has not.
+pub(crate) fn check_config(ctx: &NodeView, text: &str) -> Result<Valid, ApiError> {
+    check_tree(ctx, &config::parse(text).unwrap_or_default(), text)
+}
+
+/// The same for `text` that was read as `tree`, which is empty if that could not be done.
+fn check_tree(ctx: &NodeView, tree: &Candidate, text: &str) -> Result<Valid, ApiError> {
+    let refused = |reason| ApiError::Refused { reason };
+    let valid = tree
+        .validate()
+        .or_else(|_| config::check(text))
+        .map_err(|problems| {
+            let list: Vec<_> = problems.iter().map(ToString::to_string).collect();
+            refused(format!(
+                "the configuration is not valid:\n{}",
+                list.join("\n")
+            ))
+        })?;
+    has_devices_of(ctx, &valid)?;
+    // A node that is not in it could not run it.
+    for member in ctx.cluster.control.status().members {
+        if member.kind == MemberKind::Node {
+            let located = plan::locate(&valid, &ctx.site.router, member.name.as_str());
+            located.map_err(|error| match error {
+                NotConfigured::Node { router, node } => refused(format!(
+                    "router {router} has no node {node} in it, which is a member of this cluster: 'tandem cluster remove \
+                     {node}' first, if it is to go"
+                )),
+                error @ NotConfigured::Router { .. } => refused(error.to_string()),
+            })?;
         }
-        let reason = format!(
-            "it does not suit node {}: {}. See 'ip address' there. Nothing was changed",
-            self.site.node,
-            devices::sentence(&obstacles)
-        );
-        Err(ApiError::Refused { reason })
     }
+    Ok(valid)
+}
 
-    /// The other node, if it forwards and does not hear what is agreed on.
-    fn cut_off(&self) -> Option<String> {
-        let verdict = self.verdict.borrow();
-        let peer = self.site.peer()?;
-        let is_mute = verdict
-            .assessment
-            .reasons
-            .contains(&Reason::SessionsUnheard);
-        is_mute.then(|| peer.name.to_string())
+/// Refuses what would put an interface out of service. One that is so already is no reason to refuse the rest.
+fn has_devices_of(ctx: &NodeView, next: &Valid) -> Result<(), ApiError> {
+    let mut obstacles = devices::obstacles(next, &ctx.site);
+    if obstacles.is_empty() {
+        return Ok(());
     }
+    let committed = running::check(&ctx.cluster.control.state());
+    let committed = committed.and_then(Result::ok);
+    let committed = committed.map(|committed| devices::obstacles(&committed.valid, &ctx.site));
+    let mut known = devices::obstacles(&ctx.running.borrow().valid, &ctx.site);
+    known.extend(committed.unwrap_or_default());
+    let known: Vec<_> = known.iter().map(ToString::to_string).collect();
+    obstacles.retain(|obstacle| !known.contains(&obstacle.to_string()));
+    if obstacles.is_empty() {
+        return Ok(());
+    }
+    let reason = format!(
+        "it does not suit node {}: {}. See 'ip address' there. Nothing was changed",
+        ctx.site.node,
+        devices::sentence(&obstacles)
+    );
+    Err(ApiError::Refused { reason })
+}
 
-    /// Whether this node has put `revision` in force, or a later one.
-    async fn runs(&self, revision: Revision) -> bool {
-        let mut running = self.running.clone();
-        let _known = self.agreed(revision).await;
-        // Others commit as well: what runs may soon be later than what is known now.
-        let control = &self.cluster.control;
-        let applied = running.wait_for(|running| running.has_come_to(revision, &control.state()));
-        matches!(tokio::time::timeout(APPLYING, applied).await, Ok(Ok(_)))
-    }
+/// The other node, if it forwards and does not hear what is agreed on.
+fn unreachable_peer(ctx: &NodeView) -> Option<String> {
+    let verdict = ctx.verdict.borrow();
+    let peer = ctx.site.peer()?;
+    let is_mute = verdict
+        .assessment
+        .reasons
+        .contains(&Reason::SessionsUnheard);
+    is_mute.then(|| peer.name.to_string())
+}
 
-    /// What this node knows to be agreed on, `revision` included if that comes in time.
-    async fn agreed(&self, revision: Revision) -> Arc<ControlState> {
-        let mut agreed = self.cluster.control.watch();
-        let arrived = agreed.wait_for(|state| state.revision() >= revision);
-        // Late, there is less to tell. What has arrived is lent, and nobody may look again while it is: the next state
-        // would wait for both.
-        drop(tokio::time::timeout(APPLYING, arrived).await);
-        self.cluster.control.state()
-    }
+/// Whether this node has put `revision` in force, or a later one.
+async fn await_running(ctx: &NodeView, revision: Revision) -> bool {
+    let mut running = ctx.running.clone();
+    let _known = await_revision(ctx, revision).await;
+    // Others commit as well: what runs may soon be later than what is known now.
+    let control = &ctx.cluster.control;
+    let applied = running.wait_for(|running| running.has_come_to(revision, &control.state()));
+    matches!(tokio::time::timeout(APPLYING, applied).await, Ok(Ok(_)))
+}
 
-    /// Why nothing can be based on what this node knows.
-    fn is_behind(&self, known: Revision, current: Revision) -> String {
-        let storage = self.cluster.control.storage();
-        let (why, next) = match storage.trouble(self.clock.now()) {
-            Some(trouble) => (trouble, "make room, or commit on the other node"),
-            None => (
-                "it has not caught up yet".to_owned(),
-                "try again, or commit on the other node",
-            ),
-        };
-        format!(
-            "revision {} is agreed on, and this node only knows revision {}: {why}; nothing was changed. Next: {next}",
-            current.0, known.0
-        )
-    }
+/// What this node knows to be agreed on, `revision` included if that comes in time.
+async fn await_revision(ctx: &NodeView, revision: Revision) -> Arc<ControlState> {
+    let mut agreed = ctx.cluster.control.watch();
+    let arrived = agreed.wait_for(|state| state.revision() >= revision);
+    // Late, there is less to tell. What has arrived is lent, and nobody may look again while it is: the next state
+    // would wait for both.
+    drop(tokio::time::timeout(APPLYING, arrived).await);
+    ctx.cluster.control.state()
+}
 
-    /// What of `next` this node takes up only when it starts again.
-    fn after_restart(&self, next: &Valid) -> Vec<String> {
-        let needed = restart::needed(&self.started_with, next, &self.site);
-        let what = needed.map(|_| restart::WHAT.to_owned());
-        what.into_iter().collect()
-    }
+/// Why nothing can be based on what this node knows.
+fn is_behind(ctx: &NodeView, known: Revision, current: Revision) -> String {
+    let storage = ctx.cluster.control.storage();
+    let (why, next) = match storage.trouble(ctx.clock.now()) {
+        Some(trouble) => (trouble, "make room, or commit on the other node"),
+        None => (
+            "it has not caught up yet".to_owned(),
+            "try again, or commit on the other node",
+        ),
+    };
+    format!(
+        "revision {} is agreed on, and this node only knows revision {}: {why}; nothing was changed. Next: {next}",
+        current.0, known.0
+    )
+}
 
-    /// `show config`: what runs, or a candidate.
-    pub(crate) fn answer_config(&self, candidate: Option<&str>) -> Result<ConfigReply, ApiError> {
-        let agreed = self.cluster.control.state();
-        let committed = agreed.revision();
-        if let Some(name) = candidate {
-            let missing = "candidate of this name";
-            let found = agreed.candidates().get(name);
-            let record = &found.ok_or(ApiError::NotYet { missing })?.record;
-            return Ok(ConfigReply {
-                candidate: Some(name.to_owned()),
-                ..shown(record, committed)
-            });
-        }
-        Ok(shown(&self.running.borrow().record, committed))
+/// What of `next` this node takes up only when it starts again.
+fn restart_reasons(ctx: &NodeView, next: &Valid) -> Vec<String> {
+    let needed = restart::needed(&ctx.started_with, next, &ctx.site);
+    let what = needed.map(|_| restart::WHAT.to_owned());
+    what.into_iter().collect()
+}
+
+/// `show config`: what runs, or a candidate.
+pub(crate) fn answer_config(
+    ctx: &NodeView,
+    candidate: Option<&str>,
+) -> Result<ConfigReply, ApiError> {
+    let agreed = ctx.cluster.control.state();
+    let committed = agreed.revision();
+    if let Some(name) = candidate {
+        let missing = "candidate of this name";
+        let found = agreed.candidates().get(name);
+        let record = &found.ok_or(ApiError::NotYet { missing })?.record;
+        return Ok(ConfigReply {
+            candidate: Some(name.to_owned()),
+            ..shown(record, committed)
+        });
     }
+    Ok(shown(&ctx.running.borrow().record, committed))
 }
 
 /// Does `work` on a thread that may take its time: a configuration may have four megabytes.
@@ -338,20 +347,5 @@ fn shown(record: &ConfigRecord, committed: Revision) -> ConfigReply {
         at_unix_ms: Some(record.at_unix_ms),
         committed_revision: committed.0,
         ..ConfigReply::default()
-    }
-}
-
-/// Why nothing came of it, and what that means for the cluster's configuration.
-pub(crate) fn because(error: &ProposeError) -> ApiError {
-    match error {
-        ProposeError::NoLeader { .. } | ProposeError::Frozen { .. } => ApiError::Refused {
-            reason: format!("{error}; nothing was changed. See 'tandem show cluster'"),
-        },
-        ProposeError::Stopped { .. } => ApiError::Refused {
-            reason: format!("{error}; nothing was changed. Ask the other node"),
-        },
-        ProposeError::Unknown { .. } => ApiError::OutcomeUnknown {
-            reason: error.to_string(),
-        },
     }
 }

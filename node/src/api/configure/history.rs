@@ -10,90 +10,92 @@ use raft_state::{ConfigRecord, ControlCommand, ControlOutcome, ControlState, Rem
 use types::Revision;
 use types::access::Caller;
 
-use super::commit::because;
-use crate::api::Desk;
-use crate::api::members::refused;
+use crate::api::error::because;
+use crate::process::format::refused;
+use crate::status::NodeView;
+use crate::status::quorum::quorum_error;
 
-impl Desk {
-    pub(crate) fn answer_config_history(&self) -> ConfigHistoryReply {
-        let agreed = self.cluster.control.state();
-        let row = |record: &ConfigRecord| {
-            let remark = agreed.remarks().about(record);
-            let trial = remark.and_then(|it| it.trial).map(|trial| match trial {
-                Trial::Open { until_unix_ms } if record.revision == agreed.revision() => {
-                    ("open", Some(until_unix_ms))
-                }
-                Trial::Open { .. } | Trial::Confirmed => ("confirmed", None),
-                Trial::Lapsed => ("lapsed", None),
-            });
-            ConfigVersion {
-                revision: record.revision.0,
-                author: record.author.clone(),
-                at_unix_ms: record.at_unix_ms,
-                comment: remark.map(|it| it.comment.clone()).unwrap_or_default(),
-                trial: trial.map(|(word, _)| word.to_owned()),
-                confirm_by_unix_ms: trial.and_then(|(_, until)| until),
+pub(crate) fn answer_config_history(ctx: &NodeView) -> ConfigHistoryReply {
+    let agreed = ctx.cluster.control.state();
+    let row = |record: &ConfigRecord| {
+        let remark = agreed.remarks().about(record);
+        let trial = remark.and_then(|it| it.trial).map(|trial| match trial {
+            Trial::Open { until_unix_ms } if record.revision == agreed.revision() => {
+                ("open", Some(until_unix_ms))
             }
-        };
-        ConfigHistoryReply {
-            commits: agreed.history().iter().rev().map(row).collect(),
-            ..ConfigHistoryReply::default()
-        }
-    }
-
-    pub(crate) fn answer_compare(
-        &self,
-        old: Option<Revision>,
-        new: Option<Revision>,
-    ) -> Result<CompareConfigReply, ApiError> {
-        let agreed = self.cluster.control.state();
-        let new = new.unwrap_or_else(|| agreed.revision());
-        let old = old.unwrap_or(Revision(new.0.saturating_sub(1)));
-        // Before the first one there was nothing.
-        let before = if old == Revision::default() {
-            Candidate::default()
-        } else {
-            tree(kept(&agreed, old)?)?
-        };
-        Ok(CompareConfigReply {
-            old: old.0,
-            new: new.0,
-            changes: diff(&before, &tree(kept(&agreed, new)?)?)
-                .iter()
-                .map(told)
-                .collect(),
-            ..CompareConfigReply::default()
-        })
-    }
-
-    pub(crate) async fn confirm_config(&self, by: Caller) -> Result<ConfirmConfigReply, ApiError> {
-        if let Some(reason) = self.standstill() {
-            return Err(ApiError::Refused { reason });
-        }
-        let known = self.cluster.control.state();
-        check_trial(&known, &by.name, by.resources.is_some())?;
-        let revision = known.revision();
-        let ending = self.cluster.control.propose(ControlCommand::EndTrial {
-            revision,
-            confirmed: true,
+            Trial::Open { .. } | Trial::Confirmed => ("confirmed", None),
+            Trial::Lapsed => ("lapsed", None),
         });
-        let outcome = ending.await.map_err(|error| because(&error))?;
-        if outcome == ControlOutcome::Trial(Some(Trial::Confirmed)) {
-            return Ok(ConfirmConfigReply {
-                revision: revision.0,
-                ..ConfirmConfigReply::default()
-            });
+        ConfigVersion {
+            revision: record.revision.0,
+            author: record.author.clone(),
+            at_unix_ms: record.at_unix_ms,
+            comment: remark.map(|it| it.comment.clone()).unwrap_or_default(),
+            trial: trial.map(|(word, _)| word.to_owned()),
+            confirm_by_unix_ms: trial.and_then(|(_, until)| until),
         }
-        let is_late = outcome == ControlOutcome::Trial(Some(Trial::Lapsed));
-        let why = if is_late {
-            "was not confirmed in time, and is rolled back"
-        } else {
-            "does not wait to be confirmed"
-        };
-        Err(refused(&format!(
-            "configuration {revision} {why}: see 'tandem show config history'"
-        )))
+    };
+    ConfigHistoryReply {
+        commits: agreed.history().iter().rev().map(row).collect(),
+        ..ConfigHistoryReply::default()
     }
+}
+
+pub(crate) fn answer_compare(
+    ctx: &NodeView,
+    old: Option<Revision>,
+    new: Option<Revision>,
+) -> Result<CompareConfigReply, ApiError> {
+    let agreed = ctx.cluster.control.state();
+    let new = new.unwrap_or_else(|| agreed.revision());
+    let old = old.unwrap_or(Revision(new.0.saturating_sub(1)));
+    // Before the first one there was nothing.
+    let before = if old == Revision::default() {
+        Candidate::default()
+    } else {
+        tree(kept(&agreed, old)?)?
+    };
+    Ok(CompareConfigReply {
+        old: old.0,
+        new: new.0,
+        changes: diff(&before, &tree(kept(&agreed, new)?)?)
+            .iter()
+            .map(told)
+            .collect(),
+        ..CompareConfigReply::default()
+    })
+}
+
+pub(crate) async fn confirm_config(
+    ctx: &NodeView,
+    by: Caller,
+) -> Result<ConfirmConfigReply, ApiError> {
+    if let Some(reason) = quorum_error(ctx) {
+        return Err(ApiError::Refused { reason });
+    }
+    let known = ctx.cluster.control.state();
+    check_trial(&known, &by.name, by.resources.is_some())?;
+    let revision = known.revision();
+    let ending = ctx.cluster.control.propose(ControlCommand::EndTrial {
+        revision,
+        confirmed: true,
+    });
+    let outcome = ending.await.map_err(|error| because(&error))?;
+    if outcome == ControlOutcome::Trial(Some(Trial::Confirmed)) {
+        return Ok(ConfirmConfigReply {
+            revision: revision.0,
+            ..ConfirmConfigReply::default()
+        });
+    }
+    let is_late = outcome == ControlOutcome::Trial(Some(Trial::Lapsed));
+    let why = if is_late {
+        "was not confirmed in time, and is rolled back"
+    } else {
+        "does not wait to be confirmed"
+    };
+    Err(refused(&format!(
+        "configuration {revision} {why}: see 'tandem show config history'"
+    )))
 }
 
 /// The record of `revision`, or which ones there are.

@@ -9,159 +9,161 @@ use types::retention::MAX_SERIES;
 use types::stat::Family;
 use wire::svr::Capabilities;
 
-use crate::api::Desk;
+use crate::status::NodeView;
+use crate::status::readings::all_readings;
 
 /// Most names in one sentence.
 const NAMED: usize = 8;
 
-impl Desk {
-    /// Of `next` in the place of what runs. Nothing for what it leaves alone.
-    pub(crate) fn impact(&self, next: &Valid) -> Vec<String> {
-        let now = self.valid();
-        let Some((old, new)) = now
-            .router(&self.site.router)
-            .zip(next.router(&self.site.router))
-        else {
-            return Vec::new();
-        };
-        let mut sentences = self.sessions_disturbed([&now, next], [old, new]);
-        let devices = [old, new].map(|it| {
-            it.nodes.iter().flat_map(|node| {
-                node.device_interfaces
-                    .iter()
-                    .map(move |it| (&node.name, it))
-            })
-        });
-        let interfaces = changed(devices, |(node, device)| format!("{node}:{}", device.name));
-        if !interfaces.is_empty() {
-            sentences.push(format!(
-                "Interfaces: {} come, go or change.",
-                listed(&interfaces)
-            ));
-        }
-        let routes = changed([old, new].map(|it| it.static_routes.iter()), |it| {
-            it.prefix.to_string()
-        });
-        if !routes.is_empty() {
-            sentences.push(format!(
-                "Routes: the static ones to {} come, go or change.",
-                listed(&routes)
-            ));
-        }
-        if old.protocols != new.protocols {
-            sentences.push("Routes: the routing stack gets another configuration, and its neighbours may notice.".to_owned());
-        }
-        if (&old.monitoring.retention, &old.monitoring.profiles)
-            != (&new.monitoring.retention, &new.monitoring.profiles)
-        {
-            sentences.push(self.disk(old, new));
-        }
-        let checks = |it: &Valid| {
-            matches!(
-                it.authority().session_recovery,
-                SessionRecovery::InactivityBased(_)
-            )
-        };
-        if checks(next) && !checks(&now) {
-            sentences.extend(self.unchecked_peers(new));
-        }
-        sentences
-    }
-
-    /// Those of `router` that would be sent no health check.
-    fn unchecked_peers(&self, router: &Router) -> Option<String> {
-        let peers = self.data_plane.peers();
-        let knows = |peer: &Name| {
-            let mut paths = peers.paths.iter().filter(|it| it.plan.peer == *peer);
-            paths.any(|it| it.state.capabilities.has(Capabilities::HEALTH_CHECK))
-        };
-        let others = router.adjacencies.iter().filter(|it| !knows(&it.peer));
-        let others: BTreeSet<_> = others.map(|it| it.peer.to_string()).collect();
-        let next_step = match peers.spoken_since {
-            Some(_) => "See 'tandem show peers', and upgrade those that are up",
-            None => "This node stands by and hears no peer: validate on the active one to be sure",
-        };
-        (!others.is_empty()).then(|| format!(
-            "Warning: these peers have not said that they know session-health-check, and are sent none until they do: {}. {next_step}.",
-            listed(&others)
-        ))
-    }
-
-    /// As many as there were a second ago.
-    fn sessions_disturbed(&self, both: [&Valid; 2], routers: [&Router; 2]) -> Vec<String> {
-        let shares = self.oversight.shares.borrow().clone();
-        let all = shares.all.sessions;
-        let sessions_of = |family, names: &BTreeSet<String>| -> u64 {
-            let named = shares
-                .of(family)
-                .filter(|(name, _)| names.contains(name.as_str()));
-            named.map(|(_, it)| it.sessions).sum()
-        };
-        let mut sentences = Vec::new();
-        let mut services = changed(both.map(|it| it.authority().services.iter()), |it| {
-            it.name.to_string()
-        });
-        services.extend(changed(routers.map(|it| it.service_routes.iter()), |it| {
-            it.service.to_string()
-        }));
-        if !services.is_empty() {
-            let theirs = sessions_of(Family::ByService, &services);
-            sentences.push(format!(
-                "Sessions: {theirs} of {all} are of {}. They are decided anew, and end if they are not allowed any more.",
-                listed(&services)
-            ));
-        }
-        let tenants = changed(both.map(|it| it.authority().tenants.iter()), |it| {
-            it.name.to_string()
-        });
-        let theirs = sessions_of(Family::ByTenant, &tenants);
-        if theirs > 0 {
-            sentences.push(format!(
-                "Sessions: {theirs} of {all} are of the tenants {}, and are decided anew.",
-                listed(&tenants)
-            ));
-        }
-        let mut takers = newcomers(both.map(|it| {
-            let services = it.authority().services.iter();
-            services.map(|it| (&it.name, (&it.addresses, &it.transports)))
-        }));
-        takers.extend(newcomers(both.map(|it| {
-            let tenants = it
-                .authority()
-                .tenants
+/// Of `next` in the place of what runs. Nothing for what it leaves alone.
+pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
+    let now = ctx.valid();
+    let Some((old, new)) = now
+        .router(&ctx.site.router)
+        .zip(next.router(&ctx.site.router))
+    else {
+        return Vec::new();
+    };
+    let mut sentences = sessions_disturbed(ctx, [&now, next], [old, new]);
+    let devices = [old, new].map(|it| {
+        it.nodes.iter().flat_map(|node| {
+            node.device_interfaces
                 .iter()
-                .filter(|it| !it.members.is_empty());
-            tenants.map(|it| (&it.name, &it.members))
-        })));
-        if !takers.is_empty() {
-            sentences.push(format!(
-                "Sessions: any of the {all} may be of {} afterwards, and end for that.",
-                listed(&takers)
-            ));
-        }
-        sentences
+                .map(move |it| (&node.name, it))
+        })
+    });
+    let interfaces = changed(devices, |(node, device)| format!("{node}:{}", device.name));
+    if !interfaces.is_empty() {
+        sentences.push(format!(
+            "Interfaces: {} come, go or change.",
+            listed(&interfaces)
+        ));
     }
-
-    /// The other node is taken to have as many series as this one.
-    fn disk(&self, old: &Router, new: &Router) -> String {
-        let readings = self.readings();
-        let [(before, _), (after, series)] = [old, new].map(|router| {
-            let tiers: Vec<_> = readings
-                .iter()
-                .filter_map(|(metric, it)| router.monitoring.tier_of(*metric, &it.series.labels))
-                .collect();
-            let each = router.monitoring.retention.iter().map(|kept| {
-                metrics::bytes_of(
-                    *kept,
-                    router.nodes.len() * tiers.iter().filter(|tier| **tier >= kept.tier).count(),
-                )
-            });
-            (each.sum::<u64>().div_ceil(1 << 20), tiers.len())
-        });
-        format!(
-            "Metrics: their history will take up to {after} MiB of each node's disk instead of {before} MiB, with this node's {series} series (of {MAX_SERIES} allowed)."
+    let routes = changed([old, new].map(|it| it.static_routes.iter()), |it| {
+        it.prefix.to_string()
+    });
+    if !routes.is_empty() {
+        sentences.push(format!(
+            "Routes: the static ones to {} come, go or change.",
+            listed(&routes)
+        ));
+    }
+    if old.protocols != new.protocols {
+        sentences.push(
+            "Routes: the routing stack gets another configuration, and its neighbours may notice."
+                .to_owned(),
+        );
+    }
+    if (&old.monitoring.retention, &old.monitoring.profiles)
+        != (&new.monitoring.retention, &new.monitoring.profiles)
+    {
+        sentences.push(disk(ctx, old, new));
+    }
+    let checks = |it: &Valid| {
+        matches!(
+            it.authority().session_recovery,
+            SessionRecovery::InactivityBased(_)
         )
+    };
+    if checks(next) && !checks(&now) {
+        sentences.extend(unchecked_peers(ctx, new));
     }
+    sentences
+}
+
+/// Those of `router` that would be sent no health check.
+fn unchecked_peers(ctx: &NodeView, router: &Router) -> Option<String> {
+    let peers = ctx.data_plane.peers();
+    let knows = |peer: &Name| {
+        let mut paths = peers.paths.iter().filter(|it| it.plan.peer == *peer);
+        paths.any(|it| it.state.capabilities.has(Capabilities::HEALTH_CHECK))
+    };
+    let others = router.adjacencies.iter().filter(|it| !knows(&it.peer));
+    let others: BTreeSet<_> = others.map(|it| it.peer.to_string()).collect();
+    let next_step = match peers.spoken_since {
+        Some(_) => "See 'tandem show peers', and upgrade those that are up",
+        None => "This node stands by and hears no peer: validate on the active one to be sure",
+    };
+    (!others.is_empty()).then(|| format!(
+        "Warning: these peers have not said that they know session-health-check, and are sent none until they do: {}. {next_step}.",
+        listed(&others)
+    ))
+}
+
+/// As many as there were a second ago.
+fn sessions_disturbed(ctx: &NodeView, both: [&Valid; 2], routers: [&Router; 2]) -> Vec<String> {
+    let shares = ctx.records.shares.borrow().clone();
+    let all = shares.all.sessions;
+    let sessions_of = |family, names: &BTreeSet<String>| -> u64 {
+        let named = shares
+            .of(family)
+            .filter(|(name, _)| names.contains(name.as_str()));
+        named.map(|(_, it)| it.sessions).sum()
+    };
+    let mut sentences = Vec::new();
+    let mut services = changed(both.map(|it| it.authority().services.iter()), |it| {
+        it.name.to_string()
+    });
+    services.extend(changed(routers.map(|it| it.service_routes.iter()), |it| {
+        it.service.to_string()
+    }));
+    if !services.is_empty() {
+        let theirs = sessions_of(Family::ByService, &services);
+        sentences.push(format!(
+            "Sessions: {theirs} of {all} are of {}. They are decided anew, and end if they are not allowed any more.",
+            listed(&services)
+        ));
+    }
+    let tenants = changed(both.map(|it| it.authority().tenants.iter()), |it| {
+        it.name.to_string()
+    });
+    let theirs = sessions_of(Family::ByTenant, &tenants);
+    if theirs > 0 {
+        sentences.push(format!(
+            "Sessions: {theirs} of {all} are of the tenants {}, and are decided anew.",
+            listed(&tenants)
+        ));
+    }
+    let mut takers = newcomers(both.map(|it| {
+        let services = it.authority().services.iter();
+        services.map(|it| (&it.name, (&it.addresses, &it.transports)))
+    }));
+    takers.extend(newcomers(both.map(|it| {
+        let tenants = it
+            .authority()
+            .tenants
+            .iter()
+            .filter(|it| !it.members.is_empty());
+        tenants.map(|it| (&it.name, &it.members))
+    })));
+    if !takers.is_empty() {
+        sentences.push(format!(
+            "Sessions: any of the {all} may be of {} afterwards, and end for that.",
+            listed(&takers)
+        ));
+    }
+    sentences
+}
+
+/// The other node is taken to have as many series as this one.
+fn disk(ctx: &NodeView, old: &Router, new: &Router) -> String {
+    let readings = all_readings(ctx);
+    let [(before, _), (after, series)] = [old, new].map(|router| {
+        let tiers: Vec<_> = readings
+            .iter()
+            .filter_map(|(metric, it)| router.monitoring.tier_of(*metric, &it.series.labels))
+            .collect();
+        let each = router.monitoring.retention.iter().map(|kept| {
+            metrics::bytes_of(
+                *kept,
+                router.nodes.len() * tiers.iter().filter(|tier| **tier >= kept.tier).count(),
+            )
+        });
+        (each.sum::<u64>().div_ceil(1 << 20), tiers.len())
+    });
+    format!(
+        "Metrics: their history will take up to {after} MiB of each node's disk instead of {before} MiB, with this node's {series} series (of {MAX_SERIES} allowed)."
+    )
 }
 
 /// The names under which the two have different things.

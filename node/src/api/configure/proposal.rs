@@ -12,7 +12,7 @@ use raft_state::{Checksum, ControlState, Trial};
 use types::Revision;
 
 use super::history::{check_comment, check_trial, kept, told, tree};
-use crate::api::members::refused;
+use crate::process::format::refused;
 
 /// Most changes and conflicts in a reply.
 const LISTED: usize = 1_000;

@@ -8,176 +8,183 @@ use raft_state::{ControlCommand, Maintenance, Maintenances};
 use tokio::sync::OwnedMutexGuard;
 use types::{Instant, Parting};
 
-use super::switchover::Way;
-use crate::api::Desk;
-use crate::api::configure::commit::because;
+use super::switchover::{Way, hand_over, lock_role_change, plan_switchover};
+use crate::api::Api;
+use crate::api::error::because;
 use crate::roles::switchover::{Obstacle, successor};
+use crate::status::NodeView;
 
 /// For what was agreed on to be known here.
 const KNOWN: Duration = Duration::from_secs(1);
 
-impl Desk {
-    /// Begins or ends it, in the name of `by`. The node that has the role gives it away first.
-    pub(crate) async fn maintenance(
-        &self,
-        order: Maintain,
-        by: String,
-    ) -> Result<MaintenanceReply, ApiError> {
-        let Maintain::Begin { time, why, force } = order else {
-            self.announce(None).await?;
-            self.see_maintenance(false).await;
-            return Ok(MaintenanceReply::default());
-        };
-        let time = crate::process::format::millis(time);
-        if !(1..=Maintenances::LONGEST_MS).contains(&time) {
-            let reason = "maintenance lasts for seven days at most".to_owned();
-            return Err(ApiError::Refused { reason });
-        }
-        if why.len() > Maintenances::MAX_TEXT || why.contains(ops::is_unseen) {
-            // Others read it on their terminals.
-            let reason = format!("say why in {} bytes and one line", Maintenances::MAX_TEXT);
-            return Err(ApiError::Refused { reason });
-        }
-        let (ways, _turn) = self.may_leave_it_to_the_other(force)?;
-        tracing::info!(by, why, time, "maintenance of this node begins");
-        let now = self.clock.unix_millis();
-        let begun = self.clock.now();
-        self.announce(Some(Maintenance {
+/// Begins or ends it, in the name of `by`. The node that has the role gives it away first.
+pub(crate) async fn set_maintenance(
+    ctx: &Api,
+    order: Maintain,
+    by: String,
+) -> Result<MaintenanceReply, ApiError> {
+    let Maintain::Begin { time, why, force } = order else {
+        announce(&ctx.view, None).await?;
+        see_maintenance(&ctx.view, false).await;
+        return Ok(MaintenanceReply::default());
+    };
+    let time = crate::process::format::millis(time);
+    if !(1..=Maintenances::LONGEST_MS).contains(&time) {
+        let reason = "maintenance lasts for seven days at most".to_owned();
+        return Err(ApiError::Refused { reason });
+    }
+    if why.len() > Maintenances::MAX_TEXT || why.contains(ops::is_unseen) {
+        // Others read it on their terminals.
+        let reason = format!("say why in {} bytes and one line", Maintenances::MAX_TEXT);
+        return Err(ApiError::Refused { reason });
+    }
+    let (ways, _turn) = plan_switchovers(ctx, force)?;
+    tracing::info!(by, why, time, "maintenance of this node begins");
+    let now = ctx.view.clock.unix_millis();
+    let begun = ctx.view.clock.now();
+    announce(
+        &ctx.view,
+        Some(Maintenance {
             begun_unix_ms: now,
             until_unix_ms: now + time,
             by,
             why,
-        }))
-        .await?;
-        let mut reply = MaintenanceReply {
-            until_unix_ms: Some(now + time),
-            ..MaintenanceReply::default()
-        };
-        for way in ways {
-            reply = self.leave(way, begun, reply).await?;
-        }
-        if self.site.peer().is_none() {
-            self.await_another_router(begun, force).await?;
-        }
-        reply.still_active = self.roles.is_active();
-        self.see_maintenance(true).await;
-        Ok(reply)
+        }),
+    )
+    .await?;
+    let mut reply = MaintenanceReply {
+        until_unix_ms: Some(now + time),
+        ..MaintenanceReply::default()
+    };
+    for way in ways {
+        reply = leave(&ctx.view, way, begun, reply).await?;
     }
+    if ctx.view.site.peer().is_none() {
+        await_another_router(&ctx.view, begun, force).await?;
+    }
+    reply.still_active = ctx.view.roles.is_active();
+    see_maintenance(&ctx.view, true).await;
+    Ok(reply)
+}
 
-    /// One that preempts takes over when it has not heard a better priority for three advertisements.
-    async fn await_another_router(&self, begun: Instant, force: bool) -> Result<(), ApiError> {
-        for role in self.roles.iter().filter(|role| role.is_ours()) {
-            let patience = (role.redundancy.status().interval * 4 + KNOWN * 2).min(KNOWN * 6);
-            role.watch(begun, patience, |_| role.is_ours()).await;
-        }
-        if force || !self.roles.is_active() {
-            return Ok(());
-        }
-        self.announce(None).await?;
-        self.see_maintenance(false).await;
-        let reason = "this router has no second node, and no other router has taken over: see whether one runs, and lacks nothing";
-        Err(ApiError::NeedsForce {
+/// One that preempts takes over when it has not heard a better priority for three advertisements.
+async fn await_another_router(ctx: &NodeView, begun: Instant, force: bool) -> Result<(), ApiError> {
+    for role in ctx.roles.iter().filter(|role| role.is_ours()) {
+        let patience = (role.redundancy.status().interval * 4 + KNOWN * 2).min(KNOWN * 6);
+        role.watch(begun, patience, |_| role.is_ours()).await;
+    }
+    if force || !ctx.roles.is_active() {
+        return Ok(());
+    }
+    announce(ctx, None).await?;
+    see_maintenance(ctx, false).await;
+    let reason = "this router has no second node, and no other router has taken over: see whether one runs, and lacks nothing";
+    Err(ApiError::NeedsForce {
+        reason: reason.to_owned(),
+    })
+}
+
+/// Until `show ha` says the same.
+async fn see_maintenance(ctx: &NodeView, goes_on: bool) {
+    let mut verdict = ctx.verdict.clone();
+    let is_seen = verdict.wait_for(|verdict| verdict.judgement.is_maintenance() == goes_on);
+    let _in_time = tokio::time::timeout(KNOWN, is_seen).await.is_ok();
+}
+
+/// Gives the role away, if the other node has no fewer links: until this one stops, it serves more.
+async fn leave(
+    ctx: &NodeView,
+    way: Way,
+    begun: Instant,
+    reply: MaintenanceReply,
+) -> Result<MaintenanceReply, ApiError> {
+    // Else the better node would take it back at once where `preempt` is on.
+    way.role.redundancy.maintain(true);
+    match successor(&way.role.redundancy.status()) {
+        // Perhaps the role has gone by itself, now that it had better be elsewhere.
+        Ok(_) | Err(Obstacle::NotActive) => {}
+        Err(Obstacle::Alone | Obstacle::NotReady(_)) => return Ok(reply),
+    }
+    match hand_over(ctx, &way, begun, Parting::Maintenance).await {
+        Ok(taken) => Ok(MaintenanceReply {
+            to: Some(ctx.site.name(way.to)),
+            taken_after_us: reply.taken_after_us.max(Some(taken)),
+            checks: way.checks,
+            ..reply
+        }),
+        Err(error) => Err(ApiError::OutcomeUnknown {
+            reason: format!("this node is in maintenance now, but {error}"),
+        }),
+    }
+}
+
+/// How the roles leave this node that it has and somebody could take, and the turn to move them.
+fn plan_switchovers(
+    ctx: &Api,
+    force: bool,
+) -> Result<(Vec<Way>, Option<OwnedMutexGuard<()>>), ApiError> {
+    if ctx.view.roles.first().is_none() {
+        let reason = "this router shares no addresses with another node: 'maintenance-mode' in the configuration says \
+                      that somebody works on it";
+        return Err(ApiError::Refused {
             reason: reason.to_owned(),
-        })
+        });
     }
-
-    /// Until `show ha` says the same.
-    async fn see_maintenance(&self, goes_on: bool) {
-        let mut verdict = self.verdict.clone();
-        let is_seen = verdict.wait_for(|verdict| verdict.judgement.is_maintenance() == goes_on);
-        let _in_time = tokio::time::timeout(KNOWN, is_seen).await.is_ok();
+    if !force {
+        check_peer_not_in_maintenance(&ctx.view)?;
     }
-
-    /// Gives the role away, if the other node has no fewer links: until this one stops, it serves more.
-    async fn leave(
-        &self,
-        way: Way,
-        begun: Instant,
-        reply: MaintenanceReply,
-    ) -> Result<MaintenanceReply, ApiError> {
-        // Else the better node would take it back at once where `preempt` is on.
-        way.role.redundancy.maintain(true);
-        match successor(&way.role.redundancy.status()) {
-            // Perhaps the role has gone by itself, now that it had better be elsewhere.
-            Ok(_) | Err(Obstacle::NotActive) => {}
-            Err(Obstacle::Alone | Obstacle::NotReady(_)) => return Ok(reply),
-        }
-        match self.hand_over(&way, begun, Parting::Maintenance).await {
-            Ok(taken) => Ok(MaintenanceReply {
-                to: Some(self.site.name(way.to)),
-                taken_after_us: reply.taken_after_us.max(Some(taken)),
-                checks: way.checks,
-                ..reply
-            }),
-            Err(error) => Err(ApiError::OutcomeUnknown {
-                reason: format!("this node is in maintenance now, but {error}"),
-            }),
-        }
-    }
-
-    /// How the roles leave this node that it has and somebody could take, and the turn to move them.
-    fn may_leave_it_to_the_other(
-        &self,
-        force: bool,
-    ) -> Result<(Vec<Way>, Option<OwnedMutexGuard<()>>), ApiError> {
-        if self.roles.first().is_none() {
-            let reason = "this router shares no addresses with another node: 'maintenance-mode' in the configuration says \
-                          that somebody works on it";
-            return Err(ApiError::Refused {
-                reason: reason.to_owned(),
-            });
-        }
-        if !force {
-            self.nobody_works_there()?;
-        }
-        let turn = self
-            .roles
-            .is_active()
-            .then(|| self.take_turn())
-            .transpose()?;
-        let mut ways = Vec::new();
-        // Another router takes the role by itself, when it hears of the lower priority.
-        let has_peer = self.site.peer().is_some();
-        for role in self.roles.iter().filter(|role| role.is_ours() && has_peer) {
-            match self.way(role, force) {
-                Ok(way) => ways.push(way),
-                // The role stays until somebody can take it.
-                Err(ApiError::Refused { .. }) if force => {}
-                Err(ApiError::Refused { reason }) => {
-                    return Err(ApiError::NeedsForce { reason });
-                }
-                Err(other) => return Err(other),
+    let turn = ctx
+        .view
+        .roles
+        .is_active()
+        .then(|| lock_role_change(ctx))
+        .transpose()?;
+    let mut ways = Vec::new();
+    // Another router takes the role by itself, when it hears of the lower priority.
+    let has_peer = ctx.view.site.peer().is_some();
+    for role in ctx
+        .view
+        .roles
+        .iter()
+        .filter(|role| role.is_ours() && has_peer)
+    {
+        match plan_switchover(&ctx.view, role, force) {
+            Ok(way) => ways.push(way),
+            // The role stays until somebody can take it.
+            Err(ApiError::Refused { .. }) if force => {}
+            Err(ApiError::Refused { reason }) => {
+                return Err(ApiError::NeedsForce { reason });
             }
+            Err(other) => return Err(other),
         }
-        Ok((ways, turn))
     }
+    Ok((ways, turn))
+}
 
-    /// On the other node.
-    pub(crate) fn nobody_works_there(&self) -> Result<(), ApiError> {
-        let state = self.cluster.control.state();
-        let now = self.clock.unix_millis();
-        let peer = self.site.peer();
-        let work = peer.and_then(|peer| Some((state.maintenances().of(peer.id, now)?, peer.name)));
-        let Some((work, name)) = work else {
-            return Ok(());
-        };
-        let reason = format!("node {name} is in maintenance, by {}", work.by);
-        Err(ApiError::NeedsForce { reason })
-    }
+/// On the other node.
+pub(crate) fn check_peer_not_in_maintenance(ctx: &NodeView) -> Result<(), ApiError> {
+    let state = ctx.cluster.control.state();
+    let now = ctx.clock.unix_millis();
+    let peer = ctx.site.peer();
+    let work = peer.and_then(|peer| Some((state.maintenances().of(peer.id, now)?, peer.name)));
+    let Some((work, name)) = work else {
+        return Ok(());
+    };
+    let reason = format!("node {name} is in maintenance, by {}", work.by);
+    Err(ApiError::NeedsForce { reason })
+}
 
-    async fn announce(&self, work: Option<Maintenance>) -> Result<(), ApiError> {
-        let node = self.site.id;
-        let told = ControlCommand::Maintain { node, work };
-        let begins = matches!(&told, ControlCommand::Maintain { work: Some(_), .. });
-        let told = self.cluster.control.propose(told).await;
-        told.map_err(|error| because(&error))?;
-        // Whoever looks next finds it.
-        let mut agreed = self.cluster.control.watch();
-        let now = self.clock.unix_millis();
-        let is_known =
-            agreed.wait_for(|state| state.maintenances().of(node, now).is_some() == begins);
-        // What has arrived is lent: nobody may go on while it is.
-        let _in_time = tokio::time::timeout(KNOWN, is_known).await.is_ok();
-        Ok(())
-    }
+async fn announce(ctx: &NodeView, work: Option<Maintenance>) -> Result<(), ApiError> {
+    let node = ctx.site.id;
+    let told = ControlCommand::Maintain { node, work };
+    let begins = matches!(&told, ControlCommand::Maintain { work: Some(_), .. });
+    let told = ctx.cluster.control.propose(told).await;
+    told.map_err(|error| because(&error))?;
+    // Whoever looks next finds it.
+    let mut agreed = ctx.cluster.control.watch();
+    let now = ctx.clock.unix_millis();
+    let is_known = agreed.wait_for(|state| state.maintenances().of(node, now).is_some() == begins);
+    // What has arrived is lent: nobody may go on while it is.
+    let _in_time = tokio::time::timeout(KNOWN, is_known).await.is_ok();
+    Ok(())
 }

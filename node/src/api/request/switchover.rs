@@ -10,10 +10,12 @@ use proto::ops::{FailedCheck, SwitchoverReply};
 use tokio::sync::OwnedMutexGuard;
 use types::{Instant, NodeId, Parting, PeerState};
 
-use crate::api::Desk;
+use super::maintenance::check_peer_not_in_maintenance;
+use crate::api::Api;
 use crate::redundancy::placement::{worth_here, worth_there};
 use crate::roles::switchover::{Obstacle, Outcome, Role, heir, would_lose_something};
-use crate::status::ha::check;
+use crate::status::NodeView;
+use crate::status::ha::{await_role_status, check};
 
 /// For the other node to take the role. It needs one message, and its answer one more.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -32,145 +34,140 @@ pub(crate) struct Way {
     pub(crate) checks: Vec<FailedCheck>,
 }
 
-impl Desk {
-    /// Gives the role to the other node, or says what would come of it.
-    pub(crate) async fn give_role_away(
-        &self,
-        order: SwitchOver,
-        by: String,
-    ) -> Result<SwitchoverReply, ApiError> {
-        let _turn = self.take_turn()?;
-        let mut ways = Vec::new();
-        for role in self.meant(order.group.as_deref())? {
-            let way = self.way(role, order.force)?;
-            if !order.force {
-                may_stay_there(&way.role.redundancy.status())?;
-            }
-            ways.push(way);
+/// Gives the role to the other node, or says what would come of it.
+pub(crate) async fn switch_over(
+    ctx: &Api,
+    order: SwitchOver,
+    by: String,
+) -> Result<SwitchoverReply, ApiError> {
+    let _turn = lock_role_change(ctx)?;
+    let mut ways = Vec::new();
+    for role in selected_groups(&ctx.view, order.group.as_deref())? {
+        let way = plan_switchover(&ctx.view, role, order.force)?;
+        if !order.force {
+            may_stay_there(&way.role.redundancy.status())?;
         }
-        let mut reply = SwitchoverReply {
-            dry_run: order.dry_run,
-            sessions: self.data_plane.counts().sessions,
-            ..SwitchoverReply::default()
-        };
-        for way in ways {
-            reply.to = self.site.name(way.to);
-            if !order.dry_run {
-                tracing::info!(by, to = reply.to, group = %way.role.name, "an operator gives the role away");
-                let taken = self.hand_over(&way, self.clock.now(), Parting::Order).await;
-                let taken = taken.map_err(|error| in_part(error, &reply.groups))?;
-                reply.taken_after_us = reply.taken_after_us.max(Some(taken));
-            }
-            reply.groups.extend(self.roles.label(&way.role));
-            reply.checks = way.checks;
-        }
-        Ok(reply)
+        ways.push(way);
     }
-
-    /// The roles that an order is about: that of the `group` that it names, else all that are here. One at least.
-    pub(crate) fn meant(&self, group: Option<&str>) -> Result<Vec<&Role>, ApiError> {
-        let refused = |reason: String| ApiError::Refused { reason };
-        let first = self.roles.first();
-        let first = first.ok_or_else(|| refused(NOTHING_SHARED.to_owned()))?;
-        let is_meant =
-            |role: &&Role| group.map_or(role.is_ours(), |name| role.name.as_str() == name);
-        let meant: Vec<_> = self.roles.iter().filter(is_meant).collect();
-        match group {
-            _ if !meant.is_empty() => Ok(meant),
-            // It will be said where that one is.
-            None => Ok(vec![first]),
-            Some(_) => Err(refused(format!(
-                "this node runs no such redundancy-group; it has {}",
-                names(self.roles.iter())
-            ))),
+    let mut reply = SwitchoverReply {
+        dry_run: order.dry_run,
+        sessions: ctx.view.data_plane.counts().sessions,
+        ..SwitchoverReply::default()
+    };
+    for way in ways {
+        reply.to = ctx.view.site.name(way.to);
+        if !order.dry_run {
+            tracing::info!(by, to = reply.to, group = %way.role.name, "an operator gives the role away");
+            let taken = hand_over(&ctx.view, &way, ctx.view.clock.now(), Parting::Order).await;
+            let taken = taken.map_err(|error| in_part(error, &reply.groups))?;
+            reply.taken_after_us = reply.taken_after_us.max(Some(taken));
         }
+        reply.groups.extend(ctx.view.roles.label(&way.role));
+        reply.checks = way.checks;
     }
+    Ok(reply)
+}
 
-    /// For whoever wants the role to move: nobody else does until what this returns is dropped.
-    pub(crate) fn take_turn(&self) -> Result<OwnedMutexGuard<()>, ApiError> {
-        let turn = Arc::clone(&self.turn).try_lock_owned();
-        turn.map_err(|_taken| ApiError::Refused {
-            reason: BUSY.to_owned(),
-        })
+/// The roles that an order is about: that of the `group` that it names, else all that are here. One at least.
+pub(crate) fn selected_groups(ctx: &NodeView, group: Option<&str>) -> Result<Vec<&Role>, ApiError> {
+    let refused = |reason: String| ApiError::Refused { reason };
+    let first = ctx.roles.first();
+    let first = first.ok_or_else(|| refused(NOTHING_SHARED.to_owned()))?;
+    let is_meant = |role: &&Role| group.map_or(role.is_ours(), |name| role.name.as_str() == name);
+    let meant: Vec<_> = ctx.roles.iter().filter(is_meant).collect();
+    match group {
+        _ if !meant.is_empty() => Ok(meant),
+        // It will be said where that one is.
+        None => Ok(vec![first]),
+        Some(_) => Err(refused(format!(
+            "this node runs no such redundancy-group; it has {}",
+            names(ctx.roles.iter())
+        ))),
     }
+}
 
-    /// Whether there is a role here that somebody would take, and nothing is lost by it, or it is forced.
-    pub(crate) fn way(&self, role: &Role, force: bool) -> Result<Way, ApiError> {
-        let status = role.redundancy.status();
-        let heir = heir(&status).map_err(|obstacle| ApiError::Refused {
-            reason: self.obstacle(obstacle, &status),
-        })?;
-        let failed = self.verdict.borrow().judgement.failed.clone();
-        // A link that this node alone lacks is a reason to go.
-        let is_reason_to_go =
-            |failed: &Failed| failed.check == Check::Interfaces && heir.links_down() == 0;
-        let would_lose = |failed: &Failed| would_lose_something(failed) && !is_reason_to_go(failed);
-        let (grave, light): (Vec<_>, Vec<_>) = failed.into_iter().partition(would_lose);
-        if !force {
-            self.nobody_works_there()?;
-            loses_nothing(&grave)?;
-        }
-        Ok(Way {
-            role: role.clone(),
-            to: heir.node,
-            checks: grave.into_iter().chain(light).map(check).collect(),
-        })
+/// For whoever wants the role to move: nobody else does until what this returns is dropped.
+pub(crate) fn lock_role_change(ctx: &Api) -> Result<OwnedMutexGuard<()>, ApiError> {
+    let turn = Arc::clone(&ctx.turn).try_lock_owned();
+    turn.map_err(|_taken| ApiError::Refused {
+        reason: BUSY.to_owned(),
+    })
+}
+
+/// Whether there is a role here that somebody would take, and nothing is lost by it, or it is forced.
+pub(crate) fn plan_switchover(ctx: &NodeView, role: &Role, force: bool) -> Result<Way, ApiError> {
+    let status = role.redundancy.status();
+    let heir = heir(&status).map_err(|obstacle| ApiError::Refused {
+        reason: describe_obstacle(ctx, obstacle, &status),
+    })?;
+    let failed = ctx.verdict.borrow().judgement.failed.clone();
+    // A link that this node alone lacks is a reason to go.
+    let is_reason_to_go =
+        |failed: &Failed| failed.check == Check::Interfaces && heir.links_down() == 0;
+    let would_lose = |failed: &Failed| would_lose_something(failed) && !is_reason_to_go(failed);
+    let (grave, light): (Vec<_>, Vec<_>) = failed.into_iter().partition(would_lose);
+    if !force {
+        check_peer_not_in_maintenance(ctx)?;
+        loses_nothing(&grave)?;
     }
+    Ok(Way {
+        role: role.clone(),
+        to: heir.node,
+        checks: grave.into_iter().chain(light).map(check).collect(),
+    })
+}
 
-    /// Gives the role away; it may have begun to go at `begun`. Returns after how many microseconds it was taken.
-    pub(crate) async fn hand_over(
-        &self,
-        way: &Way,
-        begun: Instant,
-        parting: Parting,
-    ) -> Result<u64, ApiError> {
-        let refused = |reason: String| ApiError::Refused { reason };
-        let to = self.site.name(way.to);
-        let outcome = way.role.hand_over_since(begun, parting, PATIENCE).await;
-        if matches!(outcome, Outcome::Taken(_)) {
-            self.see_roles().await;
-        }
-        match outcome {
-            Outcome::Taken(handover) if !way.role.is_ours() => {
-                Ok(u64::try_from(handover.after.as_micros()).unwrap_or(u64::MAX))
-            }
-            Outcome::Taken(_) | Outcome::CameBack => Err(refused(format!(
-                "node {to} has not kept the role, and this one has it again; packets went on meanwhile"
-            ))),
-            Outcome::Overtaken => Err(refused(OVERTAKEN.to_owned())),
-            Outcome::Open => Err(ApiError::OutcomeUnknown {
-                reason: format!(
-                    "node {to} has not taken the role within {PATIENCE:?}; packets go on through this node, and 'tandem \
-                     show ha' says who has it"
-                ),
-            }),
-        }
+/// Gives the role away; it may have begun to go at `begun`. Returns after how many microseconds it was taken.
+pub(crate) async fn hand_over(
+    ctx: &NodeView,
+    way: &Way,
+    begun: Instant,
+    parting: Parting,
+) -> Result<u64, ApiError> {
+    let refused = |reason: String| ApiError::Refused { reason };
+    let to = ctx.site.name(way.to);
+    let outcome = way.role.hand_over_since(begun, parting, PATIENCE).await;
+    if matches!(outcome, Outcome::Taken(_)) {
+        await_role_status(ctx).await;
     }
-
-    fn obstacle(&self, obstacle: Obstacle, status: &GroupStatus) -> String {
-        let is_active_there = status
-            .peer
-            .is_some_and(|peer| peer.state == PeerState::Active);
-        let peer = self.site.peer().map(|peer| peer.name);
-        match (obstacle, peer) {
-            (Obstacle::NotActive, Some(peer)) if is_active_there && self.roles.is_active() => {
-                format!(
-                    "redundancy-group {} is not active here: ask node {peer}, at its own socket",
-                    status.group
-                )
-            }
-            (Obstacle::NotActive, Some(peer)) if is_active_there => {
-                format!("{obstacle}: ask node {peer}, at its own socket")
-            }
-            (Obstacle::NotActive, Some(_)) => {
-                format!(
-                    "{obstacle}, nor is the other one, as far as is known here: see 'tandem show ha'"
-                )
-            }
-            (Obstacle::NotActive | Obstacle::Alone | Obstacle::NotReady(_), _) => {
-                obstacle.to_string()
-            }
+    match outcome {
+        Outcome::Taken(handover) if !way.role.is_ours() => {
+            Ok(u64::try_from(handover.after.as_micros()).unwrap_or(u64::MAX))
         }
+        Outcome::Taken(_) | Outcome::CameBack => Err(refused(format!(
+            "node {to} has not kept the role, and this one has it again; packets went on meanwhile"
+        ))),
+        Outcome::Overtaken => Err(refused(OVERTAKEN.to_owned())),
+        Outcome::Open => Err(ApiError::OutcomeUnknown {
+            reason: format!(
+                "node {to} has not taken the role within {PATIENCE:?}; packets go on through this node, and 'tandem \
+                 show ha' says who has it"
+            ),
+        }),
+    }
+}
+
+fn describe_obstacle(ctx: &NodeView, obstacle: Obstacle, status: &GroupStatus) -> String {
+    let is_active_there = status
+        .peer
+        .is_some_and(|peer| peer.state == PeerState::Active);
+    let peer = ctx.site.peer().map(|peer| peer.name);
+    match (obstacle, peer) {
+        (Obstacle::NotActive, Some(peer)) if is_active_there && ctx.roles.is_active() => {
+            format!(
+                "redundancy-group {} is not active here: ask node {peer}, at its own socket",
+                status.group
+            )
+        }
+        (Obstacle::NotActive, Some(peer)) if is_active_there => {
+            format!("{obstacle}: ask node {peer}, at its own socket")
+        }
+        (Obstacle::NotActive, Some(_)) => {
+            format!(
+                "{obstacle}, nor is the other one, as far as is known here: see 'tandem show ha'"
+            )
+        }
+        (Obstacle::NotActive | Obstacle::Alone | Obstacle::NotReady(_), _) => obstacle.to_string(),
     }
 }
 

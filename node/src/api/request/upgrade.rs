@@ -5,8 +5,8 @@ use ops::ApiError;
 use proto::ops::{UpgradeMember, UpgradeReply};
 use raft::{Control, FinalizeError, MemberBuild, UpgradeStatus};
 
-use crate::api::configure::commit::because;
-use crate::api::members::refused;
+use crate::api::error::because;
+use crate::process::format::refused;
 
 pub(crate) async fn finalize(control: &Control) -> Result<UpgradeReply, ApiError> {
     match control.finalize_upgrade().await {

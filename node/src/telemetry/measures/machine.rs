@@ -13,24 +13,26 @@ use types::Instant;
 
 use super::ports::Ports;
 use super::sensors;
-use crate::api::Desk;
+use crate::process::format::exact;
 use crate::process::threads::{TICKS_A_SECOND, numbers};
-use crate::status::stats::exact;
-use crate::telemetry::GLANCE;
+use crate::status::ha::answer_ha;
+use crate::telemetry::{GLANCE, Telemetry, configured_collector};
 
 /// Between two looks.
 const PERIOD: Duration = Duration::from_secs(5);
 
-/// Keeps [`Desk::machine`] fresh while there is a collector or Prometheus may ask.
-pub(in crate::telemetry) async fn follow_machine(desk: &Desk) {
+/// Keeps [`Telemetry::machine`] fresh while there is a collector or Prometheus may ask.
+pub(in crate::telemetry) async fn follow_machine(ctx: &Telemetry) {
     let mut ports = Ports::default();
     loop {
-        if desk.collector().is_none() && !desk.settings().is_some_and(|it| it.prometheus) {
-            desk.machine.send_replace(Vec::new());
+        if configured_collector(&ctx.view).is_none()
+            && !ctx.view.api_settings().is_some_and(|it| it.prometheus)
+        {
+            ctx.machine.send_replace(Vec::new());
             tokio::time::sleep(GLANCE).await;
             continue;
         }
-        let (interfaces, now) = (desk.data_plane.interfaces(), desk.clock.now());
+        let (interfaces, now) = (ctx.view.data_plane.interfaces(), ctx.view.clock.now());
         let asked = tokio::task::spawn_blocking(move || {
             let all = [
                 of_system(|name| read(&format!("/proc/{name}"))),
@@ -42,13 +44,13 @@ pub(in crate::telemetry) async fn follow_machine(desk: &Desk) {
         });
         let (next, mut all) = asked.await.unwrap_or_default();
         ports = next;
-        if let Some(disk) = desk.answer_ha().storage.filter(|it| it.total_bytes > 0) {
+        if let Some(disk) = answer_ha(&ctx.view).storage.filter(|it| it.total_bytes > 0) {
             let used = disk.total_bytes.saturating_sub(disk.free_bytes);
             let states = [("used", used), ("free", disk.free_bytes)];
             all.extend(kinds::FILESYSTEM_USAGE.by(&[], "system.filesystem.state", states));
             all.push(kinds::FILESYSTEM_LIMIT.of(&[], disk.total_bytes));
         }
-        desk.machine.send_replace(all);
+        ctx.machine.send_replace(all);
         tokio::time::sleep(PERIOD).await;
     }
 }
@@ -161,7 +163,7 @@ fn of_process(now: Instant) -> Vec<Measure> {
         .ok()
         .map(|it| it.skip(1).count());
     all.extend(open.map(|it| kinds::DESCRIPTORS.of(&[], it)));
-    if let Ok(usage) = getrusage(UsageWho::RUSAGE_SELF) {
+    if let Ok(usage) = getrusage(UsageWho::RUSAGE_self) {
         let seconds = |time: TimeVal| exact(time.num_microseconds().unsigned_abs()) / 1e6;
         let modes = [
             ("user", seconds(usage.user_time())),

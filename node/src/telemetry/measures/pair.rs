@@ -6,8 +6,8 @@ use vrrp::frame::Invalid;
 use vrrp::{LinkStatus, MemberStatus};
 
 use super::{ERROR, INTERFACE};
-use crate::api::Desk;
 use crate::process::format;
+use crate::status::NodeView;
 use crate::telemetry::seconds;
 
 #[rustfmt::skip]
@@ -16,72 +16,69 @@ const VERDICTS: &[&str] = &["protected", "degraded", "unprotected", "maintenance
 const VRRP: &[&str] = &["initialize", "backup", "active"];
 const DIRECTION: &str = "network.io.direction";
 
-impl Desk {
-    pub(super) fn of_pair(&self) -> Vec<Measure> {
-        let judgement = self.verdict.borrow().judgement.clone();
-        let mut all = kinds::VERDICT.one_hot(&[], ("state", VERDICTS), judgement.verdict.as_str());
-        let passes = |check: Check| judgement.failed.iter().all(|it| it.check != check);
-        let checks = Check::ALL.map(|it| (it.as_str(), u64::from(passes(it))));
-        all.extend(kinds::READINESS.by(&[], "check", checks));
-        all.extend(self.of_other_node());
-        all.extend(self.of_consensus());
-        let status = self.roles.status();
-        all.extend(status.iter().flat_map(|it| &it.links).flat_map(of_link));
-        for member in self.roles.statuses().iter().flat_map(|it| &it.members) {
-            all.extend(of_router(
-                &format::interface(&self.data_plane, member.giid),
-                member,
-            ));
-        }
-        all
+pub(super) fn of_pair(ctx: &NodeView) -> Vec<Measure> {
+    let judgement = ctx.verdict.borrow().judgement.clone();
+    let mut all = kinds::VERDICT.one_hot(&[], ("state", VERDICTS), judgement.verdict.as_str());
+    let passes = |check: Check| judgement.failed.iter().all(|it| it.check != check);
+    let checks = Check::ALL.map(|it| (it.as_str(), u64::from(passes(it))));
+    all.extend(kinds::READINESS.by(&[], "check", checks));
+    all.extend(of_other_node(ctx));
+    all.extend(of_consensus(ctx));
+    let status = ctx.roles.status();
+    all.extend(status.iter().flat_map(|it| &it.links).flat_map(of_link));
+    for member in ctx.roles.statuses().iter().flat_map(|it| &it.members) {
+        all.extend(of_router(
+            &format::interface(&ctx.data_plane, member.giid),
+            member,
+        ));
     }
+    all
+}
 
-    /// What the other node has not reported is a gap.
-    fn of_other_node(&self) -> Vec<Measure> {
-        let (Some(peer), Some(pair)) = (self.site.peer(), self.verdict.borrow().pair.clone())
-        else {
-            return Vec::new();
-        };
-        let named = [("tandem.peer.node", peer.name.as_str())];
-        let (here, there) = (
-            Some(&pair.here),
-            pair.peer.as_ref().and_then(|it| it.report.as_ref()),
+/// What the other node has not reported is a gap.
+fn of_other_node(ctx: &NodeView) -> Vec<Measure> {
+    let (Some(peer), Some(pair)) = (ctx.site.peer(), ctx.verdict.borrow().pair.clone()) else {
+        return Vec::new();
+    };
+    let named = [("tandem.peer.node", peer.name.as_str())];
+    let (here, there) = (
+        Some(&pair.here),
+        pair.peer.as_ref().and_then(|it| it.report.as_ref()),
+    );
+    let mut all = Vec::new();
+    for (direction, from, to) in [("receive", there, here), ("transmit", here, there)] {
+        let way = [named.as_slice(), &[(DIRECTION, direction)]].concat();
+        all.extend(from.map(|it| kinds::SYNC_LAG.of(&way, it.pending)));
+        all.extend(to.map(|it| kinds::SYNC_DELAY.of(&way, it.lag.as_secs_f64())));
+    }
+    let ahead_us = ctx.roles.status().and_then(|it| it.clock_ahead_us());
+    all.extend(ahead_us.map(|us| kinds::CLOCK_OFFSET.of(&named, seconds(us))));
+    all
+}
+
+fn of_consensus(ctx: &NodeView) -> Vec<Measure> {
+    let (control, state) = (&ctx.cluster.control, &ctx.cluster.state);
+    let on_disk = control.status().group.to_string();
+    let mut all = vec![kinds::RAFT_FSYNC.of(&[("group", &on_disk)], control.storage().syncs)];
+    for (status, effort) in [
+        (control.status(), control.effort()),
+        (state.status(), state.effort()),
+    ] {
+        let leads = status.leader == Some(ctx.site.id);
+        let (name, role) = (
+            status.group.to_string(),
+            if leads { "leader" } else { "follower" },
         );
-        let mut all = Vec::new();
-        for (direction, from, to) in [("receive", there, here), ("transmit", here, there)] {
-            let way = [named.as_slice(), &[(DIRECTION, direction)]].concat();
-            all.extend(from.map(|it| kinds::SYNC_LAG.of(&way, it.pending)));
-            all.extend(to.map(|it| kinds::SYNC_DELAY.of(&way, it.lag.as_secs_f64())));
-        }
-        let ahead_us = self.roles.status().and_then(|it| it.clock_ahead_us());
-        all.extend(ahead_us.map(|us| kinds::CLOCK_OFFSET.of(&named, seconds(us))));
-        all
+        let group = [("group", name.as_str())];
+        let outcomes = [
+            ("success", effort.proposals),
+            ("failure", effort.failed_proposals),
+        ];
+        all.extend(kinds::RAFT_ROLE.one_hot(&group, ("role", &["leader", "follower"]), role));
+        all.extend(kinds::RAFT_PROPOSALS.by(&group, "outcome", outcomes));
+        all.push(kinds::RAFT_COMMIT.of(&group, effort.proposal_times));
     }
-
-    fn of_consensus(&self) -> Vec<Measure> {
-        let (control, state) = (&self.cluster.control, &self.cluster.state);
-        let on_disk = control.status().group.to_string();
-        let mut all = vec![kinds::RAFT_FSYNC.of(&[("group", &on_disk)], control.storage().syncs)];
-        for (status, effort) in [
-            (control.status(), control.effort()),
-            (state.status(), state.effort()),
-        ] {
-            let leads = status.leader == Some(self.site.id);
-            let (name, role) = (
-                status.group.to_string(),
-                if leads { "leader" } else { "follower" },
-            );
-            let group = [("group", name.as_str())];
-            let outcomes = [
-                ("success", effort.proposals),
-                ("failure", effort.failed_proposals),
-            ];
-            all.extend(kinds::RAFT_ROLE.one_hot(&group, ("role", &["leader", "follower"]), role));
-            all.extend(kinds::RAFT_PROPOSALS.by(&group, "outcome", outcomes));
-            all.push(kinds::RAFT_COMMIT.of(&group, effort.proposal_times));
-        }
-        all
-    }
+    all
 }
 
 fn of_link(link: &LinkStatus) -> Vec<Measure> {

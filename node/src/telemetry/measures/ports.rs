@@ -10,8 +10,8 @@ use types::Instant;
 use super::INTERFACE;
 use super::machine::read;
 use super::sensors::status;
+use crate::process::format::exact;
 use crate::process::threads::numbers;
-use crate::status::stats::exact;
 
 /// The bytes that each device had received and sent at the last look, and when that was.
 #[derive(Debug, Default)]

@@ -5,8 +5,9 @@ use proto::ops::{BgpNeighbor, OspfNeighbor};
 use telemetry::{Measure, kinds};
 
 use super::INTERFACE;
-use crate::api::Desk;
-use crate::status::stats::exact;
+use crate::process::format::exact;
+use crate::status::NodeView;
+use crate::status::routing::answer_routing;
 
 /// RFC 4271 §8.2.2.
 #[rustfmt::skip]
@@ -15,31 +16,29 @@ const BGP: &[&str] = &["idle", "connect", "active", "opensent", "openconfirm", "
 #[rustfmt::skip]
 const OSPF: &[&str] = &["down", "attempt", "init", "2_way", "exstart", "exchange", "loading", "full"];
 
-impl Desk {
-    pub(super) fn of_routing(&self) -> Vec<Measure> {
-        let (updates, restarts) = {
-            let view = self.routing.borrow();
-            let restarts = view.stack.iter().flat_map(|stack| {
-                stack.protocols.iter().filter(|(origin, protocol)| {
-                    let has_stale = stack.stale.len_of(**origin) > 0;
-                    protocol.holds_since().is_some()
-                        && (has_stale || view.updates.is_restarting(**origin))
-                })
-            });
-            (view.updates, restarts.count())
-        };
-        let mut all = vec![
-            kinds::PROGRAMMING.of(&[], updates.latencies),
-            kinds::CONVERGENCE.of(&[], updates.holds),
-            kinds::RESTART.of(&[], updates.restarts),
-            kinds::RESTARTS.of(&[], restarts),
-        ];
-        let routing = self.answer_routing();
-        all.extend(routing.bgp_neighbors.iter().flat_map(of_bgp));
-        all.extend(routing.ospf_neighbors.iter().flat_map(of_ospf));
-        all.extend(self.data_plane.peers().paths.iter().flat_map(of_path));
-        all
-    }
+pub(super) fn of_routing(ctx: &NodeView) -> Vec<Measure> {
+    let (updates, restarts) = {
+        let view = ctx.routing.borrow();
+        let restarts = view.stack.iter().flat_map(|stack| {
+            stack.protocols.iter().filter(|(origin, protocol)| {
+                let has_stale = stack.stale.len_of(**origin) > 0;
+                protocol.holds_since().is_some()
+                    && (has_stale || view.updates.is_restarting(**origin))
+            })
+        });
+        (view.updates, restarts.count())
+    };
+    let mut all = vec![
+        kinds::PROGRAMMING.of(&[], updates.latencies),
+        kinds::CONVERGENCE.of(&[], updates.holds),
+        kinds::RESTART.of(&[], updates.restarts),
+        kinds::RESTARTS.of(&[], restarts),
+    ];
+    let routing = answer_routing(ctx);
+    all.extend(routing.bgp_neighbors.iter().flat_map(of_bgp));
+    all.extend(routing.ospf_neighbors.iter().flat_map(of_ospf));
+    all.extend(ctx.data_plane.peers().paths.iter().flat_map(of_path));
+    all
 }
 
 /// Named as the registry names it.

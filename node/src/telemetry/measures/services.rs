@@ -10,8 +10,8 @@ use telemetry::{Measure, kinds};
 use types::alarm::Severity;
 
 use super::ERROR;
-use crate::api::Desk;
-use crate::telemetry::Reader;
+use crate::status::NodeView;
+use crate::telemetry::{Reader, Telemetry};
 
 const SEVERITY: &str = "tandem.alarm.severity";
 const DIRECTION: &str = "network.io.direction";
@@ -22,28 +22,25 @@ const CHANGES: [(&str, &str); 3] = [
     ("clear", "cleared"),
 ];
 
-impl Desk {
-    pub(super) fn of_services(&self) -> Vec<Measure> {
-        let (kept, short) = (*self.oversight.kept.borrow(), [("tier", "short")]);
-        let picture = Arc::clone(&self.oversight.board.borrow().picture);
-        let mut all = vec![
-            kinds::SAMPLE.of(&short, kept.times),
-            kinds::SAMPLES_LATE.of(&short, kept.late),
-            kinds::REQUESTS.of(&[("url.scheme", "https")], self.web.calls()),
-            kinds::EVENTS_LOST.of(&[(ERROR, "queue_full")], self.oversight.lost()),
-        ];
-        all.extend(of_sockets(&self.web.census()));
-        all.extend(of_journal(&picture));
-        all
-    }
+pub(super) fn of_services(ctx: &NodeView) -> Vec<Measure> {
+    let (kept, short) = (*ctx.records.kept.borrow(), [("tier", "short")]);
+    let picture = Arc::clone(&ctx.records.board.borrow().picture);
+    let mut all = vec![
+        kinds::SAMPLE.of(&short, kept.times),
+        kinds::SAMPLES_LATE.of(&short, kept.late),
+        kinds::REQUESTS.of(&[("url.scheme", "https")], ctx.web.calls()),
+        kinds::EVENTS_LOST.of(&[(ERROR, "queue_full")], ctx.records.lost()),
+    ];
+    all.extend(of_sockets(&ctx.web.census()));
+    all.extend(of_journal(&picture));
+    all
+}
 
-    /// An order to commit has been answered so.
-    pub(crate) fn count_commit(&self, outcome: &str, took: Duration) {
-        self.tally
-            .add(&kinds::COMMITS, &[("outcome", outcome)], 1.0);
-        self.tally
-            .time(&kinds::COMMIT, &[("outcome", outcome)], took);
-    }
+/// An order to commit has been answered so.
+pub(crate) fn count_commit(ctx: &Telemetry, outcome: &str, took: Duration) {
+    ctx.tally.add(&kinds::COMMITS, &[("outcome", outcome)], 1.0);
+    ctx.tally
+        .time(&kinds::COMMIT, &[("outcome", outcome)], took);
 }
 
 fn of_sockets(now: &Census) -> Vec<Measure> {
@@ -100,14 +97,14 @@ fn of_journal(picture: &JournalView) -> Vec<Measure> {
 }
 
 /// Gives commits and recoveries their series before the first one.
-pub(in crate::telemetry) fn expect_rare(desk: &Desk) {
-    desk.tally.expect(&kinds::REPLAYED, &[]);
+pub(in crate::telemetry) fn expect_rare(ctx: &Telemetry) {
+    ctx.tally.expect(&kinds::REPLAYED, &[]);
     for kind in [&kinds::COMMITS, &kinds::COMMIT] {
-        desk.tally.expect(kind, &[("outcome", "committed")]);
+        ctx.tally.expect(kind, &[("outcome", "committed")]);
     }
     for kind in [&kinds::RECOVERIES, &kinds::RECOVERY] {
         for outcome in ["ok", "ok_peer", "token_unknown", "gap"] {
-            desk.tally.expect(kind, &[("outcome", outcome)]);
+            ctx.tally.expect(kind, &[("outcome", outcome)]);
         }
     }
 }
@@ -126,10 +123,10 @@ pub(in crate::telemetry) fn recovery_outcome(attempt: &Attempt) -> String {
 pub(in crate::telemetry) struct AlarmCounter(Reader);
 
 impl AlarmCounter {
-    pub(in crate::telemetry) fn new(desk: &Desk) -> Self {
+    pub(in crate::telemetry) fn new(ctx: &Telemetry) -> Self {
         for (severity, _) in Severity::WORDS {
             for (_, to) in CHANGES {
-                desk.tally.expect(
+                ctx.tally.expect(
                     &kinds::ALARM_TRANSITIONS,
                     &[(SEVERITY, severity), ("to", to)],
                 );
@@ -138,13 +135,13 @@ impl AlarmCounter {
         Self(Reader::default())
     }
 
-    pub(in crate::telemetry) fn look(&mut self, desk: &Desk) {
-        self.0.each(desk, |event: &Event| {
+    pub(in crate::telemetry) fn look(&mut self, ctx: &Telemetry) {
+        self.0.each(ctx, |event: &Event| {
             if let Some((change, key)) = &event.alarm
                 && let Some((_, to)) = CHANGES.iter().find(|(known, _)| known == change)
             {
                 let severity = Definition::of(&key.kind).severity.as_str();
-                desk.tally.add(
+                ctx.tally.add(
                     &kinds::ALARM_TRANSITIONS,
                     &[(SEVERITY, severity), ("to", to)],
                     1.0,

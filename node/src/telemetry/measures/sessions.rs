@@ -5,80 +5,77 @@ use telemetry::{Measure, kinds};
 use types::Durations;
 
 use super::ERROR;
-use crate::api::Desk;
-use crate::status::stats::exact;
+use crate::process::format::exact;
+use crate::status::NodeView;
 use crate::status::threads::PROCESS;
 
 const TRANSPORT: &str = "network.transport";
 
-impl Desk {
-    pub(super) fn of_threads(&self) -> Vec<Measure> {
-        let named = |name| [("tandem.process.name", PROCESS), ("thread.name", name)];
-        let (mut all, census) = (Vec::new(), self.census.borrow().clone());
-        for (name, thread) in &census.threads {
-            let used = thread.used;
-            let modes = [
-                ("user", used.user),
-                ("system", used.system),
-                ("iowait", used.iowait),
-            ];
-            all.extend(kinds::THREAD_TIME.by(&named(name.as_str()), "cpu.mode", modes));
-        }
-        for it in self.data_plane.processors() {
-            all.push(kinds::QUEUE_WAIT.of(&named(it.thread), it.waits));
-            all.push(kinds::TASK.of(&named(it.thread), it.tasks));
-        }
-        all
-    }
-
-    pub(super) fn of_sessions(&self) -> Vec<Measure> {
-        let counts = self.data_plane.counts();
-        let (used, limit) = (counts.sessions, self.data_plane.max_sessions());
-        let share = exact(used) / exact(limit);
-        let mut all = vec![
-            kinds::SESSION_TABLE_USAGE.of(&[], used),
-            kinds::SESSION_TABLE_LIMIT.of(&[], limit),
-            kinds::SESSION_TABLE_UTILIZATION.of(&[], share),
-            kinds::FLOW_TABLE_USAGE.of(&[], 2 * used),
-            kinds::FLOW_TABLE_LIMIT.of(&[], 2 * limit),
-            kinds::FLOW_TABLE_UTILIZATION.of(&[], share),
-            kinds::SESSION_LIFE.of(&[], self.merged(Lives::spans)),
+pub(super) fn of_threads(ctx: &NodeView) -> Vec<Measure> {
+    let named = |name| [("tandem.process.name", PROCESS), ("thread.name", name)];
+    let (mut all, census) = (Vec::new(), ctx.census.borrow().clone());
+    for (name, thread) in &census.threads {
+        let used = thread.used;
+        let modes = [
+            ("user", used.user),
+            ("system", used.system),
+            ("iowait", used.iowait),
         ];
-        let errors = [
-            ("session_not_found", counts.orphans),
-            ("no_room", counts.unheld),
-            ("port_collision", counts.collisions),
-        ];
-        all.extend(kinds::SESSION_ERRORS.by(&[], ERROR, errors));
-        let active = self.oversight.shares.borrow().transports;
-        for (transport, active) in Transport::ALL.into_iter().zip(active) {
-            let by = [(TRANSPORT, transport.as_str())];
-            let [opened, refused] =
-                [true, false].map(|is| self.merged(|it| it.setups(transport, is)));
-            all.push(kinds::SESSIONS.of(&by, active));
-            all.push(kinds::SESSIONS_CREATED.of(&by, opened.count()));
-            all.extend(kinds::SESSION_SETUP.by(
-                &by,
-                "outcome",
-                [("success", opened), ("failure", refused)],
-            ));
-        }
-        let summed = |read: &dyn Fn(&Lives) -> u64| self.data_plane.lives(read).iter().sum::<u64>();
-        for why in Ending::ALL {
-            let error = Some((ERROR, why.as_str())).filter(|_| why != Ending::Finished);
-            all.push(kinds::SESSIONS_CLOSED.of(error.as_slice(), summed(&|it| it.ended(why))));
-        }
-        let modified = Modification::ALL.map(|how| (how.as_str(), summed(&|it| it.modified(how))));
-        all.extend(kinds::SESSIONS_MODIFIED.by(&[], "reason", modified));
-        all
+        all.extend(kinds::THREAD_TIME.by(&named(name.as_str()), "cpu.mode", modes));
     }
+    for it in ctx.data_plane.processors() {
+        all.push(kinds::QUEUE_WAIT.of(&named(it.thread), it.waits));
+        all.push(kinds::TASK.of(&named(it.thread), it.tasks));
+    }
+    all
+}
 
-    /// Of all session processors.
-    fn merged(&self, read: impl Fn(&Lives) -> Durations) -> Durations {
-        let mut all = Durations::NONE;
-        for one in self.data_plane.lives(read) {
-            all.merge(&one);
-        }
-        all
+pub(super) fn of_sessions(ctx: &NodeView) -> Vec<Measure> {
+    let counts = ctx.data_plane.counts();
+    let (used, limit) = (counts.sessions, ctx.data_plane.max_sessions());
+    let share = exact(used) / exact(limit);
+    let mut all = vec![
+        kinds::SESSION_TABLE_USAGE.of(&[], used),
+        kinds::SESSION_TABLE_LIMIT.of(&[], limit),
+        kinds::SESSION_TABLE_UTILIZATION.of(&[], share),
+        kinds::FLOW_TABLE_USAGE.of(&[], 2 * used),
+        kinds::FLOW_TABLE_LIMIT.of(&[], 2 * limit),
+        kinds::FLOW_TABLE_UTILIZATION.of(&[], share),
+        kinds::SESSION_LIFE.of(&[], merged(ctx, Lives::spans)),
+    ];
+    let errors = [
+        ("session_not_found", counts.orphans),
+        ("no_room", counts.unheld),
+        ("port_collision", counts.collisions),
+    ];
+    all.extend(kinds::SESSION_ERRORS.by(&[], ERROR, errors));
+    let active = ctx.records.shares.borrow().transports;
+    for (transport, active) in Transport::ALL.into_iter().zip(active) {
+        let by = [(TRANSPORT, transport.as_str())];
+        let [opened, refused] = [true, false].map(|is| merged(ctx, |it| it.setups(transport, is)));
+        all.push(kinds::SESSIONS.of(&by, active));
+        all.push(kinds::SESSIONS_CREATED.of(&by, opened.count()));
+        all.extend(kinds::SESSION_SETUP.by(
+            &by,
+            "outcome",
+            [("success", opened), ("failure", refused)],
+        ));
     }
+    let summed = |read: &dyn Fn(&Lives) -> u64| ctx.data_plane.lives(read).iter().sum::<u64>();
+    for why in Ending::ALL {
+        let error = Some((ERROR, why.as_str())).filter(|_| why != Ending::Finished);
+        all.push(kinds::SESSIONS_CLOSED.of(error.as_slice(), summed(&|it| it.ended(why))));
+    }
+    let modified = Modification::ALL.map(|how| (how.as_str(), summed(&|it| it.modified(how))));
+    all.extend(kinds::SESSIONS_MODIFIED.by(&[], "reason", modified));
+    all
+}
+
+/// Of all session processors.
+fn merged(ctx: &NodeView, read: impl Fn(&Lives) -> Durations) -> Durations {
+    let mut all = Durations::NONE;
+    for one in ctx.data_plane.lives(read) {
+        all.merge(&one);
+    }
+    all
 }

@@ -1,0 +1,71 @@
+//! x
+
+use alarms::Entry;
+use futures::StreamExt as _;
+use ops::NodeSlot;
+use raft::PeerRequest;
+
+use super::Api;
+use super::configure::commit::check_config;
+use crate::peer::rpc::{ENTRIES, Letter, Question, letter};
+
+/// Questions that are worked on at once: an order may take half a minute.
+const AT_ONCE: usize = 16;
+
+const SHIPMENT: usize = 256 << 10;
+
+/// Answers the other node's questions for as long as they come.
+pub(crate) async fn serve_peer(ctx: &Api, place: &NodeSlot) {
+    let Some(rpc) = &ctx.view.cluster.counsel else {
+        return std::future::pending().await;
+    };
+    let questions = rpc.listen();
+    let questions =
+        futures::stream::unfold(questions, async |mut all| Some((all.next().await?, all)));
+    let answer = async |PeerRequest { question, answer }| {
+        if let Some(bytes) = handle_request(ctx, &question, place).await {
+            let _gone = answer.send(bytes.into());
+        }
+    };
+    questions.for_each_concurrent(AT_ONCE, answer).await;
+}
+
+async fn handle_request(ctx: &Api, question: &[u8], place: &NodeSlot) -> Option<Vec<u8>> {
+    let Letter(question) = Letter::decode(question).ok()?;
+    let beyond = |known| {
+        ctx.view
+            .records
+            .board
+            .borrow()
+            .journal
+            .beyond(known, ENTRIES)
+    };
+    match question {
+        Question::Relay(call) => letter(call.answer(place).await),
+        Question::Sessions(about) => letter(bytes::Bytes::from(
+            ctx.view.web.deliver(about.into()).await?,
+        )),
+        Question::Objections(text) => {
+            let owned = ctx.clone();
+            let checked =
+                tokio::task::spawn_blocking(move || check_config(&owned.view, &text).err()).await;
+            letter(checked.ok()?.map(|objection| objection.to_string()))
+        }
+        Question::Journal(known) => letter(beyond(&known)),
+        Question::JournalInWords(known) => letter(
+            beyond(&known)
+                .into_iter()
+                .map(Entry::in_words)
+                .collect::<Vec<_>>(),
+        ),
+        Question::Metrics(wanted) => {
+            let node = ctx.view.site.node.clone();
+            letter(
+                ctx.records
+                    .vault(move |vault| vault.store(&node).ship(wanted, SHIPMENT))
+                    .await
+                    .ok()?,
+            )
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! x
+
+use ops::ApiError;
+use proto::ops::DropCandidatesReply;
+use raft::ProposeError;
+use raft_state::{ControlCommand, ControlOutcome};
+use types::Name;
+
+use crate::status::NodeView;
+
+/// Forgets candidates, up to the first one that cannot be.
+pub(crate) async fn drop_candidates(
+    ctx: &NodeView,
+    names: Vec<String>,
+) -> Result<DropCandidatesReply, ApiError> {
+    for (done, name) in names.iter().enumerate() {
+        if names.iter().take(done).any(|before| before == name) {
+            continue;
+        }
+        let (why, is_open) = match drop_candidate(ctx, name.as_str().into()).await {
+            Ok(ControlOutcome::CandidateDropped) => continue,
+            Ok(other) => (other.to_string(), false),
+            Err(error) => (
+                error.to_string(),
+                matches!(error, ProposeError::Unknown { .. }),
+            ),
+        };
+        let reason = match names.get(..done) {
+            None | Some([]) => why,
+            Some(forgotten) => format!("{why}; forgotten before: {}", forgotten.join(", ")),
+        };
+        return Err(if is_open {
+            ApiError::OutcomeUnknown { reason }
+        } else {
+            ApiError::Refused { reason }
+        });
+    }
+    Ok(DropCandidatesReply {
+        names,
+        ..DropCandidatesReply::default()
+    })
+}
+
+async fn drop_candidate(ctx: &NodeView, name: Name) -> Result<ControlOutcome, ProposeError> {
+    let control = &ctx.cluster.control;
+    if control.state().candidates().get(name.as_str()).is_none() {
+        // Whatever was typed need not be written down on every disk.
+        return Ok(ControlOutcome::CandidateUnknown { name });
+    }
+    let command = ControlCommand::DropCandidate { name };
+    control.propose(command).await
+}

@@ -1,0 +1,22 @@
+//! x
+
+use std::process::ExitCode;
+
+use anyhow::Context;
+
+pub(crate) fn client(work: impl Future<Output = ExitCode>) -> ExitCode {
+    client_runtime(async { Ok(work.await) }).unwrap_or_else(|error| {
+        eprintln!("error: {error:#}");
+        ExitCode::FAILURE
+    })
+}
+
+pub(crate) fn client_runtime<T>(
+    work: impl Future<Output = anyhow::Result<T>>,
+) -> anyhow::Result<T> {
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .context("no runtime for the client")?
+        .block_on(work)
+}

@@ -1,0 +1,68 @@
+//! x
+
+use proto::ops::{ClusterMember, MembersReply};
+use raft::{GroupStatus, MemberRole, Membership, OpenToken};
+use raft_state::MemberRecord;
+use types::NodeId;
+
+use super::NodeView;
+use crate::process::format::millis;
+
+pub(crate) fn answer_members(ctx: &NodeView) -> MembersReply {
+    let (control, state) = (ctx.cluster.control.status(), ctx.cluster.state.status());
+    let membership = ctx.cluster.membership.as_ref();
+    let records = membership.map(Membership::records).unwrap_or_default();
+    let tokens = membership.map(Membership::open_tokens);
+    let ids = control.members.iter().map(|member| member.id);
+    let record_of = |id: NodeId| records.iter().find(|record| record.id == id);
+    MembersReply {
+        cluster: ctx.cluster.id().to_owned(),
+        managed: !records.is_empty(),
+        tokens: token_rows(ctx, tokens.unwrap_or_default()),
+        members: ids
+            .filter_map(|id| member(id, (&control, &state), record_of(id)))
+            .collect(),
+        ..MembersReply::default()
+    }
+}
+
+pub(crate) fn token_rows(ctx: &NodeView, open: Vec<OpenToken>) -> Vec<proto::ops::OpenToken> {
+    let token = |token: OpenToken| proto::ops::OpenToken {
+        id: token.id,
+        kind: token.kind.word().to_owned(),
+        replaces: token.replaces.map(|id| ctx.site.name(id)),
+        expires_unix_ms: token.expires_unix_s * 1_000,
+    };
+    open.into_iter().map(token).collect()
+}
+
+pub(crate) fn member(
+    id: NodeId,
+    (control, state): (&GroupStatus, &GroupStatus),
+    record: Option<&MemberRecord>,
+) -> Option<ClusterMember> {
+    let status = control.member(id)?;
+    let stays = record.is_none_or(Membership::stays);
+    let newest = record.and_then(|record| record.certificates.first());
+    let known = record.map_or(0, |record| record.certificates.len());
+    let told = record.map(|record| record.software.clone());
+    Some(ClusterMember {
+        id: u32::from(id.0),
+        name: status.name.to_string(),
+        kind: status.kind.word().to_owned(),
+        standing: if stays { "member" } else { "leaving" }.to_owned(),
+        control: status.role.word().to_owned(),
+        state: state
+            .member(id)
+            .map_or(MemberRole::Absent, |member| member.role)
+            .word()
+            .to_owned(),
+        leader: control.leader == Some(id),
+        software: status.software.clone().or(told),
+        addresses: status.addresses.iter().map(ToString::to_string).collect(),
+        heard_ms: status.heard_ago.map(millis),
+        fingerprint: newest.map(|certificate| certificate.fingerprint.to_string()),
+        valid_until_unix_ms: newest.map(|certificate| certificate.until_unix_s * 1_000),
+        certificates: u32::try_from(known).unwrap_or(u32::MAX),
+    })
+}
