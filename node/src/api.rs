@@ -1,7 +1,6 @@
-//! What operators may ask of this node: the port of `ops`, filled with what the parts say.
+//! The node's implementation of the `ops` backend traits.
 //!
-//! Everything but `order`, `switchover`, `drill`, `maintenance`, `configure` and a restart of routing only looks. Every answer is made from snapshots, so that no question can hold
-//! up the node.
+//! Queries go to [`crate::status`]. Requests that change state are in `configure`, `members` and `request`.
 
 pub(crate) mod configure;
 pub(crate) mod error;
@@ -32,7 +31,7 @@ use runtime::Outlet;
 use types::stat::Family;
 
 use crate::peer::rpc::PeerClient;
-use crate::records::Oversight;
+use crate::records::Records;
 use crate::status::NodeView;
 use crate::status::alarms::alarm_count;
 use crate::status::cluster::answer_cluster;
@@ -63,10 +62,10 @@ use request::routing::restart_routing;
 use request::switchover::switch_over;
 
 /// Implements the backend traits of `ops`, and owns the command senders. Clones share their state.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct Api {
     pub(crate) view: NodeView,
-    pub(crate) records: Oversight,
+    pub(crate) records: Records,
     pub(crate) peer: PeerClient,
     pub(crate) telemetry: Telemetry,
     pub(crate) drills: Outlet<crate::redundancy::drill::Job>,
@@ -75,7 +74,7 @@ pub(crate) struct Api {
     pub(crate) turn: Arc<tokio::sync::Mutex<()>>,
     /// One password is checked at a time: each takes memory, and counts before the next one is looked at.
     /// The socket has one and the network another, so that a remote client cannot lock an operator out of the shell.
-    pub(crate) doorkeepers: [Arc<tokio::sync::Mutex<access::Authenticator>>; 2],
+    pub(crate) authenticators: [Arc<tokio::sync::Mutex<access::Authenticator>>; 2],
     pub(crate) pair_key: wire::PairKey,
 }
 
@@ -182,7 +181,7 @@ impl ops::Node for Api {
     }
 
     fn go_on(&self, order: QuorumRecovery, by: String) -> Answer<'_, LineageReply> {
-        Box::pin(force_quorum(&self.view, order, by))
+        Box::pin(force_quorum(self, order, by))
     }
 
     fn switch_over(&self, order: SwitchOver, by: String) -> Answer<'_, SwitchoverReply> {
@@ -198,7 +197,7 @@ impl ops::Node for Api {
     }
 
     fn drop_candidates(&self, names: Vec<String>) -> Answer<'_, DropCandidatesReply> {
-        Box::pin(drop_candidates(&self.view, names))
+        Box::pin(drop_candidates(self, names))
     }
 
     fn neighbors(&self) -> Answer<'_, NeighborsReply> {

@@ -1,4 +1,4 @@
-//! The words after `tandem`.
+//! Command-line arguments of `tandem`.
 
 use std::path::PathBuf;
 
@@ -6,7 +6,7 @@ use clap::{Args, CommandFactory as _, Parser, Subcommand};
 
 use crate::bootstrap;
 
-/// Two Linux machines, one gateway: a session-smart router that survives its own death.
+/// Two Linux machines, one gateway: a highly available, session-aware router.
 #[derive(Debug, Parser)]
 #[command(name = "tandem", version, propagate_version = true, args_conflicts_with_subcommands = true, after_help = EXAMPLES)]
 pub(crate) struct Arguments {
@@ -46,28 +46,28 @@ fn reworded(words: &[String]) -> Vec<String> {
 
 const EXAMPLES: &str = "\
 Examples:
-  tandem demo                              watch a router die without one session noticing
+  tandem demo                              demonstrate a failover that keeps every session
   tandem node --config /etc/tandem/node.toml
-  tandem                                   the shell, at this machine's node
+  tandem                                   open the shell on the local node
   tandem show ha --json
-  tandem request cluster thaw
+  tandem request cluster unfreeze
   tandem configure commit site.conf --base 4
   tandem cluster status
   tandem validate site.conf";
 
-/// Everything the one binary can be.
+/// The top-level commands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run a router node: forwarding, VRRP, replication, operator API.
     #[command(after_help = "Examples:\n  tandem node\n  tandem node --config /etc/tandem/a.toml")]
     Node(ProcessArgs),
-    /// Run a witness: it votes, it holds no sessions and forwards nothing.
+    /// Run a witness: a Raft voter that holds no sessions and forwards no packets.
     #[command(after_help = "Examples:\n  tandem witness --config /etc/tandem/witness.toml")]
     Witness(ProcessArgs),
     /// Build a lab in namespaces of its own, kill the active router, and show what was lost.
     #[cfg(feature = "lab")]
     Demo(lab::demo::DemoArgs),
-    /// Laboratory: measure Tandem beside what it replaces.
+    /// Run lab tools and benchmarks.
     #[cfg(feature = "lab")]
     #[command(subcommand)]
     Lab(bench::LabCommand),
@@ -78,27 +78,27 @@ pub(crate) enum Command {
         #[arg(allow_hyphen_values = true)]
         arguments: Vec<String>,
     },
-    /// Look around and edit the configuration, with completion and help; or run such lines from a script.
+    /// Open the interactive shell, or run shell commands from a script.
     #[command(after_help = cli::SHELL_EXAMPLES)]
     Shell {
-        /// Each is one line.
+        /// Shell commands, one per argument.
         #[arg(value_name = "LINE")]
         lines: Vec<String>,
         #[command(flatten)]
         args: cli::ShellArgs,
     },
-    /// Both nodes at a glance, live: threads, sessions, interfaces, alarms.
+    /// Monitor both nodes live: threads, sessions, interfaces, alarms.
     Top(cli::TopArgs),
-    /// Ask a running node.
+    /// Show the state of a running node.
     #[command(subcommand)]
     Show(cli::ShowCommand),
-    /// Tell a running node to do something.
+    /// Run an operational command on a node.
     #[command(subcommand)]
     Request(cli::RequestCommand),
-    /// Change what the cluster runs.
+    /// Change the cluster's configuration.
     #[command(subcommand)]
     Configure(cli::ConfigureCommand),
-    /// Build a cluster, let machines in, let them go.
+    /// Create a cluster and manage its members.
     #[command(subcommand)]
     Cluster(cli::ClusterCommand),
     /// Save this node's configuration, secrets and identity in one file.
@@ -111,11 +111,11 @@ pub(crate) enum Command {
         after_help = "While any node of the cluster still runs, use 'tandem cluster replace' instead.\n\nExamples:\n  tandem restore west.backup --node a\n  tandem restore west.backup --node b"
     )]
     Restore(bootstrap::restore::RestoreArgs),
-    /// Check a configuration file, or a node.toml, without touching anything.
+    /// Check a configuration file, or a node.toml, without applying it.
     Validate(cli::ValidateArgs),
 }
 
-/// How a node or a witness is told who it is.
+/// The arguments of `tandem node` and `tandem witness`.
 #[derive(Debug, Args)]
 pub(crate) struct ProcessArgs {
     /// The bootstrap file: name, members, HA links, data directory.

@@ -1,7 +1,7 @@
-//! What a machine is before it runs a node, and what it keeps for its next start.
+//! Creates and maintains the files that a member needs to start.
 //!
-//! `tandem cluster init` and `join` make `node.toml` and the folder `identity` beside it; a running
-//! member keeps the list of members in `node.toml` as the cluster has agreed on it.
+//! `tandem cluster init` and `join` write `node.toml` and the `identity` folder beside it. A running member
+//! keeps the member list in `node.toml` equal to the committed membership.
 
 pub(crate) mod backup;
 pub(crate) mod heartbeat_key;
@@ -60,13 +60,13 @@ pub(crate) fn run(command: ClusterCommand) -> ExitCode {
     client(cli::run_members(asked))
 }
 
-/// What was made, for people and for programs.
-struct Made {
+/// A command's result, as text and as JSON.
+struct CommandOutput {
     text: String,
     object: Value,
 }
 
-fn report(made: anyhow::Result<Made>, json: bool) -> ExitCode {
+fn report(made: anyhow::Result<CommandOutput>, json: bool) -> ExitCode {
     match made {
         Ok(made) if json => println!("{}", made.object),
         Ok(made) => print!("{}", made.text),
@@ -82,8 +82,8 @@ fn report(made: anyhow::Result<Made>, json: bool) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Where a member's files lie.
-struct Places {
+/// The locations of a member's files.
+struct MemberPaths {
     directory: PathBuf,
     node_toml: PathBuf,
     folder: PathBuf,
@@ -91,7 +91,7 @@ struct Places {
     data_directory: PathBuf,
 }
 
-impl Places {
+impl MemberPaths {
     /// The same where a cluster is founded: nothing may be there, not even of a join that was cut short.
     fn untouched(machine: &MachineArgs) -> anyhow::Result<Self> {
         let folder = machine.directory.join(FOLDER);
@@ -110,7 +110,7 @@ impl Places {
             node_toml: directory.join("node.toml"),
             folder: directory.join(FOLDER),
             data_directory: std::path::absolute(given)
-                .with_context(|| format!("{} is no path", given.display()))?,
+                .with_context(|| format!("{} is not a valid path", given.display()))?,
             directory,
         };
         // What lies beside the newcomer's key is of a join that was cut short.
@@ -129,7 +129,7 @@ impl Places {
         let mut states = ["control", "removed"].into_iter();
         if let Some(state) = states.find(|state| places.data_directory.join(state).exists()) {
             bail!(
-                "{}/{state} is of an earlier membership: name another --data-directory, or move that away",
+                "{}/{state} belongs to an earlier membership: name another --data-directory, or move that away",
                 places.data_directory.display()
             );
         }
@@ -144,7 +144,7 @@ impl Places {
             let kept = MemberKey::from_pem(&files::read(&path)?);
             return kept.with_context(|| {
                 format!(
-                    "{} is no key: move it away, and ask for a new token",
+                    "{} is not a valid key: move it away, and ask for a new token",
                     path.display()
                 )
             });
@@ -188,13 +188,13 @@ impl Places {
     fn secret(&self, name: &str, content: &str) -> anyhow::Result<()> {
         let path = self.file(name);
         files::replace(&path, content, files::Readers::Owner)
-            .with_context(|| format!("{} cannot be kept", path.display()))
+            .with_context(|| format!("cannot write {}", path.display()))
     }
 
     fn open(&self, name: &str, content: &str) -> anyhow::Result<()> {
         let path = self.file(name);
         files::replace(&path, content, files::Readers::Everybody)
-            .with_context(|| format!("{} cannot be kept", path.display()))
+            .with_context(|| format!("cannot write {}", path.display()))
     }
 }
 
@@ -209,7 +209,7 @@ fn already(path: &Path) -> String {
 fn check_addresses(machine: &MachineArgs) -> anyhow::Result<()> {
     for address in &machine.addresses {
         if let Err(why) = raft::check_address(*address) {
-            bail!("--address {address} {why}: write what the other members connect to");
+            bail!("--address {address} {why}: give the address that the other members connect to");
         }
     }
     for link in &machine.ha_links {
@@ -261,8 +261,8 @@ fn spare_links(machine: &MachineArgs) -> String {
         return String::new();
     }
     format!(
-        "Note: {links} HA links and {addresses} --address: when the way to that address fails, nothing can be agreed on over \
-         the other links. A machine gives one --address for each link when it founds or joins.\n"
+        "Note: {links} HA links and {addresses} --address: if the path to that address fails, Raft cannot use \
+         the other links. Give one --address for each link to 'cluster init' and 'cluster join'.\n"
     )
 }
 
@@ -284,12 +284,12 @@ mod tests {
     fn a_join_that_was_cut_short_goes_on_with_its_key() {
         let folder = std::env::temp_dir().join(format!("tandem-places-{}", std::process::id()));
         let machine = machine(&folder);
-        let refused = |machine: &MachineArgs| Places::new(machine).err().unwrap().to_string();
-        let places = Places::new(&machine).unwrap();
+        let refused = |machine: &MachineArgs| MemberPaths::new(machine).err().unwrap().to_string();
+        let places = MemberPaths::new(&machine).unwrap();
         let key = places.key().unwrap().to_pem();
         places.prove_room().unwrap();
         places.secret("member.pem", "as far as it came").unwrap();
-        let again = Places::new(&machine).unwrap();
+        let again = MemberPaths::new(&machine).unwrap();
         assert_eq!(again.key().unwrap().to_pem(), key);
 
         again.forget_key().unwrap();
@@ -309,7 +309,7 @@ mod tests {
             data_directory: "a/var".into(),
             ..machine(&folder)
         };
-        let places = Places::new(&machine).unwrap();
+        let places = MemberPaths::new(&machine).unwrap();
         let here = std::env::current_dir().unwrap();
         assert_eq!(places.data_directory, here.join("a/var"));
         std::fs::remove_dir_all(&folder).unwrap();
@@ -319,16 +319,16 @@ mod tests {
     fn an_authority_that_is_there_is_not_overwritten() {
         let folder = std::env::temp_dir().join(format!("tandem-authority-{}", std::process::id()));
         let machine = machine(&folder);
-        let places = Places::new(&machine).unwrap();
+        let places = MemberPaths::new(&machine).unwrap();
         places.secret("ca-key.pem", "of the whole cluster").unwrap();
-        for refused in [Places::new(&machine), Places::untouched(&machine)] {
+        for refused in [MemberPaths::new(&machine), MemberPaths::untouched(&machine)] {
             let refused = refused.err().unwrap().to_string();
             assert!(refused.contains("ca-key.pem exists"), "{refused}");
         }
         // A join that was refused has left its key.
         places.key().unwrap();
-        assert!(Places::new(&machine).is_ok());
-        assert!(Places::untouched(&machine).is_err());
+        assert!(MemberPaths::new(&machine).is_ok());
+        assert!(MemberPaths::untouched(&machine).is_err());
         std::fs::remove_dir_all(&folder).unwrap();
     }
 

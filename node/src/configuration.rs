@@ -1,4 +1,4 @@
-//! x
+//! Obtains the committed configuration and applies it to this node.
 
 pub(crate) mod confirm;
 pub(crate) mod devices;

@@ -1,5 +1,5 @@
-//! Readiness, computed from what all the parts say and proven against the cluster's own table; and the
-//! verdict on the pair, from the facts of both nodes.
+//! Computes this node's readiness, verified against the committed session table, and the HA verdict from the
+//! status of both nodes.
 
 mod address_conflicts;
 mod candidates;
@@ -30,7 +30,7 @@ use crate::process::threads::{Census, Meter};
 use crate::replication::drift::DriftStatus;
 use crate::roles::Roles;
 use candidates::Alarms;
-use conditions::Found;
+use conditions::ConditionStatus;
 use storage::Alarm;
 use traffic::tally;
 
@@ -74,8 +74,8 @@ impl Default for Verdict {
     }
 }
 
-/// Looks at everybody.
-pub(crate) struct Watchman {
+/// Polls all subsystems, and publishes readiness and the HA verdict.
+pub(crate) struct HealthMonitor {
     pub(crate) site: Site,
     pub(crate) clock: Clock,
     pub(crate) cluster: Cluster,
@@ -84,7 +84,7 @@ pub(crate) struct Watchman {
     pub(crate) running: watch::Receiver<Running>,
     pub(crate) drift: watch::Receiver<DriftStatus>,
     pub(crate) routing: watch::Receiver<crate::routing::View>,
-    pub(crate) conditions: watch::Receiver<Vec<Found>>,
+    pub(crate) conditions: watch::Receiver<Vec<ConditionStatus>>,
     pub(crate) verdict: watch::Sender<Verdict>,
     pub(crate) census: watch::Sender<Census>,
     pub(crate) data_directory: PathBuf,
@@ -95,9 +95,9 @@ pub(crate) struct Watchman {
     pub(crate) reached: Vec<watch::Receiver<Vec<Name>>>,
 }
 
-/// What the watchman remembers from one look to the next.
+/// State that the health monitor keeps between polls.
 #[derive(Debug, Default)]
-struct Memory {
+struct PollState {
     drops: traffic::RecentDrops,
     /// When the tables were last seen equal.
     equal_at: Option<Instant>,
@@ -130,10 +130,10 @@ struct Memory {
     damaged_stores: Vec<PathBuf>,
 }
 
-impl Watchman {
+impl HealthMonitor {
     /// Judges until the subsystem stops.
     pub(crate) async fn run(self, mut shutdown: Shutdown) {
-        let mut memory = Memory::default();
+        let mut memory = PollState::default();
         let mut meter = Meter::default();
         let mut metered = Instant::START;
         loop {
@@ -174,7 +174,7 @@ impl Watchman {
         }
     }
 
-    fn look(&self, memory: &mut Memory) -> (Verdict, NodeFacts) {
+    fn look(&self, memory: &mut PollState) -> (Verdict, NodeFacts) {
         let now = self.clock.now();
         let (control, state) = (self.cluster.control.status(), self.cluster.state.status());
         let drift = self.drift.borrow().clone();
@@ -258,7 +258,7 @@ impl Watchman {
         let reasons = reasons.join("; ");
         if before.role == NodeRole::StandbyReady && now.role != NodeRole::Active {
             tracing::warn!(
-                event = "standby-not-ready", role = %now.role, reasons, "this standby is not ready any more"
+                event = "standby-not-ready", role = %now.role, reasons, "standby is no longer ready"
             );
         } else {
             tracing::info!(role = %now.role, ready = now.ready, reasons, "readiness");
@@ -266,7 +266,7 @@ impl Watchman {
     }
 }
 
-impl Memory {
+impl PollState {
     /// How long an entry has waited. Under load there is always one that waits: that alone is no lag.
     fn lag(&mut self, applied: u64, last_log: u64, now: Instant) -> Duration {
         let still = self
@@ -317,13 +317,13 @@ impl Memory {
                 candidates::Change::Raised(name) => tracing::warn!(
                     event = "candidate",
                     %name,
-                    "a configuration that was committed while the nodes were apart does not run: read it \
-                     with 'tandem show config --candidate {name}'"
+                    "a configuration committed during a partition was superseded: read it with 'tandem show config \
+                     --candidate {name}'"
                 ),
                 candidates::Change::Cleared(name) => tracing::info!(
                     event = "candidate-over",
                     %name,
-                    "a configuration that lost was dropped"
+                    "candidate configuration dropped"
                 ),
             }
         }
@@ -344,9 +344,9 @@ impl Memory {
             .collect();
         let checks = checks.join("; ");
         if now > before {
-            tracing::warn!(event = "verdict", verdict = %now, %before, checks, "the pair is worse off");
+            tracing::warn!(event = "verdict", verdict = %now, %before, checks, "HA verdict worsened");
         } else {
-            tracing::info!(event = "verdict", verdict = %now, %before, checks, "the pair");
+            tracing::info!(event = "verdict", verdict = %now, %before, checks, "HA verdict changed");
         }
     }
 }
@@ -362,7 +362,7 @@ mod tests {
 
     #[test]
     fn replication_is_late_by_its_oldest_entry_and_not_by_being_busy() {
-        let mut memory = Memory::default();
+        let mut memory = PollState::default();
         let at = |millis| Instant::START + Duration::from_millis(millis);
         for entry in 1..=20 {
             assert_eq!(
@@ -376,7 +376,7 @@ mod tests {
 
     #[test]
     fn a_configuration_is_behind_when_it_stays_behind() {
-        let mut memory = Memory::default();
+        let mut memory = PollState::default();
         let at = |millis| Instant::START + Duration::from_millis(millis);
         let (first, second) = (Revision(1), Revision(2));
         assert_eq!(

@@ -1,11 +1,16 @@
-//! `tandem`: the process. Chooses what to be and puts the parts together.
+//! The `tandem` binary: parses the command line and runs a node, a witness, the lab or a client command.
+//!
+//! Each top-level module imports only from the rows below its own, or from those to its right:
 //!
 //! ```text
-//! main ─ args ─┬─ node ──── wiring: raft, forwarding, vrrp, ops and the bridges between them
-//!              ├─ witness ─ raft alone
-//!              ├─ demo, lab ─ the laboratory drives this same binary from outside
-//!              ├─ cluster ── machine: become a member; the rest asks a running node
-//!              └─ shell, top, show, request, configure, validate ─ the operator's client
+//! wiring witness args          startup
+//! api shutdown bootstrap       operator requests, process exit, node.toml and certificates
+//! monitoring telemetry         alarms, events, metric history, OpenTelemetry
+//! status                       read-only queries over `NodeView`
+//! redundancy quorum health     role placement, quorum loss, readiness
+//! replication routing records  session state, FRR, the journal and metric store
+//! configuration roles peer     running configuration, redundancy groups, peer messages
+//! plan probe process           configuration compilers and utilities
 //! ```
 
 mod api;
@@ -46,7 +51,7 @@ use args::{Arguments, Command};
 const DEFAULT_LOG: &str = "info,openraft=off,h2=off,hyper=off,tonic=off,tower=off,sled=warn";
 
 /// For what the kernel was asked when the process ended.
-const LAST_QUESTIONS: Duration = Duration::from_secs(1);
+const RUNTIME_STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn main() -> ExitCode {
     let arguments = Arguments::read();
@@ -100,18 +105,16 @@ fn process(file: &Path, kind: Kind) -> ExitCode {
     {
         tracing::warn!(
             %refusal,
-            "memory cannot be locked: where it is short, heartbeats may wait for the disk, and the role may move. Grant \
-             CAP_IPC_LOCK, or LimitMEMLOCK=infinity in a systemd unit"
+            "memory cannot be locked: paging may delay heartbeats and cause a failover. Grant CAP_IPC_LOCK, or \
+             LimitMEMLOCK=infinity in a systemd unit"
         );
     }
     match run(file, kind) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            if let Some(contradicted) =
-                error.downcast_ref::<replication::divergence::Contradicted>()
-            {
+            if let Some(contradicted) = error.downcast_ref::<replication::divergence::Diverged>() {
                 let refused = contradicted.start_again();
-                eprintln!("error: it cannot start again by itself: {refused}; start it");
+                eprintln!("error: automatic restart failed: {refused}; start the node manually");
             }
             eprintln!("error: {error:#}");
             match error.downcast_ref::<bootstrap::removed::Removed>() {
@@ -145,7 +148,7 @@ fn run(file: &Path, kind: Kind) -> anyhow::Result<()> {
         .thread_name("tandem")
         .enable_all()
         .build()
-        .context("no threads")?;
+        .context("cannot start the async runtime")?;
     let ended = runtime.block_on(async {
         match kind {
             Kind::Node => wiring::run(&bootstrap, file).await,
@@ -153,6 +156,6 @@ fn run(file: &Path, kind: Kind) -> anyhow::Result<()> {
         }
     });
     // A question to a device's driver may take longer than anybody waits.
-    runtime.shutdown_timeout(LAST_QUESTIONS);
+    runtime.shutdown_timeout(RUNTIME_STOP_TIMEOUT);
     ended
 }

@@ -1,12 +1,12 @@
-//! What the node keeps for its operators: alarms, events, the history of metrics (ADR 35).
+//! Tasks that produce alarms, events and the metric history.
 //!
 //! ```text
-//!  desk ──conditions, states──► warden ──board──► operators, the other node
-//!  audit, acknowledgements ───►   ▲  └──► scribe ──► vault (thread "archive") ──► disk
-//!  the other node's journal ──────┘                    ▲  ▲
-//!  desk ──readings──► recorder ────────────────────────┘  └── the other node's metrics
+//! NodeView, audit, peer's journal ──► journal task ──► snapshot ──► operators, peer
+//!                                                         ▼
+//! NodeView, peer's metrics ─────────► recorder ──► writer (thread "archive") ──► disk
 //! ```
-//! Nothing here waits for a quorum, and nothing but the vault for a disk. Forwarding waits for none of it.
+//!
+//! No task waits for a quorum, and only the writer waits for the disk. Forwarding waits for none of them.
 
 mod conditions;
 mod journal;
@@ -23,26 +23,26 @@ use tokio::sync::oneshot;
 
 use crate::configuration::confirm;
 use crate::peer::rpc::PeerClient;
-use crate::records::{Ends, Oversight, traffic, writer};
+use crate::records::{RecordChannels, Records, traffic, writer};
 use crate::status::NodeView;
 
 /// The handles that the monitoring tasks share.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct Monitor {
     pub(crate) view: NodeView,
-    pub(crate) records: Oversight,
+    pub(crate) records: Records,
     pub(crate) peer: PeerClient,
 }
 
-/// Starts all parts; they keep their files in `directory`, and answer the other node's operators at `place`.
+/// Starts the monitoring tasks, which keep their files in `directory`. `peer_rpc` serves the peer's requests.
 pub(crate) fn start(
     ctx: &Monitor,
-    ends: Ends,
-    answering: impl Future<Output = ()> + Send + 'static,
+    ends: RecordChannels,
+    peer_rpc: impl Future<Output = ()> + Send + 'static,
     directory: PathBuf,
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<()> {
-    let Ends {
+    let RecordChannels {
         board,
         kept,
         shares,
@@ -51,7 +51,7 @@ pub(crate) fn start(
     } = ends;
     let (found, journal) = oneshot::channel();
     let started = subsystem.spawn_thread("archive", move |_| writer::run(directory, found, jobs));
-    started.context("nobody can keep metrics and events")?;
+    started.context("cannot start the archive thread")?;
     let (ctx, mut shutdown) = (ctx.clone(), subsystem.shutdown());
     subsystem.spawn("oversight", async move {
         // Cancel safe: each goes on from what is on the disk and agreed on.
@@ -63,7 +63,7 @@ pub(crate) fn start(
             () = recorder::follow_peer(&ctx) => {}
             () = traffic::follow(&ctx.view.site, ctx.view.clock, &ctx.view.data_plane, &ctx.view.running, &shares) => {}
             () = confirm::watch(ctx.view.cluster.control.clone(), ctx.view.clock) => {}
-            () = answering => {}
+            () = peer_rpc => {}
             () = shutdown.requested() => {}
         }
         // A part may end because the node does, before it is told: that is no reason to call it broken.
@@ -73,7 +73,7 @@ pub(crate) fn start(
         // An empty one has not been read yet.
         if journal.entries().next().is_some() {
             let _or_lost = ctx.records
-                .vault(move |vault| vault.journal.keep(&journal))
+                .archive(move |archive| archive.journal.keep(&journal))
                 .await;
         }
     });

@@ -1,4 +1,4 @@
-//! x
+//! Messages between the two nodes of a pair, outside the Raft logs.
 
 pub(crate) mod rpc;
 pub(crate) mod status_message;

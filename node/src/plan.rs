@@ -1,17 +1,17 @@
-//! From the one checked configuration to each actor's own plan.
+//! Compiles the validated configuration into one plan per subsystem.
 //!
 //! ```text
 //! config::Valid ─┬─ policy ──► session::Policy ─┐
 //!                ├─ peers ───► svr::Plan ───────┤
 //!                ├─ routes ──► fib::Fib ────────┴─► forwarding::Plan
 //!                │     └──────────────────────────► routes::Intent ──► frr::Plan
-//!                ├─ operators ────────────────────► ops::web::Settings, telemetry::Collector
+//!                ├─ management ───────────────────► ops::web::Settings, telemetry::Collector
 //!                └─ redundancy ───────────────────► vrrp::GroupPlan
 //! Bootstrap ─────── cluster ──────────────────────► raft::ClusterPlan
 //! ```
 //!
-//! A `Valid` cannot be built without passing every rule, so nothing here checks again; what a plan
-//! cannot express does not exist in the schema.
+//! A `Valid` has passed every rule, so the compilers do not validate again. The schema allows only what a
+//! plan can express.
 
 pub(crate) mod cluster;
 pub(crate) mod forwarding;

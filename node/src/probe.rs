@@ -1,10 +1,9 @@
-//! Is anybody else there? One question to a neighbour: to an anchor, which is neither of the two nodes, or
-//! to the other node on an interface that both share, where a standby says nothing by itself.
+//! One-shot reachability probes of tie-breakers (`ha.anchors`), hosts, and the peer on shared interfaces,
+//! where a standby sends nothing.
 //!
-//! Asked only while there is no quorum, so nothing of it costs anything on a normal day. A neighbour on
-//! the subnet of a data-plane interface is asked by ARP or Neighbor Discovery from this node's own address
-//! there, because the kernel has no address on such an interface; every other one by an ICMP echo through
-//! the kernel.
+//! Probes run only after a fault, such as a loss of quorum. A target on a data-plane subnet is probed with
+//! ARP or Neighbor Discovery from this node's own address, because the kernel has no address there. Any other
+//! target gets an ICMP echo through the kernel.
 
 mod link;
 
@@ -19,7 +18,7 @@ use types::Name;
 use wire::icmp::Echo;
 
 /// A neighbour that takes longer does not answer.
-const PATIENCE: Duration = Duration::from_millis(400);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
 /// Between two looks whether patience is over.
 const SLICE: Duration = Duration::from_millis(20);
 
@@ -27,11 +26,11 @@ const SLICE: Duration = Duration::from_millis(20);
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct Neighbour {
     pub(crate) address: IpAddr,
-    way: Way,
+    way: ProbePath,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-enum Way {
+enum ProbePath {
     /// Directly, on a data-plane interface.
     OnLink(OnLink),
     /// By the kernel's own routes.
@@ -53,9 +52,9 @@ impl Neighbour {
     /// Finds the way to the anchor `address` from `node` of `router`.
     pub(crate) fn anchor(address: IpAddr, router: &Router, node: &Node) -> Self {
         let way = if is_ours(address, router) {
-            Way::Ours
+            ProbePath::Ours
         } else {
-            on_link(address, node).map_or(Way::Kernel, Way::OnLink)
+            on_link(address, node).map_or(ProbePath::Kernel, ProbePath::OnLink)
         };
         Self { address, way }
     }
@@ -71,7 +70,7 @@ impl Neighbour {
         own.filter_map(|address| {
             let link = on_link(address, node)?;
             let device = Name::from(link.device.as_str());
-            let way = Way::OnLink(link);
+            let way = ProbePath::OnLink(link);
             Some((device, Self { address, way }))
         })
         .collect()
@@ -80,39 +79,40 @@ impl Neighbour {
     /// Asks, and waits for the answer: not for a thread that others wait for.
     pub(crate) fn answers(&self, clock: Clock) -> bool {
         let asked = match &self.way {
-            Way::OnLink(OnLink { device, source }) => {
+            ProbePath::OnLink(OnLink { device, source }) => {
                 link::ask(device, &[(*source, self.address)], clock)
             }
-            Way::Ours => Ok(false),
-            Way::Kernel => ask_kernel(self.address, clock),
+            ProbePath::Ours => Ok(false),
+            ProbePath::Kernel => ask_kernel(self.address, clock),
         };
         asked.unwrap_or_else(|error| {
-            tracing::debug!(neighbour = %self.address, %error, "a neighbour cannot be asked");
+            tracing::debug!(neighbour = %self.address, %error, "cannot probe the neighbour");
             false
         })
     }
 }
 
 /// Whether anybody at `addresses` answers on `device`, where `node` has an interface: not for a thread that others wait for.
-pub(crate) fn anybody_answers(
+pub(crate) fn any_responds(
     (device, node): (&str, &Node),
     addresses: &[IpAddr],
     clock: Clock,
 ) -> bool {
     let question = |address: &IpAddr| {
         // Link-local addresses have no subnet of ours: they are asked as by nobody.
-        let source = on_link(*address, node).map_or_else(|| nobody(*address), |link| link.source);
+        let source =
+            on_link(*address, node).map_or_else(|| unspecified(*address), |link| link.source);
         (source, *address)
     };
     let questions: Vec<_> = addresses.iter().map(question).collect();
     link::ask(device, &questions, clock).unwrap_or_else(|error| {
-        tracing::debug!(device, %error, "nobody can be asked there");
+        tracing::debug!(device, %error, "cannot probe on the device");
         false
     })
 }
 
 /// The asker without an address (RFC 5227, RFC 4862), which is answered.
-const fn nobody(asked: IpAddr) -> IpAddr {
+const fn unspecified(asked: IpAddr) -> IpAddr {
     match asked {
         IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
         IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
@@ -134,7 +134,7 @@ pub(crate) fn on_link(address: IpAddr, node: &Node) -> Option<OnLink> {
         subnet.is_some_and(|subnet| subnet.contains(&address))
     })?;
     let source = own.utility.or((!device.is_shared()).then_some(own.ip));
-    let source = source.unwrap_or_else(|| nobody(address));
+    let source = source.unwrap_or_else(|| unspecified(address));
     Some(OnLink {
         device: device.interface_name.clone(),
         source,
@@ -162,7 +162,7 @@ fn ask_kernel(target: IpAddr, clock: Clock) -> io::Result<bool> {
     let sequence = u16::try_from(clock.unix_millis() & 0xffff).unwrap_or_default();
     let echo = Echo::new(remote.ip(), id);
     socket.send(&echo.request(sequence))?;
-    let until = clock.now() + PATIENCE;
+    let until = clock.now() + PROBE_TIMEOUT;
     let mut packet = [0; 1024];
     while clock.now() < until {
         match io::Read::read(&mut &socket, &mut packet) {
@@ -203,14 +203,14 @@ mod tests {
         let anchor = Neighbour::anchor(neighbour, router, node);
         assert_eq!(
             anchor.way,
-            Way::OnLink(OnLink {
+            ProbePath::OnLink(OnLink {
                 device: device.interface_name.clone(),
                 source: own.utility.unwrap_or(own.ip),
             })
         );
-        assert_eq!(Neighbour::anchor(own.ip, router, node).way, Way::Ours);
+        assert_eq!(Neighbour::anchor(own.ip, router, node).way, ProbePath::Ours);
         let far = "198.18.77.1".parse().unwrap();
-        assert_eq!(Neighbour::anchor(far, router, node).way, Way::Kernel);
+        assert_eq!(Neighbour::anchor(far, router, node).way, ProbePath::Kernel);
     }
 
     /// The active node hears nothing of a standby on the shared interfaces, unless it asks there.
@@ -243,7 +243,7 @@ mod tests {
         for ((device, own), (name, asked)) in shared(node).into_iter().zip(asked) {
             assert_eq!(name.as_str(), device);
             let source = own;
-            assert_eq!(asked.way, Way::OnLink(OnLink { device, source }));
+            assert_eq!(asked.way, ProbePath::OnLink(OnLink { device, source }));
         }
     }
 }

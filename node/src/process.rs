@@ -1,4 +1,4 @@
-//! x
+//! Process-wide utilities: the node's identity, thread statistics, formatting and the client runtime.
 
 pub(crate) mod client;
 pub(crate) mod format;

@@ -1,4 +1,5 @@
-//! Whether this node goes on without the other one: facts from everybody, judged by `ha::survivor`.
+//! Handles a loss of quorum: collects evidence about the peer, and forces a quorum if `ha::survivor` allows
+//! it.
 
 mod probes;
 
@@ -20,14 +21,14 @@ use crate::plan;
 use crate::probe::Neighbour;
 use crate::process::site::{Peer, Site};
 use crate::roles::Roles;
-use probes::{Questions, Who};
+use probes::{ProbeTarget, Probes};
 
 /// Between two looks.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// A word of the peer counts for so long.
 const FRESH: Duration = Duration::from_secs(2);
 /// The peer's name among the places where it may be heard.
-pub(crate) const AGREEMENT: &str = "the members' own connection";
+pub(crate) const RAFT_CONNECTION: &str = "the Raft connection";
 
 /// What an operator is shown, and what orders are judged by.
 #[derive(Clone, Debug)]
@@ -38,8 +39,8 @@ pub(crate) struct View {
     pub(crate) heard_on: Vec<Name>,
 }
 
-/// Looks at everybody.
-pub(crate) struct Judge {
+/// Watches the quorum and the peer, and applies the quorum-loss policy.
+pub(crate) struct QuorumMonitor {
     pub(crate) clock: Clock,
     pub(crate) control: Control,
     pub(crate) roles: Roles,
@@ -52,14 +53,14 @@ pub(crate) struct Judge {
     pub(crate) view: watch::Sender<Option<View>>,
 }
 
-/// What the judge remembers from one look to the next.
+/// State that the quorum monitor keeps between polls.
 #[derive(Default)]
-struct Memory {
+struct PollState {
     /// Advertisements of each shared device, as counted at the last look.
     adverts: BTreeMap<String, u64>,
     /// When the peer was last heard at each place.
     heard: BTreeMap<Name, Instant>,
-    questions: Questions,
+    questions: Probes,
 }
 
 /// The policy of `node.toml`, and whom it relies on.
@@ -72,7 +73,7 @@ pub(crate) fn policy(without_quorum: &WithoutQuorum) -> (Policy, Vec<IpAddr>) {
     }
 }
 
-impl Judge {
+impl QuorumMonitor {
     /// Judges until the subsystem stops, each other node by what is known of that one alone.
     pub(crate) async fn run(self, mut shutdown: Shutdown) {
         loop {
@@ -94,7 +95,7 @@ impl Judge {
         };
         let mut policy = self.policy_now();
         let mut machine = Survivor::new(policy);
-        let mut memory = Memory::default();
+        let mut memory = PollState::default();
         loop {
             // A witness comes or goes while everybody runs: who decides changes at once.
             if policy != self.policy_now() {
@@ -116,7 +117,7 @@ impl Judge {
         }
     }
 
-    async fn look(&self, peer: &Peer, memory: &mut Memory) -> Facts {
+    async fn look(&self, peer: &Peer, memory: &mut PollState) -> Facts {
         let now = self.clock.now();
         let quorum = self.has_quorum();
         let redundancy = self.roles.statuses();
@@ -134,7 +135,7 @@ impl Judge {
             .and_then(|peer| peer.heard_ago);
         let word = heard_ago.filter(|ago| *ago < FRESH);
         if word.is_some() {
-            links_up.push(Name::from(AGREEMENT));
+            links_up.push(Name::from(RAFT_CONNECTION));
         }
         let mut adverts_on = Vec::new();
         for member in redundancy.iter().flat_map(|status| &status.members) {
@@ -165,7 +166,7 @@ impl Judge {
             let now = now.as_nanos();
             let ago = u64::try_from(ago.as_nanos()).unwrap_or(u64::MAX);
             let at = Instant::from_nanos(now.saturating_sub(ago));
-            memory.heard.insert(Name::from(AGREEMENT), at);
+            memory.heard.insert(Name::from(RAFT_CONNECTION), at);
         }
         memory.heard.retain(|_, at| now - *at < FRESH);
         Facts {
@@ -192,7 +193,7 @@ impl Judge {
     }
 
     /// Whom to ask, and how.
-    fn round(&self, peer: &Peer) -> Vec<(Who, Neighbour)> {
+    fn round(&self, peer: &Peer) -> Vec<(ProbeTarget, Neighbour)> {
         let running = self.running.borrow().clone();
         let Ok((router, node)) = plan::locate(&running.valid, &self.site.router, &self.site.node)
         else {
@@ -200,12 +201,12 @@ impl Judge {
         };
         let anchors = self.anchors.iter().map(|address| {
             let anchor = Neighbour::anchor(*address, router, node);
-            (Who::Anchor(*address), anchor)
+            (ProbeTarget::Anchor(*address), anchor)
         });
         let peer = router.node(peer.name.as_str());
         let peer = peer.map(|peer| Neighbour::of_peer(node, peer));
         let peer = peer.into_iter().flatten();
-        let peer = peer.map(|(device, neighbour)| (Who::Peer(device), neighbour));
+        let peer = peer.map(|(device, neighbour)| (ProbeTarget::Peer(device), neighbour));
         anchors.chain(peer).collect()
     }
 
@@ -221,7 +222,7 @@ impl Judge {
         }
     }
 
-    fn show(&self, policy: Policy, machine: &Survivor, memory: &Memory) {
+    fn show(&self, policy: Policy, machine: &Survivor, memory: &PollState) {
         self.view.send_replace(Some(View {
             policy,
             verdict: machine.verdict().clone(),
@@ -232,13 +233,13 @@ impl Judge {
     async fn survive(&self, silent_for: Duration) {
         tracing::warn!(
             ?silent_for,
-            "the other node is gone by all evidence: going on alone"
+            "all checks show that the peer is down; forcing a quorum"
         );
         let by = "policy".to_owned();
         match self.control.survive(SurvivalReason::Evidence, by).await {
-            Ok(lineage) => tracing::warn!(%lineage, "alone"),
+            Ok(lineage) => tracing::warn!(%lineage, "quorum forced"),
             // The verdict is made again soon, and another attempt with it.
-            Err(error) => tracing::warn!(%error, "not alone"),
+            Err(error) => tracing::warn!(%error, "cannot force quorum"),
         }
     }
 }
@@ -251,10 +252,10 @@ fn report(verdict: &Verdict) {
             tracing::warn!(doubts = doubts.join("; "), "no quorum");
         }
         Verdict::Frozen => tracing::error!(
-            "the configuration is frozen: there is no quorum. 'tandem show cluster' says what is missing, and how to go on \
-             if that is off for good"
+            "the configuration is frozen: there is no quorum. 'tandem show cluster' shows the missing members and \
+             how to recover"
         ),
-        Verdict::Surviving => tracing::warn!("no quorum, and the other node is gone"),
+        Verdict::Surviving => tracing::warn!("no quorum, and the other node is down"),
     }
 }
 

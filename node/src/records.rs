@@ -1,4 +1,4 @@
-//! x
+//! Handles to the event journal, the metric store and the traffic totals, which the monitoring tasks fill.
 
 pub(crate) mod role_events;
 pub(crate) mod traffic;
@@ -8,20 +8,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alarms::{Condition, Fact, Journal, JournalView};
-use anyhow::Context as _;
+use alarms::{Condition, Entry, Fact, Journal, JournalView};
 use ops::ApiError;
 use parking_lot::Mutex;
-use recovery::{Cursor, Entry, Position};
+use recovery::{Cursor, Position};
 use runtime::mailbox::mailbox;
 use runtime::{Mailbox, Outlet};
 use tokio::sync::{oneshot, watch};
 use types::Instant;
 
 use traffic::Shares;
-use writer::{Job, Vault};
+use writer::{Archive, Job};
 
-/// Notes that wait for the warden. Those of the audit trail never wait for room: one too many is counted, and the count is noted.
+/// Notes that wait for the journal task. Those of the audit trail never wait for room: one too many is counted, and the count is noted.
 const POSTS: usize = 1_024;
 
 /// Jobs that wait for the disk; who has one more waits, for as long as it has patience.
@@ -40,40 +39,40 @@ pub(crate) const RECOVERING: &str = "RecoverSession";
 /// What the events of one begin with.
 pub(crate) const PEER_PATH: &str = "the path to peer";
 
-/// Something for the journal.
-pub(crate) enum Post {
+/// Input to the journal task.
+pub(crate) enum JournalInput {
     /// Of this node, and who waits for it to be on the board.
     Own(Fact, Option<oneshot::Sender<()>>),
     /// The other node has answered.
     Theirs(Vec<Entry>),
 }
 
-/// Whose they are: guessing passwords must not hide who has logged in.
+/// Events are rate-limited per class, so that failed logins cannot hide successful ones.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub(crate) enum Stray {
+pub(crate) enum RateClass {
     Known,
-    Stranger,
+    Unauthenticated,
     /// A loose cable's.
     Flap,
     /// That of a role which goes to and fro.
     Role,
 }
 
-/// The way to all of it. Clones are the same.
+/// Read and write access to the journal and the metric store. Clones share their state.
 #[derive(Clone)]
-pub(crate) struct Oversight {
-    pub(crate) board: watch::Receiver<Board>,
-    pub(crate) kept: watch::Receiver<Kept>,
+pub(crate) struct Records {
+    pub(crate) board: watch::Receiver<JournalSnapshot>,
+    pub(crate) kept: watch::Receiver<StoreStats>,
     pub(crate) shares: watch::Receiver<Arc<Shares>>,
-    pub(crate) posts: Outlet<Post>,
+    pub(crate) posts: Outlet<JournalInput>,
     jobs: Outlet<Job>,
     /// When the strays that are on record are paid for, and how many were skipped since the last.
-    strays: Arc<Mutex<BTreeMap<Stray, (Instant, u64)>>>,
+    strays: Arc<Mutex<BTreeMap<RateClass, (Instant, u64)>>>,
 }
 
-/// The journal, and what it comes to.
+/// The journal, and the alarms and events derived from it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Board {
+pub(crate) struct JournalSnapshot {
     pub(crate) journal: Arc<Journal>,
     pub(crate) picture: Arc<JournalView>,
     /// What this node finds wrong now, for long enough or not.
@@ -82,9 +81,9 @@ pub(crate) struct Board {
     pub(crate) audited: u64,
 }
 
-/// How the store of metrics is.
+/// Statistics of the metric store.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Kept {
+pub(crate) struct StoreStats {
     pub(crate) bytes: u64,
     pub(crate) series: u64,
     /// The work on the last sample.
@@ -99,16 +98,16 @@ pub(crate) struct Kept {
     pub(crate) is_dropping: bool,
 }
 
-/// The other ends of an [`Oversight`], for the parts that need a desk, which has one.
-pub(crate) struct Ends {
-    pub(crate) board: watch::Sender<Board>,
-    pub(crate) kept: watch::Sender<Kept>,
+/// The channel ends of [`Records`] that the monitoring tasks own.
+pub(crate) struct RecordChannels {
+    pub(crate) board: watch::Sender<JournalSnapshot>,
+    pub(crate) kept: watch::Sender<StoreStats>,
     pub(crate) shares: watch::Sender<Arc<Shares>>,
-    pub(crate) posts: Mailbox<Post>,
+    pub(crate) posts: Mailbox<JournalInput>,
     pub(crate) jobs: Mailbox<Job>,
 }
 
-impl Oversight {
+impl Records {
     /// Returns a handle that cannot write.
     pub(crate) fn reader(&self) -> RecordsReader {
         RecordsReader {
@@ -119,10 +118,10 @@ impl Oversight {
         }
     }
 
-    pub(crate) fn new() -> (Self, Ends) {
+    pub(crate) fn new() -> (Self, RecordChannels) {
         let ((board_sender, board), (kept_sender, kept)) = (
-            watch::channel(Board::default()),
-            watch::channel(Kept::default()),
+            watch::channel(JournalSnapshot::default()),
+            watch::channel(StoreStats::default()),
         );
         let (shares_sender, shares) = watch::channel(Arc::default());
         let ((posts, posted), (jobs, queued)) = (mailbox(POSTS), mailbox(JOBS));
@@ -135,7 +134,7 @@ impl Oversight {
                 jobs,
                 strays: Arc::default(),
             },
-            Ends {
+            RecordChannels {
                 board: board_sender,
                 kept: kept_sender,
                 shares: shares_sender,
@@ -147,11 +146,11 @@ impl Oversight {
 
     /// Puts `note` into the journal soon.
     pub(crate) fn note(&self, note: impl Into<Fact>) {
-        let _counted = self.posts.offer(Post::Own(note.into(), None));
+        let _counted = self.posts.offer(JournalInput::Own(note.into(), None));
     }
 
     /// Whether one more of what anybody can cause at will may go on record; if so, how many before it did not.
-    pub(crate) fn stray(&self, kind: Stray, now: Instant) -> Option<u64> {
+    pub(crate) fn stray(&self, kind: RateClass, now: Instant) -> Option<u64> {
         let mut strays = self.strays.lock();
         let (paid, skipped) = strays.entry(kind).or_default();
         if *paid > now + STRAY * STRAYS {
@@ -165,22 +164,22 @@ impl Oversight {
     /// Puts `fact` into the journal, and waits until it is on the board.
     pub(crate) async fn write(&self, fact: Fact) -> Result<(), ApiError> {
         let (done, written) = oneshot::channel();
-        let _or_dropped = self.posts.send(Post::Own(fact, Some(done))).await;
+        let _or_dropped = self.posts.send(JournalInput::Own(fact, Some(done))).await;
         written
             .await
             .map_err(|_| ApiError::NotRunning { part: "journal" })
     }
 
     /// What `work` makes of the files, on their thread. Cancelled, it may not be done.
-    pub(crate) async fn vault<T: Send + 'static>(
+    pub(crate) async fn archive<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&mut Vault) -> T + Send + 'static,
+        work: impl FnOnce(&mut Archive) -> T + Send + 'static,
     ) -> Result<T, ApiError> {
         let (done, result) = oneshot::channel();
-        let job: Job = Box::new(move |vault| {
+        let job: Job = Box::new(move |archive| {
             // Who has given up waiting is owed nothing.
             if !done.is_closed() {
-                drop(done.send(work(vault)));
+                drop(done.send(work(archive)));
             }
         });
         let _or_dropped = self.jobs.send(job).await;
@@ -216,12 +215,12 @@ pub(crate) fn news<'a>(
 }
 
 /// Read access to the journal, the metric store's statistics and the traffic totals.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct RecordsReader {
-    pub(crate) board: watch::Receiver<Board>,
-    pub(crate) kept: watch::Receiver<Kept>,
+    pub(crate) board: watch::Receiver<JournalSnapshot>,
+    pub(crate) kept: watch::Receiver<StoreStats>,
     pub(crate) shares: watch::Receiver<Arc<Shares>>,
-    posts: Outlet<Post>,
+    posts: Outlet<JournalInput>,
 }
 
 impl RecordsReader {

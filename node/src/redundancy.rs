@@ -1,4 +1,4 @@
-//! x
+//! Tasks that move the active role and react to its changes.
 
 pub(crate) mod drill;
 pub(crate) mod isolation;

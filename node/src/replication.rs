@@ -1,4 +1,5 @@
-//! x
+//! Replicates sessions between the data plane and the state group, verifies the copies, and claims NAT port
+//! blocks.
 
 pub(crate) mod divergence;
 pub(crate) mod drift;

@@ -1,4 +1,5 @@
-//! The redundancy groups of this node: none where no addresses are shared, usually one, several where both nodes forward.
+//! This node's redundancy groups: none without shared addresses, usually one, and several if both nodes
+//! forward.
 
 pub(crate) mod history;
 pub(crate) mod switchover;
@@ -11,12 +12,12 @@ use raft_state::ControlState;
 use types::{Epoch, Gates, GroupId, Instant, Name, Parting, PeerState};
 use vrrp::GroupStatus;
 
-use switchover::{Role, heir};
+use switchover::{Role, failover_target};
 
 /// For the fabric to come back while heartbeats pass: its thread is an ordinary one, and may be kept waiting.
 const FILTERED: Duration = Duration::from_secs(2);
 /// What is heard so soon after the fabric's last word may be the last words of a node that has died.
-const LAST_WORDS: Duration = Duration::from_millis(100);
+const IN_FLIGHT_GRACE: Duration = Duration::from_millis(100);
 
 /// All of them, in the order of the configuration that the node started with. Clones are the same.
 #[derive(Clone, Debug)]
@@ -104,8 +105,8 @@ impl Roles {
 
     /// Whether packets could not cross now, if they had to; they last could at `worked_at`.
     pub(crate) fn lack_fabric(&self, worked_at: Instant, now: Instant) -> bool {
-        let patience = if self.hears_peer() { FILTERED } else { STRAY };
-        self.gates.are_several() && now.saturating_since(worked_at) > patience
+        let timeout = if self.hears_peer() { FILTERED } else { STRAY };
+        self.gates.are_several() && now.saturating_since(worked_at) > timeout
     }
 
     /// Whether `role` is cut off from the first group. A node that has died is no reason to go anywhere: so the other one must
@@ -117,7 +118,7 @@ impl Roles {
             let is_heard = status
                 .peer
                 .is_some_and(|peer| peer.state == PeerState::Active)
-                || heard.any(|at| at > worked_at + LAST_WORDS);
+                || heard.any(|at| at > worked_at + IN_FLIGHT_GRACE);
             let has_link = status.members.iter().any(|member| member.link_up);
             !first.is_ours() && (is_heard || !has_link)
         };
@@ -127,8 +128,12 @@ impl Roles {
 
     /// Before this process ends: whoever stands by goes on without a gap. All go at once: the other node may have them in one
     /// group already, and take none before it can have all.
-    pub(crate) async fn leave(&self, patience: Duration) {
-        if !self.statuses().iter().any(|status| heir(status).is_ok()) {
+    pub(crate) async fn leave(&self, timeout: Duration) {
+        if !self
+            .statuses()
+            .iter()
+            .any(|status| failover_target(status).is_ok())
+        {
             return;
         }
         let ours = self.iter().filter(|role| role.is_ours());
@@ -137,7 +142,7 @@ impl Roles {
             role.redundancy.release(Parting::Stop);
         }
         for (role, begun) in leaving {
-            let outcome = role.watch(begun, patience, |_| true).await;
+            let outcome = role.watch(begun, timeout, |_| true).await;
             tracing::info!(?outcome, group = %role.name, "the role was handed over");
         }
     }

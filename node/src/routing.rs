@@ -1,13 +1,14 @@
-//! The routing actor: runs the routing stack while that is this node's to do, and holds a copy of the other node's routes
-//! while it is not.
+//! The routing task: runs FRR while it is placed on this node, and otherwise holds a copy of the peer's
+//! routes.
 //!
 //! ```text
 //!  here:       FRR ──► Rib ──learnt──┬──► overlay ──► data plane
 //!                                    └──► state group
 //!  elsewhere:  state group ──learnt─────► overlay ──► data plane
 //! ```
-//! At a takeover the data plane has the routes already, and goes on with the same. The actor has a thread of its own: a full
-//! table keeps it busy for seconds.
+//!
+//! At a takeover the data plane already has the routes and keeps using them. The task has its own thread,
+//! because a full table occupies it for seconds.
 
 pub(crate) mod convergence;
 mod local;
@@ -36,19 +37,19 @@ use crate::plan;
 use crate::plan::routes::Intent;
 use crate::process::site::Site;
 use crate::roles::Roles;
-use local::Here;
+use local::LocalStack;
 use updates::Updates;
 
 pub(crate) use view::{StackView, Swept, View};
 
 /// Between two looks at the role, at tracked gateways and at the agreed routes; and when none of them counts.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const IDLE: Duration = Duration::from_secs(1);
 /// Sweeps that are remembered.
 const SWEEPS: usize = 20;
 
-/// What the actor works with.
-pub(crate) struct Surroundings {
+/// The handles and paths that the routing task uses.
+pub(crate) struct RoutingContext {
     pub(crate) site: Site,
     pub(crate) clock: Clock,
     pub(crate) state: StateGroup,
@@ -74,12 +75,12 @@ pub(crate) enum Order {
 
 /// The actor.
 pub(crate) struct Router {
-    around: Surroundings,
+    around: RoutingContext,
     intent: Arc<Intent>,
     dependent: Vec<DependentRoute>,
     next_hops: next_hops::Monitor,
     /// `None` while the stack is not this node's to run.
-    here: Option<Here>,
+    here: Option<LocalStack>,
     /// What the other node has learnt.
     copy: Fib,
     /// The protocols that the other node spoke, until their first hold here is over.
@@ -92,7 +93,7 @@ pub(crate) struct Router {
 }
 
 impl Router {
-    pub(crate) fn new(around: Surroundings) -> Self {
+    pub(crate) fn new(around: RoutingContext) -> Self {
         Self {
             around,
             intent: Arc::default(),
@@ -149,7 +150,7 @@ impl Router {
                     + match (is_idle, self.next_hops.is_idle()) {
                         (true, true) => IDLE,
                         (true, false) => next_hops::POLL,
-                        (false, _) => LOOK,
+                        (false, _) => POLL_INTERVAL,
                     };
             }
         }
@@ -180,7 +181,7 @@ impl Router {
     }
 
     /// Whether another node would go on with this one's sessions.
-    fn has_heir(&self) -> bool {
+    fn has_failover_target(&self) -> bool {
         self.is_shared() && self.around.site.peer().is_some()
     }
 
@@ -223,7 +224,7 @@ impl Router {
     }
 
     async fn look(&mut self) {
-        if !self.is_placed() && !self.has_heir() {
+        if !self.is_placed() && !self.has_failover_target() {
             self.take_leave().await;
         }
         self.track();
@@ -254,7 +255,7 @@ impl Router {
         let intent = Arc::clone(&self.intent);
         let Some(protocols) = intent.protocols.as_ref().filter(|_| self.is_placed()) else {
             if let Some(here) = self.here.take() {
-                tracing::info!("the routing stack is not this node's to run any more");
+                tracing::info!("stopping the routing stack on this node");
                 self.copy = here.rib.learnt().clone();
             }
             self.taken_over = intent.protocols.iter().flat_map(local::spoken).collect();
@@ -272,7 +273,7 @@ impl Router {
         self.handle(configured.unwrap_or(Event::Tick));
         if is_new {
             let copy = std::mem::take(&mut self.copy);
-            tracing::info!(held = copy.len(), "the routing stack starts here");
+            tracing::info!(held = copy.len(), "starting the routing stack on this node");
             self.inherit(&copy);
         }
         // A node that has only just started may have the role before it has heard what the other one had learnt.
@@ -341,7 +342,7 @@ impl Router {
 }
 
 /// Cancel safe.
-async fn next(here: Option<&mut Here>) -> Event {
+async fn next(here: Option<&mut LocalStack>) -> Event {
     match here {
         Some(here) => here.next().await,
         None => std::future::pending().await,

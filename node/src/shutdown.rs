@@ -1,4 +1,4 @@
-//! How a process ends: asked to, or because a part of it did.
+//! Stops the process on a signal, on removal from the cluster, on diverged state, or when a task exits.
 
 use std::time::Duration;
 
@@ -8,14 +8,14 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{oneshot, watch};
 use types::Parting;
 
-use crate::bootstrap::removed::{Farewell, Removed};
-use crate::replication::divergence::{Contradicted, Contradiction};
+use crate::bootstrap::removed::{RemovalWatch, Removed};
+use crate::replication::divergence::{Diverged, DivergenceMonitor};
 use crate::roles::Roles;
 use crate::routing;
 
 /// What the parts get to drain: the redundancy group resigns within one of its intervals, the stores
 /// have nothing that is not on disk.
-const PATIENCE: Duration = Duration::from_secs(3);
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// For the other node to take the role. One message is enough, and packets go on through this node meanwhile.
 const HAND_OVER: Duration = Duration::from_millis(500);
@@ -23,17 +23,17 @@ const HAND_OVER: Duration = Duration::from_millis(500);
 /// For another router to take it, at most.
 const SKEW: Duration = Duration::from_secs(1);
 /// For the routing stack to tell its neighbours.
-const LAST_WORDS: Duration = Duration::from_secs(2);
+const ROUTING_STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a node does before it stops.
-pub(crate) struct Departure {
+/// Releases the roles and notifies routing neighbours before the node stops.
+pub(crate) struct ShutdownSteps {
     pub(crate) roles: Roles,
     /// Its router has no other node.
     pub(crate) is_alone: bool,
     pub(crate) routing: (watch::Receiver<routing::View>, Outlet<routing::Order>),
 }
 
-impl Departure {
+impl ShutdownSteps {
     /// The role goes first: until then neighbours are right to send their packets here.
     async fn take_leave(self) {
         let (view, orders) = self.routing;
@@ -52,7 +52,7 @@ impl Departure {
             orders.send(routing::Order::Leave(done)).await.ok()?;
             is_done.await.ok()
         };
-        let _in_time = tokio::time::timeout(LAST_WORDS, told).await;
+        let _in_time = tokio::time::timeout(ROUTING_STOP_TIMEOUT, told).await;
     }
 }
 
@@ -63,18 +63,18 @@ enum End {
     /// This machine is a member no more.
     Removed(Removed),
     /// It has to start again.
-    Contradicted(Contradicted),
+    Diverged(Diverged),
     /// A part of it did.
     Part(Option<SubsystemEnd>),
 }
 
 /// Waits for SIGTERM or SIGINT, or for the first part that ends on its own, which is an error: a
 /// process without one of its parts is worth less than its peer. Or until this machine is a member no more.
-pub(crate) async fn until_the_end(
+pub(crate) async fn run_until_stopped(
     mut subsystem: Subsystem,
-    mut farewell: Farewell,
-    contradiction: Option<Contradiction>,
-    departure: Option<Departure>,
+    mut removal: RemovalWatch,
+    divergence: Option<DivergenceMonitor>,
+    departure: Option<ShutdownSteps>,
 ) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
@@ -83,17 +83,17 @@ pub(crate) async fn until_the_end(
         biased;
         _ = terminate.recv() => End::Asked,
         _ = interrupt.recv() => End::Asked,
-        removed = farewell.come() => End::Removed(removed),
-        contradicted = comes(contradiction) => End::Contradicted(contradicted),
+        removed = removal.come() => End::Removed(removed),
+        contradicted = comes(divergence) => End::Diverged(contradicted),
         end = subsystem.first_end() => End::Part(end),
     };
     tracing::info!("stopping");
     if let Some(departure) = departure.filter(|_| !matches!(end, End::Part(_))) {
         departure.take_leave().await;
     }
-    let late = subsystem.stop(PATIENCE).await;
+    let late = subsystem.stop(STOP_TIMEOUT).await;
     if !late.is_empty() {
-        tracing::warn!(?late, "these parts did not end in time");
+        tracing::warn!(?late, "tasks did not stop in time");
     }
     // Somebody may have wanted it to end for good meanwhile.
     let is_asked = tokio::select! {
@@ -105,16 +105,16 @@ pub(crate) async fn until_the_end(
     match end {
         End::Asked => Ok(()),
         End::Removed(removed) => Err(removed.into()),
-        End::Contradicted(_) if is_asked => Ok(()),
-        End::Contradicted(contradicted) => Err(contradicted.into()),
+        End::Diverged(_) if is_asked => Ok(()),
+        End::Diverged(contradicted) => Err(contradicted.into()),
         End::Part(end) => ended(end),
     }
 }
 
 /// Cancel safe.
-async fn comes(contradiction: Option<Contradiction>) -> Contradicted {
-    match contradiction {
-        Some(mut contradiction) => contradiction.come().await,
+async fn comes(divergence: Option<DivergenceMonitor>) -> Diverged {
+    match divergence {
+        Some(mut divergence) => divergence.come().await,
         None => std::future::pending().await,
     }
 }
@@ -122,11 +122,11 @@ async fn comes(contradiction: Option<Contradiction>) -> Contradicted {
 /// What is said of a part that ended by itself.
 pub(crate) fn ended(end: Option<SubsystemEnd>) -> anyhow::Result<()> {
     match end {
-        None => bail!("every part has ended without being asked to"),
+        None => bail!("all tasks exited unexpectedly"),
         Some(SubsystemEnd {
             name,
             outcome: Ok(()),
-        }) => bail!("{name} ended without being asked to"),
+        }) => bail!("{name} exited unexpectedly"),
         Some(SubsystemEnd {
             name,
             outcome: Err(why),

@@ -1,4 +1,6 @@
-//! x
+//! Read-only queries over [`NodeView`], shared by the API, monitoring and telemetry.
+//!
+//! Replies are built from snapshots, so a query cannot block the node.
 
 pub(crate) mod alarms;
 pub(crate) mod cluster;
@@ -34,13 +36,13 @@ use types::Giid;
 
 use crate::configuration::running::Running;
 use crate::health::Verdict;
-use crate::health::conditions::Found;
+use crate::health::conditions::ConditionStatus;
 use crate::peer::rpc::is_heard;
 use crate::plan;
 use crate::process::format;
 use crate::process::site::Site;
 use crate::process::threads::Census;
-use crate::quorum;
+
 use crate::records::RecordsReader;
 use crate::redundancy::placement;
 use crate::replication::drift::DriftStatus;
@@ -49,7 +51,7 @@ use crate::roles::Roles;
 /// The state of a running node, for status queries, monitoring and telemetry.
 ///
 /// It holds no command channel of the node's tasks. Its handles to other crates are shared; this module only reads them.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct NodeView {
     pub(crate) site: Site,
     pub(crate) clock: Clock,
@@ -62,14 +64,14 @@ pub(crate) struct NodeView {
     pub(crate) verdict: watch::Receiver<Verdict>,
     pub(crate) drift: watch::Receiver<DriftStatus>,
     /// Of each redundancy group, in their order.
-    pub(crate) films: Vec<watch::Receiver<Timeline>>,
+    pub(crate) timelines: Vec<watch::Receiver<Timeline>>,
     pub(crate) census: watch::Receiver<Census>,
     /// Empty while the router has one node.
-    pub(crate) survivor: watch::Receiver<Option<quorum::View>>,
+    pub(crate) survivor: watch::Receiver<Option<crate::quorum::View>>,
     /// Of each redundancy group, too.
     pub(crate) placements: Vec<watch::Receiver<placement::View>>,
     pub(crate) routing: watch::Receiver<crate::routing::View>,
-    pub(crate) conditions: watch::Receiver<Vec<Found>>,
+    pub(crate) conditions: watch::Receiver<Vec<ConditionStatus>>,
     pub(crate) web: ops::web::Web,
     pub(crate) records: RecordsReader,
     pub(crate) exporter: telemetry::Exporter,

@@ -1,6 +1,7 @@
-//! The bridge to OpenTelemetry: what this node has done, as metrics, spans and log records (ADR 37).
+//! Exports metrics, spans and log records through OpenTelemetry.
 //!
-//! Each node tells its own part and no more. All is read from what the node keeps anyway, so nothing here is on anybody's way.
+//! Each node exports only its own data. It reads state that the node keeps anyway, so export delays no other
+//! task.
 
 mod failover;
 mod failover_counts;
@@ -25,20 +26,20 @@ use crate::records::news;
 use crate::status::NodeView;
 use crate::status::readings::all_readings;
 use measures::all_measures;
-use moved_sessions::Moves;
+use moved_sessions::MovedSessions;
 use spans::{commit_trace, trace_setups};
 
 /// Between two looks at what has happened.
-const GLANCE: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// For what waits when the node stops.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Accumulates the counters and host metrics that exist only for export. Clones share their state.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct Telemetry {
     view: NodeView,
     tally: telemetry::Tally,
-    moves: Moves,
+    moves: MovedSessions,
     /// The latest host metrics.
     machine: watch::Sender<Vec<telemetry::Measure>>,
 }
@@ -48,7 +49,7 @@ impl Telemetry {
         Self {
             view,
             tally: telemetry::Tally::default(),
-            moves: Moves::default(),
+            moves: MovedSessions::default(),
             machine: watch::Sender::default(),
         }
     }
@@ -58,11 +59,11 @@ impl Telemetry {
 pub(crate) fn start(ctx: &Telemetry, subsystem: &mut Subsystem) {
     let (ctx, mut shutdown) = (ctx.clone(), subsystem.shutdown());
     subsystem.spawn("export", async move {
-        let mut teller = Teller {
+        let mut task = ExportTask {
             ctx: &ctx,
-            logs: logs::Told::default(),
+            logs: logs::ExportState::default(),
             alarms: measures::AlarmCounter::new(&ctx),
-            failovers: failover::Told::default(),
+            failovers: failover::ExportState::default(),
             counted: failover_counts::Counted::new(&ctx),
         };
         measures::expect_rare(&ctx);
@@ -72,11 +73,11 @@ pub(crate) fn start(ctx: &Telemetry, subsystem: &mut Subsystem) {
             () = ctx.view.exporter.run(now) => {}
             () = follow_configuration(&ctx) => {}
             () = measures::follow_machine(&ctx) => {}
-            () = teller.run() => {}
+            () = task.run() => {}
             () = shutdown.requested() => {}
         }
-        teller.tell(true);
-        let _or_lost = tokio::time::timeout(LAST_WORDS, ctx.view.exporter.flush(now)).await;
+        task.tell(true);
+        let _or_lost = tokio::time::timeout(FLUSH_TIMEOUT, ctx.view.exporter.flush(now)).await;
         shutdown.requested().await;
     });
 }
@@ -137,19 +138,19 @@ impl Reader {
     }
 }
 
-struct Teller<'a> {
+struct ExportTask<'a> {
     ctx: &'a Telemetry,
-    logs: logs::Told,
+    logs: logs::ExportState,
     alarms: measures::AlarmCounter,
-    failovers: failover::Told,
+    failovers: failover::ExportState,
     counted: failover_counts::Counted,
 }
 
-impl Teller<'_> {
+impl ExportTask<'_> {
     async fn run(&mut self) {
         let (ctx, mut sampled) = (self.ctx, 0);
         loop {
-            tokio::time::sleep(GLANCE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             self.tell(false);
             let step = configured_collector(&ctx.view)
                 .map(|it| ctx.view.clock.unix_millis() / 1_000 / it.interval.as_secs().max(1));
@@ -203,7 +204,7 @@ fn configured_collector(ctx: &NodeView) -> Option<config::valid::Collector> {
     ctx.valid().router(&ctx.site.router)?.collector.clone()
 }
 
-/// Who this node is to a monitoring system (observability.md 2).
+/// Who this node is to a monitoring system.
 pub(crate) fn otel_resource(ctx: &NodeView) -> Resource {
     let (cluster, router, node) = (ctx.cluster.id(), &ctx.site.router, &ctx.site.node);
     let host = line_of("/etc/machine-id");

@@ -1,27 +1,28 @@
-//! All channels of a node, drawn and connected.
+//! Starts a node's tasks and connects their channels.
 //!
 //! ```text
-//!  heartbeat thread ──vrrp::Event──► takeover ──role──► record_roles ──TakeRole──► control group
-//!        │   ▲                          │                                              │
-//!        │   └──── seen_epoch ──────────┼───────────── reconcile::Follow ◄────watch────┘
-//!   EpochGate                           ▼                    │ plan, port blocks
-//!        │                             film ──► operators    ▼
-//!        └────────────────────────► forwarding ──Event──► replicate ──publish──► state group
-//!                                       ▲                    └─claims─► control    │
-//!                                       ├──install, learn── programming ◄──────────┘
-//!                                       │                     ▲ audits, once a second
-//!                                       └──list, repair─── auditor ──► watchman
-//!  placer: looks at what both nodes are worth, and at readiness ──release──► heartbeat thread
-//!  inspector: looks at own links, routing, sessions and programs ──handicap──► heartbeat thread
-//!  judge: looks at quorum, HA links, advertisements and anchors ──survive──► control group
-//!  watchman: looks at all of them ten times a second ──► verdict ──► operators, the other node
-//!  routing: FRR ──► RIB ──learnt routes──► forwarding, state group ──► the other node's routing ──► its forwarding
-//!  oversight: looks at the desk ──► alarms, events, metrics ◄──counsel──► the other node
-//!  web: REST, WebSocket, the page ──► operators' gate; its sessions ◄──counsel──► the other node
-//!  export: looks at the desk ──► queue ──► an OpenTelemetry collector
-//!  surveyor: is what the state group knows all here? ──► forwarding
+//! heartbeat thread ──vrrp::Event──► takeover ──► record_roles ──TakeRole──► control group
+//!   │      ▲                           └──► timeline ──► operators               │
+//!   │      └────── seen_epoch ────────── reconcile ◄──────────watch──────────────┘
+//! EpochGate                                  │ plan, port blocks
+//!   └──────────────────────────────────► forwarding ──Event──► publish ──► state group
+//!                                            ▲                    └─► NAT claims │
+//!                                            ├── install ◄───────────────────────┘
+//!                                            │      ▲ audit, once a second
+//!                                            └── drift ──► health
+//!
+//! placement:  effective priorities, readiness ──release──► heartbeat thread
+//! tracking:   links, routing, sessions, processes ──penalty──► heartbeat thread
+//! quorum:     HA links, advertisements, tie-breakers ──force quorum──► control group
+//! health:     all of these, ten times a second ──► verdict ──► operators, peer
+//! routing:    FRR ──► RIB ──► forwarding, state group ──► peer's routing and forwarding
+//! monitoring: NodeView ──► alarms, events, metrics ◄──RPC──► peer
+//! web:        REST, WebSocket, page ──► authorization; sessions ◄──RPC──► peer
+//! telemetry:  NodeView ──► queue ──► OpenTelemetry collector
+//! sync_state: completeness of the session table ──► forwarding
 //! ```
-//! Heartbeat thread, takeover, film and placer are there once for each redundancy group.
+//!
+//! Each redundancy group has its own heartbeat thread and takeover, timeline and placement tasks.
 
 mod inward;
 mod local;
@@ -41,7 +42,7 @@ use wire::PairKey;
 
 use crate::api::peer_rpc::serve_peer;
 use crate::api::{Api, startup};
-use crate::bootstrap::removed::Farewell;
+use crate::bootstrap::removed::RemovalWatch;
 use crate::bootstrap::{heartbeat_key, keep_members};
 use crate::configuration::running::Running;
 use crate::configuration::{reconcile, running};
@@ -52,12 +53,12 @@ use crate::plan::forwarding::Process;
 use crate::plan::redundancy::Grouping;
 use crate::process::site::Site;
 use crate::quorum;
-use crate::records::{Ends, Oversight};
-use crate::replication::divergence::Contradiction;
+use crate::records::{RecordChannels, Records};
+use crate::replication::divergence::DivergenceMonitor;
 use crate::replication::{latency, publish};
 use crate::roles::{Roles, seen_epoch};
 use crate::shutdown;
-use crate::shutdown::Departure;
+use crate::shutdown::ShutdownSteps;
 use crate::telemetry;
 
 /// Runs a node until it is told to stop or a part of it ends.
@@ -71,7 +72,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     let mut subsystem = Subsystem::default();
     let cluster = raft::start(plan::cluster::compile(bootstrap), clock, &mut subsystem)
         .await
-        .context("the node cannot take part in agreement")?;
+        .context("cannot start Raft on this node")?;
     let site = Site::of(bootstrap, cluster.control.members());
     let seeds = keep_members(file.to_owned(), bootstrap.local, cluster.control.clone());
     subsystem.spawn("node.toml", seeds);
@@ -79,13 +80,13 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     let operators = NodeSlot::empty(startup::waits_for(site.clone(), cluster.control.clone()));
     ops::serve(&bootstrap.api_socket, operators.clone(), &mut subsystem)
         .await
-        .context("operators cannot be served")?;
+        .context("cannot serve the API socket")?;
     let first = bootstrap.configuration.as_deref();
-    let mut farewell = Farewell::new(bootstrap, &cluster.control);
+    let mut removal = RemovalWatch::new(bootstrap, &cluster.control);
     // Cancel safe: what was proposed may be proposed again.
     let running = tokio::select! {
         running = running::obtain(&cluster.control, first, &site, clock) => running?,
-        removed = farewell.come() => return Err(removed.into()),
+        removed = removal.come() => return Err(removed.into()),
         end = subsystem.first_end() => return shutdown::ended(end),
     };
     for problem in bootstrap.check_against(&running.valid) {
@@ -93,14 +94,14 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     }
     tracing::info!(revision = %running.revision, "configuration");
     let agreed = (cluster, running);
-    let (oversight, ends) = Oversight::new();
+    let (records, ends) = Records::new();
     let parts = start(
         bootstrap,
         site,
         clock,
         agreed,
         &heartbeat_key,
-        oversight,
+        records,
         &mut subsystem,
     )?;
     heartbeat_key::follow(
@@ -110,19 +111,19 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
         &mut subsystem,
     );
     let directory = bootstrap.data_directory.clone();
-    look_in(&parts, ends, &operators, directory, &mut subsystem)?;
-    let (contradiction, departure) = (contradiction(&parts), departure(&parts));
+    start_management(&parts, ends, &operators, directory, &mut subsystem)?;
+    let (divergence, departure) = (divergence(&parts), departure(&parts));
     operators.take(parts);
-    // Whoever holds on to the desk keeps the parts from ending, which have to hear that nobody asks them any more.
+    // Tasks stop when their command channels close, so no clone of the API backend may remain here.
     drop(operators);
     tracing::info!(socket = %bootstrap.api_socket.display(), "node runs");
-    shutdown::until_the_end(subsystem, farewell, Some(contradiction), Some(departure)).await
+    shutdown::run_until_stopped(subsystem, removal, Some(divergence), Some(departure)).await
 }
 
 /// Starts all that looks at the node for people and programs.
-fn look_in(
+fn start_management(
     api: &Api,
-    ends: Ends,
+    ends: RecordChannels,
     operators: &NodeSlot,
     directory: PathBuf,
     subsystem: &mut Subsystem,
@@ -142,10 +143,10 @@ fn look_in(
         (api.view.clock, directory),
         subsystem,
     );
-    started.context("nobody can serve the API over HTTPS")
+    started.context("cannot start the HTTPS API")
 }
 
-/// What was started, and what everybody has in common.
+/// The started subsystems and the handles that all tasks share.
 struct Parts {
     data_directory: PathBuf,
     frr_directory: PathBuf,
@@ -157,7 +158,7 @@ struct Parts {
     roles: Roles,
     grouping: Grouping,
     pair_key: PairKey,
-    oversight: Oversight,
+    records: Records,
 }
 
 fn start(
@@ -166,7 +167,7 @@ fn start(
     clock: Clock,
     (cluster, running): (Cluster, Running),
     heartbeat_key: &PairKey,
-    oversight: Oversight,
+    records: Records,
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<Api> {
     let (packets, packet_events) = mailbox(publish::BOUND);
@@ -193,7 +194,7 @@ fn start(
         let life = cluster.state.incarnation().0;
         let fabric = plan::redundancy::fabric(bootstrap, &first.name, heartbeat_key, life);
         if let Err(error) = data_plane.join_fabric(&fabric, subsystem) {
-            tracing::warn!(%error, "neither node can use the other one's links");
+            tracing::warn!(%error, "cannot start the fabric; neither node can use the other's links");
         }
     }
     let parts = Parts {
@@ -207,12 +208,12 @@ fn start(
         roles,
         grouping,
         pair_key: heartbeat_key.clone(),
-        oversight,
+        records,
     };
     let (traces, followed) = mailbox(latency::BOUND);
-    let films = outward::start(&parts, (packet_events, traces), role_events, subsystem);
+    let timelines = outward::start(&parts, (packet_events, traces), role_events, subsystem);
     let without_quorum = quorum::policy(&bootstrap.without_quorum);
-    let told = (films, followed);
+    let told = (timelines, followed);
     inward::start(&parts, running, told, without_quorum, subsystem)
 }
 
@@ -229,8 +230,8 @@ fn process(bootstrap: &Bootstrap, cluster: &Cluster) -> Process {
 }
 
 /// Builds the monitor that restarts a node whose state has diverged.
-fn contradiction(api: &Api) -> Contradiction {
-    Contradiction {
+fn divergence(api: &Api) -> DivergenceMonitor {
+    DivergenceMonitor {
         clock: api.view.clock,
         role: api.view.roles.first().cloned(),
         state: api.view.cluster.state.clone(),
@@ -239,8 +240,8 @@ fn contradiction(api: &Api) -> Contradiction {
 }
 
 /// Builds the steps that precede a shutdown.
-fn departure(api: &Api) -> Departure {
-    Departure {
+fn departure(api: &Api) -> ShutdownSteps {
+    ShutdownSteps {
         roles: api.view.roles.clone(),
         is_alone: api.view.site.peer().is_none(),
         routing: (api.view.routing.clone(), api.routing_orders.clone()),

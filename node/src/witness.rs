@@ -1,4 +1,4 @@
-//! A witness: it votes in both groups and holds nothing else.
+//! Runs a witness, which votes in both Raft groups and holds no other state.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use config::bootstrap::Bootstrap;
 use runtime::{Clock, Subsystem};
 
 use crate::bootstrap::keep_members;
-use crate::bootstrap::removed::Farewell;
+use crate::bootstrap::removed::RemovalWatch;
 use crate::plan;
 use crate::shutdown;
 
@@ -20,10 +20,10 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     let clock = Clock::start();
     let cluster = raft::start(plan::cluster::compile(bootstrap), clock, &mut subsystem)
         .await
-        .context("the witness cannot take part in agreement")?;
+        .context("cannot start Raft on this witness")?;
     let seeds = keep_members(file.to_owned(), bootstrap.local, cluster.control.clone());
     subsystem.spawn("node.toml", seeds);
     tracing::info!(cluster = %bootstrap.cluster, "witness votes");
-    let farewell = Farewell::new(bootstrap, &cluster.control);
-    shutdown::until_the_end(subsystem, farewell, None, None).await
+    let removal = RemovalWatch::new(bootstrap, &cluster.control);
+    shutdown::run_until_stopped(subsystem, removal, None, None).await
 }

@@ -1,4 +1,4 @@
-//! x
+//! Configuration commits, their validation and their history.
 
 pub(crate) mod commit;
 pub(crate) mod history;

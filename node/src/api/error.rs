@@ -1,16 +1,16 @@
-//! x
+//! Converts Raft proposal errors to API errors.
 
 use ops::ApiError;
 use raft::ProposeError;
 
 /// Why nothing came of it, and what that means for the cluster's configuration.
-pub(crate) fn because(error: &ProposeError) -> ApiError {
+pub(crate) fn api_error(error: &ProposeError) -> ApiError {
     match error {
         ProposeError::NoLeader { .. } | ProposeError::Frozen { .. } => ApiError::Refused {
             reason: format!("{error}; nothing was changed. See 'tandem show cluster'"),
         },
         ProposeError::Stopped { .. } => ApiError::Refused {
-            reason: format!("{error}; nothing was changed. Ask the other node"),
+            reason: format!("{error}; nothing was changed. Run the command on the other node"),
         },
         ProposeError::Unknown { .. } => ApiError::OutcomeUnknown {
             reason: error.to_string(),

@@ -1,4 +1,5 @@
-//! Events of the journal as the WebSocket's channels carry them: each on `events`, and on the channel of what it is about.
+//! Converts journal events to WebSocket entries. Each goes to the `events` channel and to the channel of its
+//! subject.
 
 use alarms::{Change, Event, Group, JournalView, Topic};
 use recovery::{Channel, Cursor, Entry, Position, Role};

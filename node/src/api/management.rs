@@ -1,4 +1,4 @@
-//! The port for the past, the alarms and access, filled.
+//! Implements `ManagementPort`: authentication, audit, configuration history, alarms and events.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,13 +17,13 @@ use types::access::{Caller, Credentials};
 use types::alarm::Severity;
 
 use super::Api;
-use super::configure::commit::{answer_committed, aside};
+use super::configure::commit::{answer_committed, run_blocking};
 use super::configure::history::{answer_compare, answer_config_history, confirm_config};
 use super::request::alarms::acknowledge_alarms;
 use super::retention::{answer_retention, answer_stats_history};
-use crate::peer::rpc::Question;
+use crate::peer::rpc::Request;
 use crate::process::format::refused;
-use crate::records::Stray;
+use crate::records::RateClass;
 use crate::status::alarms::{answer_alarms, answer_events};
 use crate::telemetry::spans::trace_command;
 
@@ -47,10 +47,10 @@ impl ManagementPort for Api {
                         "Login as {}",
                         if is_known { &user } else { "an unknown user" }
                     );
-                    let [door, _] = &self.doorkeepers;
+                    let [authenticator, _] = &self.authenticators;
                     (
                         what,
-                        check_password(self, door, uid, (user, password)).await,
+                        check_password(self, authenticator, uid, (user, password)).await,
                     )
                 }
             };
@@ -61,7 +61,7 @@ impl ManagementPort for Api {
     }
 
     fn audit_stray(&self, by: &str, what: &str, failure: Option<&str>) {
-        audit_rate_limited(self, Stray::Known, by, what, failure);
+        audit_rate_limited(self, RateClass::Known, by, what, failure);
     }
 
     fn audit(&self, by: &str, what: &str, failure: Option<&str>) {
@@ -92,17 +92,17 @@ impl ManagementPort for Api {
                 )));
             }
             self.peer
-                .consult(Question::Relay(call), RELAY)
+                .call(Request::Relay(call), RELAY)
                 .await
                 .map_err(|failure| match failure {
                     Failure::Late(_) | Failure::Broken(_) => ApiError::OutcomeUnknown {
-                        reason: format!("node {node} was asked and did not answer ({failure})"),
+                        reason: format!("node {node} did not answer the request ({failure})"),
                     },
                     Failure::Unsent(_)
                     | Failure::Refused(_)
                     | Failure::Invalid(_)
                     | Failure::Untrusted(_) => refused(&format!(
-                        "node {node} cannot be asked ({failure}); see 'tandem show ha'"
+                        "node {node} is unreachable ({failure}); see 'tandem show ha'"
                     )),
                 })
         })
@@ -118,11 +118,11 @@ impl ManagementPort for Api {
         new: Option<Revision>,
     ) -> Answer<'_, CompareConfigReply> {
         let owned = self.clone();
-        Box::pin(aside(move || answer_compare(&owned.view, old, new)))
+        Box::pin(run_blocking(move || answer_compare(&owned.view, old, new)))
     }
 
     fn confirm(&self, by: Caller) -> Answer<'_, ConfirmConfigReply> {
-        Box::pin(confirm_config(&self.view, by))
+        Box::pin(confirm_config(self, by))
     }
 
     fn committed(&self) -> Answer<'_, ConfigReply> {
@@ -161,7 +161,7 @@ impl ManagementPort for Api {
 
 pub(super) fn audit_rate_limited(
     ctx: &Api,
-    kind: Stray,
+    kind: RateClass,
     by: &str,
     what: &str,
     failure: Option<&str>,
@@ -179,16 +179,16 @@ pub(super) fn audit_rate_limited(
 
 pub(super) async fn check_password(
     ctx: &Api,
-    door: &Arc<Mutex<Authenticator>>,
+    authenticator: &Arc<Mutex<Authenticator>>,
     uid: u32,
     (user, password): (String, String),
 ) -> Result<Caller, ApiError> {
-    let (owned, mut door) = (ctx.clone(), Arc::clone(door).lock_owned().await);
-    aside(move || {
+    let (owned, mut authenticator) = (ctx.clone(), Arc::clone(authenticator).lock_owned().await);
+    run_blocking(move || {
         let valid = owned.view.valid();
         let access = &valid.authority().access;
-        let admitted = door.admit(access, uid, (&user, &password), owned.view.clock.now());
-        if admitted == Err(Denied::Password) && door.is_locked_out(access, &user) {
+        let admitted = authenticator.admit(access, uid, (&user, &password), owned.view.clock.now());
+        if admitted == Err(Denied::Password) && authenticator.is_locked_out(access, &user) {
             let seconds = access.password_policy.unlock_time.as_secs();
             owned.audit_stray(&user, &format!("is locked out for {seconds} s"), None);
         }

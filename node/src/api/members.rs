@@ -1,4 +1,4 @@
-//! `tandem cluster …`, as far as a running node is asked.
+//! Implements `MembersPort`: the `tandem cluster` commands that a running node serves.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use super::Api;
 use super::request::upgrade;
 use crate::process::format::refused;
 use crate::status::NodeView;
-use crate::status::members::{answer_members, member, token_rows};
+use crate::status::members::{answer_members, token_rows};
 use crate::status::quorum::quorum_error;
 
 impl MembersPort for Api {
@@ -22,15 +22,19 @@ impl MembersPort for Api {
             let kind = [MemberKind::Node, MemberKind::Witness]
                 .into_iter()
                 .find(|known| known.word() == kind)
-                .ok_or_else(|| refused(&format!("{kind:?} is no kind of member")))?;
-            let invited = membership_with_quorum(&self.view)?.invite(kind, life).await;
-            invited.map(invitation).map_err(|error| because(&error))
+                .ok_or_else(|| {
+                    refused(&format!(
+                        "{kind:?} is not a member kind: use node or witness"
+                    ))
+                })?;
+            let invited = membership_with_quorum(self)?.invite(kind, life).await;
+            invited.map(invitation).map_err(|error| api_error(&error))
         })
     }
 
     fn replace(&self, leaving: Removal, life: Duration) -> Answer<'_, InvitationReply> {
         Box::pin(async move {
-            let membership = membership_with_quorum(&self.view)?;
+            let membership = membership_with_quorum(self)?;
             let Removal { name, force } = leaving;
             let is_another = name != self.view.site.node;
             if !force && is_another && is_active(&self.view, &name) && self.view.is_heard(&name) {
@@ -41,14 +45,14 @@ impl MembersPort for Api {
                 return Err(ApiError::NeedsForce { reason });
             }
             let invited = membership.replace(&name, life).await;
-            invited.map(invitation).map_err(|error| because(&error))
+            invited.map(invitation).map_err(|error| api_error(&error))
         })
     }
 
     fn revoke(&self, ids: Vec<String>) -> Answer<'_, RevokedReply> {
         Box::pin(async move {
-            let revoked = membership_with_quorum(&self.view)?.revoke(&ids).await;
-            let revoked = revoked.map_err(|error| because(&error))?;
+            let revoked = membership_with_quorum(self)?.revoke(&ids).await;
+            let revoked = revoked.map_err(|error| api_error(&error))?;
             Ok(RevokedReply {
                 tokens: token_rows(&self.view, revoked),
                 ..RevokedReply::default()
@@ -58,7 +62,7 @@ impl MembersPort for Api {
 
     fn remove(&self, removal: Removal, by: String) -> Answer<'_, RemovedReply> {
         Box::pin(async move {
-            let membership = membership_with_quorum(&self.view)?;
+            let membership = membership_with_quorum(self)?;
             let Removal { name, force } = removal;
             let is_another = name != self.view.site.node;
             if !force && is_another && is_active(&self.view, &name) {
@@ -72,7 +76,7 @@ impl MembersPort for Api {
                 return Err(ApiError::NeedsForce { reason });
             }
             let removed = membership.remove(&name, &by).await;
-            let id = removed.map_err(|error| because(&error))?;
+            let id = removed.map_err(|error| api_error(&error))?;
             Ok(RemovedReply {
                 name,
                 id: u32::from(id.0),
@@ -83,9 +87,9 @@ impl MembersPort for Api {
 
     fn rotate(&self) -> Answer<'_, RotatedReply> {
         Box::pin(async move {
-            let membership = membership_admin(&self.view)?;
+            let membership = membership_admin(self)?;
             let renewed = membership.renew().await;
-            let validity = renewed.map_err(|error| because(&error))?;
+            let validity = renewed.map_err(|error| api_error(&error))?;
             Ok(RotatedReply {
                 fingerprint: membership.certificate().fingerprint().to_string(),
                 valid_until_unix_ms: validity.until * 1_000,
@@ -112,17 +116,19 @@ impl MembersPort for Api {
     }
 }
 
-fn membership_admin(ctx: &NodeView) -> Result<&Membership, ApiError> {
-    ctx.cluster.membership.as_ref().ok_or_else(|| {
-        refused("this cluster has no certificates (insecure-lab): its members stand in node.toml")
+fn membership_admin(ctx: &Api) -> Result<&Membership, ApiError> {
+    ctx.view.cluster.membership.as_ref().ok_or_else(|| {
+        refused(
+            "this cluster has no certificates (insecure-lab): its members are listed in node.toml",
+        )
     })
 }
 
 /// The same for what is agreed on: without a quorum it would be written down, and take effect when
 /// nobody expects it any more.
-fn membership_with_quorum(ctx: &NodeView) -> Result<&Membership, ApiError> {
+fn membership_with_quorum(ctx: &Api) -> Result<&Membership, ApiError> {
     let membership = membership_admin(ctx)?;
-    match quorum_error(ctx) {
+    match quorum_error(&ctx.view) {
         Some(reason) => Err(ApiError::Refused { reason }),
         None => Ok(membership),
     }
@@ -172,7 +178,7 @@ fn invitation(from: Invitation) -> InvitationReply {
 }
 
 /// With its cause: the operator sees one line.
-fn because(error: &MembersError) -> ApiError {
+fn api_error(error: &MembersError) -> ApiError {
     let reason = match std::error::Error::source(error) {
         Some(cause) => format!("{error}: {cause}"),
         None => error.to_string(),

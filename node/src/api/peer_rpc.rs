@@ -1,18 +1,19 @@
-//! x
+//! Serves the peer node's requests; [`crate::peer::rpc`] defines them.
 
 use alarms::Entry;
 use futures::StreamExt as _;
 use ops::NodeSlot;
 use raft::PeerRequest;
+use raft_state::Versioned;
 
 use super::Api;
 use super::configure::commit::check_config;
-use crate::peer::rpc::{ENTRIES, Letter, Question, letter};
+use crate::peer::rpc::{ENTRIES, Envelope, Request, encode};
 
 /// Questions that are worked on at once: an order may take half a minute.
 const AT_ONCE: usize = 16;
 
-const SHIPMENT: usize = 256 << 10;
+const MAX_BATCH_BYTES: usize = 256 << 10;
 
 /// Answers the other node's questions for as long as they come.
 pub(crate) async fn serve_peer(ctx: &Api, place: &NodeSlot) {
@@ -31,7 +32,7 @@ pub(crate) async fn serve_peer(ctx: &Api, place: &NodeSlot) {
 }
 
 async fn handle_request(ctx: &Api, question: &[u8], place: &NodeSlot) -> Option<Vec<u8>> {
-    let Letter(question) = Letter::decode(question).ok()?;
+    let Envelope(question) = Envelope::decode(question).ok()?;
     let beyond = |known| {
         ctx.view
             .records
@@ -41,28 +42,28 @@ async fn handle_request(ctx: &Api, question: &[u8], place: &NodeSlot) -> Option<
             .beyond(known, ENTRIES)
     };
     match question {
-        Question::Relay(call) => letter(call.answer(place).await),
-        Question::Sessions(about) => letter(bytes::Bytes::from(
+        Request::Relay(call) => encode(call.answer(place).await),
+        Request::Sessions(about) => encode(bytes::Bytes::from(
             ctx.view.web.deliver(about.into()).await?,
         )),
-        Question::Objections(text) => {
+        Request::Objections(text) => {
             let owned = ctx.clone();
             let checked =
                 tokio::task::spawn_blocking(move || check_config(&owned.view, &text).err()).await;
-            letter(checked.ok()?.map(|objection| objection.to_string()))
+            encode(checked.ok()?.map(|objection| objection.to_string()))
         }
-        Question::Journal(known) => letter(beyond(&known)),
-        Question::JournalInWords(known) => letter(
+        Request::Journal(known) => encode(beyond(&known)),
+        Request::JournalInWords(known) => encode(
             beyond(&known)
                 .into_iter()
                 .map(Entry::in_words)
                 .collect::<Vec<_>>(),
         ),
-        Question::Metrics(wanted) => {
+        Request::Metrics(wanted) => {
             let node = ctx.view.site.node.clone();
-            letter(
+            encode(
                 ctx.records
-                    .vault(move |vault| vault.store(&node).ship(wanted, SHIPMENT))
+                    .archive(move |archive| archive.store(&node).ship(wanted, MAX_BATCH_BYTES))
                     .await
                     .ok()?,
             )

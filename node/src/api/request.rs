@@ -1,4 +1,4 @@
-//! x
+//! Operator requests that change the state of the node or the cluster.
 
 pub(crate) mod alarms;
 pub(crate) mod candidates;

@@ -1,4 +1,5 @@
-//! `show stats … since`, `show metrics retention`: what this node's disk has of both nodes.
+//! `show stats … since` and `show metrics retention`: queries the locally stored metric history of both
+//! nodes.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use types::stat::{Kind, Metric};
 
 use super::Api;
 use crate::process::format::{millis, refused};
-use crate::records::writer::Vault;
+use crate::records::writer::Archive;
 
 /// Most points that one query reads: about a second, for which the next sample has to wait.
 const POINTS: usize = 1_000_000;
@@ -62,16 +63,19 @@ pub(super) async fn answer_stats_history(
         tier: covering.tier,
         period: finest.interval.as_secs(),
     };
-    let series = ctx.records.vault(move |vault| search.run(vault)).await??;
+    let series = ctx
+        .records
+        .archive(move |archive| search.run(archive))
+        .await??;
     Ok(StatsHistoryReply { series, ..reply })
 }
 
 pub(super) async fn answer_retention(ctx: &Api) -> Result<RetentionReply, ApiError> {
     let enabled = ctx.view.tiers();
-    let usage = move |vault: &mut Vault| {
+    let usage = move |archive: &mut Archive| {
         let each = Tier::ALL
             .into_iter()
-            .flat_map(|tier| vault.stores().map(move |store| (tier, store)));
+            .flat_map(|tier| archive.stores().map(move |store| (tier, store)));
         let rows = each.map(|(tier, (node, store))| {
             let (usage, kept) = (store.usage(tier), enabled.iter().find(|it| it.tier == tier));
             RetentionTier {
@@ -104,14 +108,14 @@ pub(super) async fn answer_retention(ctx: &Api) -> Result<RetentionReply, ApiErr
     });
     Ok(RetentionReply {
         kept: kept.collect(),
-        tiers: ctx.records.vault(usage).await?,
+        tiers: ctx.records.archive(usage).await?,
         series_budget: MAX_SERIES.try_into().unwrap_or(u64::MAX),
         ..RetentionReply::default()
     })
 }
 
 impl Search {
-    fn run(&self, vault: &Vault) -> Result<Vec<SeriesHistory>, ApiError> {
+    fn run(&self, archive: &Archive) -> Result<Vec<SeriesHistory>, ApiError> {
         let HistoryQuery {
             selection,
             node: wanted,
@@ -119,12 +123,12 @@ impl Search {
         } = &self.query;
         if let Some(node) = wanted
             .as_ref()
-            .filter(|it| vault.stores().all(|(node, _)| node != *it))
+            .filter(|it| archive.stores().all(|(node, _)| node != *it))
         {
-            return Err(refused(&format!("nothing is kept of a node '{node}'")));
+            return Err(refused(&format!("no metrics are stored for node '{node}'")));
         }
         let (mut found, mut read) = (Vec::new(), 0);
-        for (node, store) in vault
+        for (node, store) in archive
             .stores()
             .filter(|(node, _)| wanted.as_ref().is_none_or(|it| it == node))
         {
@@ -140,7 +144,7 @@ impl Search {
                 read += history.0.len();
                 if read > POINTS {
                     return Err(refused(
-                        "that is too much at once: name a metric, a label's value or a shorter time",
+                        "the query matches too many samples: name a metric, a label's value or a shorter time",
                     ));
                 }
                 let row = self.row(metric, &history);

@@ -1,4 +1,4 @@
-//! What operators hear of a node that has started and has no configuration yet.
+//! The status that the API reports until the node has a configuration.
 
 use raft::{Control, Health};
 
@@ -11,20 +11,20 @@ pub(crate) fn waits_for(
 ) -> impl Fn() -> String + Send + Sync + 'static {
     move || {
         if control.state().config().is_some() {
-            return format!("node {} is starting: ask again in a moment", site.node);
+            return format!("node {} is starting: try again in a moment", site.node);
         }
         let why = match (control.awaits(), control.status().health) {
             (_, Health::Stopped(reason)) => reason,
             (Some(awaits), _) => awaits,
-            (None, Health::Ok) => "nobody has committed one. Name a file with one as 'configuration' in node.toml, and start \
-                                   the node again"
+            (None, Health::Ok) => "none has been committed. Set 'configuration' in node.toml to a configuration file, and restart the \
+             node"
                 .to_owned(),
             (None, Health::Starting | Health::NoQuorum) => {
-                "the members have not agreed on one yet, and have no quorum: start the others".to_owned()
+                "none has been committed, and there is no quorum: start the other members".to_owned()
             }
         };
         format!(
-            "node {} runs and forwards nothing, since it has no configuration yet: {why}",
+            "node {} is running but not forwarding, because it has no configuration yet: {why}",
             site.node
         )
     }

@@ -1,4 +1,4 @@
-//! The port of the API over HTTPS, filled.
+//! Implements `WebPort`, the backend of the HTTPS API.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -20,9 +20,9 @@ use vrrp::Cause;
 use super::Api;
 use super::event_stream::stream_entries;
 use super::management::{audit_rate_limited, check_password};
-use crate::peer::rpc::Question;
+use crate::peer::rpc::Request;
 use crate::process::format::refused;
-use crate::records::{LOGGING_IN, RECOVERING, Stray};
+use crate::records::{LOGGING_IN, RECOVERING, RateClass};
 use crate::telemetry::measures::all_measures;
 use crate::telemetry::spans::{trace_call, trace_recovery};
 use crate::telemetry::{metric_values, otel_resource};
@@ -34,7 +34,7 @@ const REFUSAL: Duration = Duration::from_secs(1);
 /// More than lies between two members' answers to one round of heartbeats.
 const SINCE: Duration = Duration::from_millis(150);
 /// For the other node's answer to a letter. Sessions go on without it much sooner; this is when the next one is tried.
-const LETTER: Duration = Duration::from_secs(5);
+const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl WebPort for Api {
     fn settings(&self) -> Option<Settings> {
@@ -53,8 +53,10 @@ impl WebPort for Api {
         Box::pin(async move {
             // The token is signed with the password that is checked, not with one that has replaced it meanwhile.
             let (valid, begun) = (self.view.valid(), self.view.clock.now());
-            let [_, door] = &self.doorkeepers;
-            if let Err(denied) = check_password(self, door, 0, (user.clone(), password)).await {
+            let [_, authenticator] = &self.authenticators;
+            if let Err(denied) =
+                check_password(self, authenticator, 0, (user.clone(), password)).await
+            {
                 let is_known = valid
                     .authority()
                     .access
@@ -63,7 +65,7 @@ impl WebPort for Api {
                     .any(|it| it.name.as_str() == user);
                 audit_rate_limited(
                     self,
-                    Stray::Stranger,
+                    RateClass::Unauthenticated,
                     &format!("{} from {from}", if is_known { &user } else { "nobody" }),
                     LOGGING_IN,
                     Some(&denied.to_string()),
@@ -71,14 +73,14 @@ impl WebPort for Api {
                 // Neither the words nor the time tell a stranger who exists.
                 self.view.clock.wait_until(Some(begun + REFUSAL)).await;
                 return Err(refused(
-                    "the name or the password is wrong, or has been so too often",
+                    "wrong name or password, or too many failed attempts",
                 ));
             }
             let until = self.view.clock.unix_millis() / 1_000 + LOGIN.as_secs();
             self.audit_stray(&format!("{user} from {from}"), LOGGING_IN, None);
             let token = identity::random()
                 .and_then(|nonce| realm(self, &valid).login(&user, until, &nonce));
-            token.ok_or_else(|| refused("no token could be made: try again"))
+            token.ok_or_else(|| refused("cannot generate a token: try again"))
         })
     }
 
@@ -118,7 +120,7 @@ impl WebPort for Api {
         Box::pin(async move {
             let answer = self
                 .peer
-                .consult::<bytes::Bytes>(Question::Sessions(letter.into()), LETTER)
+                .call::<bytes::Bytes>(Request::Sessions(letter.into()), PEER_TIMEOUT)
                 .await;
             answer.map(Vec::from).map_err(|_| ApiError::NotRunning {
                 part: "other node's API",

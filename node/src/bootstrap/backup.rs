@@ -13,7 +13,7 @@ use identity::{backup, files};
 use serde_json::{Value, json};
 
 use super::node_toml::read_bootstrap;
-use super::{Made, report};
+use super::{CommandOutput, report};
 use crate::configuration::running::copy;
 use crate::process::client::client_runtime;
 
@@ -48,7 +48,7 @@ pub(crate) fn run(args: &BackupArgs) -> ExitCode {
     report(client_runtime(save(args)), args.json)
 }
 
-async fn save(args: &BackupArgs) -> Result<Made> {
+async fn save(args: &BackupArgs) -> Result<CommandOutput> {
     let bootstrap = read_bootstrap(&args.config)?;
     ensure!(
         !bootstrap.is_witness(),
@@ -77,7 +77,7 @@ async fn save(args: &BackupArgs) -> Result<Made> {
         Some(revision) => format!("configuration revision {revision}"),
         None => "the configuration that this node last ran (the node does not answer)".to_owned(),
     };
-    Ok(Made {
+    Ok(CommandOutput {
         text: format!(
             "Saved cluster {} with {which} in {file}.\nThe file holds private keys. Keep it off this machine, and protect it like a password.\n",
             bootstrap.cluster

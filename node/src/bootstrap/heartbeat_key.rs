@@ -1,4 +1,4 @@
-//! The key that heartbeats are sealed with, as both nodes have it in a file.
+//! Loads the shared key that authenticates heartbeats, and reloads it when it is replaced.
 
 use std::path::Path;
 use std::time::Duration;
@@ -44,12 +44,12 @@ pub(crate) fn follow(
             match read(&path) {
                 Ok(next) => {
                     key.renew(next);
-                    tracing::info!("a newcomer has brought another key of the heartbeats");
+                    tracing::info!("heartbeat key replaced for a joining node");
                     is_due = false;
                 }
                 Err(error) => {
                     let error = format!("{error:#}");
-                    tracing::error!(error, "the newcomer's heartbeats are not heard yet");
+                    tracing::error!(error, "cannot load the new heartbeat key; the joining node's heartbeats are rejected");
                     is_due = true;
                 }
             }

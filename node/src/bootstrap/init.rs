@@ -1,4 +1,4 @@
-//! `tandem cluster init`: from nothing to a cluster of one node.
+//! `tandem cluster init`: creates a single-node cluster.
 
 use std::path::PathBuf;
 
@@ -11,19 +11,19 @@ use serde_json::json;
 use types::{Edition, MemberKind, NodeId};
 
 use super::node_toml::NodeToml;
-use super::{Made, Places, check_addresses, notes};
+use super::{CommandOutput, MemberPaths, check_addresses, notes};
 use crate::plan;
 
 /// The first member's number.
 const FIRST: NodeId = NodeId(1);
 
-pub(super) fn run(args: &InitArgs) -> anyhow::Result<Made> {
+pub(super) fn run(args: &InitArgs) -> anyhow::Result<CommandOutput> {
     let machine = &args.machine;
     let now = Clock::start().unix_millis() / 1_000;
     let subject = subject(args)?;
     check_addresses(machine)?;
     let configuration = checked_configuration(args)?;
-    let places = Places::untouched(machine)?;
+    let places = MemberPaths::untouched(machine)?;
     let text = NodeToml {
         cluster: subject.cluster.as_str(),
         router: &args.router,
@@ -57,13 +57,10 @@ pub(super) fn run(args: &InitArgs) -> anyhow::Result<Made> {
     files::create(&places.node_toml, &text, files::Readers::Everybody)?;
     let fingerprint = authority.certificate().fingerprint().to_string();
     let file = places.node_toml.display().to_string();
-    Ok(Made {
+    Ok(CommandOutput {
         text: format!(
-            "Cluster {} is founded, and this machine is its node {}.\n\
-             Authority: {fingerprint}\n\
-             Written: {file} and {}\n\
-             Next: tandem node --config {file}\n\
-             Then, for each other machine: tandem cluster token\n{}",
+            "Cluster {} is created, and this machine is its node {}.\nAuthority: {fingerprint}\nWritten: {file} \
+             and {}\nNext: tandem node --config {file}\nThen, for each other machine: tandem cluster token\n{}",
             subject.cluster,
             subject.member,
             places.folder.display(),
@@ -92,7 +89,7 @@ fn checked_configuration(args: &InitArgs) -> anyhow::Result<PathBuf> {
     })?;
     plan::locate(&valid, &args.router, &args.node).with_context(|| {
         format!(
-            "--router and --node are names in {}: 'tandem node' could not run",
+            "--router and --node must name a router and a node in {}",
             path.display()
         )
     })?;
@@ -101,7 +98,8 @@ fn checked_configuration(args: &InitArgs) -> anyhow::Result<PathBuf> {
 
 /// The name that was given, and six digits that tell the cluster from others of that name.
 fn subject(args: &InitArgs) -> anyhow::Result<Subject> {
-    let [a, b, c] = identity::random().context("the system has no randomness")?;
+    let [a, b, c] =
+        identity::random().context("cannot read the system's random number generator")?;
     Ok(Subject {
         cluster: Label::new(&format!("{}-{a:02x}{b:02x}{c:02x}", args.cluster))?,
         member: Label::new(&args.node)?,
@@ -109,5 +107,5 @@ fn subject(args: &InitArgs) -> anyhow::Result<Subject> {
 }
 
 fn heartbeat_key() -> anyhow::Result<String> {
-    identity::pair_key().context("the system has no randomness")
+    identity::pair_key().context("cannot read the system's random number generator")
 }

@@ -1,4 +1,4 @@
-//! Certificates and keys that a node.toml names, looked at before a start would.
+//! Validates the certificates and keys that a node.toml names, without starting the member.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -54,7 +54,8 @@ pub(crate) fn exposed(bootstrap: &Bootstrap) -> impl Iterator<Item = Problem> {
         let mut folders = path.ancestors().skip(1);
         let lets_pass = |folder| mode(folder).is_none_or(|mode| mode & 0o001 != 0);
         let is_open = mode(&path)? & 0o007 != 0 && folders.all(lets_pass);
-        let reason = "every user of this machine may read it, and speak for this member".to_owned();
+        let reason =
+            "every user of this machine can read it and impersonate this member".to_owned();
         is_open.then(|| Problem {
             value: Some(path.display().to_string()),
             ..problem(
@@ -79,7 +80,7 @@ fn problem(severity: Severity, path: &str, reason: String, next_step: &str) -> P
 }
 
 fn unreadable(key: &str, path: &Path, error: &std::io::Error) -> Problem {
-    let next = "see to it that it is there, and ask as the user that runs the member";
+    let next = "check that the file exists, and run this command as the user that runs the member";
     Problem {
         value: Some(path.display().to_string()),
         ..problem(
@@ -102,7 +103,7 @@ fn unfit(error: StartError) -> Problem {
         Severity::Error,
         "tls",
         reason,
-        "put back a copy of the file",
+        "restore the file from a backup",
     )
 }
 

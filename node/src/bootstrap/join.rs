@@ -1,4 +1,4 @@
-//! `tandem cluster join`: from a token to a member.
+//! `tandem cluster join`: redeems a join token and writes the new member's files.
 
 use std::fs::File;
 use std::io::ErrorKind;
@@ -13,12 +13,12 @@ use serde_json::json;
 use types::MemberKind;
 
 use super::node_toml::NodeToml;
-use super::{Made, Places, check_addresses, heartbeat_key, notes};
+use super::{CommandOutput, MemberPaths, check_addresses, heartbeat_key, notes};
 
 /// No token is as long as that.
 const LONGEST: usize = 64 << 10;
 
-pub(super) async fn run(args: &JoinArgs) -> anyhow::Result<Made> {
+pub(super) async fn run(args: &JoinArgs) -> anyhow::Result<CommandOutput> {
     let machine = &args.machine;
     let token = Token::parse(&text(args)?)?;
     let name = match (&args.node, &token.name) {
@@ -27,7 +27,7 @@ pub(super) async fn run(args: &JoinArgs) -> anyhow::Result<Made> {
         (None, None) => bail!("name this member with --node"),
     };
     check(machine, token.kind)?;
-    let places = Places::new(machine)?;
+    let places = MemberPaths::new(machine)?;
     // Before the token is used: what cannot be written must not cost it.
     let key = places.key()?;
     places.prove_room()?;
@@ -47,7 +47,7 @@ fn check(machine: &MachineArgs, kind: MemberKind) -> anyhow::Result<()> {
              --ha-link ha0=198.18.0.2:7401,198.18.0.1:7401"
         ),
         (MemberKind::Witness, false) => {
-            bail!("the token is a witness's, which has no HA links: leave --ha-link away")
+            bail!("the token is for a witness, which has no HA links: omit --ha-link")
         }
         (MemberKind::Node, false) | (MemberKind::Witness, true) => {}
     }
@@ -59,10 +59,10 @@ fn check(machine: &MachineArgs, kind: MemberKind) -> anyhow::Result<()> {
 fn listen(own: SocketAddr) -> anyhow::Result<()> {
     match TcpListener::bind(own) {
         Ok(_) => Ok(()),
-        Err(error) if error.kind() == ErrorKind::AddrNotAvailable => bail!(
-            "--address {own} is no address of this machine: 'ip address' shows those that it has"
-        ),
-        Err(error) => Err(error).with_context(|| format!("--address {own} cannot be listened on")),
+        Err(error) if error.kind() == ErrorKind::AddrNotAvailable => {
+            bail!("--address {own} is not an address of this machine: see 'ip address'")
+        }
+        Err(error) => Err(error).with_context(|| format!("cannot listen on --address {own}")),
     }
 }
 
@@ -87,14 +87,13 @@ impl<'a> Secrets<'a> {
         match (authority, heartbeats) {
             (Some(authority), Some(heartbeats)) => Ok(Self::Node(authority, heartbeats)),
             (_, None) => bail!(
-                "the member that answered gave no key of the heartbeats, and no node runs without it; nothing \
-                 was written here: on that member, have heartbeat-key-file in node.toml name a file of 64 \
-                 hexadecimal digits ('openssl rand -hex 32' makes them), then ask again from here with the \
-                 same token"
+                "the responding member sent no heartbeat key, which a node requires; nothing was written. On that \
+                 member, set heartbeat-key-file in node.toml to a file of 64 hexadecimal digits ('openssl rand -hex \
+                 32'), then join again with the same token"
             ),
             (None, Some(_)) => bail!(
-                "the member that answered gave no key of the authority, and no node runs without it; nothing \
-                 was written here: make a token on another node, and ask with that"
+                "the responding member sent no CA key, which a node requires; nothing was written. Create a token on \
+                 another node, and join with that"
             ),
         }
     }
@@ -103,7 +102,7 @@ impl<'a> Secrets<'a> {
 /// Writes everything down; node.toml last, since with it the machine is a member.
 fn keep(
     machine: &MachineArgs,
-    places: &Places,
+    places: &MemberPaths,
     name: &Label,
     (joined, secrets): (&Joined, &Secrets<'_>),
 ) -> anyhow::Result<()> {
@@ -130,10 +129,10 @@ fn keep(
     places.forget_key()
 }
 
-fn made(places: &Places, name: &Label, joined: &Joined) -> Made {
+fn made(places: &MemberPaths, name: &Label, joined: &Joined) -> CommandOutput {
     let file = places.node_toml.display().to_string();
     let command = joined.kind.word();
-    Made {
+    CommandOutput {
         text: format!(
             "This machine is member {} {name} of cluster {}, a {}.\n\
              Written: {file} and {}\n\
@@ -198,7 +197,7 @@ mod tests {
         for heartbeat_key in [None, Some("\n"), Some("0f0f")] {
             let lacking = joined(MemberKind::Node, heartbeat_key);
             let text = Secrets::of(&lacking).err().unwrap().to_string();
-            assert!(text.contains("gave no key of the heartbeats"), "{text}");
+            assert!(text.contains("sent no heartbeat key"), "{text}");
             assert!(text.contains("with the same token"), "{text}");
         }
         let nobodys = Joined {
@@ -206,7 +205,7 @@ mod tests {
             ..joined(MemberKind::Node, Some(&key))
         };
         let text = Secrets::of(&nobodys).err().unwrap().to_string();
-        assert!(text.contains("gave no key of the authority"), "{text}");
+        assert!(text.contains("sent no CA key"), "{text}");
     }
 
     #[test]

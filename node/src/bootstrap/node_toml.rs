@@ -1,4 +1,4 @@
-//! The text of `node.toml`, as `init` and `join` write it.
+//! Reads `node.toml`, and generates it for `init` and `join`.
 
 use std::path::Path;
 
@@ -122,6 +122,17 @@ pub(super) fn check(text: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
+pub(crate) fn read_bootstrap(file: &Path) -> anyhow::Result<Bootstrap> {
+    let text = cli::text_of(file, MAX_BOOTSTRAP_BYTES)
+        .with_context(|| format!("cannot read {}; name another with --config", file.display()))?;
+    let bootstrap = bootstrap::read(&text).map_err(|problems| {
+        let list: Vec<_> = problems.iter().map(ToString::to_string).collect();
+        anyhow::anyhow!("{} is not valid:\n{}", file.display(), list.join("\n"))
+    })?;
+    let directory = file.parent().unwrap_or(Path::new("."));
+    Ok(bootstrap.rooted_in(directory))
+}
+
 #[cfg(test)]
 pub(super) mod tests {
     use types::{Name, NodeId};
@@ -176,8 +187,8 @@ pub(super) mod tests {
             assert_eq!(read.members.len(), members.len());
             assert_eq!(read.edition, EDITION);
             assert_eq!(read.rtt_ms, 40);
-            let patience = read.election_timeout.map(|timeout| timeout.as_millis());
-            assert_eq!(patience, Some(600));
+            let timeout = read.election_timeout.map(|timeout| timeout.as_millis());
+            assert_eq!(timeout, Some(600));
             assert_eq!(read.is_witness(), kind == MemberKind::Witness);
             assert_eq!(read.ha_links.len(), usize::from(kind == MemberKind::Node));
         }
@@ -201,15 +212,4 @@ pub(super) mod tests {
         .unwrap_err();
         assert!(refused.to_string().contains("two words"), "{refused}");
     }
-}
-
-pub(crate) fn read_bootstrap(file: &Path) -> anyhow::Result<Bootstrap> {
-    let text = cli::text_of(file, MAX_BOOTSTRAP_BYTES)
-        .with_context(|| format!("cannot read {}; name another with --config", file.display()))?;
-    let bootstrap = bootstrap::read(&text).map_err(|problems| {
-        let list: Vec<_> = problems.iter().map(ToString::to_string).collect();
-        anyhow::anyhow!("{} is not valid:\n{}", file.display(), list.join("\n"))
-    })?;
-    let directory = file.parent().unwrap_or(Path::new("."));
-    Ok(bootstrap.rooted_in(directory))
 }

@@ -1,7 +1,7 @@
-//! The end of a membership: what a machine does that was removed from its cluster, or replaced.
+//! Stops a member that was removed from its cluster or replaced.
 //!
-//! It says so and by whom, gives its role back, ends with a status of its own, and does not start again:
-//! whoever removed it takes its interfaces for free.
+//! The member logs who removed it, releases its roles and exits with a distinct status. It refuses to start
+//! again, because the operator now assumes that its interfaces are unused.
 
 use std::path::{Path, PathBuf};
 
@@ -22,8 +22,8 @@ const NOTE: &str = "removed";
 /// This machine is a member no more.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{what}. It does not run any more; to make it a member again, move {} and node.toml with its folder \
-     'identity' away, and use 'tandem cluster join' with a new token",
+    "{what}. It will not start again; to rejoin, move {} and node.toml with its folder 'identity' away, \
+     and use 'tandem cluster join' with a new token",
     data_directory.display()
 )]
 pub(crate) struct Removed {
@@ -31,8 +31,8 @@ pub(crate) struct Removed {
     data_directory: PathBuf,
 }
 
-/// Hears of the end of this machine's membership.
-pub(crate) struct Farewell {
+/// Waits for this member's removal from the cluster.
+pub(crate) struct RemovalWatch {
     control: Control,
     dismissed: watch::Receiver<Option<Dismissed>>,
     cluster: String,
@@ -40,7 +40,7 @@ pub(crate) struct Farewell {
     data_directory: PathBuf,
 }
 
-impl Farewell {
+impl RemovalWatch {
     pub(crate) fn new(bootstrap: &Bootstrap, control: &Control) -> Self {
         let local = bootstrap.local_member();
         Self {
@@ -68,22 +68,22 @@ impl Farewell {
             Ok(_) => {
                 let folder = folder.display();
                 what = format!(
-                    "{what}. The configurations that it knew are in {folder}: what was committed on it while it was \
-                     cut off is nowhere else"
+                    "{what}. Its configurations are saved in {folder}: commits made while it was isolated exist only \
+                     there"
                 );
             }
             Err(error) => tracing::error!(
                 %error,
-                "the configurations that this machine knew stay in its store alone"
+                "cannot save the configurations to files; they remain only in the store"
             ),
         }
         tracing::error!(
             event = "removed",
             reason = what,
-            "this machine is a member no more"
+            "this machine is no longer a cluster member"
         );
         if let Err(error) = leave_note(&self.data_directory, &what) {
-            tracing::warn!(%error, "the next start will have to ask again");
+            tracing::warn!(%error, "cannot write the removal marker; the next start will query the cluster again");
         }
         Removed {
             what,
@@ -132,7 +132,7 @@ fn sentence(name: &str, cluster: &str, how: &Dismissed) -> String {
     match &how.by {
         Some(by) => format!("member {name} was removed from cluster {cluster} by {by}, {when}"),
         None => {
-            format!("another machine took the place of member {name} of cluster {cluster}, {when}")
+            format!("another machine replaced member {name} of cluster {cluster}, {when}")
         }
     }
 }

@@ -19,7 +19,7 @@ use toml::{Table, Value};
 use types::Edition;
 
 use super::backup::{CA, CA_KEY, CERTIFICATE, CONFIGURATION, HEARTBEAT_KEY, KEY, NODE_TOML};
-use super::{FOLDER, Made, backup, node_toml, report};
+use super::{CommandOutput, FOLDER, backup, node_toml, report};
 
 /// The arguments of `tandem restore`.
 #[derive(Debug, Args)]
@@ -44,7 +44,7 @@ pub(crate) fn run(args: &RestoreArgs) -> ExitCode {
     report(restore(args), args.json)
 }
 
-fn restore(args: &RestoreArgs) -> Result<Made> {
+fn restore(args: &RestoreArgs) -> Result<CommandOutput> {
     let mut content = backup::read(&args.file)?;
     let saved = bootstrap::read(get(&content, NODE_TOML)?)
         .map_err(|problems| invalid(NODE_TOML, &problems))?;
@@ -72,7 +72,7 @@ fn restore(args: &RestoreArgs) -> Result<Made> {
     let file = write(&content, &text, &args.directory, &data_directory)?;
 
     let (cluster, kind, file) = (&saved.cluster, member.kind.word(), file.display());
-    Ok(Made {
+    Ok(CommandOutput {
         text: format!(
             "Restored {kind} {} of cluster {cluster}.\nCheck the addresses and device names in {file}, and restore the other members.\nNext: tandem {kind} --config {file}\n",
             member.name

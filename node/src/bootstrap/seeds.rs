@@ -1,7 +1,10 @@
-//! The members in `node.toml`, kept as the cluster has agreed on them.
+//! Keeps the member list in `node.toml` equal to the committed membership.
 //!
-//! A member whose disk is lost finds the others by its node.toml; with an old list it would not, and a
-//! first node that knew only itself would found a second cluster.
+//! A member that loses its store finds the others through this list. With a stale list it could not, and a
+//! first node that listed only itself would bootstrap a second cluster.
+//!
+//! Only the section between the marker comments is replaced, so the operator's settings and comments stay
+//! byte for byte. A file without the markers is never changed.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -20,7 +23,7 @@ const RETRY: Duration = Duration::from_secs(30);
 /// Runs until the control group ends.
 pub(crate) async fn keep_members(file: PathBuf, me: NodeId, control: Control) {
     let mut agreed = control.watch();
-    let mut keeping = Keeping::default();
+    let mut keeping = FileState::default();
     loop {
         agreed.mark_unchanged();
         // Not what is applied: while a member catches up, that is lists from before it was there.
@@ -42,15 +45,15 @@ pub(crate) async fn keep_members(file: PathBuf, me: NodeId, control: Control) {
     }
 }
 
-/// What is known of the file.
+/// The member list of the last write attempt.
 #[derive(Default)]
-struct Keeping {
+struct FileState {
     members: Vec<Member>,
     edition: Edition,
     has_failed: bool,
 }
 
-impl Keeping {
+impl FileState {
     /// Writes the members if they are news, if the last attempt failed, if a later generation has begun, which is not to be
     /// forgotten with the store, or if the file is ahead of the lineage that counts now: it would hide what is agreed on there.
     fn keep(&mut self, file: &Path, members: Vec<Member>, edition: Edition) {
@@ -61,19 +64,19 @@ impl Keeping {
         }
         let kept = extend(file, &members, edition);
         match &kept {
-            Ok(Kept::Written) => tracing::info!(
+            Ok(WriteOutcome::Written) => tracing::info!(
                 file = %file.display(),
                 members = members.len(),
-                "node.toml names the members"
+                "updated the member list in node.toml"
             ),
             // Said once: it is tried again for ever.
             Err(error) if !self.has_failed => tracing::warn!(
                 error = %format!("{error:#}"),
                 file = %file.display(),
                 every_s = RETRY.as_secs(),
-                "node.toml does not name the members; it is tried again"
+                "cannot update the member list in node.toml; retrying"
             ),
-            Ok(Kept::AsItIs) | Err(_) => {}
+            Ok(WriteOutcome::AsItIs) | Err(_) => {}
         }
         *self = Self {
             members,
@@ -83,26 +86,26 @@ impl Keeping {
     }
 }
 
-/// What became of the file.
+/// The result of updating the file.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Kept {
+enum WriteOutcome {
     /// It is new.
     Written,
     /// It said so already, or it is a person's, who keeps it.
     AsItIs,
 }
 
-fn extend(file: &Path, members: &[Member], edition: Edition) -> anyhow::Result<Kept> {
+fn extend(file: &Path, members: &[Member], edition: Edition) -> anyhow::Result<WriteOutcome> {
     let old = files::read(file)?;
     let Some(new) = with_members(&old, members, edition) else {
-        return Ok(Kept::AsItIs);
+        return Ok(WriteOutcome::AsItIs);
     };
     if new == old {
-        return Ok(Kept::AsItIs);
+        return Ok(WriteOutcome::AsItIs);
     }
-    node_toml::check(&new).context("the file needs a hand")?;
+    node_toml::check(&new).context("correct the file manually")?;
     files::replace(file, &new, files::Readers::Everybody)?;
-    Ok(Kept::Written)
+    Ok(WriteOutcome::Written)
 }
 
 /// `text` with `members` between its two lines; `None` if it has none.
@@ -132,23 +135,23 @@ mod tests {
             index: EDITION.index + 1,
             ..EDITION
         };
-        assert_eq!(extend(&file, &both, later).unwrap(), Kept::Written);
+        assert_eq!(extend(&file, &both, later).unwrap(), WriteOutcome::Written);
         let read = files::read(&file).unwrap();
         assert!(
             read.contains("name = \"b\"") && read.ends_with("# mine\n"),
             "{read}"
         );
-        assert_eq!(extend(&file, &both, later).unwrap(), Kept::AsItIs);
+        assert_eq!(extend(&file, &both, later).unwrap(), WriteOutcome::AsItIs);
 
         files::replace(&file, "cluster = \"x\"\n", files::Readers::Everybody).unwrap();
-        assert_eq!(extend(&file, &both, later).unwrap(), Kept::AsItIs);
+        assert_eq!(extend(&file, &both, later).unwrap(), WriteOutcome::AsItIs);
     }
 
     #[test]
     fn what_could_not_be_written_is_tried_again_and_a_shorter_log_is_noted() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("node.toml");
-        let mut keeping = Keeping::default();
+        let mut keeping = FileState::default();
         let [a, b] = [(1, "a"), (2, "b")].map(|(id, name)| member(id, name, MemberKind::Node));
         let both = vec![a.clone(), b];
         keeping.keep(&file, both.clone(), EDITION);

@@ -1,5 +1,7 @@
-//! Takes a configuration back that was not confirmed in time. Both nodes do, so that it is done whichever of them the
-//! configuration has cut off from its operator; the control group lets one succeed.
+//! Rolls back a commit that was not confirmed in time.
+//!
+//! Both nodes try, because the commit may have isolated either of them. The control group accepts only one
+//! rollback.
 
 use std::time::Duration;
 
@@ -9,7 +11,7 @@ use runtime::Clock;
 use types::Revision;
 
 /// Between two attempts.
-const PATIENCE: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Watches for as long as the control group runs.
 pub(crate) async fn watch(control: Control, clock: Clock) {
@@ -20,11 +22,11 @@ pub(crate) async fn watch(control: Control, clock: Clock) {
         if let Some(command) = due(&state, clock.unix_millis())
             && let Err(error) = control.propose(command).await
         {
-            tracing::debug!(%error, "a configuration that was not confirmed waits to be rolled back");
+            tracing::debug!(%error, "cannot roll back the unconfirmed commit; retrying");
         }
         // Cancel safe: both only wait.
         tokio::select! {
-            () = clock.wait_until(is_on_trial.then(|| clock.now() + PATIENCE)) => {}
+            () = clock.wait_until(is_on_trial.then(|| clock.now() + RETRY_INTERVAL)) => {}
             news = agreed.changed() => {
                 if news.is_err() {
                     return;

@@ -1,5 +1,5 @@
-//! Network devices that a configuration names: what this machine could not take into service, before anybody agrees on it, and
-//! those that come and go while it runs.
+//! Checks before a commit that the configured network devices are usable, and tracks devices that appear or
+//! disappear at run time.
 
 use std::time::Duration;
 
@@ -15,9 +15,9 @@ use crate::process::site::Site;
 use crate::roles::Roles;
 
 /// Between two looks at them.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Between two attempts to open what the system refuses.
-const PATIENCE: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Why interfaces of this node would be out of service with `configuration`, a reason for each.
 pub(crate) fn obstacles(configuration: &Valid, site: &Site) -> Vec<DeviceError> {
@@ -54,7 +54,7 @@ impl Watch {
     /// Until the node stops.
     pub(crate) async fn run(mut self, mut shutdown: Shutdown) {
         let start = self.clock.now();
-        let (mut look_at, mut tell_at, mut pause) = (start, start + PATIENCE, LOOK);
+        let (mut look_at, mut tell_at, mut pause) = (start, start + RETRY_INTERVAL, POLL_INTERVAL);
         loop {
             // Cancel safe: all three only wait.
             let is_news = tokio::select! {
@@ -62,7 +62,7 @@ impl Watch {
                 () = self.clock.wait_until(Some(look_at)) => {
                     let is_news = self.follow().await;
                     // A device may go while it is opened; what stays refused is tried ever more rarely.
-                    pause = if is_news.is_err() { (pause * 2).min(PATIENCE) } else { LOOK };
+                    pause = if is_news.is_err() { (pause * 2).min(RETRY_INTERVAL) } else { POLL_INTERVAL };
                     look_at = self.clock.now() + pause;
                     is_news.unwrap_or(true)
                 }
@@ -71,7 +71,7 @@ impl Watch {
             let now = self.clock.now();
             if is_news || now >= tell_at {
                 self.tell_redundancy().await;
-                tell_at = now + PATIENCE;
+                tell_at = now + RETRY_INTERVAL;
             }
         }
     }
@@ -82,7 +82,7 @@ impl Watch {
         let followed = self.data_plane.follow_devices().await;
         followed.map_err(|error| {
             let error = anyhow::Error::from(error);
-            tracing::warn!(error = %format!("{error:#}"), "network devices have come or gone, and are not all taken into service yet");
+            tracing::warn!(error = %format!("{error:#}"), "cannot apply a change of network devices; retrying");
             error
         })
     }
@@ -108,7 +108,7 @@ impl Watch {
         });
         match telling.await {
             Ok(found) => drop(self.kernel_addresses.send_replace(found)),
-            Err(error) => tracing::error!(%error, "VRRP does not hear where to speak"),
+            Err(error) => tracing::error!(%error, "cannot update the VRRP interfaces"),
         }
     }
 }

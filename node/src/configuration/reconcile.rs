@@ -1,7 +1,6 @@
-//! The second bridge: what the cluster agreed on → what this node does.
+//! Applies the control group's committed state to this node: configurations, epochs and NAT port blocks.
 //!
-//! Two tasks. [`crate::replication::install`] programs the session processors from the state group, so that the
-//! standby is hot. [`Follow`] follows the control group: configurations, epochs, port blocks.
+//! [`crate::replication::install`] does the same for the state group.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -29,7 +28,7 @@ use crate::roles::Roles;
 const JOINING: Duration = Duration::from_millis(100);
 
 /// Between two attempts at a configuration that does not suit this machine: a device may still come.
-const PATIENCE: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Why a configuration is not in force here.
 pub(crate) struct Refused {
@@ -45,14 +44,14 @@ pub(crate) async fn outlive(group: &str, shutdown: &mut Shutdown) {
     if !shutdown.is_requested() {
         tracing::error!(
             group,
-            "the group has ended here; forwarding goes on without it"
+            "Raft group stopped on this node; forwarding continues"
         );
     }
     shutdown.requested().await;
 }
 
-/// Follows the control group.
-pub(crate) struct Follow {
+/// Applies the control group's state to this node.
+pub(crate) struct Reconciler {
     pub(crate) process: Process,
     pub(crate) grouping: Grouping,
     pub(crate) site: Site,
@@ -69,7 +68,7 @@ pub(crate) struct Follow {
     pub(crate) shutdown: Shutdown,
 }
 
-impl Follow {
+impl Reconciler {
     /// Applies every agreed change until the node stops.
     pub(crate) async fn run(mut self) {
         let mut agreed = self.control.watch();
@@ -147,9 +146,9 @@ impl Follow {
         if let Err(error) = outcome {
             let why = format!("{error:#}");
             if before.is_none_or(|before| before.why != why) {
-                tracing::error!(%why, %revision, "this node keeps the old configuration");
+                tracing::error!(%why, %revision, "cannot apply the commit; this node keeps the old configuration");
             }
-            let until = self.clock.now() + PATIENCE;
+            let until = self.clock.now() + RETRY_INTERVAL;
             self.refused = Some(Refused {
                 revision,
                 why,
@@ -174,7 +173,7 @@ impl Follow {
             Ok(()) => {}
             Err(error @ ReconfigureError::Workers { .. }) => {
                 let error = format!("{:#}", anyhow::Error::from(error));
-                tracing::error!(%error, %revision, "the next commit tries again");
+                tracing::error!(%error, %revision, "cannot change the number of session processors; the next commit retries");
             }
             Err(
                 error @ (ReconfigureError::OutOfService { .. }
@@ -183,7 +182,7 @@ impl Follow {
             ) => return Err(error.into()),
         }
         share_reserve(&self.data_plane, &self.nodes, &self.site, &next);
-        tracing::info!(%revision, "configuration in force");
+        tracing::info!(%revision, "configuration applied");
         self.running.send_replace(next);
         Ok(())
     }

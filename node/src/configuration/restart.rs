@@ -1,4 +1,5 @@
-//! What of a configuration a node takes up only when it starts again: virtual routers that come or go, their numbers and timers.
+//! Detects configuration changes that need a restart: added or removed virtual routers, their VRIDs and their
+//! timers.
 
 use std::time::Duration;
 
@@ -11,7 +12,8 @@ use crate::plan;
 use crate::process::site::Site;
 
 /// What an operator hears of it.
-pub(crate) const WHAT: &str = "VRRP's timers, priorities and VRIDs, or what is shared or moves together, are not those that this node started with";
+pub(crate) const WHAT: &str = "VRRP's timers, priorities or VRIDs, the shared interfaces or the redundancy groups have changed \
+ since this node started";
 
 /// What a node that started with one configuration does not do of the next one until it starts again.
 pub(crate) fn needed(started_with: &Valid, next: &Valid, site: &Site) -> Option<Outdated> {

@@ -1,4 +1,4 @@
-//! The configuration that is in force: found in the control group, or proposed to it first.
+//! Obtains the running configuration from the control group, and proposes the initial one if there is none.
 
 pub(crate) mod copy;
 
@@ -19,14 +19,14 @@ use super::devices;
 use crate::process::site::Site;
 
 /// Between two attempts to propose the first configuration while the cluster forms.
-const PATIENCE: Duration = Duration::from_millis(200);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// For reading the log behind the last snapshot, and for a leader to say how much of its end counts. Without
 /// a leader the end may never count, and a node must not wait for that: it starts with what it knows.
 const REPLAY: Duration = Duration::from_millis(500);
 /// Between two looks at it. How far the log is read can be looked at and not waited for: it is a figure of the
 /// consensus library's, beside what a leader's silence means now.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// For the others to say something, if they are there; and for one of them to lead and to tell what is new. What VRRP
 /// runs with is fixed when it starts, so what was agreed on meanwhile has to be known before.
@@ -35,7 +35,7 @@ const NEWS: Duration = Duration::from_secs(3);
 /// Nothing new for so long, while somebody leads: this node knows what the others know.
 const CALM: Duration = Duration::from_millis(200);
 
-/// A committed configuration, checked.
+/// A committed and validated configuration.
 #[derive(Clone, Debug)]
 pub(crate) struct Running {
     /// Its number.
@@ -70,7 +70,7 @@ pub(crate) enum ConfigurationError {
         list: String,
     },
     /// Interfaces of the file would be out of service from the beginning.
-    #[error("{} does not suit this machine: {obstacles}", path.display())]
+    #[error("{} cannot be applied on this machine: {obstacles}", path.display())]
     Devices {
         /// The file.
         path: PathBuf,
@@ -84,7 +84,7 @@ pub(crate) enum ConfigurationError {
     #[error("the first configuration was refused: {0}")]
     Refused(ControlOutcome),
     /// The control group has ended.
-    #[error("the control group has ended before there was a configuration")]
+    #[error("the control group stopped before a configuration was committed")]
     Gone,
 }
 
@@ -172,9 +172,9 @@ fn warn_of_another(path: &Path, running: &Running) {
     tracing::warn!(
         file = %path.display(),
         revision = %running.revision,
-        "the file that 'configuration' in node.toml names is not the configuration in force: it counts \
-         only for a cluster that has none. Compare it with 'tandem show config', then make the file \
-         the same or take the line out of node.toml"
+        "the 'configuration' file in node.toml differs from the running configuration, and is used only by a \
+         cluster that has none. Compare it with 'tandem show config', then update the file or remove the line \
+         from node.toml"
     );
 }
 
@@ -215,7 +215,7 @@ async fn replayed(control: &Control, clock: Clock) {
         if through {
             return;
         }
-        clock.wait_until(Some(clock.now() + LOOK)).await;
+        clock.wait_until(Some(clock.now() + POLL_INTERVAL)).await;
     }
 }
 
@@ -229,8 +229,8 @@ async fn caught_up(control: &Control, clock: Clock) {
             .members
             .iter()
             .any(|member| member.heard_ago.is_some());
-        let patience = if heard { NEWS } else { GREETING };
-        if status.members.len() <= 1 || now - begun >= patience {
+        let timeout = if heard { NEWS } else { GREETING };
+        if status.members.len() <= 1 || now - begun >= timeout {
             return;
         }
         let knows_all = status.health == Health::Ok && status.applied >= status.last_log;
@@ -239,7 +239,7 @@ async fn caught_up(control: &Control, clock: Clock) {
         } else if now - calm.0 >= CALM {
             return;
         }
-        clock.wait_until(Some(now + LOOK)).await;
+        clock.wait_until(Some(now + POLL_INTERVAL)).await;
     }
 }
 
@@ -302,7 +302,7 @@ async fn propose(control: &Control, text: Option<String>, clock: Clock) -> Confi
             Ok(refused) => return ConfigurationError::Refused(refused),
             Err(error) if error.is_retryable() => {
                 tracing::info!(%error, "the first configuration waits for a quorum");
-                clock.wait_until(Some(clock.now() + PATIENCE)).await;
+                clock.wait_until(Some(clock.now() + RETRY_INTERVAL)).await;
             }
             Err(error) => return ConfigurationError::Propose(error),
         }

@@ -1,4 +1,4 @@
-//! Who else says that it has the virtual addresses, and the answer to that.
+//! Detects other hosts that use a virtual address, and defends the address.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,14 +6,14 @@ use std::time::Duration;
 use types::Instant;
 use vrrp::{GroupStatus, StateName};
 
-use super::{Memory, Watchman};
+use super::{HealthMonitor, PollState};
 
 /// Hosts ask for their gateway within a minute, and whoever answers then is heard.
 const REMEMBERED: Duration = Duration::from_mins(1);
 /// Advertisements of an older router that may be missing before it counts as gone.
 const MISSED: u32 = 5;
 /// The last words of a node that was active before may still be under way.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const IN_FLIGHT_GRACE: Duration = Duration::from_secs(1);
 /// Between two answers: two stations that both insist must not fill the network. RFC 5227 §2.4 asks hosts for ten seconds; of
 /// a gateway's address a whole network depends.
 const DEFEND_INTERVAL: Duration = Duration::from_secs(1);
@@ -22,12 +22,12 @@ const DEAF: Duration = Duration::from_millis(1_500);
 /// Between two lines in the log about the same.
 const TOLD: Duration = Duration::from_secs(10);
 
-impl Watchman {
+impl HealthMonitor {
     /// Who else has the virtual addresses: other stations and routers, and the kernel of this machine.
     pub(super) fn claimed(
         &self,
         statuses: &[Arc<GroupStatus>],
-        memory: &mut Memory,
+        memory: &mut PollState,
         now: Instant,
     ) -> (Vec<String>, Vec<String>) {
         let mut contested = self.contested(statuses, memory, now);
@@ -40,7 +40,7 @@ impl Watchman {
     fn contested(
         &self,
         statuses: &[Arc<GroupStatus>],
-        memory: &mut Memory,
+        memory: &mut PollState,
         now: Instant,
     ) -> Vec<String> {
         let mut claims = self.data_plane.claims();
@@ -53,7 +53,7 @@ impl Watchman {
             };
             let status = statuses.iter().find(is_on).or(statuses.first());
             let since = status.and_then(|status| unrivalled_since(status));
-            since.is_some_and(|since| claim.heard_at > since + LAST_WORDS)
+            since.is_some_and(|since| claim.heard_at > since + IN_FLIGHT_GRACE)
                 && now.saturating_since(claim.heard_at) < REMEMBERED
         });
         let Some(newest) = claims.last() else {
@@ -84,7 +84,7 @@ impl Watchman {
             tracing::warn!(
                 event = "address-conflict",
                 found = found.join("; "),
-                "hosts are told again where the gateway is"
+                "address conflict; announcing the virtual addresses again"
             );
         }
         if is_due {
@@ -116,8 +116,8 @@ fn older_routers(statuses: &[Arc<GroupStatus>], now: Instant) -> Vec<String> {
     let members = statuses.iter().flat_map(|status| &status.members);
     let heard = members.filter_map(|member| Some((member, member.older_router?)));
     let lately = heard.filter(|(_, older)| {
-        let patience = (older.interval * MISSED).max(LAST_WORDS);
-        now.saturating_since(older.heard_at) < patience
+        let timeout = (older.interval * MISSED).max(IN_FLIGHT_GRACE);
+        now.saturating_since(older.heard_at) < timeout
     });
     let found = lately.map(|(member, older)| {
         format!(

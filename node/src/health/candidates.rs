@@ -1,5 +1,4 @@
-//! The alarm about configurations that lost against the other node's: raised once for each, and cleared
-//! when somebody has read and dropped it.
+//! Raises one alarm for each superseded configuration, and clears it when an operator drops the candidate.
 
 use std::collections::BTreeSet;
 

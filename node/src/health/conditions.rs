@@ -1,11 +1,11 @@
-//! x
+//! The state of a tracked condition, as input to the HA verdict.
 
 use types::Name;
 use vrrp::Tracked;
 
-/// What is known of one condition.
+/// The state of one tracked condition.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) struct Found {
+pub(crate) struct ConditionStatus {
     pub(crate) group: Name,
     /// As operators read it.
     pub(crate) name: String,

@@ -1,4 +1,4 @@
-//! Whether the standby has had the role lately: a takeover that nobody has tried for long is a hope.
+//! Finds failed drills, and standby nodes that have not been active within the drill interval.
 
 use config::valid::RedundancyGroup;
 use ha::verdict::Untried;

@@ -1,4 +1,4 @@
-//! What the verdict needs of each redundancy group.
+//! Collects the state of each redundancy group for the HA verdict.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use types::{Instant, Name, PeerState};
 use vrrp::{GroupStatus, MemberStatus, NeighborStatus, Standing, StateName};
 
 use super::pair::claimed;
-use super::{Watchman, drill};
+use super::{HealthMonitor, drill};
 use crate::plan;
 use crate::process::site::Peer;
 use crate::roles::switchover::Role;
@@ -17,7 +17,7 @@ use crate::roles::switchover::Role;
 const MISSED: u32 = 5;
 const SILENCE: Duration = Duration::from_secs(2);
 
-impl Watchman {
+impl HealthMonitor {
     /// Keeps the data plane from sending by links that seem to lead nowhere, and from having the other node send by any that
     /// are not known to lead somewhere.
     pub(super) fn avoid_deaf_links(&self) {
@@ -124,9 +124,9 @@ fn deaf(
 ) -> impl Iterator<Item = &MemberStatus> {
     status.members.iter().filter(move |member| {
         let listens = !member.is_retired && member.state == StateName::Backup && member.link_up;
-        let patience = (member.interval.duration() * MISSED).max(SILENCE);
+        let timeout = (member.interval.duration() * MISSED).max(SILENCE);
         let since = member.heard_at.max(member.last_change);
-        is_active_there && listens && now.saturating_since(since.unwrap_or_default()) > patience
+        is_active_there && listens && now.saturating_since(since.unwrap_or_default()) > timeout
     })
 }
 

@@ -1,4 +1,4 @@
-//! The facts of both nodes, gathered for the verdict on the pair, and what this node tells the other.
+//! Collects the status of both nodes for the HA verdict, and builds the report for the peer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use types::{Epoch, Instant, PeerState, Revision};
 use vrrp::{GroupStatus as Redundancy, Standing};
 
 use super::groups::deaf_devices;
-use super::{Memory, Watchman};
+use super::{HealthMonitor, PollState};
 use crate::configuration::restart;
 use crate::process::site::Peer;
 use crate::replication::drift::DriftStatus;
@@ -25,7 +25,7 @@ const MUTE: Duration = Duration::from_secs(2);
 /// For the other node to run what was committed, and to say so; and for how long a datagram that is no heartbeat counts.
 const COMMITTED: Duration = Duration::from_secs(4);
 
-impl Watchman {
+impl HealthMonitor {
     /// This node about itself.
     pub(super) fn node_facts(
         &self,
@@ -33,7 +33,7 @@ impl Watchman {
         groups: [&GroupStatus; 2],
         storage: StorageFacts,
         (drift, redundancy): (&DriftStatus, &[Arc<Redundancy>]),
-        memory: &mut Memory,
+        memory: &mut PollState,
         now: Instant,
     ) -> NodeFacts {
         let [control, state] = groups.map(quorum);
@@ -98,7 +98,7 @@ impl Watchman {
     pub(super) fn pair_facts(
         &self,
         here: NodeFacts,
-        (peer, memory): (Option<Peer>, &mut Memory),
+        (peer, memory): (Option<Peer>, &mut PollState),
         groups: [&GroupStatus; 2],
         (drift, redundancy): (&DriftStatus, &[Arc<Redundancy>]),
         now: Instant,
@@ -180,7 +180,7 @@ impl Watchman {
     }
 }
 
-impl Memory {
+impl PollState {
     /// The disk of a store in that state of `health`.
     pub(super) fn storage(&self, health: &StorageHealth, facts: &Facts) -> StorageFacts {
         let damaged = self.damaged_stores.iter();

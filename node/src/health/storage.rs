@@ -1,9 +1,9 @@
-//! The alarm about a disk that is getting full: raised once, cleared once, however it swings between.
+//! The low-disk-space alarm, with hysteresis.
 
 use ha::verdict::DISK_LOW_PERCENT;
 use raft::StorageHealth;
 
-use super::Memory;
+use super::PollState;
 
 /// Percent above the limit at which the alarm is over.
 const MARGIN: u8 = 2;
@@ -36,7 +36,7 @@ impl Alarm {
     }
 }
 
-impl Memory {
+impl PollState {
     /// Tells once that the disk is getting full, and once that it is not any more. That the store waits
     /// for room is told by the store itself.
     pub(super) fn room(&mut self, storage: &StorageHealth) {
@@ -53,7 +53,7 @@ impl Memory {
                 event = "storage-low-over",
                 free_percent = percent,
                 free_bytes,
-                "the disk of the data directory has room again"
+                "the disk of the data directory has free space again"
             ),
             None => {}
         }

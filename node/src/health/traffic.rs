@@ -1,4 +1,4 @@
-//! Finds the faults that make this node drop traffic which policy allows.
+//! Counts accepted packets, and finds the faults that make this node drop traffic which policy allows.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use ha::verdict::TrafficFaults;
 use runtime::Clock;
 use types::{DropReason, Instant};
 
-use super::Watchman;
+use super::HealthMonitor;
 
 /// A shortage is reported for this long after its last drop.
 const RECENT: Duration = Duration::from_secs(10);
@@ -19,7 +19,7 @@ const NAMED: usize = 5;
 #[derive(Debug, Default)]
 pub(super) struct RecentDrops(BTreeMap<DropReason, (u64, Option<Instant>)>);
 
-impl Watchman {
+impl HealthMonitor {
     pub(super) fn traffic_faults(&self, recent: &mut RecentDrops, now: Instant) -> TrafficFaults {
         let drops = self.data_plane.drops();
         let mut is_rising = |reason| {

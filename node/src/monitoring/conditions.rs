@@ -1,4 +1,4 @@
-//! All that this node finds wrong now, under the names of the catalog.
+//! Evaluates this node's alarm conditions, named as in the alarm catalog.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,19 +17,19 @@ use crate::status::peers::answer_peers;
 use crate::status::routing::answer_routing;
 use crate::status::tables::table_usage;
 
-/// Where the machine's alarms are raised and cleared, in percent (ssr-model 11.2).
+/// Where the machine's alarms are raised and cleared, in percent.
 const MEMORY: (u8, u8) = (90, 80);
 const CPU: (u8, u8) = (85, 70);
 const TABLES: (u8, u8) = (90, 80);
 
 /// Certificates are renewed months before they run out.
-const LAST_DAYS: Duration = Duration::from_hours(14 * 24);
+const EXPIRY_WARNING: Duration = Duration::from_hours(14 * 24);
 
 /// For how long what was over in a moment stays an alarm, so that somebody sees it.
 const LATCHED: Duration = Duration::from_mins(10);
 
 pub(super) fn all(ctx: &NodeView) -> Vec<Condition> {
-    let mut found = Found {
+    let mut found = ConditionList {
         ctx,
         all: Vec::new(),
     };
@@ -46,7 +46,7 @@ pub(super) fn all(ctx: &NodeView) -> Vec<Condition> {
         found.of_node(
             "metrics-dropped",
             "",
-            "samples of metrics are not kept".to_owned(),
+            "metric samples are being dropped".to_owned(),
         );
     }
     let agreed = ctx.cluster.control.state();
@@ -88,7 +88,7 @@ fn of_members(members: &[ClusterMember], unix_ms: u64) -> Vec<(&'static str, &st
     for member in members {
         if let Some(until) = member
             .valid_until_unix_ms
-            .filter(|it| *it < unix_ms + millis(LAST_DAYS))
+            .filter(|it| *it < unix_ms + millis(EXPIRY_WARNING))
         {
             let message = format!(
                 "the certificate of {} is valid until {}",
@@ -101,12 +101,12 @@ fn of_members(members: &[ClusterMember], unix_ms: u64) -> Vec<(&'static str, &st
     found
 }
 
-struct Found<'a> {
+struct ConditionList<'a> {
     ctx: &'a NodeView,
     all: Vec<Condition>,
 }
 
-impl Found<'_> {
+impl ConditionList<'_> {
     fn of_router(&mut self, kind: &str, subject: &str, message: String) -> &mut Condition {
         let key = Key {
             kind: kind.to_owned(),
@@ -147,7 +147,7 @@ impl Found<'_> {
             self.of_node(
                 "collector-unreachable",
                 "",
-                format!("the collector takes no telemetry: {why}"),
+                format!("cannot export telemetry to the collector: {why}"),
             );
         }
     }
@@ -183,7 +183,7 @@ impl Found<'_> {
             let report = status.last_dual_active;
             if let Some(report) = report.filter(|it| ctx.clock.now() - it.ended_at < LATCHED) {
                 let at = cli::date_line(ctx.clock.unix_nanos(report.ended_at) / 1_000_000);
-                let message = format!("{report}; node {node} has given {group} up {at}");
+                let message = format!("{report}; node {node} released {group} {at}");
                 // Each time has an alarm of its own, so that no id is one text here and another there.
                 let time = format!("{group} on {node} at {}", report.ended_at);
                 self.of_router("dual-active", &time, message);

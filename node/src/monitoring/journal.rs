@@ -1,4 +1,5 @@
-//! Owns the journal: looks at the node once a second, and takes what operators and the other node have to add.
+//! The task that owns the journal. It evaluates alarms once a second, and merges entries from operators and
+//! the peer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use super::Monitor;
 use super::peer_losses::Losses;
 use super::state_changes::States;
 use crate::peer::rpc::ENTRIES;
-use crate::records::{Board, Post};
+use crate::records::{JournalInput, JournalSnapshot};
 
 /// Between two questions to the other node, and for its answer.
 const FOLLOWING: Duration = Duration::from_secs(1);
@@ -21,13 +22,13 @@ const HEARING: Duration = Duration::from_millis(200);
 /// After so long without an answer, what that node saw is not known to be so any more.
 const SILENT: Duration = Duration::from_secs(10);
 
-struct Warden<'a> {
+struct JournalTask<'a> {
     ctx: &'a Monitor,
     author: Author,
     journal: Journal,
     /// The board has an older one.
     is_changed: bool,
-    sentry: AlarmEvaluator,
+    evaluator: AlarmEvaluator,
     states: States,
     losses: Losses,
     peer_heard_at: Instant,
@@ -40,18 +41,18 @@ struct Warden<'a> {
 pub(crate) async fn run(
     ctx: &Monitor,
     found: oneshot::Receiver<Journal>,
-    mut posts: Mailbox<Post>,
-    board: &watch::Sender<Board>,
+    mut posts: Mailbox<JournalInput>,
+    board: &watch::Sender<JournalSnapshot>,
 ) {
     let journal = caught_up(ctx, found.await.unwrap_or_default()).await;
     let now = ctx.view.clock.now();
-    let mut warden = Warden {
+    let mut task = JournalTask {
         ctx,
         author: Author {
             node: ctx.view.site.node.clone(),
             life: ctx.view.clock.unix_nanos(now),
         },
-        sentry: AlarmEvaluator::new(&ctx.view.site.node, &JournalView::of(&journal), now),
+        evaluator: AlarmEvaluator::new(&ctx.view.site.node, &JournalView::of(&journal), now),
         journal,
         is_changed: false,
         states: States::default(),
@@ -60,7 +61,7 @@ pub(crate) async fn run(
         lost: 0,
         audited: 0,
     };
-    warden.write(
+    task.write(
         Note::new(
             Topic::System,
             concat!("the node has started, version ", env!("CARGO_PKG_VERSION")),
@@ -69,7 +70,7 @@ pub(crate) async fn run(
     );
     let (mut census, mut waiting) = (ctx.view.census.clone(), Vec::new());
     loop {
-        warden.publish(board);
+        task.publish(board);
         waiting
             .drain(..)
             .for_each(|done: oneshot::Sender<()>| done.send(()).unwrap_or_default());
@@ -77,20 +78,20 @@ pub(crate) async fn run(
         tokio::select! {
             Some(post) = posts.next() => {
                 let batch: Vec<_> = [post].into_iter().chain(std::iter::from_fn(|| posts.try_next())).take(ENTRIES).collect();
-                if batch.iter().any(|post| matches!(post, Post::Own(..))) {
-                    warden.hear_first().await;
+                if batch.iter().any(|post| matches!(post, JournalInput::Own(..))) {
+                    task.hear_first().await;
                 }
-                waiting.extend(batch.into_iter().filter_map(|post| warden.take(post)));
+                waiting.extend(batch.into_iter().filter_map(|post| task.take(post)));
             }
             news = census.changed() => match news {
-                Ok(()) => warden.look(board),
+                Ok(()) => task.look(board),
                 Err(_) => return,
             },
         }
     }
 }
 
-impl Warden<'_> {
+impl JournalTask<'_> {
     /// What an operator has done at the other node before is to have the lower number, however shortly before.
     async fn hear_first(&mut self) {
         // The events of a failover are not to wait for the node that has failed. Heartbeats tell first, where there is a role.
@@ -101,20 +102,20 @@ impl Warden<'_> {
         if let Ok(entries) = self
             .ctx
             .peer
-            .their_journal(self.journal.knowledge(), HEARING)
+            .fetch_journal(self.journal.knowledge(), HEARING)
             .await
         {
-            self.take(Post::Theirs(entries));
+            self.take(JournalInput::Theirs(entries));
         }
     }
 
-    fn take(&mut self, post: Post) -> Option<oneshot::Sender<()>> {
+    fn take(&mut self, post: JournalInput) -> Option<oneshot::Sender<()>> {
         match post {
-            Post::Own(fact, done) => {
+            JournalInput::Own(fact, done) => {
                 self.write(fact);
                 done
             }
-            Post::Theirs(entries) => {
+            JournalInput::Theirs(entries) => {
                 self.peer_heard_at = self.ctx.view.clock.now();
                 self.is_changed |= self.journal.merge(entries);
                 None
@@ -122,7 +123,7 @@ impl Warden<'_> {
         }
     }
 
-    fn look(&mut self, board: &watch::Sender<Board>) {
+    fn look(&mut self, board: &watch::Sender<JournalSnapshot>) {
         let now = self.ctx.view.clock.now();
         let losses = self
             .losses
@@ -133,7 +134,10 @@ impl Warden<'_> {
         }
         let lost = self.ctx.view.records.lost();
         if lost > self.lost {
-            let message = format!("{} calls came too fast to be recorded", lost - self.lost);
+            let message = format!(
+                "{} calls were not recorded: the journal queue was full",
+                lost - self.lost
+            );
             self.write(Note::new(Topic::Audit, &message).into());
             self.lost = lost;
         }
@@ -146,7 +150,7 @@ impl Warden<'_> {
             .peer()
             .filter(|_| now - self.peer_heard_at < SILENT);
         let picture = Arc::clone(&board.borrow().picture);
-        for fact in self.sentry.look(
+        for fact in self.evaluator.look(
             &conditions,
             &picture,
             peer.as_ref().map(|it| it.name.as_str()),
@@ -174,7 +178,7 @@ impl Warden<'_> {
         self.is_changed = true;
     }
 
-    fn publish(&mut self, board: &watch::Sender<Board>) {
+    fn publish(&mut self, board: &watch::Sender<JournalSnapshot>) {
         if std::mem::take(&mut self.is_changed) {
             let next = (
                 Arc::new(self.journal.clone()),
@@ -193,7 +197,7 @@ async fn caught_up(ctx: &Monitor, mut journal: Journal) -> Journal {
     for _ in 0..=Journal::CAPACITY / ENTRIES {
         let entries = ctx
             .peer
-            .their_journal(journal.knowledge(), FOLLOWING)
+            .fetch_journal(journal.knowledge(), FOLLOWING)
             .await
             .unwrap_or_default();
         let is_all = entries.len() < ENTRIES;
@@ -209,12 +213,17 @@ async fn caught_up(ctx: &Monitor, mut journal: Journal) -> Journal {
 pub(crate) async fn follow_peer(ctx: &Monitor) {
     loop {
         let known = ctx.view.records.board.borrow().journal.knowledge();
-        let answer = ctx.peer.their_journal(known, FOLLOWING).await;
+        let answer = ctx.peer.fetch_journal(known, FOLLOWING).await;
         let is_behind = answer
             .as_ref()
             .is_ok_and(|entries| entries.len() >= ENTRIES);
         if let Ok(entries) = answer
-            && ctx.records.posts.send(Post::Theirs(entries)).await.is_err()
+            && ctx
+                .records
+                .posts
+                .send(JournalInput::Theirs(entries))
+                .await
+                .is_err()
         {
             return;
         }

@@ -1,4 +1,4 @@
-//! Peers that lose sessions: each time is an event, and again and again is an alarm.
+//! Records an event when a peer router loses sessions, and raises an alarm if that repeats.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Samples all figures at each whole interval of the wall clock, and fetches the other node's.
+//! Samples all metrics at wall-clock interval boundaries, and fetches the peer's samples.
 
 use std::io;
 use std::time::Duration;
@@ -10,17 +10,17 @@ use types::retention::Tier;
 use types::stat::Metric;
 
 use super::Monitor;
-use crate::peer::rpc::Question;
-use crate::records::Kept;
-use crate::records::writer::Vault;
+use crate::peer::rpc::Request;
+use crate::records::StoreStats;
+use crate::records::writer::Archive;
 use crate::status::NodeView;
 use crate::status::readings::all_readings;
 
 /// Between two looks at whether a sample is due, at most: the configuration may have changed.
-const GLANCE_MS: u64 = 1_000;
+const POLL_INTERVAL_MS: u64 = 1_000;
 /// Between two questions to the other node, which is what its death can cost of its history; and for an answer.
 const FOLLOWING: Duration = Duration::from_secs(1);
-const PATIENCE: Duration = Duration::from_secs(5);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Without the details that no profile names.
 fn readings_to_keep(ctx: &NodeView) -> Vec<Reading> {
@@ -37,12 +37,12 @@ fn check_room(ctx: &NodeView) -> io::Result<()> {
     trouble.map_or(Ok(()), |trouble| Err(io::Error::other(trouble)))
 }
 
-/// Runs for as long as the vault does.
-pub(super) async fn record(ctx: &Monitor, kept: &watch::Sender<Kept>) {
+/// Runs for as long as the archive writer does.
+pub(super) async fn record(ctx: &Monitor, kept: &watch::Sender<StoreStats>) {
     let (mut sampler, mut last_end) = (Sampler::default(), ctx.view.clock.unix_millis() / 1_000);
     loop {
         tokio::time::sleep(Duration::from_millis(
-            GLANCE_MS - ctx.view.clock.unix_millis() % GLANCE_MS,
+            POLL_INTERVAL_MS - ctx.view.clock.unix_millis() % POLL_INTERVAL_MS,
         ))
         .await;
         let (valid, tiers) = (ctx.view.valid(), ctx.view.tiers());
@@ -70,26 +70,26 @@ pub(super) async fn record(ctx: &Monitor, kept: &watch::Sender<Kept>) {
         let sample = sampler.sample(end, step, &readings);
         let series = u64::try_from(sample.ids.len()).unwrap_or(u64::MAX);
         let (site, room) = (ctx.view.site.clone(), check_room(&ctx.view));
-        let write = move |vault: &mut Vault| {
+        let write = move |archive: &mut Archive| {
             let limits = valid.router(&site.router).map(|it| &it.monitoring);
             let tier_of = |it: &Series| limits?.tier_of(Metric::find(&it.metric)?, &it.labels);
             let names = readings.iter().map(|it| &it.series);
-            let store = vault.store(&site.node);
+            let store = archive.store(&site.node);
             let written = room.and_then(|()| {
                 store.record(&sample, names, &tiers, |it| {
                     tier_of(it).unwrap_or(Tier::Short)
                 })
             });
-            (written, vault.expire(end, &tiers))
+            (written, archive.expire(end, &tiers))
         };
         let began = ctx.view.clock.now();
-        let Ok((written, bytes)) = ctx.records.vault(write).await else {
+        let Ok((written, bytes)) = ctx.records.archive(write).await else {
             return;
         };
         let dropped = sampler.refused() - refused_before + written.as_ref().map_or(series, |()| 0);
         kept.send_modify(|kept| {
             if let Some(error) = written.err().filter(|_| !kept.is_dropping) {
-                tracing::warn!(%error, "samples of metrics are not kept");
+                tracing::warn!(%error, "metric samples are being dropped");
             }
             (kept.bytes, kept.series) = (bytes, series);
             kept.took = ctx.view.clock.now() - began;
@@ -120,17 +120,17 @@ async fn fetch(ctx: &Monitor) -> Option<bool> {
     let (node, kept) = (peer.clone(), tiers.clone());
     let wanted = ctx
         .records
-        .vault(move |vault| vault.store(node.as_str()).wanted(now, &kept))
+        .archive(move |archive| archive.store(node.as_str()).wanted(now, &kept))
         .await
         .ok()?;
     let shipment: FrameBatch = ctx
         .peer
-        .consult(Question::Metrics(wanted), PATIENCE)
+        .call(Request::Metrics(wanted), FETCH_TIMEOUT)
         .await
         .ok()?;
     let is_partial = shipment.is_partial;
     let received = ctx
         .records
-        .vault(move |vault| vault.store(peer.as_str()).receive(&shipment, &tiers));
+        .archive(move |archive| archive.store(peer.as_str()).receive(&shipment, &tiers));
     received.await.ok()?.ok().map(|()| is_partial)
 }

@@ -1,5 +1,7 @@
-//! Events, as the differences between one look at the node and the next. What comes and goes within a second is not among
-//! them: roles and links, where that matters, are in the [`super::Logbook`].
+//! Derives events from the differences between consecutive polls.
+//!
+//! Polling misses changes shorter than a second, so [`crate::records::role_events`] records role and link
+//! changes directly.
 
 use std::collections::BTreeMap;
 
@@ -86,7 +88,7 @@ fn of_pair(ctx: &NodeView) -> Vec<(Seen, Change)> {
 fn others(ctx: &NodeView) -> Vec<Seen> {
     let record = ctx.running.borrow().record.clone();
     let committed = format!(
-        "revision {} by {} is in force",
+        "revision {} by {} is running",
         record.revision.0, record.author
     );
     let mut all = vec![(Topic::Config, "configuration".to_owned(), committed)];

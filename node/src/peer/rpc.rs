@@ -1,4 +1,4 @@
-//! What the nodes ask each other for their operators, and the answers.
+//! Request types and client for management calls to the peer node.
 
 use std::time::Duration;
 
@@ -16,14 +16,14 @@ use crate::process::site::Site;
 /// Most entries of the journal, and about the most bytes of metrics, in one answer: heartbeats share the link.
 pub(crate) const ENTRIES: usize = 500;
 
-/// Each says what its answer is. New ones come at the end.
+/// A request to the peer. Each variant documents its response; append new variants at the end.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Question {
+pub(crate) enum Request {
     /// An operator's call: [`ops::RelayedReply`].
     Relay(Relayed),
     /// Does this configuration suit you? `Option<String>`, what speaks against it.
     Objections(String),
-    /// [`Question::Journal`] of a node that knows no [`alarms::Change`].
+    /// [`Request::Journal`] of a node that knows no [`alarms::Change`].
     JournalInWords(VersionVector),
     /// Your metrics beyond these: [`archive::FrameBatch`].
     Metrics(Wanted),
@@ -33,16 +33,16 @@ pub(crate) enum Question {
     Journal(VersionVector),
 }
 
-/// A question or an answer on its way.
+/// A versioned request or response.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Letter<T>(pub(crate) T);
+pub(crate) struct Envelope<T>(pub(crate) T);
 
-impl<T: Serialize + DeserializeOwned> Versioned for Letter<T> {
+impl<T: Serialize + DeserializeOwned> Versioned for Envelope<T> {
     const VERSION: u8 = 1;
 }
 
-pub(crate) fn letter<T: Serialize + DeserializeOwned>(content: T) -> Option<Vec<u8>> {
-    Letter(content).encode().ok()
+pub(crate) fn encode<T: Serialize + DeserializeOwned>(content: T) -> Option<Vec<u8>> {
+    Envelope(content).encode().ok()
 }
 
 /// A member that was not heard for that long is taken for lost.
@@ -58,7 +58,7 @@ pub(crate) fn is_heard(cluster: &Cluster, name: &str) -> bool {
 }
 
 /// Sends requests to the peer node.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct PeerClient {
     pub(crate) site: Site,
     pub(crate) cluster: Cluster,
@@ -66,39 +66,35 @@ pub(crate) struct PeerClient {
 
 impl PeerClient {
     /// Asks the other node, unless it is known to be silent.
-    pub(crate) async fn consult<T: Serialize + DeserializeOwned>(
+    pub(crate) async fn call<T: Serialize + DeserializeOwned>(
         &self,
-        question: Question,
-        patience: Duration,
+        question: Request,
+        timeout: Duration,
     ) -> Result<T, Failure> {
         let peer = self
             .site
             .peer()
             .filter(|peer| is_heard(&self.cluster, peer.name.as_str()));
         let (Some(peer), Some(counsel), Some(question)) =
-            (peer, &self.cluster.counsel, letter(question))
+            (peer, &self.cluster.counsel, encode(question))
         else {
-            return Err(Failure::Unsent("it is not heard".to_owned()));
+            return Err(Failure::Unsent("the peer is unreachable".to_owned()));
         };
-        let answer = counsel.ask(peer.id, question.into(), patience).await?;
-        let Letter(answer) =
-            Letter::decode(&answer).map_err(|error| Failure::Broken(error.to_string()))?;
+        let answer = counsel.ask(peer.id, question.into(), timeout).await?;
+        let Envelope(answer) =
+            Envelope::decode(&answer).map_err(|error| Failure::Broken(error.to_string()))?;
         Ok(answer)
     }
 
     /// What the other node's journal has beyond `known`. One that runs an earlier version has no answer to the first question.
-    pub(crate) async fn their_journal(
+    pub(crate) async fn fetch_journal(
         &self,
         known: VersionVector,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Vec<Entry>, Failure> {
-        match self
-            .consult(Question::Journal(known.clone()), patience)
-            .await
-        {
+        match self.call(Request::Journal(known.clone()), timeout).await {
             Err(failure) if failure.is_ignored() => {
-                self.consult(Question::JournalInWords(known), patience)
-                    .await
+                self.call(Request::JournalInWords(known), timeout).await
             }
             answer => answer,
         }

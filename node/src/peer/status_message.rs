@@ -1,4 +1,4 @@
-//! The form in which nodes tell each other how they are.
+//! Encodes and decodes the status message that each node sends to its peer.
 
 use ha::report::Report;
 use raft_state::Versioned;
@@ -48,7 +48,7 @@ impl Versioned for Notice {
 pub(crate) fn post(cluster: &raft::StateGroup, report: Report) {
     match Notice(report).encode() {
         Ok(bytes) => cluster.post(bytes),
-        Err(error) => tracing::error!(%error, "the report for the other node is not told"),
+        Err(error) => tracing::error!(%error, "cannot encode the status message for the peer"),
     }
 }
 
@@ -65,7 +65,7 @@ pub(crate) fn news(
     match Notice::decode(&bytes) {
         Ok(Notice(report)) => Some((report, at)),
         Err(error) => {
-            tracing::debug!(%error, %node, "the other node's report is not understood");
+            tracing::debug!(%error, %node, "cannot decode the peer's status message");
             None
         }
     }

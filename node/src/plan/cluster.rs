@@ -1,4 +1,4 @@
-//! Who takes part in agreement.
+//! Compiles the Raft members, timers and limits from node.toml.
 
 use std::time::Duration;
 
@@ -64,13 +64,10 @@ fn pace(bootstrap: &Bootstrap) -> Pace {
 fn has_place(applicant: &Applicant<'_>) -> Result<(), String> {
     let Applicant { name, router, .. } = applicant;
     let Some(text) = applicant.configuration else {
-        return Err(
-            "the cluster has no configuration yet: see what the first node's log says of it"
-                .to_owned(),
-        );
+        return Err("the cluster has no configuration yet: see the first node's log".to_owned());
     };
     let valid = config::load(text)
-        .map_err(|_| "the configuration in force cannot be read by this version".to_owned())?;
+        .map_err(|_| "the running configuration cannot be read by this version".to_owned())?;
     let nodes = valid.router(router).map(|router| &router.nodes);
     let nodes: Vec<_> = nodes
         .into_iter()

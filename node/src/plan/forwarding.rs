@@ -1,4 +1,4 @@
-//! What this node's data plane is to do.
+//! Compiles this node's data-plane plan.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use types::{GroupId, InterfaceAddress, NodeId};
 use super::redundancy::Grouping;
 use super::{peers, policy, routes};
 
-/// `automatic` never starts more session processors than this (ssr-model section 5.1).
+/// `automatic` never starts more session processors than this.
 const MAX_AUTOMATIC: usize = 16;
 /// Cores that `automatic` leaves to the heartbeat thread, consensus and the operators.
 const SPARED_CORES: usize = 2;
@@ -75,10 +75,10 @@ fn workers(configured: SessionProcessors, cores: usize) -> usize {
 pub(crate) fn why_so_many(configured: SessionProcessors, cores: usize) -> String {
     match configured {
         SessionProcessors::Automatic => format!(
-            "automatic: the cores ({cores}) less {SPARED_CORES} for heartbeats, agreement and operators, at least 1 and at most \
-             {MAX_AUTOMATIC}"
+            "automatic: the cores ({cores}) less {SPARED_CORES} for heartbeats, Raft and the API, at least 1 and \
+             at most {MAX_AUTOMATIC}"
         ),
-        SessionProcessors::Manual(_) => "as the configuration says".to_owned(),
+        SessionProcessors::Manual(_) => "set in the configuration".to_owned(),
     }
 }
 

@@ -1,4 +1,4 @@
-//! What those who look in are offered: the API, reports, a collector.
+//! Compiles the settings of the HTTPS API, the reports and the telemetry collector.
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! Whom a redundancy group asks on its interfaces: tracked neighbours, and the other node.
+//! Compiles a redundancy group's probe targets: tracked neighbours and the peer node.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! What this node's redundancy group is made of.
+//! Compiles this node's redundancy groups, virtual routers and HA links.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -104,7 +104,7 @@ pub(crate) fn compile(
         cluster: bootstrap.cluster.to_string(),
         initial_epoch,
         start_hold: listens.max(SHORTEST_START_HOLD),
-        // keepalived and FRR refuse the other form, and a pair may have such a neighbour (ADR 7).
+        // keepalived and FRR refuse the other form, and a pair may have such a neighbour.
         checksum: ChecksumForm::PseudoHeader,
     })
 }

@@ -1,4 +1,4 @@
-//! The routes of one node: those that the configuration alone decides, and how others come about.
+//! Compiles a node's connected and static routes, and its routing protocol settings.
 
 use std::net::IpAddr;
 

@@ -1,5 +1,5 @@
-//! Lines of a configuration, and what the actors get of them. Every value differs from its default and from its neighbours, so a
-//! leaf that is dropped or swapped on the way shows.
+//! Tests that configuration leaves reach the plans. Every value differs from its default and from its
+//! neighbours, so a dropped or swapped leaf fails a test.
 
 mod peers;
 
@@ -186,7 +186,7 @@ fn the_websocket_has_its_own_defaults_until_it_is_told_others() {
                 all + &it
             }),
         );
-        operators::api(&valid.routers()[0], "a", None)
+        management::api(&valid.routers()[0], "a", None)
             .unwrap()
             .site
             .limits
@@ -227,7 +227,7 @@ fn those_who_look_in_get_what_is_configured_for_them() {
             "{lines}\nR system api prometheus {has_prometheus}"
         ));
         let router = &valid.routers()[0];
-        let api = operators::api(router, "a", None).unwrap();
+        let api = management::api(router, "a", None).unwrap();
         let limits = api.site.limits;
         assert_eq!(
             (limits.ttl.as_secs(), limits.peer_ack_timeout.as_millis()),
@@ -236,10 +236,10 @@ fn those_who_look_in_get_what_is_configured_for_them() {
         assert_eq!(api.prometheus, has_prometheus);
         assert_eq!(api.origins.last().unwrap(), "https://noc.example");
         assert_eq!(
-            operators::collector(router).unwrap().ca_file,
+            management::collector(router).unwrap().ca_file,
             "/etc/noc.pem"
         );
-        let reports = operators::reports(valid.authority());
+        let reports = management::reports(valid.authority());
         assert_eq!(reports[0].graphs[0].node_name.as_deref(), Some("b"));
     }
 }

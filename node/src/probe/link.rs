@@ -1,4 +1,4 @@
-//! One question on an interface: ARP for IPv4, Neighbor Discovery for IPv6.
+//! Probes addresses on one interface: ARP for IPv4, Neighbor Discovery for IPv6.
 
 use std::io;
 use std::net::IpAddr;
@@ -8,13 +8,13 @@ use runtime::Clock;
 use types::MacAddr;
 use wire::presence;
 
-use super::{PATIENCE, SLICE, is_timeout};
+use super::{PROBE_TIMEOUT, SLICE, is_timeout};
 
-/// Who asks, and who is asked.
-pub(super) type Question = (IpAddr, IpAddr);
+/// The source and target addresses of a probe.
+pub(super) type Probe = (IpAddr, IpAddr);
 
 /// Asks on `device` who has each address, and waits for the first answer.
-pub(super) fn ask(device: &str, questions: &[Question], clock: Clock) -> io::Result<bool> {
+pub(super) fn ask(device: &str, questions: &[Probe], clock: Clock) -> io::Result<bool> {
     let interface = interface(device)?;
     let mac = interface.mac.map(|mac| MacAddr(mac.octets()));
     let mac = mac.ok_or_else(|| io::Error::other("the device has no MAC address"))?;
@@ -25,7 +25,7 @@ pub(super) fn ask(device: &str, questions: &[Question], clock: Clock) -> io::Res
     };
     let Channel::Ethernet(mut sender, mut receiver) = pnet_datalink::channel(&interface, config)?
     else {
-        return Err(io::Error::other("the device is no Ethernet"));
+        return Err(io::Error::other("the device is not an Ethernet device"));
     };
     let mut frame = Vec::new();
     for (source, target) in questions {
@@ -34,9 +34,9 @@ pub(super) fn ask(device: &str, questions: &[Question], clock: Clock) -> io::Res
             .map_err(io::Error::other)?;
         sender
             .send_to(&frame, None)
-            .ok_or_else(|| io::Error::other("no room to send"))??;
+            .ok_or_else(|| io::Error::other("the send buffer is full"))??;
     }
-    let until = clock.now() + PATIENCE;
+    let until = clock.now() + PROBE_TIMEOUT;
     while clock.now() < until {
         match receiver.next() {
             Ok(frame) => {

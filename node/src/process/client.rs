@@ -1,4 +1,4 @@
-//! x
+//! Runs a client command on a single-threaded Tokio runtime.
 
 use std::process::ExitCode;
 
@@ -17,6 +17,6 @@ pub(crate) fn client_runtime<T>(
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .context("no runtime for the client")?
+        .context("cannot start the async runtime")?
         .block_on(work)
 }

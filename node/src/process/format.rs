@@ -1,4 +1,5 @@
-//! What operators read about the role's moves: nodes and interfaces by their names, where machines have numbers.
+//! Converts values for operator output: interface names, causes of role changes, durations, counters and
+//! refusals.
 
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ pub(crate) fn cause(
     (status, data_plane): (&GroupStatus, &forwarding::Handle),
 ) -> String {
     match cause {
-        Cause::BetterPeer(node) => format!("node {} is better", site.name(node)),
+        Cause::BetterPeer(node) => format!("node {} takes precedence", site.name(node)),
         Cause::LinkDown(member) => {
             let member = status.members.get(usize::from(member.0));
             let name = member.map(|member| interface(data_plane, member.giid));

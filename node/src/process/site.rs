@@ -1,8 +1,7 @@
-//! Where this process belongs: the few facts of `node.toml` that outlive its start, and the other members,
-//! who come and go.
+//! This node's identity and the current cluster members.
 //!
-//! Who the others are stands in the list that the cluster has agreed on, and before there is one in
-//! `node.toml`. Whoever deals with the other node asks here each time, or waits for a change.
+//! Members come from the committed membership, or from `node.toml` until there is one. The peer can change,
+//! so callers look it up on each use or wait for a change.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! What the process's threads do, as the kernel counts it, and what waits for the session processors: means of the last
-//! seconds, from one look a second.
+//! Samples per-thread CPU time and the session processors' queues once a second, and averages them over a few
+//! seconds.
 
 mod host;
 mod load;
@@ -97,19 +97,19 @@ pub(crate) struct Tasks {
     pub(crate) work: Work,
 }
 
-/// One look.
+/// The counters at one instant.
 #[derive(Clone, Debug)]
-struct Look {
+struct Sample {
     at: Instant,
     ticks: BTreeMap<String, Cpu>,
     processors: Vec<ProcessorStatus>,
     opened: u64,
 }
 
-/// Looks at everybody, and remembers the last seconds.
+/// Samples all threads and keeps the samples of the last seconds.
 #[derive(Debug, Default)]
 pub(crate) struct Meter {
-    looks: VecDeque<Look>,
+    looks: VecDeque<Sample>,
     peaks: BTreeMap<String, Peak>,
     /// Ticks of each name, which do not become fewer when one of its threads ends.
     used: BTreeMap<String, Cpu>,
@@ -126,7 +126,7 @@ impl Meter {
         opened: u64,
         limits: Option<&Monitoring>,
     ) -> Census {
-        let look = Look {
+        let look = Sample {
             at: now,
             ticks: ticks(Path::new("/proc/self/task")),
             processors,
@@ -159,7 +159,7 @@ impl Meter {
         is_due
     }
 
-    fn take(&mut self, look: Look) -> Census {
+    fn take(&mut self, look: Sample) -> Census {
         let now = look.at;
         let last = self.looks.back().cloned();
         for (name, now) in &look.ticks {
@@ -205,7 +205,7 @@ impl Meter {
 }
 
 /// The means between two looks.
-fn compare(first: &Look, last: &Look) -> Census {
+fn compare(first: &Sample, last: &Sample) -> Census {
     let seconds = (last.at - first.at).as_secs_f64();
     if seconds <= 0.0 {
         return Census::default();

@@ -1,7 +1,6 @@
-//! Questions on the wire while there is no quorum: to the anchors, and to the other node on the interfaces
-//! that both share.
+//! Probes the tie-breakers, and the peer on shared interfaces, while there is no quorum.
 //!
-//! Each waits on a thread of its own, so that those who do not answer hold up nobody.
+//! Each probe has its own thread, so a silent target delays no other.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -18,24 +17,24 @@ const EVERY: Duration = Duration::from_secs(1);
 /// An answer counts for so long: one may get lost.
 const FRESH: Duration = Duration::from_secs(2);
 
-/// Who is asked.
+/// The target of a probe.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub(super) enum Who {
+pub(super) enum ProbeTarget {
     /// A neighbour that the policy relies on.
     Anchor(IpAddr),
     /// The other node, on this device.
     Peer(Name),
 }
 
-/// What was asked, and what came of it.
+/// Pending probes and their recent results.
 #[derive(Default)]
-pub(super) struct Questions {
-    answered: BTreeMap<Who, Instant>,
+pub(super) struct Probes {
+    answered: BTreeMap<ProbeTarget, Instant>,
     asked_at: Option<Instant>,
-    asking: Vec<JoinHandle<Option<Who>>>,
+    asking: Vec<JoinHandle<Option<ProbeTarget>>>,
 }
 
-impl Questions {
+impl Probes {
     /// Takes the answers that have come.
     pub(super) async fn collect(&mut self, now: Instant) {
         let asking = std::mem::take(&mut self.asking);
@@ -55,9 +54,9 @@ impl Questions {
     }
 
     /// Asks everybody.
-    pub(super) fn ask(&mut self, round: Vec<(Who, Neighbour)>, clock: Clock, now: Instant) {
+    pub(super) fn ask(&mut self, round: Vec<(ProbeTarget, Neighbour)>, clock: Clock, now: Instant) {
         self.asked_at = Some(now);
-        let ask = |(who, neighbour): (Who, Neighbour)| {
+        let ask = |(who, neighbour): (ProbeTarget, Neighbour)| {
             tokio::task::spawn_blocking(move || neighbour.answers(clock).then_some(who))
         };
         self.asking.extend(round.into_iter().map(ask));
@@ -65,14 +64,14 @@ impl Questions {
 
     /// Whether this anchor has answered lately.
     pub(super) fn anchor(&self, address: IpAddr) -> bool {
-        self.answered.contains_key(&Who::Anchor(address))
+        self.answered.contains_key(&ProbeTarget::Anchor(address))
     }
 
     /// Where the other node has answered lately.
     pub(super) fn peer(&self) -> impl Iterator<Item = &Name> {
         self.answered.keys().filter_map(|who| match who {
-            Who::Peer(device) => Some(device),
-            Who::Anchor(_) => None,
+            ProbeTarget::Peer(device) => Some(device),
+            ProbeTarget::Anchor(_) => None,
         })
     }
 }

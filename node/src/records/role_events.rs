@@ -1,4 +1,4 @@
-//! What a heartbeat thread tells, put on record as it comes: a role or a link may be back before anybody has looked.
+//! Records role and link changes as the heartbeat thread reports them, because polling would miss short ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,29 +8,25 @@ use types::alarm::Severity;
 use types::{Epoch, Instant};
 use vrrp::StateName;
 
-use super::{Oversight, Stray};
+use super::{RateClass, Records};
 use crate::process::format;
 use crate::roles::switchover::Role;
 
 /// What is down for longer is found by the looks of each second.
 const BRIEF: Duration = Duration::from_secs(2);
 
-/// Of one redundancy group.
-pub(crate) struct Logbook {
-    oversight: Oversight,
+/// Records the events of one redundancy group.
+pub(crate) struct RoleEventLog {
+    records: Records,
     role: Role,
     data_plane: forwarding::Handle,
     down_since: BTreeMap<String, Instant>,
 }
 
-impl Logbook {
-    pub(crate) const fn new(
-        oversight: Oversight,
-        role: Role,
-        data_plane: forwarding::Handle,
-    ) -> Self {
+impl RoleEventLog {
+    pub(crate) const fn new(records: Records, role: Role, data_plane: forwarding::Handle) -> Self {
         Self {
-            oversight,
+            records,
             role,
             data_plane,
             down_since: BTreeMap::new(),
@@ -47,7 +43,12 @@ impl Logbook {
             epoch: epoch.to_string(),
             cause: cause.to_owned(),
         };
-        self.write(Stray::Role, (Topic::Ha, Severity::Info), &message, change);
+        self.write(
+            RateClass::Role,
+            (Topic::Ha, Severity::Info),
+            &message,
+            change,
+        );
     }
 
     pub(crate) fn conflict(&self, is_over: bool) {
@@ -60,7 +61,7 @@ impl Logbook {
         let message = format!("redundancy-group {name} is active on the other node {state}");
         let group = self.group();
         let change = Change::Conflict { group, is_over };
-        self.write(Stray::Role, (Topic::Ha, severity), &message, change);
+        self.write(RateClass::Role, (Topic::Ha, severity), &message, change);
     }
 
     pub(crate) fn link(&mut self, device: String, is_up: bool) {
@@ -82,7 +83,7 @@ impl Logbook {
             };
             let message = format!("device {device} has lost its link for {ms} ms");
             self.write(
-                Stray::Flap,
+                RateClass::Flap,
                 (Topic::System, Severity::Minor),
                 &message,
                 change,
@@ -104,20 +105,20 @@ impl Logbook {
 
     fn write(
         &self,
-        kind: Stray,
+        kind: RateClass,
         (topic, severity): (Topic, Severity),
         message: &str,
         change: Change,
     ) {
-        let message = match self.oversight.stray(kind, self.role.clock.now()) {
+        let message = match self.records.stray(kind, self.role.clock.now()) {
             Some(0) => message.to_owned(),
-            Some(skipped) => format!("{message}; {skipped} earlier ones are not on record"),
+            Some(skipped) => format!("{message}; {skipped} earlier events were not recorded"),
             None => return,
         };
         let note = Note {
             severity,
             ..Note::new(topic, &message)
         };
-        self.oversight.note(Fact::Changed(note, change));
+        self.records.note(Fact::Changed(note, change));
     }
 }

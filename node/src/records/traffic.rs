@@ -1,4 +1,4 @@
-//! Sessions by service, tenant, service-route and interface: how many there are, how fast they come and go, what they carry.
+//! Aggregates session counts, rates and bandwidth by service, tenant, service-route and interface.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use crate::process::format::exact;
 use crate::process::site::Site;
 
 /// Between two looks, and how many of them a rate is the mean of.
-const LOOK: Duration = Duration::from_secs(1);
-const LOOKS: usize = 5;
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const SAMPLES: usize = 5;
 /// What stands for sessions that are of no tenant.
 const GLOBAL: &str = "<global>";
 
@@ -42,9 +42,9 @@ impl Bandwidth {
     }
 }
 
-/// The sessions of a party.
+/// Session counts and rates of one service, tenant, service-route or interface.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Turnover {
+pub(crate) struct TrafficStats {
     /// In the tables, copies of the other node's included.
     pub(crate) sessions: u64,
     /// Begin here in a second.
@@ -78,13 +78,13 @@ struct Weight {
     part: f64,
 }
 
-impl Turnover {
+impl TrafficStats {
     fn add(&mut self, share: &Share, end: End, weight: Weight) {
         self.sessions += if weight.is_newest { share.sessions } else { 0 };
         self.arrivals += exact(share.opened) / weight.seconds;
         self.departures += exact(share.ended) / weight.seconds;
         let (traffic, span) = share.carried;
-        let rate = |count| exact(count) / span.max(LOOK).as_secs_f64() * weight.part;
+        let rate = |count| exact(count) / span.max(POLL_INTERVAL).as_secs_f64() * weight.part;
         let [forward, reverse] =
             [traffic.forward_bytes, traffic.reverse_bytes].map(|bytes| 8.0 * rate(bytes));
         let (received, transmitted, passes) = match end {
@@ -176,15 +176,15 @@ impl Names {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Shares {
     /// As their openers see them.
-    pub(crate) all: Turnover,
+    pub(crate) all: TrafficStats,
     /// The sessions of each of [`Transport::ALL`].
     pub(crate) transports: [u64; Transport::ALL.len()],
-    parties: BTreeMap<Party, Turnover>,
+    parties: BTreeMap<Party, TrafficStats>,
 }
 
 impl Shares {
     /// The parties of one family, by name.
-    pub(crate) fn of(&self, family: Family) -> impl Iterator<Item = (&Name, &Turnover)> {
+    pub(crate) fn of(&self, family: Family) -> impl Iterator<Item = (&Name, &TrafficStats)> {
         let parties = self.parties.iter();
         parties.filter_map(move |((of, name), it)| (*of == family).then_some((name, it)))
     }
@@ -193,18 +193,18 @@ impl Shares {
     fn next(&self, looks: &VecDeque<(Duration, Vec<Share>)>, names: &Names) -> Self {
         let staying = self.parties.keys().filter(|it| names.all.contains(it));
         let mut next = Self {
-            all: Turnover::default(),
+            all: TrafficStats::default(),
             transports: Transport::ALL.map(|transport| {
                 let newest = looks.back().into_iter().flat_map(|(_, shares)| shares);
                 let meant = newest.filter(|it| Transport::of(it.protocol) == transport);
                 meant.map(|it| it.sessions).sum()
             }),
             parties: staying
-                .map(|it| (it.clone(), Turnover::default()))
+                .map(|it| (it.clone(), TrafficStats::default()))
                 .collect(),
         };
         let whole: Duration = looks.iter().map(|(time, _)| *time).sum();
-        let seconds = whole.max(LOOK).as_secs_f64();
+        let seconds = whole.max(POLL_INTERVAL).as_secs_f64();
         for (age, (time, shares)) in looks.iter().rev().enumerate() {
             let weight = Weight {
                 is_newest: age == 0,
@@ -235,13 +235,13 @@ pub(crate) async fn follow(
 ) {
     let (mut looks, mut last_at): (_, Instant) = (VecDeque::new(), clock.now());
     loop {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let Ok(look) = data_plane.take_shares().await else {
             return std::future::pending().await;
         };
         let now = clock.now();
         looks.push_back((now - std::mem::replace(&mut last_at, now), look));
-        looks.drain(..looks.len().saturating_sub(LOOKS));
+        looks.drain(..looks.len().saturating_sub(SAMPLES));
         let valid = Arc::clone(&running.borrow().valid);
         let names = plan::locate(&valid, &site.router, &site.node)
             .map(|(router, node)| Names::of(valid.authority(), router, node));
@@ -273,8 +273,14 @@ mod tests {
     #[test]
     fn processors_are_summed_rates_are_means_and_an_idle_name_stays_while_it_is_configured() {
         let looks = VecDeque::from([
-            (LOOK, vec![share("web", 6, 6, 0), share("dns", 0, 2, 2)]),
-            (LOOK, vec![share("web", 4, 0, 2), share("web", 2, 2, 0)]),
+            (
+                POLL_INTERVAL,
+                vec![share("web", 6, 6, 0), share("dns", 0, 2, 2)],
+            ),
+            (
+                POLL_INTERVAL,
+                vec![share("web", 4, 0, 2), share("web", 2, 2, 0)],
+            ),
         ]);
         let web = (Family::ByService, Name::from("web"));
         let names = Names {
@@ -282,11 +288,11 @@ mod tests {
             ..Names::default()
         };
         let busy = Shares::default().next(&looks, &names);
-        let turnover = |sessions, arrivals, departures| Turnover {
+        let turnover = |sessions, arrivals, departures| TrafficStats {
             sessions,
             arrivals,
             departures,
-            ..Turnover::default()
+            ..TrafficStats::default()
         };
         assert_eq!(busy.parties[&web], turnover(6, 4.0, 1.0));
         assert_eq!(
@@ -295,7 +301,10 @@ mod tests {
         );
         assert_eq!(busy.all, turnover(6, 5.0, 2.0));
         let idle = busy.next(&VecDeque::new(), &names);
-        assert_eq!(idle.parties, BTreeMap::from([(web, Turnover::default())]));
+        assert_eq!(
+            idle.parties,
+            BTreeMap::from([(web, TrafficStats::default())])
+        );
     }
 
     #[test]
@@ -306,7 +315,7 @@ mod tests {
             packets: 4,
         };
         let download = Share {
-            carried: (traffic, 2 * LOOK),
+            carried: (traffic, 2 * POLL_INTERVAL),
             ..share("web", 1, 0, 0)
         };
         let vlan = |name: &str| {
@@ -320,8 +329,8 @@ mod tests {
             interfaces: [(Giid(1), vlan("lan")), (Giid(2), vlan("wan"))].into(),
             ..Names::default()
         };
-        let shares = Shares::default().next(&[(LOOK, vec![download])].into(), &names);
-        let line = |((_, name), it): (&Party, &Turnover)| {
+        let shares = Shares::default().next(&[(POLL_INTERVAL, vec![download])].into(), &names);
+        let line = |((_, name), it): (&Party, &TrafficStats)| {
             format!(
                 "{name} {} {} {} {}",
                 it.sessions, it.received.tcp, it.transmitted.all, it.received.udp

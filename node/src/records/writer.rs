@@ -1,4 +1,4 @@
-//! The thread that waits for the disk, and the files that it owns.
+//! The thread that owns the journal and metric files and does their blocking I/O.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -11,24 +11,24 @@ use runtime::Mailbox;
 use tokio::sync::oneshot;
 use types::retention::{Retention, Tier};
 
-use super::Oversight;
+use super::Records;
 
 /// After the journal was written, and after it could not be: who gives many orders must not keep the disk from the Raft log.
 const RESTS: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(5)];
 
 /// Something to be done with the files.
-pub(crate) type Job = Box<dyn FnOnce(&mut Vault) + Send>;
+pub(crate) type Job = Box<dyn FnOnce(&mut Archive) + Send>;
 
-/// The files.
+/// The journal file and the metric stores.
 #[derive(Debug)]
-pub(crate) struct Vault {
+pub(crate) struct Archive {
     folder: PathBuf,
     /// By the name of the node whose metrics they are; also of one that has left, until they are too old.
     stores: BTreeMap<String, Store>,
     pub(crate) journal: JournalFile,
 }
 
-impl Vault {
+impl Archive {
     pub(crate) fn stores(&self) -> impl Iterator<Item = (&str, &Store)> {
         self.stores
             .iter()
@@ -60,26 +60,26 @@ impl Vault {
 pub(crate) fn run(directory: PathBuf, found: oneshot::Sender<Journal>, mut jobs: Mailbox<Job>) {
     let (file, journal) = JournalFile::open(directory.join("journal.jsonl"));
     let _gone = found.send(journal);
-    let mut vault = Vault {
+    let mut archive = Archive {
         folder: directory.join("metrics"),
         stores: BTreeMap::new(),
         journal: file,
     };
-    for entry in std::fs::read_dir(&vault.folder)
+    for entry in std::fs::read_dir(&archive.folder)
         .into_iter()
         .flatten()
         .flatten()
     {
-        vault.store(&entry.file_name().to_string_lossy());
+        archive.store(&entry.file_name().to_string_lossy());
     }
     while let Some(job) = jobs.next_blocking() {
-        job(&mut vault);
+        job(&mut archive);
     }
 }
 
 /// Keeps the journal's file as the board has it.
-pub(crate) async fn keep_journal(oversight: &Oversight) {
-    let mut board = oversight.board.clone();
+pub(crate) async fn keep_journal(records: &Records) {
+    let mut board = records.board.clone();
     let mut written = Arc::default();
     let mut fails = false;
     loop {
@@ -90,13 +90,13 @@ pub(crate) async fn keep_journal(oversight: &Oversight) {
             return;
         };
         let next = Arc::clone(&journal);
-        match oversight
-            .vault(move |vault| vault.journal.keep(&next))
+        match records
+            .archive(move |archive| archive.journal.keep(&next))
             .await
         {
             Ok(Ok(())) => (written, fails) = (journal, false),
             Ok(Err(error)) if !fails => {
-                tracing::warn!(%error, "events are not written to the disk; the other node has them too");
+                tracing::warn!(%error, "cannot write the event journal; the peer keeps a copy");
                 fails = true;
             }
             Ok(Err(_)) => {}

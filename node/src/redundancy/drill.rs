@@ -1,10 +1,11 @@
-//! The actor that runs drills. What was never tried fails at night.
+//! Runs failover drills.
 //!
 //! ```text
-//!  usual rates ─► the role is lent ─► the other node's tallies ─► it comes back ─► report ─► control group
-//!                 (drill/lending.rs)        └─ alarm ─► recall ─► did the packets come back with it?
+//! baseline rates ─► peer takes the role ─► peer's counters ─► role returns ─► report ─► control group
+//!                   (drill/scenario.rs)      └─ fault ─► recall ─► has traffic recovered?
 //! ```
-//! A drill is watched and reported whatever becomes of the operator who ordered it.
+//!
+//! A drill runs to its end and is reported even if the operator disconnects.
 
 mod scenario;
 
@@ -26,12 +27,12 @@ use crate::process::format::micros;
 use crate::process::site::Site;
 use crate::roles::switchover::Role;
 
-pub(crate) use scenario::Rehearsal;
+pub(crate) use scenario::Scenario;
 
 /// One at a time: whoever orders one has the turn to move roles.
 pub(crate) const BOUND: usize = 1;
 /// Between two looks at who has the role.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// What this node may have noticed late of the other one's role.
 const NOTICED: Duration = Duration::from_millis(200);
 /// After its time, for the other node to give the role back by itself.
@@ -44,19 +45,19 @@ const RECOVERY: Duration = Duration::from_secs(5);
 /// For the report to be agreed on.
 const RECORDED: Duration = Duration::from_secs(2);
 
-/// A drill that nothing speaks against.
-pub(crate) struct Order {
+/// A drill that has passed its precondition checks.
+pub(crate) struct DrillRequest {
     pub(crate) role: Role,
     pub(crate) to: NodeId,
-    pub(crate) rehearsal: Rehearsal,
+    pub(crate) rehearsal: Scenario,
     pub(crate) loss_limit_percent: u8,
     pub(crate) by: String,
     pub(crate) _turn: OwnedMutexGuard<()>,
 }
 
-/// What was measured, as far as it came.
+/// The results of a drill so far.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Figures {
+pub(crate) struct Measurements {
     /// Until the other node had the role.
     pub(crate) taken_after: Option<Duration>,
     /// For how long it had it.
@@ -80,29 +81,32 @@ enum Alarm {
     Overdue,
 }
 
-/// Why a drill has not passed.
+/// Why a drill did not pass.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(crate) enum Setback {
+pub(crate) enum DrillError {
     /// The other node is at fault.
     #[error("the drill has failed: {0}")]
     Failed(String),
     /// Something else came between.
-    #[error("the drill was cut short: {0}")]
+    #[error("the drill was interrupted: {0}")]
     CutShort(String),
 }
 
 /// An order, and who waits for its end.
-pub(crate) type Job = (Order, oneshot::Sender<Result<Figures, Setback>>);
+pub(crate) type Job = (
+    DrillRequest,
+    oneshot::Sender<Result<Measurements, DrillError>>,
+);
 
-/// Runs them.
-pub(crate) struct Instructor {
+/// Runs one drill at a time.
+pub(crate) struct DrillRunner {
     pub(crate) site: Site,
     pub(crate) clock: Clock,
     pub(crate) cluster: Cluster,
     pub(crate) data_plane: forwarding::Handle,
 }
 
-impl Instructor {
+impl DrillRunner {
     /// Until the subsystem stops.
     pub(crate) async fn run(self, mut jobs: Mailbox<Job>, mut shutdown: Shutdown) {
         let work = async {
@@ -119,22 +123,22 @@ impl Instructor {
         }
     }
 
-    async fn conduct(&self, order: Order) -> Result<Figures, Setback> {
+    async fn conduct(&self, order: DrillRequest) -> Result<Measurements, DrillError> {
         let (role, kind) = (&order.role, order.rehearsal.words(&self.data_plane));
-        tracing::info!(by = order.by, kind, group = %role.name, "a drill begins");
+        tracing::info!(by = order.by, kind, group = %role.name, "drill started");
         let (at_unix_ms, before) = (self.clock.unix_millis(), role.redundancy.status().epoch);
-        let mut figures = Figures::default();
+        let mut figures = Measurements::default();
         let ended = self.try_out(&order, &mut figures).await;
         let (outcome, finding) = match ended.clone() {
             Ok(()) => (DrillOutcome::Passed, String::new()),
-            Err(Setback::Failed(finding)) => (DrillOutcome::Failed, finding),
-            Err(Setback::CutShort(finding)) => (DrillOutcome::Inconclusive, finding),
+            Err(DrillError::Failed(finding)) => (DrillOutcome::Failed, finding),
+            Err(DrillError::CutShort(finding)) => (DrillOutcome::Inconclusive, finding),
         };
         tracing::info!(
             event = "drill",
             outcome = outcome.as_str(),
             finding,
-            "a drill has ended"
+            "drill finished"
         );
         let report = DrillReport {
             group: role.name.clone(),
@@ -154,13 +158,17 @@ impl Instructor {
             .propose(ControlCommand::RecordDrill(report));
         if !matches!(tokio::time::timeout(RECORDED, recording).await, Ok(Ok(_))) {
             tracing::warn!(
-                "the report of the drill may not be on record: the control group did not say so"
+                "the control group did not confirm the drill report; it may be missing from the history"
             );
         }
         ended.map(|()| figures)
     }
 
-    async fn try_out(&self, order: &Order, figures: &mut Figures) -> Result<(), Setback> {
+    async fn try_out(
+        &self,
+        order: &DrillRequest,
+        figures: &mut Measurements,
+    ) -> Result<(), DrillError> {
         let (role, to) = (&order.role, self.site.name(order.to));
         let status = role.redundancy.status();
         let interfaces: Vec<Giid> = status.members.iter().map(|member| member.giid).collect();
@@ -176,7 +184,7 @@ impl Instructor {
         }
         // Two clocks have measured it.
         if figures.away + NOTICED < LENT {
-            return Err(Setback::Failed(format!(
+            return Err(DrillError::Failed(format!(
                 "node {to} had the role for {:.1} s instead of {} s, and this node has it again: {}. See 'tandem show ha history' for why",
                 figures.away.as_secs_f32(),
                 LENT.as_secs(),
@@ -187,21 +195,26 @@ impl Instructor {
     }
 
     /// What it means that the role was called back from node `to`, and is here again after it was `away`.
-    async fn finding(&self, alarm: Alarm, (to, away): (&str, Duration), gauge: Gauge) -> Setback {
+    async fn finding(
+        &self,
+        alarm: Alarm,
+        (to, away): (&str, Duration),
+        gauge: Gauge,
+    ) -> DrillError {
         let name = |interface| format::interface(&self.data_plane, interface);
-        let recalled = format!("the role was called back after {:.1} s", away.as_secs_f32());
+        let recalled = format!("the role was recalled after {:.1} s", away.as_secs_f32());
         let loss = match alarm {
             Alarm::Loss(loss) => loss,
             Alarm::Unheard(interface) => {
-                return Setback::Failed(format!(
+                return DrillError::Failed(format!(
                     "the advertisements of node {to} did not arrive on {}, and {recalled}: see whether its switch port lets it send \
                      from the virtual MAC address",
                     name(interface)
                 ));
             }
             Alarm::Overdue => {
-                return Setback::Failed(format!(
-                    "node {to} did not give the role back by itself, and {recalled}: see its log for what spoke against this node"
+                return DrillError::Failed(format!(
+                    "node {to} did not give the role back by itself, and {recalled}: see its log for the reason"
                 ));
             }
         };
@@ -210,12 +223,12 @@ impl Instructor {
             "node {to} got {percent} % fewer packets on {interface} than this node before, and {recalled}"
         );
         if self.stays_away(loss, gauge).await {
-            Setback::CutShort(format!(
-                "{found}. They have not come back with it, so the traffic may have ended by itself: try again, or raise --loss-limit"
+            DrillError::CutShort(format!(
+                "{found}. Traffic did not recover, so it may have ended by itself: try again, or raise --loss-limit"
             ))
         } else {
-            Setback::Failed(format!(
-                "{found}. They have come back with it: see 'tandem show drops' on node {to}, and its switch ports"
+            DrillError::Failed(format!(
+                "{found}. Traffic then recovered: see 'tandem show drops' on node {to}, and its switch ports"
             ))
         }
     }
@@ -243,18 +256,18 @@ impl Instructor {
     /// there is a reason.
     async fn comes_back(
         &self,
-        order: &Order,
+        order: &DrillRequest,
         lent_at: Instant,
         gauge: &mut Gauge,
-        figures: &mut Figures,
-    ) -> Result<Transition, Setback> {
+        figures: &mut Measurements,
+    ) -> Result<Transition, DrillError> {
         let (to, redundancy) = (self.site.name(order.to), &order.role.redundancy);
         let mut heard_at = None;
         while self.clock.now() < lent_at + LENT + RETURN {
             let status = redundancy.status();
             if status.state == GroupState::Initialize {
-                return Err(Setback::CutShort(format!(
-                    "this node stops, and node {to} keeps the role"
+                return Err(DrillError::CutShort(format!(
+                    "this node is shutting down, and node {to} keeps the role"
                 )));
             }
             let last = status.last_transition;
@@ -284,11 +297,13 @@ impl Instructor {
             if figures.alarm.is_some() {
                 redundancy.recall();
             }
-            self.clock.wait_until(Some(self.clock.now() + LOOK)).await;
+            self.clock
+                .wait_until(Some(self.clock.now() + POLL_INTERVAL))
+                .await;
         }
-        Err(Setback::Failed(format!(
-            "node {to} has the role, and has not given it back within {} s: see 'tandem show ha' for what speaks against this \
-             node, and 'tandem show redundancy-groups' on node {to}",
+        Err(DrillError::Failed(format!(
+            "node {to} has the role, and has not given it back within {} s: see 'tandem show ha' for this node's \
+             failed checks, and 'tandem show redundancy-groups' on node {to}",
             RETURN.as_secs()
         )))
     }
@@ -296,12 +311,12 @@ impl Instructor {
 
 /// An interface on which nothing is heard of the node that has had the role since `lent_at`.
 fn unheard(status: &GroupStatus, lent_at: Instant) -> Option<Giid> {
-    let patience = (status.interval * MISSED).max(SILENCE);
+    let timeout = (status.interval * MISSED).max(SILENCE);
     let mut members = status
         .members
         .iter()
         .filter(|member| member.link_up && !member.is_retired);
     let found = members
-        .find(|member| status.at > member.heard_at.unwrap_or_default().max(lent_at) + patience);
+        .find(|member| status.at > member.heard_at.unwrap_or_default().max(lent_at) + timeout);
     found.map(|member| member.giid)
 }

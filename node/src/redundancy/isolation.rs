@@ -1,13 +1,11 @@
-//! Shared networks from which this node is cut off while it has the role, though its links there are up.
+//! Detects shared networks from which the active node is isolated although its links are up.
 //!
-//! ```text
-//!   the standby misses advertisements on a network ─► both nodes ask the hosts there that both know
-//!        ─► somebody answers the active one, or the standby itself does: multicast is lost, or the network is in two halves ─► the
-//!           role stays
-//!        ─► nobody does, and hosts answer the standby ─► it is cut off ─► the role goes (see `placing`)
-//! ```
-//! A carrier says only that something is at the other end: a switch that has lost its way to the others keeps it up. While the nodes
-//! do not hear each other anywhere both are active, and the one that is cut off may be the one that wins when they do again.
+//! When the standby misses advertisements on a network, both nodes probe the known hosts there. If a host or
+//! the standby answers the active node, multicast is lost or the network is split, and the role stays. If
+//! hosts answer only the standby, the active node is isolated and [`super::placement`] moves the role.
+//!
+//! Carrier is not enough: a switch that has lost its uplink keeps it up. After a full partition both nodes
+//! are active, and the isolated one may win dual-active resolution.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -25,18 +23,18 @@ use crate::configuration::running::Running;
 use crate::health::Verdict;
 use crate::plan;
 use crate::plan::{other_node, vrid_of};
-use crate::probe::anybody_answers;
+use crate::probe::any_responds;
 use crate::process::site::Site;
 use crate::roles::switchover::Role;
 
 /// Between two looks.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Most hosts that are asked on one network, and how often.
 const HOSTS: usize = 64;
 const TRIES: u32 = 2;
 
-/// Asks around where the nodes do not hear each other.
-pub(crate) struct Scout {
+/// Probes the networks on which advertisements are lost.
+pub(crate) struct IsolationProbe {
     pub(crate) site: Site,
     pub(crate) clock: Clock,
     pub(crate) role: Role,
@@ -52,7 +50,7 @@ pub(crate) struct Scout {
 /// A network that is asked, by this node's device, and whether anybody has answered.
 type Asked = (Name, Vrid, JoinHandle<bool>);
 
-impl Scout {
+impl IsolationProbe {
     /// Until the subsystem stops.
     pub(crate) async fn run(self, mut shutdown: Shutdown) {
         loop {
@@ -62,7 +60,7 @@ impl Scout {
                 () = shutdown.requested() => return,
             }
             tokio::select! {
-                () = self.clock.wait_until(Some(self.clock.now() + LOOK)) => {}
+                () = self.clock.wait_until(Some(self.clock.now() + POLL_INTERVAL)) => {}
                 () = shutdown.requested() => return,
             }
         }
@@ -164,7 +162,7 @@ impl Scout {
             let Ok((_, node)) = plan::locate(&valid, &site.router, &site.node) else {
                 return false;
             };
-            let ask = || anybody_answers((device.as_str(), node), &known, clock);
+            let ask = || any_responds((device.as_str(), node), &known, clock);
             (0..TRIES).any(|_| ask())
         })
     }

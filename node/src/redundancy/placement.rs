@@ -1,4 +1,4 @@
-//! The role goes to the node that should have it: the facts of both, judged by `ha::placement`, and the handover.
+//! Decides with `ha::placement` which node should be active, and starts the switchover.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,7 +24,7 @@ const INTERVAL: Duration = Duration::from_millis(50);
 /// A node that gave the role away because it reached less says a little later what it does not reach.
 const UNSAID: Duration = Duration::from_secs(5);
 /// For the other node to take the role.
-const PATIENCE: Duration = Duration::from_secs(3);
+const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What operators see of it.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -33,8 +33,8 @@ pub(crate) struct View {
     pub(crate) outlook: Outlook,
 }
 
-/// Gives the role away when its time has come.
-pub(crate) struct Placer {
+/// Starts a switchover when the placement policy calls for one.
+pub(crate) struct PlacementTask {
     pub(crate) site: Site,
     pub(crate) control: Control,
     pub(crate) clock: Clock,
@@ -49,7 +49,7 @@ pub(crate) struct Placer {
     pub(crate) view: watch::Sender<View>,
 }
 
-impl Placer {
+impl PlacementTask {
     /// Looks until the subsystem stops.
     pub(crate) async fn run(self, mut shutdown: Shutdown) {
         let mut placement = Placement::default();
@@ -91,8 +91,8 @@ impl Placer {
                 | Outlook::IsHeld(_) => None,
             };
             if let Some(parting) = parting {
-                let outcome = self.role.hand_over(parting, PATIENCE).await;
-                tracing::info!(reason = ?parting, ?outcome, "the role was given to the other node");
+                let outcome = self.role.hand_over(parting, SWITCHOVER_TIMEOUT).await;
+                tracing::info!(reason = ?parting, ?outcome, "role released to the peer");
             }
             let next = Some(self.clock.now() + INTERVAL);
             // Cancel safe: both only wait.

@@ -1,5 +1,5 @@
-//! What follows a change of role, after the heartbeat thread has done all that is urgent: the film,
-//! the record in the control group, the log.
+//! Handles the non-urgent work after the heartbeat thread changes a role: the failover timeline, the control
+//! group's record and the log.
 
 use ha::{Departure, Failover};
 use raft::Control;
@@ -11,15 +11,15 @@ use vrrp::{Event, Standing, StateName, Transition};
 
 use crate::process::format;
 use crate::process::site::Site;
-use crate::records::role_events::Logbook;
-use crate::roles::history::timeline::Scene;
+use crate::records::role_events::RoleEventLog;
+use crate::roles::history::timeline::TimelineEvent;
 use crate::roles::switchover::Role;
 
 /// Role changes and link changes under way; the heartbeat thread never waits, and a queue this long
 /// would mean that the node has stopped listening to itself.
 pub(crate) const BOUND: usize = 256;
 /// Between two attempts to record a role.
-const PATIENCE: std::time::Duration = std::time::Duration::from_millis(500);
+const RETRY_INTERVAL: std::time::Duration = std::time::Duration::from_millis(500);
 
 /// Listens to the heartbeat thread.
 pub(crate) struct Takeover {
@@ -29,8 +29,8 @@ pub(crate) struct Takeover {
     pub(crate) control: Control,
     pub(crate) events: Mailbox<Event>,
     pub(crate) data_plane: forwarding::Handle,
-    pub(crate) film: Outlet<Scene>,
-    pub(crate) logbook: Logbook,
+    pub(crate) film: Outlet<TimelineEvent>,
+    pub(crate) event_log: RoleEventLog,
     /// The role that this node has, to be recorded.
     pub(crate) role: watch::Sender<Option<Epoch>>,
 }
@@ -51,14 +51,14 @@ impl Takeover {
                 }
                 Event::Conflict { ours, theirs } => {
                     tracing::warn!(%ours, %theirs, "the peer is active too, under a lower epoch");
-                    self.logbook.conflict(false);
+                    self.event_log.conflict(false);
                 }
                 Event::HandedOver { after } => {
                     tracing::info!(?after, "another node has taken the role");
                 }
                 Event::ConflictOver => {
-                    tracing::info!("the conflict is over");
-                    self.logbook.conflict(true);
+                    tracing::info!("dual-active conflict resolved");
+                    self.event_log.conflict(true);
                 }
                 Event::AdvertsUnheard { peer } => {
                     tracing::warn!(%peer, "the peer is active but its adverts reach no interface");
@@ -75,7 +75,7 @@ impl Takeover {
                 Event::LinkState { device, up } => {
                     self.data_plane.look_at_links();
                     tracing::info!(device, up, "link");
-                    self.logbook.link(device, up);
+                    self.event_log.link(device, up);
                 }
                 // All groups see the same of them.
                 Event::HaLink { .. } | Event::DeadWays(_) if self.group.id != GroupId::First => {}
@@ -111,7 +111,7 @@ impl Takeover {
             None => cause,
         };
         tracing::info!(%from, %to, %epoch, cause, group = %self.group.name, "redundancy group");
-        self.logbook.transition((from, to), epoch, &cause);
+        self.event_log.transition((from, to), epoch, &cause);
         if to != StateName::Active {
             self.role.send_replace(None);
             if from == StateName::Active {
@@ -121,7 +121,7 @@ impl Takeover {
                     reason: format::reason(&transition),
                     decided: transition.decided_at,
                 };
-                self.tell(Scene::Left(departure)).await;
+                self.tell(TimelineEvent::Left(departure)).await;
             }
             return;
         }
@@ -138,16 +138,16 @@ impl Takeover {
             first_packet: None,
             sessions: self.data_plane.counts().sessions,
         };
-        self.tell(Scene::TookOver(film)).await;
+        self.tell(TimelineEvent::TookOver(film)).await;
     }
 
     /// This node keeps the role, and the epoch that follows is to be found on record as well.
     async fn went_on(&self, epoch: Epoch) {
         let (now, cause) = (
             self.clock.now(),
-            "a newer epoch was known, and this node goes on",
+            "a newer epoch was known, and this node stays active",
         );
-        self.logbook
+        self.event_log
             .transition((StateName::Active, StateName::Active), epoch, cause);
         let film = Failover {
             epoch,
@@ -161,12 +161,12 @@ impl Takeover {
             first_packet: None,
             sessions: self.data_plane.counts().sessions,
         };
-        self.tell(Scene::TookOver(film)).await;
+        self.tell(TimelineEvent::TookOver(film)).await;
     }
 
-    async fn tell(&self, scene: Scene) {
+    async fn tell(&self, scene: TimelineEvent) {
         if self.film.send(scene).await.is_err() {
-            tracing::error!("nobody keeps the film of takeovers any more");
+            tracing::error!("the failover timeline task has stopped");
         }
     }
 }
@@ -187,7 +187,7 @@ pub(crate) async fn record_roles(
         let recorded = agreed.borrow_and_update().role(&group);
         let taken = *role.borrow_and_update();
         let missing = taken.filter(|taken| recorded.is_none_or(|role| role.epoch < *taken));
-        let mut rests = missing.map(|_| clock.now() + PATIENCE);
+        let mut rests = missing.map(|_| clock.now() + RETRY_INTERVAL);
         if let Some(epoch) = missing.filter(|_| knows) {
             let command = ControlCommand::TakeRole {
                 group: group.clone(),
@@ -197,9 +197,11 @@ pub(crate) async fn record_roles(
             match control.propose(command).await {
                 Ok(ControlOutcome::RoleTaken) => {}
                 // The control group's epoch reaches the heartbeat thread through `reconcile`.
-                Ok(refused) => tracing::warn!(%epoch, %refused, "the role is not ours"),
+                Ok(refused) => {
+                    tracing::warn!(%epoch, %refused, "the control group rejected the role record");
+                }
                 Err(error) if error.is_retryable() => {
-                    tracing::debug!(%epoch, %error, "the role waits to be recorded");
+                    tracing::debug!(%epoch, %error, "cannot record the role; retrying");
                 }
                 // The node outlives its control group, and forwards.
                 Err(error) => {

@@ -1,5 +1,8 @@
-//! What redundancy groups track of this node itself: links of its own, routing, sessions, programs. Each condition is asked
-//! like a neighbour, and counts like one: lost after three looks, relied on again after ten or more.
+//! Polls the local conditions that redundancy groups track: interfaces, routing, session replication and
+//! processes.
+//!
+//! A condition is debounced like a tracked neighbour: it fails after three polls and recovers after ten or
+//! more.
 
 use std::time::Duration;
 
@@ -11,7 +14,7 @@ use vrrp::{Handicap, Tracked, Tracker};
 
 use crate::configuration::running::Running;
 use crate::health::Verdict;
-use crate::health::conditions::Found;
+use crate::health::conditions::ConditionStatus;
 use crate::plan;
 use crate::process::site::Site;
 use crate::roles::Roles;
@@ -26,8 +29,8 @@ const CONNECTING: Duration = Duration::from_secs(5);
 /// Bytes of a process's name that the kernel keeps.
 const NAME: usize = 15;
 
-/// Looks at the conditions of all groups.
-pub(crate) struct Inspector {
+/// Polls the tracked conditions of all groups.
+pub(crate) struct ConditionTracker {
     pub(crate) site: Site,
     pub(crate) clock: Clock,
     pub(crate) roles: Roles,
@@ -35,13 +38,13 @@ pub(crate) struct Inspector {
     pub(crate) running: watch::Receiver<Running>,
     pub(crate) verdict: watch::Receiver<Verdict>,
     pub(crate) routing: watch::Receiver<routing::View>,
-    pub(crate) found: watch::Sender<Vec<Found>>,
+    pub(crate) found: watch::Sender<Vec<ConditionStatus>>,
 }
 
 /// Of one group.
 type Trackers = Vec<(Condition, Tracker)>;
 
-impl Inspector {
+impl ConditionTracker {
     /// Until the subsystem stops.
     pub(crate) async fn run(self, mut shutdown: Shutdown) {
         let mut groups: Vec<_> = self.roles.iter().map(|it| (it, Trackers::new())).collect();
@@ -66,7 +69,12 @@ impl Inspector {
         }
     }
 
-    fn look(&self, role: &Role, here: (&Router, &Node), trackers: &mut Trackers) -> Vec<Found> {
+    fn look(
+        &self,
+        role: &Role,
+        here: (&Router, &Node),
+        trackers: &mut Trackers,
+    ) -> Vec<ConditionStatus> {
         let (mut before, mut found) = (std::mem::take(trackers), Vec::new());
         for (condition, weight) in concerning(role, here) {
             let now = self.clock.now();
@@ -84,7 +92,7 @@ impl Inspector {
                     tracker.lose();
                 }
             }
-            found.push(Found {
+            found.push(ConditionStatus {
                 group: role.name.clone(),
                 name: name(condition),
                 tracked: Tracked {
@@ -120,8 +128,8 @@ impl Inspector {
         }
     }
 
-    fn tell(&self, found: &Found) {
-        let (Found { group, name, .. }, standing) = (found, found.tracked.standing);
+    fn tell(&self, found: &ConditionStatus) {
+        let (ConditionStatus { group, name, .. }, standing) = (found, found.tracked.standing);
         let before = self.found.borrow();
         let before = before
             .iter()

@@ -1,12 +1,13 @@
-//! When both nodes have made different tables of one log, the memory of a machine was wrong, or we were. No message mends
-//! either, and a process that has gone wrong once is not to be relied on: it starts again, and takes everything over from the other
-//! node.
+//! Restarts a node whose replicated state differs from the peer's at the same log index.
+//!
+//! The cause is memory corruption or a bug. No message repairs either, and the process can no longer be
+//! trusted, so it restarts and resyncs from the peer.
 //!
 //! ```text
-//!   stands by ─┬─ its own sums are wrong ──────────────► starts again
-//!              ├─ the active node's are ───────────────► waits for the role
-//!              └─ neither ─────────────────────────────► starts again: what is in use counts
-//!   active ───── its own sums are wrong, theirs not ───► gives the role away, and stands by
+//! standby ─┬─ own checksums are wrong ────────► restart
+//!          ├─ the active node's are wrong ────► wait for the role
+//!          └─ neither ────────────────────────► restart: the state in use wins
+//! active ──── only own checksums are wrong ───► switch over
 //! ```
 
 use std::io;
@@ -32,17 +33,17 @@ const SURE: u32 = 3;
 /// Whoever was not heard for so long has no vote to give while this node starts.
 const HEARD: Duration = Duration::from_secs(2);
 /// For the other node to take the role.
-const PATIENCE: Duration = Duration::from_secs(3);
+const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// This node's process has to start again.
+/// The replicated state has diverged, and the process must restart.
 #[derive(Debug, thiserror::Error)]
-#[error("this node agreed on other sessions than the other one")]
-pub(crate) struct Contradicted {
+#[error("replicated session state differs from peer")]
+pub(crate) struct Diverged {
     at_unix_ms: u64,
 }
 
-/// Looks whether this node has gone wrong.
-pub(crate) struct Contradiction {
+/// Detects that this node's replicated state has diverged.
+pub(crate) struct DivergenceMonitor {
     pub(crate) clock: Clock,
     /// Of the first redundancy group, which says who counts as the active node here; the others go with the process. `None` on
     /// a router that shares no addresses: nobody else would forward.
@@ -92,9 +93,9 @@ const fn step(is_active: bool, [here, there]: [bool; 2]) -> Step {
     }
 }
 
-impl Contradiction {
+impl DivergenceMonitor {
     /// Returns when the process has to start again. Cancel safe.
-    pub(crate) async fn come(&mut self) -> Contradicted {
+    pub(crate) async fn come(&mut self) -> Diverged {
         let mut evidence = Evidence::default();
         loop {
             let Some(role) = self.role.clone() else {
@@ -110,16 +111,16 @@ impl Contradiction {
                 Step::StartAgain => {
                     tracing::error!(
                         event = "drift",
-                        "this node agrees on other sessions than the other one: it starts again, and takes over what that one has"
+                        "replicated session state differs from peer; restarting to resync"
                     );
-                    return Contradicted { at_unix_ms };
+                    return Diverged { at_unix_ms };
                 }
                 Step::GiveRoleAway if successor(&role.redundancy.status()).is_ok() => {
                     tracing::error!(
                         event = "drift",
-                        "the memory of this machine was wrong, and the other node's was not: it gives the role away"
+                        "local session state is corrupt and the peer's is intact; switching over"
                     );
-                    role.hand_over(Parting::Order, PATIENCE).await;
+                    role.hand_over(Parting::Order, SWITCHOVER_TIMEOUT).await;
                 }
                 Step::GiveRoleAway | Step::Wait => {}
             }
@@ -160,7 +161,7 @@ fn began_lately(now_unix_ms: u64) -> bool {
     began_at.is_some_and(|began_at| now_unix_ms.saturating_sub(began_at) < REST_MS)
 }
 
-impl Contradicted {
+impl Diverged {
     /// Runs the same program with the same arguments in the place of this process. Returns only when that fails.
     pub(crate) fn start_again(&self) -> io::Error {
         // An upgrade may have put another file in its place.

@@ -1,14 +1,10 @@
-//! Proves once a second that this node's session processors hold what the cluster agreed on, and mends
-//! what they do not.
+//! Verifies once a second that the session processors hold the committed sessions, and repairs differences.
 //!
-//! ```text
-//! Programming: both digests of one moment ─► Monitor ─► shards that differ
-//!    ▲                                                      │ listed in pieces, compared
-//!    └────────── suspects, judged again at a later moment ◄─┘
-//! ```
-//! What is agreed on and what is programmed differ for three reasons that are not on their way anywhere:
-//! changes that found no room in the queue, sessions that ended while a standby took over everything at
-//! once, and takeovers within the time that the log is behind.
+//! The installer takes both digests at one log position. Shards that differ are listed in chunks and
+//! compared, and suspect sessions are checked again in a later audit.
+//!
+//! Lasting differences have three causes: changes dropped by a full queue, sessions that ended during a
+//! standby's full resync, and takeovers within the replication lag.
 
 mod audit_state;
 mod peer;
@@ -29,7 +25,7 @@ use super::install::{Audit, Audited};
 use super::publish;
 use crate::process::site::{Peer, Site};
 use crate::roles::Roles;
-use audit_state::Memory;
+use audit_state::AuditState;
 
 /// Between two audits.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -40,9 +36,9 @@ const CALM: Duration = Duration::from_secs(5);
 /// the question waits. A processor that hangs in a device's driver holds up whoever would answer.
 const ANSWER: Duration = Duration::from_secs(30);
 /// Sessions that are mended at once, also where the queue has more room.
-const MENDED_AT_ONCE: usize = 50_000;
+const MAX_REPAIRS: usize = 50_000;
 
-/// What is known of equality.
+/// The results of the latest session table audit.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DriftStatus {
     /// This node's processors and the agreed table.
@@ -83,7 +79,7 @@ impl DriftStatus {
         if sessions > self.collisions {
             tracing::warn!(
                 sessions = sessions - self.collisions,
-                "sessions ended: while the nodes were apart, both had translated to the same ports"
+                "sessions ended: both nodes allocated the same NAT ports during a partition"
             );
         }
         self.collisions = sessions;
@@ -135,7 +131,7 @@ pub(crate) struct Auditor {
 impl Auditor {
     /// Until the subsystem stops.
     pub(crate) async fn run(self, mut shutdown: Shutdown) {
-        let mut memory = Memory::default();
+        let mut memory = AuditState::default();
         loop {
             let next = Some(self.clock.now() + INTERVAL);
             // Cancel safe: both only wait. An audit that is given up answers nobody.
@@ -150,7 +146,7 @@ impl Auditor {
         }
     }
 
-    async fn audit(&self, memory: &mut Memory) {
+    async fn audit(&self, memory: &mut AuditState) {
         let begun = self.clock.now();
         let state = self.cluster.state.status();
         let active = self.roles.is_active();
@@ -230,7 +226,12 @@ impl Auditor {
     }
 
     /// What was listed, once it may be judged.
-    fn suspects(&self, memory: &mut Memory, precision: Precision, now: Instant) -> Vec<Suspect> {
+    fn suspects(
+        &self,
+        memory: &mut AuditState,
+        precision: Precision,
+        now: Instant,
+    ) -> Vec<Suspect> {
         let oldest = self.status.borrow().outbound.lag.now;
         let Some((_, suspects, at)) = &memory.listed else {
             return Vec::new();
@@ -246,7 +247,7 @@ impl Auditor {
     }
 
     /// Whether everybody has told what they had to tell, so that what differs is to be mended.
-    fn is_calm(&self, memory: &Memory, now: Instant) -> bool {
+    fn is_calm(&self, memory: &AuditState, now: Instant) -> bool {
         let state = self.cluster.state.status();
         let votes = state
             .member(self.site.id)
@@ -264,15 +265,15 @@ impl Auditor {
     /// How many sessions may be mended now.
     fn room(&self, active: bool) -> usize {
         if !active {
-            return MENDED_AT_ONCE;
+            return MAX_REPAIRS;
         }
         let room = publish::high_water(&self.cluster).saturating_sub(self.cluster.state.pending());
-        room.min(MENDED_AT_ONCE)
+        room.min(MAX_REPAIRS)
     }
 
     async fn list(
         &self,
-        memory: &mut Memory,
+        memory: &mut AuditState,
         precision: Precision,
     ) -> Option<(Vec<usize>, Vec<Suspect>, Instant)> {
         let shards = memory.own.to_list(precision);
@@ -309,7 +310,7 @@ async fn ask(
     audits.offer(audit).ok()?;
     let both = async {
         let Ok(mut audited) = answer.await else {
-            tracing::debug!("no audit: the processors are about to take over everything");
+            tracing::debug!("audit skipped: a full resync is pending");
             return None;
         };
         let programmed = audited.programmed.take()?;
@@ -318,7 +319,7 @@ async fn ask(
     tokio::time::timeout(ANSWER, both)
         .await
         .unwrap_or_else(|_late| {
-            tracing::warn!(waited = ?ANSWER, "no audit: the session processors do not answer");
+            tracing::warn!(waited = ?ANSWER, "audit skipped: the session processors do not answer");
             None
         })
 }

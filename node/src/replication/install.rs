@@ -1,7 +1,7 @@
-//! What the state group agreed on → the session processors, so that the standby is hot.
+//! Installs the state group's committed changes in the session processors, which keeps the standby hot.
 //!
-//! The stream of committed changes has one consumer, so this is also the place where the agreed table
-//! and the programmed ones can be compared at the same point of it: see [`Audit`].
+//! This task is the only consumer of the change stream, so it also compares the committed and installed
+//! tables at one position of it; see [`Audit`].
 
 use forwarding::{RepairCounts, Stopped};
 use ha::drift::{Found, Suspect};
@@ -56,8 +56,8 @@ pub(crate) struct Audited {
     pub(crate) resyncs: u64,
 }
 
-/// Programs committed sessions and neighbours.
-pub(crate) struct Programming {
+/// Installs committed sessions and neighbours in the data plane.
+pub(crate) struct Installer {
     pub(crate) changes: Changes,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) audits: Mailbox<Audit>,
@@ -65,7 +65,7 @@ pub(crate) struct Programming {
     pub(crate) clock: Clock,
 }
 
-impl Programming {
+impl Installer {
     /// Until the group or the data plane ends.
     pub(crate) async fn run(mut self, mut shutdown: Shutdown) {
         let mut tracer = Tracer::default();

@@ -1,7 +1,7 @@
-//! How long this node's session changes take to be agreed on: some of them are followed.
+//! Measures replication latency on a sample of this node's session changes.
 //!
-//! A change is marked where it is handed to the cluster and found again where it comes back. That costs
-//! a look-up in a small map, however many changes there are.
+//! A change is timestamped when it is published and matched when it is committed. That costs one lookup in a
+//! small map, at any change rate.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,12 +1,13 @@
-//! Ports for sessions that are translated: claimed from the control group, and taken ahead of its word where there is none.
+//! Claims source NAT port blocks from the control group, and takes them provisionally when it does not
+//! answer.
 //!
-//! Packets never wait for a quorum, and a node that is left alone has to open sessions for as long as that lasts. It takes the
-//! blocks that the other node would be granted last. As soon as the group has granted others that have room, it gives them back;
-//! sessions keep the ports that they have.
+//! Packets never wait for a quorum, and an isolated node must keep opening sessions. It takes the blocks that
+//! the peer would be granted last, and returns them once it has granted blocks with free ports. Existing
+//! sessions keep their ports.
 //!
-//! Grants are for good, and a node that was busy once may have them all. So where none is left the node that needs ports uses the
-//! other one's as well: a standby opens no sessions, and the ports of those that it has opened are known here as taken. Only while
-//! a role changes hands, or two nodes are active, may both give one port away; the later epoch keeps it then.
+//! Grants are permanent, so one node may hold them all. When no block is free, a node also uses the peer's: a
+//! standby opens no sessions, and the ports of its earlier sessions are known to be in use. Both nodes can
+//! allocate the same port only during a role change or while both are active; the later epoch then keeps it.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -22,7 +23,7 @@ use crate::process::site::Site;
 /// Blocks that are asked for at once: 4 096 ports.
 const BLOCKS_A_CLAIM: u16 = 8;
 /// For the group to answer, while new sessions use up what is left. What comes later is found in the agreed state.
-const PATIENCE: Duration = Duration::from_millis(50);
+const CLAIM_TIMEOUT: Duration = Duration::from_millis(50);
 /// Until it is asked again for what was taken without its word: longer than a claim is under way.
 const AGAIN: Duration = Duration::from_secs(10);
 
@@ -95,7 +96,7 @@ impl PortBlocks {
             held: u16::try_from(held.len()).unwrap_or(u16::MAX),
             count: BLOCKS_A_CLAIM,
         };
-        let answer = tokio::time::timeout(PATIENCE, control.propose(claim));
+        let answer = tokio::time::timeout(CLAIM_TIMEOUT, control.propose(claim));
         match answer.await {
             Ok(Ok(ControlOutcome::PortBlocks { blocks, .. })) => {
                 let fresh = blocks.iter().filter(|block| !held.contains(block));
@@ -121,7 +122,8 @@ impl PortBlocks {
         if taken.is_empty() {
             tracing::warn!(
                 %address,
-                "port blocks are used that were not granted to this node: the control group does not answer, or has no more"
+                "using NAT port blocks that were not granted to this node: the control group does not answer, or has \
+                 none left"
             );
         }
         self.data_plane.grant(address, &more);

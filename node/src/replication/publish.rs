@@ -1,7 +1,7 @@
-//! The first bridge: what this node did → what the cluster should know.
+//! Publishes the data plane's session and neighbour changes to the state group.
 //!
-//! Nothing here can hold up a packet: the data plane offers its events to a bounded mailbox and merges
-//! what is not taken, and publishing never waits for a quorum.
+//! This never delays a packet: the data plane offers events to a bounded mailbox and merges those that do not
+//! fit, and publishing does not wait for a quorum.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use types::{Epoch, Instant, NeighborRecord, SessionChange, SessionId};
 
 use super::latency;
 use super::latency::Trace;
-use crate::roles::history::timeline::Scene;
+use crate::roles::history::timeline::TimelineEvent;
 
 /// Batches of session changes under way; the data plane merges by session when it is full.
 pub(crate) const BOUND: usize = 256;
@@ -24,13 +24,13 @@ const HIGH_WATER_PERCENT: usize = 75;
 /// Between two looks at what waits.
 const RETRY: Duration = Duration::from_millis(10);
 
-/// The bridge.
-pub(crate) struct Replicate {
+/// Publishes data-plane events to the cluster.
+pub(crate) struct Publisher {
     pub(crate) events: Mailbox<Event>,
     pub(crate) cluster: Cluster,
     pub(crate) clock: Clock,
     /// One for each redundancy group, in their order.
-    pub(crate) films: Vec<Outlet<Scene>>,
+    pub(crate) timelines: Vec<Outlet<TimelineEvent>>,
     /// Claims wait for a quorum, so they have an actor of their own.
     pub(crate) claims: Outlet<IpAddr>,
     /// Changes that are followed, to see how late they are.
@@ -45,7 +45,7 @@ pub(crate) fn high_water(cluster: &Cluster) -> usize {
     cluster.state.capacity() * HIGH_WATER_PERCENT / 100
 }
 
-impl Replicate {
+impl Publisher {
     /// Carries events over until the data plane ends.
     pub(crate) async fn run(mut self) {
         let high_water = high_water(&self.cluster);
@@ -64,10 +64,13 @@ impl Replicate {
                     }
                 }
                 Event::FirstPacket { group, epoch, at } => {
-                    if let Some(film) = self.films.get(usize::from(group.place()))
-                        && film.send(Scene::FirstPacket { epoch, at }).await.is_err()
+                    if let Some(film) = self.timelines.get(usize::from(group.place()))
+                        && film
+                            .send(TimelineEvent::FirstPacket { epoch, at })
+                            .await
+                            .is_err()
                     {
-                        tracing::error!("nobody keeps the film of takeovers any more");
+                        tracing::error!("the failover timeline task has stopped");
                     }
                 }
             }
@@ -86,7 +89,7 @@ impl Replicate {
         let refused_before = core::mem::replace(&mut self.refuses, published.is_err());
         if let Err(refused) = published {
             if !refused_before {
-                tracing::warn!(%refused, "the cluster takes no more session changes for now");
+                tracing::warn!(%refused, "the state group is refusing session changes");
             }
             // Whether it is among those that were refused is not known. A full queue forgets it later.
             let _full = followed.map(|id| self.traces.offer(Trace::Refused(id)));

@@ -1,4 +1,4 @@
-//! Tells the data plane whether its tables hold all that the cluster knows.
+//! Reports to the data plane whether its tables hold all of the cluster's sessions.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use crate::roles::Roles;
 /// How often the facts are looked at; well below the time that a judgement takes.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// Looks at the state group on behalf of the data plane.
-pub(crate) struct Surveyor {
+/// Polls the state group's progress for the data plane.
+pub(crate) struct SyncMonitor {
     pub(crate) site: Site,
     pub(crate) clock: Clock,
     pub(crate) state: StateGroup,
@@ -22,7 +22,7 @@ pub(crate) struct Surveyor {
     pub(crate) data_plane: forwarding::Handle,
 }
 
-impl Surveyor {
+impl SyncMonitor {
     /// Judges until the subsystem stops.
     pub(crate) async fn run(self, mut shutdown: Shutdown) {
         let mut judges = PerGroup::<Judge>::default();
@@ -32,7 +32,7 @@ impl Surveyor {
                 let coverage = judges[group].judge(self.facts(group), self.clock.now());
                 if told[group] != Some(coverage) {
                     if gate.role().is_some() {
-                        tracing::info!(%coverage, ?group, "what this node knows of the cluster's sessions");
+                        tracing::info!(%coverage, ?group, "session sync state changed");
                     }
                     self.data_plane.cover(group, coverage);
                     told[group] = Some(coverage);

@@ -1,7 +1,6 @@
-//! The role goes to the other node because somebody wants it to: an operator, or the end of this process.
+//! Planned transfer of the active role, on request or at shutdown.
 //!
-//! Packets go on through this node until the other one has the role, so nothing is lost on the way
-//! ([`vrrp::Handle::release`]).
+//! This node forwards until the peer is active, so no packet is lost ([`vrrp::Handle::release`]).
 
 use std::time::Duration;
 
@@ -15,12 +14,12 @@ use vrrp::{GroupState, GroupStatus, Handover, PeerStatus};
 use crate::plan;
 
 /// Between two looks at what has become of it.
-const LOOK: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// For the heartbeat thread to do what it is told, and to say so.
 const OBEYED: Duration = Duration::from_millis(250);
 
-/// What this node can give away: its part in one redundancy group.
+/// This node's part in one redundancy group.
 #[derive(Clone, Debug)]
 pub(crate) struct Role {
     pub(crate) id: GroupId,
@@ -30,17 +29,17 @@ pub(crate) struct Role {
     pub(crate) clock: Clock,
 }
 
-/// Why nobody would take it.
+/// Why the peer cannot take the role.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub(crate) enum Obstacle {
     /// There is nothing to give away.
     #[error("this node is not the active one")]
     NotActive,
     /// Nobody is there.
-    #[error("the other node is not heard on any HA link; 'tandem show ha links' says more")]
+    #[error("the other node is unreachable on every HA link; see 'tandem show ha links'")]
     Alone,
     /// The other node could not forward.
-    #[error("the other node is heard, and cannot take over: it says '{0}'")]
+    #[error("the other node is reachable but cannot take over: its state is '{0}'")]
     NotReady(PeerState),
 }
 
@@ -58,7 +57,7 @@ pub(crate) enum Outcome {
 }
 
 /// Who would take the role now, whatever it lacks, as long as it has a link at all.
-pub(crate) fn heir(status: &GroupStatus) -> Result<PeerStatus, Obstacle> {
+pub(crate) fn failover_target(status: &GroupStatus) -> Result<PeerStatus, Obstacle> {
     if !matches!(status.state, GroupState::Active { .. }) {
         return Err(Obstacle::NotActive);
     }
@@ -75,11 +74,11 @@ pub(crate) fn heir(status: &GroupStatus) -> Result<PeerStatus, Obstacle> {
 
 /// Who would take the role when it is offered: a node that has no fewer links than this one.
 pub(crate) fn successor(status: &GroupStatus) -> Result<NodeId, Obstacle> {
-    let heir = heir(status)?;
-    if heir.links_down() > status.links_down() {
-        return Err(Obstacle::NotReady(heir.state));
+    let failover_target = failover_target(status)?;
+    if failover_target.links_down() > status.links_down() {
+        return Err(Obstacle::NotReady(failover_target.state));
     }
-    Ok(heir.node)
+    Ok(failover_target.node)
 }
 
 /// Whether the other node might not go on with all that this one has.
@@ -140,20 +139,20 @@ impl Role {
         matches!(wish, Wish::HereForNow | Wish::Back | Wish::Recalled)
     }
 
-    /// Behaves as if `interface` had no link, and looks for at most `patience` whether the other node takes over.
+    /// Behaves as if `interface` had no link, and looks for at most `timeout` whether the other node takes over.
     pub(crate) async fn feign_link_loss(
         &self,
         interface: Giid,
         begun: Instant,
-        patience: Duration,
+        timeout: Duration,
     ) -> Outcome {
         self.redundancy.feign_link_loss(interface);
-        self.watch(begun, patience, |_| true).await
+        self.watch(begun, timeout, |_| true).await
     }
 
-    /// Gives the role away, and looks for at most `patience` what becomes of it.
-    pub(crate) async fn hand_over(&self, parting: Parting, patience: Duration) -> Outcome {
-        self.hand_over_since(self.clock.now(), parting, patience)
+    /// Gives the role away, and looks for at most `timeout` what becomes of it.
+    pub(crate) async fn hand_over(&self, parting: Parting, timeout: Duration) -> Outcome {
+        self.hand_over_since(self.clock.now(), parting, timeout)
             .await
     }
 
@@ -162,19 +161,15 @@ impl Role {
         &self,
         begun: Instant,
         parting: Parting,
-        patience: Duration,
+        timeout: Duration,
     ) -> Outcome {
         self.redundancy.release(parting);
-        self.watch(begun, patience, |_| true).await
+        self.watch(begun, timeout, |_| true).await
     }
 
-    /// Plays dead until the other node has taken over, and looks for at most `patience` whether it does. Gives as well for how
+    /// Plays dead until the other node has taken over, and looks for at most `timeout` whether it does. Gives as well for how
     /// long this node has said nothing.
-    pub(crate) async fn play_dead(
-        &self,
-        begun: Instant,
-        patience: Duration,
-    ) -> (Outcome, Duration) {
+    pub(crate) async fn play_dead(&self, begun: Instant, timeout: Duration) -> (Outcome, Duration) {
         self.redundancy.play_dead();
         let mut silence = None;
         let goes_on = |status: &GroupStatus| {
@@ -186,7 +181,7 @@ impl Role {
             let is_over = silence.is_some() || status.at > begun + OBEYED;
             !(is_over && matches!(status.state, GroupState::Active { .. }))
         };
-        let outcome = self.watch(begun, patience, goes_on).await;
+        let outcome = self.watch(begun, timeout, goes_on).await;
         let silent_for = silence.map_or(Duration::ZERO, |(since, until)| until - since);
         (outcome, silent_for)
     }
@@ -195,12 +190,14 @@ impl Role {
     pub(crate) async fn watch(
         &self,
         begun: Instant,
-        patience: Duration,
+        timeout: Duration,
         mut goes_on: impl FnMut(&GroupStatus) -> bool,
     ) -> Outcome {
-        let given_up = self.clock.now() + patience;
+        let given_up = self.clock.now() + timeout;
         while self.clock.now() < given_up {
-            self.clock.wait_until(Some(self.clock.now() + LOOK)).await;
+            self.clock
+                .wait_until(Some(self.clock.now() + POLL_INTERVAL))
+                .await;
             let status = self.redundancy.status();
             match outcome(&status, begun) {
                 Outcome::Taken(_) if self.gate.epoch().is_some() => {}

@@ -1,4 +1,4 @@
-//! Tells the control group when each protocol was back after a takeover, where that completes the film.
+//! Adds each protocol's convergence time after a takeover to the failover record in the control group.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::roles::switchover::Role;
 /// Records that wait for a quorum; further ones are in the node's own log only.
 pub(crate) const BOUND: usize = 32;
 /// Between two attempts to have one agreed on.
-const PATIENCE: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What there is to record of a sweep, while this node has `role`.
 pub(super) fn of(Swept { sweep, away_ms, .. }: &Swept, role: &Role) -> Option<Convergence> {
@@ -39,8 +39,8 @@ pub(crate) async fn record(mut records: Mailbox<Convergence>, control: Control, 
     while let Some(record) = records.next().await {
         let command = ControlCommand::RecordConvergence(record);
         while let Err(error) = control.propose(command.clone()).await {
-            tracing::debug!(%error, "a protocol's convergence waits to be recorded");
-            clock.wait_until(Some(clock.now() + PATIENCE)).await;
+            tracing::debug!(%error, "cannot record routing convergence; retrying");
+            clock.wait_until(Some(clock.now() + RETRY_INTERVAL)).await;
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The routing stack while it is this node's: its RIB, its processes, and their way to the data plane.
+//! The routing stack on this node: its RIB, its processes and its punt interfaces.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -17,20 +17,20 @@ use tokio::task::JoinSet;
 use types::{Giid, Instant};
 
 use super::replica::Replica;
-use super::{Surroundings, Swept};
+use super::{RoutingContext, Swept};
 use crate::plan::routes::Intent;
 use crate::process::format::millis;
 
 /// Batches of routes that wait for the RIB; then zebra does.
 const EVENTS: usize = 16;
 /// Between two attempts to make the namespaces.
-const PATIENCE: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Between two looks at the links. One counts as down when it was so at two of them: by then the role has gone if it goes, and
 /// the other node holds the routes that this one's stack would withdraw.
 const LINKS: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
-pub(super) struct Here {
+pub(super) struct LocalStack {
     pub(super) rib: Rib,
     pub(super) replica: Replica,
     /// What the RIB was told last.
@@ -55,7 +55,7 @@ struct Run {
     tasks: JoinSet<()>,
 }
 
-impl Here {
+impl LocalStack {
     pub(super) fn status(&self) -> Status {
         let status = self.run.as_ref().map(|run| run.status.borrow().clone());
         status.unwrap_or_default()
@@ -86,7 +86,7 @@ impl Here {
             _ended = run.tasks.join_next() => None,
         };
         event.unwrap_or_else(|| {
-            tracing::error!("a part of the routing stack has ended: all of it is started again");
+            tracing::error!("a routing stack task exited; restarting the stack");
             self.run = None;
             Event::Disconnected
         })
@@ -111,7 +111,7 @@ impl Here {
                 ?held_for,
                 swept,
                 kept,
-                "stale routes are held no more"
+                "stale routes swept"
             );
             let forgetful = self
                 .announced
@@ -142,7 +142,7 @@ impl Here {
     /// Makes the stack what it should be.
     pub(super) async fn follow(
         &mut self,
-        around: &Surroundings,
+        around: &RoutingContext,
         (intent, dependent): (&Arc<Intent>, &[DependentRoute]),
         stands_by: bool,
     ) {
@@ -157,7 +157,7 @@ impl Here {
         if self.run.is_none() && self.failure.as_ref().is_none_or(|(_, at)| now >= *at) {
             match Run::start(around, (intent, dependent), stands_by).await {
                 Ok(run) => (self.run, self.failure) = (Some(run), None),
-                Err(error) => self.failure = Some((format!("{error:#}"), now + PATIENCE)),
+                Err(error) => self.failure = Some((format!("{error:#}"), now + RETRY_INTERVAL)),
             }
         }
         self.look_at_sessions(now);
@@ -191,7 +191,7 @@ impl Here {
         self.announced = announced.collect();
     }
 
-    fn look_at_links(&mut self, around: &Surroundings, now: Instant) -> Option<BTreeSet<Giid>> {
+    fn look_at_links(&mut self, around: &RoutingContext, now: Instant) -> Option<BTreeSet<Giid>> {
         if now < self.links.1 {
             return None;
         }
@@ -211,7 +211,7 @@ pub(super) fn spoken(protocols: &Protocols) -> impl Iterator<Item = Origin> {
 
 impl Run {
     async fn start(
-        around: &Surroundings,
+        around: &RoutingContext,
         (intent, dependent): (&Arc<Intent>, &[DependentRoute]),
         stands_by: bool,
     ) -> anyhow::Result<Self> {

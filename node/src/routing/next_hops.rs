@@ -10,7 +10,7 @@ use forwarding::{InterfaceRole, InterfaceStatus, NextHops, Routing};
 use types::{Endpoint, FlowKey, Giid, Hop, Instant, Name, Protocol};
 use vrrp::{NeighborStatus, Standing};
 
-use super::Surroundings;
+use super::RoutingContext;
 use crate::plan::routes::Intent;
 
 /// Between two polls of links and probes.
@@ -92,7 +92,7 @@ impl Monitor {
     }
 
     /// Updates [`Monitor::state`] if a poll is due.
-    pub(super) fn poll(&mut self, around: &Surroundings) {
+    pub(super) fn poll(&mut self, around: &RoutingContext) {
         let now = around.clock.now();
         if self.poll_at.is_some_and(|at| now < at || self.is_idle()) {
             return;

@@ -1,4 +1,5 @@
-//! The cluster's copy of the routes that this node learns: from when it may be changed, and whether it keeps up.
+//! Decides when this node may update the replicated copy of its learnt routes, and detects when the copy
+//! lags.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -7,7 +8,7 @@ use fib::Fib;
 use raft::{Health, MemberRole};
 use types::Instant;
 
-use super::Surroundings;
+use super::RoutingContext;
 
 /// A copy that has been no version of ours for so long is behind.
 const LATE: Duration = Duration::from_secs(5);
@@ -24,7 +25,7 @@ pub(super) struct Replica {
 
 impl Replica {
     /// The agreed routes, once: as soon as this node knows what the cluster knows.
-    pub(super) fn hear(&mut self, around: &Surroundings) -> Option<Fib> {
+    pub(super) fn hear(&mut self, around: &RoutingContext) -> Option<Fib> {
         if self.has_heard {
             return None;
         }
@@ -36,7 +37,7 @@ impl Replica {
     }
 
     /// What the cluster is to have of `learnt`.
-    pub(super) fn offer(&mut self, learnt: &Fib, around: &Surroundings) -> Option<Fib> {
+    pub(super) fn offer(&mut self, learnt: &Fib, around: &RoutingContext) -> Option<Fib> {
         let now = around.clock.now();
         let ours = learnt.checksum();
         self.versions

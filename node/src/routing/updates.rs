@@ -1,4 +1,4 @@
-//! How many routes the stack has told, and how soon packets followed.
+//! Counts route updates and measures their FIB programming latency.
 
 use std::time::Duration;
 

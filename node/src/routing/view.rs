@@ -1,4 +1,4 @@
-//! What the routing actor shows of itself: to the data plane, to the watchman and to operators.
+//! The routing snapshot that the data plane, the health monitor and operators read.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -12,7 +12,7 @@ use routing::{Computed, Convergence, DependentRoute, Sweep, Unresolved};
 use types::Instant;
 
 use super::Router;
-use super::local::Here;
+use super::local::LocalStack;
 use super::updates::Updates;
 use crate::plan::routes::Intent;
 
@@ -106,14 +106,14 @@ impl View {
             learnt,
             routing: Routing {
                 fib: moment.fib,
-                speaker: here.and_then(Here::speaker),
+                speaker: here.and_then(LocalStack::speaker),
                 next_hops: Arc::clone(&router.next_hops.state),
             },
             unreachable: BTreeSet::new(),
             stack,
             sweeps: router.sweeps.iter().cloned().collect(),
             lacks,
-            speaks_for_itself: here.is_some() && !router.has_heir(),
+            speaks_for_itself: here.is_some() && !router.has_failover_target(),
             is_ready,
             updates: router.updates,
         }
@@ -129,7 +129,7 @@ impl StackView {
             || bgp.flat_map(|bgp| &bgp.neighbors).all(|it| it.is_shut_down)
     }
 
-    fn lacks(&self, here: &Here, now: Instant) -> Vec<RoutingLack> {
+    fn lacks(&self, here: &LocalStack, now: Instant) -> Vec<RoutingLack> {
         if let Some((why, _)) = &here.failure {
             return vec![RoutingLack::Namespace(why.clone())];
         }

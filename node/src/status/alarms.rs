@@ -1,4 +1,4 @@
-//! `show alarms`, `show events`, and what operators have seen.
+//! `show alarms` and `show events`.
 
 use std::sync::Arc;
 
@@ -43,7 +43,7 @@ pub(crate) fn answer_events(ctx: &NodeView, filter: &EventFilter) -> Result<Even
     let topic = filter.topic.as_deref();
     if topic == Some(Topic::Audit.as_str()) && !filter.with_audit {
         return Err(ApiError::Denied {
-            reason: "reading the audit trail takes config-read".to_owned(),
+            reason: "reading the audit trail requires config-read".to_owned(),
         });
     }
     let (picture, valid) = (Arc::clone(&ctx.records.board.borrow().picture), ctx.valid());
@@ -154,7 +154,7 @@ pub(crate) fn find<'a>(all: &'a [(Key, Alarm)], id: &str) -> Result<&'a (Key, Al
     match (found.next(), found.next()) {
         (Some(one), None) => Ok(one),
         (Some(one), Some(other)) => Err(refused(&format!(
-            "'{id}' may be {} or {}: type it whole",
+            "'{id}' may be {} or {}: give the full ID",
             one.1.id, other.1.id
         ))),
         (None, _) => Err(refused(&format!(

@@ -1,4 +1,4 @@
-//! `show ha drift`: this node's own figures, then the peer's last words.
+//! `show ha drift`: the local audit results, then the peer's last report.
 
 use std::time::Duration;
 

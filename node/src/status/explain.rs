@@ -41,7 +41,7 @@ pub(crate) fn what_if(ctx: &NodeView) -> Vec<HaConsequence> {
 }
 
 fn consequences(ctx: &NodeView, answers_on: Option<&Name>) -> Result<Vec<HaConsequence>, ApiError> {
-    let missing = "shared interface, and so nobody who could take over";
+    let missing = "shared interface, and therefore no failover target";
     ctx.roles.first().ok_or(ApiError::NotYet { missing })?;
     let verdict = ctx.verdict.borrow().clone();
     let missing = "verdict";

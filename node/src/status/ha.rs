@@ -161,9 +161,9 @@ fn group_owner(ctx: &NodeView, role: &Role) -> HaGroup {
 /// Of all groups, oldest first.
 fn failovers(ctx: &NodeView) -> Vec<proto::ops::Failover> {
     let mut all = Vec::new();
-    for (role, films) in ctx.roles.iter().zip(&ctx.films) {
+    for (role, timelines) in ctx.roles.iter().zip(&ctx.timelines) {
         let told = |film: &Failover| (film.decided, failover_row(ctx, film, ctx.roles.label(role)));
-        all.extend(films.borrow().films().map(told));
+        all.extend(timelines.borrow().films().map(told));
     }
     all.sort_by_key(|(decided, _)| *decided);
     all.into_iter().map(|(_, film)| film).collect()

@@ -32,13 +32,13 @@ pub(crate) fn answer_history(ctx: &NodeView) -> HaHistoryReply {
 /// How often this node has taken each role since its start, and what is on record of the last time.
 pub(crate) fn failover_stats(ctx: &NodeView) -> Vec<Stat> {
     let state = ctx.cluster.control.state();
-    let of = |(role, films): (&Role, &watch::Receiver<Timeline>)| {
+    let of = |(role, timelines): (&Role, &watch::Receiver<Timeline>)| {
         let changes = state.role_changes().iter().rev();
         let mut ours = changes.filter(|it| it.node == ctx.site.id && it.group == role.name);
         let last = ours.find_map(|it| Some(film(it, it.takeover?, &state)));
         let missing = last.as_ref().and_then(|it| it.lost);
         let figures = [
-            ("count", Some(films.borrow().takeovers())),
+            ("count", Some(timelines.borrow().takeovers())),
             ("detect-time", last.as_ref().map(|it| it.detected_us)),
             ("duration", last.as_ref().map(|it| it.programmed_us)),
             ("sessions-adopted", last.map(|it| it.sessions)),
@@ -52,7 +52,7 @@ pub(crate) fn failover_stats(ctx: &NodeView) -> Vec<Stat> {
             figures.map(|(name, value)| (name, value.map(exact))),
         )
     };
-    ctx.roles.iter().zip(&ctx.films).flat_map(of).collect()
+    ctx.roles.iter().zip(&ctx.timelines).flat_map(of).collect()
 }
 
 fn drill_report(ctx: &NodeView, report: &raft_state::DrillReport) -> DrillReport {

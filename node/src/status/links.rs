@@ -1,4 +1,4 @@
-//! `show ha links`, and their figures.
+//! `show ha links` and the HA link metrics.
 
 use ::vrrp::LinkStatus;
 use proto::ops::{HaLinkDetail, HaLinksReply, Stat};

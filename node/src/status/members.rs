@@ -1,4 +1,4 @@
-//! x
+//! `tandem cluster status`: members and open join tokens.
 
 use proto::ops::{ClusterMember, MembersReply};
 use raft::{GroupStatus, MemberRole, Membership, OpenToken};

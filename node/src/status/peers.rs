@@ -1,4 +1,4 @@
-//! `show peers` and the figures of metadata and of session recovery.
+//! `show peers`, and the metrics of SVR metadata and session recovery.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `show platform`: the machine, and what the node makes of it.
+//! `show platform`: the host's hardware and how the node uses it.
 
 use std::collections::BTreeMap;
 use std::env::consts::ARCH;
@@ -26,7 +26,7 @@ pub(crate) async fn answer_platform(ctx: &NodeView) -> Result<PlatformReply, Api
         }
         machine(devices.into_values().collect())
     });
-    let part = "thread that asks the kernel";
+    let part = "platform query thread";
     let machine = asking.await.map_err(|_| ApiError::NotRunning { part })?;
     let cores = cores();
     let processors = ctx.data_plane.processors().len();

@@ -1,4 +1,4 @@
-//! What an operator is told while nothing can be agreed on: why, and what to do about it.
+//! Explains a loss of quorum and how to recover from it.
 
 use std::time::Duration;
 
@@ -8,12 +8,13 @@ use raft::{Health, MemberKind, MemberStatus};
 use types::{Name, NodeId};
 
 use super::NodeView;
-use crate::quorum::{AGREEMENT, View};
+use crate::quorum::{RAFT_CONNECTION, View};
 
 /// A witness that has said nothing for so long is silent.
 const SILENCE: Duration = Duration::from_secs(3);
 
-const MEND_DISKS: &str = "make room on that disk, or mend it: the group goes on by itself";
+const STORAGE_ADVICE: &str =
+    "free space on that disk, or repair it: the group then recovers automatically";
 
 /// Whether the control group takes what is proposed.
 pub(crate) fn has_quorum(ctx: &NodeView) -> bool {
@@ -34,7 +35,7 @@ pub(crate) fn silent_witness(ctx: &NodeView) -> Option<Name> {
 /// What is wrong where `knowing` gives this node no vote.
 pub(crate) fn describe_missing_entries(ctx: &NodeView, knowing: NodeId) -> String {
     format!(
-        "this node lacks what was agreed on while it was away, and {} knows of it and gives it no vote",
+        "this node lacks entries committed while it was down, so {} refuses to vote for it",
         ctx.site.name(knowing)
     )
 }
@@ -45,16 +46,16 @@ pub(crate) fn quorum_view(ctx: &NodeView) -> Option<QuorumView> {
     let lineage = ctx.cluster.control.lineage();
     let mut reasons: Vec<_> = storage_faults(ctx).into_iter().collect();
     reasons.extend(if lineage.frozen {
-        let settling = "the other node went on as well and stands higher: this one gives way as \
-                        soon as both have agreed on that";
+        let settling = "the other node also forced a quorum and takes precedence: this node rejoins it once both have \
+         confirmed that";
         vec![settling.to_owned()]
     } else {
         view.doubts()
     });
     if ctx.cluster.control.status().contradicted {
         reasons.push(
-            "another member leads with something else than what was agreed on here: one of the disks is \
-             an older one, and its log says how to go on"
+            "the leader's log conflicts with entries committed here: one member runs on an older disk, and its \
+             log gives the recovery steps"
                 .to_owned(),
         );
     }
@@ -63,12 +64,14 @@ pub(crate) fn quorum_view(ctx: &NodeView) -> Option<QuorumView> {
     }
     if lineage.no_room {
         reasons.push(
-            "there is no room for the configurations that this node keeps of a lineage that \
-             lost: drop candidates"
+            "there is no room for the configurations of a superseded cluster generation: drop candidates"
                 .to_owned(),
         );
     } else if lineage.aside > 0 {
-        reasons.push("configurations of a lineage that lost are being handed over".to_owned());
+        reasons.push(
+            "configurations of a superseded cluster generation are being saved as candidates"
+                .to_owned(),
+        );
     }
     let state = if lineage.frozen {
         "yielding"
@@ -112,7 +115,9 @@ fn storage_faults(ctx: &NodeView) -> Option<String> {
 /// is waited for.
 pub(crate) fn quorum_error(ctx: &NodeView) -> Option<String> {
     if let Some(why) = storage_faults(ctx) {
-        return Some(format!("{why}; nothing was changed. Next: {MEND_DISKS}"));
+        return Some(format!(
+            "{why}; nothing was changed. Next: {STORAGE_ADVICE}"
+        ));
     }
     let view = ctx.survivor.borrow().clone()?;
     if !view.stands_still() || has_quorum(ctx) || ctx.cluster.control.lineage().frozen {
@@ -134,67 +139,70 @@ pub(crate) fn advice_without_quorum(ctx: &NodeView) -> Option<String> {
 /// What an operator can do.
 fn recovery_advice(ctx: &NodeView, view: &View) -> String {
     if storage_faults(ctx).is_some() {
-        return MEND_DISKS.to_owned();
+        return STORAGE_ADVICE.to_owned();
     }
     let peer = ctx.site.peer();
     let peer = peer.map_or_else(|| Name::from("the other node"), |peer| peer.name);
     if ctx.cluster.control.lineage().bereft_of.is_some() {
         return format!(
-            "node {peer} has come back with an empty store, and this one was started since both last agreed on something: \
-             unless an older disk was put into this node, 'tandem request cluster survive --force' here goes on with \
-             what it has, and node {peer} joins it as a new member"
+            "node {peer} has returned with an empty store, and this node has restarted since their last common \
+             commit: unless this node was restored from an older disk, run 'tandem request cluster force-quorum \
+             --force' here, and node {peer} joins as a new member"
         );
     }
     let heard: Vec<_> = view.heard_on.iter().map(Name::as_str).collect();
-    if heard.contains(&AGREEMENT) {
+    if heard.contains(&RAFT_CONNECTION) {
         // Links are no trouble then.
-        return heard_in_vain(&peer, ctx.cluster.control.status().contradicted);
+        return log_conflict_advice(&peer, ctx.cluster.control.status().contradicted);
     }
     if let Some(odds) = peer_rejection(ctx).filter(|_| !heard.is_empty()) {
-        return format!("node {peer} is heard, and the two agree on nothing: {odds}");
+        return format!(
+            "node {peer} is reachable, but Raft requests between the nodes are rejected: {odds}"
+        );
     }
     if !heard.is_empty() {
         return format!(
-            "node {peer} is not off, it is heard on {}: mend what separates the nodes, 'tandem show \
-             ha links' says where",
+            "node {peer} is still running and reachable on {}: repair the links between the nodes; see 'tandem \
+             show ha links'",
             heard.join(", ")
         );
     }
     if let Some(knowing) = ctx.cluster.control.knows_more() {
         return format!(
-            "start node {peer} or mend the way to it: {}. Without that, 'tandem request cluster survive --force' goes on, and \
-             what is missing becomes a candidate when node {peer} is back",
+            "start node {peer} or restore connectivity to it: {}. Otherwise run 'tandem request cluster \
+             force-quorum --force'; the missing configuration becomes a candidate when node {peer} returns",
             describe_missing_entries(ctx, knowing)
         );
     }
     if let Some(witness) = silent_witness(ctx) {
         return format!(
-            "start node {peer} and the witness ({witness}), or mend the way to them; if you know that both are off, \
-             'tandem request cluster survive --force' goes on without them"
+            "start node {peer} and the witness ({witness}), or restore connectivity to them; if you are sure that \
+             both are down, run 'tandem request cluster force-quorum --force'"
         );
     }
     let word = match view.verdict {
-        Verdict::Frozen => "thaw",
-        Verdict::Settled | Verdict::Waiting(_) | Verdict::Surviving => "survive",
+        Verdict::Frozen => "unfreeze",
+        Verdict::Settled | Verdict::Waiting(_) | Verdict::Surviving => "force-quorum",
     };
     format!(
-        "start node {peer} or mend the way to it; if you know that it is off, 'tandem request \
-         cluster {word}' goes on without it"
+        "start node {peer} or restore connectivity to it; if you are sure that it is down, run 'tandem \
+         request cluster {word}'"
     )
 }
 
 /// What to do about a `peer` that is heard and agrees on nothing. The one that is `contradicted` knows why; its
 /// leader only sees that nothing is taken.
-fn heard_in_vain(peer: &Name, contradicted: bool) -> String {
-    let older = "on the node that is to be right 'tandem request cluster survive --force', with the witness stopped if \
-                 that node has a quorum with it, and what only the other one has is kept as a candidate";
+fn log_conflict_advice(peer: &Name, contradicted: bool) -> String {
+    let older = "run 'tandem request cluster force-quorum --force' on the node whose data you want to keep, with the \
+     witness stopped if that node has a quorum with it; configurations that only the other node has \
+     become candidates";
     if contradicted {
-        format!("one of the disks of node {peer} and this one is not the newest: {older}")
+        format!("node {peer} or this node runs on an older disk: {older}")
     } else {
         format!(
-            "nodes that hear each other agree within seconds; if node {peer} and this one do not, 'tandem show ha' \
-             on both says whether a disk is full or a group has ended, which is mended there; where 'tandem show \
-             cluster' says that another member leads with something else, {older}"
+            "connected nodes regain a quorum within seconds; if node {peer} and this node do not, check 'tandem \
+             show ha' on both for a full disk or a stopped group, and repair that; if 'tandem show cluster' \
+             reports that the leader's log conflicts, {older}"
         )
     }
 }
@@ -206,15 +214,15 @@ mod tests {
     #[test]
     fn a_peer_that_takes_nothing_is_looked_at_before_anybody_goes_on_without_it() {
         let peer = Name::from("b");
-        let of_leader = heard_in_vain(&peer, false);
+        let of_leader = log_conflict_advice(&peer, false);
         let look = of_leader.find("'tandem show ha' on both").unwrap();
         assert!(
-            look < of_leader.find("survive --force").unwrap(),
+            look < of_leader.find("force-quorum --force").unwrap(),
             "{of_leader}"
         );
-        let of_follower = heard_in_vain(&peer, true);
+        let of_follower = log_conflict_advice(&peer, true);
         assert!(
-            of_follower.starts_with("one of the disks of node b"),
+            of_follower.starts_with("node b or this node runs on an older disk"),
             "{of_follower}"
         );
     }

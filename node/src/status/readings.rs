@@ -1,4 +1,4 @@
-//! x
+//! Reads the current value of every metric in the registry.
 
 use metrics::{Reading, Series};
 use types::stat::{Family, Metric};

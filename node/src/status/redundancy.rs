@@ -10,7 +10,7 @@ use proto::ops::{
 use types::Instant;
 
 use super::NodeView;
-use crate::health::conditions::Found;
+use crate::health::conditions::ConditionStatus;
 use crate::process::format;
 use crate::redundancy::placement;
 
@@ -119,7 +119,7 @@ fn unix_ms(ctx: &NodeView, at: Instant) -> u64 {
     ctx.clock.unix_nanos(at) / 1_000_000
 }
 
-fn condition(found: &Found) -> TrackedCondition {
+fn condition(found: &ConditionStatus) -> TrackedCondition {
     TrackedCondition {
         name: found.name.clone(),
         weight: found.tracked.weight.into(),

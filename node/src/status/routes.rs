@@ -1,4 +1,5 @@
-//! `show fib` and `show rib`. Both read versions that nobody changes, on a thread that may take its time for a full table.
+//! `show fib` and `show rib`. Both read immutable snapshots on a blocking thread, because a full table takes
+//! long.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The routing stack as operators see it, and their order to start it anew.
+//! The status of routing protocols, daemons and neighbours.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,5 @@
-//! `show sessions`: the table, read in pieces, and what has gone by of those that are shown; and the figures of all together.
+//! `show sessions`, which reads the table in chunks and adds traffic counters, and the aggregate session
+//! metrics.
 
 use std::collections::HashMap;
 
@@ -11,7 +12,7 @@ use types::{Direction, Giid, Name};
 
 use super::NodeView;
 use super::stats::{count, stats};
-use crate::records::traffic::Turnover;
+use crate::records::traffic::TrafficStats;
 
 pub(crate) async fn answer_sessions(
     ctx: &NodeView,
@@ -89,7 +90,7 @@ pub(crate) fn share_stats(ctx: &NodeView, family: Family) -> Vec<Stat> {
         .collect()
 }
 
-fn of_share((name, it): (&Name, &Turnover)) -> Vec<Stat> {
+fn of_share((name, it): (&Name, &TrafficStats)) -> Vec<Stat> {
     let (received, transmitted) = (it.received, it.transmitted);
     let figures = [
         ("bandwidth", Some(received.all + transmitted.all)),

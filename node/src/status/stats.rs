@@ -1,5 +1,5 @@
-//! The figures of the registry, a family at a time. Where a `show` command has them, they are read from its answer, so that
-//! no two screens can disagree.
+//! Reads the registry's metrics by family. A value that a `show` command also prints is taken from its reply,
+//! so the two cannot disagree.
 
 use std::sync::Arc;
 

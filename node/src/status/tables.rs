@@ -1,4 +1,4 @@
-//! What of the data plane can be full.
+//! Usage and limits of the data plane's tables.
 
 use super::NodeView;
 use crate::process::format::exact;

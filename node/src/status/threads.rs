@@ -1,4 +1,4 @@
-//! `show processors` and `show stats`: what threads do and what waits for them.
+//! `show processors`, and the metrics of threads and their queues.
 
 use proto::ops::{Processor, ProcessorsReply, Stat};
 

@@ -1,6 +1,7 @@
-//! One trace for each takeover, across both nodes (observability.md 8.3), made from the cluster's record of it.
+//! Exports one trace per takeover, spanning both nodes, from the control group's record.
 //!
-//! The node that took the role tells the root and its phases. The one that had it adds how it left; if it died, when it is back.
+//! The new active node exports the root span and the phases. The previous one adds its demotion, after its
+//! restart if it crashed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,16 +9,16 @@ use std::time::Duration;
 use types::{Epoch, Instant, Name};
 
 use super::Telemetry;
-use super::failover_trace::Film;
+use super::failover_trace::FailoverTrace;
 use super::moved_sessions::ADOPTION;
 use crate::roles::history::session_loss::WATCHED;
 
 /// For the count of lost sessions, which is recorded after the takeover.
-const AFTERMATH: Duration = WATCHED.saturating_add(Duration::from_secs(10));
+const IMPACT_TIMEOUT: Duration = WATCHED.saturating_add(Duration::from_secs(10));
 
-/// The takeovers that were seen on record.
+/// The items that were seen, and which of them were exported.
 #[derive(Debug, Default)]
-pub(super) struct Told(BTreeMap<(Name, Epoch), Seen>);
+pub(super) struct ExportState(BTreeMap<(Name, Epoch), Seen>);
 
 #[derive(Debug)]
 struct Seen {
@@ -44,7 +45,7 @@ impl Seen {
     }
 }
 
-impl Told {
+impl ExportState {
     pub(super) fn tell(&mut self, ctx: &Telemetry, is_last: bool) {
         let (state, now) = (ctx.view.cluster.control.state(), ctx.view.clock.now());
         let started_ms = ctx.view.clock.unix_nanos(Instant::START) / 1_000_000;
@@ -58,7 +59,7 @@ impl Told {
             let before = of_group()
                 .filter(|it| it.takeover.is_some() && it.epoch < taken.epoch)
                 .max_by_key(|it| it.epoch);
-            let film = Film {
+            let film = FailoverTrace {
                 ctx,
                 state: &state,
                 taken,
@@ -69,7 +70,7 @@ impl Told {
                     film.took(phases);
                 }
                 let is_whole =
-                    is_last || film.aftermath().is_some() || now - seen.since >= AFTERMATH;
+                    is_last || film.aftermath().is_some() || now - seen.since >= IMPACT_TIMEOUT;
                 if is_whole && !std::mem::replace(&mut seen.has_root, true) {
                     film.ended(phases);
                 }

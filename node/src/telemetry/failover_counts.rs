@@ -1,5 +1,7 @@
-//! This node's takeovers of this life, as counters and histograms (observability.md 4.3). They are counted from its own films,
-//! with or without a quorum; phases and losses are those of the record, so that they agree with the trace.
+//! Counters and histograms of this node's takeovers since the process started.
+//!
+//! Counts come from the local timelines and need no quorum. Phases and losses come from the committed record,
+//! so they match the trace.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -52,9 +54,9 @@ impl Counted {
             ctx.tally
                 .add(&FAILOVER_SESSIONS, &[("outcome", outcome)], exact(count));
         };
-        for (role, films) in ctx.view.roles.iter().zip(&ctx.view.films) {
-            let films = films.borrow();
-            for (film, reason) in films.films().filter_map(|it| Some((it, it.reason?))) {
+        for (role, timelines) in ctx.view.roles.iter().zip(&ctx.view.timelines) {
+            let timelines = timelines.borrow();
+            for (film, reason) in timelines.films().filter_map(|it| Some((it, it.reason?))) {
                 let key = (role.name.clone(), film.epoch);
                 let mut done = before.get(&key).copied().unwrap_or_else(|| {
                     ctx.tally.add(&FAILOVERS, &named(reason), 1.0);

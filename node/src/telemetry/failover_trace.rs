@@ -1,4 +1,4 @@
-//! The spans and log records of one takeover. When each is told is the matter of `failover.rs`.
+//! Builds the spans and log records of one takeover. `failover.rs` decides when each is exported.
 
 use std::ops::Range;
 
@@ -14,7 +14,7 @@ const STATE: &str = "tandem.vrrp.state";
 pub(super) const PHASE: &str = "tandem.failover.phase";
 pub(super) const CAUSE: &str = "tandem.failover.cause";
 
-pub(super) struct Film<'a> {
+pub(super) struct FailoverTrace<'a> {
     pub(super) ctx: &'a Telemetry,
     pub(super) state: &'a ControlState,
     pub(super) taken: &'a RoleChange,
@@ -22,7 +22,7 @@ pub(super) struct Film<'a> {
     pub(super) before: Option<&'a RoleChange>,
 }
 
-impl Film<'_> {
+impl FailoverTrace<'_> {
     fn trace(&self, taken: &RoleChange) -> TraceId {
         TraceId::derive(&[
             "failover",
@@ -66,7 +66,10 @@ impl Film<'_> {
         let Range { start: begun, end } = whole(spans.iter().map(|it| &it.time));
         spans.push(transition);
         self.ctx.view.exporter.spans(spans, ExportPriority::Failure);
-        let body = format!("node {node} is to take {}: {}", taken.group, taken.cause);
+        let body = format!(
+            "node {node} is taking over {}: {}",
+            taken.group, taken.cause
+        );
         self.log("tandem.ha.failover.started", begun, body);
         self.log(
             "tandem.ha.failover.completed",
@@ -163,9 +166,9 @@ impl Film<'_> {
     }
 
     pub(super) fn died(&self, back_ms: u64) {
-        let (at, why) = (self.taken.at_unix_ms, "its process had ended");
+        let (at, why) = (self.taken.at_unix_ms, "its process exited");
         self.left(at..back_ms, (Some(Reason::ProcessDead), why));
-        let body = format!("node {} had ended without a word", self.ctx.view.site.node);
+        let body = format!("node {} exited unexpectedly", self.ctx.view.site.node);
         self.log(super::logs::EXITED, nanos(at), body);
     }
 
@@ -221,15 +224,20 @@ impl Film<'_> {
 
 /// Of a change that this node has made in this life: the record has only the sentence.
 pub(super) fn reason(ctx: &Telemetry, change: &RoleChange) -> Option<Reason> {
-    let mut groups = ctx.view.roles.iter().zip(&ctx.view.films);
-    let films = groups
+    let mut groups = ctx.view.roles.iter().zip(&ctx.view.timelines);
+    let timelines = groups
         .find(|(role, _)| role.name == change.group)?
         .1
         .borrow();
     match change.takeover {
-        Some(_) => films.films().find(|it| it.epoch == change.epoch)?.reason,
+        Some(_) => {
+            timelines
+                .films()
+                .find(|it| it.epoch == change.epoch)?
+                .reason
+        }
         None => {
-            films
+            timelines
                 .departures()
                 .find(|it| it.epoch == change.epoch)?
                 .reason

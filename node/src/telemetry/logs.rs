@@ -1,4 +1,4 @@
-//! Events as log records, by the names of observability.md 9.
+//! Exports journal events as log records.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, UNIX_EPOCH};
@@ -15,13 +15,13 @@ use crate::status::alarms::answer_alarms;
 pub(super) const EXITED: &str = "tandem.process.exited";
 
 #[derive(Default)]
-pub(super) struct Told {
+pub(super) struct ExportState {
     journal: Reader,
     /// The ids of this node's alarms that are: shelving is the configuration's doing, and no entry of the journal.
     shelved: BTreeSet<String>,
 }
 
-impl Told {
+impl ExportState {
     pub(super) fn tell(&mut self, ctx: &Telemetry, is_last: bool) {
         self.journal.each(ctx, |event| {
             let is_wanted = matches!(event.topic, Topic::Alarm | Topic::Ha);

@@ -1,5 +1,4 @@
-//! What monitoring systems get beside the registry's figures, gathered from where the node has it anyway; a file for each
-//! section of the catalogue.
+//! Collects the exported metrics that are not in the registry, with one module per subject.
 
 mod machine;
 mod pair;

@@ -1,4 +1,5 @@
-//! WebSocket sessions that have come from the other node. They come when their clients do, so a takeover's record has nothing of them.
+//! Tracks WebSocket sessions that moved from the peer. They move when their clients reconnect, so the
+//! failover record does not include them.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,11 +16,11 @@ pub(super) const ADOPTION: Duration = Duration::from_mins(1);
 /// Most that are counted.
 const MOVES: usize = 20_000;
 
-/// When the last ones have come, in milliseconds of Unix time.
+/// The Unix times, in milliseconds, of the latest session moves.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Moves(Arc<Mutex<VecDeque<u64>>>);
+pub(crate) struct MovedSessions(Arc<Mutex<VecDeque<u64>>>);
 
-impl Moves {
+impl MovedSessions {
     pub(super) fn add(&self, unix_ms: u64) {
         let mut all = self.0.lock();
         if all.len() >= MOVES {
@@ -47,7 +48,7 @@ mod tests {
 
     #[test]
     fn clients_of_one_address_are_waited_for_between_their_waves() {
-        let moves = Moves::default();
+        let moves = MovedSessions::default();
         moves.add(500);
         for at_ms in [1_000, 1_100, 16_000, 16_100] {
             assert_eq!(moves.after(1_000, at_ms, false), None);
@@ -58,7 +59,7 @@ mod tests {
 
     #[test]
     fn a_node_that_stops_waits_for_nobody() {
-        let moves = Moves::default();
+        let moves = MovedSessions::default();
         assert_eq!(moves.after(1_000, 1_050, true), None);
         moves.add(1_100);
         assert_eq!(moves.after(1_000, 1_200, true), Some((1, 1_100)));

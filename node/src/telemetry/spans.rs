@@ -1,4 +1,4 @@
-//! The traces of commits, calls, recoveries and setups of sessions (observability.md 8.1).
+//! Traces of commits, API calls, WebSocket recoveries and session setups.
 
 use std::ops::Range;
 use std::time::Duration;

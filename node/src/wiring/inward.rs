@@ -1,4 +1,4 @@
-//! What the cluster agreed on → this node; and what operators see of both.
+//! Starts the tasks that apply committed state and assess the node, and assembles the API backend.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -14,25 +14,25 @@ use types::Name;
 
 use super::Parts;
 use crate::api::Api;
-use crate::configuration::reconcile::Follow;
+use crate::configuration::reconcile::Reconciler;
 use crate::configuration::running::Running;
 use crate::configuration::{devices, running};
-use crate::health::conditions::Found;
-use crate::health::{Verdict, Watchman};
+use crate::health::conditions::ConditionStatus;
+use crate::health::{HealthMonitor, Verdict};
 use crate::peer::rpc::PeerClient;
 use crate::process::threads::Census;
 use crate::quorum;
-use crate::quorum::Judge;
-use crate::redundancy::drill::Instructor;
-use crate::redundancy::isolation::Scout;
-use crate::redundancy::placement::Placer;
-use crate::redundancy::tracking::Inspector;
+use crate::quorum::QuorumMonitor;
+use crate::redundancy::drill::DrillRunner;
+use crate::redundancy::isolation::IsolationProbe;
+use crate::redundancy::placement::PlacementTask;
+use crate::redundancy::tracking::ConditionTracker;
 use crate::redundancy::{drill, placement};
 use crate::replication::drift::{Auditor, DriftStatus};
 use crate::replication::install;
-use crate::replication::install::Programming;
+use crate::replication::install::Installer;
 use crate::replication::latency::Trace;
-use crate::replication::sync_state::Surveyor;
+use crate::replication::sync_state::SyncMonitor;
 use crate::roles::switchover::Role;
 use crate::status::NodeView;
 use crate::telemetry::Telemetry;
@@ -41,7 +41,7 @@ use crate::telemetry::Telemetry;
 pub(super) fn start(
     parts: &Parts,
     running: Running,
-    (films, traces): (Vec<watch::Receiver<Timeline>>, Mailbox<Trace>),
+    (timelines, traces): (Vec<watch::Receiver<Timeline>>, Mailbox<Trace>),
     without_quorum: (Policy, Vec<IpAddr>),
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<Api> {
@@ -49,14 +49,14 @@ pub(super) fn start(
     let (running_sender, running) = watch::channel(running);
     let (verdict_sender, verdict) = watch::channel(Verdict::default());
     let (census_sender, census) = watch::channel(Census::default());
-    let drift = start_programming(parts, traces, subsystem);
+    let drift = start_installer(parts, traces, subsystem);
     let kernel_addresses = start_devices(parts, &running, subsystem);
     let (routing, routing_orders) = super::routing::start(parts, running.clone(), subsystem)?;
-    let conditions = start_inspector(parts, (&running, &verdict), &routing, subsystem)?;
+    let conditions = start_tracking(parts, (&running, &verdict), &routing, subsystem)?;
     let groups = parts.roles.iter();
     let placers = groups.map(|role| start_placer(parts, role, (&running, &verdict), subsystem));
     let (placements, reached) = placers.unzip();
-    let watchman = Watchman {
+    let monitor = HealthMonitor {
         site: parts.site.clone(),
         clock: parts.clock,
         cluster: parts.cluster.clone(),
@@ -73,10 +73,10 @@ pub(super) fn start(
         kernel_addresses,
         reached,
     };
-    subsystem.spawn("health", watchman.run(subsystem.shutdown()));
-    let survivor = start_judge(parts, running.clone(), without_quorum, subsystem);
-    start_surveyor(parts, subsystem);
-    start_follow(parts, (running_sender, &running), subsystem);
+    subsystem.spawn("health", monitor.run(subsystem.shutdown()));
+    let survivor = start_quorum_monitor(parts, running.clone(), without_quorum, subsystem);
+    start_sync_monitor(parts, subsystem);
+    start_reconciler(parts, (running_sender, &running), subsystem);
     let view = NodeView {
         site: parts.site.clone(),
         clock: parts.clock,
@@ -87,13 +87,13 @@ pub(super) fn start(
         started_with,
         verdict,
         drift,
-        films,
+        timelines,
         census,
         survivor,
         placements,
         routing,
         conditions,
-        records: parts.oversight.reader(),
+        records: parts.records.reader(),
         web: ops::web::Web::default(),
         exporter: telemetry::Exporter::default(),
     };
@@ -110,28 +110,28 @@ fn start_api(
     Api {
         telemetry: Telemetry::new(view.clone()),
         view,
-        records: parts.oversight.clone(),
+        records: parts.records.clone(),
         peer: PeerClient {
             site: parts.site.clone(),
             cluster: parts.cluster.clone(),
         },
-        drills: start_instructor(parts, subsystem),
+        drills: start_drills(parts, subsystem),
         routing_orders,
         turn: Arc::default(),
-        doorkeepers: Default::default(),
+        authenticators: Default::default(),
         pair_key: parts.pair_key.clone(),
     }
 }
 
 /// Looks at what is tracked of this node itself.
-fn start_inspector(
+fn start_tracking(
     parts: &Parts,
     (running, verdict): (&watch::Receiver<Running>, &watch::Receiver<Verdict>),
     routing: &watch::Receiver<crate::routing::View>,
     subsystem: &mut Subsystem,
-) -> anyhow::Result<watch::Receiver<Vec<Found>>> {
+) -> anyhow::Result<watch::Receiver<Vec<ConditionStatus>>> {
     let (found, shown) = watch::channel(Vec::new());
-    let inspector = Inspector {
+    let tracker = ConditionTracker {
         site: parts.site.clone(),
         clock: parts.clock,
         roles: parts.roles.clone(),
@@ -143,33 +143,33 @@ fn start_inspector(
     };
     // The kernel may keep waiting whoever reads about other processes.
     let runtime = tokio::runtime::Handle::current();
-    let inspect = move |shutdown| runtime.block_on(inspector.run(shutdown));
+    let inspect = move |shutdown| runtime.block_on(tracker.run(shutdown));
     let started = subsystem.spawn_thread("conditions", inspect);
-    started.context("nobody can look at tracked conditions")?;
+    started.context("cannot start the condition tracking thread")?;
     Ok(shown)
 }
 
-fn start_surveyor(parts: &Parts, subsystem: &mut Subsystem) {
-    let surveyor = Surveyor {
+fn start_sync_monitor(parts: &Parts, subsystem: &mut Subsystem) {
+    let monitor = SyncMonitor {
         site: parts.site.clone(),
         clock: parts.clock,
         state: parts.cluster.state.clone(),
         roles: parts.roles.clone(),
         data_plane: parts.data_plane.clone(),
     };
-    subsystem.spawn("coverage", surveyor.run(subsystem.shutdown()));
+    subsystem.spawn("coverage", monitor.run(subsystem.shutdown()));
 }
 
 /// Runs drills; gives the way to order one.
-fn start_instructor(parts: &Parts, subsystem: &mut Subsystem) -> Outlet<drill::Job> {
+fn start_drills(parts: &Parts, subsystem: &mut Subsystem) -> Outlet<drill::Job> {
     let (orders, jobs) = mailbox(drill::BOUND);
-    let instructor = Instructor {
+    let runner = DrillRunner {
         site: parts.site.clone(),
         clock: parts.clock,
         cluster: parts.cluster.clone(),
         data_plane: parts.data_plane.clone(),
     };
-    subsystem.spawn("drill", instructor.run(jobs, subsystem.shutdown()));
+    subsystem.spawn("drill", runner.run(jobs, subsystem.shutdown()));
     orders
 }
 
@@ -193,14 +193,14 @@ fn start_devices(
 }
 
 /// Follows the control group, and keeps a copy of what is in force.
-fn start_follow(
+fn start_reconciler(
     parts: &Parts,
     (sender, running): (watch::Sender<Running>, &watch::Receiver<Running>),
     subsystem: &mut Subsystem,
 ) {
     let copy = running::copy::keep(parts.data_directory.clone(), running.clone());
     subsystem.spawn("running.conf", copy);
-    let follow = Follow {
+    let follow = Reconciler {
         process: parts.process,
         grouping: parts.grouping.clone(),
         site: parts.site.clone(),
@@ -228,7 +228,7 @@ fn start_placer(
     let (view, shown) = watch::channel(placement::View::default());
     let (found, cut_off) = watch::channel(BTreeSet::new());
     let (answered, reached) = watch::channel(Vec::new());
-    let scout = Scout {
+    let probe = IsolationProbe {
         site: parts.site.clone(),
         clock: parts.clock,
         role: role.clone(),
@@ -238,8 +238,8 @@ fn start_placer(
         cut_off: found,
         reached: answered,
     };
-    subsystem.spawn("isolation", scout.run(subsystem.shutdown()));
-    let placer = Placer {
+    subsystem.spawn("isolation", probe.run(subsystem.shutdown()));
+    let placer = PlacementTask {
         site: parts.site.clone(),
         control: parts.cluster.control.clone(),
         clock: parts.clock,
@@ -256,14 +256,14 @@ fn start_placer(
 }
 
 /// Agreed sessions → processors, and whoever looks whether they arrive.
-fn start_programming(
+fn start_installer(
     parts: &Parts,
     traces: Mailbox<Trace>,
     subsystem: &mut Subsystem,
 ) -> watch::Receiver<DriftStatus> {
     let (audits, asked) = mailbox(install::AUDITS);
     let (status, drift) = watch::channel(DriftStatus::default());
-    let programming = Programming {
+    let programming = Installer {
         changes: parts.cluster.state.changes(),
         data_plane: parts.data_plane.clone(),
         audits: asked,
@@ -285,14 +285,14 @@ fn start_programming(
 }
 
 /// Watches whether this node may go on without the other one, while there is one.
-fn start_judge(
+fn start_quorum_monitor(
     parts: &Parts,
     running: watch::Receiver<Running>,
     (policy, anchors): (Policy, Vec<IpAddr>),
     subsystem: &mut Subsystem,
 ) -> watch::Receiver<Option<quorum::View>> {
     let (view, shown) = watch::channel(None);
-    let judge = Judge {
+    let judge = QuorumMonitor {
         clock: parts.clock,
         control: parts.cluster.control.clone(),
         roles: parts.roles.clone(),

@@ -1,4 +1,4 @@
-//! The two parts that touch the network: the data plane, and who owns its addresses.
+//! Starts the data plane and the VRRP redundancy groups.
 
 use anyhow::Context;
 use config::valid::{Node, SessionProcessors};

@@ -1,4 +1,4 @@
-//! What this node did → film, control group, state group.
+//! Starts the tasks that publish local events to the timelines, the control group and the state group.
 
 use ha::Timeline;
 use runtime::mailbox::mailbox;
@@ -7,22 +7,22 @@ use tokio::sync::watch;
 use types::Instant;
 
 use super::Parts;
-use crate::records::role_events::Logbook;
+use crate::records::role_events::RoleEventLog;
 use crate::redundancy::takeover;
 use crate::redundancy::takeover::Takeover;
 use crate::replication::latency::Trace;
 use crate::replication::nat_port_blocks::PortBlocks;
-use crate::replication::publish::Replicate;
-use crate::roles::history::recorder::Chronicler;
-use crate::roles::history::session_loss::Assessor;
+use crate::replication::publish::Publisher;
+use crate::roles::history::recorder::RoleRecorder;
+use crate::roles::history::session_loss::LossMonitor;
 use crate::roles::history::timeline;
-use crate::roles::history::timeline::Scene;
+use crate::roles::history::timeline::TimelineEvent;
 use crate::roles::switchover::Role;
 
 /// Claims for port blocks that wait: one or two for each address that is short of them.
 const CLAIMS: usize = 1_024;
 
-/// Starts what listens to the data plane and to the heartbeat threads; gives the films of each group.
+/// Starts what listens to the data plane and to the heartbeat threads; returns the timelines of each group.
 pub(super) fn start(
     parts: &Parts,
     (packets, traces): (Mailbox<forwarding::Event>, Outlet<Trace>),
@@ -31,13 +31,13 @@ pub(super) fn start(
 ) -> Vec<watch::Receiver<Timeline>> {
     let groups = parts.roles.iter().zip(role_events);
     let started = groups.map(|(role, events)| start_group(parts, role, events, subsystem));
-    let (scenes, films) = started.unzip();
+    let (scenes, timelines) = started.unzip();
     let (claims, claimed) = mailbox(CLAIMS);
-    let replicate = Replicate {
+    let replicate = Publisher {
         events: packets,
         cluster: parts.cluster.clone(),
         clock: parts.clock,
-        films: scenes,
+        timelines: scenes,
         claims,
         traces,
         next_trace: Instant::START,
@@ -61,20 +61,20 @@ pub(super) fn start(
             () = shutdown.requested() => {}
         }
     });
-    films
+    timelines
 }
 
-/// What follows the changes of one role; gives the way into its films, and the films.
+/// Starts the tasks that follow one role; returns the input and the output of its timeline.
 fn start_group(
     parts: &Parts,
     group: &Role,
     events: Mailbox<vrrp::Event>,
     subsystem: &mut Subsystem,
-) -> (Outlet<Scene>, watch::Receiver<Timeline>) {
+) -> (Outlet<TimelineEvent>, watch::Receiver<Timeline>) {
     let (node, control) = (parts.process.node, parts.cluster.control.clone());
     let (film, scenes) = mailbox(timeline::BOUND);
-    let (films_sender, films) = watch::channel(Timeline::default());
-    subsystem.spawn("film", timeline::run(scenes, films_sender));
+    let (sender, timelines) = watch::channel(Timeline::default());
+    subsystem.spawn("film", timeline::run(scenes, sender));
     let (role_sender, role) = watch::channel(None);
     let takeover = Takeover {
         site: parts.site.clone(),
@@ -84,31 +84,31 @@ fn start_group(
         events,
         data_plane: parts.data_plane.clone(),
         film: film.clone(),
-        logbook: Logbook::new(
-            parts.oversight.clone(),
+        event_log: RoleEventLog::new(
+            parts.records.clone(),
             group.clone(),
             parts.data_plane.clone(),
         ),
         role: role_sender,
     };
     subsystem.spawn("takeover", takeover.run());
-    let chronicler = Chronicler {
+    let recorder = RoleRecorder {
         node,
         group: group.name.clone(),
         control: control.clone(),
         clock: parts.clock,
-        films: films.clone(),
+        timelines: timelines.clone(),
     };
-    subsystem.spawn("chronicle", chronicler.run());
-    let assessor = Assessor {
+    subsystem.spawn("chronicle", recorder.run());
+    let loss_monitor = LossMonitor {
         group: group.clone(),
         clock: parts.clock,
         cluster: parts.cluster.clone(),
         data_plane: parts.data_plane.clone(),
         role: role.clone(),
     };
-    subsystem.spawn("aftermath", assessor.run());
+    subsystem.spawn("aftermath", loss_monitor.run());
     let recording = takeover::record_roles(node, group.name.clone(), control, parts.clock, role);
     subsystem.spawn("roles", recording);
-    (film, films)
+    (film, timelines)
 }

@@ -1,4 +1,4 @@
-//! The routing actor, and the task that tells the cluster what it has learnt.
+//! Starts the routing task and the task that replicates its learnt routes.
 
 use anyhow::Context as _;
 use runtime::mailbox::mailbox;
@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use super::Parts;
 use crate::configuration::running::Running;
-use crate::routing::{Order, Router, Surroundings, View, convergence};
+use crate::routing::{Order, Router, RoutingContext, View, convergence};
 
 /// Gives what the actor shows of itself, and the way to give it orders: one waits, and a second restart would add nothing.
 pub(super) fn start(
@@ -19,7 +19,7 @@ pub(super) fn start(
     let (view, shown) = watch::channel(View::default());
     let (order_sender, orders) = mailbox(1);
     let (film, records) = mailbox(convergence::BOUND);
-    let router = Router::new(Surroundings {
+    let router = Router::new(RoutingContext {
         site: parts.site.clone(),
         clock: parts.clock,
         state: parts.cluster.state.clone(),
@@ -34,7 +34,7 @@ pub(super) fn start(
     let runtime = tokio::runtime::Handle::current();
     let route = move |shutdown| runtime.block_on(router.run(running, orders, shutdown));
     let started = subsystem.spawn_thread("routing", route);
-    started.context("the routing actor cannot be started")?;
+    started.context("cannot start the routing thread")?;
     let sharing = parts.cluster.state.clone().share_routes(wanted);
     let recording = convergence::record(records, parts.cluster.control.clone(), parts.clock);
     let mut shutdown = subsystem.shutdown();

@@ -1,5 +1,4 @@
-//! An operator commits a configuration: checked here, agreed on by the cluster, in force when the answer
-//! leaves, or said not to be.
+//! Validates a configuration, commits it through Raft, and reports whether this node already runs it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,10 +15,10 @@ use types::Revision;
 use super::impact::commit_impact;
 use super::proposal::Proposal;
 use crate::api::Api;
-use crate::api::error::because;
+use crate::api::error::api_error;
 use crate::api::request::upgrade;
 use crate::configuration::{devices, restart, running};
-use crate::peer::rpc::Question;
+use crate::peer::rpc::Request;
 use crate::plan;
 use crate::plan::NotConfigured;
 use crate::process::format::{millis, refused};
@@ -28,9 +27,9 @@ use crate::status::quorum::quorum_error;
 use crate::telemetry::spans::trace_agreement;
 
 /// What is agreed on is applied here some milliseconds later; longer than this, something is wrong.
-const APPLYING: Duration = Duration::from_secs(2);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// For the other node to check a configuration.
-const OBJECTING: Duration = Duration::from_secs(1);
+const PEER_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Gets `commit` agreed on, and waits until this node runs it.
 pub(crate) async fn commit_config(
@@ -47,7 +46,7 @@ pub(crate) async fn commit_config(
         await_revision(&ctx.view, base).await;
     }
     let (known, by) = (ctx.view.cluster.control.state(), author.clone());
-    let proposal = Arc::new(aside(move || Proposal::of(commit, &by, known)).await?);
+    let proposal = Arc::new(run_blocking(move || Proposal::of(commit, &by, known)).await?);
     upgrade::check_settings(&ctx.view.cluster.control, proposal.tree()).await?;
     let reply = examine(ctx, &proposal).await?;
     if reply.outcome == "stale" || proposal.commit.dry_run {
@@ -55,7 +54,7 @@ pub(crate) async fn commit_config(
     }
     let (base, examined) = (proposal.base, ctx.view.clock.now());
     let at_unix_ms = ctx.view.clock.unix_millis();
-    let confirm_by_unix_ms = remark(&ctx.view, &proposal, &author, at_unix_ms).await?;
+    let confirm_by_unix_ms = remark(ctx, &proposal, &author, at_unix_ms).await?;
     let command = ControlCommand::SetConfig {
         base,
         text: proposal.text.clone(),
@@ -81,7 +80,7 @@ pub(crate) async fn commit_config(
                 let reason = is_behind(&ctx.view, known.revision(), current);
                 return Err(ApiError::Refused { reason });
             }
-            aside(move || Ok(proposal.stale(&known))).await
+            run_blocking(move || Ok(proposal.stale(&known))).await
         }
         Ok(refused) => Err(ApiError::Refused {
             reason: refused.to_string(),
@@ -89,7 +88,7 @@ pub(crate) async fn commit_config(
         Err(ProposeError::NoLeader { .. }) if let Some(reason) = quorum_error(&ctx.view) => {
             Err(ApiError::Refused { reason })
         }
-        Err(error) => Err(because(&error)),
+        Err(error) => Err(api_error(&error)),
     }
 }
 
@@ -97,14 +96,14 @@ pub(crate) async fn commit_config(
 async fn examine(ctx: &Api, proposal: &Arc<Proposal>) -> Result<CommitConfigReply, ApiError> {
     let (owned, [checked, compared]) = (ctx.clone(), [proposal; 2].map(Arc::clone));
     let (effects, reply, unchecked) = tokio::join!(
-        aside(move || {
+        run_blocking(move || {
             let valid = check_tree(&owned.view, checked.tree(), &checked.text)?;
             Ok((
                 commit_impact(&owned.view, &valid),
                 restart_reasons(&owned.view, &valid),
             ))
         }),
-        aside(move || if compared.is_stale() {
+        run_blocking(move || if compared.is_stale() {
             Ok(compared.stale(&compared.known))
         } else {
             compared.preview()
@@ -138,7 +137,7 @@ pub(crate) fn answer_committed(ctx: &NodeView) -> Result<ConfigReply, ApiError> 
 
 /// Gets agreed on what is said about the commit, if anything is; gives when its trial ends.
 async fn remark(
-    ctx: &NodeView,
+    ctx: &Api,
     proposal: &Proposal,
     author: &str,
     at_unix_ms: u64,
@@ -160,6 +159,7 @@ async fn remark(
         trial: until.map(|until_unix_ms| Trial::Open { until_unix_ms }),
     };
     match ctx
+        .view
         .cluster
         .control
         .propose(ControlCommand::Remark(remark))
@@ -182,16 +182,19 @@ async fn validate_on_peer(ctx: &Api, proposal: &Proposal) -> Result<Option<Strin
     };
     match ctx
         .peer
-        .consult(Question::Objections(proposal.text.clone()), OBJECTING)
+        .call(
+            Request::Objections(proposal.text.clone()),
+            PEER_CHECK_TIMEOUT,
+        )
         .await
     {
         Ok(None::<String>) => Ok(None),
         Ok(Some(objection)) => Err(refused(&format!(
-            "node {} objects: {objection}. With validate-local it is not asked",
+            "node {} rejects the configuration: {objection}. Use validate-local to skip its check",
             peer.name
         ))),
         Err(failure) => Ok(Some(format!(
-            "Node {} has not checked it ({failure}).",
+            "Node {} has not validated the configuration ({failure}).",
             peer.name
         ))),
     }
@@ -222,8 +225,8 @@ fn check_tree(ctx: &NodeView, tree: &Candidate, text: &str) -> Result<Valid, Api
             let located = plan::locate(&valid, &ctx.site.router, member.name.as_str());
             located.map_err(|error| match error {
                 NotConfigured::Node { router, node } => refused(format!(
-                    "router {router} has no node {node} in it, which is a member of this cluster: 'tandem cluster remove \
-                     {node}' first, if it is to go"
+                    "cluster member {node} is missing from router {router}: to remove the node, run 'tandem cluster \
+                     remove {node}' first"
                 )),
                 error @ NotConfigured::Router { .. } => refused(error.to_string()),
             })?;
@@ -249,7 +252,7 @@ fn has_devices_of(ctx: &NodeView, next: &Valid) -> Result<(), ApiError> {
         return Ok(());
     }
     let reason = format!(
-        "it does not suit node {}: {}. See 'ip address' there. Nothing was changed",
+        "the configuration cannot be applied on node {}: {}. See 'ip address' there. Nothing was changed",
         ctx.site.node,
         devices::sentence(&obstacles)
     );
@@ -274,7 +277,10 @@ async fn await_running(ctx: &NodeView, revision: Revision) -> bool {
     // Others commit as well: what runs may soon be later than what is known now.
     let control = &ctx.cluster.control;
     let applied = running.wait_for(|running| running.has_come_to(revision, &control.state()));
-    matches!(tokio::time::timeout(APPLYING, applied).await, Ok(Ok(_)))
+    matches!(
+        tokio::time::timeout(APPLY_TIMEOUT, applied).await,
+        Ok(Ok(_))
+    )
 }
 
 /// What this node knows to be agreed on, `revision` included if that comes in time.
@@ -283,7 +289,7 @@ async fn await_revision(ctx: &NodeView, revision: Revision) -> Arc<ControlState>
     let arrived = agreed.wait_for(|state| state.revision() >= revision);
     // Late, there is less to tell. What has arrived is lent, and nobody may look again while it is: the next state
     // would wait for both.
-    drop(tokio::time::timeout(APPLYING, arrived).await);
+    drop(tokio::time::timeout(APPLY_TIMEOUT, arrived).await);
     ctx.cluster.control.state()
 }
 
@@ -291,14 +297,15 @@ async fn await_revision(ctx: &NodeView, revision: Revision) -> Arc<ControlState>
 fn is_behind(ctx: &NodeView, known: Revision, current: Revision) -> String {
     let storage = ctx.cluster.control.storage();
     let (why, next) = match storage.trouble(ctx.clock.now()) {
-        Some(trouble) => (trouble, "make room, or commit on the other node"),
+        Some(trouble) => (trouble, "free disk space, or commit on the other node"),
         None => (
             "it has not caught up yet".to_owned(),
             "try again, or commit on the other node",
         ),
     };
     format!(
-        "revision {} is agreed on, and this node only knows revision {}: {why}; nothing was changed. Next: {next}",
+        "revision {} is committed, and this node only knows revision {}: {why}; nothing was changed. Next: \
+         {next}",
         current.0, known.0
     )
 }
@@ -330,12 +337,12 @@ pub(crate) fn answer_config(
 }
 
 /// Does `work` on a thread that may take its time: a configuration may have four megabytes.
-pub(crate) async fn aside<T: Send + 'static>(
+pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
     let done = tokio::task::spawn_blocking(work).await;
     done.unwrap_or(Err(ApiError::NotRunning {
-        part: "thread for long work",
+        part: "blocking thread pool",
     }))
 }
 

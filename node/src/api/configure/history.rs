@@ -1,4 +1,4 @@
-//! Configurations that were: their list, their differences, and the end of a trial.
+//! Lists and compares configuration revisions, and confirms a commit that would otherwise roll back.
 
 use config::Candidate;
 use config::edit::{Change, diff};
@@ -10,7 +10,8 @@ use raft_state::{ConfigRecord, ControlCommand, ControlOutcome, ControlState, Rem
 use types::Revision;
 use types::access::Caller;
 
-use crate::api::error::because;
+use crate::api::Api;
+use crate::api::error::api_error;
 use crate::process::format::refused;
 use crate::status::NodeView;
 use crate::status::quorum::quorum_error;
@@ -66,21 +67,18 @@ pub(crate) fn answer_compare(
     })
 }
 
-pub(crate) async fn confirm_config(
-    ctx: &NodeView,
-    by: Caller,
-) -> Result<ConfirmConfigReply, ApiError> {
-    if let Some(reason) = quorum_error(ctx) {
+pub(crate) async fn confirm_config(ctx: &Api, by: Caller) -> Result<ConfirmConfigReply, ApiError> {
+    if let Some(reason) = quorum_error(&ctx.view) {
         return Err(ApiError::Refused { reason });
     }
-    let known = ctx.cluster.control.state();
+    let known = ctx.view.cluster.control.state();
     check_trial(&known, &by.name, by.resources.is_some())?;
     let revision = known.revision();
-    let ending = ctx.cluster.control.propose(ControlCommand::EndTrial {
+    let ending = ctx.view.cluster.control.propose(ControlCommand::EndTrial {
         revision,
         confirmed: true,
     });
-    let outcome = ending.await.map_err(|error| because(&error))?;
+    let outcome = ending.await.map_err(|error| api_error(&error))?;
     if outcome == ControlOutcome::Trial(Some(Trial::Confirmed)) {
         return Ok(ConfirmConfigReply {
             revision: revision.0,
@@ -91,7 +89,7 @@ pub(crate) async fn confirm_config(
     let why = if is_late {
         "was not confirmed in time, and is rolled back"
     } else {
-        "does not wait to be confirmed"
+        "is not awaiting confirmation"
     };
     Err(refused(&format!(
         "configuration {revision} {why}: see 'tandem show config history'"
@@ -103,7 +101,7 @@ pub(crate) fn kept(agreed: &ControlState, revision: Revision) -> Result<&ConfigR
     agreed.history().get(revision).ok_or_else(|| {
         let oldest = agreed.history().iter().next().map_or(0, |it| it.revision.0);
         refused(&format!(
-            "revision {} is not kept; these are: {oldest} to {}",
+            "revision {} is not in the history; available revisions: {oldest} to {}",
             revision.0,
             agreed.revision().0
         ))
@@ -113,7 +111,7 @@ pub(crate) fn kept(agreed: &ControlState, revision: Revision) -> Result<&ConfigR
 pub(crate) fn tree(record: &ConfigRecord) -> Result<Candidate, ApiError> {
     let unreadable = |_| {
         refused(&format!(
-            "configuration {} is of a version with words that this one lacks",
+            "configuration {} uses settings that this build does not support",
             record.revision
         ))
     };
@@ -141,7 +139,8 @@ pub(crate) fn check_trial(
     {
         Some(record) => Err(ApiError::Denied {
             reason: format!(
-                "the commit of {} is on trial, and this would confirm it: wait until that is over",
+                "the commit of {} awaits confirmation, and this request would confirm it: wait until it is confirmed \
+                 or rolled back",
                 record.author
             ),
         }),

@@ -1,4 +1,4 @@
-//! What a configuration does to this router as it runs now, in sentences.
+//! Describes how a proposed configuration would affect the running router.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +35,7 @@ pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
     let interfaces = changed(devices, |(node, device)| format!("{node}:{}", device.name));
     if !interfaces.is_empty() {
         sentences.push(format!(
-            "Interfaces: {} come, go or change.",
+            "Interfaces: {} added, removed or changed.",
             listed(&interfaces)
         ));
     }
@@ -44,13 +44,13 @@ pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
     });
     if !routes.is_empty() {
         sentences.push(format!(
-            "Routes: the static ones to {} come, go or change.",
+            "Routes: static routes to {} added, removed or changed.",
             listed(&routes)
         ));
     }
     if old.protocols != new.protocols {
         sentences.push(
-            "Routes: the routing stack gets another configuration, and its neighbours may notice."
+            "Routes: the routing stack is reconfigured, which may affect its neighbours."
                 .to_owned(),
         );
     }
@@ -82,10 +82,11 @@ fn unchecked_peers(ctx: &NodeView, router: &Router) -> Option<String> {
     let others: BTreeSet<_> = others.map(|it| it.peer.to_string()).collect();
     let next_step = match peers.spoken_since {
         Some(_) => "See 'tandem show peers', and upgrade those that are up",
-        None => "This node stands by and hears no peer: validate on the active one to be sure",
+        None => "This node is the standby and has no peer status: validate on the active node",
     };
     (!others.is_empty()).then(|| format!(
-        "Warning: these peers have not said that they know session-health-check, and are sent none until they do: {}. {next_step}.",
+        "Warning: these peers have not announced support for session-health-check, and are sent none until \
+         they do: {}. {next_step}.",
         listed(&others)
     ))
 }
@@ -110,7 +111,8 @@ fn sessions_disturbed(ctx: &NodeView, both: [&Valid; 2], routers: [&Router; 2]) 
     if !services.is_empty() {
         let theirs = sessions_of(Family::ByService, &services);
         sentences.push(format!(
-            "Sessions: {theirs} of {all} are of {}. They are decided anew, and end if they are not allowed any more.",
+            "Sessions: {theirs} of {all} belong to {}. They are re-evaluated, and end if policy no longer allows \
+             them.",
             listed(&services)
         ));
     }
@@ -120,15 +122,15 @@ fn sessions_disturbed(ctx: &NodeView, both: [&Valid; 2], routers: [&Router; 2]) 
     let theirs = sessions_of(Family::ByTenant, &tenants);
     if theirs > 0 {
         sentences.push(format!(
-            "Sessions: {theirs} of {all} are of the tenants {}, and are decided anew.",
+            "Sessions: {theirs} of {all} belong to the tenants {}, and are re-evaluated.",
             listed(&tenants)
         ));
     }
-    let mut takers = newcomers(both.map(|it| {
+    let mut takers = new_matches(both.map(|it| {
         let services = it.authority().services.iter();
         services.map(|it| (&it.name, (&it.addresses, &it.transports)))
     }));
-    takers.extend(newcomers(both.map(|it| {
+    takers.extend(new_matches(both.map(|it| {
         let tenants = it
             .authority()
             .tenants
@@ -138,7 +140,7 @@ fn sessions_disturbed(ctx: &NodeView, both: [&Valid; 2], routers: [&Router; 2]) 
     })));
     if !takers.is_empty() {
         sentences.push(format!(
-            "Sessions: any of the {all} may be of {} afterwards, and end for that.",
+            "Sessions: any of the {all} may match {} afterwards, and end as a result.",
             listed(&takers)
         ));
     }
@@ -184,7 +186,9 @@ fn changed<T: PartialEq>(
 }
 
 /// The names that claim something in the second of `both` and did not claim the same in the first.
-fn newcomers<'a, T: PartialEq>(both: [impl Iterator<Item = (&'a Name, T)>; 2]) -> BTreeSet<String> {
+fn new_matches<'a, T: PartialEq>(
+    both: [impl Iterator<Item = (&'a Name, T)>; 2],
+) -> BTreeSet<String> {
     let [old, new] = both.map(Iterator::collect::<BTreeMap<_, _>>);
     let others = new
         .iter()

@@ -1,4 +1,4 @@
-//! What an operator's commit comes to beside the history: its whole text, what it changes, and whom it crosses.
+//! Resolves a commit request against the history into its full text, its changes and its conflicts.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -66,14 +66,14 @@ impl Proposal {
         ];
         if ways.into_iter().filter(|is_taken| *is_taken).count() > 1 {
             return Err(refused(
-                "a commit has a text, or edits, or is a rollback: only one of them",
+                "a commit takes a text, edits or a rollback, but only one of them",
             ));
         }
         let text = if let Some(back) = commit.rollback {
             let earlier = base.0.checked_sub(back.into()).filter(|it| *it > 0);
             let too_far = || {
                 refused(&format!(
-                    "nothing ran {back} commits before revision {}",
+                    "no configuration exists {back} commits before revision {}",
                     base.0
                 ))
             };
@@ -179,14 +179,14 @@ fn check_time_on_trial(commit: &Commit, known: &ControlState) -> Result<(), ApiE
         .is_some_and(|time| !TRIALS.contains(&time))
     {
         return Err(refused(
-            "a configuration is on trial for a second at least, and a day at most",
+            "the confirmation timeout must be between one second and one day",
         ));
     }
     if commit.confirm_within.is_some()
         && matches!(known.trial(), Some(Trial::Open { .. } | Trial::Lapsed))
     {
         return Err(refused(
-            "the running configuration is on trial itself, and nothing to go back to: confirm it or roll it back first",
+            "the running configuration is itself unconfirmed: confirm it or roll it back first",
         ));
     }
     Ok(())

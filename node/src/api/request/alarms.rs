@@ -1,4 +1,4 @@
-//! x
+//! Acknowledges alarms.
 
 use alarms::Fact;
 use ops::ApiError;

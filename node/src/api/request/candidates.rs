@@ -1,4 +1,4 @@
-//! x
+//! Drops candidates: configurations that were superseded when a partition ended.
 
 use ops::ApiError;
 use proto::ops::DropCandidatesReply;
@@ -6,11 +6,11 @@ use raft::ProposeError;
 use raft_state::{ControlCommand, ControlOutcome};
 use types::Name;
 
-use crate::status::NodeView;
+use crate::api::Api;
 
 /// Forgets candidates, up to the first one that cannot be.
 pub(crate) async fn drop_candidates(
-    ctx: &NodeView,
+    ctx: &Api,
     names: Vec<String>,
 ) -> Result<DropCandidatesReply, ApiError> {
     for (done, name) in names.iter().enumerate() {
@@ -27,7 +27,7 @@ pub(crate) async fn drop_candidates(
         };
         let reason = match names.get(..done) {
             None | Some([]) => why,
-            Some(forgotten) => format!("{why}; forgotten before: {}", forgotten.join(", ")),
+            Some(forgotten) => format!("{why}; already dropped: {}", forgotten.join(", ")),
         };
         return Err(if is_open {
             ApiError::OutcomeUnknown { reason }
@@ -41,8 +41,8 @@ pub(crate) async fn drop_candidates(
     })
 }
 
-async fn drop_candidate(ctx: &NodeView, name: Name) -> Result<ControlOutcome, ProposeError> {
-    let control = &ctx.cluster.control;
+async fn drop_candidate(ctx: &Api, name: Name) -> Result<ControlOutcome, ProposeError> {
+    let control = &ctx.view.cluster.control;
     if control.state().candidates().get(name.as_str()).is_none() {
         // Whatever was typed need not be written down on every disk.
         return Ok(ControlOutcome::CandidateUnknown { name });

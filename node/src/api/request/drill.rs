@@ -1,4 +1,5 @@
-//! `tandem request ha drill`: what speaks against one, and its report. It is run by [`crate::redundancy::drill`].
+//! `tandem request ha drill`: checks the preconditions and builds the report. [`crate::redundancy::drill`]
+//! runs the drill.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use super::switchover::{
 };
 use crate::api::Api;
 use crate::process::format::micros;
-use crate::redundancy::drill::{Order, Rehearsal};
+use crate::redundancy::drill::{DrillRequest, Scenario};
 use crate::roles::switchover::Role;
 use crate::status::NodeView;
 use crate::status::ha::await_role_status;
@@ -27,7 +28,7 @@ pub(crate) async fn run_drill(ctx: &Api, order: Drill, by: String) -> Result<Dri
     let role = single_group(&ctx.view, order.group.as_deref())?;
     if role.is_lent() {
         return Err(refused(
-            "the other node has lent this one the role for a drill of its own".to_owned(),
+            "a drill started on the other node is in progress".to_owned(),
         ));
     }
     let turn = lock_role_change(ctx)?;
@@ -36,7 +37,7 @@ pub(crate) async fn run_drill(ctx: &Api, order: Drill, by: String) -> Result<Dri
     may_stay_there(&status).map_err(for_good)?;
     let rehearsal = drill_scenario(&ctx.view, &order.kind, &status)?;
     let sessions_before = ctx.view.data_plane.counts().sessions;
-    let order = Order {
+    let order = DrillRequest {
         role: way.role,
         to: way.to,
         rehearsal,
@@ -63,10 +64,10 @@ pub(crate) async fn run_drill(ctx: &Api, order: Drill, by: String) -> Result<Dri
             .into_iter()
             .filter(|it| it.name != Check::Drill.as_str())
             .collect(),
-        played_dead: rehearsal == Rehearsal::NodeFailure,
+        played_dead: rehearsal == Scenario::NodeFailure,
         lost_link: match rehearsal {
-            Rehearsal::LinkFailure(interface) => Some(ctx.view.interface_name(interface)),
-            Rehearsal::Switchover | Rehearsal::NodeFailure => None,
+            Scenario::LinkFailure(interface) => Some(ctx.view.interface_name(interface)),
+            Scenario::Switchover | Scenario::NodeFailure => None,
         },
         loss_percent: figures.loss.map(|loss| loss.percent.into()),
         ..DrillReply::default()
@@ -74,7 +75,7 @@ pub(crate) async fn run_drill(ctx: &Api, order: Drill, by: String) -> Result<Dri
 }
 
 /// A drill is of one group.
-fn single_group(ctx: &NodeView, group: Option<&str>) -> Result<&Role, ApiError> {
+fn single_group<'a>(ctx: &'a NodeView, group: Option<&str>) -> Result<&'a Role, ApiError> {
     match selected_groups(ctx, group)?.as_slice() {
         [role] => Ok(role),
         several => Err(refused(format!(
@@ -89,18 +90,18 @@ fn drill_scenario(
     ctx: &NodeView,
     kind: &DrillKind,
     status: &GroupStatus,
-) -> Result<Rehearsal, ApiError> {
+) -> Result<Scenario, ApiError> {
     match kind {
-        DrillKind::Switchover => Ok(Rehearsal::Switchover),
+        DrillKind::Switchover => Ok(Scenario::Switchover),
         DrillKind::NodeFailure if status.interval * REHEARSAL > LONGEST_SILENCE => {
             Err(refused(format!(
-                "with an advertisement every {:?} it takes too long until a dead node is noticed: lower advertisement-interval \
-             to {:?}, or less, or try '--kind switchover'",
+                "with an advertisement every {:?} failure detection takes too long: lower advertisement-interval to \
+                 {:?}, or less, or try '--kind switchover'",
                 status.interval,
                 LONGEST_SILENCE / REHEARSAL
             )))
         }
-        DrillKind::NodeFailure => Ok(Rehearsal::NodeFailure),
+        DrillKind::NodeFailure => Ok(Scenario::NodeFailure),
         DrillKind::LinkFailure(named) => {
             let mut interfaces = status.members.iter().map(|member| member.giid);
             let is_meant = |giid| {
@@ -109,7 +110,7 @@ fn drill_scenario(
                     .is_none_or(|name| *name == ctx.interface_name(giid))
             };
             let found = interfaces.find(|giid| is_meant(*giid));
-            found.map(Rehearsal::LinkFailure).ok_or_else(|| {
+            found.map(Scenario::LinkFailure).ok_or_else(|| {
                 refused(format!(
                     "redundancy-group {} has no such interface; it has {}",
                     status.group,

@@ -1,4 +1,4 @@
-//! What operators tell this node to do. Everything else here only looks.
+//! `tandem request cluster force-quorum` and `unfreeze`, with their safety checks.
 
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use proto::ops::LineageReply;
 use raft_state::SurvivalReason;
 use types::Name;
 
+use crate::api::Api;
 use crate::health::Verdict;
 use crate::quorum::View;
 use crate::status::NodeView;
@@ -18,17 +19,17 @@ const SETTLING: Duration = Duration::from_secs(2);
 
 /// Goes on alone, unless something speaks against it that the operator has not overruled.
 pub(crate) async fn force_quorum(
-    ctx: &NodeView,
+    ctx: &Api,
     order: QuorumRecovery,
     by: String,
 ) -> Result<LineageReply, ApiError> {
-    let reason = check_recovery(ctx, order)?;
+    let reason = check_recovery(&ctx.view, order)?;
     let refused = |error: raft::ForceQuorumError| ApiError::Refused {
         reason: error.to_string(),
     };
-    let mut verdict = ctx.verdict.clone();
+    let mut verdict = ctx.view.verdict.clone();
     verdict.mark_unchanged();
-    let lineage = ctx.cluster.control.survive(reason, by).await;
+    let lineage = ctx.view.cluster.control.survive(reason, by).await;
     let lineage = lineage.map_err(refused)?;
     // Whoever looks next sees what has come of it, not what was wrong before.
     let is_settled = |verdict: &Verdict| {
@@ -39,13 +40,13 @@ pub(crate) async fn force_quorum(
         drop(verdict.changed().await);
         drop(verdict.wait_for(is_settled).await);
         let goes_on = |view: &Option<View>| view.as_ref().is_none_or(|view| !view.stands_still());
-        drop(ctx.survivor.clone().wait_for(goes_on).await);
+        drop(ctx.view.survivor.clone().wait_for(goes_on).await);
     };
     let _or_later = tokio::time::timeout(SETTLING, settles).await;
     Ok(LineageReply {
         generation: lineage.generation,
-        founder: ctx.site.name(lineage.founder),
-        config_revision: ctx.cluster.control.state().revision().0,
+        founder: ctx.view.site.name(lineage.founder),
+        config_revision: ctx.view.cluster.control.state().revision().0,
         ..LineageReply::default()
     })
 }
@@ -61,7 +62,7 @@ fn check_recovery(ctx: &NodeView, order: QuorumRecovery) -> Result<SurvivalReaso
                 raft::ForceQuorumError::HasQuorum.to_string()
             }
             QuorumRecovery::Thaw => {
-                "this node has not frozen: the control group has a quorum".to_owned()
+                "this node is not frozen: the control group has a quorum".to_owned()
             }
         };
         return Err(ApiError::Refused { reason });
@@ -71,8 +72,8 @@ fn check_recovery(ctx: &NodeView, order: QuorumRecovery) -> Result<SurvivalReaso
     let majority = commits_at_risk(ctx);
     let is_on = heard.is_some();
     let lost = gives_up.then(|| {
-        "the other node had gone on alone, and its store is lost: what it agreed on there is given up for good, unless a \
-         backup of its data directory is put back"
+        "the other node forced a quorum and then lost its store: its commits since then are lost permanently, \
+         unless its data directory is restored from a backup"
             .to_owned()
     });
     match (order, lost.or(heard).or(majority)) {
@@ -81,12 +82,12 @@ fn check_recovery(ctx: &NodeView, order: QuorumRecovery) -> Result<SurvivalReaso
         }
         (QuorumRecovery::Survive, Some(reason)) => Err(ApiError::NeedsForce { reason }),
         (QuorumRecovery::Thaw, Some(heard)) if is_on => Err(ApiError::Refused {
-            reason: format!("{heard}: it is not off"),
+            reason: format!("{heard}: it is still running"),
         }),
         (QuorumRecovery::Thaw, Some(majority)) => Err(ApiError::Refused {
             reason: format!(
-                "{majority}. If you know that the others are off, 'tandem request cluster survive --force' goes on without \
-                 them"
+                "{majority}. If you are sure that the others are down, run 'tandem request cluster force-quorum \
+                 --force'"
             ),
         }),
         (QuorumRecovery::Thaw, None) => match &view.verdict {
@@ -95,8 +96,8 @@ fn check_recovery(ctx: &NodeView, order: QuorumRecovery) -> Result<SurvivalReaso
             | ha::survivor::Verdict::Waiting(_)
             | ha::survivor::Verdict::Surviving) => Err(ApiError::Refused {
                 reason: format!(
-                    "this node has not frozen: it is {other}. If the other node is off, 'tandem \
-                     request cluster survive' goes on without it"
+                    "this node is not frozen: it is {other}. If the other node is down, run 'tandem request cluster \
+                     force-quorum'"
                 ),
             }),
         },
@@ -120,9 +121,9 @@ fn check_recovery_without_peer(
             Ok(SurvivalReason::Operator)
         }
         QuorumRecovery::Survive | QuorumRecovery::SurviveForced => {
-            refused("a router of one node has nobody to survive")
+            refused("cannot force quorum: this node is the only member")
         }
-        QuorumRecovery::Thaw => refused("a router of one node does not freeze"),
+        QuorumRecovery::Thaw => refused("cannot unfreeze: a single-node router never freezes"),
     }
 }
 
@@ -130,14 +131,14 @@ fn check_recovery_without_peer(
 fn commits_at_risk(ctx: &NodeView) -> Option<String> {
     let majority = silent_witness(ctx).map(|witness| {
         format!(
-            "the witness ({witness}) does not answer either: it and the other node may go on together, and what they \
-             commit would become candidates"
+            "the witness ({witness}) does not answer either: it and the other node may still have a quorum, and \
+             their commits would become candidates"
         )
     });
     let behind = ctx.cluster.control.knows_more();
     let behind = behind.map(|knowing| {
         let lacks = describe_missing_entries(ctx, knowing);
-        format!("{lacks}: what is missing would become a candidate")
+        format!("{lacks}: the missing configuration would become a candidate")
     });
     majority.or(behind)
 }

@@ -1,4 +1,4 @@
-//! `tandem request ha maintenance`: somebody works on this node for a while, and the other one has the role meanwhile.
+//! `tandem request ha maintenance`: moves the active role to the peer for a limited time.
 
 use std::time::Duration;
 
@@ -8,9 +8,9 @@ use raft_state::{ControlCommand, Maintenance, Maintenances};
 use tokio::sync::OwnedMutexGuard;
 use types::{Instant, Parting};
 
-use super::switchover::{Way, hand_over, lock_role_change, plan_switchover};
+use super::switchover::{Switchover, hand_over, lock_role_change, plan_switchover};
 use crate::api::Api;
-use crate::api::error::because;
+use crate::api::error::api_error;
 use crate::roles::switchover::{Obstacle, successor};
 use crate::status::NodeView;
 
@@ -24,7 +24,7 @@ pub(crate) async fn set_maintenance(
     by: String,
 ) -> Result<MaintenanceReply, ApiError> {
     let Maintain::Begin { time, why, force } = order else {
-        announce(&ctx.view, None).await?;
+        announce(ctx, None).await?;
         see_maintenance(&ctx.view, false).await;
         return Ok(MaintenanceReply::default());
     };
@@ -35,15 +35,18 @@ pub(crate) async fn set_maintenance(
     }
     if why.len() > Maintenances::MAX_TEXT || why.contains(ops::is_unseen) {
         // Others read it on their terminals.
-        let reason = format!("say why in {} bytes and one line", Maintenances::MAX_TEXT);
+        let reason = format!(
+            "the reason must be one line of at most {} bytes",
+            Maintenances::MAX_TEXT
+        );
         return Err(ApiError::Refused { reason });
     }
     let (ways, _turn) = plan_switchovers(ctx, force)?;
-    tracing::info!(by, why, time, "maintenance of this node begins");
+    tracing::info!(by, why, time, "maintenance started");
     let now = ctx.view.clock.unix_millis();
     let begun = ctx.view.clock.now();
     announce(
-        &ctx.view,
+        ctx,
         Some(Maintenance {
             begun_unix_ms: now,
             until_unix_ms: now + time,
@@ -57,10 +60,10 @@ pub(crate) async fn set_maintenance(
         ..MaintenanceReply::default()
     };
     for way in ways {
-        reply = leave(&ctx.view, way, begun, reply).await?;
+        reply = leave(ctx, way, begun, reply).await?;
     }
     if ctx.view.site.peer().is_none() {
-        await_another_router(&ctx.view, begun, force).await?;
+        await_another_router(ctx, begun, force).await?;
     }
     reply.still_active = ctx.view.roles.is_active();
     see_maintenance(&ctx.view, true).await;
@@ -68,17 +71,18 @@ pub(crate) async fn set_maintenance(
 }
 
 /// One that preempts takes over when it has not heard a better priority for three advertisements.
-async fn await_another_router(ctx: &NodeView, begun: Instant, force: bool) -> Result<(), ApiError> {
-    for role in ctx.roles.iter().filter(|role| role.is_ours()) {
-        let patience = (role.redundancy.status().interval * 4 + KNOWN * 2).min(KNOWN * 6);
-        role.watch(begun, patience, |_| role.is_ours()).await;
+async fn await_another_router(ctx: &Api, begun: Instant, force: bool) -> Result<(), ApiError> {
+    for role in ctx.view.roles.iter().filter(|role| role.is_ours()) {
+        let timeout = (role.redundancy.status().interval * 4 + KNOWN * 2).min(KNOWN * 6);
+        role.watch(begun, timeout, |_| role.is_ours()).await;
     }
-    if force || !ctx.roles.is_active() {
+    if force || !ctx.view.roles.is_active() {
         return Ok(());
     }
     announce(ctx, None).await?;
-    see_maintenance(ctx, false).await;
-    let reason = "this router has no second node, and no other router has taken over: see whether one runs, and lacks nothing";
+    see_maintenance(&ctx.view, false).await;
+    let reason = "this router has no second node, and no other router has taken over: check that another VRRP router \
+     is running and healthy";
     Err(ApiError::NeedsForce {
         reason: reason.to_owned(),
     })
@@ -93,8 +97,8 @@ async fn see_maintenance(ctx: &NodeView, goes_on: bool) {
 
 /// Gives the role away, if the other node has no fewer links: until this one stops, it serves more.
 async fn leave(
-    ctx: &NodeView,
-    way: Way,
+    ctx: &Api,
+    way: Switchover,
     begun: Instant,
     reply: MaintenanceReply,
 ) -> Result<MaintenanceReply, ApiError> {
@@ -107,7 +111,7 @@ async fn leave(
     }
     match hand_over(ctx, &way, begun, Parting::Maintenance).await {
         Ok(taken) => Ok(MaintenanceReply {
-            to: Some(ctx.site.name(way.to)),
+            to: Some(ctx.view.site.name(way.to)),
             taken_after_us: reply.taken_after_us.max(Some(taken)),
             checks: way.checks,
             ..reply
@@ -122,10 +126,10 @@ async fn leave(
 fn plan_switchovers(
     ctx: &Api,
     force: bool,
-) -> Result<(Vec<Way>, Option<OwnedMutexGuard<()>>), ApiError> {
+) -> Result<(Vec<Switchover>, Option<OwnedMutexGuard<()>>), ApiError> {
     if ctx.view.roles.first().is_none() {
-        let reason = "this router shares no addresses with another node: 'maintenance-mode' in the configuration says \
-                      that somebody works on it";
+        let reason = "this router shares no addresses with another node: set 'maintenance-mode' in the configuration \
+         instead";
         return Err(ApiError::Refused {
             reason: reason.to_owned(),
         });
@@ -174,15 +178,15 @@ pub(crate) fn check_peer_not_in_maintenance(ctx: &NodeView) -> Result<(), ApiErr
     Err(ApiError::NeedsForce { reason })
 }
 
-async fn announce(ctx: &NodeView, work: Option<Maintenance>) -> Result<(), ApiError> {
-    let node = ctx.site.id;
+async fn announce(ctx: &Api, work: Option<Maintenance>) -> Result<(), ApiError> {
+    let node = ctx.view.site.id;
     let told = ControlCommand::Maintain { node, work };
     let begins = matches!(&told, ControlCommand::Maintain { work: Some(_), .. });
-    let told = ctx.cluster.control.propose(told).await;
-    told.map_err(|error| because(&error))?;
+    let told = ctx.view.cluster.control.propose(told).await;
+    told.map_err(|error| api_error(&error))?;
     // Whoever looks next finds it.
-    let mut agreed = ctx.cluster.control.watch();
-    let now = ctx.clock.unix_millis();
+    let mut agreed = ctx.view.cluster.control.watch();
+    let now = ctx.view.clock.unix_millis();
     let is_known = agreed.wait_for(|state| state.maintenances().of(node, now).is_some() == begins);
     // What has arrived is lent: nobody may go on while it is.
     let _in_time = tokio::time::timeout(KNOWN, is_known).await.is_ok();

@@ -1,4 +1,4 @@
-//! x
+//! Restarts the routing stack on request.
 
 use ops::ports::ApiError;
 use proto::ops::RestartRoutingReply;
@@ -15,10 +15,10 @@ pub(crate) fn restart_routing(ctx: &Api, by: &str) -> Result<RestartRoutingReply
         return Err(refused("the configuration has no routing protocol"));
     } else if view.stack.is_none() {
         return Err(refused(
-            "the routing stack runs on the active node: ask there",
+            "the routing stack runs on the active node: run the command there",
         ));
     }
-    tracing::info!(by, "the routing stack is started anew on request");
+    tracing::info!(by, "restarting the routing stack on request");
     let _one_waits_already = ctx.routing_orders.offer(Order::Restart);
     Ok(RestartRoutingReply {
         held: view.learnt.len() as u64,

@@ -1,4 +1,4 @@
-//! `tandem request ha switchover`: the other node becomes the active one, and nothing is lost by it.
+//! `tandem request ha switchover`: makes the peer active without losing packets or sessions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,21 +13,21 @@ use types::{Instant, NodeId, Parting, PeerState};
 use super::maintenance::check_peer_not_in_maintenance;
 use crate::api::Api;
 use crate::redundancy::placement::{worth_here, worth_there};
-use crate::roles::switchover::{Obstacle, Outcome, Role, heir, would_lose_something};
+use crate::roles::switchover::{Obstacle, Outcome, Role, failover_target, would_lose_something};
 use crate::status::NodeView;
 use crate::status::ha::{await_role_status, check};
 
 /// For the other node to take the role. It needs one message, and its answer one more.
-const PATIENCE: Duration = Duration::from_secs(3);
+const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(3);
 
 const NOTHING_SHARED: &str =
-    "this router shares no addresses with another node: there is no role to give away";
-const BUSY: &str = "another order or a drill is moving the role just now: try again when 'tandem show ha' says who has it";
+    "this router shares no addresses with another node: there is no role to switch over";
+const BUSY: &str = "another switchover or drill is in progress: try again when 'tandem show ha' shows an active node";
 const OVERTAKEN: &str =
-    "this node stops, and the role went with it: 'tandem show ha' says who has it";
+    "this node is shutting down and has released the role: see 'tandem show ha'";
 
-/// A role that can be given away now, and to whom.
-pub(crate) struct Way {
+/// A role that can be transferred now, and its target node.
+pub(crate) struct Switchover {
     pub(crate) role: Role,
     pub(crate) to: NodeId,
     /// All that is not as it should be, the gravest first.
@@ -57,8 +57,8 @@ pub(crate) async fn switch_over(
     for way in ways {
         reply.to = ctx.view.site.name(way.to);
         if !order.dry_run {
-            tracing::info!(by, to = reply.to, group = %way.role.name, "an operator gives the role away");
-            let taken = hand_over(&ctx.view, &way, ctx.view.clock.now(), Parting::Order).await;
+            tracing::info!(by, to = reply.to, group = %way.role.name, "switchover requested");
+            let taken = hand_over(ctx, &way, ctx.view.clock.now(), Parting::Order).await;
             let taken = taken.map_err(|error| in_part(error, &reply.groups))?;
             reply.taken_after_us = reply.taken_after_us.max(Some(taken));
         }
@@ -69,7 +69,10 @@ pub(crate) async fn switch_over(
 }
 
 /// The roles that an order is about: that of the `group` that it names, else all that are here. One at least.
-pub(crate) fn selected_groups(ctx: &NodeView, group: Option<&str>) -> Result<Vec<&Role>, ApiError> {
+pub(crate) fn selected_groups<'a>(
+    ctx: &'a NodeView,
+    group: Option<&str>,
+) -> Result<Vec<&'a Role>, ApiError> {
     let refused = |reason: String| ApiError::Refused { reason };
     let first = ctx.roles.first();
     let first = first.ok_or_else(|| refused(NOTHING_SHARED.to_owned()))?;
@@ -95,53 +98,60 @@ pub(crate) fn lock_role_change(ctx: &Api) -> Result<OwnedMutexGuard<()>, ApiErro
 }
 
 /// Whether there is a role here that somebody would take, and nothing is lost by it, or it is forced.
-pub(crate) fn plan_switchover(ctx: &NodeView, role: &Role, force: bool) -> Result<Way, ApiError> {
+pub(crate) fn plan_switchover(
+    ctx: &NodeView,
+    role: &Role,
+    force: bool,
+) -> Result<Switchover, ApiError> {
     let status = role.redundancy.status();
-    let heir = heir(&status).map_err(|obstacle| ApiError::Refused {
+    let failover_target = failover_target(&status).map_err(|obstacle| ApiError::Refused {
         reason: describe_obstacle(ctx, obstacle, &status),
     })?;
     let failed = ctx.verdict.borrow().judgement.failed.clone();
     // A link that this node alone lacks is a reason to go.
     let is_reason_to_go =
-        |failed: &Failed| failed.check == Check::Interfaces && heir.links_down() == 0;
+        |failed: &Failed| failed.check == Check::Interfaces && failover_target.links_down() == 0;
     let would_lose = |failed: &Failed| would_lose_something(failed) && !is_reason_to_go(failed);
     let (grave, light): (Vec<_>, Vec<_>) = failed.into_iter().partition(would_lose);
     if !force {
         check_peer_not_in_maintenance(ctx)?;
         loses_nothing(&grave)?;
     }
-    Ok(Way {
+    Ok(Switchover {
         role: role.clone(),
-        to: heir.node,
+        to: failover_target.node,
         checks: grave.into_iter().chain(light).map(check).collect(),
     })
 }
 
 /// Gives the role away; it may have begun to go at `begun`. Returns after how many microseconds it was taken.
 pub(crate) async fn hand_over(
-    ctx: &NodeView,
-    way: &Way,
+    ctx: &Api,
+    way: &Switchover,
     begun: Instant,
     parting: Parting,
 ) -> Result<u64, ApiError> {
     let refused = |reason: String| ApiError::Refused { reason };
-    let to = ctx.site.name(way.to);
-    let outcome = way.role.hand_over_since(begun, parting, PATIENCE).await;
+    let to = ctx.view.site.name(way.to);
+    let outcome = way
+        .role
+        .hand_over_since(begun, parting, SWITCHOVER_TIMEOUT)
+        .await;
     if matches!(outcome, Outcome::Taken(_)) {
-        await_role_status(ctx).await;
+        await_role_status(&ctx.view).await;
     }
     match outcome {
         Outcome::Taken(handover) if !way.role.is_ours() => {
             Ok(u64::try_from(handover.after.as_micros()).unwrap_or(u64::MAX))
         }
         Outcome::Taken(_) | Outcome::CameBack => Err(refused(format!(
-            "node {to} has not kept the role, and this one has it again; packets went on meanwhile"
+            "node {to} did not stay active, and this node is active again; forwarding continued"
         ))),
         Outcome::Overtaken => Err(refused(OVERTAKEN.to_owned())),
         Outcome::Open => Err(ApiError::OutcomeUnknown {
             reason: format!(
-                "node {to} has not taken the role within {PATIENCE:?}; packets go on through this node, and 'tandem \
-                 show ha' says who has it"
+                "node {to} has not taken the role within {SWITCHOVER_TIMEOUT:?}; this node is still forwarding. See \
+                 'tandem show ha'"
             ),
         }),
     }
@@ -155,16 +165,16 @@ fn describe_obstacle(ctx: &NodeView, obstacle: Obstacle, status: &GroupStatus) -
     match (obstacle, peer) {
         (Obstacle::NotActive, Some(peer)) if is_active_there && ctx.roles.is_active() => {
             format!(
-                "redundancy-group {} is not active here: ask node {peer}, at its own socket",
+                "redundancy-group {} is not active here: run the command on node {peer}",
                 status.group
             )
         }
         (Obstacle::NotActive, Some(peer)) if is_active_there => {
-            format!("{obstacle}: ask node {peer}, at its own socket")
+            format!("{obstacle}: run the command on node {peer}")
         }
         (Obstacle::NotActive, Some(_)) => {
             format!(
-                "{obstacle}, nor is the other one, as far as is known here: see 'tandem show ha'"
+                "{obstacle}, and the other node is not known to be active: see 'tandem show ha'"
             )
         }
         (Obstacle::NotActive | Obstacle::Alone | Obstacle::NotReady(_), _) => obstacle.to_string(),
@@ -196,15 +206,15 @@ pub(crate) fn may_stay_there(status: &GroupStatus) -> Result<(), ApiError> {
     };
     let ours = worth_here(status);
     if ours.links_down < theirs.links_down {
-        let reason = "the other node lacks a link that this one has: see 'tandem show interfaces' there. Forced, the role stays \
-                      there";
+        let reason = "the other node lacks a link that this one has: see 'tandem show interfaces' there. With --force, the \
+         role stays there";
         return Err(ApiError::NeedsForce {
             reason: reason.to_owned(),
         });
     }
     if ours.reaches_more_than(theirs) {
         let reason = "the other node does not reach tracked neighbours, and would give the role back: see 'tandem show \
-                      redundancy-groups' there. Forced, it stays there";
+         redundancy-groups' there. With --force, the role stays there";
         return Err(ApiError::NeedsForce {
             reason: reason.to_owned(),
         });
@@ -226,6 +236,6 @@ fn loses_nothing(grave: &[Failed]) -> Result<(), ApiError> {
     };
     let found: Vec<_> = grave.iter().map(|failed| failed.found.as_str()).collect();
     let (found, next) = (found.join("; "), &worst.next_step);
-    let reason = format!("something might be lost: {found}. Next: {next}");
+    let reason = format!("a switchover could lose traffic or sessions: {found}. Next: {next}");
     Err(ApiError::NeedsForce { reason })
 }

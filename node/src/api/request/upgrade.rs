@@ -5,14 +5,14 @@ use ops::ApiError;
 use proto::ops::{UpgradeMember, UpgradeReply};
 use raft::{Control, FinalizeError, MemberBuild, UpgradeStatus};
 
-use crate::api::error::because;
+use crate::api::error::api_error;
 use crate::process::format::refused;
 
 pub(crate) async fn finalize(control: &Control) -> Result<UpgradeReply, ApiError> {
     match control.finalize_upgrade().await {
         Ok(status) => Ok(reply(&status)),
         Err(error @ FinalizeError::Blocked(_)) => Err(refused(&error.to_string())),
-        Err(FinalizeError::Propose(error)) => Err(because(&error)),
+        Err(FinalizeError::Propose(error)) => Err(api_error(&error)),
     }
 }
 

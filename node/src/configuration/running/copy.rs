@@ -1,4 +1,4 @@
-//! The configuration in force, beside the store and as plain text: for the day on which no store can be read any more.
+//! Keeps a plain-text copy of the running configuration, for recovery when no store is readable.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub(crate) async fn keep(data_directory: PathBuf, mut running: watch::Receiver<R
             && !has_failed
         {
             // Said once: it is tried again for ever.
-            tracing::warn!(%error, "there is no copy of the running configuration beside the store");
+            tracing::warn!(%error, "cannot write the copy of the running configuration");
         }
         has_failed = written.is_err();
         let changed = running.changed();

@@ -1,4 +1,4 @@
-//! Which configuration counts, and which first one is taken.
+//! Tests the choice of the running and the initial configuration.
 
 use raft_state::{Incarnation, Survival, SurvivalReason};
 use types::NodeId;
@@ -23,7 +23,7 @@ fn alone(founder: u8, commits: u64) -> ControlState {
     for base in 0..commits {
         state.apply(&ControlCommand::SetConfig {
             base: Revision(base),
-            text: include_str!("../../../proto/config/examples/site.conf").to_owned(),
+            text: include_str!("../../../../proto/config/examples/site.conf").to_owned(),
             author: format!("node {founder}"),
             at_unix_ms: 0,
         });
@@ -58,7 +58,7 @@ fn then_whatever_the_others_agree_on_does() {
         for base in 0..commits {
             state.apply(&ControlCommand::SetConfig {
                 base: Revision(base),
-                text: include_str!("../../../proto/config/examples/site.conf").to_owned(),
+                text: include_str!("../../../../proto/config/examples/site.conf").to_owned(),
                 author: "the other node".to_owned(),
                 at_unix_ms: 0,
             });

@@ -1,4 +1,4 @@
-//! The same for the branch of the example of peers.
+//! Tests the plans of the branch router in the peering example.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! How busy and how full the machine is, as `/proc` says (proc(5)).
+//! Reads host CPU and memory usage from `/proc` (proc(5)).
 
 /// What is not known is `None`: `/proc` may be hidden.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]

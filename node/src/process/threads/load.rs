@@ -1,4 +1,4 @@
-//! Whether the session processors have been too busy for too long: all together, and the busiest alone.
+//! Detects sustained overload of the session processors, on average and for the busiest one.
 
 use alarms::Window;
 use config::valid::Monitoring;
@@ -57,7 +57,7 @@ mod tests {
     #[test]
     fn one_busy_processor_among_idle_ones_has_an_alarm_of_its_own() {
         let valid =
-            config::check(include_str!("../../../proto/config/examples/site.conf")).unwrap();
+            config::check(include_str!("../../../../proto/config/examples/site.conf")).unwrap();
         let states = |threads: &[(&str, f64)]| {
             let thread = |user| Thread {
                 cpu: Cpu {

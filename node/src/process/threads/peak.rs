@@ -1,4 +1,4 @@
-//! The highest figure of the last day.
+//! Tracks the peak of a value over the last 24 hours.
 
 use std::collections::VecDeque;
 use std::time::Duration;

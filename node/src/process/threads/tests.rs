@@ -1,4 +1,4 @@
-//! Figures from lines of `/proc` and counters, without a process.
+//! Tests thread statistics with fixed `/proc` lines and counters.
 
 use super::*;
 
@@ -19,7 +19,7 @@ fn this_very_process_has_threads() {
 }
 
 /// A second of the processor's life: half a core, 1000 frames, each waits 200 µs and takes 400 µs.
-fn look(second: u32) -> Look {
+fn look(second: u32) -> Sample {
     let count = u64::from(second);
     let ticks = Cpu {
         user: f64::from(second) * TICKS_A_SECOND * 0.4,
@@ -33,7 +33,7 @@ fn look(second: u32) -> Look {
         busy: Duration::from_millis(400) * second,
         ..Work::default()
     };
-    Look {
+    Sample {
         at: Instant::START + Duration::from_secs(count),
         ticks: BTreeMap::from([("SessionProc-00".to_owned(), ticks)]),
         processors: vec![ProcessorStatus {

@@ -1,20 +1,21 @@
-//! How the other node comes by the role in a drill. Packets go on through this one until it has.
+//! Moves the role to the peer by a switchover or a simulated failure. This node forwards until the peer is
+//! active.
 
 use std::time::Duration;
 
 use types::{Giid, Instant, Parting};
 use vrrp::{Cause, Handover, REHEARSAL};
 
-use super::{NOTICED, Setback};
+use super::{DrillError, NOTICED};
 use crate::process::format;
 use crate::roles::switchover::{Outcome, Role};
 
 /// For the other node to take a role that is given or offered.
-const PATIENCE: Duration = Duration::from_secs(3);
+const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What is rehearsed.
+/// The event that a drill simulates.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Rehearsal {
+pub(crate) enum Scenario {
     /// The role is given.
     Switchover,
     /// This node says nothing any more.
@@ -23,7 +24,7 @@ pub(crate) enum Rehearsal {
     LinkFailure(Giid),
 }
 
-impl Rehearsal {
+impl Scenario {
     /// As an operator has ordered it.
     pub(super) fn words(self, data_plane: &forwarding::Handle) -> String {
         match self {
@@ -36,49 +37,57 @@ impl Rehearsal {
     }
 
     /// Until node `to` has the role.
-    pub(super) async fn lend(self, role: &Role, to: &str) -> Result<Handover, Setback> {
+    pub(super) async fn lend(self, role: &Role, to: &str) -> Result<Handover, DrillError> {
         let begun = role.clock.now();
         let outcome = match self {
-            Self::Switchover => role.hand_over_since(begun, Parting::Drill, PATIENCE).await,
+            Self::Switchover => {
+                role.hand_over_since(begun, Parting::Drill, SWITCHOVER_TIMEOUT)
+                    .await
+            }
             Self::NodeFailure => play_dead(role, begun, to).await?,
-            Self::LinkFailure(interface) => role.feign_link_loss(interface, begun, PATIENCE).await,
+            Self::LinkFailure(interface) => {
+                role.feign_link_loss(interface, begun, SWITCHOVER_TIMEOUT)
+                    .await
+            }
         };
         let is_lent =
             role.redundancy.status().last_departure == Some(Cause::Release(Parting::Drill));
         match outcome {
-            Outcome::Taken(_) if !is_lent => Err(Setback::CutShort(format!(
+            Outcome::Taken(_) if !is_lent => Err(DrillError::CutShort(format!(
                 "the role has gone to node {to} for another reason; see 'tandem show ha history'"
             ))),
             Outcome::Taken(handover) if !role.is_ours() => Ok(handover),
-            Outcome::Taken(_) | Outcome::CameBack => Err(Setback::Failed(format!(
-                "node {to} has not kept the role, and this one has it again; packets went on meanwhile"
+            Outcome::Taken(_) | Outcome::CameBack => Err(DrillError::Failed(format!(
+                "node {to} did not stay active, and this node is active again; forwarding continued"
             ))),
-            Outcome::Overtaken => Err(Setback::CutShort(
-                "this node stops, and the role went with it".to_owned(),
+            Outcome::Overtaken => Err(DrillError::CutShort(
+                "this node is shutting down and has released the role".to_owned(),
             )),
-            Outcome::Open => Err(Setback::Failed(format!(
-                "node {to} has not taken the role within {PATIENCE:?}; packets went on meanwhile"
+            Outcome::Open => Err(DrillError::Failed(format!(
+                "node {to} has not taken the role within {SWITCHOVER_TIMEOUT:?}; forwarding continued"
             ))),
         }
     }
 }
 
 /// Never [`Outcome::Open`]: the error says more.
-async fn play_dead(role: &Role, begun: Instant, to: &str) -> Result<Outcome, Setback> {
+async fn play_dead(role: &Role, begun: Instant, to: &str) -> Result<Outcome, DrillError> {
     let silence = role.redundancy.status().interval * REHEARSAL;
     match role.play_dead(begun, silence + NOTICED).await {
-        (Outcome::Open, Duration::ZERO) => Err(Setback::CutShort(format!(
-            "node {to} does not hear this one on the HA links, or has lost a link just now. See 'tandem show ha links' on both nodes"
+        (Outcome::Open, Duration::ZERO) => Err(DrillError::CutShort(format!(
+            "node {to} receives no heartbeats from this node on the HA links, or has lost a link just now. See \
+             'tandem show ha links' on both nodes"
         ))),
         (Outcome::Open, silent_for) if silent_for + NOTICED < silence => {
-            Err(Setback::CutShort(format!(
-                "after {silent_for:.0?} node {to} fell silent itself or lost a link, or another router spoke up. See 'tandem show ha'. \
-             Packets went on meanwhile"
+            Err(DrillError::CutShort(format!(
+                "after {silent_for:.0?} node {to} stopped responding or lost a link, or another router advertised. \
+                 See 'tandem show ha'. Forwarding continued"
             )))
         }
-        (Outcome::Open, _) => Err(Setback::Failed(format!(
-            "this node said nothing for {silence:?}, and node {to} did not take over. See 'tandem show ha' and 'tandem show vrrp' \
-             there: it may hear another active router. Packets went on meanwhile"
+        (Outcome::Open, _) => Err(DrillError::Failed(format!(
+            "this node was silent for {silence:?}, and node {to} did not take over. See 'tandem show ha' and \
+             'tandem show vrrp' there: it may receive advertisements from another active router. Forwarding \
+             continued"
         ))),
         (ended @ (Outcome::Taken(_) | Outcome::CameBack | Outcome::Overtaken), _) => Ok(ended),
     }

@@ -1,4 +1,4 @@
-//! What the auditor remembers from one audit to the next.
+//! State that the auditor keeps between audits.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,9 +10,9 @@ use types::Instant;
 /// Over how long refusals count as "lately".
 const LATELY: Duration = Duration::from_mins(1);
 
-/// The memory.
+/// State that the auditor keeps between audits.
 #[derive(Debug, Default)]
-pub(super) struct Memory {
+pub(super) struct AuditState {
     pub(super) own: Monitor,
     pub(super) peers: Monitor,
     /// Shards that were listed, what differed there, and when.
@@ -25,7 +25,7 @@ pub(super) struct Memory {
     refused: VecDeque<(Instant, u64)>,
 }
 
-impl Memory {
+impl AuditState {
     /// Notes role and generation; what was listed on another footing means nothing on this one.
     pub(super) fn stand(&mut self, active: bool, generation: u64, now: Instant) {
         if self.footing != (active, generation) {

@@ -1,11 +1,11 @@
-//! The other node's figures, as it tells them once a second.
+//! Compares the digests that the peer reports once a second with the local ones.
 
 use std::sync::Arc;
 
 use ha::drift::{Monitor, Precision};
 use types::Digest;
 
-use super::audit_state::Memory;
+use super::audit_state::AuditState;
 use super::{Auditor, DriftStatus, PeerStatus};
 use crate::peer::status_message;
 
@@ -15,7 +15,7 @@ impl Auditor {
     pub(super) fn hear_peer(
         &self,
         status: &mut DriftStatus,
-        memory: &mut Memory,
+        memory: &mut AuditState,
         agreed: &Digest,
         generation: u64,
     ) -> bool {
@@ -49,7 +49,7 @@ impl Auditor {
         if is_news {
             tracing::error!(
                 applied = report.agreed.applied,
-                "the agreed tables of both nodes differ at one place of the log"
+                "the nodes' committed session tables differ at the same log index"
             );
         }
         status.peer = Some(PeerStatus {

@@ -1,4 +1,5 @@
-//! What this node has seen of its roles, told to the control group: there both nodes and the next life of each can read it.
+//! Commits this node's role changes to the control group, so that both nodes can read them, also after a
+//! restart.
 
 use std::time::Duration;
 
@@ -12,21 +13,21 @@ use types::{Instant, Name, NodeId};
 use crate::process::format::micros;
 
 /// For the first packet to come: with it the record of a takeover is whole.
-const PATIENCE: Duration = Duration::from_secs(2);
+const FIRST_PACKET_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two looks at whether all is on record: a lineage that lost takes its records with it.
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// Tells it, for as long as there is something that is not on record.
-pub(crate) struct Chronicler {
+/// Commits role changes until all are recorded.
+pub(crate) struct RoleRecorder {
     pub(crate) node: NodeId,
     pub(crate) group: Name,
     pub(crate) control: Control,
     pub(crate) clock: Clock,
-    pub(crate) films: watch::Receiver<Timeline>,
+    pub(crate) timelines: watch::Receiver<Timeline>,
 }
 
-impl Chronicler {
-    /// Watches until nobody keeps films any more.
+impl RoleRecorder {
+    /// Runs until the timeline task stops.
     pub(crate) async fn run(mut self) {
         loop {
             let now = self.clock.now();
@@ -37,17 +38,17 @@ impl Chronicler {
                 }
                 let command = ControlCommand::RecordRoleChange(change);
                 if let Err(error) = self.control.propose(command).await {
-                    tracing::debug!(%error, "a change of the role waits to be recorded");
+                    tracing::debug!(%error, "cannot record the role change; retrying");
                     break;
                 }
             }
             if self.awaits_first_packet(now) {
-                next_look = now + PATIENCE;
+                next_look = now + FIRST_PACKET_TIMEOUT;
             }
             // Cancel safe: both only wait.
             tokio::select! {
                 () = self.clock.wait_until(Some(next_look)) => {}
-                news = self.films.changed() => {
+                news = self.timelines.changed() => {
                     if news.is_err() {
                         return;
                     }
@@ -57,13 +58,13 @@ impl Chronicler {
     }
 
     fn awaits_first_packet(&self, now: Instant) -> bool {
-        let timeline = self.films.borrow();
+        let timeline = self.timelines.borrow();
         timeline.films().any(|film| !is_whole(film, now))
     }
 
     /// Everything that can be told by now.
     fn all_that_happened(&mut self, now: Instant) -> Vec<RoleChange> {
-        let timeline = self.films.borrow_and_update().clone();
+        let timeline = self.timelines.borrow_and_update().clone();
         let taken = timeline.films().filter(|film| is_whole(film, now));
         let taken = taken.map(|film| self.taken(film));
         let left = timeline.departures().map(|departure| self.left(departure));
@@ -109,7 +110,7 @@ impl Chronicler {
 
 /// Whether nothing more is to come, or not soon.
 fn is_whole(film: &Failover, now: Instant) -> bool {
-    film.first_packet.is_some() || now - film.decided >= PATIENCE
+    film.first_packet.is_some() || now - film.decided >= FIRST_PACKET_TIMEOUT
 }
 
 /// Longer causes are no records.

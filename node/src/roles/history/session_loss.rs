@@ -1,5 +1,5 @@
-//! What came of a takeover: which sessions turn out to be missing, as their packets come. Told to the control group, where it
-//! completes the film.
+//! Counts the sessions that arriving packets show to be missing after a takeover, and adds the count to the
+//! failover record in the control group.
 
 use std::time::Duration;
 
@@ -15,14 +15,14 @@ use crate::roles::switchover::Role;
 /// A connection that had something to say has tried five times by then, and sessions that were on their way have come.
 pub(crate) const WATCHED: Duration = Duration::from_secs(10);
 /// Between two attempts to have it agreed on.
-const PATIENCE: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Between two readings of the counters on standby.
 const READ: Duration = Duration::from_secs(1);
 /// Takeovers that wait for that, at most: the oldest is given up.
 const WAITING: usize = 32;
 
-/// Watches the time after each takeover of one group.
-pub(crate) struct Assessor {
+/// Measures session loss after each takeover of one group.
+pub(crate) struct LossMonitor {
     pub(crate) group: Role,
     pub(crate) clock: Clock,
     pub(crate) cluster: Cluster,
@@ -31,18 +31,18 @@ pub(crate) struct Assessor {
     pub(crate) role: watch::Receiver<Option<Epoch>>,
 }
 
-/// A takeover that is being watched.
-struct Begun {
+/// A loss measurement in progress.
+struct Measurement {
     epoch: Epoch,
     clock_ahead_us: Option<i64>,
     counts: Counts,
     until: Instant,
 }
 
-impl Assessor {
+impl LossMonitor {
     /// Until the role is told no more.
     pub(crate) async fn run(mut self) {
-        let mut begun: Option<Begun> = None;
+        let mut begun: Option<Measurement> = None;
         let mut untold = Vec::new();
         // Packets pass before this task hears of the role, so what they count is measured from a reading before that.
         let mut on_standby = Some(Counts::default());
@@ -51,7 +51,11 @@ impl Assessor {
             if !self.group.is_ours() {
                 on_standby = Some(counts);
             }
-            let pause = if untold.is_empty() { READ } else { PATIENCE };
+            let pause = if untold.is_empty() {
+                READ
+            } else {
+                RETRY_INTERVAL
+            };
             let due = begun.as_ref().map(|begun| begun.until);
             let due = due.or(Some(self.clock.now() + pause));
             // Cancel safe: both only wait.
@@ -76,8 +80,8 @@ impl Assessor {
     }
 
     /// `before` is missing where only the epoch is new.
-    fn begin(&self, epoch: Epoch, before: Option<Counts>) -> Begun {
-        Begun {
+    fn begin(&self, epoch: Epoch, before: Option<Counts>) -> Measurement {
+        Measurement {
             epoch,
             clock_ahead_us: self.group.redundancy.status().clock_ahead_us(),
             counts: before.unwrap_or_else(|| self.data_plane.counts()),
@@ -85,7 +89,7 @@ impl Assessor {
         }
     }
 
-    fn end(&self, begun: &Begun) -> FailoverImpact {
+    fn end(&self, begun: &Measurement) -> FailoverImpact {
         let (before, now) = (&begun.counts, self.data_plane.counts());
         let lacking = self
             .cluster
@@ -110,7 +114,7 @@ impl Assessor {
         while let Some(first) = untold.first() {
             let command = ControlCommand::RecordAftermath(first.clone());
             if let Err(error) = self.cluster.control.propose(command).await {
-                return tracing::debug!(%error, "what came of a takeover waits to be recorded");
+                return tracing::debug!(%error, "cannot record the failover loss; retrying");
             }
             untold.remove(0);
         }

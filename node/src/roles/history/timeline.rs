@@ -1,5 +1,5 @@
-//! The actor that keeps the films of takeovers: `takeover` begins one, `replicate` adds its first
-//! packet, operators read them.
+//! The task that keeps the failover timelines. The takeover task starts each one, and the session publisher
+//! adds its first forwarded packet.
 
 use ha::{Departure, Failover, Timeline};
 use runtime::Mailbox;
@@ -9,9 +9,9 @@ use types::{Epoch, Instant};
 /// Takeovers are rare and each is a few messages; losing one would be a wrong answer, so senders wait.
 pub(crate) const BOUND: usize = 64;
 
-/// News for the film.
+/// An update to the failover timeline.
 #[derive(Clone, Debug)]
-pub(crate) enum Scene {
+pub(crate) enum TimelineEvent {
     /// This node took over.
     TookOver(Failover),
     /// This node has the role no more.
@@ -25,13 +25,13 @@ pub(crate) enum Scene {
     },
 }
 
-/// Keeps the films until nobody can add to them.
-pub(crate) async fn run(mut scenes: Mailbox<Scene>, films: watch::Sender<Timeline>) {
+/// Updates the timelines until all senders are dropped.
+pub(crate) async fn run(mut scenes: Mailbox<TimelineEvent>, timelines: watch::Sender<Timeline>) {
     while let Some(scene) = scenes.next().await {
-        films.send_modify(|timeline| match scene {
-            Scene::TookOver(film) => timeline.took_over(film),
-            Scene::Left(departure) => timeline.left(departure),
-            Scene::FirstPacket { epoch, at } => timeline.first_packet(epoch, at),
+        timelines.send_modify(|timeline| match scene {
+            TimelineEvent::TookOver(film) => timeline.took_over(film),
+            TimelineEvent::Left(departure) => timeline.left(departure),
+            TimelineEvent::FirstPacket { epoch, at } => timeline.first_packet(epoch, at),
         });
     }
 }

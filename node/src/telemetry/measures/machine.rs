@@ -1,13 +1,13 @@
-//! The machine and the process, in the names of OpenTelemetry's conventions (observability.md 4.5), from `/proc` (proc(5)).
+//! Host and process metrics from `/proc` (proc(5)), named by OpenTelemetry's semantic conventions.
 //!
-//! Drivers and sensors may take their time, so a thread that may wait asks, and whoever exports has its last answer.
+//! Drivers and sensors can be slow, so a blocking thread polls them and exporters use its latest result.
 
 use std::path::Path;
 use std::time::Duration;
 
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::{TimeVal, TimeValLike as _};
-use ops::web::WebPort as _;
+
 use telemetry::{Measure, kinds};
 use types::Instant;
 
@@ -16,7 +16,7 @@ use super::sensors;
 use crate::process::format::exact;
 use crate::process::threads::{TICKS_A_SECOND, numbers};
 use crate::status::ha::answer_ha;
-use crate::telemetry::{GLANCE, Telemetry, configured_collector};
+use crate::telemetry::{POLL_INTERVAL, Telemetry, configured_collector};
 
 /// Between two looks.
 const PERIOD: Duration = Duration::from_secs(5);
@@ -29,7 +29,7 @@ pub(in crate::telemetry) async fn follow_machine(ctx: &Telemetry) {
             && !ctx.view.api_settings().is_some_and(|it| it.prometheus)
         {
             ctx.machine.send_replace(Vec::new());
-            tokio::time::sleep(GLANCE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         }
         let (interfaces, now) = (ctx.view.data_plane.interfaces(), ctx.view.clock.now());
@@ -163,7 +163,7 @@ fn of_process(now: Instant) -> Vec<Measure> {
         .ok()
         .map(|it| it.skip(1).count());
     all.extend(open.map(|it| kinds::DESCRIPTORS.of(&[], it)));
-    if let Ok(usage) = getrusage(UsageWho::RUSAGE_self) {
+    if let Ok(usage) = getrusage(UsageWho::RUSAGE_SELF) {
         let seconds = |time: TimeVal| exact(time.num_microseconds().unsigned_abs()) / 1e6;
         let modes = [
             ("user", seconds(usage.user_time())),

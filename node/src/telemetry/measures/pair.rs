@@ -1,4 +1,4 @@
-//! The verdict, replication, consensus, HA links and VRRP (observability.md 4.3).
+//! Metrics of the HA verdict, replication, Raft, HA links and VRRP.
 
 use ha::verdict::Check;
 use telemetry::{Measure, kinds};

@@ -1,5 +1,5 @@
-//! The devices of the data plane as hardware (observability.md 4.5). The kernel does not see all their frames, so traffic is by our
-//! own counters.
+//! Hardware metrics of the data plane's devices. Traffic comes from Tandem's counters, because the kernel
+//! does not see every frame.
 
 use std::collections::BTreeMap;
 

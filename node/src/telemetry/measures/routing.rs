@@ -1,4 +1,4 @@
-//! Routing protocols and peer paths (observability.md 4.4).
+//! Metrics of routing protocols and peer paths.
 
 use forwarding::{Count, KnownPath};
 use proto::ops::{BgpNeighbor, OspfNeighbor};

@@ -1,4 +1,4 @@
-//! What operators use: the API, alarms, events, commits and the store of metrics (observability.md 4.6).
+//! Metrics of the API, alarms, events, commits and the metric store.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Threads and sessions (observability.md 4.1, 4.2).
+//! Metrics of threads and sessions.
 
 use forwarding::lives::{Ending, Lives, Modification, Transport};
 use telemetry::{Measure, kinds};
