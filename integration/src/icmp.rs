@@ -38,13 +38,13 @@ pub struct Message {
 
 /// A socket that hears all ICMP for its host.
 #[derive(Debug)]
-pub struct Ears {
+pub struct IcmpSocket {
     family: Family,
     // A raw socket; what std offers for UDP is what it needs.
     socket: UdpSocket,
 }
 
-impl Ears {
+impl IcmpSocket {
     /// Opens them in `host`; it needs root there, as everybody is in the sandbox.
     pub fn open(host: &Host, family: Family) -> Result<Self> {
         let (domain, protocol) = match family {

@@ -1,11 +1,11 @@
 //! Support for the end-to-end tests: a [`Pair`] of nodes, polling ([`wait`]), cluster commands ([`consensus`]) and traffic
 //! ([`sockets`], [`icmp`]). The tests are targets of the `node` package, because they run its binary.
 
-pub mod agreement;
 pub mod api;
+pub mod bootstrap;
 pub mod capture;
+pub mod consensus;
 pub mod disk;
-pub mod founding;
 pub mod frr;
 pub mod icmp;
 pub mod memory;

@@ -9,12 +9,12 @@ use lab::host::Host;
 use lab::topology::PairWitness;
 use pnet_datalink::{Channel, DataLinkSender};
 
-use crate::wait::PATIENCE;
+use crate::wait::WAIT_TIMEOUT;
 
 /// A UDP socket of `host` at any port of `address`, which waits for datagrams as long as a test does.
 pub fn udp(host: &Host, address: IpAddr) -> Result<UdpSocket> {
     let socket = host.run(|| UdpSocket::bind((address, 0)))??;
-    socket.set_read_timeout(Some(PATIENCE))?;
+    socket.set_read_timeout(Some(WAIT_TIMEOUT))?;
     Ok(socket)
 }
 
@@ -36,9 +36,9 @@ pub fn listener(host: &Host, address: IpAddr) -> Result<TcpListener> {
 
 /// A connection of `host` to `target`.
 pub fn connect(host: &Host, target: SocketAddr) -> Result<TcpStream> {
-    let stream = host.run(|| TcpStream::connect_timeout(&target, PATIENCE))??;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+    let stream = host.run(|| TcpStream::connect_timeout(&target, WAIT_TIMEOUT))??;
+    stream.set_read_timeout(Some(WAIT_TIMEOUT))?;
+    stream.set_write_timeout(Some(WAIT_TIMEOUT))?;
     Ok(stream)
 }
 
@@ -54,7 +54,7 @@ pub fn receive(socket: &UdpSocket) -> Result<(Vec<u8>, SocketAddr)> {
 pub fn stays_silent(socket: &UdpSocket, span: Duration) -> Result<()> {
     socket.set_read_timeout(Some(span))?;
     let heard = receive(socket);
-    socket.set_read_timeout(Some(PATIENCE))?;
+    socket.set_read_timeout(Some(WAIT_TIMEOUT))?;
     ensure!(heard.is_err(), "something arrived: {heard:?}");
     Ok(())
 }
@@ -86,8 +86,8 @@ pub fn tcp_pair(
     let listener = listener(&network.server, server)?;
     let client = connect(&network.client, listener.local_addr()?)?;
     let (server, from) = listener.accept()?;
-    server.set_read_timeout(Some(PATIENCE))?;
-    server.set_write_timeout(Some(PATIENCE))?;
+    server.set_read_timeout(Some(WAIT_TIMEOUT))?;
+    server.set_write_timeout(Some(WAIT_TIMEOUT))?;
     Ok((client, server, from))
 }
 

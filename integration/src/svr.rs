@@ -115,8 +115,8 @@ impl Peers {
         let client = sockets::connect(&self.branch.network.client, listener.local_addr()?)?;
         let (server, from) = listener.accept()?;
         ensure!(from == client.local_addr()?, "the server sees {from}");
-        server.set_read_timeout(Some(wait::PATIENCE))?;
-        server.set_write_timeout(Some(wait::PATIENCE))?;
+        server.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
+        server.set_write_timeout(Some(wait::WAIT_TIMEOUT))?;
         Ok((client, server))
     }
 

@@ -9,7 +9,7 @@ use nix::time::{ClockId, clock_gettime};
 const PAUSE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
 
 /// What anything here may take on a machine that is busy with something else.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Looks until `found` finds something; fails with `what` and the last look's words.
 ///
@@ -22,8 +22,8 @@ pub fn until<T>(what: &str, mut found: impl FnMut() -> Result<Option<T>>) -> Res
             Ok(None) => String::from("not yet"),
             Err(error) => format!("{error:#}"),
         };
-        if now().saturating_sub(begun) > PATIENCE {
-            bail!("still waiting after {PATIENCE:?} for {what}: {seen}");
+        if now().saturating_sub(begun) > WAIT_TIMEOUT {
+            bail!("still waiting after {WAIT_TIMEOUT:?} for {what}: {seen}");
         }
         rest(begun);
     }

@@ -233,9 +233,9 @@ fn words_of_the_world(path: &Path) -> Vec<(usize, &'static str)> {
 #[test]
 fn unsafe_code_lives_only_where_the_architecture_says() {
     const HOMES: &[&str] = &[
-        "forwarding/src/port/packet_socket.rs",
-        "forwarding/src/device/ethtool.rs",
-        "forwarding/src/device/now.rs",
+        "forwarding/src/io/port/packet_socket.rs",
+        "forwarding/src/io/device/ethtool.rs",
+        "forwarding/src/io/device/lookup.rs",
         "forwarding/xdp/src/layout.rs",
         "proto/runtime/src/scheduling.rs",
         "forwarding/xdp/src/receiver.rs",

@@ -11,7 +11,10 @@ use crate::architecture::root;
 
 fn pages() -> Vec<(PathBuf, String)> {
     let folders = ["", "docs", "docs/design", "docs/operate", "docs/protocol"];
-    let files = folders.iter().flat_map(|it| root().join(it).read_dir().unwrap()).map(|it| it.unwrap().path());
+    let files = folders
+        .iter()
+        .flat_map(|it| root().join(it).read_dir().unwrap())
+        .map(|it| it.unwrap().path());
     files
         .filter(|file| file.extension().is_some_and(|it| it == "md"))
         .map(|file| (file.clone(), read_to_string(file).unwrap()))
@@ -24,12 +27,22 @@ fn example(name: &str) -> String {
 
 /// A `conf` block is a whole configuration or adds to one of the examples.
 fn check_configuration(block: &str) -> Result<(), String> {
-    let bases = [String::new(), example("site.conf"), example("dual-router.conf"), example("peers.conf")];
-    let errors = bases.map(|base| match config::parse(&pretend(&hide(&(base + block)))) {
-        Ok(candidate) => candidate.validate().err().map(|it| format!("{it:?}")),
-        Err(error) => Some(format!("{error:?}")),
-    });
-    errors.into_iter().collect::<Option<Vec<_>>>().map_or(Ok(()), |all| Err(all.join("\nor: ")))
+    let bases = [
+        String::new(),
+        example("site.conf"),
+        example("dual-router.conf"),
+        example("peers.conf"),
+    ];
+    let errors = bases.map(
+        |base| match config::parse(&pretend(&hide(&(base + block)))) {
+            Ok(candidate) => candidate.validate().err().map(|it| format!("{it:?}")),
+            Err(error) => Some(format!("{error:?}")),
+        },
+    );
+    errors
+        .into_iter()
+        .collect::<Option<Vec<_>>>()
+        .map_or(Ok(()), |all| Err(all.join("\nor: ")))
 }
 
 /// A `toml` block is a whole `node.toml` or replaces keys of the example.
@@ -40,7 +53,9 @@ fn check_node_toml(block: &str) -> Result<(), String> {
         file.clear();
     }
     file.extend(keys);
-    config::bootstrap::read(&file.to_string()).map(drop).map_err(|it| format!("{it:?}"))
+    config::bootstrap::read(&file.to_string())
+        .map(drop)
+        .map_err(|it| format!("{it:?}"))
 }
 
 #[test]
@@ -52,11 +67,17 @@ fn configuration_examples_are_valid() {
             let result = match language {
                 "conf" => check_configuration(body),
                 "toml" => check_node_toml(body),
-                _ if body.split_whitespace().take(2).eq(["config", "authority"]) => Err("mark this block as `conf`".into()),
+                _ if body.split_whitespace().take(2).eq(["config", "authority"]) => {
+                    Err("mark this block as `conf`".into())
+                }
                 _ => continue,
             };
             checked += 1;
-            errors.extend(result.err().map(|it| format!("{}:\n{body}{it}\n", page.display())));
+            errors.extend(
+                result
+                    .err()
+                    .map(|it| format!("{}:\n{body}{it}\n", page.display())),
+            );
         }
     }
     assert!(errors.is_empty(), "{}", errors.join("\n"));
@@ -67,16 +88,35 @@ fn configuration_examples_are_valid() {
 #[test]
 fn links_lead_to_files_and_headings() {
     let anchor = |heading: &str| -> String {
-        let words = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
-        words.chars().filter(|c| c.is_alphanumeric() || "-_".contains(*c)).collect()
+        let words = heading
+            .trim_start_matches('#')
+            .trim()
+            .to_lowercase()
+            .replace(' ', "-");
+        words
+            .chars()
+            .filter(|c| c.is_alphanumeric() || "-_".contains(*c))
+            .collect()
     };
     let mut broken = Vec::new();
     for (page, text) in pages() {
-        let links = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+        let links = text
+            .split("](")
+            .skip(1)
+            .filter_map(|rest| rest.split(')').next());
         for link in links.filter(|link| !link.contains("://")) {
             let (file, heading) = link.split_once('#').unwrap_or((link, ""));
-            let target = if file.is_empty() { page.clone() } else { page.with_file_name(file) };
-            let has_heading = || read_to_string(&target).unwrap().lines().any(|line| line.starts_with('#') && anchor(line) == heading);
+            let target = if file.is_empty() {
+                page.clone()
+            } else {
+                page.with_file_name(file)
+            };
+            let has_heading = || {
+                read_to_string(&target)
+                    .unwrap()
+                    .lines()
+                    .any(|line| line.starts_with('#') && anchor(line) == heading)
+            };
             if !(target.exists() && (heading.is_empty() || has_heading())) {
                 broken.push(format!("{}: {link}", page.display()));
             }

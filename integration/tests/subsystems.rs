@@ -16,7 +16,10 @@ fn subsystems_have_no_import_cycle() {
         assert!(imports.values().flatten().count() > 5, "{imports:?}");
         for name in imports.values().flatten() {
             // A re-export or a `use crate::{…}` list would hide the subsystem.
-            assert!(imports.contains_key(name), "{folder}: write `crate::SUBSYSTEM::…` instead of `crate::{name}`");
+            assert!(
+                imports.contains_key(name),
+                "{folder}: write `crate::SUBSYSTEM::…` instead of `crate::{name}`"
+            );
         }
         assert_eq!(cycles(imports), Imports::new(), "{folder}");
     }
@@ -55,8 +58,15 @@ fn imports(source: &Path) -> Imports {
             if line.ends_with("mod tests {") {
                 to_root.push_str("super::");
             }
-            let code = line.split("//").next().unwrap().replace(&to_root, "crate::");
-            let names = code.split("crate::").skip(1).filter_map(|rest| rest.split(|c: char| !c.is_alphanumeric() && c != '_').next());
+            let code = line
+                .split("//")
+                .next()
+                .unwrap()
+                .replace(&to_root, "crate::");
+            let names = code.split("crate::").skip(1).filter_map(|rest| {
+                rest.split(|c: char| !c.is_alphanumeric() && c != '_')
+                    .next()
+            });
             imported.extend(names.filter(|name| *name != subsystem).map(str::to_owned));
         }
     });

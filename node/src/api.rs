@@ -155,7 +155,7 @@ impl ops::Node for Api {
     }
 
     fn drops(&self) -> Answer<'_, DropsReply> {
-        let drops = self.view.data_plane.drops();
+        let drops = self.view.data_plane.status().drops();
         Box::pin(async {
             Ok(ops::view::drops(
                 drops.into_iter().map(|drop| (drop.reason, drop.count)),
@@ -202,7 +202,7 @@ impl ops::Node for Api {
 
     fn neighbors(&self) -> Answer<'_, NeighborsReply> {
         Box::pin(async {
-            let records = self.view.data_plane.neighbors();
+            let records = self.view.data_plane.status().neighbors();
             Ok(ops::view::neighbors(records, |giid| {
                 self.view.interface_name(giid)
             }))

@@ -151,8 +151,8 @@ impl HealthMonitor {
             if is_metered {
                 memory.damaged_stores = raft::damaged_stores(&self.data_directory);
                 let (processors, opened) = (
-                    self.data_plane.processors(),
-                    self.data_plane.counts().opened,
+                    self.data_plane.status().processors(),
+                    self.data_plane.status().counts().opened,
                 );
                 self.census
                     .send_replace(meter.sample(now, processors, opened, limits));
@@ -183,7 +183,7 @@ impl HealthMonitor {
             sessions: total.sessions,
             checksum: total.sum,
         };
-        let counts = self.data_plane.counts();
+        let counts = self.data_plane.status().counts();
         let programmed = TableProof {
             sessions: counts.sessions,
             checksum: counts.digest,

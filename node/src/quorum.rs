@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::bootstrap::WithoutQuorum;
-use ha::survivor::{Action, Doubt, Event, Facts, Policy, Survivor, Verdict};
+use ha::survivor::{Action, Event, Facts, Policy, Survivor, Verdict, WaitReason};
 use raft::{Control, Health, MemberKind};
 use raft_state::SurvivalReason;
 use runtime::{Clock, Shutdown};
@@ -274,7 +274,7 @@ impl View {
             Verdict::Frozen => true,
             Verdict::Waiting(doubts) => !doubts
                 .iter()
-                .any(|doubt| matches!(doubt, Doubt::Election { .. })),
+                .any(|doubt| matches!(doubt, WaitReason::Election { .. })),
             Verdict::Settled | Verdict::Surviving => false,
         }
     }

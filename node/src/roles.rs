@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use ha::placement::STRAY;
 use raft_state::ControlState;
-use types::{Epoch, Gates, GroupId, Instant, Name, Parting, PeerState};
+use types::{Epoch, Gates, GroupId, Instant, Name, PeerState, SwitchoverReason};
 use vrrp::GroupStatus;
 
 use switchover::{Role, failover_target};
@@ -139,7 +139,7 @@ impl Roles {
         let ours = self.iter().filter(|role| role.is_ours());
         let leaving: Vec<_> = ours.map(|role| (role, role.clock.now())).collect();
         for (role, _) in &leaving {
-            role.redundancy.release(Parting::Stop);
+            role.redundancy.release(SwitchoverReason::Stop);
         }
         for (role, begun) in leaving {
             let outcome = role.watch(begun, timeout, |_| true).await;

@@ -329,8 +329,12 @@ impl Router {
         {
             view.routing = before;
         } else {
-            self.retired
-                .push(self.around.data_plane.route(view.routing.clone()));
+            self.retired.push(
+                self.around
+                    .data_plane
+                    .routes()
+                    .publish(view.routing.clone()),
+            );
         }
         self.updates
             .looked(began, is_new.then(|| self.around.clock.now()));

@@ -6,7 +6,7 @@ use anyhow::{Context, bail};
 use runtime::{Outlet, Subsystem, SubsystemEnd};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{oneshot, watch};
-use types::Parting;
+use types::SwitchoverReason;
 
 use crate::bootstrap::removed::{RemovalWatch, Removed};
 use crate::replication::divergence::{Diverged, DivergenceMonitor};
@@ -42,7 +42,7 @@ impl ShutdownSteps {
         if let Some(role) = role.filter(|role| self.is_alone && role.is_ours()) {
             // Another router, if there is one, takes over after its skew time (RFC 9568 §6.4.2).
             let skew = role.redundancy.status().interval.min(SKEW);
-            role.hand_over(Parting::Stop, skew).await;
+            role.hand_over(SwitchoverReason::Stop, skew).await;
         }
         if !view.borrow().speaks_for_itself {
             return;

@@ -182,7 +182,7 @@ fn start(
     local::warn_about_cores(node, process.cores);
     let state = cluster.control.state();
     let heard = (site.peer().map(|peer| peer.id), heartbeat_key);
-    let found = data_plane.devices();
+    let found = data_plane.interfaces().devices();
     let names = router.redundancy_groups.iter().map(|group| &group.name);
     let planned = plan::redundancy::groups(router).filter_map(|group @ (_, configured)| {
         let seen = seen_epoch(&state, &configured.name, &names);
@@ -193,7 +193,7 @@ fn start(
     if let Some(first) = roles.first() {
         let life = cluster.state.incarnation().0;
         let fabric = plan::redundancy::fabric(bootstrap, &first.name, heartbeat_key, life);
-        if let Err(error) = data_plane.join_fabric(&fabric, subsystem) {
+        if let Err(error) = data_plane.fabric().join(&fabric, subsystem) {
             tracing::warn!(%error, "cannot start the fabric; neither node can use the other's links");
         }
     }

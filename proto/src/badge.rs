@@ -12,14 +12,14 @@ const KEY: &str = "tandem-key-bin";
 
 /// The credentials and target node of a call.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Badge {
+pub struct CallMetadata {
     /// What the caller shows.
     pub credentials: Credentials,
     /// `None` for the node whose socket it is.
     pub node: Option<String>,
 }
 
-impl Badge {
+impl CallMetadata {
     /// That of a call. What is there and cannot be read is empty, so that it is nobody's and not the account's own.
     pub fn of(metadata: &MetadataMap) -> Self {
         let text = |name| {
@@ -38,7 +38,7 @@ impl Badge {
     }
 }
 
-impl Interceptor for Badge {
+impl Interceptor for CallMetadata {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         let shown = match &self.credentials {
             Credentials::None => Vec::new(),

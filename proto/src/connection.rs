@@ -19,7 +19,7 @@ const SILENCE: Duration = Duration::from_secs(3);
 const FIRST_WORDS: usize = 24;
 
 /// The connection `S` with its admission permit `P`.
-pub struct Guest<S, P> {
+pub struct AdmittedConnection<S, P> {
     stream: S,
     /// Bytes that it has said, up to [`FIRST_WORDS`].
     said: usize,
@@ -28,7 +28,7 @@ pub struct Guest<S, P> {
     place: P,
 }
 
-impl<S, P> Guest<S, P> {
+impl<S, P> AdmittedConnection<S, P> {
     /// Lets `stream` in. It has three seconds for its first words; then reads fail with
     /// [`io::ErrorKind::TimedOut`].
     pub fn new(stream: S, place: P) -> Self {
@@ -46,13 +46,13 @@ impl<S, P> Guest<S, P> {
     }
 }
 
-impl<S: fmt::Debug, P> fmt::Debug for Guest<S, P> {
+impl<S: fmt::Debug, P> fmt::Debug for AdmittedConnection<S, P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Guest {:?}", self.stream)
     }
 }
 
-impl<S: AsyncRead + Unpin, P: Unpin> AsyncRead for Guest<S, P> {
+impl<S: AsyncRead + Unpin, P: Unpin> AsyncRead for AdmittedConnection<S, P> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -75,7 +75,7 @@ impl<S: AsyncRead + Unpin, P: Unpin> AsyncRead for Guest<S, P> {
     }
 }
 
-impl<S: AsyncWrite + Unpin, P: Unpin> AsyncWrite for Guest<S, P> {
+impl<S: AsyncWrite + Unpin, P: Unpin> AsyncWrite for AdmittedConnection<S, P> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -105,7 +105,7 @@ impl<S: AsyncWrite + Unpin, P: Unpin> AsyncWrite for Guest<S, P> {
     }
 }
 
-impl<S: Connected, P> Connected for Guest<S, P> {
+impl<S: Connected, P> Connected for AdmittedConnection<S, P> {
     type ConnectInfo = S::ConnectInfo;
 
     fn connect_info(&self) -> S::ConnectInfo {
@@ -125,7 +125,7 @@ mod tests {
     async fn who_says_nothing_is_shown_out_and_gives_its_place_back() {
         let place = Arc::new(());
         let (_silent, stream) = tokio::io::duplex(64);
-        let mut guest = Guest::new(stream, Arc::clone(&place));
+        let mut guest = AdmittedConnection::new(stream, Arc::clone(&place));
         let early = tokio::time::timeout(SILENCE / 2, guest.read_u8()).await;
         assert!(early.is_err(), "it has not said anything yet");
         let end = guest.read_u8().await.unwrap_err();
@@ -138,7 +138,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn who_has_said_something_may_be_silent() {
         let (mut speaker, stream) = tokio::io::duplex(64);
-        let mut guest = Guest::new(stream, ());
+        let mut guest = AdmittedConnection::new(stream, ());
         speaker.write_all(&[b'x'; FIRST_WORDS]).await.unwrap();
         guest.read_exact(&mut [0; FIRST_WORDS]).await.unwrap();
         let more = tokio::time::timeout(2 * SILENCE, guest.read_u8()).await;

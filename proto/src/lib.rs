@@ -30,7 +30,7 @@ pub mod badge;
 mod connection;
 mod stamp;
 
-pub use connection::Guest;
+pub use connection::AdmittedConnection;
 pub use stamp::{Stamp, Stamped};
 
 /// All schemas as an encoded `FileDescriptorSet`, for reflection.

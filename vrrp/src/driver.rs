@@ -24,7 +24,7 @@ use runtime::scheduling::{run_in_real_time, run_in_short_slices};
 use runtime::{Clock, Outlet, Shutdown};
 use types::{Epoch, EpochGate, Instant};
 use vrrp_machine::{
-    Cause, DualActive, Event as MachineEvent, Group, Handicap, MemberId, PeerClaim,
+    Cause, DualActive, Event as MachineEvent, Group, MemberId, PeerClaim, PriorityPenalty,
 };
 
 use crate::bound_member::BoundMember;
@@ -66,7 +66,7 @@ pub(crate) struct Driver {
     /// The list that `neighbors` follows.
     tracked: Arc<Vec<NeighborPlan>>,
     /// What the machine knows of them.
-    handicap: Handicap,
+    handicap: PriorityPenalty,
     in_maintenance: bool,
     is_paired: bool,
     injected_fault: Option<fault_injection::InjectedFault>,
@@ -122,7 +122,7 @@ impl Driver {
         Ok(Self {
             neighbors: Neighbors::new(group.question_interval(), number_of(boot)),
             tracked: Arc::default(),
-            handicap: Handicap::default(),
+            handicap: PriorityPenalty::default(),
             in_maintenance: false,
             is_paired: false,
             injected_fault: None,

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU32, AtomicU64, O
 use arc_swap::ArcSwap;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use runtime::{Clock, Outlet, Subsystem};
-use types::{Epoch, EpochGate, Giid, Instant, NodeId, Parting, PerGroup};
-use vrrp_machine::{AdvertInterval, Group, Handicap, InvalidGroup, MemberId, Priority};
+use types::{Epoch, EpochGate, Giid, Instant, NodeId, PerGroup, SwitchoverReason};
+use vrrp_machine::{AdvertInterval, Group, InvalidGroup, MemberId, Priority, PriorityPenalty};
 
 use crate::bound_member::BoundMember;
 use crate::driver::{Driver, Outputs};
@@ -22,14 +22,14 @@ const THREADS: PerGroup<&str> =
     PerGroup(["heartbeat", "heartbeat-2", "heartbeat-3", "heartbeat-4"]);
 
 /// The reasons for a release, in the form in which they travel. Of two at once the first one of these counts.
-const PARTINGS: [Parting; 7] = [
-    Parting::Stop,
-    Parting::Order,
-    Parting::Maintenance,
-    Parting::Drill,
-    Parting::OutOfReach,
-    Parting::Apart,
-    Parting::Revert,
+const PARTINGS: [SwitchoverReason; 7] = [
+    SwitchoverReason::Stop,
+    SwitchoverReason::Order,
+    SwitchoverReason::Maintenance,
+    SwitchoverReason::Drill,
+    SwitchoverReason::OutOfReach,
+    SwitchoverReason::Apart,
+    SwitchoverReason::Revert,
 ];
 const NO_RELEASE: u8 = u8::MAX;
 
@@ -47,7 +47,7 @@ pub(crate) struct Requests {
     peer: AtomicU16,
     neighbors: ArcSwap<Vec<NeighborPlan>>,
     members: ArcSwap<Vec<BoundMember>>,
-    handicap: ArcSwap<Handicap>,
+    handicap: ArcSwap<PriorityPenalty>,
     in_maintenance: AtomicBool,
     announce: AtomicBool,
     play_dead: AtomicBool,
@@ -70,7 +70,7 @@ impl Requests {
     }
 
     /// Why a release was ordered since the last call, if so.
-    pub(crate) fn take_release(&self) -> Option<Parting> {
+    pub(crate) fn take_release(&self) -> Option<SwitchoverReason> {
         let place = self.release.swap(NO_RELEASE, Ordering::AcqRel);
         PARTINGS.get(usize::from(place)).copied()
     }
@@ -87,7 +87,7 @@ impl Requests {
     }
 
     /// What the node lacks beside neighbours.
-    pub(crate) fn handicap(&self) -> Handicap {
+    pub(crate) fn handicap(&self) -> PriorityPenalty {
         **self.handicap.load()
     }
 
@@ -167,7 +167,7 @@ impl Handle {
     }
 
     /// What else the node lacks counts like tracked neighbours.
-    pub fn weigh(&self, handicap: Handicap) {
+    pub fn weigh(&self, handicap: PriorityPenalty) {
         if self.orders.handicap() != handicap {
             self.orders.handicap.store(Arc::new(handicap));
             self.wake();
@@ -206,7 +206,7 @@ impl Handle {
 
     /// Hands the role over. A node that is not Active does nothing. Packets go on through this node until another one has the role; when nobody takes it
     /// within a few down intervals it comes back.
-    pub fn release(&self, parting: Parting) {
+    pub fn release(&self, parting: SwitchoverReason) {
         tracing::info!(reason = ?parting, "redundancy group is asked to hand over");
         let place = PARTINGS.iter().position(|known| *known == parting);
         let place = place.and_then(|place| u8::try_from(place).ok());

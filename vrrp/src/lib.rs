@@ -45,6 +45,6 @@ pub use status::{
     Scheduling, Step,
 };
 pub use vrrp_machine::{
-    Cause, DualActive, Family, GroupState, Handicap, MemberId, PROBE_HOLDS, Priority, REHEARSAL,
-    Standing, StateName, Tracked, Tracker,
+    Cause, DualActive, Family, GroupState, MemberId, PROBE_HOLDS, Priority, PriorityPenalty,
+    REHEARSAL, Standing, StateName, Tracked, Tracker,
 };

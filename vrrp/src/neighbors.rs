@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use types::{Instant, MacAddr};
 use vrrp_machine::tracking::SHORTEST;
-use vrrp_machine::{Handicap, Standing, Tracked, Tracker};
+use vrrp_machine::{PriorityPenalty, Standing, Tracked, Tracker};
 use wire::bfd::Hops;
 
 use crate::bfd::{Bfd, Verdict};
@@ -153,10 +153,10 @@ impl Neighbors {
 
     /// What those that are out of reach take from this node's priority. Behind a link that is down nobody can be reached, and
     /// that link has a weight of its own.
-    pub(crate) fn handicap(&self, has_link: impl Fn(&str) -> bool) -> Handicap {
+    pub(crate) fn handicap(&self, has_link: impl Fn(&str) -> bool) -> PriorityPenalty {
         let tracked = self.tracked.iter();
         let tracked = tracked.filter(|neighbor| has_link(&neighbor.plan.device));
-        Handicap::of(tracked.map(|neighbor| Tracked {
+        PriorityPenalty::of(tracked.map(|neighbor| Tracked {
             standing: neighbor.tracker.standing(),
             is_doubtful: neighbor.is_doubtful(),
             weight: neighbor.plan.weight,

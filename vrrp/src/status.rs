@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use types::{Durations, Epoch, Giid, Instant, Name, NodeId, Parting, PeerState, Vrid};
+use types::{Durations, Epoch, Giid, Instant, Name, NodeId, PeerState, SwitchoverReason, Vrid};
 use vrrp_machine::group::links_down;
 use vrrp_machine::{AdvertInterval, DualActive, Family, GroupState, Standing, StateName};
 
@@ -135,7 +135,7 @@ pub struct PeerStatus {
     /// The weight of what it does not reach: tracked neighbours, and links that are down.
     pub lost: u16,
     /// Why it has given the role away, if it has not had it since.
-    pub parting: Option<Parting>,
+    pub parting: Option<SwitchoverReason>,
 }
 
 impl GroupStatus {

@@ -10,7 +10,7 @@ use ahash::HashMap;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use runtime::Shutdown;
 use types::{DropReason, Giid, Instant, Part, PerGroup};
-use wire::fabric::{Errand, Message, OFFLOAD_LEN, Seen, Terms};
+use wire::fabric::{Message, OFFLOAD_LEN, RelayReason, Seen, Terms};
 use wire::{arp, build, ndp};
 
 use crate::control::context::Context;
@@ -161,17 +161,19 @@ impl FabricAgent {
     /// Towards the network, or towards the session processors.
     fn pass_on(
         &mut self,
-        (errand, interface): (Errand, Giid),
+        (errand, interface): (RelayReason, Giid),
         (frame, offload): (&[u8], [u8; OFFLOAD_LEN]),
         now: Instant,
     ) {
         let offload = VnetHeader::from_peer(offload).offload();
         let stage = match (errand, self.lent.get_mut(&interface)) {
-            (Errand::Session, _) => Stage::Crossed,
-            (Errand::Link, Some(Lent { port: Ok(port), .. })) => return port.queue(frame, offload),
-            (Errand::Link, _) if self.borrowed.contains_key(&interface) => Stage::Arrived,
+            (RelayReason::Session, _) => Stage::Crossed,
+            (RelayReason::Link, Some(Lent { port: Ok(port), .. })) => {
+                return port.queue(frame, offload);
+            }
+            (RelayReason::Link, _) if self.borrowed.contains_key(&interface) => Stage::Arrived,
             // The last ones of a link that is not used any more.
-            (Errand::Link, _) => return self.count(DropReason::EgressDown, 1),
+            (RelayReason::Link, _) => return self.count(DropReason::EgressDown, 1),
         };
         self.context
             .inject((interface, stage), (frame, offload), now);
@@ -333,7 +335,7 @@ impl FabricAgent {
             let fabric = &self.context.shared.fabric;
             // It is said again.
             let _lost = fabric.carry(
-                (Errand::Link, interface.plan.giid),
+                (RelayReason::Link, interface.plan.giid),
                 whole,
                 &mut self.datagram,
             );

@@ -29,7 +29,7 @@ use parking_lot::Mutex;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use types::{Giid, Instant, NodeId};
 use wire::PairKey;
-use wire::fabric::{Codec, Errand, MAX_FRAME};
+use wire::fabric::{Codec, MAX_FRAME, RelayReason};
 
 use crate::io::port::{Offload, VnetHeader};
 use crate::io::waker::Waker;
@@ -163,7 +163,7 @@ impl Fabric {
     /// Gives the other node a frame; `false` when the link did not take it. `datagram` is memory to write it in.
     pub(crate) fn carry(
         &self,
-        errand: (Errand, Giid),
+        errand: (RelayReason, Giid),
         (frame, offload): (&[u8], Offload),
         datagram: &mut Vec<u8>,
     ) -> bool {

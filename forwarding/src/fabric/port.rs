@@ -5,7 +5,7 @@ use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 
 use types::{Giid, MacAddr};
-use wire::fabric::Errand;
+use wire::fabric::RelayReason;
 use wire::{Payload, packet};
 use xdp::Receiver;
 
@@ -49,7 +49,11 @@ impl FabricPort {
             if is_for_router(frame, &self.accepted) && is_wanted(frame) {
                 let frame = (&*frame, offload);
                 let fabric = &self.fabric;
-                if !fabric.carry((Errand::Link, self.interface), frame, &mut self.datagram) {
+                if !fabric.carry(
+                    (RelayReason::Link, self.interface),
+                    frame,
+                    &mut self.datagram,
+                ) {
                     self.carried.refused += 1;
                 }
             }
@@ -92,7 +96,7 @@ impl Port for FabricPort {
         if self.lane.now() != Use::Borrowed {
             self.own.queue(frame, offload);
         } else if self.fabric.carry(
-            (Errand::Link, self.interface),
+            (RelayReason::Link, self.interface),
             (frame, offload),
             &mut self.datagram,
         ) {

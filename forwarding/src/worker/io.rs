@@ -9,7 +9,7 @@ use std::sync::Arc;
 use runtime::Outlet;
 use session::table::{EvictedFlow, Moving, OffloadUsage};
 use types::{DropReason, Epoch, FlowKey, Giid, GroupId, Instant};
-use wire::fabric::Errand;
+use wire::fabric::RelayReason;
 
 use crate::fast_path::{FastPath, FlowEntry};
 use crate::io::backend::{PortChange, WorkerPort};
@@ -201,7 +201,7 @@ impl Outbox for WorkerIo {
     }
 
     fn cross(&mut self, ingress: Giid, frame: &[u8], offload: Offload) -> bool {
-        let errand = (Errand::Session, ingress);
+        let errand = (RelayReason::Session, ingress);
         let fabric = &self.shared.fabric;
         fabric.carry(errand, (frame, offload), &mut self.datagram)
     }

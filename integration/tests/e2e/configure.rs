@@ -81,7 +81,7 @@ fn a_commit_runs_on_both_nodes_and_a_restart_does_not_bring_the_old_one_back(
         both_run(&pair, last, &slower)?;
         let words = pair.last_words(Member::Node(side), 1_000);
         ensure!(
-            words.contains("is not the configuration in force"),
+            words.contains("differs from the running configuration"),
             "{words}"
         );
         // Not even for a moment has it begun with an older one.

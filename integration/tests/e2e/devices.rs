@@ -116,7 +116,7 @@ fn a_node_goes_on_as_before_until_it_has_the_device(sandbox: &Sandbox) -> Result
     let load = Load::start(&pair, CONNECTIONS)?;
     pair.copied(load.sessions())?;
     let text = with_wan1(&pair, active)?;
-    let objects = format!("node {} objects", active.name());
+    let objects = format!("node {} rejects the configuration", active.name());
     pair.commit(active.other(), &text)?
         .is(1, &[&objects, "wan1"])?;
     pair.commit_with(active.other(), &text, &["--validate-local"])?
@@ -176,7 +176,7 @@ fn what_a_machine_has_against_the_configuration_is_said(sandbox: &Sandbox) -> Re
     host.apply(&[Change::Address("lo", net(LAN_GATEWAY, 32))])?;
     says(
         &pair,
-        &format!("the kernel has our address {LAN_GATEWAY} on network device 'lo'"),
+        &format!("{LAN_GATEWAY} is also configured in the kernel on network device 'lo'"),
     )?;
 
     // A family that goes is a virtual router that goes, which takes a start. Whoever has its addresses next is not contradicted.
@@ -190,7 +190,7 @@ fn what_a_machine_has_against_the_configuration_is_said(sandbox: &Sandbox) -> Re
     });
     let without_v6: Vec<_> = without_v6.collect();
     let answer = pair.commit(active, &without_v6.join("\n"))?;
-    answer.did("VRRP's timers, priorities and VRIDs, or what is shared")?;
+    answer.did("VRRP's timers, priorities or VRIDs, the shared interfaces")?;
     for side in Side::BOTH {
         says(&pair, &format!("node {}: VRRP's timers", side.name()))?;
     }

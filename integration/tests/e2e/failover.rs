@@ -32,7 +32,7 @@ const CONNECTIONS: u32 = 50;
 
 /// Causes of a takeover that the former active node asked for: by heartbeat, or by advertisement of
 /// priority zero, whichever is read first.
-const GAVE_WAY: [&str; 2] = ["the peer gave way", "the active router resigned"];
+const STEPPED_DOWN: [&str; 2] = ["the peer stepped down", "the active router resigned"];
 
 /// Why a node took over last, in its own words.
 fn cause(view: &HaView) -> &str {
@@ -121,7 +121,9 @@ fn a_lost_lan_link_moves_everything_at_once(sandbox: &Sandbox) -> Result<()> {
     ensure!(!pair.ha(active)?.is_active(), "both nodes are active");
     // The node itself saw it and let go: nobody had to miss its advertisements.
     ensure!(
-        GAVE_WAY.iter().any(|known| cause(&view).starts_with(known)),
+        STEPPED_DOWN
+            .iter()
+            .any(|known| cause(&view).starts_with(known)),
         "the cause was: {}",
         cause(&view)
     );
@@ -186,7 +188,9 @@ fn a_planned_stop_hands_over(sandbox: &Sandbox) -> Result<()> {
     let view = pair.active(active.other())?;
     load.everything_goes_on()?;
     ensure!(
-        GAVE_WAY.iter().any(|known| cause(&view).starts_with(known)),
+        STEPPED_DOWN
+            .iter()
+            .any(|known| cause(&view).starts_with(known)),
         "the cause was: {}",
         cause(&view)
     );

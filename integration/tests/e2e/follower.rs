@@ -160,7 +160,8 @@ impl Follower {
     fn next(&mut self, pair: &Pair) -> Result<News> {
         let Self(runtime, client) = self;
         Ok(pair.network.witness.run(|| {
-            runtime.block_on(async { tokio::time::timeout(wait::PATIENCE, client.next()).await })
+            runtime
+                .block_on(async { tokio::time::timeout(wait::WAIT_TIMEOUT, client.next()).await })
         })???)
     }
 

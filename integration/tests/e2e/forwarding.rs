@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::icmp::{Ears, Family};
+use integration::icmp::{Family, IcmpSocket};
 use integration::sockets::{
     bulk, connect, listener, receive, stays_silent, tcp_pair, there_and_back, udp, udp_to,
 };
@@ -244,7 +244,7 @@ fn without_the_process_no_packet_passes_and_no_kernel_answers(sandbox: &Sandbox)
     said.send(b"the way is open")?;
     receive(&heard)?;
     pair.kill(Member::Node(active.other()))?;
-    let ears = Ears::open(&pair.network.client, Family::V4)?;
+    let ears = IcmpSocket::open(&pair.network.client, Family::V4)?;
 
     pair.signal(Member::Node(active), Signal::SIGSTOP)?;
     while ears.next().is_some() {}
@@ -267,7 +267,7 @@ fn without_the_process_no_packet_passes_and_no_kernel_answers(sandbox: &Sandbox)
 
     // What waited in queues and in TCP's memory arrives as soon as the process goes on.
     pair.signal(Member::Node(active), Signal::SIGCONT)?;
-    server.set_read_timeout(Some(wait::PATIENCE))?;
+    server.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
     let mut words = [0; 12];
     server.read_exact(&mut words)?;
     ensure!(&words == b"still there?", "{words:?}");

@@ -3,7 +3,7 @@
 use std::net::UdpSocket;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::agreement::Agreement;
+use integration::consensus::ClusterStatus;
 use integration::partition::Shared::{Lan, Wan};
 use integration::{Disk, Files, Pair, sockets, wait};
 use lab::cluster::Member;
@@ -43,7 +43,7 @@ fn a_frozen_node_goes_on_by_an_operators_word_and_says_whose(sandbox: &Sandbox) 
         .is(REFUSED, &["has a quorum already"])?;
     pair.tell(first, &FORCE)?
         .is(REFUSED, &["has a quorum already"])?;
-    pair.tell(first, &THAW)?.is(REFUSED, &["has not frozen"])?;
+    pair.tell(first, &THAW)?.is(REFUSED, &["is not frozen"])?;
 
     pair.kill(Member::Node(second))?;
     frozen(&pair, first)?;
@@ -61,7 +61,7 @@ fn a_frozen_node_goes_on_by_an_operators_word_and_says_whose(sandbox: &Sandbox) 
     // Once is enough.
     pair.tell(first, &SURVIVE)?
         .is(REFUSED, &["has a quorum already"])?;
-    pair.tell(first, &THAW)?.is(REFUSED, &["has not frozen"])?;
+    pair.tell(first, &THAW)?.is(REFUSED, &["is not frozen"])?;
     load.everything_goes_on()?;
 
     pair.start(Member::Node(second))?;
@@ -184,7 +184,7 @@ fn who_gave_way_to_a_node_that_died_goes_on_with_what_it_had(sandbox: &Sandbox) 
     // What the dead winner had committed alone is lost no more than anything else.
     pair.start(Member::Node(winner))?;
     pair.ready()?;
-    let all = |seen: &Agreement| u64::try_from(seen.candidates.len()) == Ok(COMMITS);
+    let all = |seen: &ClusterStatus| u64::try_from(seen.candidates.len()) == Ok(COMMITS);
     pair.agrees(loser, "the winner's configurations", all)?;
     let together = pair.settled()?;
     ensure!(together.lineage == (3, loser.name().into()), "{together:?}");
@@ -217,7 +217,7 @@ fn after_a_power_cut_that_cost_a_store_both_nodes_say_what_to_do(sandbox: &Sandb
         Ok(Some(()))
     })?;
     pair.agrees(whole, "what became of the other one", |seen| {
-        seen.says("has come back with an empty store") && seen.says("cluster survive --force")
+        seen.says("has returned with an empty store") && seen.says("cluster force-quorum --force")
     })?;
     pair.tell(whole, &FORCE)?.did("Generation 2")?;
     pair.ready()?;
@@ -239,19 +239,19 @@ fn frozen_pair() -> Files<'static> {
 /// It has frozen, refuses what it cannot do for sure, and names the way on.
 fn frozen(pair: &Pair, side: Side) -> Result<()> {
     pair.agrees(side, "the freeze and its end", |seen| {
-        seen.state == "frozen" && seen.says("tandem request cluster thaw")
+        seen.state == "frozen" && seen.says("tandem request cluster unfreeze")
     })?;
     let ha = pair.verdict(side, "no-quorum")?;
     // Either word does it, but only one is named, wherever an operator looks.
     let next = ha.get("checks").map(ToString::to_string);
     let named = next.is_some_and(|next| {
-        next.contains("tandem request cluster thaw")
-            && !next.contains("tandem request cluster survive")
+        next.contains("tandem request cluster unfreeze")
+            && !next.contains("tandem request cluster force-quorum")
     });
     ensure!(named, "{ha}");
     let refused = pair.commit(side, &pair.with_tenant("lost")?)?;
     refused.is(
         REFUSED,
-        &["nothing was changed", "tandem request cluster thaw"],
+        &["nothing was changed", "tandem request cluster unfreeze"],
     )
 }

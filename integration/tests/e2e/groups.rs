@@ -150,7 +150,7 @@ fn groups_move_one_by_one_and_nothing_is_lost(sandbox: &Sandbox) -> Result<()> {
     pair.copied(load.sessions() + 1)?;
     let order = |side, words: &[&str]| pair.tell(side, &[&["request", "ha"], words].concat());
 
-    order(Side::A, &["switchover", "--group", "wan"])?.is(1, &["ask node b"])?;
+    order(Side::A, &["switchover", "--group", "wan"])?.is(1, &["run the command on node b"])?;
     order(Side::A, &["switchover", "--group", "dmz"])?.is(1, &["it has lan, wan"])?;
     order(Side::A, &["switchover"])?.did("Node b is active for lan:")?;
     protected(&pair, [Side::B; 2])?;
@@ -219,7 +219,7 @@ fn a_group_is_not_given_to_a_node_that_is_cut_off_from_it(sandbox: &Sandbox) -> 
     says("ha", "advertisements do not arrive on wan0")?;
     says("ha explain", "may not reach the network on wan0")?;
     pair.network.cut_ha(Side::B)?;
-    says("redundancy-groups", "cannot take this one")?;
+    says("redundancy-groups", "cannot take over this group")?;
     let history = pair.show(Side::B, "redundancy-groups")?.to_string();
     ensure!(
         !history.contains("the peer has the first group"),

@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 
 use anyhow::{Result, ensure};
-use integration::icmp::{Ears, Family};
+use integration::icmp::{Family, IcmpSocket};
 use integration::sockets::{bulk, bytes, receive, tcp_pair, there_and_back, udp, udp_to};
 use integration::{Files, Pair};
 use lab::harness::{Case, case};
@@ -31,7 +31,7 @@ fn a_closed_port_is_reported_with_the_clients_own_addresses(sandbox: &Sandbox) -
     ];
     let (pair, _) = Pair::start_all(sandbox, TANDEM, Files::default())?;
     for (family, address, unreachable) in UNREACHABLE {
-        let ears = Ears::open(&pair.network.client, family)?;
+        let ears = IcmpSocket::open(&pair.network.client, family)?;
         let closed = udp(&pair.network.server, address)?.local_addr()?;
         let client = udp_to(&pair.network.client, closed)?;
         let own = client.local_addr()?;
@@ -70,7 +70,7 @@ fn the_gateway_is_the_first_hop_of_a_traceroute(sandbox: &Sandbox) -> Result<()>
     ];
     let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
     for (family, address, gateway, exceeded) in EXCEEDED {
-        let ears = Ears::open(&pair.network.client, family)?;
+        let ears = IcmpSocket::open(&pair.network.client, family)?;
         let server = udp(&pair.network.server, address)?;
         let target = server.local_addr()?;
         let client = udp_to(&pair.network.client, target)?;
@@ -135,7 +135,7 @@ fn too_big_is_told_and_obeyed(
     too_big: (u8, u8),
     length: usize,
 ) -> Result<()> {
-    let ears = Ears::open(&pair.network.client, family)?;
+    let ears = IcmpSocket::open(&pair.network.client, family)?;
     let server = udp(&pair.network.server, address)?;
     let client = udp_to(&pair.network.client, server.local_addr()?)?;
     // Linux forbids fragments by default, to learn the path's MTU.

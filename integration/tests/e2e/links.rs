@@ -38,7 +38,7 @@ pub(crate) const CASES: &[Case] = &[
 
 /// An operator's patience with one commit, on a machine that is busy with other tests. How long it takes on a quiet one says
 /// `tandem lab bench links`.
-const PATIENCE: Duration = Duration::from_secs(1);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn the_loss_of_either_link_is_shown_and_not_felt(sandbox: &Sandbox) -> Result<()> {
     let files = Files {
@@ -147,7 +147,10 @@ fn three_of_four_links_fail_one_after_the_other_and_are_not_missed(
     }
     pair.nobody_moves(active, Duration::from_secs(1))?;
     let (done, slowest) = commits.stop()?;
-    ensure!(slowest < PATIENCE, "one of {done} commits took {slowest:?}");
+    ensure!(
+        slowest < WAIT_TIMEOUT,
+        "one of {done} commits took {slowest:?}"
+    );
     load.everything_goes_on()?;
     load.stop_unharmed()
 }
@@ -233,7 +236,10 @@ fn committing_while_links_fail(sandbox: &Sandbox, advertisement_ms: u16) -> Resu
         links_are(&pair, ["up", "up"])?;
     }
     let (done, slowest) = commits.stop()?;
-    ensure!(slowest < PATIENCE, "one of {done} commits took {slowest:?}");
+    ensure!(
+        slowest < WAIT_TIMEOUT,
+        "one of {done} commits took {slowest:?}"
+    );
     // Else connections have waited for their own timers, which take ten times as long.
     let logs = Side::BOTH
         .map(|side| pair.last_words(Member::Node(side), 100_000))

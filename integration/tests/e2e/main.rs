@@ -10,7 +10,6 @@ mod dual_router;
 mod elections;
 mod fabric;
 mod failover;
-mod film;
 mod follower;
 mod forwarding;
 mod freeze;
@@ -19,13 +18,13 @@ mod golden;
 mod groups;
 mod icmp_errors;
 mod interface;
+mod invalid_requests;
 mod links;
 mod management;
 mod members;
 mod membership;
 mod not_a_file;
 mod operator;
-mod orders;
 mod processors;
 mod robustness;
 mod routes;
@@ -34,6 +33,7 @@ mod support;
 mod survivor;
 mod svr;
 mod switchover;
+mod timeline;
 mod tracking;
 mod upgrade;
 
@@ -54,7 +54,7 @@ const SUITES: &[Suite] = &[
     ("elections", elections::CASES),
     ("fabric", fabric::CASES),
     ("failover", failover::CASES),
-    ("film", film::CASES),
+    ("timeline", timeline::CASES),
     ("follower", follower::CASES),
     ("forwarding", forwarding::CASES),
     ("freeze", freeze::CASES),
@@ -69,7 +69,7 @@ const SUITES: &[Suite] = &[
     ("membership", membership::CASES),
     ("not_a_file", not_a_file::CASES),
     ("operator", operator::CASES),
-    ("orders", orders::CASES),
+    ("invalid_requests", invalid_requests::CASES),
     ("processors", processors::CASES),
     ("robustness", robustness::CASES),
     ("routes", routes::CASES),

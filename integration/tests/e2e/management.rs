@@ -6,7 +6,7 @@ mod monitoring;
 
 use anyhow::{Context as _, Result};
 use integration::Pair;
-use integration::agreement::Printed;
+use integration::consensus::Printed;
 use lab::harness::{Case, case};
 use lab::topology::Side;
 use serde_json::Value;

@@ -41,9 +41,9 @@ fn a_lost_node_is_removed_only_after_somebody_has_said_who_goes_on(
     pair.kill(Member::Node(lost))?;
     pair.active(left)?;
     pair.agrees(left, "the freeze and its end", |seen| {
-        seen.state == "frozen" && seen.says("tandem request cluster thaw")
+        seen.state == "frozen" && seen.says("tandem request cluster unfreeze")
     })?;
-    let way_on = ["nothing was changed", "tandem request cluster thaw"];
+    let way_on = ["nothing was changed", "tandem request cluster unfreeze"];
     pair.tell(left, &remove)?.is(REFUSED, &way_on)?;
     pair.tell(left, &["cluster", "replace", lost.name()])?
         .is(REFUSED, &way_on)?;
@@ -131,7 +131,7 @@ fn a_newcomer_that_lacks_a_device_votes_and_says_what_it_lacks(sandbox: &Sandbox
     let text = pair.runs(Side::A)?;
     let mistake = text.replace("lan0", NOWHERE);
     pair.commit(Side::A, &mistake)?
-        .is(REFUSED, &["it does not suit node a", &lacks])?;
+        .is(REFUSED, &["cannot be applied on node a", &lacks])?;
     let mended = of_b(&text, NOWHERE, "lan0");
     pair.commit(Side::B, &mended)?
         .did("Configuration 2 is committed")?;

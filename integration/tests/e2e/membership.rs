@@ -105,7 +105,7 @@ impl Site {
         for (name, address, why) in [
             ("bb", "198.18.0.2:7400", "has no node bb, it has a, b"),
             ("b", "0.0.0.0:7400", "is a wildcard address"),
-            ("b", "198.18.0.1:7400", "is no address of this machine"),
+            ("b", "198.18.0.1:7400", "is not an address of this machine"),
         ] {
             let refused = join(self, name, address)?;
             ensure!(refused.status.code() == Some(REFUSED), "{refused:?}");

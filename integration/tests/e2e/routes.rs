@@ -111,13 +111,13 @@ fn a_malformed_frame_ends_the_connection_and_no_route(sandbox: &Sandbox) -> Resu
         let mut frame = withdrawal.clone();
         frame.splice(place..=place, [byte]);
         zebra.stream.write_all(&frame)?;
-        zebra.stream.set_read_timeout(Some(wait::PATIENCE))?;
+        zebra.stream.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
         ensure!(zebra.stream.read(&mut [0])? == 0, "the connection is open");
         pair.routes(active, "198.51.100.7", "bgp 203.0.113.10 stale")?;
     }
     let log = pair.last_words(Member::Node(active), 50);
     ensure!(
-        log.matches("zebra's connection is closed").count() == 6 && log.contains("version 2"),
+        log.matches("zebra's FPM connection closed").count() == 6 && log.contains("version 2"),
         "{log}"
     );
     pair.have_the_same_routes()

@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use integration::agreement::{Agreement, Survival};
+use integration::consensus::{ClusterStatus, Survival};
 use integration::partition::Shared::{Lan, Wan};
 use integration::{ALONE_ON_THE_LAN_MS, Files, Pair, wait};
 use lab::cluster::Member;
@@ -94,7 +94,7 @@ fn a_node_that_reaches_nobody_waits_and_follows_the_survivor(sandbox: &Sandbox) 
     let refused = pair.commit(cut_off, &pair.with_tenant("lost")?)?;
     refused.is(
         1,
-        &["nothing was changed", "tandem request cluster survive"],
+        &["nothing was changed", "tandem request cluster force-quorum"],
     )?;
     wait::throughout(LONG_ENOUGH, || {
         let seen = pair.agreement(cut_off)?;
@@ -132,7 +132,7 @@ fn of_two_survivors_one_wins_and_what_the_other_committed_is_kept(sandbox: &Sand
     pair.reunite(first, &[Wan])?;
     pair.reunite(second, &[Lan])?;
     let owner = pair.ready()?;
-    let kept = |seen: &Agreement| !seen.candidates.is_empty();
+    let kept = |seen: &ClusterStatus| !seen.candidates.is_empty();
     pair.agrees(first, "a candidate", kept)?;
     let together = pair.settled()?;
     let (winner, won, lost) = if together.lineage.1 == first.name() {
@@ -215,11 +215,14 @@ fn nobody_goes_on_alone_while_the_lan_still_carries_a_sign_of_the_other(
         })?;
     }
     let refused = pair.commit(active, &pair.with_tenant("lost")?)?;
-    refused.is(1, &["nothing was changed", "is not off, it is heard on"])?;
+    refused.is(
+        1,
+        &["nothing was changed", "is still running and reachable on"],
+    )?;
     let survive = pair.tell(active, &["request", "cluster", "survive"])?;
     survive.is(5, &["the peer is heard on", "--force"])?;
     let thaw = pair.tell(active, &["request", "cluster", "thaw"])?;
-    thaw.is(1, &["the peer is heard on", "it is not off"])?;
+    thaw.is(1, &["the peer is heard on", "it is still running"])?;
     pair.nobody_moves(active, LONG_ENOUGH)?;
     for side in Side::BOTH {
         let seen = pair.agreement(side)?;
@@ -348,7 +351,7 @@ fn protected(pair: &Pair) -> Result<()> {
 }
 
 /// Waits until a node has begun a generation of its own and nothing is missing there.
-fn goes_on(pair: &Pair, side: Side) -> Result<Agreement> {
+fn goes_on(pair: &Pair, side: Side) -> Result<ClusterStatus> {
     let own = (2, side.name().to_owned());
     pair.agrees(side, "a generation of its own", |seen| {
         seen.lineage == own && seen.state == "settled"

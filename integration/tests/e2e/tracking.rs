@@ -145,7 +145,7 @@ fn the_role_leaves_a_link_that_leads_nowhere(sandbox: &Sandbox) -> Result<()> {
     load.everything_goes_on()?;
     let group = tracked(&pair, active, "lost")?;
     let says = |field: &str| group.pointer(&format!("/nodes/0/{field}")).cloned();
-    let why = "the peer reaches more, as far as this node knows";
+    let why = "the peer appears to have better reachability";
     ensure!(says("last_cause") == Some(why.into()), "{group}");
     ensure!(says("priority_effective") == Some(1.into()), "{group}");
     pair.verdict(active.other(), "degraded")?;
@@ -252,7 +252,7 @@ fn a_standby_that_is_cut_off_elsewhere_gets_nothing(sandbox: &Sandbox) -> Result
     let reply = pair.show(active, "redundancy-groups")?;
     let placement = reply.pointer("/groups/0/placement").and_then(Value::as_str);
     let says = placement.unwrap_or_default();
-    ensure!(says.contains("could not take over"), "{says}");
+    ensure!(says.contains("is not ready to take over"), "{says}");
 
     pair.network.restore(standby, &lan)?;
     pair.active(standby)?;

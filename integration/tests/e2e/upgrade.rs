@@ -134,7 +134,7 @@ fn killed(sandbox: &Sandbox, victim: Member) -> Result<()> {
         .stdout(Stdio::null())
         .spawn()?;
     let markers = Member::ALL.map(|it| pair.home(it).join("data/control/cluster-version"));
-    let deadline = wait::now() + wait::PATIENCE;
+    let deadline = wait::now() + wait::WAIT_TIMEOUT;
     while !markers.iter().any(|it| it.exists()) {
         ensure!(wait::now() < deadline, "finalization did not begin");
         std::thread::sleep(Duration::from_micros(50));

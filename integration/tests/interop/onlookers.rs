@@ -2,7 +2,7 @@
 //!
 //! Each script has its own router, runs on the witness's host, and requests node failures over a socket.
 
-mod hasty;
+mod fast_clock;
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::net::UnixListener;
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use hasty::Hasty;
+use fast_clock::FastClockServer;
 use integration::{Pair, api, packages, release, wait};
 use lab::cluster::Member;
 use lab::harness::Case;
@@ -83,7 +83,7 @@ fn run_with(sandbox: &Sandbox, script: &str, arbiter: Arbiter) -> Result<()> {
         .filter(|line| !line.starts_with('#'))
         .map(str::to_owned)
         .collect();
-    let (mut pair, mut hasty) = (start(sandbox, script, arbiter, &lines)?, None);
+    let (mut pair, mut fast_clock) = (start(sandbox, script, arbiter, &lines)?, None);
     let listener = UnixListener::bind(pair.directory().join("orders"))?;
     listener.set_nonblocking(true)?;
     let mut command = Command::new(python);
@@ -97,7 +97,7 @@ fn run_with(sandbox: &Sandbox, script: &str, arbiter: Arbiter) -> Result<()> {
     let mut child = pair.network.witness.spawn(command)?;
     let (orders, _) = wait::until("the script to begin", || Ok(Some(listener.accept()?)))?;
     for order in BufReader::new(&orders).lines() {
-        let answer = follow(&mut pair, &mut hasty, &order?)
+        let answer = follow(&mut pair, &mut fast_clock, &order?)
             .unwrap_or_else(|error| format!("failed: {error:#}"));
         writeln!(&orders, "{}", answer.replace('\n', " | "))?;
     }
@@ -124,7 +124,11 @@ fn start(sandbox: &Sandbox, script: &str, arbiter: Arbiter, lines: &[String]) ->
     Ok(pair)
 }
 
-fn follow(pair: &mut Pair, hasty: &mut Option<Hasty>, order: &str) -> Result<String> {
+fn follow(
+    pair: &mut Pair,
+    fast_clock: &mut Option<FastClockServer>,
+    order: &str,
+) -> Result<String> {
     let (verb, name) = order
         .split_once(' ')
         .context("an order is a verb and a member")?;
@@ -139,9 +143,12 @@ fn follow(pair: &mut Pair, hasty: &mut Option<Hasty>, order: &str) -> Result<Str
         ("start-adrift", _) => pair.start_by(member, adrift(&pair.home(member))?)?,
         ("start-previous", _) => pair.start_by(member, Command::new(release::program()?))?,
         ("hasten", Member::Witness) => {
-            *hasty = Some(Hasty::start(pair.host(member), pair.directory())?);
+            *fast_clock = Some(FastClockServer::start(pair.host(member), pair.directory())?);
         }
-        ("leap", Member::Witness) => hasty.as_ref().context("nobody is hasty")?.leap(),
+        ("leap", Member::Witness) => fast_clock
+            .as_ref()
+            .context("no fast-clock server runs")?
+            .leap(),
         ("kill", _) => pair.kill(member)?,
         ("stop", _) => ensure!(
             pair.terminate(member)?.success(),

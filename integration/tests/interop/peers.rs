@@ -119,7 +119,7 @@ fn where_the_program_is_first_packets_are_taken_at_the_driver(sandbox: &Sandbox)
         let says = |name| interface.get(name).and_then(Value::as_str);
         // The bridge of this laboratory takes no redirected frames, which is another matter.
         let is_there = says("fast_path") == Some("xdp")
-            || says("fast_path_missing") == Some("the device takes no redirected frames");
+            || says("fast_path_missing") == Some("the device does not accept XDP redirects");
         // A user's laboratory has no right to either.
         let expected = if is_there { "af-xdp" } else { "raw" };
         ensure!(says("port") == Some(expected), "{interface}");
@@ -174,7 +174,7 @@ fn the_program_keeps_off_a_device_that_hides_vlan_tags(sandbox: &Sandbox) -> Res
     let shown = pair.show(active, "interfaces")?.to_string();
     ensure!(!shown.contains("xdp-generic"), "{shown}");
     ensure!(
-        shown.contains("would not see VLAN tags") == shown.contains("af-xdp"),
+        shown.contains("cannot see VLAN tags") == shown.contains("af-xdp"),
         "{shown}"
     );
     Ok(())

@@ -18,11 +18,11 @@ mod policy;
 
 use core::time::Duration;
 
-use types::{Instant, Parting};
+use types::{Instant, SwitchoverReason};
 
 use self::budget::{BUDGET, Budget};
-pub use self::effective_priority::Worth;
-pub use self::next_action::Outlook;
+pub use self::effective_priority::EffectivePriority;
+pub use self::next_action::NextAction;
 pub use self::policy::{Hours, Policy};
 
 /// Who gets the role knows why from the next heartbeat.
@@ -50,7 +50,7 @@ const HEALED: Duration = Duration::from_secs(5);
 
 /// An operator's placement request, learned from the peer or the cluster.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum Wish {
+pub enum PlacementRequest {
     /// Nothing in particular.
     #[default]
     Nothing,
@@ -64,23 +64,23 @@ pub enum Wish {
     Recalled,
 }
 
-impl Wish {
+impl PlacementRequest {
     /// Why the other node has given the role away, which this one has had since.
-    pub fn told_by(parting: Option<Parting>, had_for: Duration) -> Self {
+    pub fn told_by(parting: Option<SwitchoverReason>, had_for: Duration) -> Self {
         match parting {
-            Some(Parting::Order) => Self::Here,
-            Some(Parting::Drill) if had_for < LENT => Self::HereForNow,
+            Some(SwitchoverReason::Order) => Self::Here,
+            Some(SwitchoverReason::Drill) if had_for < LENT => Self::HereForNow,
             // Who does not give it back by then has a reason that may hold for hours.
-            Some(Parting::Drill) if had_for < LENT + RETURN => Self::Back,
-            Some(Parting::Recall) if had_for < LENT + RETURN => Self::Recalled,
+            Some(SwitchoverReason::Drill) if had_for < LENT + RETURN => Self::Back,
+            Some(SwitchoverReason::Recall) if had_for < LENT + RETURN => Self::Recalled,
             Some(
-                Parting::Stop
-                | Parting::Recall
-                | Parting::OutOfReach
-                | Parting::Revert
-                | Parting::Apart
-                | Parting::Maintenance
-                | Parting::Drill,
+                SwitchoverReason::Stop
+                | SwitchoverReason::Recall
+                | SwitchoverReason::OutOfReach
+                | SwitchoverReason::Revert
+                | SwitchoverReason::Apart
+                | SwitchoverReason::Maintenance
+                | SwitchoverReason::Drill,
             )
             | None => Self::Nothing,
         }
@@ -89,7 +89,7 @@ impl Wish {
 
 /// How ready the peer is to take over. Each level includes the previous ones.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub enum Successor {
+pub enum PeerReadiness {
     /// Nothing.
     Nobody,
     /// Forward.
@@ -102,7 +102,7 @@ pub enum Successor {
 
 /// The state of a redundancy group other than the router's first.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum Company {
+pub enum GroupAffinity {
     /// That is on this node, or packets can cross to it, or it is this group itself.
     #[default]
     Kept,
@@ -118,17 +118,17 @@ pub struct Facts {
     /// Since when it has it; `None` when it does not.
     pub active_since: Option<Instant>,
     /// What it is worth.
-    pub ours: Worth,
+    pub ours: EffectivePriority,
     /// What the other node is worth, while it is heard.
-    pub theirs: Option<Worth>,
+    pub theirs: Option<EffectivePriority>,
     /// What the other node would be worth at best: its priority as configured, and nothing lost.
-    pub theirs_at_best: Worth,
+    pub theirs_at_best: EffectivePriority,
     /// What the other node could do with the role.
-    pub successor: Successor,
+    pub successor: PeerReadiness,
     /// How long after a loss here the other node has noticed if it has the same.
     pub doubt: Duration,
     /// What an operator wants.
-    pub wish: Wish,
+    pub wish: PlacementRequest,
     /// The other node relies on all tracked neighbours, and hears this one on all shared networks.
     pub reaches_all: bool,
     /// Somebody works on the router.
@@ -136,7 +136,7 @@ pub struct Facts {
     /// Somebody works on this node: that alone is no reason to offer the role to a node that is not heard.
     pub is_worked_on: bool,
     /// Whether the group can stay apart from the router's first one.
-    pub company: Company,
+    pub company: GroupAffinity,
     /// The hour of the day in UTC, 0 to 23.
     pub hour: u8,
 }
@@ -176,22 +176,22 @@ pub struct Placement {
 }
 
 impl Placement {
-    /// Judges. Whoever gets [`Outlook::Leaves`] or [`Outlook::GoesBack`] hands the role over.
+    /// Judges. Whoever gets [`NextAction::Leaves`] or [`NextAction::GoesBack`] hands the role over.
     pub fn look(
         &mut self,
         (policy, hold_time): (Policy, Duration),
         facts: &Facts,
         now: Instant,
-    ) -> Outlook {
+    ) -> NextAction {
         let Some(since) = facts.active_since else {
             self.outweighed_since = None;
             self.surpassed_since = None;
             self.able_since = None;
             self.ready_since = None;
-            return Outlook::AtHome;
+            return NextAction::AtHome;
         };
         let arrival = self.arrival(since, facts, now);
-        if facts.company != Company::Kept {
+        if facts.company != GroupAffinity::Kept {
             return self.stray(facts, now);
         }
         let Some(theirs) = facts.theirs else {
@@ -202,13 +202,15 @@ impl Placement {
         };
         self.surpassed_since = None;
         let is_due = match facts.wish {
-            Wish::Back => facts.successor >= Successor::Fit,
+            PlacementRequest::Back => facts.successor >= PeerReadiness::Fit,
             // That it does not hear this node somewhere may be the very fault that the drill has found.
-            Wish::Recalled => facts.successor >= Successor::Able,
-            Wish::Nothing | Wish::Here | Wish::HereForNow => false,
+            PlacementRequest::Recalled => facts.successor >= PeerReadiness::Able,
+            PlacementRequest::Nothing | PlacementRequest::Here | PlacementRequest::HereForNow => {
+                false
+            }
         };
         if is_due && !facts.ours.reaches_more_than(theirs) {
-            return Outlook::GoesBack;
+            return NextAction::GoesBack;
         }
         if theirs.reaches_more_than(facts.ours) {
             self.ready_since = None;
@@ -219,10 +221,10 @@ impl Placement {
         self.able_since = None;
         if theirs.score() <= facts.ours.score() {
             self.ready_since = None;
-            return Outlook::AtHome;
+            return NextAction::AtHome;
         }
         if policy != Policy::Never && now - since < WORD {
-            return Outlook::Doubts;
+            return NextAction::Doubts;
         }
         self.away((policy, hold_time), arrival, facts, now)
     }
@@ -236,7 +238,7 @@ impl Placement {
             links_down_there: facts.theirs.map_or(0, |theirs| theirs.links_down),
             was_ordered: false,
         });
-        arrival.was_ordered |= facts.wish == Wish::Here;
+        arrival.was_ordered |= facts.wish == PlacementRequest::Here;
         if arrival.was_ordered && now - since < ORDERED {
             arrival.lost = arrival.lost.max(facts.ours.lost);
         }
@@ -255,33 +257,33 @@ impl Placement {
     }
 
     /// What is for sessions of the other node vanishes here.
-    fn stray(&mut self, facts: &Facts, now: Instant) -> Outlook {
-        let is_able = facts.theirs.is_none() || facts.successor >= Successor::Able;
-        let is_able = is_able && facts.company == Company::Lost;
+    fn stray(&mut self, facts: &Facts, now: Instant) -> NextAction {
+        let is_able = facts.theirs.is_none() || facts.successor >= PeerReadiness::Able;
+        let is_able = is_able && facts.company == GroupAffinity::Lost;
         if !is_able || self.joined_at.is_some_and(|at| now - at < JOINS_EVERY) {
-            return Outlook::IsStranded;
+            return NextAction::IsStranded;
         }
         self.joined_at = Some(now);
-        Outlook::Joins
+        NextAction::Joins
     }
 
     /// Nobody can say whether the other node reaches what is out of reach here. It is asked by an offer, once for each loss:
     /// whoever gets the role with the loss, or gets it back, has had its turn.
-    fn unheard(&mut self, arrival: Arrival, facts: &Facts, now: Instant) -> Outlook {
+    fn unheard(&mut self, arrival: Arrival, facts: &Facts, now: Instant) -> NextAction {
         let ours = facts.ours;
         if facts.is_worked_on
             || ours.lost <= arrival.lost
             || !facts.theirs_at_best.reaches_more_than(ours)
         {
             self.surpassed_since = None;
-            return Outlook::AtHome;
+            return NextAction::AtHome;
         }
         let since = *self.surpassed_since.get_or_insert(now);
         if now - since < UNHEARD {
-            return Outlook::Doubts;
+            return NextAction::Doubts;
         }
         let held = self.was_offered.spend(now);
-        held.map_or(Outlook::IsOffered, Outlook::IsHeld)
+        held.map_or(NextAction::IsOffered, NextAction::IsHeld)
     }
 
     /// The other node reaches more.
@@ -291,30 +293,30 @@ impl Placement {
         has_more_links: bool,
         facts: &Facts,
         now: Instant,
-    ) -> Outlook {
+    ) -> NextAction {
         let outweighed_since = *self.outweighed_since.get_or_insert(now);
-        let is_able = has_more_links && facts.successor >= Successor::Able;
+        let is_able = has_more_links && facts.successor >= PeerReadiness::Able;
         self.able_since = is_able.then(|| self.able_since.unwrap_or(now));
         let able_since = self.able_since;
         let was_so_then = facts.ours.lost <= arrival.lost;
         // Who is worked on still serves a link that nobody else has.
-        let for_now = facts.wish == Wish::HereForNow && !has_more_links;
+        let for_now = facts.wish == PlacementRequest::HereForNow && !has_more_links;
         // Whoever gave the order did not know of links that are back there since.
         let links_down_there = facts.theirs.map_or(0, |theirs| theirs.links_down);
         let has_gained = has_more_links && links_down_there < arrival.links_down_there;
         let is_wanted_here = (arrival.was_ordered && !has_gained) || for_now;
         let doubt = if has_more_links { CARRIER } else { facts.doubt };
         if was_so_then && is_wanted_here {
-            Outlook::IsWantedHere
+            NextAction::IsWantedHere
         } else if (was_so_then && now - arrival.at < WORD) || now - outweighed_since < doubt {
-            Outlook::Doubts
-        } else if facts.successor >= Successor::Fit {
-            Outlook::Leaves
+            NextAction::Doubts
+        } else if facts.successor >= PeerReadiness::Fit {
+            NextAction::Leaves
         } else if able_since.is_some_and(|since| now - since >= SYNC_TIMEOUT) {
             // Sessions that it lacks are fewer than the packets that get lost here.
-            Outlook::Leaves
+            NextAction::Leaves
         } else {
-            Outlook::IsCutOff
+            NextAction::IsCutOff
         }
     }
 
@@ -325,42 +327,42 @@ impl Placement {
         arrival: Arrival,
         facts: &Facts,
         now: Instant,
-    ) -> Outlook {
-        let is_whole = facts.successor == Successor::Whole && facts.reaches_all;
+    ) -> NextAction {
+        let is_whole = facts.successor == PeerReadiness::Whole && facts.reaches_all;
         self.ready_since = is_whole.then(|| self.ready_since.unwrap_or(now));
         let outlook = match policy {
-            Policy::Never => Outlook::Stays,
-            Policy::Manual if is_whole => Outlook::AwaitsOrder,
-            Policy::Manual => Outlook::AwaitsReadiness,
-            _ if arrival.was_ordered || facts.in_maintenance => Outlook::IsWantedHere,
-            _ if facts.wish == Wish::HereForNow => Outlook::IsWantedHere,
-            Policy::Immediate if facts.successor >= Successor::Able && facts.reaches_all => {
-                Outlook::GoesBack
+            Policy::Never => NextAction::Stays,
+            Policy::Manual if is_whole => NextAction::AwaitsOrder,
+            Policy::Manual => NextAction::AwaitsReadiness,
+            _ if arrival.was_ordered || facts.in_maintenance => NextAction::IsWantedHere,
+            _ if facts.wish == PlacementRequest::HereForNow => NextAction::IsWantedHere,
+            Policy::Immediate if facts.successor >= PeerReadiness::Able && facts.reaches_all => {
+                NextAction::GoesBack
             }
-            Policy::Immediate => Outlook::AwaitsReadiness,
+            Policy::Immediate => NextAction::AwaitsReadiness,
             Policy::WhenReady => self.after_hold_time(hold_time, now),
             Policy::AtWindow(hours) if hours.contain(facts.hour) => {
                 self.after_hold_time(hold_time, now)
             }
-            Policy::AtWindow(_) => Outlook::AwaitsWindow,
+            Policy::AtWindow(_) => NextAction::AwaitsWindow,
         };
-        if outlook != Outlook::GoesBack {
+        if outlook != NextAction::GoesBack {
             return outlook;
         }
         if let Some(rest) = self.went_back.spend(now) {
-            return Outlook::IsHeld(rest);
+            return NextAction::IsHeld(rest);
         }
         self.ready_since = None;
         outlook
     }
 
-    fn after_hold_time(&self, hold_time: Duration, now: Instant) -> Outlook {
+    fn after_hold_time(&self, hold_time: Duration, now: Instant) -> NextAction {
         let Some(since) = self.ready_since else {
-            return Outlook::AwaitsReadiness;
+            return NextAction::AwaitsReadiness;
         };
         match hold_time.checked_sub(now - since) {
-            Some(rest) if !rest.is_zero() => Outlook::Holds(rest),
-            Some(_) | None => Outlook::GoesBack,
+            Some(rest) if !rest.is_zero() => NextAction::Holds(rest),
+            Some(_) | None => NextAction::GoesBack,
         }
     }
 }

@@ -26,7 +26,7 @@ pub struct Report {
     /// What its session processors hold.
     pub programmed: Digest,
     /// Its own comparison of the two, and what came of it.
-    pub drift: DriftFigures,
+    pub drift: DriftStats,
     /// From its processors to agreement, and from there to its processors.
     pub outbound: Direction,
     /// From agreement to its processors.
@@ -64,7 +64,7 @@ impl Agreed {
 
 /// A node's comparison of its processors' tables with the committed table.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
-pub struct DriftFigures {
+pub struct DriftStats {
     /// Shards.
     pub equality: Equality,
     /// Sessions that were found to differ at the last listing, and have not been mended since.

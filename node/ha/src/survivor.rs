@@ -27,7 +27,7 @@ mod reason;
 #[cfg(test)]
 mod tests;
 
-pub use reason::{Doubt, Verdict};
+pub use reason::{Verdict, WaitReason};
 
 /// A lack of quorum that is shorter is an election, or a disk's bad moment.
 pub const ELECTION_GRACE: Duration = Duration::from_secs(2);
@@ -194,7 +194,7 @@ impl Survivor {
         let lacking = now - lacking_since;
         let mut doubts = Vec::new();
         if lacking < ELECTION_GRACE {
-            doubts.push(Doubt::Election {
+            doubts.push(WaitReason::Election {
                 left: ELECTION_GRACE.saturating_sub(lacking),
             });
         }
@@ -205,19 +205,19 @@ impl Survivor {
             Policy::Witness | Policy::Freeze => return Verdict::Frozen,
             Policy::Survive { hold } => hold,
         };
-        let heard = |name: &Name| Doubt::PeerHeard { on: name.clone() };
+        let heard = |name: &Name| WaitReason::PeerHeard { on: name.clone() };
         doubts.extend(facts.links_up.iter().map(heard));
         doubts.extend(facts.adverts_on.iter().map(heard));
         let silent = self
             .silent_since
             .map_or(Duration::ZERO, |since| now - since);
         if silent < hold {
-            doubts.push(Doubt::Hold {
+            doubts.push(WaitReason::Hold {
                 left: hold.saturating_sub(silent),
             });
         }
         if !facts.anchors.iter().any(|(_, answers)| *answers) {
-            doubts.push(Doubt::NoAnchor);
+            doubts.push(WaitReason::NoAnchor);
         }
         if doubts.is_empty() {
             Verdict::Surviving

@@ -24,7 +24,7 @@ pub use facts::{
     Untried, WitnessFacts,
 };
 pub use groups::GroupFacts;
-pub use routing::RoutingLack;
+pub use routing::RoutingFault;
 
 use core::fmt;
 

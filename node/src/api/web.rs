@@ -14,7 +14,7 @@ use ops::{Answer, ApiError, ManagementPort as _};
 use raft::{GroupStatus, Health, MemberRole, MemberStatus};
 use recovery::{Attempt, Cursor, Entry, Peer};
 use types::access::Holder;
-use types::{Instant, NodeId, Parting};
+use types::{Instant, NodeId, SwitchoverReason};
 use vrrp::Cause;
 
 use super::Api;
@@ -109,7 +109,9 @@ impl WebPort for Api {
         let ordered = statuses.iter().filter(|it| {
             matches!(
                 it.last_departure,
-                Some(Cause::Release(Parting::Order | Parting::Maintenance))
+                Some(Cause::Release(
+                    SwitchoverReason::Order | SwitchoverReason::Maintenance
+                ))
             )
         });
         let last = ordered.filter_map(|it| Some(it.last_handover?.at)).max();

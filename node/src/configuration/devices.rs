@@ -79,7 +79,7 @@ impl Watch {
     /// A device that was made again is another one to the kernel, and an interface may have had none until now. Says whether there
     /// is something to tell.
     async fn follow(&self) -> anyhow::Result<bool> {
-        let followed = self.data_plane.follow_devices().await;
+        let followed = self.data_plane.config().refresh_devices().await;
         followed.map_err(|error| {
             let error = anyhow::Error::from(error);
             tracing::warn!(error = %format!("{error:#}"), "cannot apply a change of network devices; retrying");
@@ -94,7 +94,7 @@ impl Watch {
         // The kernel may take its time, for sockets too.
         let telling = tokio::task::spawn_blocking(move || {
             if let Ok((router, node)) = plan::locate(&running.valid, &site.router, &site.node) {
-                let found = data_plane.devices();
+                let found = data_plane.interfaces().devices();
                 // Each group picks those that it started with.
                 let members = plan::redundancy::members(node.device_interfaces.iter(), &found);
                 for role in roles.iter() {
@@ -104,7 +104,7 @@ impl Watch {
                         .track(role.configured(router).map(tracked).unwrap_or_default());
                 }
             }
-            data_plane.contradictions()
+            data_plane.interfaces().kernel_conflicts()
         });
         match telling.await {
             Ok(found) => drop(self.kernel_addresses.send_replace(found)),

@@ -113,10 +113,12 @@ impl Reconciler {
         let is_new = has_caught_up && lineage != self.granted_in;
         for address in translated_addresses(&running, &self.site) {
             let granted = state.granted(self.process.node, address);
-            self.data_plane.grant(address, &granted);
+            self.data_plane.nat_ports().grant(address, &granted);
             if is_new {
                 // What was granted in a lineage that gave way may be the other node's. Sessions that use it go on.
-                self.data_plane.revoke(address, &not_granted(&granted));
+                self.data_plane
+                    .nat_ports()
+                    .revoke(address, &not_granted(&granted));
             }
         }
         if is_new {
@@ -169,7 +171,7 @@ impl Reconciler {
         for route in unresolved {
             tracing::warn!(reason = %route.reason, prefix = %route.route.prefix, "static route");
         }
-        match self.data_plane.reconfigure(plan).await {
+        match self.data_plane.config().apply(plan).await {
             Ok(()) => {}
             Err(error @ ReconfigureError::Workers { .. }) => {
                 let error = format!("{:#}", anyhow::Error::from(error));
@@ -218,7 +220,7 @@ pub(crate) fn share_reserve(
         .collect();
     for address in translated_addresses(running, site) {
         // In this order: an address without any would ask the cluster for more.
-        data_plane.grant(address, &ours);
-        data_plane.revoke(address, &theirs);
+        data_plane.nat_ports().grant(address, &ours);
+        data_plane.nat_ports().revoke(address, &theirs);
     }
 }

@@ -43,7 +43,7 @@ impl HealthMonitor {
         memory: &mut PollState,
         now: Instant,
     ) -> Vec<String> {
-        let mut claims = self.data_plane.claims();
+        let mut claims = self.data_plane.status().address_conflicts();
         claims.retain(|claim| {
             let is_on = |status: &&Arc<GroupStatus>| {
                 status
@@ -59,7 +59,7 @@ impl HealthMonitor {
         let Some(newest) = claims.last() else {
             return Vec::new();
         };
-        let interfaces = self.data_plane.interfaces();
+        let interfaces = self.data_plane.interfaces().list();
         let found: Vec<_> = claims
             .iter()
             .filter_map(|claim| {
@@ -92,7 +92,7 @@ impl HealthMonitor {
             self.roles
                 .iter()
                 .for_each(|role| role.redundancy.announce());
-            self.data_plane.announce();
+            self.data_plane.fabric().announce();
         }
         found
     }

@@ -27,10 +27,12 @@ impl HealthMonitor {
             .flat_map(|status| deaf(status, claimed(status).is_some(), now));
         let members = members.chain(statuses.iter().flat_map(|status| unanswered(status)));
         self.data_plane
-            .deaf_on(members.map(|member| member.giid).collect());
+            .fabric()
+            .set_peer_unheard(members.map(|member| member.giid).collect());
         let answered = statuses.iter().flat_map(|status| answered_there(status));
         self.data_plane
-            .reached_from_there(answered.map(|member| member.giid).collect());
+            .fabric()
+            .set_peer_verified(answered.map(|member| member.giid).collect());
     }
 
     /// The shared interfaces without a link.
@@ -104,7 +106,7 @@ impl HealthMonitor {
 
     /// The interfaces of these virtual routers, by the names that both nodes have for them.
     fn names<'a>(&self, members: impl Iterator<Item = &'a MemberStatus>) -> Vec<Name> {
-        let interfaces = self.data_plane.interfaces();
+        let interfaces = self.data_plane.interfaces().list();
         let name = |member: &MemberStatus| {
             let found = interfaces.iter().find(|found| found.giid == member.giid);
             found.map_or_else(|| member.device.as_str().into(), |found| found.name.clone())

@@ -71,7 +71,7 @@ impl HealthMonitor {
                 .collect(),
             contested,
             kernel_addresses,
-            out_of_service: self.data_plane.out_of_service(),
+            out_of_service: self.data_plane.interfaces().out_of_service(),
             needs_start: restart::needed(
                 &self.started_with,
                 &self.running.borrow().valid,
@@ -129,7 +129,7 @@ impl HealthMonitor {
             groups: self.groups(redundancy),
             lacks_fabric: self
                 .roles
-                .lack_fabric(self.data_plane.fabric_worked_at(), now),
+                .lack_fabric(self.data_plane.fabric().worked_at(), now),
             hears_other_router: redundancy.iter().any(|status| is_advertised(status, now)),
             here,
             peer: peer.map(|peer| PeerFacts {

@@ -21,7 +21,7 @@ pub(super) struct RecentDrops(BTreeMap<DropReason, (u64, Option<Instant>)>);
 
 impl HealthMonitor {
     pub(super) fn traffic_faults(&self, recent: &mut RecentDrops, now: Instant) -> TrafficFaults {
-        let drops = self.data_plane.drops();
+        let drops = self.data_plane.status().drops();
         let mut is_rising = |reason| {
             let count = drops
                 .iter()
@@ -49,7 +49,7 @@ impl HealthMonitor {
 
 /// What has come in by each interface of this node, and did not end here.
 pub(crate) fn tally(data_plane: &forwarding::Handle, clock: Clock) -> Tally {
-    let interfaces = data_plane.interfaces().into_iter();
+    let interfaces = data_plane.interfaces().list().into_iter();
     let taken = |it: forwarding::InterfaceStatus| {
         (
             it.giid,

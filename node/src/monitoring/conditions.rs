@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use alarms::{Condition, Key, Reading};
-use ha::placement::Outlook;
+use ha::placement::NextAction;
 use ha::verdict::Check;
 use proto::ops::{BgpNeighbor, ClusterMember, PeerPath};
 use raft_state::Trial;
@@ -205,16 +205,16 @@ impl ConditionList<'_> {
                 }
             }
             let outlook = placement.borrow().outlook;
-            if matches!(outlook, Outlook::IsHeld(_)) {
+            if matches!(outlook, NextAction::IsHeld(_)) {
                 let message = format!("{group} has moved too often, and stays on node {node}");
                 self.of_router("role-held", group, message);
             }
             if matches!(
                 outlook,
-                Outlook::AwaitsReadiness
-                    | Outlook::Holds(_)
-                    | Outlook::AwaitsOrder
-                    | Outlook::AwaitsWindow
+                NextAction::AwaitsReadiness
+                    | NextAction::Holds(_)
+                    | NextAction::AwaitsOrder
+                    | NextAction::AwaitsWindow
             ) {
                 self.of_router(
                     "revert-pending",

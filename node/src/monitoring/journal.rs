@@ -127,7 +127,7 @@ impl JournalTask<'_> {
         let now = self.ctx.view.clock.now();
         let losses = self
             .losses
-            .news(&self.ctx.view.data_plane.peers().paths, now);
+            .news(&self.ctx.view.data_plane.status().peers().paths, now);
         let losses = losses.into_iter().map(Fact::from);
         for fact in self.states.news(&self.ctx.view).into_iter().chain(losses) {
             self.write(fact);

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use ha::timeline::Reason;
 use ops::ApiError;
-use types::{Giid, Parting};
+use types::{Giid, SwitchoverReason};
 use vrrp::{Cause, GroupStatus, Transition};
 
 use super::site::Site;
 
 /// The operators' name of an interface; its number when the plan in force has none.
 pub(crate) fn interface(data_plane: &forwarding::Handle, giid: Giid) -> String {
-    let interfaces = data_plane.interfaces();
+    let interfaces = data_plane.interfaces().list();
     let found = interfaces.iter().find(|interface| interface.giid == giid);
     found.map_or_else(
         || format!("giid {giid}"),
@@ -72,13 +72,14 @@ pub(crate) fn reason(transition: &Transition) -> Option<Reason> {
         Cause::HigherEpoch(_) => Reason::SplitBrainResolved,
         Cause::LinkDown(_) | Cause::PeerReleased(None) => Reason::InterfaceDown,
         Cause::Release(parting) | Cause::PeerReleased(Some(parting)) => match parting {
-            Parting::Order | Parting::Maintenance | Parting::Drill | Parting::Recall => {
-                Reason::Admin
-            }
-            Parting::Stop => Reason::Upgrade,
-            Parting::OutOfReach if transition.is_link_lost => Reason::InterfaceDown,
-            Parting::OutOfReach | Parting::Apart => Reason::PathDown,
-            Parting::Revert => Reason::Preempt,
+            SwitchoverReason::Order
+            | SwitchoverReason::Maintenance
+            | SwitchoverReason::Drill
+            | SwitchoverReason::Recall => Reason::Admin,
+            SwitchoverReason::Stop => Reason::Upgrade,
+            SwitchoverReason::OutOfReach if transition.is_link_lost => Reason::InterfaceDown,
+            SwitchoverReason::OutOfReach | SwitchoverReason::Apart => Reason::PathDown,
+            SwitchoverReason::Revert => Reason::Preempt,
         },
     })
 }

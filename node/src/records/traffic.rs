@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::valid::{Authority, Node, Router};
-use forwarding::lives::Transport;
+use forwarding::stats::sessions::Transport;
 use runtime::Clock;
 use session::Share;
 use tokio::sync::watch;
@@ -236,7 +236,7 @@ pub(crate) async fn follow(
     let (mut looks, mut last_at): (_, Instant) = (VecDeque::new(), clock.now());
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let Ok(look) = data_plane.take_shares().await else {
+        let Ok(look) = data_plane.sessions().take_shares().await else {
             return std::future::pending().await;
         };
         let now = clock.now();

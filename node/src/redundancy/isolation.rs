@@ -147,7 +147,7 @@ impl IsolationProbe {
     fn hosts(&self, device: &DeviceInterface) -> Vec<IpAddr> {
         let interfaces = device.network_interfaces.iter();
         let interfaces: BTreeSet<Giid> = interfaces.map(|interface| interface.giid).collect();
-        let known = self.data_plane.neighbors().into_iter();
+        let known = self.data_plane.status().neighbors().into_iter();
         let known: Vec<_> = known
             .filter(|host| interfaces.contains(&host.interface))
             .map(|host| host.ip)

@@ -3,12 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ha::placement::{Company, Facts, Outlook, Placement, Policy, Successor, Wish, Worth};
+use ha::placement::{
+    EffectivePriority, Facts, GroupAffinity, NextAction, PeerReadiness, Placement,
+    PlacementRequest, Policy,
+};
 use ha::verdict::NodeFacts;
 use raft::Control;
 use runtime::{Clock, Shutdown};
 use tokio::sync::watch;
-use types::{Instant, Parting, Vrid};
+use types::{Instant, SwitchoverReason, Vrid};
 use vrrp::{GroupStatus, Standing, StateName};
 
 use crate::configuration::running::Running;
@@ -30,7 +33,7 @@ const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(crate) struct View {
     pub(crate) policy: Policy,
-    pub(crate) outlook: Outlook,
+    pub(crate) outlook: NextAction,
 }
 
 /// Starts a switchover when the placement policy calls for one.
@@ -56,16 +59,16 @@ impl PlacementTask {
         let mut is_deaf_there = false;
         loop {
             is_deaf_there = self.is_deaf_there().unwrap_or(is_deaf_there);
-            let worked_at = self.data_plane.fabric_worked_at();
+            let worked_at = self.data_plane.fabric().worked_at();
             let company = match self.roles.is_stray(&self.role, worked_at, self.clock.now()) {
-                false => Company::Kept,
-                true if is_deaf_there => Company::Useless,
-                true => Company::Lost,
+                false => GroupAffinity::Kept,
+                true if is_deaf_there => GroupAffinity::Useless,
+                true => GroupAffinity::Lost,
             };
             // Either way the role had better be elsewhere, whatever the priorities say.
             self.role
                 .redundancy
-                .maintain(self.is_worked_on() || company == Company::Lost);
+                .maintain(self.is_worked_on() || company == GroupAffinity::Lost);
             let (policy, hold_time) = self.policy();
             let facts = self.facts(&self.role.redundancy.status(), company);
             let outlook = placement.look((policy, hold_time), &facts, self.clock.now());
@@ -74,21 +77,21 @@ impl PlacementTask {
                 self.tell(outlook);
             }
             let parting = match outlook {
-                Outlook::Leaves if facts.is_worked_on => Some(Parting::Maintenance),
-                Outlook::Leaves | Outlook::IsOffered => Some(Parting::OutOfReach),
-                Outlook::GoesBack => Some(Parting::Revert),
-                Outlook::Joins => Some(Parting::Apart),
-                Outlook::AtHome
-                | Outlook::IsStranded
-                | Outlook::Stays
-                | Outlook::IsWantedHere
-                | Outlook::IsCutOff
-                | Outlook::Doubts
-                | Outlook::AwaitsReadiness
-                | Outlook::Holds(_)
-                | Outlook::AwaitsOrder
-                | Outlook::AwaitsWindow
-                | Outlook::IsHeld(_) => None,
+                NextAction::Leaves if facts.is_worked_on => Some(SwitchoverReason::Maintenance),
+                NextAction::Leaves | NextAction::IsOffered => Some(SwitchoverReason::OutOfReach),
+                NextAction::GoesBack => Some(SwitchoverReason::Revert),
+                NextAction::Joins => Some(SwitchoverReason::Apart),
+                NextAction::AtHome
+                | NextAction::IsStranded
+                | NextAction::Stays
+                | NextAction::IsWantedHere
+                | NextAction::IsCutOff
+                | NextAction::Doubts
+                | NextAction::AwaitsReadiness
+                | NextAction::Holds(_)
+                | NextAction::AwaitsOrder
+                | NextAction::AwaitsWindow
+                | NextAction::IsHeld(_) => None,
             };
             if let Some(parting) = parting {
                 let outcome = self.role.hand_over(parting, SWITCHOVER_TIMEOUT).await;
@@ -103,26 +106,26 @@ impl PlacementTask {
         }
     }
 
-    fn tell(&self, outlook: Outlook) {
+    fn tell(&self, outlook: NextAction) {
         match outlook {
-            Outlook::Joins => {
+            NextAction::Joins => {
                 tracing::warn!(event = "fabric", group = %self.role.name, "{outlook}");
             }
-            Outlook::IsCutOff | Outlook::IsStranded => {
+            NextAction::IsCutOff | NextAction::IsStranded => {
                 tracing::warn!(event = "cut-off", "{outlook}");
             }
-            Outlook::IsHeld(_) => tracing::warn!(event = "revert-held", "{outlook}"),
-            Outlook::AtHome
-            | Outlook::Stays
-            | Outlook::IsWantedHere
-            | Outlook::Doubts
-            | Outlook::AwaitsReadiness
-            | Outlook::Holds(_)
-            | Outlook::AwaitsOrder
-            | Outlook::AwaitsWindow
-            | Outlook::Leaves
-            | Outlook::IsOffered
-            | Outlook::GoesBack => tracing::debug!(node = self.site.node, "{outlook}"),
+            NextAction::IsHeld(_) => tracing::warn!(event = "revert-held", "{outlook}"),
+            NextAction::AtHome
+            | NextAction::Stays
+            | NextAction::IsWantedHere
+            | NextAction::Doubts
+            | NextAction::AwaitsReadiness
+            | NextAction::Holds(_)
+            | NextAction::AwaitsOrder
+            | NextAction::AwaitsWindow
+            | NextAction::Leaves
+            | NextAction::IsOffered
+            | NextAction::GoesBack => tracing::debug!(node = self.site.node, "{outlook}"),
         }
     }
 
@@ -157,7 +160,7 @@ impl PlacementTask {
             .unwrap_or_default()
     }
 
-    fn facts(&self, status: &GroupStatus, company: Company) -> Facts {
+    fn facts(&self, status: &GroupStatus, company: GroupAffinity) -> Facts {
         let verdict = self.verdict.borrow().clone();
         // Not what it said before it was silent: it may have been restarted, with nothing in its tables.
         let peer = verdict.pair.as_ref().and_then(|pair| pair.peer.as_ref());
@@ -170,16 +173,16 @@ impl PlacementTask {
         let parting = status.peer.and_then(|peer| peer.parting);
         let cut_off = self.cut_off.borrow().clone();
         let had_for = active_since.map(|since| self.clock.now() - since);
-        let is_unsaid = parting == Some(Parting::OutOfReach) && had_for < Some(UNSAID);
+        let is_unsaid = parting == Some(SwitchoverReason::OutOfReach) && had_for < Some(UNSAID);
         let judgement = &verdict.judgement;
         let successor = match (successor(status), told) {
-            (Err(_), _) => Successor::Nobody,
-            (Ok(_), _) if parting == Some(Parting::Stop) => Successor::Nobody,
+            (Err(_), _) => PeerReadiness::Nobody,
+            (Ok(_), _) if parting == Some(SwitchoverReason::Stop) => PeerReadiness::Nobody,
             (Ok(_), Some(_)) if !judgement.failed.iter().any(would_lose_something) => {
-                Successor::Whole
+                PeerReadiness::Whole
             }
-            (Ok(_), Some(told)) if self.is_fit(status, told, &cut_off) => Successor::Fit,
-            (Ok(_), Some(_) | None) => Successor::Able,
+            (Ok(_), Some(told)) if self.is_fit(status, told, &cut_off) => PeerReadiness::Fit,
+            (Ok(_), Some(_) | None) => PeerReadiness::Able,
         };
         Facts {
             active_since,
@@ -203,28 +206,32 @@ impl PlacementTask {
     }
 
     /// What an operator wants, as far as the other node has a part in it.
-    fn wish(&self, parting: Option<Parting>, active_since: Option<Instant>) -> Wish {
+    fn wish(
+        &self,
+        parting: Option<SwitchoverReason>,
+        active_since: Option<Instant>,
+    ) -> PlacementRequest {
         let now = self.clock.unix_millis();
         let state = self.control.state();
         let peer = self.site.peer();
         if peer.is_some_and(|peer| state.maintenances().of(peer.id, now).is_some()) {
-            return Wish::HereForNow;
+            return PlacementRequest::HereForNow;
         }
         let had_for = active_since.map(|since| self.clock.now() - since);
-        Wish::told_by(parting, had_for.unwrap_or_default())
+        PlacementRequest::told_by(parting, had_for.unwrap_or_default())
     }
 
     /// What the other node is worth when it has lost nothing, by the configuration.
-    fn worth_at_best(&self) -> Worth {
+    fn worth_at_best(&self) -> EffectivePriority {
         let running = self.running.borrow();
         let located = plan::locate(&running.valid, &self.site.router, &self.site.node).ok();
         let priority = located.and_then(|(router, here)| {
             let (group, there) = (self.role.configured(router)?, other_node(router, here)?);
             plan::redundancy::devices(group, there).find_map(|device| device.vrrp)
         });
-        Worth {
+        EffectivePriority {
             priority: priority.map_or(0, |vrrp| vrrp.priority),
-            ..Worth::default()
+            ..EffectivePriority::default()
         }
     }
 
@@ -261,8 +268,8 @@ impl PlacementTask {
 }
 
 /// What this node is worth.
-pub(crate) fn worth_here(status: &GroupStatus) -> Worth {
-    Worth {
+pub(crate) fn worth_here(status: &GroupStatus) -> EffectivePriority {
+    EffectivePriority {
         priority: status.priority,
         lost: status.lost,
         links_down: status.links_down(),
@@ -270,8 +277,8 @@ pub(crate) fn worth_here(status: &GroupStatus) -> Worth {
 }
 
 /// What the other node is worth, while it is heard.
-pub(crate) fn worth_there(status: &GroupStatus) -> Option<Worth> {
-    status.peer.map(|peer| Worth {
+pub(crate) fn worth_there(status: &GroupStatus) -> Option<EffectivePriority> {
+    status.peer.map(|peer| EffectivePriority {
         priority: peer.priority,
         lost: peer.lost,
         links_down: peer.links_down(),

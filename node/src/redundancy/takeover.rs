@@ -41,7 +41,7 @@ impl Takeover {
         while let Some(event) = self.events.next().await {
             match event {
                 Event::Transition(transition) => {
-                    self.data_plane.look_at_links();
+                    self.data_plane.fabric().recheck_links();
                     self.transition(transition).await;
                 }
                 Event::EpochRaised { from, to } => {
@@ -73,7 +73,7 @@ impl Takeover {
                     tracing::info!(%address, %standing, "tracked neighbour");
                 }
                 Event::LinkState { device, up } => {
-                    self.data_plane.look_at_links();
+                    self.data_plane.fabric().recheck_links();
                     tracing::info!(device, up, "link");
                     self.event_log.link(device, up);
                 }
@@ -83,7 +83,7 @@ impl Takeover {
                     tracing::info!(%name, up, ?rtt, "HA link");
                 }
                 Event::DeadWays(ends) => {
-                    self.data_plane.ways_are_dead(&ends);
+                    self.data_plane.fabric().set_dead_links(&ends);
                     self.control.ways_are_dead(ends);
                 }
                 Event::Lateness { by, at } => {
@@ -136,7 +136,7 @@ impl Takeover {
             programmed: transition.gate_at.unwrap_or(transition.decided_at),
             announced: transition.announced_at,
             first_packet: None,
-            sessions: self.data_plane.counts().sessions,
+            sessions: self.data_plane.status().counts().sessions,
         };
         self.tell(TimelineEvent::TookOver(film)).await;
     }
@@ -159,7 +159,7 @@ impl Takeover {
             programmed: now,
             announced: None,
             first_packet: None,
-            sessions: self.data_plane.counts().sessions,
+            sessions: self.data_plane.status().counts().sessions,
         };
         self.tell(TimelineEvent::TookOver(film)).await;
     }

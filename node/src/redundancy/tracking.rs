@@ -10,7 +10,7 @@ use config::valid::{Condition, Node, Placement, Router, Vrrp};
 use runtime::{Clock, Shutdown};
 use tokio::sync::watch;
 use types::Instant;
-use vrrp::{Handicap, Tracked, Tracker};
+use vrrp::{PriorityPenalty, Tracked, Tracker};
 
 use crate::configuration::running::Running;
 use crate::health::Verdict;
@@ -106,7 +106,7 @@ impl ConditionTracker {
         for found in &found {
             self.tell(found);
         }
-        let handicap = Handicap::of(found.iter().map(|it| it.tracked));
+        let handicap = PriorityPenalty::of(found.iter().map(|it| it.tracked));
         role.redundancy.weigh(handicap);
         found
     }
@@ -120,7 +120,7 @@ impl ConditionTracker {
             Condition::Interface(tracked) => {
                 let mut devices = node.device_interfaces.iter();
                 let device = devices.find(|it| it.name == tracked.device_interface);
-                let mut up = self.data_plane.interfaces();
+                let mut up = self.data_plane.interfaces().list();
                 up.retain(|interface| interface.link.oper_up);
                 device.is_some_and(|device| up.iter().any(|it| it.device == device.interface_name))
             }

@@ -19,7 +19,7 @@ use std::time::Duration;
 use raft::{MemberRole, StateGroup};
 use runtime::Clock;
 use tokio::sync::watch;
-use types::{Instant, Parting, PeerState};
+use types::{Instant, PeerState, SwitchoverReason};
 
 use super::drift::DriftStatus;
 use crate::roles::switchover::{Role, successor};
@@ -120,7 +120,8 @@ impl DivergenceMonitor {
                         event = "drift",
                         "local session state is corrupt and the peer's is intact; switching over"
                     );
-                    role.hand_over(Parting::Order, SWITCHOVER_TIMEOUT).await;
+                    role.hand_over(SwitchoverReason::Order, SWITCHOVER_TIMEOUT)
+                        .await;
                 }
                 Step::GiveRoleAway | Step::Wait => {}
             }

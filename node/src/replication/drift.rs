@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use forwarding::RepairCounts;
 use ha::drift::{Equality, Precision, Suspect, compare, is_settled};
-use ha::report::{Agreed, Direction, DriftFigures, REPORT_HOLDS, Report};
+use ha::report::{Agreed, Direction, DriftStats, REPORT_HOLDS, Report};
 use raft::{Cluster, Health, MemberRole};
 use raft_state::Lineage;
 use runtime::{Clock, Outlet, Shutdown};
@@ -42,7 +42,7 @@ const MAX_REPAIRS: usize = 50_000;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DriftStatus {
     /// This node's processors and the agreed table.
-    pub(crate) figures: DriftFigures,
+    pub(crate) figures: DriftStats,
     /// The agreed table.
     pub(crate) agreed: Agreed,
     /// The processors' tables.
@@ -282,7 +282,7 @@ impl Auditor {
         }
         let at = self.clock.now();
         let set: ShardSet = shards.iter().copied().collect();
-        let held = self.data_plane.held(&set).await.ok()?;
+        let held = self.data_plane.replication().held(&set).await.ok()?;
         let suspects = compare(
             held.into_iter().map(|held| (held.id, held.rank)),
             self.cluster.state.ranks_in(&shards),
@@ -325,7 +325,7 @@ async fn ask(
 }
 
 /// What became of suspects.
-fn note(figures: &mut DriftFigures, audited: &Audited) {
+fn note(figures: &mut DriftStats, audited: &Audited) {
     figures.sessions_differing = audited.confirmed.len() as u64;
     // Otherwise the processors had come to the same by themselves.
     if audited.repaired != RepairCounts::default() {
@@ -334,7 +334,7 @@ fn note(figures: &mut DriftFigures, audited: &Audited) {
     }
 }
 
-fn count(figures: &mut DriftFigures, found: &ha::drift::Found, repaired: &RepairCounts) {
+fn count(figures: &mut DriftStats, found: &ha::drift::Found, repaired: &RepairCounts) {
     let all = &mut figures.found;
     all.missing += found.missing;
     all.older += found.older;

@@ -43,7 +43,7 @@ pub(crate) struct Audited {
     /// Changes that were agreed on and not programmed yet when it was looked at.
     pub(crate) waiting: u64,
     /// The processors' own figures, which answer when they have come so far; to be taken once.
-    pub(crate) programmed: Option<forwarding::Asked>,
+    pub(crate) programmed: Option<forwarding::PendingReport>,
     /// The suspects that were still suspect, also those that found no room to be mended.
     pub(crate) confirmed: Vec<Suspect>,
     /// Those that were to be mended, by kind.
@@ -116,7 +116,10 @@ impl Installer {
                     tracer.arrived(&sessions, now);
                 }
                 self.learn(neighbors).await?;
-                self.data_plane.install(sessions, agreed_at).await
+                self.data_plane
+                    .replication()
+                    .install(sessions, agreed_at)
+                    .await
             }
         }
     }
@@ -131,7 +134,10 @@ impl Installer {
             if piece.is_empty() {
                 return Ok(());
             }
-            self.data_plane.install(piece, self.clock.now()).await?;
+            self.data_plane
+                .replication()
+                .install(piece, self.clock.now())
+                .await?;
         }
     }
 
@@ -139,7 +145,10 @@ impl Installer {
         if neighbors.is_empty() {
             return Ok(());
         }
-        self.data_plane.learn(neighbors).await
+        self.data_plane
+            .replication()
+            .install_neighbors(neighbors)
+            .await
     }
 
     fn take_traces(&mut self, tracer: &mut Tracer) {
@@ -177,9 +186,9 @@ impl Installer {
         let repaired = if repairs.is_empty() {
             RepairCounts::default()
         } else {
-            self.data_plane.repair(repairs).await?
+            self.data_plane.replication().repair(repairs).await?
         };
-        let programmed = self.data_plane.ask_digest().await?;
+        let programmed = self.data_plane.replication().request_digest().await?;
         // Whoever asked may have stopped.
         let _unheard = audit.reply.send(Audited {
             agreed,

@@ -74,10 +74,10 @@ impl PortBlocks {
     /// Tries one source after the other, until an address is short of ports no more.
     async fn provide(&mut self, address: IpAddr) {
         self.catch_up(address);
-        if self.data_plane.is_short(address) {
+        if self.data_plane.nat_ports().is_short(address) {
             self.claim(address).await;
         }
-        if self.data_plane.is_short(address) {
+        if self.data_plane.nat_ports().is_short(address) {
             self.take(address);
         }
     }
@@ -113,7 +113,7 @@ impl PortBlocks {
     fn take(&mut self, address: IpAddr) {
         let taken = self.ahead.get(&address).map_or(&[][..], Vec::as_slice);
         // In a new lineage of the group all were revoked that were not granted in it.
-        let taken = self.data_plane.granted(address, taken);
+        let taken = self.data_plane.nat_ports().granted(address, taken);
         let more = next(&self.cluster.control.state(), self.pair(), address, &taken);
         if more.is_empty() {
             // They are all in use: `nat-exhausted` counts what finds none.
@@ -126,7 +126,7 @@ impl PortBlocks {
                  none left"
             );
         }
-        self.data_plane.grant(address, &more);
+        self.data_plane.nat_ports().grant(address, &more);
         self.ahead.insert(address, [taken, more].concat());
     }
 
@@ -139,15 +139,15 @@ impl PortBlocks {
     /// These blocks are granted now. Others are given back, unless the ports that are left are in those.
     fn settle(&mut self, address: IpAddr, granted: &[u16]) {
         // A grant makes the data plane tell of its shortage anew, which would never end when there is nothing more to get.
-        let known = self.data_plane.granted(address, granted);
+        let known = self.data_plane.nat_ports().granted(address, granted);
         if known.len() < granted.len() {
-            self.data_plane.grant(address, granted);
+            self.data_plane.nat_ports().grant(address, granted);
         }
         let Some(mut taken) = self.ahead.remove(&address) else {
             return;
         };
         taken.retain(|block| !granted.contains(block));
-        if !taken.is_empty() && !self.data_plane.give_back(address, &taken) {
+        if !taken.is_empty() && !self.data_plane.nat_ports().give_back(address, &taken) {
             self.ahead.insert(address, taken);
         }
     }

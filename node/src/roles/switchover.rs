@@ -5,10 +5,10 @@
 use std::time::Duration;
 
 use config::valid::{RedundancyGroup, Router};
-use ha::placement::Wish;
+use ha::placement::PlacementRequest;
 use ha::verdict::{Check, Failed, Verdict};
 use runtime::Clock;
-use types::{EpochGate, Giid, GroupId, Instant, Name, NodeId, Parting, PeerState};
+use types::{EpochGate, Giid, GroupId, Instant, Name, NodeId, PeerState, SwitchoverReason};
 use vrrp::{GroupState, GroupStatus, Handover, PeerStatus};
 
 use crate::plan;
@@ -135,8 +135,11 @@ impl Role {
             .last_transition
             .map(|last| self.clock.now() - last.decided_at);
         let parting = status.peer.and_then(|peer| peer.parting);
-        let wish = Wish::told_by(parting, had_for.unwrap_or_default());
-        matches!(wish, Wish::HereForNow | Wish::Back | Wish::Recalled)
+        let wish = PlacementRequest::told_by(parting, had_for.unwrap_or_default());
+        matches!(
+            wish,
+            PlacementRequest::HereForNow | PlacementRequest::Back | PlacementRequest::Recalled
+        )
     }
 
     /// Behaves as if `interface` had no link, and looks for at most `timeout` whether the other node takes over.
@@ -151,7 +154,7 @@ impl Role {
     }
 
     /// Gives the role away, and looks for at most `timeout` what becomes of it.
-    pub(crate) async fn hand_over(&self, parting: Parting, timeout: Duration) -> Outcome {
+    pub(crate) async fn hand_over(&self, parting: SwitchoverReason, timeout: Duration) -> Outcome {
         self.hand_over_since(self.clock.now(), parting, timeout)
             .await
     }
@@ -160,7 +163,7 @@ impl Role {
     pub(crate) async fn hand_over_since(
         &self,
         begun: Instant,
-        parting: Parting,
+        parting: SwitchoverReason,
         timeout: Duration,
     ) -> Outcome {
         self.redundancy.release(parting);

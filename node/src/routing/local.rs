@@ -195,7 +195,7 @@ impl LocalStack {
         if now < self.links.1 {
             return None;
         }
-        let interfaces = around.data_plane.interfaces().into_iter();
+        let interfaces = around.data_plane.interfaces().list().into_iter();
         let down = interfaces.filter(|it| !it.link.oper_up && it.role != InterfaceRole::Borrowed);
         let next = (down.map(|interface| interface.giid).collect(), now + LINKS);
         let (before, _) = std::mem::replace(&mut self.links, next);
@@ -221,9 +221,9 @@ impl Run {
         let (namespace, ends) = stack.twins();
         for &frr::Ends { giid, outer, .. } in ends {
             let twin = namespace
-                .run(move || forwarding::Twin::open(giid, outer))
+                .run(move || forwarding::PuntPort::open(giid, outer))
                 .await?;
-            let serving = around.data_plane.clone().serve(twin);
+            let serving = around.data_plane.punt().serve(twin);
             tasks.spawn(async move {
                 if let Err(error) = serving.await {
                     tracing::error!(%error, %giid, "the routing stack has lost an interface");

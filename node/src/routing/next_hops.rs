@@ -101,7 +101,7 @@ impl Monitor {
         let interfaces = if self.is_idle() {
             Vec::new()
         } else {
-            around.data_plane.interfaces()
+            around.data_plane.interfaces().list()
         };
         let down = interfaces
             .iter()
@@ -118,7 +118,13 @@ impl Monitor {
             .collect();
         let statuses = around.roles.statuses();
         let mut dead = lost_gateways(statuses.iter().flat_map(|it| &it.neighbors), &interfaces);
-        dead.extend(around.data_plane.silent_gateways().intersection(&probed));
+        dead.extend(
+            around
+                .data_plane
+                .routes()
+                .silent_gateways()
+                .intersection(&probed),
+        );
         let dead = held(&mut self.failing.0, dead.into_iter(), now);
         let mut next = NextHops {
             probed,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fib::{Fib, Origin};
 use forwarding::Routing;
-use ha::verdict::RoutingLack;
+use ha::verdict::RoutingFault;
 use routing::{Computed, Convergence, DependentRoute, Sweep, Unresolved};
 use types::Instant;
 
@@ -33,7 +33,7 @@ pub(crate) struct View {
     /// `None` while the stack is not this node's to run.
     pub(crate) stack: Option<StackView>,
     pub(crate) sweeps: Vec<Swept>,
-    pub(crate) lacks: Vec<RoutingLack>,
+    pub(crate) lacks: Vec<RoutingFault>,
     /// Services and routes without a live next hop.
     pub(crate) unreachable: BTreeSet<String>,
     /// The node has sessions that no other one would go on with.
@@ -93,7 +93,7 @@ impl View {
         let has_routes = stack.as_ref().is_some_and(|stack| stack.has_routes(intent));
         let is_ready = missing.is_none() && (has_routes || router.is_shared());
         let lacks = match missing {
-            Some(program) => vec![RoutingLack::Program(program.display().to_string())],
+            Some(program) => vec![RoutingFault::Program(program.display().to_string())],
             None => here
                 .zip(stack.as_ref())
                 .map(|(here, stack)| stack.lacks(here, now))
@@ -129,22 +129,22 @@ impl StackView {
             || bgp.flat_map(|bgp| &bgp.neighbors).all(|it| it.is_shut_down)
     }
 
-    fn lacks(&self, here: &LocalStack, now: Instant) -> Vec<RoutingLack> {
+    fn lacks(&self, here: &LocalStack, now: Instant) -> Vec<RoutingFault> {
         if let Some((why, _)) = &here.failure {
-            return vec![RoutingLack::Namespace(why.clone())];
+            return vec![RoutingFault::Namespace(why.clone())];
         }
         let daemons = self.status.daemons.iter().filter_map(|(daemon, state)| {
             let (_, why) = state.last_failure.as_ref()?;
             let is_well = state
                 .running
                 .is_some_and(|(_, since)| now.saturating_since(since) > RECOVERED);
-            (!is_well).then(|| RoutingLack::Daemon(format!("{daemon} {why}")))
+            (!is_well).then(|| RoutingFault::Daemon(format!("{daemon} {why}")))
         });
         let holding = self
             .protocols
             .iter()
             .filter(|(_, it)| it.holds_since().is_some());
-        let protocols = holding.map(|(origin, protocol)| RoutingLack::Convergence {
+        let protocols = holding.map(|(origin, protocol)| RoutingFault::Convergence {
             protocol: origin.as_str().to_owned(),
             awaited: protocol.awaited().join(" and "),
         });
@@ -155,8 +155,8 @@ impl StackView {
                 .is_some_and(|it| it.holds_since().is_none())
         };
         let absent = absent.filter(|(origin, _)| is_converged(origin));
-        let neighbors = absent.map(|(_, words)| RoutingLack::Neighbor(words.clone()));
-        let copy = here.replica.is_behind(now).then_some(RoutingLack::Copy);
+        let neighbors = absent.map(|(_, words)| RoutingFault::Neighbor(words.clone()));
+        let copy = here.replica.is_behind(now).then_some(RoutingFault::Copy);
         daemons
             .chain(protocols)
             .chain(neighbors)

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ::ha::drift::Equality;
-use ::ha::report::{Direction, DriftFigures};
+use ::ha::report::{Direction, DriftStats};
 use proto::ops::{DriftRepairs, HaDriftReply, ReplicationDirection, TableComparison};
 use types::{DIGEST_SHARDS, Instant};
 
@@ -102,8 +102,8 @@ fn directions<'a>(
         })
 }
 
-fn repairs(node: &str, figures: &DriftFigures) -> DriftRepairs {
-    let DriftFigures {
+fn repairs(node: &str, figures: &DriftStats) -> DriftRepairs {
+    let DriftStats {
         found, repaired, ..
     } = figures;
     DriftRepairs {

@@ -1,7 +1,7 @@
 //! `show interfaces`.
 
 use config::valid::Address;
-use forwarding::{InterfaceRole, InterfaceStatus, Way};
+use forwarding::{FastPathState, InterfaceRole, InterfaceStatus};
 use proto::ops::{Interface, InterfacesReply};
 use types::InterfaceAddress;
 
@@ -9,7 +9,7 @@ use super::NodeView;
 use crate::plan;
 
 pub(crate) fn answer_interfaces(ctx: &NodeView) -> InterfacesReply {
-    let interfaces = ctx.data_plane.interfaces();
+    let interfaces = ctx.data_plane.interfaces().list();
     InterfacesReply {
         interfaces: interfaces
             .iter()
@@ -33,8 +33,8 @@ fn interface_row(ctx: &NodeView, status: &InterfaceStatus) -> Interface {
         .filter(|_| answers_virtually)
         .unwrap_or(status.mac);
     let (fast_path, fast_path_missing) = match &status.path {
-        Way::Fast(mode) => (mode.as_str(), String::new()),
-        Way::Slow(why) => ("no", why.clone()),
+        FastPathState::Fast(mode) => (mode.as_str(), String::new()),
+        FastPathState::Slow(why) => ("no", why.clone()),
     };
     let (device_interface, addresses) = configured_addresses(ctx, status).unwrap_or_default();
     let gateways = addresses.iter().filter_map(|it| it.gateway);

@@ -33,7 +33,7 @@ const RECOVERY: [(&str, Count); 9] = [
 ];
 
 pub(crate) fn answer_peers(ctx: &NodeView) -> PeersReply {
-    let (peers, now) = (ctx.data_plane.peers(), ctx.clock.now());
+    let (peers, now) = (ctx.data_plane.status().peers(), ctx.clock.now());
     let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
     let path = |KnownPath { plan, state, .. }: &KnownPath| {
         let status = peers
@@ -85,7 +85,7 @@ pub(crate) fn recovery_stats(ctx: &NodeView) -> Vec<Stat> {
 /// The figures of each peer, summed over its paths.
 fn by_peer(ctx: &NodeView, figures: impl Fn(&KnownPath) -> Vec<(String, u64)>) -> Vec<Stat> {
     let mut sums = BTreeMap::<_, u64>::new();
-    for path in &ctx.data_plane.peers().paths {
+    for path in &ctx.data_plane.status().peers().paths {
         for (metric, value) in figures(path) {
             *sums
                 .entry((metric, path.plan.peer.to_string()))

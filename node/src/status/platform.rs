@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::env::consts::ARCH;
 
-use forwarding::{Driver, Way};
+use forwarding::{Driver, FastPathState};
 use ops::ApiError;
 use proto::ops::{PlatformDevice, PlatformReply};
 
@@ -29,7 +29,7 @@ pub(crate) async fn answer_platform(ctx: &NodeView) -> Result<PlatformReply, Api
     let part = "platform query thread";
     let machine = asking.await.map_err(|_| ApiError::NotRunning { part })?;
     let cores = cores();
-    let processors = ctx.data_plane.processors().len();
+    let processors = ctx.data_plane.status().processors().len();
     Ok(PlatformReply {
         cores: number(cores),
         session_processors: number(processors),
@@ -42,14 +42,14 @@ pub(crate) async fn answer_platform(ctx: &NodeView) -> Result<PlatformReply, Api
 /// By their names, without what only the kernel knows.
 fn platform_devices(ctx: &NodeView) -> BTreeMap<String, PlatformDevice> {
     let mut devices = BTreeMap::new();
-    for interface in ctx.data_plane.interfaces() {
+    for interface in ctx.data_plane.interfaces().list() {
         let device = devices
             .entry(interface.device.clone())
             .or_insert_with(|| PlatformDevice {
                 name: interface.device,
                 fast_path: match interface.path {
-                    Way::Fast(mode) => mode.as_str(),
-                    Way::Slow(_) => "no",
+                    FastPathState::Fast(mode) => mode.as_str(),
+                    FastPathState::Slow(_) => "no",
                 }
                 .to_owned(),
                 port: interface.port.to_owned(),

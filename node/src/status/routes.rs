@@ -30,10 +30,10 @@ pub(crate) struct Routes {
 type Typed = (IpNet, Path, Option<String>);
 
 pub(crate) fn route_tables(ctx: &NodeView) -> Routes {
-    let interfaces = ctx.data_plane.interfaces().into_iter();
+    let interfaces = ctx.data_plane.interfaces().list().into_iter();
     Routes {
         view: ctx.routing.borrow().clone(),
-        tables: ctx.data_plane.fib(),
+        tables: ctx.data_plane.routes().fib(),
         names: interfaces
             .map(|it| (it.giid, it.name.to_string()))
             .collect(),

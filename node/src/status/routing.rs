@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use config::valid::{OspfVersion, Placement};
-use ha::verdict::RoutingLack;
+use ha::verdict::RoutingFault;
 use proto::ops::{
     Absence, BgpNeighbor, OspfNeighbor, RouteSweep, RoutingDaemon, RoutingProtocol, RoutingReply,
 };
@@ -24,7 +24,7 @@ pub(crate) fn answer_routing(ctx: &NodeView) -> RoutingReply {
         Placement::Both => "both".to_owned(),
     });
     let lacks = view.lacks.iter();
-    let troubles = lacks.filter(|lack| !matches!(lack, RoutingLack::Convergence { .. }));
+    let troubles = lacks.filter(|lack| !matches!(lack, RoutingFault::Convergence { .. }));
     let elsewhere = RoutingReply {
         placement,
         troubles: troubles

@@ -22,9 +22,10 @@ pub(crate) async fn answer_sessions(
     let mut selection = Selection::new(filter);
     let listed = ctx
         .data_plane
-        .sessions(|it| selection.offer(it.record, it.bandwidth));
+        .sessions()
+        .list(|it| selection.offer(it.record, it.bandwidth));
     listed.await.map_err(stopped)?;
-    let volumes = ctx.data_plane.volumes(&selection.ids()).await;
+    let volumes = ctx.data_plane.sessions().volumes(&selection.ids()).await;
     let volumes: HashMap<_, _> = volumes.map_err(stopped)?.into_iter().collect();
     let volume = |id, direction| {
         let volumes: &Volumes = volumes.get(&id)?;
@@ -33,7 +34,7 @@ pub(crate) async fn answer_sessions(
             Direction::Reverse => volumes.reverse,
         })
     };
-    let interfaces = ctx.data_plane.interfaces();
+    let interfaces = ctx.data_plane.interfaces().list();
     let name = |giid: Giid| {
         let found = interfaces.iter().find(|interface| interface.giid == giid);
         found.map_or_else(
@@ -53,7 +54,10 @@ pub(crate) async fn answer_sessions(
 }
 
 pub(crate) fn session_stats(ctx: &NodeView) -> Vec<Stat> {
-    let (counts, all) = (ctx.data_plane.counts(), ctx.records.shares.borrow().all);
+    let (counts, all) = (
+        ctx.data_plane.status().counts(),
+        ctx.records.shares.borrow().all,
+    );
     let figures = [
         ("bandwidth", Some(all.received.all + all.transmitted.all)),
         (

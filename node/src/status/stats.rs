@@ -165,7 +165,10 @@ fn replication_stats(ctx: &NodeView) -> Vec<Stat> {
             Some(arriving.map_or(100.0, |(some, all)| 100.0 * exact(some) / exact(all.max(1)))),
         ),
         ("bytes", count(ctx.cluster.state.effort().proposed_bytes)),
-        ("committed", count(ctx.data_plane.counts().installed)),
+        (
+            "committed",
+            count(ctx.data_plane.status().counts().installed),
+        ),
         ("dropped", count(ctx.cluster.state.refused())),
         ("lag", count(millis(ctx.verdict.borrow().lag))),
         (
@@ -178,7 +181,7 @@ fn replication_stats(ctx: &NodeView) -> Vec<Stat> {
 
 /// Reasons that have never dropped anything are there too: a series that begins with its first drop would hide that one.
 fn drop_stats(ctx: &NodeView) -> Vec<Stat> {
-    let drops = ctx.data_plane.drops();
+    let drops = ctx.data_plane.status().drops();
     let of = |reason: &DropReason| {
         let dropped = drops
             .iter()

@@ -23,16 +23,16 @@ pub(crate) fn table_usage(ctx: &NodeView) -> Vec<Table> {
         used,
         limit,
     };
-    let neighbors = ctx.data_plane.neighbors().len() as u64;
+    let neighbors = ctx.data_plane.status().neighbors().len() as u64;
     let mut tables = vec![
         table(
             "sessions",
-            ctx.data_plane.counts().sessions,
-            ctx.data_plane.max_sessions(),
+            ctx.data_plane.status().counts().sessions,
+            ctx.data_plane.sessions().limit(),
         ),
         table("neighbors", neighbors, forwarding::MAX_NEIGHBORS as u64),
     ];
-    for (address, used) in ctx.data_plane.ports_in_use() {
+    for (address, used) in ctx.data_plane.nat_ports().in_use() {
         let name = format!("source-nat/{address}");
         tables.push(table(&name, used.into(), forwarding::PORTS_OF_AN_ADDRESS));
     }

@@ -16,7 +16,7 @@ const SERVICE_AREA: &str = "Service Area";
 
 pub(crate) fn answer_processors(ctx: &NodeView) -> ProcessorsReply {
     let census = ctx.census.borrow();
-    let processors = ctx.data_plane.processors().into_iter();
+    let processors = ctx.data_plane.status().processors().into_iter();
     let processors = processors.map(|processor| {
         let thread = census.threads.get(processor.thread);
         Processor {

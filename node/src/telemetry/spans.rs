@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use forwarding::lives::{Lives, Sample};
+use forwarding::stats::sessions::{Sample, SessionStats};
 use ops::web::Served;
 use recovery::Attempt;
 use telemetry::kinds::{RECOVERIES, RECOVERY, REPLAYED, REQUEST};
@@ -66,7 +66,11 @@ pub(crate) fn trace_command(ctx: &Telemetry, method: &str, status: u8, took: Dur
 
 /// What the session processors have set aside since the last look.
 pub(super) fn trace_setups(ctx: &Telemetry) {
-    let samples = ctx.view.data_plane.lives(Lives::take_samples);
+    let samples = ctx
+        .view
+        .data_plane
+        .status()
+        .session_stats(SessionStats::take_samples);
     for Sample {
         transport,
         is_opened,

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
-use proto::badge::Badge;
+use proto::badge::CallMetadata;
 use proto::ops::management_client::ManagementClient;
 use proto::ops::operator_client::OperatorClient;
 use tokio::net::UnixStream;
@@ -28,7 +28,7 @@ const LARGEST_REPLY: usize = 128 << 20;
 static LOGIN: OnceLock<Credentials> = OnceLock::new();
 
 /// A connection whose calls say who makes them, and for which node.
-pub(crate) type Channel = InterceptedService<tonic::transport::Channel, Badge>;
+pub(crate) type Channel = InterceptedService<tonic::transport::Channel, CallMetadata>;
 
 /// From now on every call is made as `user`.
 pub(crate) fn log_in(user: String, password: String) {
@@ -74,7 +74,7 @@ impl<'a> Client<'a> {
         let endpoint = Endpoint::from_static("http://tandem");
         let channel = within(socket, endpoint.connect_with_connector(connector)).await?;
         let channel = channel.map_err(|error| Failure::lost(socket, &error))?;
-        let badge = Badge {
+        let badge = CallMetadata {
             credentials: credentials(),
             node: node.map(str::to_owned),
         };

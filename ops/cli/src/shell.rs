@@ -23,7 +23,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use config::edit::{Misread, Path};
+use config::edit::{Path, PathError};
 use proto::ops::ShowVersionRequest;
 use types::access::Credentials;
 
@@ -79,12 +79,12 @@ pub struct Shell {
 /// Why a shell line failed.
 #[derive(Debug)]
 enum LineError {
-    Word(Misread),
+    Word(PathError),
     Failure(Failure),
 }
 
-impl From<Misread> for LineError {
-    fn from(misread: Misread) -> Self {
+impl From<PathError> for LineError {
+    fn from(misread: PathError) -> Self {
         Self::Word(misread)
     }
 }
@@ -188,7 +188,7 @@ impl Shell {
         };
         match outcome.and_then(|done| line.pipe(done)) {
             Ok(done) => done,
-            Err(LineError::Word(Misread { word, reason })) => {
+            Err(LineError::Word(PathError { word, reason })) => {
                 pointing(text, line.column(word), &reason)
             }
             Err(LineError::Failure(failure)) => Committed {

@@ -1,7 +1,7 @@
 //! Authenticates, authorizes and routes each call before its body is decoded, and writes the audit record.
 
 use http_body_util::Full;
-use proto::badge::Badge;
+use proto::badge::CallMetadata;
 use proto::ops::management_server::ManagementServer;
 use proto::ops::members_server::MembersServer;
 use proto::ops::operator_server::OperatorServer;
@@ -42,7 +42,7 @@ async fn admit(place: &NodeSlot, request: Request<Body>) -> Result<Response<Body
     let Some(port) = node.management_port() else {
         return Ok(serve(place, Caller::administrator(format!("uid {uid}")), request).await);
     };
-    let badge = Badge::of(&MetadataMap::from_headers(request.headers().clone()));
+    let badge = CallMetadata::of(&MetadataMap::from_headers(request.headers().clone()));
     let caller = port.admit(uid, badge.credentials).await;
     let caller = caller.map_err(|error| error::status(&error))?;
     let (method, stopwatch) = (method(&request), runtime::Clock::start());

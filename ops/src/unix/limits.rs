@@ -20,7 +20,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(crate) fn watch(
     listener: UnixListener,
     places: usize,
-) -> impl Stream<Item = io::Result<Guest>> + Send {
+) -> impl Stream<Item = io::Result<AdmittedConnection>> + Send {
     let door = (listener, Arc::new(Semaphore::new(places)), 0);
     futures::stream::unfold(door, |(listener, places, mut refused)| async move {
         let guest = next(&listener, &places, &mut refused).await;
@@ -28,11 +28,15 @@ pub(crate) fn watch(
     })
 }
 
-async fn next(listener: &UnixListener, places: &Arc<Semaphore>, refused: &mut u64) -> Guest {
+async fn next(
+    listener: &UnixListener,
+    places: &Arc<Semaphore>,
+    refused: &mut u64,
+) -> AdmittedConnection {
     loop {
         let why = match listener.accept().await {
             Ok((stream, _)) => match Arc::clone(places).try_acquire_owned() {
-                Ok(place) => return Guest::new(stream, place),
+                Ok(place) => return AdmittedConnection::new(stream, place),
                 Err(_) => "connection limit reached".to_owned(),
             },
             Err(error) => {
@@ -49,7 +53,7 @@ async fn next(listener: &UnixListener, places: &Arc<Semaphore>, refused: &mut u6
 }
 
 /// An accepted connection. Dropping it frees its slot.
-pub(crate) type Guest = proto::Guest<UnixStream, OwnedSemaphorePermit>;
+pub(crate) type AdmittedConnection = proto::AdmittedConnection<UnixStream, OwnedSemaphorePermit>;
 
 #[cfg(test)]
 mod tests {

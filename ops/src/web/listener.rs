@@ -11,7 +11,7 @@ use axum::{Extension, Router};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
-use proto::Guest;
+use proto::AdmittedConnection;
 use recovery::{Limits, network_of};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::JoinSet;
@@ -144,10 +144,13 @@ async fn serve(
     socket2::SockRef::from(&stream)
         .set_tcp_user_timeout(Some(UNREAD))
         .ok()?;
-    let stream = tokio::time::timeout(TIMEOUT, acceptor.accept(Guest::new(stream, seat)))
-        .await
-        .ok()?
-        .ok()?;
+    let stream = tokio::time::timeout(
+        TIMEOUT,
+        acceptor.accept(AdmittedConnection::new(stream, seat)),
+    )
+    .await
+    .ok()?
+    .ok()?;
     let service = TowerToHyperService::new(Extension(client).layer(router));
     let mut http = hyper::server::conn::http1::Builder::new();
     http.timer(TokioTimer::new())

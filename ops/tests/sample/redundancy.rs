@@ -42,14 +42,14 @@ pub(super) fn ha_explain() -> HaExplainReply {
         told(
             "standby-node",
             "a",
-            "node b goes on, unprotected",
+            "node b keeps forwarding, unprotected",
             Some(0),
             0,
         ),
         told(
             "interface",
             "lan",
-            "nobody forwards until it is mended",
+            "forwarding stops until it is repaired",
             None,
             1200,
         ),
@@ -93,7 +93,7 @@ pub(super) fn ha_history() -> HaHistoryReply {
         changes: vec![
             RoleChange {
                 takeover: Some(took),
-                ..change("b", "took", "7.2", "the peer gave way", 90_000)
+                ..change("b", "took", "7.2", "the peer stepped down", 90_000)
             },
             change("a", "left", "6.1", "released by an operator", 90_001),
         ],
@@ -159,7 +159,7 @@ pub(super) fn redundancy_groups() -> RedundancyGroupsReply {
         priority_effective: 100,
         transitions: Some(2),
         last_change_unix_ms: Some(NOW_MS - 90_000),
-        last_cause: Some("the peer gave way".to_owned()),
+        last_cause: Some("the peer stepped down".to_owned()),
     };
     let peer = GroupMember {
         name: "a".to_owned(),
@@ -181,7 +181,7 @@ pub(super) fn redundancy_groups() -> RedundancyGroupsReply {
             state: "holds".to_owned(),
         }],
         revert_policy: "when-ready".to_owned(),
-        placement: "the other node has the higher priority, and gets the role in 42 s".to_owned(),
+        placement: "the peer has the higher priority and becomes active in 42 s".to_owned(),
     };
     RedundancyGroupsReply {
         groups: vec![group],

@@ -20,7 +20,7 @@ use crate::secrets::{HIDDEN, shown};
 
 pub use diff::{Change, diff};
 pub use merge::{Conflict, Merged, Side, conflicts, merge};
-pub use path::{End, Misread, Path, Reach, Step};
+pub use path::{End, Path, PathError, Reach, Step};
 
 /// One change of a candidate. It is displayed as the line that makes it in the shell, but for secrets.
 #[derive(Clone, Debug)]
@@ -34,12 +34,12 @@ pub enum Edit {
     /// The block goes, with all in it.
     Delete(Path),
     /// The entry gets another place in its list.
-    Move(Path, Whither),
+    Move(Path, MoveTarget),
 }
 
 /// The target position of a move within a list.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum Whither {
+pub enum MoveTarget {
     /// Its beginning.
     First,
     /// Its end.
@@ -114,12 +114,12 @@ impl fmt::Display for Edit {
                 )
             }
             Self::Delete(path) => write!(f, "delete {path}"),
-            Self::Move(path, Whither::First) => write!(f, "move {path} first"),
-            Self::Move(path, Whither::Last) => write!(f, "move {path} last"),
-            Self::Move(path, Whither::Before(other)) => {
+            Self::Move(path, MoveTarget::First) => write!(f, "move {path} first"),
+            Self::Move(path, MoveTarget::Last) => write!(f, "move {path} last"),
+            Self::Move(path, MoveTarget::Before(other)) => {
                 write!(f, "move {path} before {}", keys(other))
             }
-            Self::Move(path, Whither::After(other)) => {
+            Self::Move(path, MoveTarget::After(other)) => {
                 write!(f, "move {path} after {}", keys(other))
             }
         }
@@ -256,10 +256,10 @@ impl Candidate {
         Ok((self.make(above), last))
     }
 
-    fn shift(&mut self, path: &Path, whither: &Whither) -> Result<(), EditError> {
+    fn shift(&mut self, path: &Path, whither: &MoveTarget) -> Result<(), EditError> {
         let beside: Vec<Word> = match whither {
-            Whither::First | Whither::Last => Vec::new(),
-            Whither::Before(keys) | Whither::After(keys) => {
+            MoveTarget::First | MoveTarget::Last => Vec::new(),
+            MoveTarget::Before(keys) | MoveTarget::After(keys) => {
                 self.find(&path.with_keys(keys.clone()))?.keys.clone()
             }
         };
@@ -268,10 +268,10 @@ impl Candidate {
             last.branch,
             [&last.key_words(), &beside],
             |beside| match whither {
-                Whither::First => 0,
-                Whither::Last => usize::MAX,
-                Whither::Before(_) => beside.unwrap_or_default(),
-                Whither::After(_) => beside.unwrap_or_default() + 1,
+                MoveTarget::First => 0,
+                MoveTarget::Last => usize::MAX,
+                MoveTarget::Before(_) => beside.unwrap_or_default(),
+                MoveTarget::After(_) => beside.unwrap_or_default() + 1,
             },
         );
         Ok(())

@@ -13,7 +13,7 @@ use crate::schema::{Branch, CONFIG, Item, Kind, Leaf, Presence};
 /// A JSON value that does not match the schema.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("{path}: {reason}")]
-pub struct Misshapen {
+pub struct JsonShapeError {
     /// In the words of the grammar.
     pub path: String,
     /// What is wrong.
@@ -31,7 +31,7 @@ pub fn write_at(candidate: &Candidate, path: &Path) -> Result<Value, EditError> 
 }
 
 /// The lines of the grammar that say what `tree` does. Its values are not checked yet.
-pub fn read(tree: &Value) -> Result<String, Misshapen> {
+pub fn read(tree: &Value) -> Result<String, JsonShapeError> {
     let mut text = String::new();
     lines(tree, &CONFIG, "", &mut text)?;
     Ok(text)
@@ -99,9 +99,9 @@ fn lines(
     branch: &'static Branch,
     above: &str,
     text: &mut String,
-) -> Result<(), Misshapen> {
+) -> Result<(), JsonShapeError> {
     let mut path = format!("{above}{}", branch.name);
-    let wrong = |path: &str, reason: String| Misshapen {
+    let wrong = |path: &str, reason: String| JsonShapeError {
         path: path.to_owned(),
         reason,
     };

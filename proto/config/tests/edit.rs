@@ -2,7 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "helpers of a test may fail it")]
 
-use config::edit::{Edit, EditError, End, Path, Side, Whither, diff, merge};
+use config::edit::{Edit, EditError, End, MoveTarget, Path, Side, diff, merge};
 use config::{Candidate, parse};
 use proptest::prelude::*;
 
@@ -57,11 +57,11 @@ fn an_entry_is_copied_with_all_in_it_and_over_no_other() {
 fn an_entry_moves_within_its_list() {
     let key = |key: &str| vec![key.to_owned()];
     for (whither, order) in [
-        (Whither::First, "bac"),
-        (Whither::Last, "acb"),
-        (Whither::Before(key("a")), "bac"),
-        (Whither::After(key("c")), "acb"),
-        (Whither::After(key("b")), "abc"),
+        (MoveTarget::First, "bac"),
+        (MoveTarget::Last, "acb"),
+        (MoveTarget::Before(key("a")), "bac"),
+        (MoveTarget::After(key("c")), "acb"),
+        (MoveTarget::After(key("b")), "abc"),
     ] {
         let tenants = |order: &str| {
             candidate(
@@ -87,7 +87,7 @@ fn what_is_not_there_is_not_deleted_and_not_made_by_trying() {
     assert!(
         one.apply(&Edit::Move(
             path("tenant a"),
-            Whither::After(vec!["b".into()])
+            MoveTarget::After(vec!["b".into()])
         ))
         .is_err()
     );

@@ -42,7 +42,7 @@ pub use neighbor::NeighborRecord;
 pub use net::{InterfaceAddress, MacAddr};
 pub use peering::{End, Peering};
 pub use probe::Probe;
-pub use role::{Coverage, EpochGate, GateCopy, Part, Parting, PeerState};
+pub use role::{Coverage, EpochGate, GateCopy, Part, PeerState, SwitchoverReason};
 pub use session::{Direction, Hop, IdleTimeouts, SessionChange, SessionRecord, TcpState, Volume};
 pub use session_limits::SessionLimits;
 pub use time::Instant;

@@ -220,7 +220,7 @@ impl fmt::Display for PeerState {
 
 /// Why a node releases the active role.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
-pub enum Parting {
+pub enum SwitchoverReason {
     /// An operator wants it.
     Order,
     /// Its process ends.
@@ -239,7 +239,7 @@ pub enum Parting {
     Recall,
 }
 
-impl Parting {
+impl SwitchoverReason {
     /// Whether the role is meant for the peer whatever that lacks: whoever gives it for such a reason knows.
     pub const fn is_for_anybody(self) -> bool {
         match self {

@@ -31,7 +31,7 @@ pub const MAX_FRAME: usize = 65_507 - 2 - 8 - 4 - 8 - 2 - OFFLOAD_LEN - TAG_LEN;
 
 /// Why a frame goes to the other node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Errand {
+pub enum RelayReason {
     /// One of the two uses the other one's link.
     Link,
     /// The other one owns its session.
@@ -44,7 +44,7 @@ pub enum Message<'a> {
     /// A frame that came in by its interface, or is to leave by it.
     Frame {
         /// What for.
-        errand: Errand,
+        errand: RelayReason,
         /// Which interface, the same number on both nodes.
         interface: Giid,
         /// What the kernel left undone.
@@ -98,14 +98,14 @@ impl Codec {
     /// Writes a frame into `out`, which is cleared first. One that is longer than [`MAX_FRAME`] fits no datagram.
     pub fn encode_frame(
         &self,
-        (errand, interface): (Errand, Giid),
+        (errand, interface): (RelayReason, Giid),
         offload: [u8; OFFLOAD_LEN],
         frame: &[u8],
         out: &mut Vec<u8>,
     ) {
         let kind = match errand {
-            Errand::Link => FRAME,
-            Errand::Session => CROSSING,
+            RelayReason::Link => FRAME,
+            RelayReason::Session => CROSSING,
         };
         self.begin(kind, out);
         out.extend(interface.0.to_be_bytes());
@@ -157,9 +157,9 @@ impl Codec {
                 let (offload, frame) = take(body)?;
                 Message::Frame {
                     errand: if kind == FRAME {
-                        Errand::Link
+                        RelayReason::Link
                     } else {
-                        Errand::Session
+                        RelayReason::Session
                     },
                     interface: Giid(u16::from_be_bytes(interface)),
                     offload,
@@ -228,7 +228,7 @@ mod tests {
             offload in any::<[u8; OFFLOAD_LEN]>(),
             frame in proptest::collection::vec(any::<u8>(), 0..2_000),
             signed in any::<bool>(),
-            errand in prop_oneof![Just(Errand::Link), Just(Errand::Session)],
+            errand in prop_oneof![Just(RelayReason::Link), Just(RelayReason::Session)],
         ) {
             let [here, there] = codecs(signed.then_some(KEY));
             let interface = Giid(interface);
@@ -278,7 +278,7 @@ mod tests {
         let [codec, _] = codecs(Some(KEY));
         let mut bytes = Vec::new();
         codec.encode_frame(
-            (Errand::Link, Giid(1)),
+            (RelayReason::Link, Giid(1)),
             [0; OFFLOAD_LEN],
             &vec![0; MAX_FRAME],
             &mut bytes,

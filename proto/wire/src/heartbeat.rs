@@ -14,7 +14,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
 use types::extensions::Extensions;
-use types::{Epoch, NodeId, Parting, PeerState};
+use types::{Epoch, NodeId, PeerState, SwitchoverReason};
 
 use crate::auth::{Authenticator, PairKey};
 pub use crate::auth::{DecodeError, TAG_LEN};
@@ -36,7 +36,7 @@ pub struct Datagram {
     /// What it does not reach takes from that: tracked neighbours, and links that are down. Left out while it is 0.
     pub lost: u16,
     /// Why it has given the role away, if it has not had it since. Left out while there is no reason.
-    pub parting: Option<Parting>,
+    pub parting: Option<SwitchoverReason>,
     /// Its epoch while Active, else the highest that it has seen.
     pub epoch: Epoch,
     /// Time between two of its heartbeats, in whole microseconds.
@@ -199,29 +199,29 @@ impl Codec {
     }
 }
 
-const fn number_of(parting: Parting) -> u8 {
+const fn number_of(parting: SwitchoverReason) -> u8 {
     match parting {
-        Parting::Order => 1,
-        Parting::Stop => 2,
-        Parting::OutOfReach => 3,
-        Parting::Revert => 4,
-        Parting::Maintenance => 5,
-        Parting::Drill => 6,
-        Parting::Apart => 7,
-        Parting::Recall => 8,
+        SwitchoverReason::Order => 1,
+        SwitchoverReason::Stop => 2,
+        SwitchoverReason::OutOfReach => 3,
+        SwitchoverReason::Revert => 4,
+        SwitchoverReason::Maintenance => 5,
+        SwitchoverReason::Drill => 6,
+        SwitchoverReason::Apart => 7,
+        SwitchoverReason::Recall => 8,
     }
 }
 
-const fn parting_of(number: u8) -> Result<Parting, DecodeError> {
+const fn parting_of(number: u8) -> Result<SwitchoverReason, DecodeError> {
     Ok(match number {
-        1 => Parting::Order,
-        2 => Parting::Stop,
-        3 => Parting::OutOfReach,
-        4 => Parting::Revert,
-        5 => Parting::Maintenance,
-        6 => Parting::Drill,
-        7 => Parting::Apart,
-        8 => Parting::Recall,
+        1 => SwitchoverReason::Order,
+        2 => SwitchoverReason::Stop,
+        3 => SwitchoverReason::OutOfReach,
+        4 => SwitchoverReason::Revert,
+        5 => SwitchoverReason::Maintenance,
+        6 => SwitchoverReason::Drill,
+        7 => SwitchoverReason::Apart,
+        8 => SwitchoverReason::Recall,
         0 | 9.. => return Err(DecodeError::Field("parting")),
     })
 }

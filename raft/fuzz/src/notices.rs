@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use ha::NodeRole;
-use ha::report::{Agreed, Direction, DriftFigures, Report};
+use ha::report::{Agreed, Direction, DriftStats, Report};
 use ha::verdict::{NodeFacts, PairFacts, PeerFacts, Quorum, StorageFacts, judge};
 use raft_state::Versioned;
 use types::{Digest, Epoch, Name, Revision};
@@ -87,7 +87,7 @@ fn report(how: u8, input: &mut Input<'_>) -> Report {
             ..Agreed::default()
         },
         programmed: Digest::default(),
-        drift: DriftFigures::default(),
+        drift: DriftStats::default(),
         outbound: Direction::default(),
         inbound: Direction::default(),
     }

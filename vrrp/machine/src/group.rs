@@ -32,7 +32,7 @@ mod simulated_failure;
 
 use types::{Epoch, Instant, NodeId, PeerState};
 
-pub use self::action::{Action, Cause, DualActive, Messenger, Report, StateName, Transition};
+pub use self::action::{Action, Cause, DetectionSource, DualActive, Report, StateName, Transition};
 pub use self::effective_priority::{LINK, links_down};
 pub use self::event::{Event, GroupPlan, InvalidGroup, MemberId, MemberPlan, PeerClaim};
 pub use self::probing::PROBE_HOLDS;

@@ -20,9 +20,9 @@ pub mod tracking;
 
 pub use advert::{Advert, Family, Priority, ReservedPriority};
 pub use group::{
-    Action, Cause, DualActive, Event, Group, GroupPlan, GroupState, InvalidGroup, MemberId,
-    MemberPlan, Messenger, PROBE_HOLDS, PeerClaim, REHEARSAL, Report, StateName, Transition,
+    Action, Cause, DetectionSource, DualActive, Event, Group, GroupPlan, GroupState, InvalidGroup,
+    MemberId, MemberPlan, PROBE_HOLDS, PeerClaim, REHEARSAL, Report, StateName, Transition,
 };
 pub use router::{RouterAction, RouterEvent, RouterPlan, RouterState, VirtualRouter};
 pub use timers::{AdvertInterval, InvalidInterval};
-pub use tracking::{Handicap, Standing, Tracked, Tracker};
+pub use tracking::{PriorityPenalty, Standing, Tracked, Tracker};

@@ -200,7 +200,7 @@ pub struct Tracked {
 
 /// The priority penalty: the summed weights of unreachable neighbours.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Handicap {
+pub struct PriorityPenalty {
     /// Of those that are lost.
     pub lost: u16,
     /// Of those that may be.
@@ -209,7 +209,7 @@ pub struct Handicap {
     pub returning: u16,
 }
 
-impl Handicap {
+impl PriorityPenalty {
     /// Both together.
     #[must_use]
     pub const fn and(self, other: Self) -> Self {
@@ -351,19 +351,21 @@ mod tests {
 
     #[test]
     fn weights_add_up_beyond_a_byte() {
-        let of = |neighbours: &[(Standing, bool, u8)]| {
-            Handicap::of(
-                neighbours
-                    .iter()
-                    .map(|(standing, is_doubtful, weight)| Tracked {
+        let of =
+            |neighbours: &[(Standing, bool, u8)]| {
+                PriorityPenalty::of(neighbours.iter().map(|(standing, is_doubtful, weight)| {
+                    Tracked {
                         standing: *standing,
                         is_doubtful: *is_doubtful,
                         weight: *weight,
-                    }),
-            )
-        };
+                    }
+                }))
+            };
         let (lost, returning) = (Standing::Lost, Standing::Returning);
-        assert_eq!(of(&[(Standing::Reached, false, 200)]), Handicap::default());
+        assert_eq!(
+            of(&[(Standing::Reached, false, 200)]),
+            PriorityPenalty::default()
+        );
         assert_eq!(
             of(&[
                 (lost, true, 250),
@@ -372,7 +374,7 @@ mod tests {
                 (Standing::Reached, true, 4),
                 (returning, true, 3),
             ]),
-            Handicap {
+            PriorityPenalty {
                 lost: 280,
                 doubtful: 7,
                 returning: 70,

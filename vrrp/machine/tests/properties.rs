@@ -6,10 +6,10 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use proptest::prelude::*;
-use types::{Epoch, Instant, NodeId, Parting, PeerState, Probe, Vrid};
+use types::{Epoch, Instant, NodeId, PeerState, Probe, SwitchoverReason, Vrid};
 use vrrp_machine::{
-    Action, Advert, AdvertInterval, Event, Family, Group, GroupPlan, GroupState, Handicap,
-    MemberId, MemberPlan, PeerClaim, Priority, RouterState,
+    Action, Advert, AdvertInterval, Event, Family, Group, GroupPlan, GroupState, MemberId,
+    MemberPlan, PeerClaim, Priority, PriorityPenalty, RouterState,
 };
 
 const ME: NodeId = NodeId(1);
@@ -88,7 +88,7 @@ proptest! {
             now += Duration::from_micros(wait_us);
             lingers = stays(lingers, &group.handle(event, now));
         }
-        lingers = stays(lingers, &group.handle(Event::Release(Parting::Stop), now));
+        lingers = stays(lingers, &group.handle(Event::Release(SwitchoverReason::Stop), now));
         let mut turns = 0;
         while lingers {
             turns += 1;
@@ -252,9 +252,9 @@ fn event() -> impl Strategy<Value = Event> {
         6 => claim().prop_map(Event::PeerHeartbeat),
         3 => Just(Event::PeerSilent),
         1 => (0_u64..6, 0_u8..4).prop_map(|(count, node)| Event::SeenEpoch(epoch(count, node))),
-        1 => Just(Event::Release(Parting::Order)),
+        1 => Just(Event::Release(SwitchoverReason::Order)),
         2 => (0_u16..600, 0_u16..600, 0_u16..600)
-            .prop_map(|(lost, doubtful, returning)| Event::Tracked(Handicap {
+            .prop_map(|(lost, doubtful, returning)| Event::Tracked(PriorityPenalty {
                 lost,
                 doubtful,
                 returning,

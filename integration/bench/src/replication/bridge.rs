@@ -69,7 +69,12 @@ async fn program(mut changes: Changes, data_plane: Handle, notes: Outlet<Vec<u64
                     if chunk.is_empty() {
                         break true;
                     }
-                    if data_plane.install(chunk, clock.now()).await.is_err() {
+                    if data_plane
+                        .replication()
+                        .install(chunk, clock.now())
+                        .await
+                        .is_err()
+                    {
                         break false;
                     }
                 }
@@ -98,8 +103,17 @@ async fn program_batch(
     neighbors: Vec<NeighborRecord>,
     agreed_at: Instant,
 ) -> bool {
-    (neighbors.is_empty() || data_plane.learn(neighbors).await.is_ok())
-        && data_plane.install(sessions, agreed_at).await.is_ok()
+    (neighbors.is_empty()
+        || data_plane
+            .replication()
+            .install_neighbors(neighbors)
+            .await
+            .is_ok())
+        && data_plane
+            .replication()
+            .install(sessions, agreed_at)
+            .await
+            .is_ok()
 }
 
 /// When the first packets of new sessions were looked at, in milliseconds of Unix time.
@@ -118,7 +132,7 @@ fn opened(changes: &[SessionChange]) -> Vec<u64> {
 /// never shown too short.
 async fn note(mut batches: Mailbox<Vec<u64>>, data_plane: Handle, lags: Lags, clock: Clock) {
     while let Some(opened) = batches.next().await {
-        if let Ok(asked) = data_plane.ask_digest().await {
+        if let Ok(asked) = data_plane.replication().request_digest().await {
             let _stopped = asked.answer().await;
         }
         let arrived = clock.unix_nanos(clock.now());

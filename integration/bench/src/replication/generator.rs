@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use forwarding::port::{Fanout, Flushed, Offload, Port, PortKind, RxBatch};
-use forwarding::ports::Devices;
+use forwarding::io::backend::Devices;
+use forwarding::io::port::{Fanout, Flushed, Offload, Port, PortKind, RxBatch};
 use forwarding::{Device, DeviceError, InterfacePlan, LinkState};
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
 use runtime::Clock;

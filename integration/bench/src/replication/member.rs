@@ -152,7 +152,7 @@ impl Running {
         let Some(node) = &self.node else {
             return place;
         };
-        let counts = node.data_plane.counts();
+        let counts = node.data_plane.status().counts();
         Status {
             sessions: counts.sessions,
             digest: counts.digest,
@@ -160,6 +160,7 @@ impl Running {
             dropped: counts.dropped,
             reasons: node
                 .data_plane
+                .status()
                 .drops()
                 .into_iter()
                 .filter(|drop| drop.count > 0)
@@ -221,7 +222,12 @@ impl Node {
 /// The servers do not exist, so nobody answers when the data plane asks for their MAC addresses now and
 /// then. Ends with the data plane.
 async fn answer_for_servers(data_plane: forwarding::Handle, clock: Clock) {
-    while data_plane.learn(site::neighbors()).await.is_ok() {
+    while data_plane
+        .replication()
+        .install_neighbors(site::neighbors())
+        .await
+        .is_ok()
+    {
         clock.wait_until(Some(clock.now() + ANSWER)).await;
     }
 }

@@ -173,7 +173,9 @@ pub(super) fn neighbors() -> Vec<NeighborRecord> {
 pub(super) fn grant_everything(data_plane: &forwarding::Handle) {
     let blocks: Vec<u16> = (0..BLOCKS).collect();
     for wan in 0..WANS {
-        data_plane.grant(IpAddr::V4(host_of(wan, 1)), &blocks);
+        data_plane
+            .nat_ports()
+            .grant(IpAddr::V4(host_of(wan, 1)), &blocks);
     }
 }
 

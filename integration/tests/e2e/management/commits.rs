@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::process::{Child, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
-use integration::agreement::Printed;
+use integration::consensus::Printed;
 use integration::{Files, Pair, wait};
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
@@ -133,7 +133,7 @@ pub(crate) fn of_two_operators_one_wins_and_the_other_loses_nothing(
         "config authority router pair node b device-interface lan interface-name lan7",
         "validate",
     ];
-    shell(&pair, Side::A, &odd)?.is(REFUSED, &["node b objects", "lan7"])?;
+    shell(&pair, Side::A, &odd)?.is(REFUSED, &["node b rejects the configuration", "lan7"])?;
     shell(&pair, Side::A, &[odd[0], "validate validate-local"])?
         .is(0, &["Interfaces: b:lan", "Nothing was committed"])?;
     pair.check_running()
@@ -156,7 +156,7 @@ pub(crate) fn what_is_not_confirmed_is_rolled_back_by_whichever_node_is_left(
         left,
         &["config authority tenant more", "commit confirmed 10"],
     )?
-    .is(REFUSED, &["on trial itself"])?;
+    .is(REFUSED, &["is itself unconfirmed"])?;
     wait::until_true("an alarm about it", || {
         Ok(shell(&pair, left, &["show alarms"])?
             .text
@@ -182,7 +182,7 @@ pub(crate) fn what_is_not_confirmed_is_rolled_back_by_whichever_node_is_left(
     ensure!(pair.runs(left)? == kept);
     shell(&pair, left, &["show config history"])?
         .is(0, &["lapsed", "rollback of unconfirmed revision 3"])?;
-    shell(&pair, left, &["confirm"])?.is(REFUSED, &["does not wait to be confirmed"])?;
+    shell(&pair, left, &["confirm"])?.is(REFUSED, &["is not awaiting confirmation"])?;
     pair.check_running()
 }
 

@@ -307,7 +307,7 @@ pub(crate) fn ports_that_run_out_are_alarmed_and_it_is_told_whose_they_are(
         "config authority service few access-policy lan permission deny",
         "validate",
     ];
-    shell(&pair, active, &narrower)?.did("may be of few afterwards")?;
+    shell(&pair, active, &narrower)?.did("may match few afterwards")?;
     let busy = preview("internet")?;
     ensure!(
         ["Sessions: 5", "Sessions: 6"]

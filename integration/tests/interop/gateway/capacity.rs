@@ -92,8 +92,8 @@ fn request(number: u32) -> Result<u32> {
     );
     let mut socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
     socket.bind(&SocketAddr::from((client, 0)).into())?;
-    socket.connect_timeout(&SocketAddr::from((server, 80)).into(), wait::PATIENCE)?;
-    socket.set_read_timeout(Some(wait::PATIENCE))?;
+    socket.connect_timeout(&SocketAddr::from((server, 80)).into(), wait::WAIT_TIMEOUT)?;
+    socket.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
     let mut page = Vec::new();
     socket
         .read_to_end(&mut page)
@@ -116,7 +116,7 @@ fn a_flooding_host_starves_no_other(sandbox: &Sandbox) -> Result<()> {
     let epoch = integration::reply::word(&pair.show(active, "ha")?, "epoch");
     let flood = || -> Result<()> {
         for _ in (0..10_000_000)
-            .take_while(|_| !is_over.load(Relaxed) && wait::now() < begun + wait::PATIENCE)
+            .take_while(|_| !is_over.load(Relaxed) && wait::now() < begun + wait::WAIT_TIMEOUT)
         {
             UdpSocket::bind((CLIENT, 0))?.send_to(b"x", (ends(0).1, 53))?;
         }

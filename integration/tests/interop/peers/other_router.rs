@@ -183,7 +183,11 @@ fn leads_and_resigns(other: &impl Router, pair: &mut Pair) -> Result<Side> {
     )?;
     let active = pair.ready()?;
     let view = pair.active(active)?;
-    let cause = &view.failovers.last().context("there is a film")?.cause;
+    let cause = &view
+        .failovers
+        .last()
+        .context("no failover is recorded")?
+        .cause;
     ensure!(cause == "the active router resigned", "{cause}");
     Ok(active)
 }

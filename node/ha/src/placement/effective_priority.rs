@@ -4,7 +4,7 @@ use core::cmp::Ordering;
 
 /// A node's priority and its tracking penalties.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Worth {
+pub struct EffectivePriority {
     /// Its priority as configured.
     pub priority: u8,
     /// The weight of what it does not reach: tracked neighbours, and links that are down.
@@ -16,7 +16,7 @@ pub struct Worth {
 /// More than priorities can make up for: a network that a node does not reach, though its link is up.
 const NETWORK: u16 = 255;
 
-impl Worth {
+impl EffectivePriority {
     /// The same where so many networks are out of reach beside.
     #[must_use]
     pub fn without(self, networks: usize) -> Self {

@@ -7,7 +7,7 @@ use super::BUDGET;
 
 /// The next placement action.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum Outlook {
+pub enum NextAction {
     /// Nothing: the role is where it belongs, or not this node's.
     #[default]
     AtHome,
@@ -41,7 +41,7 @@ pub enum Outlook {
     GoesBack,
 }
 
-impl fmt::Display for Outlook {
+impl fmt::Display for NextAction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::AtHome => f.write_str("nothing to do"),

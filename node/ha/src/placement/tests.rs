@@ -11,14 +11,14 @@ const DOUBT: Duration = Duration::from_millis(25);
 /// This node has 100, the other one 110 and everything.
 fn facts() -> Facts {
     Facts {
-        company: Company::Kept,
+        company: GroupAffinity::Kept,
         active_since: Some(Instant::START),
         ours: worth(100, 0),
         theirs: Some(worth(110, 0)),
         theirs_at_best: worth(110, 0),
-        successor: Successor::Whole,
+        successor: PeerReadiness::Whole,
         doubt: DOUBT,
-        wish: Wish::Nothing,
+        wish: PlacementRequest::Nothing,
         reaches_all: true,
         in_maintenance: false,
         is_worked_on: false,
@@ -26,8 +26,8 @@ fn facts() -> Facts {
     }
 }
 
-const fn worth(priority: u8, lost: u16) -> Worth {
-    Worth {
+const fn worth(priority: u8, lost: u16) -> EffectivePriority {
+    EffectivePriority {
         priority,
         lost,
         links_down: 0,
@@ -35,8 +35,8 @@ const fn worth(priority: u8, lost: u16) -> Worth {
 }
 
 /// Without a link.
-const fn cut_off(priority: u8) -> Worth {
-    Worth {
+const fn cut_off(priority: u8) -> EffectivePriority {
+    EffectivePriority {
         links_down: 1,
         ..worth(priority, 1_024)
     }
@@ -47,12 +47,12 @@ fn ms(millis: u64) -> Instant {
     Instant::START + WORD + Duration::from_millis(millis)
 }
 
-fn look(placement: &mut Placement, policy: Policy, facts: &Facts, millis: u64) -> Outlook {
+fn look(placement: &mut Placement, policy: Policy, facts: &Facts, millis: u64) -> NextAction {
     placement.look((policy, HOLD), facts, ms(millis))
 }
 
 /// After a minute of calm, this is so for a second.
-fn later(changed: Facts) -> Outlook {
+fn later(changed: Facts) -> NextAction {
     let mut placement = Placement::default();
     look(&mut placement, Policy::Never, &facts(), 60_000);
     look(&mut placement, Policy::Never, &changed, 60_100);
@@ -67,15 +67,15 @@ fn whoever_reaches_more_gets_the_role_whatever_the_policy_says() {
         ..facts()
     };
     for (ours, theirs, expected) in [
-        (worth(100, 50), worth(110, 0), Outlook::Leaves),
-        (worth(110, 50), worth(100, 0), Outlook::Leaves),
+        (worth(100, 50), worth(110, 0), NextAction::Leaves),
+        (worth(110, 50), worth(100, 0), NextAction::Leaves),
         // What both have lost says nothing, however much it is.
-        (worth(110, 100), worth(100, 100), Outlook::AtHome),
-        (worth(110, 200), worth(100, 100), Outlook::Leaves),
-        (worth(110, 3_000), worth(100, 2_900), Outlook::Leaves),
-        (worth(100, 200), worth(110, 200), Outlook::Stays),
+        (worth(110, 100), worth(100, 100), NextAction::AtHome),
+        (worth(110, 200), worth(100, 100), NextAction::Leaves),
+        (worth(110, 3_000), worth(100, 2_900), NextAction::Leaves),
+        (worth(100, 200), worth(110, 200), NextAction::Stays),
         // The weight does not make up for the difference of the priorities.
-        (worth(200, 50), worth(100, 0), Outlook::AtHome),
+        (worth(200, 50), worth(100, 0), NextAction::AtHome),
     ] {
         assert_eq!(later(lost(ours, theirs)), expected, "{ours:?} {theirs:?}");
     }
@@ -91,7 +91,7 @@ fn the_other_node_gets_the_time_to_notice_the_same_loss() {
     };
     assert_eq!(
         look(&mut placement, Policy::Never, &lost, 10_100),
-        Outlook::Doubts
+        NextAction::Doubts
     );
     let both = Facts {
         theirs: Some(worth(110, 50)),
@@ -99,15 +99,15 @@ fn the_other_node_gets_the_time_to_notice_the_same_loss() {
     };
     assert_eq!(
         look(&mut placement, Policy::Never, &both, 10_110),
-        Outlook::Stays
+        NextAction::Stays
     );
     assert_eq!(
         look(&mut placement, Policy::Never, &lost, 10_120),
-        Outlook::Doubts
+        NextAction::Doubts
     );
     assert_eq!(
         look(&mut placement, Policy::Never, &lost, 10_150),
-        Outlook::Leaves
+        NextAction::Leaves
     );
 }
 
@@ -118,31 +118,31 @@ fn without_heartbeats_the_role_is_offered_once_for_each_loss() {
         active_since: Some(active_since),
         ours: worth(100, lost),
         theirs: None,
-        successor: Successor::Nobody,
+        successor: PeerReadiness::Nobody,
         ..facts()
     };
     let mut at =
         |lost, since, millis| look(&mut placement, Policy::Never, &unheard(lost, since), millis);
     let first = Instant::START;
-    assert_eq!(at(0, first, 10_000), Outlook::AtHome);
-    assert_eq!(at(50, first, 10_100), Outlook::Doubts);
-    assert_eq!(at(0, first, 10_500), Outlook::AtHome, "it answers again");
-    assert_eq!(at(50, first, 10_700), Outlook::Doubts);
-    assert_eq!(at(50, first, 11_200), Outlook::IsOffered);
+    assert_eq!(at(0, first, 10_000), NextAction::AtHome);
+    assert_eq!(at(50, first, 10_100), NextAction::Doubts);
+    assert_eq!(at(0, first, 10_500), NextAction::AtHome, "it answers again");
+    assert_eq!(at(50, first, 10_700), NextAction::Doubts);
+    assert_eq!(at(50, first, 11_200), NextAction::IsOffered);
     // Nobody wanted it.
     let again = ms(12_000);
-    assert_eq!(at(50, again, 12_100), Outlook::AtHome);
-    assert_eq!(at(50, again, 60_000), Outlook::AtHome);
+    assert_eq!(at(50, again, 12_100), NextAction::AtHome);
+    assert_eq!(at(50, again, 60_000), NextAction::AtHome);
     // Something else is lost.
-    assert_eq!(at(100, again, 61_000), Outlook::Doubts);
-    assert_eq!(at(100, again, 61_500), Outlook::IsOffered);
+    assert_eq!(at(100, again, 61_000), NextAction::Doubts);
+    assert_eq!(at(100, again, 61_500), NextAction::IsOffered);
     // A neighbour that comes and goes, each time while the other node has the role.
-    assert_eq!(at(0, ms(70_000), 70_100), Outlook::AtHome);
+    assert_eq!(at(0, ms(70_000), 70_100), NextAction::AtHome);
     at(100, ms(70_000), 71_000);
-    assert_eq!(at(100, ms(70_000), 71_500), Outlook::IsOffered);
-    assert_eq!(at(0, ms(80_000), 80_100), Outlook::AtHome);
+    assert_eq!(at(100, ms(70_000), 71_500), NextAction::IsOffered);
+    assert_eq!(at(0, ms(80_000), 80_100), NextAction::AtHome);
     at(100, ms(80_000), 81_000);
-    assert!(matches!(at(100, ms(80_000), 81_500), Outlook::IsHeld(_)));
+    assert!(matches!(at(100, ms(80_000), 81_500), NextAction::IsHeld(_)));
 }
 
 /// It could not have the role by heartbeats either.
@@ -158,7 +158,7 @@ fn nothing_is_offered_for_less_than_the_difference_of_the_priorities() {
     for millis in [11_000, 12_000, 60_000] {
         assert_eq!(
             look(&mut placement, Policy::Never, &unheard(50), millis),
-            Outlook::AtHome
+            NextAction::AtHome
         );
     }
 }
@@ -166,9 +166,9 @@ fn nothing_is_offered_for_less_than_the_difference_of_the_priorities() {
 #[test]
 fn a_node_that_is_not_fit_does_not_get_it() {
     for (successor, expected) in [
-        (Successor::Nobody, Outlook::IsCutOff),
-        (Successor::Able, Outlook::IsCutOff),
-        (Successor::Fit, Outlook::Leaves),
+        (PeerReadiness::Nobody, NextAction::IsCutOff),
+        (PeerReadiness::Able, NextAction::IsCutOff),
+        (PeerReadiness::Fit, NextAction::Leaves),
     ] {
         let lost = Facts {
             ours: worth(100, 50),
@@ -185,11 +185,11 @@ fn a_node_with_more_links_gets_it_after_a_moment_whatever_it_lacks() {
     let mut placement = Placement::default();
     look(&mut placement, Policy::Never, &facts(), 10_000);
     for (successor, expected) in [
-        (Successor::Nobody, Outlook::IsCutOff),
-        (Successor::Able, Outlook::Leaves),
+        (PeerReadiness::Nobody, NextAction::IsCutOff),
+        (PeerReadiness::Able, NextAction::Leaves),
     ] {
         let lost = Facts {
-            ours: Worth {
+            ours: EffectivePriority {
                 links_down: 1,
                 ..worth(110, 1_024)
             },
@@ -197,10 +197,10 @@ fn a_node_with_more_links_gets_it_after_a_moment_whatever_it_lacks() {
             ..facts()
         };
         let at = |millis| look(&mut placement.clone(), Policy::Never, &lost, millis);
-        assert_eq!(at(10_100), Outlook::Doubts);
+        assert_eq!(at(10_100), NextAction::Doubts);
         look(&mut placement, Policy::Never, &lost, 10_100);
         let at = |millis| look(&mut placement.clone(), Policy::Never, &lost, millis);
-        assert_eq!(at(20_000), Outlook::IsCutOff);
+        assert_eq!(at(20_000), NextAction::IsCutOff);
         assert_eq!(at(20_100), expected);
     }
 }
@@ -217,20 +217,20 @@ fn what_an_operator_has_forced_holds_until_something_else_is_lost() {
     // That it was an order comes with the next heartbeat.
     assert_eq!(
         look(&mut placement, Policy::Never, &forced, came),
-        Outlook::Doubts
+        NextAction::Doubts
     );
     assert_eq!(
         look(&mut placement, Policy::Never, &forced, came + 90),
-        Outlook::Doubts
+        NextAction::Doubts
     );
     let ordered = Facts {
-        wish: Wish::Here,
+        wish: PlacementRequest::Here,
         ..forced
     };
     let later = came + 600_000;
     assert_eq!(
         look(&mut placement, Policy::Never, &ordered, later),
-        Outlook::IsWantedHere
+        NextAction::IsWantedHere
     );
     let more = Facts {
         ours: worth(100, 80),
@@ -238,35 +238,39 @@ fn what_an_operator_has_forced_holds_until_something_else_is_lost() {
     };
     assert_eq!(
         look(&mut placement, Policy::Never, &more, later + 100),
-        Outlook::Leaves
+        NextAction::Leaves
     );
     // Who took over from a dead node gives way when that one is back.
     let mut placement = Placement::default();
     look(&mut placement, Policy::Never, &forced, came);
     assert_eq!(
         look(&mut placement, Policy::Never, &forced, came + 100),
-        Outlook::Leaves
+        NextAction::Leaves
     );
 }
 
 #[test]
 fn each_policy_has_its_own_patience() {
     let not_ready = Facts {
-        successor: Successor::Fit,
+        successor: PeerReadiness::Fit,
         ..facts()
     };
     for (policy, early, late) in [
-        (Policy::Never, Outlook::Stays, Outlook::Stays),
+        (Policy::Never, NextAction::Stays, NextAction::Stays),
         (
             Policy::Manual,
-            Outlook::AwaitsReadiness,
-            Outlook::AwaitsOrder,
+            NextAction::AwaitsReadiness,
+            NextAction::AwaitsOrder,
         ),
-        (Policy::Immediate, Outlook::GoesBack, Outlook::GoesBack),
+        (
+            Policy::Immediate,
+            NextAction::GoesBack,
+            NextAction::GoesBack,
+        ),
         (
             Policy::WhenReady,
-            Outlook::AwaitsReadiness,
-            Outlook::GoesBack,
+            NextAction::AwaitsReadiness,
+            NextAction::GoesBack,
         ),
     ] {
         let mut placement = Placement::default();
@@ -287,7 +291,7 @@ fn each_policy_has_its_own_patience() {
         };
         assert_eq!(
             look(&mut placement, policy, &given, 71_000),
-            Outlook::AtHome
+            NextAction::AtHome
         );
     }
 }
@@ -296,22 +300,22 @@ fn each_policy_has_its_own_patience() {
 fn the_hold_time_is_one_of_readiness_without_a_gap() {
     let mut placement = Placement::default();
     let policy = Policy::WhenReady;
-    let held = Outlook::Holds(HOLD);
+    let held = NextAction::Holds(HOLD);
     assert_eq!(look(&mut placement, policy, &facts(), 0), held);
-    let rest = Outlook::Holds(Duration::from_secs(1));
+    let rest = NextAction::Holds(Duration::from_secs(1));
     assert_eq!(look(&mut placement, policy, &facts(), 59_000), rest);
     let gap = Facts {
-        successor: Successor::Fit,
+        successor: PeerReadiness::Fit,
         ..facts()
     };
     assert_eq!(
         look(&mut placement, policy, &gap, 59_500),
-        Outlook::AwaitsReadiness
+        NextAction::AwaitsReadiness
     );
     assert_eq!(look(&mut placement, policy, &facts(), 60_000), held);
     assert_eq!(
         look(&mut placement, policy, &facts(), 120_000),
-        Outlook::GoesBack
+        NextAction::GoesBack
     );
 }
 
@@ -328,18 +332,21 @@ fn a_window_may_lie_around_midnight() {
     look(&mut placement, policy, &facts(), 0);
     assert_eq!(
         look(&mut placement, policy, &facts(), 60_000),
-        Outlook::AwaitsWindow
+        NextAction::AwaitsWindow
     );
     let night = Facts { hour: 0, ..facts() };
     assert_eq!(
         look(&mut placement, policy, &night, 61_000),
-        Outlook::GoesBack
+        NextAction::GoesBack
     );
 }
 
 #[test]
 fn what_an_operator_does_is_left_alone() {
-    for (wish, in_maintenance) in [(Wish::Here, false), (Wish::Nothing, true)] {
+    for (wish, in_maintenance) in [
+        (PlacementRequest::Here, false),
+        (PlacementRequest::Nothing, true),
+    ] {
         let wanted = Facts {
             wish,
             in_maintenance,
@@ -349,17 +356,17 @@ fn what_an_operator_does_is_left_alone() {
             let mut placement = Placement::default();
             // The other node says it no longer when it has restarted.
             let first = placement.look((policy, HOLD), &facts(), Instant::START);
-            assert_eq!(first, Outlook::Doubts);
+            assert_eq!(first, NextAction::Doubts);
             assert_eq!(
                 look(&mut placement, policy, &wanted, 0),
-                Outlook::IsWantedHere
+                NextAction::IsWantedHere
             );
             let again = Facts {
-                wish: Wish::Nothing,
+                wish: PlacementRequest::Nothing,
                 ..wanted
             };
             let later = look(&mut placement, policy, &again, 600_000);
-            assert_eq!(later, Outlook::IsWantedHere);
+            assert_eq!(later, NextAction::IsWantedHere);
         }
     }
 }
@@ -374,7 +381,7 @@ fn a_node_gets_the_role_back_when_it_relies_on_all_neighbours() {
         let mut placement = Placement::default();
         look(&mut placement, policy, &returning, 0);
         let later = look(&mut placement, policy, &returning, 600_000);
-        assert_eq!(later, Outlook::AwaitsReadiness);
+        assert_eq!(later, NextAction::AwaitsReadiness);
     }
 }
 
@@ -390,8 +397,8 @@ fn a_node_that_fails_again_and_again_is_left_alone_for_an_hour() {
         )
     };
     for minute in [0, 1, 2] {
-        assert_eq!(after(minute), Outlook::GoesBack);
+        assert_eq!(after(minute), NextAction::GoesBack);
     }
-    assert_eq!(after(3), Outlook::IsHeld(Duration::from_mins(57)));
-    assert_eq!(after(60), Outlook::GoesBack);
+    assert_eq!(after(3), NextAction::IsHeld(Duration::from_mins(57)));
+    assert_eq!(after(60), NextAction::GoesBack);
 }

@@ -12,7 +12,7 @@ pub enum Verdict {
     /// The cluster agrees on things: there is nothing to decide.
     Settled,
     /// There is no quorum, and not enough evidence yet to do anything about it.
-    Waiting(Vec<Doubt>),
+    Waiting(Vec<WaitReason>),
     /// There is no quorum, and the policy leaves it to the peer's return or to an operator.
     Frozen,
     /// The peer is gone by all evidence: this node goes on alone.
@@ -56,7 +56,7 @@ impl fmt::Display for Verdict {
 
 /// Why a node does not force quorum yet.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub enum Doubt {
+pub enum WaitReason {
     /// The lack of a quorum may be an election.
     Election {
         /// For so long still.
@@ -76,7 +76,7 @@ pub enum Doubt {
     NoAnchor,
 }
 
-impl Doubt {
+impl WaitReason {
     fn is_like(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Election { .. }, Self::Election { .. })
@@ -89,7 +89,7 @@ impl Doubt {
     }
 }
 
-impl fmt::Display for Doubt {
+impl fmt::Display for WaitReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Election { left } => {

@@ -72,7 +72,7 @@ impl Watch {
         attempts
     }
 
-    fn doubts(&self) -> &[Doubt] {
+    fn doubts(&self) -> &[WaitReason] {
         match self.machine.verdict() {
             Verdict::Waiting(doubts) => doubts,
             Verdict::Settled | Verdict::Frozen | Verdict::Surviving => &[],
@@ -113,10 +113,10 @@ fn a_link_that_flaps_keeps_the_peer_alive() {
     assert_eq!(
         watch.doubts(),
         [
-            Doubt::PeerHeard {
+            WaitReason::PeerHeard {
                 on: Name::from("ha1")
             },
-            Doubt::Hold { left: HOLD }
+            WaitReason::Hold { left: HOLD }
         ]
     );
 }
@@ -142,7 +142,7 @@ fn a_node_whose_anchors_are_all_silent_takes_itself_for_the_dead_one() {
         *answers = false;
     }
     assert_eq!(watch.watch(&facts, Duration::from_mins(1)), []);
-    assert_eq!(watch.doubts(), [Doubt::NoAnchor]);
+    assert_eq!(watch.doubts(), [WaitReason::NoAnchor]);
     facts.anchors.clear();
     assert_eq!(watch.watch(&facts, Duration::from_mins(1)), []);
     // The silence before counts: it is the peer's, whoever was cut off.
@@ -159,7 +159,7 @@ fn a_pair_with_a_quorum_never_splits_however_silent_the_links_are() {
     assert_eq!(watch.watch(&alone, Duration::from_mins(1)), []);
     // The links were silent for long; the quorum has only just gone.
     assert_eq!(watch.watch(&silent(), ELECTION_GRACE), []);
-    assert!(matches!(watch.doubts(), [Doubt::Election { .. }]));
+    assert!(matches!(watch.doubts(), [WaitReason::Election { .. }]));
     assert_eq!(watch.watch(&silent(), LOOK).len(), 1);
 }
 
@@ -168,7 +168,7 @@ fn witness_and_freeze_never_survive() {
     for policy in [Policy::Witness, Policy::Freeze] {
         let mut watch = Watch::new(policy);
         assert_eq!(watch.watch(&silent(), ELECTION_GRACE), []);
-        assert!(matches!(watch.doubts(), [Doubt::Election { .. }]));
+        assert!(matches!(watch.doubts(), [WaitReason::Election { .. }]));
         assert_eq!(watch.watch(&silent(), Duration::from_mins(10)), []);
         assert_eq!(watch.machine.verdict(), &Verdict::Frozen);
     }

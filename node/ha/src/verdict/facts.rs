@@ -5,7 +5,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use types::{Epoch, Name, Revision};
 
-use super::{GroupFacts, Outdated, RoutingLack};
+use super::{GroupFacts, Outdated, RoutingFault};
 use crate::readiness::NodeRole;
 
 /// Whether a Raft group can commit, as one member sees it.
@@ -80,7 +80,7 @@ pub struct NodeFacts {
     /// Configurations of a lineage that lost wait there because the cluster has no room for them.
     pub keeps_candidates: bool,
     /// What its routing lacks.
-    pub routing: Vec<RoutingLack>,
+    pub routing: Vec<RoutingFault>,
     /// Sent as extensions of the status message.
     #[serde(skip)]
     pub traffic: TrafficFaults,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// A routing fault.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub enum RoutingLack {
+pub enum RoutingFault {
     /// The program at this path.
     Program(String),
     /// A place to run FRR, for this reason.
@@ -26,7 +26,7 @@ pub enum RoutingLack {
     Neighbor(String),
 }
 
-impl RoutingLack {
+impl RoutingFault {
     /// What to do about it.
     pub const fn next_step(&self) -> &'static str {
         match self {
@@ -61,7 +61,7 @@ impl RoutingLack {
     }
 }
 
-impl fmt::Display for RoutingLack {
+impl fmt::Display for RoutingFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Program(path) => write!(f, "FRR is not installed: there is no {path}"),

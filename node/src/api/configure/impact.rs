@@ -73,7 +73,7 @@ pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
 
 /// Those of `router` that would be sent no health check.
 fn unchecked_peers(ctx: &NodeView, router: &Router) -> Option<String> {
-    let peers = ctx.data_plane.peers();
+    let peers = ctx.data_plane.status().peers();
     let knows = |peer: &Name| {
         let mut paths = peers.paths.iter().filter(|it| it.plan.peer == *peer);
         paths.any(|it| it.state.capabilities.has(Capabilities::HEALTH_CHECK))

@@ -36,7 +36,7 @@ pub(crate) async fn run_drill(ctx: &Api, order: Drill, by: String) -> Result<Dri
     let status = role.redundancy.status();
     may_stay_there(&status).map_err(for_good)?;
     let rehearsal = drill_scenario(&ctx.view, &order.kind, &status)?;
-    let sessions_before = ctx.view.data_plane.counts().sessions;
+    let sessions_before = ctx.view.data_plane.status().counts().sessions;
     let order = DrillRequest {
         role: way.role,
         to: way.to,
@@ -57,7 +57,7 @@ pub(crate) async fn run_drill(ctx: &Api, order: Drill, by: String) -> Result<Dri
         returned_after_us: micros(figures.returned_after),
         away_ms: crate::process::format::millis(figures.away),
         sessions_before,
-        sessions_after: ctx.view.data_plane.counts().sessions,
+        sessions_after: ctx.view.data_plane.status().counts().sessions,
         // What was to be said of earlier drills may be over by this one.
         checks: way
             .checks

@@ -6,7 +6,7 @@ use ops::{ApiError, Maintain};
 use proto::ops::MaintenanceReply;
 use raft_state::{ControlCommand, Maintenance, Maintenances};
 use tokio::sync::OwnedMutexGuard;
-use types::{Instant, Parting};
+use types::{Instant, SwitchoverReason};
 
 use super::switchover::{Switchover, hand_over, lock_role_change, plan_switchover};
 use crate::api::Api;
@@ -109,7 +109,7 @@ async fn leave(
         Ok(_) | Err(Obstacle::NotActive) => {}
         Err(Obstacle::Alone | Obstacle::NotReady(_)) => return Ok(reply),
     }
-    match hand_over(ctx, &way, begun, Parting::Maintenance).await {
+    match hand_over(ctx, &way, begun, SwitchoverReason::Maintenance).await {
         Ok(taken) => Ok(MaintenanceReply {
             to: Some(ctx.view.site.name(way.to)),
             taken_after_us: reply.taken_after_us.max(Some(taken)),

@@ -8,7 +8,7 @@ use ::vrrp::GroupStatus;
 use ops::{ApiError, SwitchOver};
 use proto::ops::{FailedCheck, SwitchoverReply};
 use tokio::sync::OwnedMutexGuard;
-use types::{Instant, NodeId, Parting, PeerState};
+use types::{Instant, NodeId, PeerState, SwitchoverReason};
 
 use super::maintenance::check_peer_not_in_maintenance;
 use crate::api::Api;
@@ -51,14 +51,14 @@ pub(crate) async fn switch_over(
     }
     let mut reply = SwitchoverReply {
         dry_run: order.dry_run,
-        sessions: ctx.view.data_plane.counts().sessions,
+        sessions: ctx.view.data_plane.status().counts().sessions,
         ..SwitchoverReply::default()
     };
     for way in ways {
         reply.to = ctx.view.site.name(way.to);
         if !order.dry_run {
             tracing::info!(by, to = reply.to, group = %way.role.name, "switchover requested");
-            let taken = hand_over(ctx, &way, ctx.view.clock.now(), Parting::Order).await;
+            let taken = hand_over(ctx, &way, ctx.view.clock.now(), SwitchoverReason::Order).await;
             let taken = taken.map_err(|error| in_part(error, &reply.groups))?;
             reply.taken_after_us = reply.taken_after_us.max(Some(taken));
         }
@@ -129,7 +129,7 @@ pub(crate) async fn hand_over(
     ctx: &Api,
     way: &Switchover,
     begun: Instant,
-    parting: Parting,
+    parting: SwitchoverReason,
 ) -> Result<u64, ApiError> {
     let refused = |reason: String| ApiError::Refused { reason };
     let to = ctx.view.site.name(way.to);

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use types::{Giid, Instant, Parting};
+use types::{Giid, Instant, SwitchoverReason};
 use vrrp::{Cause, Handover, REHEARSAL};
 
 use super::{DrillError, NOTICED};
@@ -41,7 +41,7 @@ impl Scenario {
         let begun = role.clock.now();
         let outcome = match self {
             Self::Switchover => {
-                role.hand_over_since(begun, Parting::Drill, SWITCHOVER_TIMEOUT)
+                role.hand_over_since(begun, SwitchoverReason::Drill, SWITCHOVER_TIMEOUT)
                     .await
             }
             Self::NodeFailure => play_dead(role, begun, to).await?,
@@ -50,8 +50,8 @@ impl Scenario {
                     .await
             }
         };
-        let is_lent =
-            role.redundancy.status().last_departure == Some(Cause::Release(Parting::Drill));
+        let is_lent = role.redundancy.status().last_departure
+            == Some(Cause::Release(SwitchoverReason::Drill));
         match outcome {
             Outcome::Taken(_) if !is_lent => Err(DrillError::CutShort(format!(
                 "the role has gone to node {to} for another reason; see 'tandem show ha history'"

@@ -47,7 +47,7 @@ impl LossMonitor {
         // Packets pass before this task hears of the role, so what they count is measured from a reading before that.
         let mut on_standby = Some(Counts::default());
         loop {
-            let counts = self.data_plane.counts();
+            let counts = self.data_plane.status().counts();
             if !self.group.is_ours() {
                 on_standby = Some(counts);
             }
@@ -84,13 +84,13 @@ impl LossMonitor {
         Measurement {
             epoch,
             clock_ahead_us: self.group.redundancy.status().clock_ahead_us(),
-            counts: before.unwrap_or_else(|| self.data_plane.counts()),
+            counts: before.unwrap_or_else(|| self.data_plane.status().counts()),
             until: self.clock.now() + WATCHED,
         }
     }
 
     fn end(&self, begun: &Measurement) -> FailoverImpact {
-        let (before, now) = (&begun.counts, self.data_plane.counts());
+        let (before, now) = (&begun.counts, self.data_plane.status().counts());
         let lacking = self
             .cluster
             .state

@@ -32,7 +32,10 @@ pub(in crate::telemetry) async fn follow_machine(ctx: &Telemetry) {
             tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         }
-        let (interfaces, now) = (ctx.view.data_plane.interfaces(), ctx.view.clock.now());
+        let (interfaces, now) = (
+            ctx.view.data_plane.interfaces().list(),
+            ctx.view.clock.now(),
+        );
         let asked = tokio::task::spawn_blocking(move || {
             let all = [
                 of_system(|name| read(&format!("/proc/{name}"))),

@@ -37,7 +37,14 @@ pub(super) fn of_routing(ctx: &NodeView) -> Vec<Measure> {
     let routing = answer_routing(ctx);
     all.extend(routing.bgp_neighbors.iter().flat_map(of_bgp));
     all.extend(routing.ospf_neighbors.iter().flat_map(of_ospf));
-    all.extend(ctx.data_plane.peers().paths.iter().flat_map(of_path));
+    all.extend(
+        ctx.data_plane
+            .status()
+            .peers()
+            .paths
+            .iter()
+            .flat_map(of_path),
+    );
     all
 }
 

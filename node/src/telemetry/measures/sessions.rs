@@ -1,6 +1,6 @@
 //! Metrics of threads and sessions.
 
-use forwarding::lives::{Ending, Lives, Modification, Transport};
+use forwarding::stats::sessions::{Ending, Modification, SessionStats, Transport};
 use telemetry::{Measure, kinds};
 use types::Durations;
 
@@ -23,7 +23,7 @@ pub(super) fn of_threads(ctx: &NodeView) -> Vec<Measure> {
         ];
         all.extend(kinds::THREAD_TIME.by(&named(name.as_str()), "cpu.mode", modes));
     }
-    for it in ctx.data_plane.processors() {
+    for it in ctx.data_plane.status().processors() {
         all.push(kinds::QUEUE_WAIT.of(&named(it.thread), it.waits));
         all.push(kinds::TASK.of(&named(it.thread), it.tasks));
     }
@@ -31,8 +31,8 @@ pub(super) fn of_threads(ctx: &NodeView) -> Vec<Measure> {
 }
 
 pub(super) fn of_sessions(ctx: &NodeView) -> Vec<Measure> {
-    let counts = ctx.data_plane.counts();
-    let (used, limit) = (counts.sessions, ctx.data_plane.max_sessions());
+    let counts = ctx.data_plane.status().counts();
+    let (used, limit) = (counts.sessions, ctx.data_plane.sessions().limit());
     let share = exact(used) / exact(limit);
     let mut all = vec![
         kinds::SESSION_TABLE_USAGE.of(&[], used),
@@ -41,7 +41,7 @@ pub(super) fn of_sessions(ctx: &NodeView) -> Vec<Measure> {
         kinds::FLOW_TABLE_USAGE.of(&[], 2 * used),
         kinds::FLOW_TABLE_LIMIT.of(&[], 2 * limit),
         kinds::FLOW_TABLE_UTILIZATION.of(&[], share),
-        kinds::SESSION_LIFE.of(&[], merged(ctx, Lives::spans)),
+        kinds::SESSION_LIFE.of(&[], merged(ctx, SessionStats::spans)),
     ];
     let errors = [
         ("session_not_found", counts.orphans),
@@ -61,7 +61,13 @@ pub(super) fn of_sessions(ctx: &NodeView) -> Vec<Measure> {
             [("success", opened), ("failure", refused)],
         ));
     }
-    let summed = |read: &dyn Fn(&Lives) -> u64| ctx.data_plane.lives(read).iter().sum::<u64>();
+    let summed = |read: &dyn Fn(&SessionStats) -> u64| {
+        ctx.data_plane
+            .status()
+            .session_stats(read)
+            .iter()
+            .sum::<u64>()
+    };
     for why in Ending::ALL {
         let error = Some((ERROR, why.as_str())).filter(|_| why != Ending::Finished);
         all.push(kinds::SESSIONS_CLOSED.of(error.as_slice(), summed(&|it| it.ended(why))));
@@ -72,9 +78,9 @@ pub(super) fn of_sessions(ctx: &NodeView) -> Vec<Measure> {
 }
 
 /// Of all session processors.
-fn merged(ctx: &NodeView, read: impl Fn(&Lives) -> Durations) -> Durations {
+fn merged(ctx: &NodeView, read: impl Fn(&SessionStats) -> Durations) -> Durations {
     let mut all = Durations::NONE;
-    for one in ctx.data_plane.lives(read) {
+    for one in ctx.data_plane.status().session_stats(read) {
         all.merge(&one);
     }
     all

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::error::ErrorKind;
 use clap::{Command, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use config::edit::Misread;
+use config::edit::PathError;
 
 use super::line::Line;
 use super::parse::ParsedLine;
@@ -167,7 +167,7 @@ impl Shell {
                 .flat_map(|path| path.branch().words());
             let mut known: Vec<&str> = items.collect();
             known.extend(table.get_subcommands().map(Command::get_name));
-            return Err(Misread::unknown(&line.words, 0, known).into());
+            return Err(PathError::unknown(&line.words, 0, known).into());
         }
         let mut arguments: Vec<OsString> = reading.arguments.iter().map(Into::into).collect();
         let implied = [

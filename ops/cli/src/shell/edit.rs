@@ -1,6 +1,6 @@
 //! Shell commands that navigate the configuration tree and edit the candidate.
 
-use config::edit::{Edit, End, Misread, Path, Reach, Whither};
+use config::edit::{Edit, End, MoveTarget, Path, PathError, Reach};
 use config::schema::Leaf;
 use serde_json::json;
 
@@ -45,7 +45,7 @@ impl Shell {
     async fn show_part(
         &mut self,
         which: &str,
-        found: Result<Reach, Misread>,
+        found: Result<Reach, PathError>,
         line: &Line,
     ) -> Outcome {
         let Reach { path, end, used } = found?;
@@ -90,11 +90,11 @@ impl Shell {
         let Reach { path, end, used } = reach(&from, words, first)?;
         let value = |what: &str| match words.get(used..).unwrap_or_default() {
             [value] => Ok(value.clone()),
-            [] => Err(Misread {
+            [] => Err(PathError {
                 word: used,
                 reason: format!("missing value: {what}"),
             }),
-            _ => Err(Misread {
+            _ => Err(PathError {
                 word: used + 1,
                 reason: "expected one value; quote a value that contains spaces".to_owned(),
             }),
@@ -104,7 +104,7 @@ impl Shell {
                 let value = value(&leaf.kind.describe())?;
                 // A line of 'show config' that is pasted keeps the secret that is there.
                 if !(leaf.kind.is_secret() && value == config::secrets::HIDDEN) {
-                    Misread::check(leaf, &value, used)?;
+                    PathError::check(leaf, &value, used)?;
                 } else if !self.draft().await?.candidate.values(&path, leaf).is_empty() {
                     return said("");
                 }
@@ -118,7 +118,7 @@ impl Shell {
                     .cloned()
                     .unwrap_or_default();
                 if value(&own)? != own {
-                    return Err(Misread {
+                    return Err(PathError {
                         word: used,
                         reason: format!("this entry is {own}: clone it and delete it to rename it"),
                     }
@@ -145,7 +145,7 @@ impl Shell {
         }
         whole(&path, &end, words, used)?;
         if used == 1 {
-            return Err(Misread::unknown(words, used, path.branch().words()).into());
+            return Err(PathError::unknown(words, used, path.branch().words()).into());
         }
         self.apply(&Edit::Delete(path.clone())).await?;
         // Nobody stays in a block that has gone.
@@ -187,11 +187,11 @@ impl Shell {
         let found = self.operand(words)?;
         let (used, is_last) = (found.used, found.used + 1 == words.len());
         let whither = match words.get(used).map(String::as_str) {
-            Some("first") if is_last => Whither::First,
-            Some("last") if is_last => Whither::Last,
-            Some("before") => Whither::Before(keys_at(&found, words, used + 1)?),
-            Some("after") => Whither::After(keys_at(&found, words, used + 1)?),
-            _ => return Err(Misread::unknown(words, used, WHITHER).into()),
+            Some("first") if is_last => MoveTarget::First,
+            Some("last") if is_last => MoveTarget::Last,
+            Some("before") => MoveTarget::Before(keys_at(&found, words, used + 1)?),
+            Some("after") => MoveTarget::After(keys_at(&found, words, used + 1)?),
+            _ => return Err(PathError::unknown(words, used, WHITHER).into()),
         };
         entry(&found)?;
         self.apply(&Edit::Move(found.path, whither)).await
@@ -231,7 +231,7 @@ impl Shell {
     }
 
     /// What the words behind a command name: from the top if they begin with `config`.
-    pub(super) fn operand(&self, words: &[String]) -> Result<Reach, Misread> {
+    pub(super) fn operand(&self, words: &[String]) -> Result<Reach, PathError> {
         match words.get(1).map(String::as_str) {
             Some("config") => reach(&Path::default(), words, 2),
             _ => reach(&self.here(), words, 1),
@@ -243,20 +243,20 @@ impl Shell {
 pub(super) const WHITHER: [&str; 4] = ["first", "last", "before", "after"];
 
 /// [`Path::follow`] from the `first` of `words` on, with indices into all of them.
-pub(super) fn reach(from: &Path, words: &[String], first: usize) -> Result<Reach, Misread> {
+pub(super) fn reach(from: &Path, words: &[String], first: usize) -> Result<Reach, PathError> {
     match from.follow(words.get(first..).unwrap_or_default()) {
         Ok(reach) => Ok(Reach {
             used: reach.used + first,
             ..reach
         }),
-        Err(misread) => Err(Misread {
+        Err(misread) => Err(PathError {
             word: misread.word + first,
             ..misread
         }),
     }
 }
 
-fn nothing_behind(path: &Path, end: &End, words: &[String], used: usize) -> Result<(), Misread> {
+fn nothing_behind(path: &Path, end: &End, words: &[String], used: usize) -> Result<(), PathError> {
     if used >= words.len() {
         return Ok(());
     }
@@ -265,31 +265,31 @@ fn nothing_behind(path: &Path, end: &End, words: &[String], used: usize) -> Resu
         .words()
         .filter(|_| matches!(end, End::Block))
         .collect();
-    Err(Misread::unknown(words, used, known))
+    Err(PathError::unknown(words, used, known))
 }
 
 /// The words name a block, and no more.
-fn whole(path: &Path, end: &End, words: &[String], used: usize) -> Result<(), Misread> {
+fn whole(path: &Path, end: &End, words: &[String], used: usize) -> Result<(), PathError> {
     match end {
         End::Block => nothing_behind(path, end, words, used),
         End::List(list, keys) => {
             let key = list.keys.get(keys.len()).map_or("key", |key| key.name);
-            Err(Misread {
+            Err(PathError {
                 word: used,
                 reason: format!("the {key} of the {} is missing", list.name),
             })
         }
-        End::Leaf(_) | End::Key(_) => Err(Misread {
+        End::Leaf(_) | End::Key(_) => Err(PathError {
             word: used - 1,
             reason: "expected a list entry, not a setting inside it".to_owned(),
         }),
     }
 }
 
-fn entry(found: &Reach) -> Result<(), Misread> {
+fn entry(found: &Reach) -> Result<(), PathError> {
     whole(&found.path, &found.end, &[], found.used)?;
     if found.path.branch().keys.is_empty() {
-        return Err(Misread {
+        return Err(PathError {
             word: found.used,
             reason: "expected a list entry, such as: service web".to_owned(),
         });
@@ -306,14 +306,14 @@ fn keys_at(found: &Reach, words: &[String], first: usize) -> Result<Vec<String>,
     );
     if leaves.len() != keys.len() {
         let names: Vec<_> = leaves.iter().map(|leaf| leaf.name).collect();
-        return Err(Misread {
+        return Err(PathError {
             word: first,
             reason: format!("expected the {} of the other entry", names.join(" and ")),
         }
         .into());
     }
     for ((leaf, key), index) in leaves.iter().zip(keys).zip(first..) {
-        Misread::check(leaf, key, index)?;
+        PathError::check(leaf, key, index)?;
     }
     Ok(keys.to_vec())
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use config::edit::Misread;
+use config::edit::PathError;
 use regex_lite::RegexBuilder;
 use serde_json::json;
 
@@ -221,8 +221,8 @@ fn pause(seconds: &str) -> Option<Duration> {
 }
 
 impl Pipe {
-    fn read(words: &[String]) -> Result<Self, Misread> {
-        let wrong = |reason: &str| Misread {
+    fn read(words: &[String]) -> Result<Self, PathError> {
+        let wrong = |reason: &str| PathError {
             word: words.len().saturating_sub(1).max(1),
             reason: reason.to_owned(),
         };
@@ -261,7 +261,7 @@ impl Pipe {
             [name, ..] if PIPES.iter().any(|(known, _)| known == name) => Err(wrong(&format!(
                 "{name} takes one argument; quote it if it contains spaces"
             ))),
-            _ => Err(Misread::unknown(
+            _ => Err(PathError::unknown(
                 words,
                 0,
                 PIPES.iter().map(|(name, _)| *name),

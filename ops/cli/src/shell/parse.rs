@@ -3,7 +3,7 @@
 
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, ArgAction, Command};
-use config::edit::Misread;
+use config::edit::PathError;
 use types::stat::Family;
 
 /// A line parsed as far as it matches the command table.
@@ -128,10 +128,10 @@ impl<'a> ParsedLine<'a> {
         table: &Command,
         words: &[String],
         error: &clap::Error,
-    ) -> Misread {
+    ) -> PathError {
         let unknown = |reading: &ParsedLine<'_>, index| {
             let known: Vec<_> = reading.offers().into_iter().map(|(word, _)| word).collect();
-            Misread::unknown(words, index, known.iter().map(String::as_str))
+            PathError::unknown(words, index, known.iter().map(String::as_str))
         };
         let unexpected = words.iter().enumerate().find_map(|(index, word)| {
             let [before, with] = [index, index + 1]
@@ -163,7 +163,7 @@ impl<'a> ParsedLine<'a> {
             .next()
             .unwrap_or_default()
             .trim_start_matches("error: ");
-        Misread {
+        PathError {
             word,
             reason: reason
                 .split_whitespace()

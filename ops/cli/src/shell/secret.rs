@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal as _};
 
-use config::edit::{Edit, Misread, Path};
+use config::edit::{Edit, Path, PathError};
 use config::schema::Leaf;
 use config::schema::access::{KEY_HASH, MINIMUM_LENGTH, PASSWORD_HASH};
 use crossterm::event::{KeyCode, KeyModifiers};
@@ -77,7 +77,7 @@ fn within(words: &[&str]) -> Result<Path, LineError> {
         .collect();
     let reach = Path::default().follow(&words);
     Ok(reach
-        .map_err(|misread| Misread { word: 2, ..misread })?
+        .map_err(|misread| PathError { word: 2, ..misread })?
         .path)
 }
 

@@ -1,6 +1,6 @@
 //! Computes the edits between two candidates and the impact of each.
 
-use super::{Edit, Path, Whither};
+use super::{Edit, MoveTarget, Path};
 use crate::candidate::{Block, Candidate, Word};
 use crate::schema::{Branch, Disturbs, Item, Leaf};
 
@@ -103,7 +103,7 @@ impl Changes {
         for entry in wanted {
             let worst = branch.keys.iter().map(|key| key.disturbs).max();
             self.push(
-                Edit::Move(path.below(entry), Whither::Last),
+                Edit::Move(path.below(entry), MoveTarget::Last),
                 worst.unwrap_or(Disturbs::None),
             );
         }

@@ -1,12 +1,12 @@
 //! Parses edit lines, so that the output of `compare` can be applied.
 
-use super::{Edit, End, Misread, Path, Reach};
+use super::{Edit, End, Path, PathError, Reach};
 use crate::grammar::split;
 
 impl Edit {
     /// Reads `authority …`, which makes a block or sets a leaf, or `delete authority …`; `config` may stand before the path.
-    pub fn read(line: &str) -> Result<Self, Misread> {
-        let misread = |word, reason: &str| Misread {
+    pub fn read(line: &str) -> Result<Self, PathError> {
+        let misread = |word, reason: &str| PathError {
             word,
             reason: reason.to_owned(),
         };
@@ -19,9 +19,9 @@ impl Edit {
         match (end, words.get(used..).unwrap_or_default(), deletes) {
             (End::Block, [], false) if used > 0 => Ok(Self::Create(path)),
             (End::Block, [], true) if used > 0 => Ok(Self::Delete(path)),
-            (End::Block, ..) => Err(Misread::unknown(&words, used, path.branch().words())),
+            (End::Block, ..) => Err(PathError::unknown(&words, used, path.branch().words())),
             (End::Leaf(leaf), [value], false) => {
-                Misread::check(leaf, value, used)?;
+                PathError::check(leaf, value, used)?;
                 Ok(Self::Set(path, leaf, value.clone()))
             }
             (End::Leaf(leaf), rest @ ([] | [_]), true) => {

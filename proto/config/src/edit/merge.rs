@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Edit, Path, Whither, diff};
+use super::{Edit, MoveTarget, Path, diff};
 use crate::candidate::Candidate;
 use crate::schema::Leaf;
 
@@ -147,7 +147,8 @@ pub fn merge(base: &Candidate, ours: &Candidate, theirs: &Candidate, winner: Sid
     }
     for entry in orders.values().filter(|_| winner == Side::Ours) {
         for keys in siblings(ours, entry) {
-            let _done_or_gone = candidate.apply(&Edit::Move(entry.with_keys(keys), Whither::Last));
+            let _done_or_gone =
+                candidate.apply(&Edit::Move(entry.with_keys(keys), MoveTarget::Last));
         }
     }
     Merged {

@@ -60,14 +60,14 @@ pub enum End {
 /// A word that is invalid at its position in a path.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("{reason}")]
-pub struct Misread {
+pub struct PathError {
     /// Its index; that of the end of the line for a word that is missing.
     pub word: usize,
     /// Why, and what to type instead.
     pub reason: String,
 }
 
-impl Misread {
+impl PathError {
     /// The word at `index` of `words` is none of `known`.
     pub fn unknown<'a>(
         words: &[String],
@@ -133,7 +133,7 @@ impl Path {
     }
 
     /// Follows `words` from here for as long as they name blocks. Fails for a key that is no value.
-    pub fn follow(&self, words: &[String]) -> Result<Reach, Misread> {
+    pub fn follow(&self, words: &[String]) -> Result<Reach, PathError> {
         let (mut path, mut used) = (self.clone(), 0);
         let end = loop {
             let (here, Some(word)) = (path.branch(), words.get(used)) else {
@@ -152,7 +152,7 @@ impl Path {
             };
             let mut keys = Vec::new();
             for (leaf, key) in branch.keys.iter().zip(words.iter().skip(used)) {
-                Misread::check(leaf, key, used + keys.len())?;
+                PathError::check(leaf, key, used + keys.len())?;
                 keys.push(key.clone());
             }
             used += keys.len();

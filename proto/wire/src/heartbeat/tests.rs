@@ -68,16 +68,16 @@ fn datagram() -> Datagram {
     }
 }
 
-fn any_parting() -> impl Strategy<Value = Option<Parting>> {
+fn any_parting() -> impl Strategy<Value = Option<SwitchoverReason>> {
     proptest::option::of(prop_oneof![
-        Just(Parting::Order),
-        Just(Parting::Stop),
-        Just(Parting::OutOfReach),
-        Just(Parting::Revert),
-        Just(Parting::Apart),
-        Just(Parting::Recall),
-        Just(Parting::Maintenance),
-        Just(Parting::Drill),
+        Just(SwitchoverReason::Order),
+        Just(SwitchoverReason::Stop),
+        Just(SwitchoverReason::OutOfReach),
+        Just(SwitchoverReason::Revert),
+        Just(SwitchoverReason::Apart),
+        Just(SwitchoverReason::Recall),
+        Just(SwitchoverReason::Maintenance),
+        Just(SwitchoverReason::Drill),
     ])
 }
 

@@ -240,7 +240,7 @@ impl Drop for Permit {
 }
 
 /// An accepted connection.
-pub(super) type Admitted = proto::Guest<TcpStream, Permit>;
+pub(super) type Admitted = proto::AdmittedConnection<TcpStream, Permit>;
 
 #[cfg(test)]
 mod tests {

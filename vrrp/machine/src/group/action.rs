@@ -5,7 +5,7 @@ use core::time::Duration;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
-use types::{Epoch, Instant, NodeId, Parting, Probe};
+use types::{Epoch, Instant, NodeId, Probe, SwitchoverReason};
 
 use super::event::MemberId;
 use crate::advert::Priority;
@@ -79,7 +79,7 @@ pub enum Report {
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct DualActive {
     /// What told it.
-    pub found_by: Messenger,
+    pub found_by: DetectionSource,
     /// For how long this node had had the role without being in touch with the other one.
     pub at_most: Duration,
     /// When it gave way.
@@ -88,7 +88,7 @@ pub struct DualActive {
 
 /// How a node detected that its peer is also Active.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub enum Messenger {
+pub enum DetectionSource {
     /// A heartbeat on an HA link.
     Heartbeat,
     /// An advertisement on a shared interface.
@@ -102,10 +102,10 @@ pub enum Messenger {
 impl fmt::Display for DualActive {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let by = match self.found_by {
-            Messenger::Heartbeat => "a heartbeat",
-            Messenger::Advertisement => "an advertisement",
-            Messenger::Probe => "a conflict probe",
-            Messenger::Cluster => "the cluster's record",
+            DetectionSource::Heartbeat => "a heartbeat",
+            DetectionSource::Advertisement => "an advertisement",
+            DetectionSource::Probe => "a conflict probe",
+            DetectionSource::Cluster => "the cluster's record",
         };
         let millis = self.at_most.as_micros().div_ceil(1_000);
         write!(
@@ -181,7 +181,7 @@ pub enum Cause {
     /// The Active router sent priority 0.
     PriorityZero,
     /// The Active peer said over an HA link that it gives way, and why if it does so in peace.
-    PeerReleased(Option<Parting>),
+    PeerReleased(Option<SwitchoverReason>),
     /// A higher epoch than ours was claimed.
     HigherEpoch(Epoch),
     /// A router of a third party is better by the rules of VRRP.
@@ -193,7 +193,7 @@ pub enum Cause {
     /// The last link that was down came back.
     LinkRestored,
     /// The role was handed over.
-    Release(Parting),
+    Release(SwitchoverReason),
 }
 
 impl Cause {
@@ -229,13 +229,13 @@ impl fmt::Display for Cause {
                 f.write_str("the peer stepped down")?;
                 f.write_str(match parting {
                     None => "",
-                    Some(Parting::Order) => ": operator request",
-                    Some(Parting::Stop) => ": it is shutting down",
-                    Some(Parting::OutOfReach) => ": this node has better reachability",
-                    Some(Parting::Revert) => ": revert to this node",
-                    Some(Parting::Maintenance) => ": it is in maintenance",
-                    Some(Parting::Drill | Parting::Recall) => " for a drill",
-                    Some(Parting::Apart) => {
+                    Some(SwitchoverReason::Order) => ": operator request",
+                    Some(SwitchoverReason::Stop) => ": it is shutting down",
+                    Some(SwitchoverReason::OutOfReach) => ": this node has better reachability",
+                    Some(SwitchoverReason::Revert) => ": revert to this node",
+                    Some(SwitchoverReason::Maintenance) => ": it is in maintenance",
+                    Some(SwitchoverReason::Drill | SwitchoverReason::Recall) => " for a drill",
+                    Some(SwitchoverReason::Apart) => {
                         ": the fabric is down and the first group is active here"
                     }
                 })
@@ -245,15 +245,17 @@ impl fmt::Display for Cause {
             Self::BetterPeer(node) => write!(f, "node {node} is better"),
             Self::LinkDown(member) => write!(f, "link of member {member} went down"),
             Self::LinkRestored => f.write_str("all links are back"),
-            Self::Release(Parting::Order) => f.write_str("released by an operator"),
-            Self::Release(Parting::Stop) => f.write_str("this node is shutting down"),
-            Self::Release(Parting::OutOfReach) => {
+            Self::Release(SwitchoverReason::Order) => f.write_str("released by an operator"),
+            Self::Release(SwitchoverReason::Stop) => f.write_str("this node is shutting down"),
+            Self::Release(SwitchoverReason::OutOfReach) => {
                 f.write_str("the peer appears to have better reachability")
             }
-            Self::Release(Parting::Revert) => f.write_str("revert to the peer"),
-            Self::Release(Parting::Maintenance) => f.write_str("maintenance of this node"),
-            Self::Release(Parting::Drill | Parting::Recall) => f.write_str("a drill"),
-            Self::Release(Parting::Apart) => {
+            Self::Release(SwitchoverReason::Revert) => f.write_str("revert to the peer"),
+            Self::Release(SwitchoverReason::Maintenance) => f.write_str("maintenance of this node"),
+            Self::Release(SwitchoverReason::Drill | SwitchoverReason::Recall) => {
+                f.write_str("a drill")
+            }
+            Self::Release(SwitchoverReason::Apart) => {
                 f.write_str("the fabric is down and the peer has the first group")
             }
         }

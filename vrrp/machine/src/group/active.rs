@@ -2,9 +2,9 @@
 
 use core::cmp::Ordering;
 
-use types::{Epoch, Instant, Parting, PeerState};
+use types::{Epoch, Instant, PeerState, SwitchoverReason};
 
-use super::action::{Action, Cause, DualActive, Messenger, Report};
+use super::action::{Action, Cause, DetectionSource, DualActive, Report};
 use super::backup::Backup;
 use super::dual_active::PeerMessage;
 use super::event::{MemberId, PeerClaim};
@@ -61,7 +61,7 @@ impl Group {
                 member.note(advert, now);
                 self.active_heard_at = Some(now);
                 // A peer whose heartbeats were never heard is judged like anybody.
-                let report = self.report_dual_active(Messenger::Advertisement, now);
+                let report = self.report_dual_active(DetectionSource::Advertisement, now);
                 let report = report.filter(|_| self.peer.sends_from(advert.source));
                 // The one that heard is Backup already; the others leave their addresses free.
                 let actions = self.step_down(Cause::BetterRouter(advert.source), now);
@@ -80,17 +80,21 @@ impl Group {
         if claim.state == PeerState::Active {
             let verdict = election::by_epoch(epoch, claim.epoch);
             match (self.precedence(&claim), verdict) {
-                (Ordering::Greater, _) => {
-                    self.yield_all(Cause::BetterPeer(claim.node), Messenger::Heartbeat, now)
-                }
+                (Ordering::Greater, _) => self.yield_all(
+                    Cause::BetterPeer(claim.node),
+                    DetectionSource::Heartbeat,
+                    now,
+                ),
                 (Ordering::Less, Verdict::Yield) => {
                     let mut actions = self.raise_epoch(epoch);
                     actions.extend(self.announce_all());
                     actions
                 }
-                (Ordering::Equal, Verdict::Yield) => {
-                    self.yield_all(Cause::HigherEpoch(claim.epoch), Messenger::Heartbeat, now)
-                }
+                (Ordering::Equal, Verdict::Yield) => self.yield_all(
+                    Cause::HigherEpoch(claim.epoch),
+                    DetectionSource::Heartbeat,
+                    now,
+                ),
                 (Ordering::Less | Ordering::Equal, Verdict::Stay) => {
                     self.insist(epoch, claim.epoch)
                 }
@@ -133,7 +137,7 @@ impl Group {
                 if seen.owner() == Some(self.plan.node) || self.has_just_won(now) {
                     self.raise_epoch(epoch)
                 } else {
-                    self.yield_all(Cause::HigherEpoch(seen), Messenger::Cluster, now)
+                    self.yield_all(Cause::HigherEpoch(seen), DetectionSource::Cluster, now)
                 }
             }
             Role::Initialize | Role::Backup(_) | Role::Active { .. } => {
@@ -182,7 +186,7 @@ impl Group {
     pub(super) fn yield_all(
         &mut self,
         cause: Cause,
-        found_by: Messenger,
+        found_by: DetectionSource,
         now: Instant,
     ) -> Vec<Action> {
         if let Some(silence) = self.silence {
@@ -202,7 +206,7 @@ impl Group {
 
     /// Nothing of a peer that preempts, which has been heard all the time; nor of a process that has stood still, and learns in
     /// one moment that it was out of touch and that it has been replaced.
-    fn report_dual_active(&self, found_by: Messenger, now: Instant) -> Option<Action> {
+    fn report_dual_active(&self, found_by: DetectionSource, now: Instant) -> Option<Action> {
         let since = self.peer.apart_since.filter(|since| *since < now)?;
         Some(Action::Report(Report::DualActive(DualActive {
             found_by,
@@ -227,7 +231,7 @@ impl Group {
                 let parting = if let Cause::Release(parting) = cause {
                     parting
                 } else {
-                    Parting::OutOfReach
+                    SwitchoverReason::OutOfReach
                 };
                 self.role = Role::Backup(Backup::released(parting, now, hold_until));
                 self.peer.in_conflict = false;

@@ -2,14 +2,14 @@
 
 use core::time::Duration;
 
-use types::{Instant, Parting, PeerState};
+use types::{Instant, PeerState, SwitchoverReason};
 
 use super::action::{Action, Cause, Report};
 use super::event::{MemberId, PeerClaim, is_stepping_down};
 use super::{Group, Role};
 use crate::advert::{Advert, Priority};
 use crate::router::RouterEvent;
-use crate::tracking::Handicap;
+use crate::tracking::PriorityPenalty;
 
 /// What speaks for the Active router being gone, beyond its silence.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -33,7 +33,7 @@ impl Evidence {
     }
 
     /// `parting` is the peer's last word.
-    const fn cause(self, parting: Option<Parting>) -> Cause {
+    const fn cause(self, parting: Option<SwitchoverReason>) -> Cause {
         match self {
             Self::None => Cause::ActiveDownTimer,
             Self::HeartbeatsStopped(_) => Cause::PeerSilent,
@@ -63,7 +63,7 @@ pub(super) struct Backup {
     /// What the peer hears meanwhile: that the role is offered, or that we leave.
     pub(super) told: PeerState,
     /// Why this node has given the role away, unless it has lost it otherwise.
-    pub(super) parting: Option<Parting>,
+    pub(super) parting: Option<SwitchoverReason>,
     /// We still forward.
     drain: Option<Drain>,
     /// Not before, because our own thread was late; granted once in each silence.
@@ -88,7 +88,11 @@ impl Backup {
 
     /// The role was handed over `now`, and is not wanted back before `hold_until`. What is not for anybody is an offer to a
     /// peer that lacks no more than this node.
-    pub(super) const fn released(parting: Parting, now: Instant, hold_until: Instant) -> Self {
+    pub(super) const fn released(
+        parting: SwitchoverReason,
+        now: Instant,
+        hold_until: Instant,
+    ) -> Self {
         Self {
             told: if parting.is_for_anybody() {
                 PeerState::Initialize
@@ -344,7 +348,7 @@ impl Group {
     /// Whether this node has all links, reaches something, and has no word of its peer. Somebody may work on it: a link that
     /// nobody else has comes first.
     fn is_whole_and_alone(&self) -> bool {
-        let Handicap {
+        let PriorityPenalty {
             lost, returning, ..
         } = self.weight.handicap;
         let tracked = self.plan.priority.less(lost.saturating_add(returning));

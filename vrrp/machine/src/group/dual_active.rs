@@ -15,7 +15,7 @@ use core::time::Duration;
 
 use types::{Epoch, Instant, NodeId, Probe};
 
-use super::action::{Action, Cause, Messenger};
+use super::action::{Action, Cause, DetectionSource};
 use super::event::MemberId;
 use super::{Group, Role};
 use crate::advert::Priority;
@@ -114,7 +114,7 @@ impl Group {
                 if is_due {
                     let by = row
                         .advert
-                        .map_or(Messenger::Probe, |_| Messenger::Advertisement);
+                        .map_or(DetectionSource::Probe, |_| DetectionSource::Advertisement);
                     return self.yield_all(cause, by, now);
                 }
                 // If its "heard" were lost, the other one might give way too, by priority.

@@ -17,7 +17,7 @@ use super::event::PeerClaim;
 use super::peer::Hearing;
 use super::{Group, Role};
 use crate::advert::Priority;
-use crate::tracking::{Handicap, question_interval};
+use crate::tracking::{PriorityPenalty, question_interval};
 
 /// For the pair to sort it out before others hear of it.
 const PAIR_FIRST: Duration = Duration::from_secs(1);
@@ -36,7 +36,7 @@ pub const fn links_down(lost: u16) -> u16 {
 /// What tracking makes of a node.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Weight {
-    pub(super) handicap: Handicap,
+    pub(super) handicap: PriorityPenalty,
     pub(super) in_maintenance: bool,
     /// Since when something has been lost.
     lost_since: Option<Instant>,
@@ -47,7 +47,7 @@ pub(super) struct Weight {
 impl Weight {
     pub(super) fn of(priority: Priority) -> Self {
         Self {
-            handicap: Handicap::default(),
+            handicap: PriorityPenalty::default(),
             in_maintenance: false,
             lost_since: None,
             priority,
@@ -55,9 +55,9 @@ impl Weight {
     }
 
     /// As it counts.
-    const fn handicap(&self) -> Handicap {
+    const fn handicap(&self) -> PriorityPenalty {
         if self.in_maintenance {
-            Handicap {
+            PriorityPenalty {
                 lost: MOST_BUT_A_LINK,
                 doubtful: 0,
                 returning: 0,
@@ -115,7 +115,7 @@ impl Group {
     /// What we do not reach, as the peer hears it: [`LINK`] for each virtual router without one, and the weight of tracked
     /// neighbours, of which who might get the role counts every doubt.
     pub fn lost(&self) -> u16 {
-        let Handicap { lost, doubtful, .. } = self.weight.handicap();
+        let PriorityPenalty { lost, doubtful, .. } = self.weight.handicap();
         let neighbors = match self.role {
             Role::Active { .. } => lost,
             Role::Initialize | Role::Backup(_) => lost.saturating_add(doubtful),
@@ -138,7 +138,7 @@ impl Group {
 
     /// After each event: what the virtual routers count with. Who wants the role must be sure of its neighbours.
     pub(super) fn weigh(&mut self, now: Instant) {
-        let Handicap {
+        let PriorityPenalty {
             lost,
             doubtful,
             returning,

@@ -5,11 +5,11 @@ use core::time::Duration;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
-use types::{Epoch, NodeId, Parting, PeerState, Probe, Vrid};
+use types::{Epoch, NodeId, PeerState, Probe, SwitchoverReason, Vrid};
 
 use crate::advert::{Advert, Family, Priority};
 use crate::timers::AdvertInterval;
-use crate::tracking::Handicap;
+use crate::tracking::PriorityPenalty;
 
 /// A member's place in its group's plan.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
@@ -93,7 +93,7 @@ pub struct PeerClaim {
     /// What it does not reach takes from that: tracked neighbours their weight, a link [`LINK`](super::LINK).
     pub lost: u16,
     /// Why it has given the role away, if it has not had it since.
-    pub parting: Option<Parting>,
+    pub parting: Option<SwitchoverReason>,
     /// Whether it hears our heartbeats, too.
     pub hears_us: bool,
     /// When its process began, in nanoseconds of Unix time.
@@ -156,9 +156,9 @@ pub enum Event {
     /// A role that was lent for a drill is wanted back now.
     Recall,
     /// The role is handed over.
-    Release(Parting),
+    Release(SwitchoverReason),
     /// Tracked neighbours answer no longer, or again.
-    Tracked(Handicap),
+    Tracked(PriorityPenalty),
     /// Somebody works on this node, or no longer: the role had better be elsewhere.
     Maintenance(bool),
     /// Our own thread woke this much too late: its silence is not the peer's.

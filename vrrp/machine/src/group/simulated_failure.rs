@@ -12,7 +12,7 @@
 //! For a link failure, that link's virtual routers go silent and heartbeats report it down, while forwarding
 //! on it continues until the peer is Active.
 
-use types::{Instant, Parting, PeerState};
+use types::{Instant, PeerState, SwitchoverReason};
 
 use super::action::{Action, Cause};
 use super::backup::Backup;
@@ -66,7 +66,7 @@ impl Group {
             return vec![Action::Heartbeat];
         }
         let down = self.plan.interval.active_down_interval(self.plan.priority);
-        let actions = self.hand_over(Cause::Release(Parting::Drill), now + down, now);
+        let actions = self.hand_over(Cause::Release(SwitchoverReason::Drill), now + down, now);
         if let Role::Backup(backup) = &mut self.role {
             backup.told = PeerState::Released;
         }
@@ -76,8 +76,8 @@ impl Group {
     /// The peer hears at once that a drill is over.
     pub(super) fn recall(&mut self) -> Vec<Action> {
         match &mut self.role {
-            Role::Backup(backup) if backup.parting == Some(Parting::Drill) => {
-                backup.parting = Some(Parting::Recall);
+            Role::Backup(backup) if backup.parting == Some(SwitchoverReason::Drill) => {
+                backup.parting = Some(SwitchoverReason::Recall);
                 vec![Action::Heartbeat]
             }
             Role::Initialize | Role::Backup(_) | Role::Active { .. } => Vec::new(),
@@ -127,10 +127,14 @@ impl Group {
         self.peer.in_conflict = false;
         let mut actions = vec![Action::Linger];
         actions.extend(self.drive_all(RouterEvent::Yield, now));
-        self.role = Role::Backup(Backup::released(Parting::Drill, silence.begun_at, now));
+        self.role = Role::Backup(Backup::released(
+            SwitchoverReason::Drill,
+            silence.begun_at,
+            now,
+        ));
         self.active_heard_at = Some(now);
         actions.push(Action::Heartbeat);
-        actions.push(self.transition(from, Cause::Release(Parting::Drill), now, now));
+        actions.push(self.transition(from, Cause::Release(SwitchoverReason::Drill), now, now));
         actions.extend(self.note_successor(now));
         actions
     }

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use types::Parting;
+use types::SwitchoverReason;
 use vrrp_machine::{Event, MemberId};
 
 use crate::two_routers::world::{Setup, World, ms};
 
-fn parting(world: &World) -> Option<Parting> {
+fn parting(world: &World) -> Option<SwitchoverReason> {
     world.nodes[0].group.claim(true, ms(0)).parting
 }
 
@@ -23,15 +23,19 @@ fn a_feint_moves_the_role_as_a_lost_link_does_and_costs_no_packet() {
         world.run_for(Duration::from_millis(100));
         assert_eq!(world.active(), [1]);
         assert_eq!(world.outage, Duration::ZERO);
-        assert_eq!(parting(&world), Some(Parting::Drill), "it is wanted back");
+        assert_eq!(
+            parting(&world),
+            Some(SwitchoverReason::Drill),
+            "it is wanted back"
+        );
     }
 }
 
 #[test]
 fn only_what_was_lent_is_called_back() {
     for (given, told) in [
-        (Parting::Drill, Parting::Recall),
-        (Parting::Order, Parting::Order),
+        (SwitchoverReason::Drill, SwitchoverReason::Recall),
+        (SwitchoverReason::Order, SwitchoverReason::Order),
     ] {
         let mut world = World::settled(&Setup::default());
         world.give(0, Event::Release(given));

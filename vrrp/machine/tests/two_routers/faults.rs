@@ -7,7 +7,7 @@ mod script;
 use std::time::Duration;
 
 use proptest::prelude::*;
-use types::{Epoch, Instant, Parting};
+use types::{Epoch, Instant, SwitchoverReason};
 use vrrp_machine::Event;
 
 use self::script::{Fault, fault};
@@ -166,7 +166,7 @@ impl Trial {
                 if let [active] = world.active()[..]
                     && world.nodes[active].is_awake()
                 {
-                    world.give(active, Event::Release(Parting::Order));
+                    world.give(active, Event::Release(SwitchoverReason::Order));
                     self.sound_since = [None; 2];
                     self.was_active = [false; 2];
                 }
@@ -300,7 +300,8 @@ impl Trial {
             "node {active} has the role with fewer links"
         );
         if by_ha && now - since >= PLACEMENT {
-            self.world.give(active, Event::Release(Parting::OutOfReach));
+            self.world
+                .give(active, Event::Release(SwitchoverReason::OutOfReach));
             self.was_active = [false; 2];
         }
         Ok(())

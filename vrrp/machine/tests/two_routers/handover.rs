@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use types::{Parting, PeerState};
+use types::{PeerState, SwitchoverReason};
 use vrrp_machine::{
     Action, Advert, AdvertInterval, Cause, Event, GroupState, MemberId, Priority, REHEARSAL, Report,
 };
@@ -32,7 +32,7 @@ fn a_restored_link_makes_a_backup_and_no_second_move() {
 #[test]
 fn a_planned_release_takes_one_message_and_does_not_come_back() {
     let mut world = World::settled(&Setup::default());
-    world.give(0, Event::Release(Parting::Order));
+    world.give(0, Event::Release(SwitchoverReason::Order));
     world.run_for(Duration::from_millis(5));
     assert_eq!(world.active(), [1]);
     assert!(world.nodes[0].lingers, "frames are under way to it");
@@ -63,7 +63,7 @@ fn who_plays_dead_forwards_until_the_other_one_does() {
         let last = world.transitions(node);
         last.last().map(|last| last.cause)
     });
-    assert_eq!(told, Some(Cause::Release(Parting::Drill)));
+    assert_eq!(told, Some(Cause::Release(SwitchoverReason::Drill)));
     assert_eq!(silent, Some(Cause::PeerSilent));
     // One message later than a dead one's hosts would have been served again.
     let after = dead.outage + crate::two_routers::world::LATENCY;
@@ -76,7 +76,7 @@ fn who_plays_dead_forwards_until_the_other_one_does() {
     let claim = world.nodes[0].group.claim(true, world.now);
     assert_eq!(
         (claim.state, claim.parting),
-        (PeerState::Backup, Some(Parting::Drill))
+        (PeerState::Backup, Some(SwitchoverReason::Drill))
     );
     world.run_for(Duration::from_secs(1));
     assert_eq!(world.active(), [1]);
@@ -165,7 +165,11 @@ fn only_an_active_node_that_is_heard_plays_dead() {
 
 #[test]
 fn a_role_that_is_ordered_away_goes_to_a_node_without_a_link_at_once() {
-    for reason in [Parting::Order, Parting::Stop, Parting::Maintenance] {
+    for reason in [
+        SwitchoverReason::Order,
+        SwitchoverReason::Stop,
+        SwitchoverReason::Maintenance,
+    ] {
         let mut world = World::settled(&Setup::default());
         world.link(1, 0, false);
         world.run_for(Duration::from_millis(20));
@@ -186,7 +190,7 @@ fn a_node_in_maintenance_takes_the_role_from_nobody_but_a_dead_one() {
         ..Setup::default()
     });
     world.give(0, Event::Maintenance(true));
-    world.give(0, Event::Release(Parting::Maintenance));
+    world.give(0, Event::Release(SwitchoverReason::Maintenance));
     world.run_for(Duration::from_secs(2));
     assert_eq!(world.active(), [1], "the better node does not preempt");
     world.forget();
@@ -206,7 +210,7 @@ fn a_node_in_maintenance_takes_the_role_from_nobody_but_a_dead_one() {
 #[test]
 fn who_has_handed_over_takes_the_role_back_from_a_dead_successor_at_once() {
     let mut world = World::settled(&Setup::default());
-    world.give(0, Event::Release(Parting::Order));
+    world.give(0, Event::Release(SwitchoverReason::Order));
     world.run_for(Duration::from_millis(5));
     assert_eq!(world.active(), [1]);
     world.kill(1);
@@ -219,7 +223,7 @@ fn who_has_handed_over_takes_the_role_back_from_a_dead_successor_at_once() {
 #[test]
 fn the_last_link_that_goes_down_ends_the_farewell() {
     let mut world = World::settled(&Setup::default());
-    world.give(0, Event::Release(Parting::Order));
+    world.give(0, Event::Release(SwitchoverReason::Order));
     assert!(world.nodes[0].lingers);
     world.link(0, 1, false);
     assert!(world.nodes[0].lingers);
@@ -235,7 +239,7 @@ fn a_release_that_nobody_answers_is_taken_back() {
     world.kill(1);
     world.run_for(Duration::from_millis(50));
     world.forget();
-    world.give(0, Event::Release(Parting::Order));
+    world.give(0, Event::Release(SwitchoverReason::Order));
     world.run_for(Duration::from_millis(300));
     assert_eq!(world.active(), [0]);
     assert_eq!(world.outage, Duration::ZERO, "packets went on meanwhile");
@@ -321,7 +325,7 @@ fn another_groups_epoch_moves_nothing_and_the_next_claim_is_above_it() {
     }
     world.run_for(Duration::from_millis(100));
     assert_eq!(world.nodes[0].gate, before);
-    world.give(0, Event::Release(Parting::Order));
+    world.give(0, Event::Release(SwitchoverReason::Order));
     world.run_for(Duration::from_millis(100));
     assert!(world.nodes[1].gate > Some(elsewhere));
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use types::{Parting, PeerState};
+use types::{PeerState, SwitchoverReason};
 use vrrp_machine::{Cause, Event, GroupState, MemberId};
 
 use crate::two_routers::pace::{DOWN, INTERVAL, last_cause};
@@ -137,7 +137,7 @@ fn a_role_that_is_offered_to_a_worse_node_comes_back() {
     world.ha_cut = true;
     world.run_for(SECOND);
     world.forget();
-    world.give(0, Event::Release(Parting::OutOfReach));
+    world.give(0, Event::Release(SwitchoverReason::OutOfReach));
     world.run_for(SECOND);
     assert_eq!(world.active(), [0]);
     assert_eq!(world.outage, Duration::ZERO);

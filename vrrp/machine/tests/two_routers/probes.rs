@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use types::{Epoch, Instant, Parting, Probe};
-use vrrp_machine::{Action, Cause, Event, MemberId, Messenger};
+use types::{Epoch, Instant, Probe, SwitchoverReason};
+use vrrp_machine::{Action, Cause, DetectionSource, Event, MemberId};
 
 use crate::two_routers::pace::{INTERVAL, last_cause};
 use crate::two_routers::split::reports;
@@ -46,7 +46,7 @@ fn the_epoch_decides_within_an_interval_of_the_first_probe_and_the_loser_stays_a
             "in phase {phase}"
         );
         assert_eq!(world.outage, Duration::ZERO);
-        assert!(matches!(reports(&world)[..], [(Messenger::Probe, _)]));
+        assert!(matches!(reports(&world)[..], [(DetectionSource::Probe, _)]));
         assert!(probes(&world).len() <= 20 + 6, "{:?}", probes(&world));
     }
 }
@@ -153,7 +153,10 @@ fn probes_also_hold_who_has_given_way_to_the_clusters_record_or_has_started_agai
     world.run_for(INTERVAL / 10);
     world.give(0, Event::SeenEpoch(world.nodes[1].gate.unwrap()));
     world.run_for(SECOND * 10);
-    assert!(matches!(reports(&world)[..], [(Messenger::Cluster, _)]));
+    assert!(matches!(
+        reports(&world)[..],
+        [(DetectionSource::Cluster, _)]
+    ));
     world.forget();
     let mut again = plan(1, 200);
     again.start_hold = SECOND;
@@ -169,7 +172,7 @@ fn probes_also_hold_who_has_given_way_to_the_clusters_record_or_has_started_agai
 fn bfd_ends_the_hold_once_it_is_silent_on_every_link() {
     // Who is held has heard adverts in its time.
     let mut world = World::settled(&Setup::default());
-    world.give(0, Event::Release(Parting::Order));
+    world.give(0, Event::Release(SwitchoverReason::Order));
     world.run_for(SECOND);
     (world.ha_cut, world.drops_adverts) = (true, true);
     world.run_for(SECOND * 2);

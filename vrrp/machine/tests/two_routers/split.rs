@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use types::{Epoch, NodeId};
-use vrrp_machine::{Action, Cause, Event, Messenger, Report};
+use vrrp_machine::{Action, Cause, DetectionSource, Event, Report};
 
 use crate::two_routers::pace::{INTERVAL, last_cause};
 use crate::two_routers::world::{LATENCY, Setup, World};
 
 /// What either node has said of two that were Active.
-pub(crate) fn reports(world: &World) -> Vec<(Messenger, Duration)> {
+pub(crate) fn reports(world: &World) -> Vec<(DetectionSource, Duration)> {
     let actions = world.nodes.iter().flat_map(|node| &node.actions);
     let reports = actions.filter_map(|(_, action)| match action {
         Action::Report(Report::DualActive(it)) => Some((it.found_by, it.at_most)),
@@ -21,15 +21,15 @@ pub(crate) fn reports(world: &World) -> Vec<(Messenger, Duration)> {
 #[test]
 fn each_time_is_reported_once_with_what_has_ended_it() {
     for (lan_cut, ha_cut, messenger) in [
-        (true, false, Messenger::Heartbeat),
-        (false, true, Messenger::Advertisement),
-        (true, true, Messenger::Cluster),
+        (true, false, DetectionSource::Heartbeat),
+        (false, true, DetectionSource::Advertisement),
+        (true, true, DetectionSource::Cluster),
     ] {
         let mut world = World::settled(&Setup::default());
         (world.lan_cut, world.ha_cut) = ([true; 2], true);
         world.run_for(Duration::from_millis(1_500));
         (world.lan_cut, world.ha_cut) = ([lan_cut; 2], ha_cut);
-        if messenger == Messenger::Cluster {
+        if messenger == DetectionSource::Cluster {
             world.give(0, Event::SeenEpoch(world.nodes[1].gate.unwrap()));
         }
         world.run_for(INTERVAL * 2);

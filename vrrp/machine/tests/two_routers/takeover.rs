@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use types::{NodeId, Parting};
+use types::{NodeId, SwitchoverReason};
 use vrrp_machine::{Action, Cause, Event, GroupState, MemberId, Priority, StateName};
 
 use crate::two_routers::pace::{DOWN, INTERVAL, SKEW, last_cause};
@@ -125,7 +125,7 @@ fn a_lost_link_moves_the_whole_group_at_once() {
     );
     assert_eq!(
         last_cause(&world, 1),
-        Cause::PeerReleased(Some(Parting::OutOfReach))
+        Cause::PeerReleased(Some(SwitchoverReason::OutOfReach))
     );
     assert_eq!(
         world.nodes[0].group.state(),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use vrrp_machine::{Action, Event, Handicap, MemberId};
+use vrrp_machine::{Action, Event, MemberId, PriorityPenalty};
 
 use crate::two_routers::pace::{INTERVAL, foreign};
 use crate::two_routers::world::{Setup, World, plan};
@@ -10,16 +10,16 @@ use crate::two_routers::world::{Setup, World, plan};
 const SECOND: Duration = Duration::from_secs(1);
 
 fn lost(weight: u16) -> Event {
-    Event::Tracked(Handicap {
+    Event::Tracked(PriorityPenalty {
         lost: weight,
-        ..Handicap::default()
+        ..PriorityPenalty::default()
     })
 }
 
 fn returning(weight: u16) -> Event {
-    Event::Tracked(Handicap {
+    Event::Tracked(PriorityPenalty {
         returning: weight,
-        ..Handicap::default()
+        ..PriorityPenalty::default()
     })
 }
 
@@ -89,9 +89,9 @@ fn a_node_that_may_preempt_does_not_while_it_doubts() {
     let mut again = plan(1, 200);
     again.preempt_mode = true;
     world.restart(0, again);
-    let doubts = Handicap {
+    let doubts = PriorityPenalty {
         doubtful: 150,
-        ..Handicap::default()
+        ..PriorityPenalty::default()
     };
     world.give(0, Event::Tracked(doubts));
     world.run_for(SECOND * 3);

@@ -1,7 +1,7 @@
 //! Stand-in for a session processor that relays frames unchanged from `lan0` to `wan0`.
 
 use anyhow::Context as _;
-use forwarding::port::{Offload, Port as _, RawSocket, RxBatch};
+use forwarding::io::port::{Offload, Port as _, RawSocket, RxBatch};
 use nix::net::if_::if_nametoindex;
 use types::{Epoch, EpochGate, GroupId, Instant, MacAddr};
 use wire::packet::{Frame, parse};

@@ -5,26 +5,26 @@ use super::*;
 #[test]
 fn a_group_that_is_cut_off_from_the_first_one_follows_it_and_does_not_insist() {
     let stray = Facts {
-        company: Company::Lost,
+        company: GroupAffinity::Lost,
         theirs: None,
-        successor: Successor::Nobody,
+        successor: PeerReadiness::Nobody,
         ..facts()
     };
     let mut placement = Placement::default();
     let outlooks = [0, 9_000, 10_000].map(|at| look(&mut placement, Policy::Never, &stray, at));
     assert_eq!(
         outlooks,
-        [Outlook::Joins, Outlook::IsStranded, Outlook::Joins]
+        [NextAction::Joins, NextAction::IsStranded, NextAction::Joins]
     );
     let useless = Facts {
-        company: Company::Useless,
+        company: GroupAffinity::Useless,
         ..stray
     };
     let outlook = look(&mut Placement::default(), Policy::Never, &useless, 0);
-    assert_eq!(outlook, Outlook::IsStranded);
+    assert_eq!(outlook, NextAction::IsStranded);
     let heard = Facts {
         theirs: Some(cut_off(110)),
         ..stray
     };
-    assert_eq!(later(heard), Outlook::IsStranded);
+    assert_eq!(later(heard), NextAction::IsStranded);
 }

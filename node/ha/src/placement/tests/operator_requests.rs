@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn what_was_lent_for_a_drill_goes_back_unless_that_costs_something() {
     let lent = Facts {
-        wish: Wish::Back,
+        wish: PlacementRequest::Back,
         ours: worth(200, 0),
         ..facts()
     };
@@ -14,13 +14,13 @@ fn what_was_lent_for_a_drill_goes_back_unless_that_costs_something() {
         ..lent
     };
     let unfit = Facts {
-        successor: Successor::Able,
+        successor: PeerReadiness::Able,
         ..lent
     };
     for (facts, expected) in [
-        (lent, Outlook::GoesBack),
-        (theirs_lost, Outlook::AtHome),
-        (unfit, Outlook::AtHome),
+        (lent, NextAction::GoesBack),
+        (theirs_lost, NextAction::AtHome),
+        (unfit, NextAction::AtHome),
     ] {
         let mut placement = Placement::default();
         assert_eq!(look(&mut placement, Policy::Never, &facts, 0), expected);
@@ -31,15 +31,27 @@ fn what_was_lent_for_a_drill_goes_back_unless_that_costs_something() {
 fn a_drill_lasts_for_ten_seconds_and_its_end_is_not_wanted_for_ever() {
     let secs = Duration::from_secs;
     for (parting, had_for, expected) in [
-        (None, 0, Wish::Nothing),
-        (Some(Parting::Order), 100_000, Wish::Here),
-        (Some(Parting::Drill), 0, Wish::HereForNow),
-        (Some(Parting::Drill), 10, Wish::Back),
-        (Some(Parting::Drill), 15, Wish::Nothing),
-        (Some(Parting::Maintenance), 0, Wish::Nothing),
+        (None, 0, PlacementRequest::Nothing),
+        (
+            Some(SwitchoverReason::Order),
+            100_000,
+            PlacementRequest::Here,
+        ),
+        (
+            Some(SwitchoverReason::Drill),
+            0,
+            PlacementRequest::HereForNow,
+        ),
+        (Some(SwitchoverReason::Drill), 10, PlacementRequest::Back),
+        (Some(SwitchoverReason::Drill), 15, PlacementRequest::Nothing),
+        (
+            Some(SwitchoverReason::Maintenance),
+            0,
+            PlacementRequest::Nothing,
+        ),
     ] {
         assert_eq!(
-            Wish::told_by(parting, secs(had_for)),
+            PlacementRequest::told_by(parting, secs(had_for)),
             expected,
             "{parting:?}"
         );
@@ -50,9 +62,9 @@ fn a_drill_lasts_for_ten_seconds_and_its_end_is_not_wanted_for_ever() {
 fn a_node_in_maintenance_serves_the_link_that_it_alone_gets_back() {
     for (here, there) in [(100, 110), (110, 100)] {
         let both = Facts {
-            wish: Wish::HereForNow,
+            wish: PlacementRequest::HereForNow,
             ours: cut_off(here),
-            theirs: Some(Worth {
+            theirs: Some(EffectivePriority {
                 links_down: 1,
                 ..worth(there, 2_047)
             }),
@@ -65,22 +77,22 @@ fn a_node_in_maintenance_serves_the_link_that_it_alone_gets_back() {
             ..both
         };
         let mut at = |millis| look(&mut placement, Policy::Never, &back_there, millis);
-        assert_eq!(at(20_000), Outlook::Doubts);
-        assert_eq!(at(20_100), Outlook::Leaves);
+        assert_eq!(at(20_000), NextAction::Doubts);
+        assert_eq!(at(20_100), NextAction::Leaves);
     }
 }
 
 #[test]
 fn what_is_lent_stays_meanwhile_whatever_the_policy_says() {
     let lent = Facts {
-        wish: Wish::HereForNow,
+        wish: PlacementRequest::HereForNow,
         ..facts()
     };
     let mut placement = Placement::default();
     let first = look(&mut placement, Policy::Immediate, &lent, 0);
-    assert_eq!(first, Outlook::IsWantedHere);
+    assert_eq!(first, NextAction::IsWantedHere);
     let over = look(&mut placement, Policy::Immediate, &facts(), 60_000);
-    assert_eq!(over, Outlook::GoesBack);
+    assert_eq!(over, NextAction::GoesBack);
 }
 
 #[test]
@@ -99,14 +111,14 @@ fn a_link_that_is_back_there_alone_is_served_there_soon() {
         ..both
     };
     let mut at = |millis| look(&mut placement, Policy::Never, &back_there, millis);
-    assert_eq!(at(20_000), Outlook::Doubts);
-    assert_eq!(at(20_100), Outlook::Leaves);
+    assert_eq!(at(20_000), NextAction::Doubts);
+    assert_eq!(at(20_100), NextAction::Leaves);
 }
 
 #[test]
 fn an_order_holds_against_what_the_other_node_had_then_and_not_against_what_it_gets_back() {
     let ordered = Facts {
-        wish: Wish::Here,
+        wish: PlacementRequest::Here,
         ours: cut_off(100),
         ..facts()
     };
@@ -114,7 +126,10 @@ fn an_order_holds_against_what_the_other_node_had_then_and_not_against_what_it_g
         theirs: Some(cut_off(110)),
         ..ordered
     };
-    for (then, expected) in [(ordered, Outlook::IsWantedHere), (crossed, Outlook::Leaves)] {
+    for (then, expected) in [
+        (ordered, NextAction::IsWantedHere),
+        (crossed, NextAction::Leaves),
+    ] {
         let mut placement = Placement::default();
         look(&mut placement, Policy::Never, &then, 0);
         look(&mut placement, Policy::Never, &ordered, 10_000);
@@ -128,19 +143,19 @@ fn an_order_covers_what_was_lost_when_it_was_given_and_nothing_later() {
     let mut placement = Placement::default();
     let lost = |lost| Facts {
         ours: worth(100, lost),
-        wish: Wish::Here,
+        wish: PlacementRequest::Here,
         ..facts()
     };
     let mut at = |lost_now, millis| look(&mut placement, Policy::Never, &lost(lost_now), millis);
     at(50, 0);
-    assert_eq!(at(50, 2_000), Outlook::IsWantedHere);
+    assert_eq!(at(50, 2_000), NextAction::IsWantedHere);
     at(0, 3_000);
     at(50, 4_000);
-    assert_eq!(at(50, 5_000), Outlook::IsWantedHere, "it was not gone");
+    assert_eq!(at(50, 5_000), NextAction::IsWantedHere, "it was not gone");
     at(0, 6_000);
     at(0, 12_000);
     at(50, 13_000);
-    assert_eq!(at(50, 14_000), Outlook::Leaves);
+    assert_eq!(at(50, 14_000), NextAction::Leaves);
 }
 
 #[test]
@@ -148,10 +163,10 @@ fn a_node_that_is_cut_off_offers_the_role_however_often_it_went_back() {
     let mut placement = Placement::default();
     for _ in 0..BUDGET {
         let outlook = look(&mut placement, Policy::Immediate, &facts(), 60_000);
-        assert_eq!(outlook, Outlook::GoesBack);
+        assert_eq!(outlook, NextAction::GoesBack);
     }
     let held = look(&mut placement, Policy::Immediate, &facts(), 60_000);
-    assert!(matches!(held, Outlook::IsHeld(_)), "{held:?}");
+    assert!(matches!(held, NextAction::IsHeld(_)), "{held:?}");
     let cut_off = Facts {
         ours: worth(100, 50),
         theirs: None,
@@ -159,7 +174,7 @@ fn a_node_that_is_cut_off_offers_the_role_however_often_it_went_back() {
     };
     look(&mut placement, Policy::Immediate, &cut_off, 61_000);
     let offered = look(&mut placement, Policy::Immediate, &cut_off, 62_000);
-    assert_eq!(offered, Outlook::IsOffered);
+    assert_eq!(offered, NextAction::IsOffered);
 }
 
 #[test]
@@ -167,12 +182,12 @@ fn a_role_that_is_recalled_goes_back_to_a_node_that_misses_advertisements() {
     let look = |wish| {
         let facts = Facts {
             wish,
-            successor: Successor::Able,
+            successor: PeerReadiness::Able,
             ..facts()
         };
         let now = Instant::START + Duration::from_secs(1);
         Placement::default().look((Policy::Never, Duration::ZERO), &facts, now)
     };
-    assert_eq!(look(Wish::Recalled), Outlook::GoesBack);
-    assert_ne!(look(Wish::Back), Outlook::GoesBack);
+    assert_eq!(look(PlacementRequest::Recalled), NextAction::GoesBack);
+    assert_ne!(look(PlacementRequest::Back), NextAction::GoesBack);
 }

@@ -4,7 +4,9 @@ use core::time::Duration;
 
 use super::{DISK_LOW_PERCENT, VERIFICATION_HOLDS, in_words};
 use crate::readiness::MAX_LAG;
-use crate::verdict::{Check, Failed, NodeFacts, Outdated, PeerFacts, Quorum, RoutingLack, Verdict};
+use crate::verdict::{
+    Check, Failed, NodeFacts, Outdated, PeerFacts, Quorum, RoutingFault, Verdict,
+};
 
 /// Wall clocks that differ by more are not both right; members tell theirs in whole seconds.
 const CLOCKS_APART: Duration = Duration::from_secs(5);
@@ -81,10 +83,10 @@ pub(super) fn each_node(node: &NodeFacts, failed: &mut Vec<Failed>) {
 
 /// A stack that cannot run will not converge either: that keeps the role nowhere. Nor does a neighbour that is missed.
 fn routing(node: &NodeFacts, failed: &mut Vec<Failed>) {
-    let is_broken = node.routing.iter().any(RoutingLack::is_a_breakdown);
+    let is_broken = node.routing.iter().any(RoutingFault::is_a_breakdown);
     for lack in &node.routing {
         let (found, next_step) = (lack.to_string(), lack.next_step());
-        failed.push(if is_broken || matches!(lack, RoutingLack::Neighbor(_)) {
+        failed.push(if is_broken || matches!(lack, RoutingFault::Neighbor(_)) {
             node.lacks_while_active(Check::Routing, &found, next_step)
         } else {
             node.lacks(Check::Routing, &found, next_step)

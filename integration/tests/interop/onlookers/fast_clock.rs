@@ -24,7 +24,7 @@ use types::access::{Caller, Holder};
 const LEAP: Duration = Duration::from_secs(30);
 
 /// It serves at the witness's address until it is dropped.
-pub(crate) struct Hasty {
+pub(crate) struct FastClockServer {
     leaps: Leaps,
     _subsystem: Subsystem,
 }
@@ -33,7 +33,7 @@ pub(crate) struct Hasty {
 #[derive(Clone)]
 struct Leaps(Arc<Semaphore>);
 
-impl Hasty {
+impl FastClockServer {
     /// Its certificate is made in `directory`.
     pub(crate) fn start(host: &Host, directory: &Path) -> Result<Self> {
         let leaps = Leaps(Arc::new(Semaphore::new(0)));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use input::Input;
-use integration::agreement::Agreement;
+use integration::consensus::ClusterStatus;
 use integration::{Pair, sockets};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -21,6 +21,7 @@ use serde_json::Value;
 use tonic::Code;
 use tonic::transport::Channel;
 
+mod generate;
 #[path = "../../../raft/fuzz/src/input.rs"]
 #[expect(
     dead_code,
@@ -28,7 +29,6 @@ use tonic::transport::Channel;
     reason = "the fuzz targets' own, which may fail where they stand"
 )]
 mod input;
-mod nonsense;
 mod raw;
 
 use crate::TANDEM;
@@ -108,7 +108,7 @@ async fn ask(
 ) -> Result<String> {
     let which = usize::from(input.byte()) % methods.len();
     let method = methods.get(which).context("there are methods")?;
-    let message = nonsense::message(&method.input(), &mut input)?;
+    let message = generate::message(&method.input(), &mut input)?;
     if is_to_be_obeyed(method.name(), &message) {
         return Ok("not sent".to_owned());
     }
@@ -188,7 +188,7 @@ fn written(pair: &Pair) -> Result<u64> {
 #[derive(Debug, Eq, PartialEq)]
 struct Seen {
     roles: [(String, String); 2],
-    agreement: Agreement,
+    agreement: ClusterStatus,
     configuration: String,
     members: Vec<String>,
     tokens: Value,

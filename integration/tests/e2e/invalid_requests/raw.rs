@@ -13,7 +13,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
 /// Longer than any order may take.
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A connection to a node's socket.
 pub(crate) async fn connect(socket: &Path) -> Result<Channel> {
@@ -38,7 +38,7 @@ pub(crate) async fn call(
     client.ready().await.context("the connection has ended")?;
     let path = path.parse().context("a path")?;
     let asked = client.unary(Request::new(message), path, Raw);
-    let answer = tokio::time::timeout(PATIENCE, asked).await;
+    let answer = tokio::time::timeout(WAIT_TIMEOUT, asked).await;
     let answer = answer.context("nobody answers")?;
     Ok(answer.map(tonic::Response::into_inner))
 }

@@ -12,7 +12,7 @@ use crate::{Pair, wait};
 
 /// `show cluster`, as far as it speaks of lineages.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Agreement {
+pub struct ClusterStatus {
     /// Which foundation of the control group, and whose.
     pub lineage: (u64, String),
     /// `settled`, `waiting`, `frozen`, `surviving` or `yielding`.
@@ -59,7 +59,7 @@ impl Survival {
     }
 }
 
-impl Agreement {
+impl ClusterStatus {
     fn read(object: &Value) -> Result<Self> {
         let control = object.pointer("/groups/0").context("a control group")?;
         let quorum = object.get("quorum").context("a word on quorums")?;
@@ -125,8 +125,8 @@ impl From<Output> for Printed {
 
 impl Pair {
     /// `show cluster` of a node.
-    pub fn agreement(&self, side: Side) -> Result<Agreement> {
-        Agreement::read(&self.show(side, "cluster")?)
+    pub fn agreement(&self, side: Side) -> Result<ClusterStatus> {
+        ClusterStatus::read(&self.show(side, "cluster")?)
     }
 
     /// The operator's client at a node's socket.
@@ -178,8 +178,8 @@ impl Pair {
         &self,
         side: Side,
         what: &str,
-        mut is_so: impl FnMut(&Agreement) -> bool,
-    ) -> Result<Agreement> {
+        mut is_so: impl FnMut(&ClusterStatus) -> bool,
+    ) -> Result<ClusterStatus> {
         wait::until(&format!("{what} on {}", side.name()), || {
             let seen = self.agreement(side)?;
             ensure!(is_so(&seen), "{seen:?}");
@@ -188,7 +188,7 @@ impl Pair {
     }
 
     /// Waits until both nodes say the same about agreement, that it is settled.
-    pub fn settled(&self) -> Result<Agreement> {
+    pub fn settled(&self) -> Result<ClusterStatus> {
         wait::until("both nodes to be settled", || {
             let [a, b] = Side::BOTH.map(|side| self.agreement(side));
             let (a, b) = (a?, b?);
