@@ -27,14 +27,19 @@ impl SyncMonitor {
     pub(crate) async fn run(self, mut shutdown: Shutdown) {
         let mut judges = PerGroup::<Judge>::default();
         let mut told = PerGroup::default();
+        let mut logged = u64::MAX;
         loop {
+            let status = self.state.status();
+            // Under steady load some entry is always pending, so only those of the previous poll must be applied.
+            let due = std::mem::replace(&mut logged, status.last_log).min(status.last_log);
+            let is_current = status.health == Health::Ok && status.applied >= due;
             for (group, gate) in self.roles.gates().iter() {
-                let coverage = judges[group].judge(self.facts(group), self.clock.now());
+                let coverage = judges[group].judge(self.facts(group, is_current), self.clock.now());
                 if told[group] != Some(coverage) {
                     if gate.role().is_some() {
                         tracing::info!(%coverage, ?group, "session sync state changed");
                     }
-                    self.data_plane.cover(group, coverage);
+                    self.data_plane.replication().set_coverage(group, coverage);
                     told[group] = Some(coverage);
                 }
             }
@@ -47,8 +52,7 @@ impl SyncMonitor {
         }
     }
 
-    fn facts(&self, group: GroupId) -> Facts {
-        let status = self.state.status();
+    fn facts(&self, group: GroupId, state_current: bool) -> Facts {
         Facts {
             peer: match self.site.peer() {
                 None => Peer::None,
@@ -56,7 +60,7 @@ impl SyncMonitor {
                 Some(_) => Peer::Silent,
             },
             active: self.roles.gates().of(group).role().is_some(),
-            state_current: status.health == Health::Ok && status.applied >= status.last_log,
+            state_current,
         }
     }
 }
