@@ -29,7 +29,8 @@
 //! | `worker` | Packet threads (session processors) and the neighbour actor |
 //! | `control` | Startup, reconfiguration and [`Handle`] |
 //!
-//! A packet of a known session takes no lock and causes no allocation. Every drop has a
+//! A packet of a known session causes no allocation, and takes no lock except a read lock while NAT ports are shared.
+//! Every drop has a
 //! [`types::DropReason`]. The crate is independent of VRRP and Raft: workers load the epoch gate
 //! once per batch to learn whether this node forwards, and a takeover needs nothing else.
 

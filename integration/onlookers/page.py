@@ -232,7 +232,7 @@ def o25_death(page):
     go(page, "o", "overview")
     expect(page.locator(".verdict h1")).to_have_text("unprotected")
     expect(page.get_by_role("heading", name=f"Node {active}")).to_contain_text("silent")
-    expect(page.locator("#what-if")).to_contain_text(f"If node {lab.other(active)} failed now: nobody")
+    expect(page.locator("#what-if")).to_contain_text(f"If node {lab.other(active)} failed now: forwarding stops")
     expect(page.locator(".chart canvas")).to_have_count(2)
     shoot(page, "overview-after-failover")
     go(page, "a", "alarms")

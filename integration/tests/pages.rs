@@ -67,6 +67,8 @@ fn configuration_examples_are_valid() {
             let result = match language {
                 "conf" => check_configuration(body),
                 "toml" => check_node_toml(body),
+                // The outline of the schema lists its leaves in braces.
+                _ if body.contains("{ name }") => continue,
                 _ if body.split_whitespace().take(2).eq(["config", "authority"]) => {
                     Err("mark this block as `conf`".into())
                 }

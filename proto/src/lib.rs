@@ -1,7 +1,7 @@
 //! The gRPC schemas in `schema/` and the code generated from them.
 //!
 //! The lints that generated code breaks change with the schema, hence `allow` where we otherwise expect.
-//! Generated types stop at the transport (`raft`) and at the operators' API (`ops`, `cli`); state machines
+//! Generated types stop at the transport (`raft`) and at the operators' API (`ops`, `cli`, `node`); state machines
 //! never see them.
 
 /// Peers of a cluster talking about agreement: `schema/raft.proto`.

@@ -32,7 +32,7 @@ pub enum StartError {
     /// The durable store cannot be opened, and there is nobody to get its content from.
     #[error(
         "the store {path} cannot be read and no other member can restore it: restore the data \
-         directory from a backup, or create a new cluster (see docs/operate/cluster.md)"
+         directory from a backup, or create a new cluster (see docs/operate/recovery.md)"
     )]
     OnlyStoreDamaged {
         /// The store.

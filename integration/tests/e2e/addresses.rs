@@ -139,7 +139,7 @@ fn without_accept_mode_the_gateway_forwards_and_does_not_answer(sandbox: &Sandbo
     let text = pair
         .runs(active)?
         .replace("vrid ", "accept-mode false\nvrid ");
-    pair.commit(active, &text)?.did("runs it.")?;
+    pair.commit(active, &text)?.did("has applied it.")?;
     for gateway in [IpAddr::from(LAN_GATEWAY), LAN_GATEWAY_V6.into()] {
         let before = pair.dropped(active, "not-accepted")?;
         udp_to(client, (gateway, DISCARD).into())?.send(b"anybody?")?;

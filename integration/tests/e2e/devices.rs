@@ -190,9 +190,9 @@ fn what_a_machine_has_against_the_configuration_is_said(sandbox: &Sandbox) -> Re
     });
     let without_v6: Vec<_> = without_v6.collect();
     let answer = pair.commit(active, &without_v6.join("\n"))?;
-    answer.did("VRRP's timers, priorities or VRIDs, the shared interfaces")?;
+    answer.did("VRRP timers, priorities or VRIDs, the shared interfaces")?;
     for side in Side::BOTH {
-        says(&pair, &format!("node {}: VRRP's timers", side.name()))?;
+        says(&pair, &format!("node {}: VRRP timers", side.name()))?;
     }
     let announced = || -> Result<u64> {
         let shown = pair.show(active.other(), "vrrp")?;

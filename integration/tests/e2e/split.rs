@@ -202,7 +202,10 @@ fn probes_settle_what_advertisements_cannot(sandbox: &Sandbox) -> Result<()> {
     pair.network.restore_ha(second)?;
     is_told_once(&pair)?;
     let history = pair.show(second, "ha history")?.to_string();
-    ensure!(history.contains("until a conflict probe told"), "{history}");
+    ensure!(
+        history.contains("detected by a conflict probe"),
+        "{history}"
+    );
     pair.nobody_moves(second, Duration::from_secs(1))?;
     load.stop_unharmed()
 }

@@ -68,7 +68,7 @@ fn packets_pass_while_the_role_moves_on_request(sandbox: &Sandbox) -> Result<()>
     let (mut pair, mut active, load, probe) = under_load(sandbox)?;
     let refusal = pair.tell(active.other(), &SWITCHOVER)?;
     let advice = format!(
-        "this node is not the active one: ask node {}",
+        "this node is not the active one: run the command on node {}",
         active.name()
     );
     refusal.is(1, &[&advice])?;

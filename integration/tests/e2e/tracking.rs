@@ -53,7 +53,7 @@ fn tracking_pair(sandbox: &Sandbox) -> Result<(Pair, Side)> {
         pair.runs(active)?
     );
     pair.commit(active, &text)?
-        .is(0, &["is committed", "runs it."])?;
+        .is(0, &["is committed", "has applied it."])?;
     for side in Side::BOTH {
         tracked(&pair, side, "reached")?;
     }

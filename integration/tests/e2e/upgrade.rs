@@ -80,6 +80,7 @@ fn rolling_upgrade(sandbox: &Sandbox, arbiter: Arbiter) -> Result<()> {
         .is(1, &[&format!("upgrade member {}", first.name())])?;
     switch_over(&mut pair, first, &mut load)?;
     pair.configure(second, &["tenant mixed-builds"])?;
+    refuses_new_settings(&pair, second)?;
 
     // Roll back, onto the store that the new build has written.
     switch_over(&mut pair, second, &mut load)?;
@@ -149,6 +150,13 @@ fn killed(sandbox: &Sandbox, victim: Member) -> Result<()> {
     load.everything_goes_on()?;
     load.stop_unharmed()?;
     cold_start(&mut pair, Arbiter::Witness, &records)
+}
+
+fn refuses_new_settings(pair: &Pair, side: Side) -> Result<()> {
+    let text =
+        pair.with_tenant("new")? + "config authority router pair sessions max-sessions 5000\n";
+    pair.commit(side, &text)?
+        .is(1, &["needs cluster version 15"])
 }
 
 fn released_pair(sandbox: &Sandbox, arbiter: Arbiter) -> Result<(Pair, Side, Load)> {

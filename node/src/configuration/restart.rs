@@ -12,7 +12,7 @@ use crate::plan;
 use crate::process::site::Site;
 
 /// What an operator hears of it.
-pub(crate) const WHAT: &str = "VRRP's timers, priorities or VRIDs, the shared interfaces or the redundancy groups have changed \
+pub(crate) const WHAT: &str = "VRRP timers, priorities or VRIDs, the shared interfaces or the redundancy groups have changed \
  since this node started";
 
 /// What a node that started with one configuration does not do of the next one until it starts again.

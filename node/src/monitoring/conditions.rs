@@ -266,11 +266,7 @@ impl ConditionList<'_> {
 
     /// Both nodes have the same in them.
     fn tables(&mut self) {
-        // NAT ports are shared once all are in use; `nat-ports` reports a real shortage.
-        for table in table_usage(self.ctx)
-            .iter()
-            .filter(|it| !it.name.starts_with("source-nat/"))
-        {
+        for table in table_usage(self.ctx) {
             let reading = Reading::of(table.percent(), TABLES.0, TABLES.1);
             if reading != Reading::Low {
                 let (name, used, limit) = (&table.name, table.used, table.limit);
@@ -309,6 +305,15 @@ impl ConditionList<'_> {
     }
 
     fn routing(&mut self) {
+        let next_hops = std::sync::Arc::clone(&self.ctx.routing.borrow().routing.next_hops);
+        for hop in next_hops.dead.intersection(&next_hops.probed) {
+            let subject = format!("{} on {}", hop.neighbor, hop.interface);
+            self.of_node(
+                "gateway-down",
+                &subject,
+                format!("gateway {} fails its probes", hop.neighbor),
+            );
+        }
         let routing = answer_routing(self.ctx);
         for it in routing
             .bgp_neighbors

@@ -243,3 +243,55 @@ fn those_who_look_in_get_what_is_configured_for_them() {
         assert_eq!(reports[0].graphs[0].node_name.as_deref(), Some("b"));
     }
 }
+
+#[test]
+fn an_ip_protocol_selects_a_service_and_a_session_type() {
+    let policy = policy_of(&site(
+        "service s address 198.51.100.0/24
+         service s scope public
+         service s ip-protocol 50 number 50
+         session-type t ip-protocol 50 number 50
+         session-type t timeout 7000",
+    ));
+    let timeout = |number| {
+        let [src, dst] =
+            [[203, 0, 113, 9], [198, 51, 100, 1]].map(|it| Endpoint::new(it.into(), 0));
+        let ingress = Ingress {
+            interface: Giid(2),
+            tenant: None,
+        };
+        policy
+            .classify(
+                &ingress,
+                &FlowKey {
+                    src,
+                    dst,
+                    protocol: Protocol(number),
+                },
+            )
+            .map(|it| it.timeouts.established_ms)
+    };
+    assert_eq!(
+        [50, 47].map(timeout),
+        [Ok(7_000), Err(DropReason::AccessDenied)]
+    );
+    assert!(
+        config::check(&format!(
+            "{SITE}config authority service internet ip-protocol 6 number 6\n"
+        ))
+        .is_err()
+    );
+}
+
+#[test]
+fn dns_has_its_own_timeout_unless_a_session_type_covers_it() {
+    for (line, expected) in [
+        ("R sessions max-sessions 5000", 30_000),
+        ("R sessions dns-timeout 4000", 4_000),
+        ("session-type t transport udp protocol udp", 180_000),
+    ] {
+        let policy = policy_of(&site(&format!("service internet scope public\n{line}")));
+        let verdict = decide(&policy, "203.0.113.9:1", "198.51.100.1:53").unwrap();
+        assert_eq!(verdict.timeouts.established_ms, expected);
+    }
+}

@@ -101,7 +101,13 @@ pub(crate) async fn read_routes<T: Send + 'static>(
 impl Routes {
     pub(crate) fn fib(&self, filter: FibFilter) -> FibReply {
         let [configured, moment] = &self.tables;
-        let rows = |route: fib::Route<'_>| self.rows(route.prefix, route.path, self.age(route));
+        let rows = |route: fib::Route<'_>| {
+            let route = fib::Route {
+                path: self.in_use(route.prefix, route.path),
+                ..route
+            };
+            self.rows(route.prefix, route.path, self.age(route))
+        };
         let (routes, address) = match filter {
             FibFilter::First(limit) => (
                 configured
@@ -154,7 +160,7 @@ impl Routes {
             .flat_map(|(prefix, path, obstacle)| {
                 let is_selected = self
                     .selected(*prefix)
-                    .is_some_and(|it| it.says_the_same(path));
+                    .is_some_and(|it| self.in_use(*prefix, it).says_the_same(path));
                 let state = if is_selected { "selected" } else { "beaten" };
                 self.rows(*prefix, path, obstacle.as_deref().unwrap_or(state))
             });
@@ -185,6 +191,34 @@ impl Routes {
     fn selected(&self, prefix: IpNet) -> Option<&Arc<Path>> {
         let paths = self.tables.iter().filter_map(|table| table.get(prefix));
         paths.min_by_key(|path| (path.distance(), path.origin()))
+    }
+
+    /// The path that packets take: a live one for the same prefix if every next hop of `selected` is dead.
+    fn in_use<'a>(&'a self, prefix: IpNet, selected: &'a Arc<Path>) -> &'a Arc<Path> {
+        let has_live_hop =
+            |path: &&Arc<Path>| path.target().hops().iter().any(|hop| self.is_live(hop));
+        if has_live_hop(&selected) || *selected.target() == Target::Blackhole {
+            return selected;
+        }
+        let tables = [
+            &self.view.routing.next_hops.live_routes,
+            &self.view.routing.fib,
+        ];
+        let backup = tables
+            .into_iter()
+            .filter_map(|it| it.get(prefix))
+            .min_by_key(|it| (it.distance(), it.origin()));
+        backup.filter(has_live_hop).unwrap_or(selected)
+    }
+
+    fn is_live(&self, hop: &fib::NextHop) -> bool {
+        let neighbor = hop
+            .gateway
+            .unwrap_or(std::net::Ipv4Addr::UNSPECIFIED.into());
+        self.view.routing.next_hops.is_live(types::Hop {
+            interface: hop.interface,
+            neighbor,
+        })
     }
 
     fn in_fib(&self, origin: Origin) -> u64 {
@@ -227,7 +261,13 @@ impl Routes {
             let is_it = |path: &&Arc<Path>| {
                 (path.origin(), path.distance()) == (Origin::Static, route.distance)
             };
-            let path = match self.selected(route.prefix).filter(is_it) {
+            let live = self.view.routing.next_hops.live_routes.get(route.prefix);
+            let path = match self
+                .selected(route.prefix)
+                .into_iter()
+                .chain(live)
+                .find(is_it)
+            {
                 Some(path) => Path::clone(path),
                 None => Path::new(Origin::Static, route.distance, as_typed(route.target)),
             };
@@ -253,6 +293,12 @@ impl Routes {
                 .map_or_else(|| "connected".to_owned(), |it| it.to_string()),
             interface: self.names.get(&hop.interface).cloned(),
             weight: hop.weight.into(),
+            state: if hop.gateway.is_none() || self.is_live(hop) {
+                state
+            } else {
+                "dead"
+            }
+            .to_owned(),
             ..blackhole.clone()
         };
         match path.target() {

@@ -102,6 +102,12 @@ pub static CATALOG: &[Definition] = &[
         next_step: "See 'tandem show bgp summary'.",
     },
     Definition {
+        kind: "gateway-down", category: Category::Interface, severity: Severity::Major, seconds: (1, 1),
+        cause: "The gateway of a static route or service-route does not answer, or every tracked host behind it is lost.",
+        impact: "Traffic takes another next hop, if there is one.",
+        next_step: "Check the gateway; see 'tandem show rib' and 'tandem show redundancy-groups'.",
+    },
+    Definition {
         kind: "process-exited", category: Category::Process, severity: Severity::Major, seconds: (1, 5),
         cause: "A routing daemon is not running.",
         impact: "Its routes are held, and do not follow changes.",
@@ -121,8 +127,8 @@ pub static CATALOG: &[Definition] = &[
     },
     Definition {
         kind: "table-full", category: Category::Platform, severity: Severity::Major, seconds: (1, 5),
-        cause: "More than 90 % of the session table or the neighbour table is in use; it clears at 80 %.",
-        impact: "When it is full, new sessions are refused or new neighbours cannot be resolved.",
+        cause: "More than 90 % of the session table, the neighbour table or the ports of a NAT address is in use; it clears at 80 %.",
+        impact: "When it is full, new sessions are refused, new neighbours cannot be resolved, or NAT ports are shared.",
         next_step: "'tandem show stats aggregate-session by-tenant' and 'by-service' show the source of the sessions; shorten their timeouts, or raise max-sessions.",
     },
     Definition {

@@ -298,7 +298,7 @@ pub struct SessionsArgs {
     /// Only sessions of this source tenant.
     #[arg(long, value_name = "NAME")]
     pub tenant: Option<String>,
-    /// Only this protocol: tcp, udp, icmp, icmpv6 or a number.
+    /// Only this protocol: tcp, udp, icmp, icmpv6, gre, esp or a number.
     #[arg(long, value_name = "PROTOCOL", value_parser = protocol)]
     pub protocol: Option<Protocol>,
     /// Only sessions with this address on either side, translated or not.
@@ -364,10 +364,11 @@ fn protocol(text: &str) -> Result<Protocol, String> {
         "tcp" => Ok(Protocol::TCP),
         "udp" => Ok(Protocol::UDP),
         "icmp" => Ok(Protocol::ICMP),
+        "gre" => Ok(Protocol(47)),
+        "esp" => Ok(Protocol(50)),
         "icmpv6" => Ok(Protocol::ICMPV6),
-        number => number
-            .parse()
-            .map(Protocol)
-            .map_err(|_| "expected tcp, udp, icmp, icmpv6 or a number from 0 to 255".to_owned()),
+        number => number.parse().map(Protocol).map_err(|_| {
+            "expected tcp, udp, icmp, icmpv6, gre, esp or a number from 0 to 255".to_owned()
+        }),
     }
 }

@@ -101,7 +101,7 @@ async fn an_unknown_outcome_says_what_to_do_before_trying_again() {
     assert_eq!(failure.status(), EXIT_UNKNOWN);
     let text = failure.to_string();
     assert!(
-        text.contains("did not answer within 5s") && text.contains("Read `tandem show config`"),
+        text.contains("did not answer within 5s") && text.contains("Check `tandem show config`"),
         "{text}"
     );
     assert_eq!(failure.object()["error"]["exit"], EXIT_UNKNOWN);

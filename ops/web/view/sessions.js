@@ -37,7 +37,7 @@ export function sessions() {
   const fields = [
     field("Address", h("input", { name: "address", type: "search" })),
     field("Port", h("input", { name: "port", type: "number", min: 0, max: 65535 })),
-    field("Protocol", select({ name: "protocol" }, [["", "any"], [6, "TCP"], [17, "UDP"], [1, "ICMP"], [58, "ICMPv6"]])),
+    field("Protocol", select({ name: "protocol" }, [["", "any"], [6, "TCP"], [17, "UDP"], [1, "ICMP"], [58, "ICMPv6"], [47, "GRE"], [50, "ESP"]])),
     field("Service", h("input", { name: "service", size: 10 })),
     field("Tenant", h("input", { name: "tenant", size: 10 })),
     field("Node", select({ name: "node" }, answering.map((it) => it.node))),

@@ -136,6 +136,11 @@ impl Leaf {
         self
     }
 
+    const fn since(mut self, version: ClusterVersion) -> Self {
+        self.since = version;
+        self
+    }
+
     const fn unit(mut self, unit: &'static str) -> Self {
         self.unit = unit;
         self

@@ -56,7 +56,7 @@ drop_reasons! {
     Multicast "multicast" "Multicast or broadcast that no local service receives.",
     UnsupportedProtocol "unsupported-protocol" "Transit VRRP, or a protocol other than TCP, UDP and ICMP that is addressed to the router or routed to a peer.",
     UnsupportedExtension "unsupported-extension" "An IPv6 extension header that a router must not pass, or a source route.",
-    NoService "no-service" "No service covers the destination address and port.",
+    NoService "no-service" "No service covers the destination address, protocol and port.",
     AccessDenied "access-denied" "The service's access policy does not admit the tenant.",
     NoRoute "no-route" "The service has no usable service-route and the FIB has no route.",
     TtlExceeded "ttl-exceeded" "The TTL or hop limit expired; an ICMP error was sent.",

@@ -52,7 +52,7 @@ impl fmt::Display for Name {
     }
 }
 
-/// Global interface id: the same number for both halves of a shared interface (ssr-model "GIID").
+/// Global interface id: the same number for both halves of a shared interface.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct Giid(pub u16);
 

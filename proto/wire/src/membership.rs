@@ -76,3 +76,27 @@ fn append_with_checksum(out: &mut Vec<u8>, start: Sum, before: &[u8], after: &[u
     out.extend_from_slice(&start.bytes(before).bytes(after).checksum().to_be_bytes());
     out.extend_from_slice(after);
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::packet::{Frame, parse};
+
+    #[test]
+    fn an_igmp_report_has_valid_checksums_and_is_no_query() {
+        let mut frame = Vec::new();
+        igmp_report(
+            &mut frame,
+            MacAddr([2; 6]),
+            Ipv4Addr::UNSPECIFIED,
+            crate::vrrp::GROUP_V4,
+        );
+        let Ok(Frame::Ip(packet)) = parse(&frame) else {
+            panic!("{frame:02x?}");
+        };
+        assert_eq!(packet.l4(&frame), [0x16, 0, 0x09, 0xed, 224, 0, 0, 18]);
+        assert!(!is_query(&frame, &packet));
+        frame[packet.layout.l4] = IGMP_QUERY;
+        assert!(is_query(&frame, &packet));
+    }
+}

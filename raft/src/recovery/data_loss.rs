@@ -115,20 +115,20 @@ impl RestoreSource {
                 let names: Vec<_> = silent.iter().map(|node| name_of(*node)).collect();
                 Some(format!(
                     "this member has no cluster data and is waiting for a node that may have \
-                     it, {}: start that node, or see docs/operate/cluster.md",
+                     it, {}: start that node, or see docs/operate/recovery.md",
                     names.join(" or ")
                 ))
             }
             Self::Earlier(lineage) => Some(format!(
                 "this node's store is lost, and the other node's data ({lineage}) lacks \
                  commits made here: restore a backup or 'control.damaged', or discard those \
-                 commits (see docs/operate/cluster.md)"
+                 commits (see docs/operate/recovery.md)"
             )),
             Self::Leaderless => Some(
                 "this member has no cluster data, and no node with data is the leader: they \
                  may lack commits made while they were down. Restore a backup or \
                  'control.damaged' here, or discard those commits with 'tandem request \
-                 cluster force-quorum --force' on one of them (see docs/operate/cluster.md)"
+                 cluster force-quorum --force' on one of them (see docs/operate/recovery.md)"
                     .to_owned(),
             ),
             Self::Kept => Some(
@@ -140,7 +140,7 @@ impl RestoreSource {
                 "no node has the cluster's committed data, and the cluster cannot start \
                  without it. This node has no quarantined data; check whether the other node \
                  reports any. Otherwise restore the data directories from a backup or \
-                 'control.damaged', or create a new cluster (see docs/operate/cluster.md)"
+                 'control.damaged', or create a new cluster (see docs/operate/recovery.md)"
                     .to_owned(),
             ),
         }

@@ -191,4 +191,23 @@ mod tests {
             assert_eq!(VnetHeader::from_peer(bytes).offload(), offload);
         }
     }
+
+    #[test]
+    fn a_checksum_inside_a_tunnel_is_completed_and_an_outer_one_is_left() {
+        let mut frame = [7; 100];
+        frame[12..14].copy_from_slice(&[0x08, 0]);
+        let header = |checksum_start| VnetHeader {
+            flags: NEEDS_CSUM,
+            checksum_start,
+            checksum_offset: 16,
+            ..VnetHeader::default()
+        };
+        assert_eq!(
+            header(34).finish_inner_checksum(&mut frame),
+            Offload::ChecksumMissing
+        );
+        assert_eq!(header(54).finish_inner_checksum(&mut frame), Offload::None);
+        let pseudo_header = wire::checksum::Sum::new().word(0x0707);
+        assert!(pseudo_header.bytes(&frame[54..]).is_intact());
+    }
 }

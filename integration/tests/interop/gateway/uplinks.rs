@@ -158,10 +158,20 @@ fn a_static_route_leaves_a_link_that_is_down(sandbox: &Sandbox) -> Result<()> {
 }
 
 fn flows_leave_a_provider_that_is_dead_behind_its_gateway(sandbox: &Sandbox) -> Result<()> {
-    let (pair, _, second) = site(sandbox, &[STATIC_ROUTES, TRACK_BEHIND].concat())?;
+    let (pair, active, second) = site(sandbox, &[STATIC_ROUTES, TRACK_BEHIND].concat())?;
     flows_move(&pair, &second, || {
         run(&pair.network.server, "ip address flush dev lo scope global").map(drop)
-    })
+    })?;
+    pair.routes(active, "198.19.0.1", "static 198.51.100.10 fresh")?;
+    let routes = pair.list(active, "rib static", "routes")?;
+    ensure!(
+        routes
+            .iter()
+            .map(|it| integration::reply::word(it, "state"))
+            .eq(["dead", "selected"]),
+        "{routes:?}"
+    );
+    pair.alarmed(active, "gateway-down").map(drop)
 }
 
 fn a_fault_of_one_node_moves_the_role_and_ends_no_session(sandbox: &Sandbox) -> Result<()> {

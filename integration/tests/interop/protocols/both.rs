@@ -61,7 +61,7 @@ B neighbor 203.0.113.10 bfd interval 200
     undisturbed(&pair, second)
 }
 
-/// The example that the README walks through.
+/// The example of docs/operate/routing.md.
 pub(super) fn the_provider_follows_the_role_from_one_router_to_the_other(
     sandbox: &Sandbox,
 ) -> Result<()> {
@@ -102,7 +102,7 @@ pub(super) fn the_provider_follows_the_role_from_one_router_to_the_other(
     let maintenance = ["request", "ha", "maintenance"];
     // Not a word of its being still active.
     pair.tell(Side::A, &maintenance)?
-        .is(0, &["at the latest.\n'tandem request"])?;
+        .is(0, &["at the latest.\nRun 'tandem request"])?;
     serves(&pair, Side::B, B)?;
     pair.tell(Side::A, &[&maintenance[..], &["--end"]].concat())?
         .is(0, &[])?;

@@ -13,7 +13,7 @@ use crate::args::{
 use crate::client::Client;
 use crate::failure::Failure;
 
-/// Rows of `show sessions top bandwidth` (ssr-model 9.2).
+/// Rows of `show sessions top bandwidth`.
 const TOP: u32 = 10;
 
 pub(super) fn fib(args: &FibArgs) -> ShowFibRequest {

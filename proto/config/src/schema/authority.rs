@@ -105,6 +105,7 @@ pub static PROTOCOL_NUMBER: Leaf = Leaf::new(
     Kind::number(1, 254),
     "The IP protocol number, such as 47 for GRE or 50 for ESP.",
 )
+.since(ClusterVersion::V15)
 .disturbs(Disturbs::Flow);
 
 /// A protocol without ports.

@@ -326,7 +326,7 @@ pub static LAST_WAYPORT: Leaf = Leaf::new(
 .default("65535")
 .disturbs(Disturbs::Flow);
 
-/// For a firewall in front of a responder (svr.md §6).
+/// For a firewall in front of a responder.
 pub static WAYPORTS: Branch = Branch {
     name: "port-range",
     keys: &[],
@@ -335,7 +335,7 @@ pub static WAYPORTS: Branch = Branch {
     help: "The ports that new sessions are sent to: in an adjacency the peer's, in a neighborhood this interface's own.",
 };
 
-/// Limit of a path (ssr-model 5.5).
+/// Limit of a path.
 pub static MAX_WAYPOINTS: Leaf = Leaf::new(
     "max-way-points",
     Kind::number(50_000, 1_000_000),

@@ -10,14 +10,16 @@ pub static MAX_SESSIONS: Leaf = Leaf::new(
     Kind::number(1_024, 8_388_608),
     "Size of the session table. Lowering it ends no session.",
 )
-.default("1048576");
+.default("1048576")
+.since(ClusterVersion::V15);
 
 /// The limit for one source address.
 pub static MAX_PER_HOST: Leaf = Leaf::new(
     "max-sessions-per-host",
     Kind::number(100, 8_388_608),
     "Sessions that one source address may have open. Without it, a host is limited only while the table or the NAT ports are exhausted.",
-);
+)
+.since(ClusterVersion::V15);
 
 /// The timeout of a closing connection.
 pub static TCP_CLOSING_TIMEOUT: Leaf = Leaf::new(
@@ -26,7 +28,8 @@ pub static TCP_CLOSING_TIMEOUT: Leaf = Leaf::new(
     "Idle timeout of a TCP session after a RST, or after both FINs until the last ACK.",
 )
 .default("240000")
-.unit("ms");
+.unit("ms")
+.since(ClusterVersion::V15);
 
 /// The timeout of a closed connection.
 pub static TCP_TIME_WAIT_TIMEOUT: Leaf = Leaf::new(
@@ -35,7 +38,8 @@ pub static TCP_TIME_WAIT_TIMEOUT: Leaf = Leaf::new(
     "Idle timeout of a TCP session after the last ACK.",
 )
 .default("120000")
-.unit("ms");
+.unit("ms")
+.since(ClusterVersion::V15);
 
 /// The timeout of DNS over UDP.
 pub static DNS_TIMEOUT: Leaf = Leaf::new(
@@ -44,7 +48,8 @@ pub static DNS_TIMEOUT: Leaf = Leaf::new(
     "Idle timeout of UDP sessions to port 53, unless a session-type covers that port.",
 )
 .default("30000")
-.unit("ms");
+.unit("ms")
+.since(ClusterVersion::V15);
 
 /// The container.
 pub static SESSIONS: Branch = Branch {

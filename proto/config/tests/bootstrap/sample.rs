@@ -7,7 +7,7 @@ pub(crate) const SAMPLE: &str = include_str!("../../examples/node.toml");
 
 pub(crate) const TLS: &str = "\n[tls]\nca = \"ca.pem\"\ncertificate = \"a.pem\"\nkey = \"a.key\"\n";
 pub(crate) const LAB: &str =
-    "insecure-lab = true               # no TLS, no heartbeat key: for a lab of its own only\n";
+    "insecure-lab = true               # no TLS, no heartbeat key: for an isolated lab only\n";
 
 /// The sample with a text replaced, which must stand in it.
 pub(crate) fn with(from: &str, to: &str) -> String {

@@ -39,7 +39,7 @@ fn a_store_that_has_forgotten_a_confirmed_write_is_damaged() {
         assert_eq!(
             error.to_string(),
             format!(
-                "the store {} is damaged: it remembers 1 of 2 confirmed writes",
+                "the store {} is damaged: it contains 1 of 2 confirmed writes",
                 older.display()
             )
         );
