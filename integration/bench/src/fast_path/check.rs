@@ -88,6 +88,10 @@ impl Expected {
             Ok(Frame::Ip(ip)) if ip.src_mac == self.server_mac => return None,
             // The router's questions about neighbors.
             Ok(Frame::Ip(ip)) if ip.protocol == Protocol::ICMPV6 => return None,
+            // Its IGMP reports.
+            Ok(Frame::Ip(ip)) if ip.protocol == Protocol(2) && ip.dst.is_multicast() => {
+                return None;
+            }
             Ok(Frame::Ip(_)) => {}
             Err(_) => return Some(false),
         }
