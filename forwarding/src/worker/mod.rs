@@ -55,6 +55,9 @@ const HAND_OVERS_A_TURN: usize = 4 * BATCH;
 /// Sessions that are opened in each turn while first packets wait, however many frames of known sessions there are. What
 /// those leave of a batch is added: opened by themselves, sessions would cost a turn's system calls for every few.
 const OPENINGS_A_TURN: usize = 16;
+/// The same while frames wait in a receive queue that overflowed within [`OVERRUN_HOLD`].
+const OPENINGS_IN_OVERRUN: usize = 4;
+const OVERRUN_HOLD: Duration = Duration::from_secs(2);
 /// Commands in one turn: an installation of 512 sessions takes about half a millisecond.
 const COMMANDS_A_TURN: usize = 4;
 /// Installations that are timed between two reports, which are a second apart; further ones are not.
@@ -62,7 +65,7 @@ const LAGS: usize = 4_096;
 /// Between two replication batches, so that a burst of sessions travels together.
 const REPLICATION_INTERVAL: Duration = Duration::from_millis(2);
 /// Between two questions to the kernel for frames it threw away.
-const MISSED_INTERVAL: Duration = Duration::from_secs(1);
+const MISSED_INTERVAL: Duration = Duration::from_millis(100);
 /// The longest sleep: the stop of the node is noticed within it.
 const LONGEST_SLEEP: Duration = Duration::from_millis(100);
 
@@ -112,7 +115,13 @@ impl Worker {
         let set_aside = self.shard.first_packets().saturating_sub(before);
         let left = BATCH.saturating_sub(frames.saturating_sub(set_aside));
         busy |= frames > 0;
-        busy |= self.open_sessions(left.max(OPENINGS_A_TURN));
+        // The kernel drops frames of any host, and the first-packet queues those of the flooding one: so receive first.
+        let is_overrun = frames >= BATCH && now < self.timers.overrun_until;
+        busy |= self.open_sessions(if is_overrun {
+            OPENINGS_IN_OVERRUN
+        } else {
+            left.max(OPENINGS_A_TURN)
+        });
         busy |= self.move_sessions();
         busy |= self.shard.revalidate_some(&mut self.io);
         busy |= self.run_timers(now);
@@ -327,7 +336,11 @@ impl Worker {
             self.timers.survey = self.shard.survey(&self.io);
         }
         if now >= self.timers.missed {
+            let before = self.io.counters.missed.get();
             self.io.count_missed();
+            if self.io.counters.missed.get() > before {
+                self.timers.overrun_until = now + OVERRUN_HOLD;
+            }
             self.timers.missed = now + MISSED_INTERVAL;
         }
         more

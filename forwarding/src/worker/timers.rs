@@ -13,6 +13,8 @@ pub(crate) struct Timers {
     pub(crate) replicate: Instant,
     pub(crate) expire: Instant,
     pub(crate) missed: Instant,
+    /// Until when receiving goes before opening sessions.
+    pub(crate) overrun_until: Instant,
     pub(crate) survey: Instant,
 }
 
