@@ -73,7 +73,7 @@ pub struct Session {
     owner: NodeId,
     tcp: Option<TcpState>,
     pub(super) established: bool,
-    /// See [`super::offloaded`].
+    /// See [`super::offload`].
     pub(super) offloaded: OffloadMarks,
     /// See [`super::peered`].
     pub(super) peered: Option<Box<Peered>>,
