@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use ahash::{HashMap, HashMapExt, HashSet, HashSetExt};
-use types::{Giid, GroupId, InterfaceAddress, MacAddr, Name, NodeId};
+use types::{EnforcedMss, Giid, GroupId, InterfaceAddress, MacAddr, Name, NodeId, VlanId};
 
 /// Everything a node forwards by. Immutable; a new configuration is a new plan.
 #[derive(Clone, Debug)]
@@ -49,6 +49,10 @@ pub struct InterfacePlan {
     pub name: Name,
     /// The Linux device.
     pub device: String,
+    /// Its VLAN, unique on the device.
+    pub vlan: VlanId,
+    /// The limit for the MSS option of TCP connections that enter or leave here.
+    pub enforced_mss: EnforcedMss,
     /// Its addresses move with the role.
     pub shared: bool,
     /// With the role of this redundancy group.
@@ -75,6 +79,8 @@ impl Default for InterfacePlan {
             giid: Giid(0),
             name: Name::from("unnamed"),
             device: String::new(),
+            vlan: VlanId::UNTAGGED,
+            enforced_mss: EnforcedMss::Disabled,
             shared: false,
             group: GroupId::First,
             accept_mode: true,

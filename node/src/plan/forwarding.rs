@@ -132,6 +132,8 @@ fn interface(
         giid: network.giid,
         name: network.name.clone(),
         device: device.interface_name.clone(),
+        vlan: network.vlan,
+        enforced_mss: network.enforced_mss,
         shared: device.is_shared(),
         group,
         accept_mode: device.vrrp.is_none_or(|vrrp| vrrp.accept_mode),

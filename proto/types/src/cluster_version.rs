@@ -15,10 +15,12 @@ impl ClusterVersion {
     pub const V14: Self = Self(14);
     /// Adds the settings `sessions` and `ip-protocol`.
     pub const V15: Self = Self(15);
+    /// Adds the settings of a site gateway: VLANs, destination NAT, several uplinks and local services.
+    pub const V16: Self = Self(16);
     /// The oldest version that this build supports.
     pub const OLDEST: Self = Self::V13;
     /// The newest version that this build supports.
-    pub const NEWEST: Self = Self::V15;
+    pub const NEWEST: Self = Self::V16;
 }
 
 /// The version of a cluster that has committed none.

@@ -91,6 +91,10 @@ drop_reasons! {
     NatNoAddress "nat-no-address" "The egress interface has source-nat but no address of the packet's family.",
     RelayDenied "relay-denied" "The packet came from an uplink and its route leads back to an uplink.",
     ReceiveOverrun "receive-overrun" "The kernel dropped the frame because the receive queue of a session processor was full.",
+    UnknownVlan "unknown-vlan" "The frame arrived on a trunk, in a VLAN that no network-interface of the device has.",
+    HostServiceDenied "host-service-denied" "The access policy of a host-service does not admit the sender.",
+    PuntRateLimited "punt-rate-limited" "The packet was for a local service, and exceeded that service's rate limit.",
+    NatNoPool "nat-no-pool" "The source NAT pool has no entry for the session's tenant and address family.",
 }
 
 impl fmt::Display for DropReason {

@@ -16,6 +16,31 @@ impl fmt::Display for NodeId {
     }
 }
 
+/// An IEEE 802.1Q VLAN identifier. 0 stands for untagged and priority-tagged frames.
+#[derive(Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct VlanId(pub u16);
+
+impl VlanId {
+    /// The native VLAN of a link.
+    pub const UNTAGGED: Self = Self(0);
+
+    /// The VLAN that a tag control information field names.
+    pub const fn from_tci(tci: u16) -> Self {
+        Self(tci & 0x0fff)
+    }
+
+    /// Whether frames of this VLAN carry a tag.
+    pub const fn is_tagged(self) -> bool {
+        self.0 != 0
+    }
+}
+
+impl fmt::Display for VlanId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
 /// A name of the configuration tree (tenant, service, node …); cheap to clone.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct Name(Arc<str>);

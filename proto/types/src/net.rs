@@ -136,6 +136,18 @@ pub const fn solicited_node(address: Ipv6Addr) -> Ipv6Addr {
     Ipv6Addr::from_octets([0xff, 0x02, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0x01, 0xff, a, b, c])
 }
 
+/// An interface's upper bound for the TCP maximum segment size (MSS) option.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub enum EnforcedMss {
+    /// The option stays as it is.
+    #[default]
+    Disabled,
+    /// The MTU less the IP and TCP headers.
+    Automatic,
+    /// This number of bytes.
+    Bytes(u16),
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -36,6 +36,7 @@ pub mod rewrite;
 pub mod svr;
 pub mod tcp;
 pub mod udp;
+pub mod vlan;
 pub mod vrrp;
 
 pub use auth::PairKey;

@@ -66,6 +66,11 @@ pub static VRID: Leaf = Leaf::new(
 )
 .disturbs(Disturbs::Restart);
 
+/// The VLAN of the election.
+pub static VRRP_VLAN: Leaf = Leaf::new("vlan", Kind::number(0, 4_094),
+"The VLAN that carries the advertisements of a trunk; by default the lowest one with a utility-ip-address. Same on both nodes.")
+.disturbs(Disturbs::Failover).since(ClusterVersion::V16);
+
 /// Election weight.
 pub static PRIORITY: Leaf = Leaf::new(
     "priority",
@@ -166,6 +171,7 @@ pub static VRRP: Branch = Branch {
     items: &[
         Item::Leaf(&VRRP_ENABLED),
         Item::Leaf(&VRID),
+        Item::Leaf(&VRRP_VLAN),
         Item::Leaf(&PRIORITY),
         Item::Leaf(&ADVERTISEMENT_INTERVAL),
         Item::Leaf(&PREEMPT),
@@ -245,9 +251,13 @@ pub static NETWORK_TYPE: Leaf = Leaf::new(
 .disturbs(Disturbs::Interface);
 
 /// The VLAN.
-pub static VLAN: Leaf = Leaf::new("vlan", Kind::Only("0"), "VLAN tag; 0 is untagged.")
-    .default("0")
-    .disturbs(Disturbs::Interface);
+pub static VLAN: Leaf = Leaf::new(
+    "vlan",
+    Kind::number(0, 4_094),
+    "IEEE 802.1Q VLAN tag; 0 is untagged.",
+)
+.default("0")
+.disturbs(Disturbs::Interface);
 
 /// Largest packet.
 pub static MTU: Leaf = Leaf::new(

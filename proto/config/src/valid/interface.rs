@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::net::IpAddr;
 
-use types::{Giid, InterfaceAddress, MacAddr, Name, Vrid};
+use types::{EnforcedMss, Giid, InterfaceAddress, MacAddr, Name, VlanId, Vrid};
 
 /// A port of one node.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -52,6 +52,8 @@ impl DeviceInterface {
 pub struct Vrrp {
     /// Its identifier on the link.
     pub vrid: Vrid,
+    /// The VLAN that carries advertisements, if the configuration names one.
+    pub vlan: Option<VlanId>,
     /// Election weight, 1 to 255; the higher one wins. Only a router of one node has [`Vrrp::OWNER`].
     pub priority: u8,
     /// Time between two advertisements, 10 ms to 40.95 s in steps of 10 ms.
@@ -81,6 +83,10 @@ pub struct NetworkInterface {
     pub name: Name,
     /// Its global id: the same on both halves of a shared interface, unique otherwise.
     pub giid: Giid,
+    /// Its VLAN, unique on the device.
+    pub vlan: VlanId,
+    /// The limit for the MSS option of TCP connections.
+    pub enforced_mss: EnforcedMss,
     /// Largest IP packet that leaves in one piece.
     pub mtu: u16,
     /// Whose traffic arrives here; `None` is the global tenant.

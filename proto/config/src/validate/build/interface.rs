@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use types::{Giid, InterfaceAddress, Vrid};
+use types::{EnforcedMss, Giid, InterfaceAddress, VlanId, Vrid};
 
 use super::authority::each;
 use crate::candidate::Block;
@@ -12,7 +12,7 @@ use crate::schema::interface::{
     ACCEPT_MODE, ADDRESS, ADVERTISEMENT_INTERVAL, GATEWAY, GLOBAL_ID, INTERFACE_NAME,
     INTERFACE_TENANT, IP_ADDRESS, MAX_GARP_INTERVAL, MTU, NEIGHBORHOOD, NETWORK_INTERFACE,
     PEER_ADDRESS, PREEMPT, PREFIX_LENGTH, PRIORITY, SHARED_PHYS_ADDRESS, SOURCE_NAT, UNICAST_PEER,
-    USE_PHYSICAL_ADDRESS, USE_UPTIME_TIEBREAKER, UTILITY_IP_ADDRESS, VRID,
+    USE_PHYSICAL_ADDRESS, USE_UPTIME_TIEBREAKER, UTILITY_IP_ADDRESS, VLAN, VRID, VRRP_VLAN,
 };
 use crate::valid::{Address, DeviceInterface, NetworkInterface, Vrrp};
 use crate::validate::view;
@@ -36,6 +36,7 @@ pub(super) fn device(device: &view::Device<'_>) -> Result<DeviceInterface, Probl
 fn vrrp(block: &Block) -> Result<Vrrp, Problem> {
     Ok(Vrrp {
         vrid: Vrid::new(block.get(&VRID)?).ok_or_else(|| block.missing(&VRID))?,
+        vlan: block.find(&VRRP_VLAN)?.map(VlanId),
         priority: block.get(&PRIORITY)?,
         interval: Duration::from_millis(block.get(&ADVERTISEMENT_INTERVAL)?),
         preempt: block.get(&PREEMPT)?,
@@ -50,6 +51,8 @@ fn network_interface(block: &Block) -> Result<NetworkInterface, Problem> {
     Ok(NetworkInterface {
         name: block.get(&NAME)?,
         giid: Giid(block.get(&GLOBAL_ID)?),
+        vlan: VlanId(block.get(&VLAN)?),
+        enforced_mss: EnforcedMss::Disabled,
         mtu: block.get(&MTU)?,
         tenant: block.find(&INTERFACE_TENANT)?,
         neighborhoods: each(block.blocks(&NEIGHBORHOOD), |block| block.get(&NAME))?,
