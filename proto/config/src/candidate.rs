@@ -216,6 +216,11 @@ impl Block {
         is_changed
     }
 
+    /// Removes all blocks of `branch`.
+    pub(crate) fn clear(&mut self, branch: &'static Branch) {
+        self.entries.retain(|of| !of.is_of(branch));
+    }
+
     /// Takes the block of `branch` with these keys away.
     pub(crate) fn delete(&mut self, branch: &'static Branch, keys: &[Word]) {
         if let Some(entries) = self.entries.iter_mut().find(|of| of.is_of(branch)) {
@@ -263,6 +268,26 @@ impl Block {
     pub(crate) fn blocks(&self, branch: &'static Branch) -> impl Iterator<Item = &Self> {
         let of_branch = self.entries.iter().find(|of| of.is_of(branch));
         of_branch.into_iter().flat_map(Entries::iter)
+    }
+
+    /// The blocks of `branch`, for changes to anything but their keys.
+    pub(crate) fn blocks_mut(
+        &mut self,
+        branch: &'static Branch,
+    ) -> impl Iterator<Item = &mut Self> {
+        let of_branch = self.entries.iter_mut().find(|of| of.is_of(branch));
+        of_branch.into_iter().flat_map(Entries::iter_mut)
+    }
+
+    /// Whether `leaf` is set explicitly.
+    pub(crate) fn has(&self, leaf: &'static Leaf) -> bool {
+        self.words(leaf).next().is_some()
+    }
+
+    /// ` (line N)` for a message that refers to `leaf` of this block; empty if the line is unknown.
+    pub(crate) fn line_of(&self, leaf: &'static Leaf) -> String {
+        let at = self.words(leaf).next().map_or(self.at, |word| word.at);
+        at.map_or_else(String::new, |at| format!(" (line {})", at.line))
     }
 
     /// All blocks in here.

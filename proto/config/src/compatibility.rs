@@ -8,7 +8,13 @@ use crate::schema::Item;
 impl Candidate {
     /// The path of the first setting that is newer than `version`, and the version that it needs.
     pub fn newer_than(&self, version: ClusterVersion) -> Option<(String, ClusterVersion)> {
-        newer_than(&self.config, version)
+        if version >= ClusterVersion::NEWEST {
+            return None;
+        }
+        newer_than(&self.config, version).or_else(|| {
+            self.required_by_rules()
+                .filter(|(_, required)| *required > version)
+        })
     }
 }
 

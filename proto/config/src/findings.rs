@@ -1,5 +1,10 @@
 //! Collects validation problems up to a limit. Further ones are counted but not formatted.
 
+use std::collections::HashMap;
+
+use types::ClusterVersion;
+
+use crate::candidate::Block;
 use crate::problem::{Problem, Problems, Severity};
 
 /// Everything that was found so far.
@@ -8,6 +13,9 @@ pub(crate) struct Findings {
     errors: Kept,
     warnings: Kept,
     is_lenient: bool,
+    copies: Copies,
+    /// The first use of the newest feature that the schema's `since` cannot express.
+    requirement: Option<(String, ClusterVersion)>,
 }
 
 #[derive(Debug, Default)]
@@ -17,15 +25,70 @@ struct Kept {
 }
 
 impl Kept {
-    fn push(&mut self, problem: impl FnOnce() -> Problem) {
-        self.found += 1;
+    fn push(&mut self, copies: &mut Copies, problem: impl FnOnce() -> Problem) {
         if self.first.len() < Problems::MOST {
-            self.first.push(problem());
+            let problem = problem();
+            if copies.repeats(&problem) {
+                return;
+            }
+            self.first.push(problem);
         }
+        self.found += 1;
+    }
+}
+
+/// Recognises a problem that was found both in a block and in a derived copy of it.
+#[derive(Debug, Default)]
+struct Copies {
+    /// The path of the original, by the path of the copy.
+    originals: HashMap<String, String>,
+    /// The path at which a problem was first reported, by its path in the original, value and severity.
+    reported: HashMap<(String, Option<String>, bool), String>,
+}
+
+impl Copies {
+    fn repeats(&mut self, problem: &Problem) -> bool {
+        let path = &problem.path;
+        let mut ends = path
+            .match_indices(' ')
+            .map(|(end, _)| end)
+            .chain([path.len()]);
+        let original = ends.find_map(|end| {
+            let (copy, rest) = path.split_at(end);
+            Some(format!("{}{rest}", self.originals.get(copy)?))
+        });
+        let key = (
+            original.unwrap_or_else(|| path.clone()),
+            problem.value.clone(),
+            problem.is_error(),
+        );
+        self.reported.entry(key).or_insert_with(|| path.clone()) != path
     }
 }
 
 impl Findings {
+    /// Records that `copy` was derived from `original`, so that a problem of both is reported once.
+    pub(crate) fn copied(&mut self, original: &Block, copy: &Block) {
+        self.copies
+            .originals
+            .insert(copy.path.clone(), original.path.clone());
+    }
+
+    /// Records that builds older than `version` refuse `block` because of `feature`, although they know its keywords.
+    pub(crate) fn requires(&mut self, version: ClusterVersion, block: &Block, feature: &str) {
+        if self
+            .requirement
+            .as_ref()
+            .is_none_or(|(_, known)| *known < version)
+        {
+            self.requirement = Some((format!("{} ({feature})", block.path), version));
+        }
+    }
+
+    pub(crate) fn into_requirement(self) -> Option<(String, ClusterVersion)> {
+        self.requirement
+    }
+
     /// Records errors as warnings.
     pub(crate) fn lenient() -> Self {
         Self {
@@ -43,12 +106,12 @@ impl Findings {
         if self.is_lenient {
             self.warning(problem());
         } else {
-            self.errors.push(problem);
+            self.errors.push(&mut self.copies, problem);
         }
     }
 
     pub(crate) fn warning(&mut self, problem: Problem) {
-        self.warnings.push(|| Problem {
+        self.warnings.push(&mut self.copies, || Problem {
             severity: Severity::Warning,
             ..problem
         });

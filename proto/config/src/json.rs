@@ -83,7 +83,7 @@ fn object(block: &Block) -> Value {
 }
 
 fn scalar(leaf: &Leaf, text: &str) -> Value {
-    let typed = if let Kind::Number { .. } = leaf.kind {
+    let typed = if let Kind::Number { .. } | Kind::NumberOr { .. } = leaf.kind {
         text.parse::<u64>().ok().map(Value::from)
     } else {
         text.parse::<bool>()
@@ -188,6 +188,9 @@ fn of_leaf(leaf: &Leaf) -> Value {
         Kind::Flag => json!({ "type": "boolean" }),
         Kind::Number { min, max, step } => {
             json!({ "type": "integer", "minimum": min, "maximum": max, "multipleOf": step })
+        }
+        Kind::NumberOr { min, max, words } => {
+            json!({ "anyOf": [{ "type": "integer", "minimum": min, "maximum": max }, { "enum": words }] })
         }
         Kind::Choice(words) => json!({ "enum": words() }),
         Kind::Only(word) => json!({ "const": word }),

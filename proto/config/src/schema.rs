@@ -136,6 +136,13 @@ impl Leaf {
         self
     }
 
+    /// Makes the leaf take zero or more values.
+    #[must_use]
+    pub const fn list(mut self) -> Self {
+        self.presence = Presence::Any;
+        self
+    }
+
     const fn since(mut self, version: ClusterVersion) -> Self {
         self.since = version;
         self
@@ -155,14 +162,14 @@ impl Leaf {
     pub const fn default_value(&self) -> Option<&'static str> {
         match self.presence {
             Presence::Default(value) => Some(value),
-            Presence::Required | Presence::Optional | Presence::AtLeastOne => None,
+            Presence::Required | Presence::Optional | Presence::AtLeastOne | Presence::Any => None,
         }
     }
 
     /// Whether it takes several values, one a line.
     pub const fn is_list(&self) -> bool {
         match self.presence {
-            Presence::AtLeastOne => true,
+            Presence::AtLeastOne | Presence::Any => true,
             Presence::Required | Presence::Optional | Presence::Default(_) => false,
         }
     }
@@ -187,6 +194,8 @@ pub enum Presence {
     Default(&'static str),
     /// It takes several values, at least one.
     AtLeastOne,
+    /// It takes zero or more values.
+    Any,
 }
 
 /// What a change of a leaf can disturb on a running node.
@@ -215,6 +224,14 @@ impl fmt::Display for Disturbs {
         })
     }
 }
+
+/// A comment on a list entry. Unlike a `#` comment, it survives edits in the shell.
+pub static DESCRIPTION: Leaf = Leaf::new(
+    "description",
+    Kind::Text,
+    "A comment that 'show config' prints.",
+)
+.since(ClusterVersion::V16);
 
 /// The top of the tree.
 pub static CONFIG: Branch = Branch {

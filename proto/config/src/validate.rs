@@ -1,13 +1,15 @@
-//! Turns a candidate into a [`Valid`] in three steps: check each value, check values against each other,
-//! build.
+//! Turns a candidate into a [`Valid`]: adds derived settings, checks each value, checks values against each
+//! other, and builds the typed tree.
 //!
-//! The first two steps only report, so all errors appear at once. The third runs only if there are none.
+//! The checks only report, so all errors appear at once. The tree is built only if there are none.
 
 mod access;
 mod address;
 mod build;
 mod device;
+mod expand;
 mod generated;
+mod global_id;
 mod group;
 mod monitoring;
 mod node;
@@ -23,6 +25,8 @@ mod tracking;
 mod view;
 mod vrrp;
 mod wellformed;
+
+use types::ClusterVersion;
 
 use crate::candidate::{Block, Candidate};
 use crate::findings::Findings;
@@ -74,9 +78,19 @@ impl Candidate {
         }
     }
 
+    /// The newest cluster version that a rule requires, and the setting that causes it.
+    pub(crate) fn required_by_rules(&self) -> Option<(String, ClusterVersion)> {
+        let mut findings = Findings::default();
+        let config = expand::expanded(&self.config, &mut findings);
+        let authority = config.block(&AUTHORITY)?;
+        check_rules(authority, &view::routers(authority), &mut findings);
+        findings.into_requirement()
+    }
+
     fn examine(&self, mut findings: Findings) -> (Option<Valid>, Problems) {
-        wellformed::check(&self.config, &mut |problem| findings.error(problem));
-        let Some(authority) = self.config.block(&AUTHORITY) else {
+        let config = expand::expanded(&self.config, &mut findings);
+        wellformed::check(&config, &mut |problem| findings.error(problem));
+        let Some(authority) = config.block(&AUTHORITY) else {
             findings.error(self.config.complain(
                 "it holds no authority",
                 "begin with config, and authority below it",
@@ -109,6 +123,7 @@ fn check_rules(authority: &Block, routers: &[view::Router<'_>], findings: &mut F
         peer::check(authority, routers, router, findings);
         node::check(router, findings);
         device::check(router, findings);
+        global_id::check(router, findings);
         address::check(router, findings);
         pair::check(router, findings);
         vrrp::check(router, findings);

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use ipnet::IpNet;
 use types::retention::{parse_span, span_words};
 use types::stat::Metric;
-use types::{MacAddr, Name};
+use types::{EnforcedMss, MacAddr, Name};
 
 use crate::candidate::{Block, Word};
 use crate::keyword::{self, Keyword};
@@ -194,7 +194,9 @@ fn canonical(leaf: &Leaf, text: &str) -> String {
         Kind::Address => text.parse::<IpAddr>().ok().map(|ip| ip.to_string()),
         Kind::Prefix => text::prefix(text).map(|prefix| prefix.to_string()),
         Kind::Mac => text.parse::<MacAddr>().ok().map(|mac| mac.to_string()),
-        Kind::Number { .. } => text.parse::<u64>().ok().map(|number| number.to_string()),
+        Kind::Number { .. } | Kind::NumberOr { .. } => {
+            text.parse::<u64>().ok().map(|number| number.to_string())
+        }
         Kind::Percentage => text::percentage(text).map(|it| it.to_string()),
         Kind::Span => parse_span(text).map(span_words),
         Kind::Metric => Metric::find(text).map(Metric::id),
@@ -246,6 +248,16 @@ impl Value for Percentage {
 impl Value for core::time::Duration {
     fn read(text: &str) -> Option<Self> {
         parse_span(text)
+    }
+}
+
+impl Value for EnforcedMss {
+    fn read(text: &str) -> Option<Self> {
+        match text {
+            "disabled" => Some(Self::Disabled),
+            "automatic" => Some(Self::Automatic),
+            bytes => bytes.parse().ok().map(Self::Bytes),
+        }
     }
 }
 

@@ -119,7 +119,7 @@ fn a_word_in_the_wrong_place_is_told_where_it_belongs() {
     assert_eq!(
         faults("config authority router pair node a device-interface lan vrrp banana 10"),
         [
-            "1:63 authority router pair node a device-interface lan vrrp [banana] unknown keyword -> known here: enabled, vrid, priority, advertisement-interval, preempt, \
+            "1:63 authority router pair node a device-interface lan vrrp [banana] unknown keyword -> known here: enabled, vrid, vlan, priority, advertisement-interval, preempt, \
           use-physical-address, max-garp-interval, use-uptime-tiebreaker, accept-mode, unicast-peer"
         ]
     );

@@ -17,26 +17,29 @@ const EXAMPLES: [&str; 3] = [SITE, include_str!("../examples/dual-router.conf"),
 
 /// The ends of the paths of leaves that cannot be tried so: the first is the shell's to read, and the
 /// others change only together with other lines, as in the tests of their rules.
-const OTHERWISE: [&str; 7] = [
+const OTHERWISE: &[&str] = &[
     "password-policy minimum-length",
     "neighborhood <name> topology",
     "vrrp enabled",
+    "mirror",
     "session-processor-mode",
     "other-router",
     "blackhole",
     "use-learned-routes",
 ];
 
+fn is_comment(leaf: &Leaf) -> bool {
+    core::ptr::eq(leaf, &raw const config::schema::DESCRIPTION)
+}
+
 #[test]
 fn every_leaf_changes_what_the_actors_get() {
-    let more = include_str!("leaves/more.conf")
-        .split("\n\n")
-        .map(|more| [SITE, more, "\n"].concat());
+    let more = additions();
     let examples = EXAMPLES.map(str::to_owned).into_iter();
     // Of those that have one value, all others are refused.
     let mut idle: BTreeSet<_> = walk()
         .filter(|it| {
-            matches!(it.item, Item::Leaf(leaf) if !matches!(leaf.kind, Kind::Only(_))) && !it.is_key
+            matches!(it.item, Item::Leaf(leaf) if !matches!(leaf.kind, Kind::Only(_)) && !is_comment(leaf)) && !it.is_key
         })
         .map(|it| it.path)
         .collect();
@@ -49,6 +52,18 @@ fn every_leaf_changes_what_the_actors_get() {
     }
     idle.retain(|path| !OTHERWISE.iter().any(|end| path.ends_with(end)));
     assert!(idle.is_empty(), "no effect was seen of {idle:#?}");
+}
+
+/// `site.conf` with each paragraph of each file in `tests/leaves`.
+fn additions() -> Vec<String> {
+    let folder = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/leaves")).unwrap();
+    let files: BTreeSet<_> = folder.map(|entry| entry.unwrap().path()).collect();
+    let mut texts = Vec::new();
+    for file in files.iter().filter(|it| !it.ends_with("peers.conf")) {
+        let text = std::fs::read_to_string(file).unwrap();
+        texts.extend(text.split("\n\n").map(|more| [SITE, more, "\n"].concat()));
+    }
+    texts
 }
 
 /// Goes through the branch that all `blocks` are of, whose place in the schema is `above`.
@@ -145,6 +160,7 @@ fn values(tree: &Candidate, blocks: &[Path], leaf: &'static Leaf) -> Vec<String>
                 .map(|it| it.to_string())
                 .collect()
         }
+        Kind::NumberOr { min, words, .. } => [owned(words), vec![min.to_string()]].concat(),
         Kind::Choice(words) => owned(&words()),
         Kind::Only(word) => owned(&[word]),
         Kind::Reference(list) => tree.names(list),

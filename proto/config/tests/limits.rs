@@ -41,8 +41,8 @@ fn long_lists_of_both_halves_are_compared_without_searching_them() {
         }
     }
     let (_, problems) = examine(&text);
-    // Of the lists there is nothing to say; that there is no address to advertise from is said for each.
-    assert!(problems.errors() >= 8_000, "{}", problems.errors());
+    // Both ports lack an interface-name, and the group cannot advertise. The lists have no error.
+    assert_eq!(problems.errors(), 3, "{problems:?}");
 }
 
 #[test]

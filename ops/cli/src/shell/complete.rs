@@ -339,6 +339,7 @@ fn with_values(mut offers: Vec<Offer>, leaf: &Leaf, tree: &Candidate) -> Vec<Off
     let values = match leaf.kind {
         Kind::Flag => described(["true", "false"], ""),
         Kind::Choice(words) => described(words(), ""),
+        Kind::NumberOr { words, .. } => described(words.iter().copied(), ""),
         Kind::Only(word) => described([word], ""),
         Kind::Reference(list) => described(tree.names(list), ""),
         Kind::Metric => Metric::all()

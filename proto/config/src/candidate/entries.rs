@@ -44,6 +44,10 @@ impl Entries {
         self.blocks.iter()
     }
 
+    pub(super) fn iter_mut(&mut self) -> core::slice::IterMut<'_, Block> {
+        self.blocks.iter_mut()
+    }
+
     pub(super) fn get(&self, keys: &[Word]) -> Option<&Block> {
         self.blocks.get(*self.places.get(keys)?)
     }

@@ -45,7 +45,10 @@ pub static TENANT_MEMBER: Branch = Branch {
 pub static TENANT: Branch = Branch {
     name: "tenant",
     keys: &[&TENANT_NAME],
-    items: &[Item::Branch(&TENANT_MEMBER)],
+    items: &[
+        Item::Leaf(&super::DESCRIPTION),
+        Item::Branch(&TENANT_MEMBER),
+    ],
     since: ClusterVersion::V13,
     help: "A population of users; network-interfaces say whose traffic they receive.",
 };
@@ -140,6 +143,7 @@ pub static SESSION_TYPE: Branch = Branch {
     name: "session-type",
     keys: &[&NAME],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&TIMEOUT),
         Item::Leaf(&INITIAL_TIMEOUT),
         Item::Branch(&TRANSPORT),
@@ -224,6 +228,7 @@ pub static SERVICE: Branch = Branch {
     name: "service",
     keys: &[&NAME],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&SERVICE_ENABLED),
         Item::Leaf(&SCOPE),
         Item::Leaf(&SERVICE_ADDRESS),
@@ -251,6 +256,7 @@ pub static SERVICE_POLICY: Branch = Branch {
     name: "service-policy",
     keys: &[&NAME],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&TRANSPORT_STATE_ENFORCEMENT),
         Item::Leaf(&peer::SESSION_RESILIENCY),
         Item::Leaf(&peer::PATH_QUALITY_FILTER),

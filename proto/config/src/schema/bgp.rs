@@ -201,6 +201,7 @@ pub static NEIGHBOR: Branch = Branch {
     name: "neighbor",
     keys: &[&NEIGHBOR_ADDRESS],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&NEIGHBOR_AS),
         Item::Leaf(&SHUTDOWN),
         Item::Leaf(&PASSWORD),

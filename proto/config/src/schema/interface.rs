@@ -62,7 +62,7 @@ pub static VRRP_ENABLED: Leaf = Leaf::new(
 pub static VRID: Leaf = Leaf::new(
     "vrid",
     Kind::number(1, 255),
-    "Virtual router identifier; required when enabled, same on both nodes, unique on each.",
+    "Virtual router identifier; required when enabled, same on both nodes. Ports on different links may use the same one.",
 )
 .disturbs(Disturbs::Restart);
 
@@ -215,7 +215,7 @@ pub static GATEWAY: Leaf = Leaf::new(
 pub static UTILITY_IP_ADDRESS: Leaf = Leaf::new(
     "utility-ip-address",
     Kind::Address,
-    "This node's own address in the subnet of a shared interface; each IPv4 subnet needs one.",
+    "This node's own address in the subnet of a shared interface; the source of advertisements and probes. One interface of each redundancy-group needs one.",
 )
 .disturbs(Disturbs::Interface);
 
@@ -236,9 +236,8 @@ pub static ADDRESS: Branch = Branch {
 pub static GLOBAL_ID: Leaf = Leaf::new(
     "global-id",
     Kind::number(1, 65_535),
-    "Number of the interface (GIID): same on both halves of a shared one, unique otherwise.",
+    "Number of the interface (GIID): same on both halves of a shared one, unique otherwise. By default derived from the device-interface's name and the VLAN.",
 )
-.required()
 .disturbs(Disturbs::Interface);
 
 /// What the interface is for.
@@ -268,6 +267,13 @@ pub static MTU: Leaf = Leaf::new(
 .default("1500")
 .unit("bytes")
 .disturbs(Disturbs::Interface);
+
+/// The limit for the TCP MSS option.
+pub static ENFORCED_MSS: Leaf = Leaf::new(
+    "enforced-mss",
+    Kind::NumberOr { min: 64, max: 8_960, words: &["disabled", "automatic"] },
+    "Upper bound for the MSS option of TCP connections through this interface; automatic derives it from the MTU.",
+).default("disabled").unit("bytes").disturbs(Disturbs::Flow).since(ClusterVersion::V16);
 
 /// Whose traffic arrives.
 pub static INTERFACE_TENANT: Leaf = Leaf::new(
@@ -309,10 +315,12 @@ pub static NETWORK_INTERFACE: Branch = Branch {
     name: "network-interface",
     keys: &[&NAME],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&GLOBAL_ID),
         Item::Leaf(&NETWORK_TYPE),
         Item::Leaf(&VLAN),
         Item::Leaf(&MTU),
+        Item::Leaf(&ENFORCED_MSS),
         Item::Leaf(&INTERFACE_TENANT),
         Item::Leaf(&SOURCE_NAT),
         Item::Leaf(&INTER_ROUTER_SECURITY),
@@ -329,6 +337,7 @@ pub static DEVICE_INTERFACE: Branch = Branch {
     name: "device-interface",
     keys: &[&NAME],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&DEVICE_TYPE),
         Item::Leaf(&INTERFACE_NAME),
         Item::Leaf(&DEVICE_ENABLED),

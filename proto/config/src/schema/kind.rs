@@ -23,6 +23,15 @@ pub enum Kind {
         /// Only whole multiples of this.
         step: u64,
     },
+    /// A whole number or a keyword.
+    NumberOr {
+        /// Smallest number.
+        min: u64,
+        /// Largest number.
+        max: u64,
+        /// The keywords.
+        words: &'static [&'static str],
+    },
     /// One of a few words. A function, so that the words stand beside the type that they mean.
     Choice(fn() -> Vec<&'static str>),
     /// The only value that this release knows.
@@ -99,6 +108,15 @@ impl Kind {
                 )),
             },
             Self::Number { min, max, step } => check_number(text, min, max, step),
+            Self::NumberOr { words, .. } if words.contains(&text) => Ok(()),
+            Self::NumberOr { min, max, words } => {
+                check_number(text, min, max, 1).map_err(|fault| {
+                    Fault::new(
+                        fault.reason,
+                        format!("{}, or {}", fault.next_step, words.join(" or ")),
+                    )
+                })
+            }
             Self::Choice(words) => check_choice(text, &words()),
             Self::Only(word) if text == word => Ok(()),
             Self::Only(word) => Err(Fault::new(
@@ -144,6 +162,7 @@ impl Kind {
             Self::Flag => "true, false".to_owned(),
             Self::Number { min, max, step: 1 } => format!("{min}–{max}"),
             Self::Number { min, max, step } => format!("{min}–{max} in steps of {step}"),
+            Self::NumberOr { min, max, words } => format!("{min}–{max}, {}", words.join(", ")),
             Self::Choice(words) => words().join(", "),
             Self::Only(word) => format!("only {word}"),
             Self::Name => "name".to_owned(),

@@ -39,11 +39,20 @@ pub static SESSION_PROCESSOR_COUNT: Leaf = Leaf::new(
     "Number of session processors in manual mode, fewer than cores. Same on both nodes.",
 );
 
+/// The node whose shared interfaces this node copies.
+pub static MIRROR: Leaf = Leaf::new(
+    "mirror",
+    Kind::Reference("node"),
+    "Copies the other node's shared device-interfaces and session processor settings, except utility-ip-address, priority and unicast-peer. This node's own settings override the copy.",
+).disturbs(Disturbs::Interface).since(ClusterVersion::V16);
+
 /// One machine.
 pub static NODE: Branch = Branch {
     name: "node",
     keys: &[&NAME],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
+        Item::Leaf(&MIRROR),
         Item::Leaf(&ROLE),
         Item::Leaf(&SESSION_SETUP_SCALING),
         Item::Leaf(&SESSION_PROCESSOR_MODE),

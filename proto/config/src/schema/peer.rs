@@ -61,6 +61,7 @@ pub static SECURITY: Branch = Branch {
     name: "security",
     keys: &[&NAME],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&ENCRYPT),
         Item::Leaf(&HMAC_MODE),
         Item::Leaf(&SEND_KEY),

@@ -235,6 +235,7 @@ pub static REDUNDANCY_GROUP: Branch = Branch {
     name: "redundancy-group",
     keys: &[&NAME],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&DRILL_INTERVAL),
         Item::Leaf(&ROUTING_WEIGHT),
         Item::Leaf(&SESSIONS_WEIGHT),
@@ -246,7 +247,7 @@ pub static REDUNDANCY_GROUP: Branch = Branch {
         Item::Branch(&REVERT),
     ],
     since: ClusterVersion::V13,
-    help: "Shared device-interfaces that move together: one node is active for all of them. A router has up to four groups, which may be active on different nodes.",
+    help: "Shared device-interfaces that move together: one node is active for all of them. A router has up to four groups, which may be active on different nodes. A single group without members contains all shared device-interfaces, and is the default.",
 };
 
 /// The service that a route delivers.
@@ -297,7 +298,7 @@ pub static NEXT_HOP: Branch = Branch {
     keys: &[&HOP_NODE, &HOP_INTERFACE],
     items: &[Item::Leaf(&GATEWAY_IP)],
     since: ClusterVersion::V13,
-    help: "Deliver through a network-interface; of a shared one, name both halves. New sessions use the first live next-hop.",
+    help: "Deliver through a network-interface; one half of a shared one implies the other. New sessions use the first live next-hop.",
 };
 
 /// How a service is delivered.
@@ -305,6 +306,7 @@ pub static SERVICE_ROUTE: Branch = Branch {
     name: "service-route",
     keys: &[&NAME],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&SERVICE_NAME),
         Item::Leaf(&USE_LEARNED_ROUTES),
         Item::Branch(&NEXT_HOP),
@@ -327,6 +329,7 @@ pub static ROUTER: Branch = Branch {
     name: "router",
     keys: &[&NAME],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&MAINTENANCE_MODE),
         Item::Leaf(&PEERING_NAME),
         Item::Branch(&REDUNDANCY_GROUP),

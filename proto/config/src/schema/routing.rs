@@ -74,6 +74,7 @@ pub static STATIC_ROUTE: Branch = Branch {
     name: "static-route",
     keys: &[&DESTINATION_PREFIX, &DISTANCE],
     items: &[
+        Item::Leaf(&super::DESCRIPTION),
         Item::Leaf(&STATIC_NEXT_HOP),
         Item::Leaf(&RECURSIVE),
         Item::Leaf(&TRACKED),

@@ -29,6 +29,22 @@ impl DeviceInterface {
         self.vrrp.is_some()
     }
 
+    /// The network-interface that carries VRRP advertisements. `None` if the device is not shared, or has no
+    /// source address for them and so only follows its redundancy-group.
+    pub fn advertising_interface(&self) -> Option<&NetworkInterface> {
+        let named = self.vrrp?.vlan;
+        let lowest = |can_send: fn(&Address) -> bool| {
+            self.network_interfaces
+                .iter()
+                .filter(|it| {
+                    named.is_none_or(|vlan| vlan == it.vlan) && it.addresses.iter().any(can_send)
+                })
+                .min_by_key(|it| it.vlan)
+        };
+        lowest(|it| it.interface.utility.is_some())
+            .or_else(|| lowest(|it| it.interface.ip.is_ipv6()))
+    }
+
     /// The MAC address that IPv4 neighbours learn; `None` means the device's own.
     pub fn virtual_mac_v4(&self) -> Option<MacAddr> {
         self.virtual_mac(MacAddr::virtual_v4)

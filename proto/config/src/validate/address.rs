@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipnet::IpNet;
+use types::ClusterVersion;
 
 use super::view::{Address, Interface, Node, Router};
 use crate::candidate::Block;
@@ -24,7 +25,7 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
         for address in &interface.addresses {
             check_address(interface, address, findings);
         }
-        check_advertisement_sources(interface, findings);
+        check_utility_addresses(router, interface, findings);
     }
     for node in &router.nodes {
         check_overlaps(node, findings);
@@ -123,25 +124,43 @@ pub(super) fn unusable(ip: IpAddr) -> Option<&'static str> {
     }
 }
 
-/// VRRP for IPv4 sends from an address that stays on the node (RFC 9568 §5.1.1.1), so each shared
-/// IPv4 subnet needs one. IPv6 sends from the link-local address.
-fn check_advertisement_sources(interface: &Interface<'_>, findings: &mut Findings) {
+/// In a shared IPv4 subnet both nodes have a utility address, or neither has. A node without one sends no
+/// advertisements there (RFC 9568 §5.1.1.1), and the other would consider it dead.
+fn check_utility_addresses(
+    router: &Router<'_>,
+    interface: &Interface<'_>,
+    findings: &mut Findings,
+) {
     if !interface.shared {
         return;
     }
-    let typed = |address: &&Address<'_>| address.block.words(&UTILITY_IP_ADDRESS).next().is_some();
-    let with_source = interface.addresses.iter().filter(typed);
-    let mut done: BTreeSet<IpNet> = with_source.filter_map(|address| address.subnet).collect();
+    let with_utility = |half: &Interface<'_>| -> BTreeSet<IpNet> {
+        half.addresses
+            .iter()
+            .filter(|it| it.block.has(&UTILITY_IP_ADDRESS))
+            .filter_map(|it| it.subnet)
+            .collect()
+    };
+    let of_other_half = router
+        .other_half_of(interface)
+        .map(with_utility)
+        .unwrap_or_default();
+    let mut done = with_utility(interface);
     for address in &interface.addresses {
-        let Some(subnet) = address.subnet.filter(|subnet| subnet.addr().is_ipv4()) else {
+        let Some(subnet) = address
+            .subnet
+            .filter(|it| it.addr().is_ipv4() && done.insert(*it))
+        else {
             continue;
         };
-        // Once for each subnet, at its first address.
-        if done.insert(subnet) {
+        findings.requires(ClusterVersion::V16, address.block, "no utility-ip-address");
+        if of_other_half.contains(&subnet) {
             findings.error(address.block.blame(
                 &UTILITY_IP_ADDRESS,
-                format!("vrrp needs an address of this node in {subnet} to send from"),
-                "type an address that stays on this node",
+                format!(
+                    "vrrp needs an address of this node in {subnet}, because the other node has one"
+                ),
+                "set utility-ip-address on both nodes or on neither",
             ));
         }
     }

@@ -1,24 +1,25 @@
-//! Validates device-interfaces: required settings, and unique names, IDs and MAC addresses.
+//! Validates device-interfaces: required settings, and unique names, VLAN tags and MAC addresses.
 
 use std::collections::BTreeMap;
 
-use types::MacAddr;
+use types::{ClusterVersion, MacAddr};
 
 use super::view::{Device, Interface, Node, Router};
 use crate::findings::Findings;
 use crate::schema::authority::NAME;
 use crate::schema::interface::{
-    GLOBAL_ID, INTERFACE_NAME, SHARED_PHYS_ADDRESS, USE_PHYSICAL_ADDRESS, VLAN, VRID,
+    DEVICE_INTERFACE, INTERFACE_NAME, NETWORK_INTERFACE, SHARED_PHYS_ADDRESS, USE_PHYSICAL_ADDRESS,
+    VLAN, VRID,
 };
 
 pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
     for node in &router.nodes {
         check_names(node, findings);
+        check_version(node, findings);
         for device in &node.devices {
             check_device(device, findings);
         }
     }
-    check_giids(router, findings);
 }
 
 fn check_device(device: &Device<'_>, findings: &mut Findings) {
@@ -31,19 +32,7 @@ fn check_device(device: &Device<'_>, findings: &mut Findings) {
             "it has no network-interface, so it carries nothing",
             "add a network-interface, or remove the port",
         )),
-        ([_], _) => {}
-        ([first, rest @ ..], _) => {
-            for other in rest {
-                findings.error(other.block.blame(
-                    &VLAN,
-                    format!(
-                        "network-interface {} has the port's untagged traffic",
-                        first.name
-                    ),
-                    format!("put its addresses into {}", first.name),
-                ));
-            }
-        }
+        _ => check_tags(device, findings),
     }
     match device.vrrp {
         Some(vrrp) if vrrp.words(&VRID).next().is_none() => findings.error(vrrp.missing(&VRID)),
@@ -71,7 +60,6 @@ fn check_device(device: &Device<'_>, findings: &mut Findings) {
 /// Names, Linux devices and virtual routers of one node.
 fn check_names(node: &Node<'_>, findings: &mut Findings) {
     let mut linux: BTreeMap<&str, &str> = BTreeMap::new();
-    let mut vrids: BTreeMap<u8, &str> = BTreeMap::new();
     let mut names: BTreeMap<&str, &str> = BTreeMap::new();
     for device in &node.devices {
         if let Some(word) = device.block.words(&INTERFACE_NAME).next()
@@ -83,15 +71,12 @@ fn check_names(node: &Node<'_>, findings: &mut Findings) {
                 "name another device",
             ));
         }
-        if let Some(vrrp) = device.vrrp
-            && let Some(vrid) = device.vrid()
-            && let Some(first) = vrids.insert(vrid, device.name)
-        {
-            findings.error(vrrp.blame(
-                &VRID,
-                format!("device-interface {first} has this virtual router"),
-                "give each port of a node a vrid of its own",
-            ));
+        if device.vrid().is_some_and(|vrid| node.repeats_vrid(vrid)) {
+            findings.requires(
+                ClusterVersion::V16,
+                device.block,
+                "one vrid on several ports",
+            );
         }
         for interface in &device.interfaces {
             if let Some(first) = names.insert(interface.name, device.name) {
@@ -105,23 +90,42 @@ fn check_names(node: &Node<'_>, findings: &mut Findings) {
     }
 }
 
-/// A GIID stands for one interface, of which a shared one has two halves.
-fn check_giids(router: &Router<'_>, findings: &mut Findings) {
-    let mut seen: BTreeMap<u16, (&Device<'_>, &Interface<'_>)> = BTreeMap::new();
-    for device in router.devices() {
-        let other_half = router.other_half(device).map(|other| other.block);
-        for interface in &device.interfaces {
-            let Some(giid) = interface.giid else { continue };
-            let (first_device, first) = *seen.entry(giid).or_insert((device, interface));
-            let itself = core::ptr::eq(first.block, interface.block);
-            let halves = other_half.is_some_and(|other| core::ptr::eq(other, first_device.block));
-            if !itself && !halves {
-                findings.error(interface.block.blame(
-                    &GLOBAL_ID,
-                    format!("{} of node {} has this id", first.name, first.node),
-                    "give each interface an id of its own; only halves of a shared one have the same",
-                ));
-            }
+/// Each VLAN of a device has one network-interface.
+fn check_tags(device: &Device<'_>, findings: &mut Findings) {
+    let mut seen: BTreeMap<u16, &Interface<'_>> = BTreeMap::new();
+    for interface in &device.interfaces {
+        let Some(vlan) = interface.vlan else { continue };
+        if let Some(first) = seen.insert(vlan, interface) {
+            let what = if vlan == 0 {
+                "the port's untagged traffic"
+            } else {
+                "this tag"
+            };
+            findings.error(interface.block.blame(
+                &VLAN,
+                format!(
+                    "network-interface {} has {what}{}",
+                    first.name,
+                    first.block.line_of(&VLAN)
+                ),
+                format!(
+                    "choose another vlan, or put its addresses into {}",
+                    first.name
+                ),
+            ));
+        }
+    }
+}
+
+/// Older builds accept only the literal `vlan 0`, even on a disabled device.
+fn check_version(node: &Node<'_>, findings: &mut Findings) {
+    for interface in node
+        .block
+        .blocks(&DEVICE_INTERFACE)
+        .flat_map(|it| it.blocks(&NETWORK_INTERFACE))
+    {
+        if interface.words(&VLAN).any(|word| word.text != "0") {
+            findings.requires(ClusterVersion::V16, interface, "VLAN tag");
         }
     }
 }

@@ -3,12 +3,14 @@
 //! They are recomputed at each commit and never stored. A configured adjacency with the same keys overrides a
 //! generated one.
 
-use super::peer;
 use super::view::{self, Interface, Router};
+use super::{expand, peer};
 use crate::candidate::{Block, Candidate};
 use crate::edit::{Path, Step};
+use crate::findings::Findings;
 use crate::schema::Item;
 use crate::schema::authority::AUTHORITY;
+use crate::schema::node::MIRROR;
 use crate::schema::peer::{ADJACENCY, ADJACENCY_ADDRESS, PEER_NAME, WAYPORTS};
 
 /// One adjacency of a neighborhood.
@@ -66,7 +68,8 @@ impl Candidate {
     }
 
     fn adjacencies(&self, scope: &Path) -> Vec<Generated> {
-        let Some(authority) = self.config.block(&AUTHORITY) else {
+        let config = expand::expanded(&self.config, &mut Findings::default());
+        let Some(authority) = config.block(&AUTHORITY) else {
             return Vec::new();
         };
         let (routers, mut all) = (view::routers(authority), Vec::new());
@@ -88,7 +91,14 @@ impl Candidate {
                     let halves = [interface]
                         .into_iter()
                         .chain(router.other_half_of(interface));
+                    let is_mirror = |it: &Interface<'_>| {
+                        router
+                            .node(it.node)
+                            .is_some_and(|node| node.block.has(&MIRROR))
+                    };
+                    // A mirror inherits the override.
                     let places: Vec<_> = halves
+                        .filter(|it| !(it.shared && is_mirror(it)))
                         .filter_map(|it| Some(place(authority, router, it)?.then(step.clone())))
                         .collect();
                     if places.first().is_some_and(|it| it.is_within(scope)) {

@@ -20,6 +20,7 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
         check_once(&members, &grouped, findings);
         check_whole(router, group, &members, findings);
         check_agreement(&members, findings);
+        check_advertises(group, &members, findings);
         let devices = members.iter().map(|(_, device)| *device);
         tracking::check(
             router,
@@ -73,6 +74,20 @@ fn check_several(router: &Router<'_>, groups: &[&Block], findings: &mut Findings
         findings.error(device.block.complain(
             "it is not shared, and with several redundancy-groups every interface has to be in one",
             "enable vrrp on it and its other half and make them members, or keep to one group",
+        ));
+    }
+}
+
+/// Members without a source address follow the group's election, which another member must hold.
+fn check_advertises(group: &Block, members: &[(&Block, &Device<'_>)], findings: &mut Findings) {
+    if !members.is_empty()
+        && members
+            .iter()
+            .all(|(_, it)| it.advertising_interface().is_none())
+    {
+        findings.error(group.complain(
+            "no member has a source address for VRRP advertisements",
+            "give one shared address, such as the LAN's, a utility-ip-address on each node",
         ));
     }
 }
@@ -177,6 +192,7 @@ fn check_agreement(members: &[(&Block, &Device<'_>)], findings: &mut Findings) {
 fn compare_intervals(first: &Device<'_>, device: &Device<'_>, findings: &mut Findings) {
     if let (Some(first_vrrp), Some(vrrp)) = (first.vrrp, device.vrrp)
         && !same(first_vrrp, vrrp, &ADVERTISEMENT_INTERVAL)
+        && (vrrp.has(&ADVERTISEMENT_INTERVAL) || device.advertising_interface().is_some())
     {
         findings.warning(vrrp.blame(
             &ADVERTISEMENT_INTERVAL,

@@ -7,9 +7,9 @@ use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::interface::{
     ACCEPT_MODE, ADVERTISEMENT_INTERVAL, NETWORK_INTERFACE, PREEMPT, SHARED_PHYS_ADDRESS,
-    USE_PHYSICAL_ADDRESS, USE_UPTIME_TIEBREAKER, UTILITY_IP_ADDRESS, VRID,
+    USE_PHYSICAL_ADDRESS, USE_UPTIME_TIEBREAKER, UTILITY_IP_ADDRESS, VRID, VRRP_VLAN,
 };
-use crate::schema::{Item, Leaf};
+use crate::schema::{DESCRIPTION, Item, Leaf};
 use crate::value::{canonical_keys, same};
 
 pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
@@ -23,7 +23,20 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
             } else {
                 first
             };
-            report_lone_half(device, other.name, other.device(device.name), findings);
+            if device
+                .vrid()
+                .is_some_and(|vrid| first.repeats_vrid(vrid) || second.repeats_vrid(vrid))
+            {
+                findings.error(device.block.complain(
+                    format!(
+                        "several ports use its vrid, and node {} has none with this name and vrid",
+                        other.name
+                    ),
+                    "give both halves the same name and vrid",
+                ));
+            } else {
+                report_lone_half(device, other.name, other.device(device.name), findings);
+            }
         }
     }
     for device in &first.devices {
@@ -61,6 +74,7 @@ fn compare(device: &Device<'_>, other: &Device<'_>, findings: &mut Findings) {
             &USE_PHYSICAL_ADDRESS,
             &USE_UPTIME_TIEBREAKER,
             &ACCEPT_MODE,
+            &VRRP_VLAN,
         ] {
             compare_leaf(vrrp, other_vrrp, leaf, findings);
         }
@@ -86,8 +100,10 @@ fn compare_leaf(ours: &Block, theirs: &Block, leaf: &'static Leaf, findings: &mu
 fn compare_blocks(ours: &Block, theirs: &Block, findings: &mut Findings) {
     for item in ours.branch.items {
         match item {
-            // The one leaf that is each node's own.
-            Item::Leaf(leaf) if core::ptr::eq(*leaf, &raw const UTILITY_IP_ADDRESS) => {}
+            // These may differ between the nodes.
+            Item::Leaf(leaf)
+                if core::ptr::eq(*leaf, &raw const UTILITY_IP_ADDRESS)
+                    || core::ptr::eq(*leaf, &raw const DESCRIPTION) => {}
             Item::Leaf(leaf) => compare_leaf(ours, theirs, leaf, findings),
             Item::Branch(branch) => {
                 let inner: Vec<_> = theirs.blocks(branch).collect();

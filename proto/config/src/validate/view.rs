@@ -2,6 +2,7 @@
 //!
 //! Invalid values are omitted; they have already been reported.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
@@ -12,7 +13,7 @@ use crate::schema::Leaf;
 use crate::schema::authority::NAME;
 use crate::schema::interface::{
     ADDRESS, DEVICE_ENABLED, DEVICE_INTERFACE, GATEWAY, GLOBAL_ID, IP_ADDRESS, NETWORK_INTERFACE,
-    PREFIX_LENGTH, UTILITY_IP_ADDRESS, VRID, VRRP, VRRP_ENABLED,
+    PREFIX_LENGTH, UTILITY_IP_ADDRESS, VLAN, VRID, VRRP, VRRP_ENABLED, VRRP_VLAN,
 };
 use crate::schema::node::NODE;
 use crate::schema::router::ROUTER;
@@ -30,6 +31,15 @@ pub(super) struct Node<'a> {
     pub(super) name: &'a str,
     /// Those that are enabled.
     pub(super) devices: Vec<Device<'a>>,
+    index: Index<'a>,
+}
+
+/// Positions in [`Node::devices`] and [`Device::interfaces`].
+#[derive(Default)]
+struct Index<'a> {
+    devices: BTreeMap<&'a str, usize>,
+    vrids: BTreeMap<u8, Vec<usize>>,
+    interfaces: BTreeMap<&'a str, (usize, usize)>,
 }
 
 /// A device-interface that is enabled.
@@ -48,6 +58,7 @@ pub(super) struct Interface<'a> {
     pub(super) node: &'a str,
     pub(super) name: &'a str,
     pub(super) giid: Option<u16>,
+    pub(super) vlan: Option<u16>,
     pub(super) shared: bool,
     pub(super) addresses: Vec<Address<'a>>,
 }
@@ -63,23 +74,39 @@ pub(super) struct Address<'a> {
 
 /// Every router of the authority.
 pub(super) fn routers(authority: &Block) -> Vec<Router<'_>> {
-    let router = |block| Router {
-        block,
-        nodes: Block::blocks(block, &NODE).map(node).collect(),
-    };
     authority.blocks(&ROUTER).map(router).collect()
 }
 
+pub(super) fn router(block: &Block) -> Router<'_> {
+    Router {
+        block,
+        nodes: block.blocks(&NODE).map(node).collect(),
+    }
+}
+
 fn node(block: &Block) -> Node<'_> {
-    let enabled = |block: &&Block| block.peek(&DEVICE_ENABLED) != Some(false);
+    let enabled = block
+        .blocks(&DEVICE_INTERFACE)
+        .filter(|it| it.peek(&DEVICE_ENABLED) != Some(false));
+    let devices: Vec<_> = enabled.map(|it| device(it, block.key())).collect();
+    let mut index = Index::default();
+    for (outer, device) in devices.iter().enumerate() {
+        index.devices.insert(device.name, outer);
+        if let Some(vrid) = device.vrid() {
+            index.vrids.entry(vrid).or_default().push(outer);
+        }
+        for (inner, interface) in device.interfaces.iter().enumerate() {
+            index
+                .interfaces
+                .entry(interface.name)
+                .or_insert((outer, inner));
+        }
+    }
     Node {
         block,
         name: block.key(),
-        devices: block
-            .blocks(&DEVICE_INTERFACE)
-            .filter(enabled)
-            .map(|device_block| device(device_block, block.key()))
-            .collect(),
+        devices,
+        index,
     }
 }
 
@@ -91,6 +118,7 @@ fn device<'a>(block: &'a Block, node: &'a str) -> Device<'a> {
         node,
         name: block.key(),
         giid: block.peek(&GLOBAL_ID),
+        vlan: block.peek(&VLAN),
         shared: vrrp.is_some(),
         addresses: block.blocks(&ADDRESS).map(address).collect(),
     };
@@ -131,12 +159,20 @@ impl<'a> Router<'a> {
         self.nodes.iter().find(|node| node.name == name)
     }
 
-    /// The device on the other node that is the other half of a shared one: the same vrid.
+    /// The device of the other node with the same VRID. If a node repeats the VRID, the name must match too.
     pub(super) fn other_half(&self, device: &Device<'_>) -> Option<&Device<'a>> {
-        let vrid: u8 = device.vrrp?.peek(&VRID)?;
-        self.devices()
-            .filter(|other| other.node != device.node)
-            .find(|other| other.vrid() == Some(vrid))
+        let vrid = device.vrid()?;
+        let other = self.other_node(device.node)?;
+        match other.index.vrids.get(&vrid)?.as_slice() {
+            [only] if !self.node(device.node)?.repeats_vrid(vrid) => other.devices.get(*only),
+            _ => other
+                .device(device.name)
+                .filter(|it| it.vrid() == Some(vrid)),
+        }
+    }
+
+    fn other_node(&self, name: &str) -> Option<&Node<'a>> {
+        self.nodes.iter().find(|node| node.name != name)
     }
 }
 
@@ -146,15 +182,36 @@ impl<'a> Node<'a> {
     }
 
     pub(super) fn interface(&self, name: &str) -> Option<&Interface<'a>> {
-        self.interfaces().find(|interface| interface.name == name)
+        let (device, interface) = *self.index.interfaces.get(name)?;
+        self.devices.get(device)?.interfaces.get(interface)
     }
 
     pub(super) fn device(&self, name: &str) -> Option<&Device<'a>> {
-        self.devices.iter().find(|device| device.name == name)
+        self.devices.get(*self.index.devices.get(name)?)
+    }
+
+    /// Whether several devices use `vrid`.
+    pub(super) fn repeats_vrid(&self, vrid: u8) -> bool {
+        self.index.vrids.get(&vrid).is_some_and(|it| it.len() > 1)
     }
 }
 
-impl Device<'_> {
+impl<'a> Device<'a> {
+    /// See [`DeviceInterface::advertising_interface`](crate::valid::DeviceInterface::advertising_interface).
+    pub(super) fn advertising_interface(&self) -> Option<&Interface<'a>> {
+        let named: Option<u16> = self.vrrp?.peek(&VRRP_VLAN);
+        let lowest = |can_send: fn(&Address<'_>) -> bool| {
+            self.interfaces
+                .iter()
+                .filter(|it| {
+                    (named.is_none() || named == it.vlan) && it.addresses.iter().any(can_send)
+                })
+                .min_by_key(|it| it.vlan)
+        };
+        lowest(|it| it.block.has(&UTILITY_IP_ADDRESS))
+            .or_else(|| lowest(|it| it.ip.is_some_and(|ip| ip.is_ipv6())))
+    }
+
     pub(super) fn vrid(&self) -> Option<u8> {
         self.vrrp?.peek(&VRID)
     }
@@ -223,9 +280,7 @@ impl<'a> Router<'a> {
 
     /// The other half of a shared network-interface.
     pub(super) fn other_half_of(&self, interface: &Interface<'_>) -> Option<&Interface<'a>> {
-        let giid = interface.giid.filter(|_| interface.shared)?;
-        self.interfaces()
-            .filter(|other| other.shared && other.node != interface.node)
-            .find(|other| other.giid == Some(giid))
+        let other = self.other_node(interface.node)?.interface(interface.name)?;
+        (interface.shared && other.shared && other.giid == interface.giid).then_some(other)
     }
 }

@@ -1,4 +1,4 @@
-//! Validates VRRP address owners and unicast peers.
+//! Validates the VRRP VLAN, address owners and unicast peers.
 
 use std::net::IpAddr;
 
@@ -6,7 +6,10 @@ use super::address::check_host;
 use super::view::{Device, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
-use crate::schema::interface::{ACCEPT_MODE, PEER_ADDRESS, PRIORITY, UNICAST_PEER};
+use crate::schema::interface::{
+    ACCEPT_MODE, PEER_ADDRESS, PRIORITY, UNICAST_PEER, VRRP, VRRP_VLAN,
+};
+use crate::schema::node::MIRROR;
 use crate::schema::router::REDUNDANCY_GROUP;
 use crate::valid::Vrrp;
 
@@ -19,6 +22,7 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
         if vrrp.peek(&PRIORITY) == Some(Vrrp::OWNER) {
             check_owner(router, vrrp, findings);
         }
+        check_vlan(device, vrrp, findings);
         for peer in vrrp.blocks(&UNICAST_PEER) {
             check_peer(device, peer, findings);
         }
@@ -30,7 +34,68 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
         }
         if let Some(half) = router.other_half(device) {
             check_half_hears(vrrp, half, findings);
+            check_halves_agree(router, device, half, findings);
         }
+    }
+}
+
+fn check_vlan(device: &Device<'_>, vrrp: &Block, findings: &mut Findings) {
+    let Some(vlan) = vrrp.peek::<u16>(&VRRP_VLAN) else {
+        return;
+    };
+    match device.interfaces.iter().find(|it| it.vlan == Some(vlan)) {
+        None => findings.error(vrrp.blame(
+            &VRRP_VLAN,
+            "no network-interface of the port has this vlan",
+            "name one of the port's VLANs",
+        )),
+        Some(interface) if device.advertising_interface().is_none() => findings.error(vrrp.blame(
+            &VRRP_VLAN,
+            format!(
+                "network-interface {} has no source address for advertisements",
+                interface.name
+            ),
+            "give it a utility-ip-address on each node, or remove this setting",
+        )),
+        Some(_) => {}
+    }
+}
+
+/// Both halves advertise in one VLAN, and a mirror does not fall back to multicast unnoticed.
+fn check_halves_agree(
+    router: &Router<'_>,
+    device: &Device<'_>,
+    half: &Device<'_>,
+    findings: &mut Findings,
+) {
+    let (vrrp, other) = (device.block.within(&VRRP), half.block.within(&VRRP));
+    if let Some((ours, theirs)) = device
+        .advertising_interface()
+        .zip(half.advertising_interface())
+        && ours.name > theirs.name
+        && device.interfaces.len() > 1
+        && !vrrp.has(&VRRP_VLAN)
+        && !other.has(&VRRP_VLAN)
+    {
+        findings.error(vrrp.complain(
+            format!(
+                "it would advertise on {}, and node {} on {}",
+                ours.name, half.node, theirs.name
+            ),
+            "set vrrp vlan",
+        ));
+    }
+    let is_mirror = router
+        .node(device.node)
+        .is_some_and(|node| node.block.has(&MIRROR));
+    if is_mirror && other.block(&UNICAST_PEER).is_some() && vrrp.block(&UNICAST_PEER).is_none() {
+        findings.error(vrrp.complain(
+            "mirror does not copy unicast peers",
+            format!(
+                "add unicast-peer with the utility-ip-address of node {}",
+                half.node
+            ),
+        ));
     }
 }
 
@@ -59,11 +124,23 @@ fn check_owner(router: &Router<'_>, vrrp: &Block, findings: &mut Findings) {
 }
 
 fn check_peer(device: &Device<'_>, peer: &Block, findings: &mut Findings) {
-    let (Some(address), Some(interface)) = (peer.peek(&PEER_ADDRESS), device.interfaces.first())
-    else {
+    let (Some(address), Some(interface)) = (
+        peer.peek(&PEER_ADDRESS),
+        device.advertising_interface().or(device.interfaces.first()),
+    ) else {
         return;
     };
     let (reason, next_step) = match interface.subnet_of(address) {
+        None if device
+            .interfaces
+            .iter()
+            .any(|it| it.subnet_of(address).is_some()) =>
+        {
+            (
+                "it is not in the VLAN that carries the advertisements",
+                "set vrrp vlan to the peer's VLAN",
+            )
+        }
         None => (
             "it is in no subnet of this port, and advertisements are not routed",
             "type the other router's address on this link",

@@ -33,6 +33,10 @@ fn check_leaf(block: &Block, leaf: &'static Leaf, found: &mut impl FnMut(Problem
         Presence::Required | Presence::AtLeastOne if !typed => {
             found(block.missing(leaf));
         }
-        Presence::Required | Presence::AtLeastOne | Presence::Optional | Presence::Default(_) => {}
+        Presence::Required
+        | Presence::AtLeastOne
+        | Presence::Any
+        | Presence::Optional
+        | Presence::Default(_) => {}
     }
 }

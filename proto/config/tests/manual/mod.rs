@@ -87,6 +87,7 @@ fn section(out: &mut String, place: &Place, branch: &Branch) {
                 Presence::Required => "required".to_owned(),
                 Presence::Optional => "none".to_owned(),
                 Presence::Default(value) => format!("`{value}`"),
+                Presence::Any => "none; repeatable".to_owned(),
                 Presence::AtLeastOne => "at least one".to_owned(),
             };
             row(&mut rows, leaf, &default);

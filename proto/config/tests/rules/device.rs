@@ -30,20 +30,6 @@ fn a_linux_device_is_behind_one_port() {
 }
 
 #[test]
-fn a_vrid_is_one_port_s() {
-    with_spare("interface-name spare0")
-        .with("A device-interface spare vrrp enabled true")
-        .with("A device-interface spare vrrp vrid 10")
-        .with("A device-interface spare network-interface spare address 198.51.100.1 utility-ip-address 198.51.100.2")
-        .with("R redundancy-group pair member a spare node a")
-        .validate()
-        .unwrap_err()
-        .iter()
-        .find(|problem| problem.reason == "device-interface lan has this virtual router")
-        .unwrap();
-}
-
-#[test]
 fn vrrp_needs_a_vrid() {
     Site::good()
         .without("A device-interface lan vrrp vrid")

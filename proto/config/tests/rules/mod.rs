@@ -11,6 +11,7 @@
 
 mod address;
 mod authority;
+mod derived;
 mod device;
 mod group;
 mod monitoring;
@@ -20,6 +21,7 @@ mod peer;
 mod protocols;
 mod route;
 mod support;
+mod trunk;
 mod value;
 mod vrrp;
 

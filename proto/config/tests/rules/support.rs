@@ -70,6 +70,22 @@ impl Site {
         self
     }
 
+    /// Adds the line to both nodes.
+    pub(crate) fn on_both(self, line: &str) -> Self {
+        self.with(&format!("A {line}")).with(&format!("B {line}"))
+    }
+
+    /// Asserts that the site is valid, and needs cluster version 16 because of `feature`.
+    pub(crate) fn needs_v16(&self, feature: &str) -> Valid {
+        let (setting, version) = self
+            .candidate()
+            .newer_than(types::ClusterVersion::V15)
+            .unwrap();
+        assert!(setting.contains(feature), "{setting}");
+        assert_eq!(version, types::ClusterVersion::V16);
+        self.is_good()
+    }
+
     /// Takes a line away and puts another in.
     pub(crate) fn instead(self, start: &str, line: &str) -> Self {
         self.without(start).with(line)

@@ -45,9 +45,9 @@ const WRONG_VALUES: &[(&str, &str, &str)] = &[
         "not a whole number",
     ),
     (
-        "A device-interface lan network-interface lan vlan 7",
+        "A device-interface lan network-interface lan vlan 4095",
         " node a device-interface lan network-interface lan vlan",
-        "not supported in this release",
+        "outside 0–4094",
     ),
     (
         "A device-interface lan network-interface lan type fabric",

@@ -2,14 +2,14 @@
 
 use core::time::Duration;
 
-use types::{EnforcedMss, Giid, InterfaceAddress, VlanId, Vrid};
+use types::{Giid, InterfaceAddress, VlanId, Vrid};
 
 use super::authority::each;
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::authority::NAME;
 use crate::schema::interface::{
-    ACCEPT_MODE, ADDRESS, ADVERTISEMENT_INTERVAL, GATEWAY, GLOBAL_ID, INTERFACE_NAME,
+    ACCEPT_MODE, ADDRESS, ADVERTISEMENT_INTERVAL, ENFORCED_MSS, GATEWAY, GLOBAL_ID, INTERFACE_NAME,
     INTERFACE_TENANT, IP_ADDRESS, MAX_GARP_INTERVAL, MTU, NEIGHBORHOOD, NETWORK_INTERFACE,
     PEER_ADDRESS, PREEMPT, PREFIX_LENGTH, PRIORITY, SHARED_PHYS_ADDRESS, SOURCE_NAT, UNICAST_PEER,
     USE_PHYSICAL_ADDRESS, USE_UPTIME_TIEBREAKER, UTILITY_IP_ADDRESS, VLAN, VRID, VRRP_VLAN,
@@ -52,7 +52,7 @@ fn network_interface(block: &Block) -> Result<NetworkInterface, Problem> {
         name: block.get(&NAME)?,
         giid: Giid(block.get(&GLOBAL_ID)?),
         vlan: VlanId(block.get(&VLAN)?),
-        enforced_mss: EnforcedMss::Disabled,
+        enforced_mss: block.get(&ENFORCED_MSS)?,
         mtu: block.get(&MTU)?,
         tenant: block.find(&INTERFACE_TENANT)?,
         neighborhoods: each(block.blocks(&NEIGHBORHOOD), |block| block.get(&NAME))?,

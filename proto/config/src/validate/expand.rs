@@ -1,0 +1,216 @@
+//! Adds the settings that a configuration may omit. The stored configuration never contains them.
+//!
+//! Copies keep the positions of the original words, so errors name lines that the user wrote.
+
+use std::collections::HashMap;
+
+use types::ClusterVersion;
+
+use super::{global_id, view};
+use crate::candidate::{Block, Word};
+use crate::findings::Findings;
+use crate::schema::authority::AUTHORITY;
+use crate::schema::interface::{
+    DEVICE_INTERFACE, PRIORITY, UNICAST_PEER, UTILITY_IP_ADDRESS, VRRP, VRRP_ENABLED,
+};
+use crate::schema::node::{
+    MIRROR, NODE, SESSION_PROCESSOR_COUNT, SESSION_PROCESSOR_MODE, SESSION_SETUP_SCALING,
+};
+use crate::schema::router::{MEMBER, NEXT_HOP, REDUNDANCY_GROUP, ROUTER, SERVICE_ROUTE};
+use crate::schema::routing::{NEXT_HOP_INTERFACE, ROUTING, STATIC_ROUTE};
+use crate::schema::{Branch, Item, Leaf};
+use crate::value::canonical_keys;
+
+/// Maps the node and name of each half of a shared interface to those of the other half.
+type Halves = HashMap<Vec<Word>, Vec<Word>>;
+
+/// A copy of `config` with all derived settings.
+pub(super) fn expanded(config: &Block, findings: &mut Findings) -> Block {
+    let mut config = config.clone();
+    for router in config
+        .blocks_mut(&AUTHORITY)
+        .flat_map(|it| it.blocks_mut(&ROUTER))
+    {
+        let is_mirrored = mirror_node(router, findings);
+        global_id::assign(router, findings);
+        default_group(router, findings);
+        let (devices, interfaces) = halves(&view::router(router));
+        for route in router.blocks_mut(&SERVICE_ROUTE) {
+            add_other_halves(route, &NEXT_HOP, &interfaces, findings);
+        }
+        // Without `mirror`, a static route through one half exists on that node only.
+        if is_mirrored {
+            for group in router.blocks_mut(&REDUNDANCY_GROUP) {
+                add_other_halves(group, &MEMBER, &devices, findings);
+            }
+            for route in router
+                .blocks_mut(&ROUTING)
+                .flat_map(|it| it.blocks_mut(&STATIC_ROUTE))
+            {
+                add_other_halves(route, &NEXT_HOP_INTERFACE, &interfaces, findings);
+            }
+        }
+    }
+    config
+}
+
+/// Expands `mirror`, and returns whether a node was expanded.
+fn mirror_node(router: &mut Block, findings: &mut Findings) -> bool {
+    let Some(written) = router.blocks(&NODE).find(|node| node.has(&MIRROR)).cloned() else {
+        return false;
+    };
+    let name: Vec<Word> = written.words(&MIRROR).cloned().collect();
+    let Some(original) = router.entry(&NODE, &name).cloned() else {
+        let others = router
+            .blocks(&NODE)
+            .map(Block::key)
+            .filter(|it| *it != written.key());
+        findings.error(written.unknown(&MIRROR, "node", others));
+        return false;
+    };
+    if original.has(&MIRROR) {
+        findings.error(written.blame(
+            &MIRROR,
+            "that node is a mirror itself",
+            "configure one node in full, and name it on the other",
+        ));
+        return false;
+    }
+    let node = router.enter(&NODE, &written.keys, None);
+    findings.copied(&original, node);
+    for leaf in [
+        &SESSION_SETUP_SCALING,
+        &SESSION_PROCESSOR_MODE,
+        &SESSION_PROCESSOR_COUNT,
+    ] {
+        overlay_leaf(node, &original, leaf);
+    }
+    // The original goes in first: the order of entries matters, and must be the same on both nodes.
+    node.clear(&DEVICE_INTERFACE);
+    for device in original
+        .blocks(&DEVICE_INTERFACE)
+        .filter(|it| is_mirrored(it))
+    {
+        overlay(
+            node.enter(&DEVICE_INTERFACE, &device.keys, device.at),
+            device,
+            is_common,
+        );
+    }
+    overlay(node, &written, |_| true);
+    true
+}
+
+fn is_mirrored(device: &Block) -> bool {
+    device.within(&VRRP).peek(&VRRP_ENABLED) == Some(true)
+}
+
+/// Whether `mirror` copies the item.
+fn is_common(item: &Item) -> bool {
+    match *item {
+        Item::Leaf(leaf) => ![&UTILITY_IP_ADDRESS, &PRIORITY]
+            .into_iter()
+            .any(|own| core::ptr::eq(own, leaf)),
+        Item::Branch(branch) => !core::ptr::eq(branch, &raw const UNICAST_PEER),
+    }
+}
+
+/// Writes the selected items of `source` over `target`, recursively.
+fn overlay(target: &mut Block, source: &Block, select: fn(&Item) -> bool) {
+    for item in source.branch.items.iter().filter(|item| select(item)) {
+        match *item {
+            Item::Leaf(leaf) => overlay_leaf(target, source, leaf),
+            Item::Branch(branch) => {
+                // One address may be spelt in two ways.
+                let existing: HashMap<_, _> = target
+                    .blocks(branch)
+                    .map(|it| (canonical_keys(it), it.keys.clone()))
+                    .collect();
+                for entry in source.blocks(branch) {
+                    let keys = existing.get(&canonical_keys(entry)).unwrap_or(&entry.keys);
+                    overlay(target.enter(branch, keys, entry.at), entry, select);
+                }
+            }
+        }
+    }
+}
+
+fn overlay_leaf(target: &mut Block, source: &Block, leaf: &'static Leaf) {
+    if source.has(leaf) {
+        target.unset(leaf, |_| true);
+    }
+    for word in source.words(leaf) {
+        target.put(leaf, word.clone());
+    }
+}
+
+/// Puts all shared devices into one group, unless the configuration assigns them.
+fn default_group(router: &mut Block, findings: &mut Findings) {
+    let groups: Vec<_> = router.blocks(&REDUNDANCY_GROUP).collect();
+    let name = match groups.as_slice() {
+        [] => router.keys.clone(),
+        [group] if group.block(&MEMBER).is_none() => group.keys.clone(),
+        _ => return,
+    };
+    let members: Vec<_> = view::router(router)
+        .devices()
+        .filter(|it| it.vrrp.is_some())
+        .map(|it| (keys(it.node, it.name), it.block.at))
+        .collect();
+    for (member, at) in members {
+        findings.requires(
+            ClusterVersion::V16,
+            router,
+            "derived redundancy-group members",
+        );
+        router
+            .enter(&REDUNDANCY_GROUP, &name, at)
+            .enter(&MEMBER, &member, at);
+    }
+}
+
+fn keys(node: &str, name: &str) -> Vec<Word> {
+    vec![node.into(), name.into()]
+}
+
+/// The halves of device-interfaces and of network-interfaces.
+fn halves(router: &view::Router<'_>) -> (Halves, Halves) {
+    let devices = router.devices().filter_map(|it| {
+        let other = router.other_half(it)?;
+        Some((keys(it.node, it.name), keys(other.node, other.name)))
+    });
+    let interfaces = router.interfaces().filter_map(|it| {
+        let other = router.other_half_of(it)?;
+        Some((keys(it.node, it.name), keys(other.node, other.name)))
+    });
+    (devices.collect(), interfaces.collect())
+}
+
+/// Copies each entry of `list` that names only one half. The copy follows the original, so both nodes have
+/// the same order of preference.
+fn add_other_halves(
+    parent: &mut Block,
+    list: &'static Branch,
+    halves: &Halves,
+    findings: &mut Findings,
+) {
+    let missing: Vec<_> = parent
+        .blocks(list)
+        .filter_map(|entry| {
+            let other = halves.get(&entry.keys)?;
+            parent
+                .entry(list, other)
+                .is_none()
+                .then(|| (entry.clone(), other))
+        })
+        .collect();
+    for (entry, other) in missing {
+        findings.requires(ClusterVersion::V16, &entry, "implied other half");
+        let copy = parent.enter(list, other, entry.at);
+        overlay(copy, &entry, |_| true);
+        findings.copied(&entry, copy);
+        parent.shift(list, [other, &entry.keys], |original| {
+            original.map_or(0, |it| it + 1)
+        });
+    }
+}

@@ -1,0 +1,97 @@
+//! Derives omitted global interface IDs, and checks that all IDs are unique.
+//!
+//! Sessions store the ID, so a derived one depends on no other interface. For the same reason a collision is
+//! an error: resolving it could renumber an interface that is in use.
+
+use std::collections::{BTreeMap, HashMap};
+
+use types::ClusterVersion;
+
+use super::view::{self, Device, Interface, Router};
+use crate::candidate::{Block, Word};
+use crate::findings::Findings;
+use crate::schema::interface::{DEVICE_INTERFACE, GLOBAL_ID, NETWORK_INTERFACE, VLAN};
+use crate::schema::node::NODE;
+
+/// Lower IDs are left for explicit use.
+const FIRST_DERIVED: u32 = 1_024;
+
+/// The FNV-1a hash of the device plus the tag, so the VLANs of one device never collide. Members that run
+/// different builds must agree on this function.
+fn derive(device: &str, vlan: u16) -> u32 {
+    let count = 65_536 - FIRST_DERIVED;
+    let hash = device.bytes().fold(0x811c_9dc5_u32, |hash, byte| {
+        (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
+    });
+    FIRST_DERIVED + (hash % count + u32::from(vlan)) % count
+}
+
+/// A name that is equal for the halves of a shared device and unique otherwise.
+fn identity(router: &Router<'_>, device: &Device<'_>) -> String {
+    match router.other_half(device) {
+        Some(other) => device.name.min(other.name).to_owned(),
+        None if device.vrrp.is_some() => device.name.to_owned(),
+        None => format!("{} {}", device.node, device.name),
+    }
+}
+
+/// Sets `global-id` on each network-interface of `router` that has none.
+pub(super) fn assign(router: &mut Block, findings: &mut Findings) {
+    let view = view::router(router);
+    let identities: HashMap<_, _> = view
+        .devices()
+        .map(|it| ([it.node, it.name].map(str::to_owned), identity(&view, it)))
+        .collect();
+    for node in router.blocks_mut(&NODE) {
+        let name = node.key().to_owned();
+        for device in node.blocks_mut(&DEVICE_INTERFACE) {
+            let identity = identities.get(&[name.clone(), device.key().to_owned()]);
+            for interface in device
+                .blocks_mut(&NETWORK_INTERFACE)
+                .filter(|it| !it.has(&GLOBAL_ID))
+            {
+                findings.requires(ClusterVersion::V16, interface, "derived global-id");
+                if let Some((identity, vlan)) = identity.zip(interface.peek(&VLAN)) {
+                    let (text, at) = (derive(identity, vlan).to_string(), interface.at);
+                    interface.put(&GLOBAL_ID, Word { text, at });
+                }
+            }
+        }
+    }
+}
+
+/// Only the two halves of a shared interface have the same ID.
+pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
+    let mut seen: BTreeMap<u16, (&Device<'_>, &Interface<'_>)> = BTreeMap::new();
+    for device in router.devices() {
+        let other_half = router.other_half(device);
+        for interface in &device.interfaces {
+            let Some(giid) = interface.giid else { continue };
+            let (first_device, first) = *seen.entry(giid).or_insert((device, interface));
+            // A tag that is used twice has its own error.
+            let same_vlan = core::ptr::eq(device, first_device) && first.vlan == interface.vlan;
+            if !same_vlan && !other_half.is_some_and(|other| core::ptr::eq(other, first_device)) {
+                findings.error(interface.block.blame(
+                    &GLOBAL_ID,
+                    format!(
+                        "{} of node {} has this id{}",
+                        first.name,
+                        first.node,
+                        first.block.line_of(&GLOBAL_ID)
+                    ),
+                    format!("give the newer interface an unused global-id below {FIRST_DERIVED}"),
+                ));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn derivation_matches_the_fnv_test_vector() {
+        assert_eq!(derive("foobar", 7), 1_024 + (0xbf9c_f968 + 7) % 64_512);
+    }
+}

@@ -1,0 +1,146 @@
+//! Settings that a configuration may omit: the second node, global IDs and the redundancy-group.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+
+use super::support::Site;
+
+const PAIR: &str = include_str!("../../examples/pair.conf");
+const ROUTER: &str = "config authority router pair";
+
+fn mirrored() -> Site {
+    Site::good().without("B ").with("B mirror a")
+.with("B device-interface wan network-interface wan address 203.0.113.1 utility-ip-address 203.0.113.3")
+.with("B device-interface lan network-interface lan address 192.0.2.1 utility-ip-address 192.0.2.3")
+}
+
+fn vlans(tags: impl Iterator<Item = u8>) -> String {
+    let mut text = String::new();
+    for tag in tags {
+        let path = format!("{ROUTER} node a device-interface lan network-interface v{tag}");
+        writeln!(
+            text,
+            "{path} vlan {tag}\n{path} address 198.18.{tag}.1 prefix-length 24"
+        )
+        .unwrap();
+    }
+    text
+}
+
+fn ids(text: &str) -> BTreeMap<String, u16> {
+    let valid = config::check(text).unwrap();
+    let devices = &valid
+        .router("pair")
+        .unwrap()
+        .nodes
+        .last()
+        .unwrap()
+        .device_interfaces;
+    devices
+        .iter()
+        .flat_map(|it| &it.network_interfaces)
+        .map(|it| (it.name.to_string(), it.giid.0))
+        .collect()
+}
+
+#[test]
+fn short_forms_equal_the_long_form() {
+    let long = Site::good().is_good();
+    assert_eq!(mirrored().needs_v16("mirror"), long);
+    let ungrouped = Site::good().without("R redundancy-group");
+    assert_eq!(ungrouped.needs_v16("derived redundancy-group"), long);
+    assert_eq!(
+        ungrouped
+            .with("R redundancy-group pair name pair")
+            .is_good(),
+        long
+    );
+    let valid = mirrored()
+        .without("R redundancy-group pair member b")
+        .is_good();
+    assert_eq!(valid.routers()[0].redundancy_groups[0].members.len(), 4);
+    assert_eq!(config::check(PAIR).unwrap().warnings(), []);
+}
+
+#[test]
+fn omissions_need_version_16() {
+    let id = "device-interface lan network-interface lan global-id";
+    Site::good()
+        .without(&format!("A {id}"))
+        .without(&format!("B {id}"))
+        .needs_v16("derived global-id");
+    Site::good()
+        .instead(
+            "R service-route internet use",
+            "R service-route internet next-hop b wan gateway-ip 203.0.113.9",
+        )
+        .needs_v16("implied other half");
+}
+
+#[test]
+fn a_mirror_keeps_its_own_settings() {
+    let valid = mirrored()
+        .with("A device-interface lan vrrp priority 110")
+        .with("A device-interface wan vrrp priority 110")
+        .with("A device-interface own interface-name own0")
+        .with("A device-interface own network-interface own address 198.18.0.1 prefix-length 24")
+        .with("B device-interface lan interface-name eth7")
+        .is_good();
+    let devices = &valid.routers()[0].nodes[1].device_interfaces;
+    assert_eq!(devices.len(), 2);
+    assert_eq!(devices[0].interface_name, "eth7");
+    assert_eq!(devices[0].vrrp.unwrap().priority, 100);
+    mirrored()
+        .with("A device-interface lan vrrp unicast-peer 192.0.2.3")
+        .fails(&[(
+            " node b device-interface lan vrrp",
+            "does not copy unicast peers",
+        )]);
+}
+
+#[test]
+fn a_mirror_names_the_other_node() {
+    for (name, reason) in [("b", "a mirror itself"), ("c", "no node of this name")] {
+        Site::good()
+            .with(&format!("B mirror {name}"))
+            .fails(&[(" node b mirror", reason)]);
+    }
+}
+
+#[test]
+fn a_mistake_is_reported_once_at_its_line() {
+    let text = PAIR.to_owned() + &vlans(1..=2);
+    for (good, bad) in [
+        ("lan tenant lan", "lan tenant nobody"),
+        ("source-nat true", "source-nat yes"),
+        ("ip 203.0.113.2", "ip 203.0.113.9"),
+        ("vlan 2", "vlan 1"),
+        ("vlan 2", "vlan 5000"),
+    ] {
+        let problems = config::check(&text.replace(good, bad)).unwrap_err();
+        let line = (1..)
+            .zip(text.lines())
+            .find(|(_, it)| it.contains(good))
+            .unwrap()
+            .0;
+        assert_eq!(problems.len(), 1, "{problems:#?}");
+        assert_eq!(problems[0].at.unwrap().line, line);
+    }
+}
+
+#[test]
+fn derived_ids_do_not_depend_on_other_interfaces() {
+    let all = ids(&(PAIR.to_owned() + &vlans(1..=200)));
+    let some = ids(&(vlans((1..=200).rev().step_by(7)) + PAIR));
+    assert_eq!(all.len(), 202);
+    assert!(some.iter().all(|(name, id)| all[name] == *id));
+    let taken = format!(
+        "{PAIR}{ROUTER} node a device-interface wan network-interface wan global-id {}",
+        all["lan"]
+    );
+    assert!(
+        config::check(&taken).unwrap_err()[0]
+            .reason
+            .contains("has this id (line 13)")
+    );
+}
