@@ -87,6 +87,12 @@ pub(crate) enum Command {
         #[command(flatten)]
         args: cli::ShellArgs,
     },
+    /// Write man pages and completions for bash, fish and zsh.
+    #[command(hide = true)]
+    Generate {
+        /// Where to install them, such as /usr/local/share.
+        directory: PathBuf,
+    },
     /// Monitor both nodes live: threads, sessions, interfaces, alarms.
     Top(cli::TopArgs),
     /// Show the state of a running node.

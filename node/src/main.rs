@@ -10,13 +10,14 @@
 //! redundancy quorum health     role placement, quorum loss, readiness
 //! replication routing records  session state, FRR, the journal and metric store
 //! configuration roles peer     running configuration, redundancy groups, peer messages
-//! plan probe process           configuration compilers and utilities
+//! plan probe process generate  configuration compilers and utilities
 //! ```
 
 mod api;
 mod args;
 mod bootstrap;
 mod configuration;
+mod generate;
 mod health;
 mod monitoring;
 mod peer;
@@ -41,6 +42,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
+use clap::CommandFactory as _;
 use tracing_subscriber::EnvFilter;
 
 use crate::bootstrap::node_toml::read_bootstrap;
@@ -61,6 +63,7 @@ fn main() -> ExitCode {
     };
     match arguments.command.unwrap_or(shell) {
         Command::Shell { lines, args } => client(cli::run_shell(args, lines)),
+        Command::Generate { directory } => generate::run(Arguments::command(), &directory),
         Command::Top(args) => client(cli::run_top(args)),
         Command::Node(args) => process(&args.config, Kind::Node),
         Command::Witness(args) => process(&args.config, Kind::Witness),
