@@ -81,6 +81,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if matches!(way, EgressMode::Waits) {
             return Ok(Outcome::Waiting);
         }
+        super::mss::enforce(&self.env.topology, packet, hop.interface);
         if is_peered && self.sends_rebuilt(packet, hit, way)? {
             return Ok(self.has_gone(packet, hit, segment, way.egress()));
         }

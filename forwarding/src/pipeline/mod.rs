@@ -26,6 +26,7 @@ mod icmp_errors;
 mod ingress;
 mod local;
 mod migrate;
+mod mss;
 mod offload;
 mod punt;
 mod revalidate;
