@@ -1,17 +1,13 @@
-//! Prepares devices and opens sockets for a plan, at startup and on reconfiguration.
+//! Prepares the devices of a plan, at startup and on reconfiguration.
 
-use std::io;
 use std::sync::Arc;
 
 use ahash::HashMap;
 use types::{Giid, MacAddr, Name};
 
-use crate::fabric::{Fabric, FabricPort};
-use crate::fast_path::FastPath;
-use crate::io::backend::{Devices, WorkerPort, accepted_macs};
+use crate::io::backend::Devices;
 use crate::io::device::Device;
-use crate::io::port::{AfXdpPort, Fanout, NoPort, Port};
-use crate::model::error::StartError;
+
 use crate::model::plan::{InterfacePlan, Plan, Topology};
 use crate::stats::counters::InterfaceCounters;
 
@@ -38,8 +34,16 @@ impl PreparedDevices {
         before: Option<&RunningPlan>,
     ) -> Self {
         let mut found = Self::default();
+        let mut prepared = HashMap::default();
         for interface in &plan.interfaces {
-            let device = devices.prepare(interface).unwrap_or_else(|error| {
+            // A trunk is prepared once, but each VLAN has addresses to check.
+            let checked = match prepared.get(&interface.device) {
+                Some(device) => devices.contradicts(interface).map_or(Ok(*device), Err),
+                None => devices.prepare(interface).inspect(|device| {
+                    prepared.insert(&interface.device, *device);
+                }),
+            };
+            let device = checked.unwrap_or_else(|error| {
                 let name = &interface.name;
                 let runs_on = before.and_then(|live| live.device(interface));
                 let runs_on = runs_on.and_then(|device| {
@@ -102,10 +106,16 @@ impl PreparedDevices {
 
     /// Whether all is still as it was found for the interfaces of `plan`.
     pub(crate) fn is_still_so(&self, devices: &dyn Devices, plan: &Plan) -> bool {
+        let mut seen = HashMap::default();
         let mut all = plan.interfaces.iter().zip(&self.devices);
         all.all(
             |(interface, device)| match self.obstacles.get(&interface.giid) {
-                None => devices.now(interface) == Some(*device),
+                None => {
+                    *seen
+                        .entry(&interface.device)
+                        .or_insert_with(|| devices.now(interface))
+                        == Some(*device)
+                }
                 Some(why) => {
                     let now = devices.prepare(interface);
                     now.is_err_and(|error| error.to_string() == *why)
@@ -118,117 +128,6 @@ impl PreparedDevices {
 /// An interface's counters, one set for each worker.
 pub(crate) fn new_counters(workers: usize) -> Vec<Arc<InterfaceCounters>> {
     (0..workers).map(|_| Arc::default()).collect()
-}
-
-/// Opens the ports of one worker.
-pub(crate) struct PortOpener<'a> {
-    pub(crate) devices: &'a dyn Devices,
-    pub(crate) plan: &'a Plan,
-    pub(crate) fast_path: Option<&'a FastPath>,
-    pub(crate) fabric: &'a Arc<Fabric>,
-    pub(crate) worker: usize,
-    /// Others read the same devices.
-    pub(crate) is_shared: bool,
-    /// Among how many workers queues at the drivers are dealt out; `None` when that comes later.
-    pub(crate) dealt_to: Option<usize>,
-}
-
-impl PortOpener<'_> {
-    /// All ports of a plan.
-    pub(crate) fn all(&self, live: &RunningPlan) -> Result<Vec<WorkerPort>, StartError> {
-        let interfaces = live.topology.interfaces.iter().zip(&live.found.devices);
-        interfaces
-            .zip(&live.counters)
-            .map(|((interface, device), counters)| {
-                self.port(&interface.plan, *device, counters.get(self.worker))
-            })
-            .collect()
-    }
-
-    /// The port for an interface, accepting all addresses that the interface has.
-    pub(crate) fn port(
-        &self,
-        interface: &InterfacePlan,
-        device: Device,
-        counters: Option<&Arc<InterfaceCounters>>,
-    ) -> Result<WorkerPort, StartError> {
-        let failed = |cause| StartError::Port {
-            device: interface.device.clone(),
-            cause,
-        };
-        if device == Device::NONE {
-            return Ok(WorkerPort {
-                port: with_reach(Box::new(NoPort::default()), interface, self.fabric),
-                counters: counters.cloned().unwrap_or_default(),
-            });
-        }
-        let fanout = self.is_shared.then(|| fanout(device));
-        let mut port = self
-            .devices
-            .open(interface, device, self.plan.port, fanout)
-            .map_err(failed)?;
-        if let Some(fast_path) = self.fast_path {
-            let receivers = self.dealt_to.map(|workers| {
-                let workers = (self.worker, workers);
-                fast_path.receivers(interface, device, workers)
-            });
-            port = Box::new(AfXdpPort::new(port, receivers.unwrap_or_default()));
-        }
-        port = with_reach(port, interface, self.fabric);
-        for mac in accepted_macs(interface) {
-            port.accept(mac).map_err(failed)?;
-        }
-        Ok(WorkerPort {
-            port,
-            counters: counters.cloned().unwrap_or_default(),
-        })
-    }
-}
-
-/// The other node's link may stand in for that of a shared interface.
-fn with_reach(
-    port: Box<dyn Port>,
-    interface: &InterfacePlan,
-    fabric: &Arc<Fabric>,
-) -> Box<dyn Port> {
-    if interface.shared {
-        Box::new(FabricPort::new(port, interface.giid, fabric))
-    } else {
-        port
-    }
-}
-
-/// The neighbour actor's ports.
-pub(crate) fn open_senders(
-    (devices, fabric): (&dyn Devices, &Arc<Fabric>),
-    topology: &Topology,
-    found: &[Device],
-) -> Result<Vec<Box<dyn Port>>, StartError> {
-    let interfaces = topology.interfaces.iter().zip(found);
-    interfaces
-        .map(|(interface, device)| {
-            let opened: io::Result<Box<dyn Port>> = if *device == Device::NONE {
-                Ok(Box::new(NoPort::default()))
-            } else {
-                devices.open_sender(&interface.plan, *device)
-            };
-            let opened = opened.map(|port| with_reach(port, &interface.plan, fabric));
-            opened.map_err(|cause| StartError::Port {
-                device: interface.plan.device.clone(),
-                cause,
-            })
-        })
-        .collect()
-}
-
-/// Fan-out groups are numbered per network namespace: process and device make a number that no other
-/// process of ours takes for the same device.
-pub(crate) fn fanout(device: Device) -> Fanout {
-    let process = std::process::id().wrapping_mul(31);
-    let number = process.wrapping_add(device.ifindex.wrapping_mul(7919)) & 0xffff;
-    Fanout {
-        group: u16::try_from(number).unwrap_or_default(),
-    }
 }
 
 /// The running plan with its devices and interface counters.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use ahash::HashMap;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use runtime::Shutdown;
-use types::{DropReason, Giid, Instant, Part, PerGroup};
+use types::{DropReason, Giid, Instant, Part, PerGroup, VlanId};
 use wire::fabric::{Message, OFFLOAD_LEN, RelayReason, Seen, Terms};
 use wire::{arp, build, ndp};
 
@@ -19,7 +19,7 @@ use crate::fabric::link_selection::LinkSelector;
 use crate::fabric::negotiation::{Facts, HOLDS, Link, Others};
 use crate::fabric::{PeerChannel, Use};
 use crate::io::device::Device;
-use crate::io::port::{Offload, Port, VnetHeader};
+use crate::io::port::{Offload, Port, Tagger, VnetHeader};
 use crate::model::plan::Interface;
 use crate::state::outbox::Stage;
 
@@ -45,16 +45,22 @@ pub(super) struct FabricAgent {
     choice: LinkSelector,
     /// Whether the other node has been told something that it should not believe for ever.
     has_spoken: bool,
+    /// The use of an interface has changed, and the fast path does not know yet.
+    has_changed: bool,
     next_look_at: Instant,
     /// Looks since each borrowed link was first used.
     borrowed: HashMap<Giid, u32>,
-    /// The devices of lent links, or why they cannot be used.
-    lent: HashMap<Giid, Lent>,
+    /// The device index and VLAN of each lent interface.
+    lent: HashMap<Giid, (u32, VlanId)>,
+    /// The ports of those devices.
+    senders: HashMap<u32, Sender>,
+    tagger: Tagger,
     datagram: Vec<u8>,
 }
 
-struct Lent {
-    device: Device,
+struct Sender {
+    /// The interface that last queued a frame, and is charged with the next flush.
+    user: Giid,
     port: io::Result<Box<dyn Port>>,
 }
 
@@ -66,9 +72,12 @@ impl FabricAgent {
             heard: None,
             choice: LinkSelector::among(links),
             has_spoken: false,
+            has_changed: false,
             next_look_at: Instant::START,
             borrowed: HashMap::default(),
             lent: HashMap::default(),
+            senders: HashMap::default(),
+            tagger: Tagger::default(),
             datagram: Vec::new(),
         }
     }
@@ -166,10 +175,25 @@ impl FabricAgent {
         now: Instant,
     ) {
         let offload = VnetHeader::from_peer(offload).offload();
-        let stage = match (errand, self.lent.get_mut(&interface)) {
+        let stage = match (errand, self.lent.get(&interface)) {
             (RelayReason::Session, _) => Stage::Crossed,
-            (RelayReason::Link, Some(Lent { port: Ok(port), .. })) => {
-                return port.queue(frame, offload);
+            (RelayReason::Link, Some(&(device, vlan))) => {
+                if self
+                    .senders
+                    .get(&device)
+                    .is_some_and(|it| it.user != interface)
+                {
+                    self.flush();
+                }
+                if let Some(Sender {
+                    user,
+                    port: Ok(port),
+                }) = self.senders.get_mut(&device)
+                {
+                    *user = interface;
+                    return self.tagger.queue(port.as_mut(), vlan, frame, offload);
+                }
+                return self.count(DropReason::EgressDown, 1);
             }
             (RelayReason::Link, _) if self.borrowed.contains_key(&interface) => Stage::Arrived,
             // The last ones of a link that is not used any more.
@@ -182,10 +206,10 @@ impl FabricAgent {
     /// Hands what the other node has sent to the devices of lent links.
     fn flush(&mut self) {
         let (mut refused, mut down) = (0, 0);
-        for (interface, lent) in &mut self.lent {
-            if let Ok(port) = &mut lent.port {
+        for sender in self.senders.values_mut() {
+            if let Ok(port) = &mut sender.port {
                 let flushed = port.flush();
-                let lane = self.context.shared.fabric.lane(*interface);
+                let lane = self.context.shared.fabric.lane(sender.user);
                 lane.counters.tx_packets.add(flushed.packets);
                 lane.counters.tx_bytes.add(flushed.bytes);
                 lane.counters.tx_drops.add(flushed.refused + flushed.down);
@@ -205,6 +229,14 @@ impl FabricAgent {
             self.borrowed.values_mut().for_each(|looks| *looks = 0);
         }
         let terms = self.decide(&live, &parts, now);
+        self.senders
+            .retain(|device, _| self.lent.values().any(|(it, _)| it == device));
+        let shared = &self.context.shared;
+        if std::mem::take(&mut self.has_changed)
+            && let Some(fast_path) = shared.fast_path()
+        {
+            fast_path.refresh(&shared.neighbors.load(), &shared.fabric);
+        }
         // Where groups may be apart, the nodes have to know at any time whether packets could cross.
         let is_silent = terms == Terms::default() && !self.context.gates.are_several();
         if !is_silent || self.has_spoken {
@@ -239,7 +271,7 @@ impl FabricAgent {
             (true, false) => Others::Elsewhere,
             (true, true) => Others::Here,
         };
-        let mut terms = Terms::default();
+        let (mut terms, mut carriers) = (Terms::default(), HashMap::default());
         for (interface, device) in live.topology.interfaces.iter().zip(&live.found.devices) {
             let id = interface.plan.giid;
             if !interface.plan.shared {
@@ -250,7 +282,9 @@ impl FabricAgent {
             let inner = &self.context;
             let has_link = is_of_interest
                 && *device != Device::NONE
-                && inner.devices.link_state(&interface.plan).oper_up;
+                && *carriers
+                    .entry(device.ifindex)
+                    .or_insert_with(|| inner.devices.link_state(&interface.plan).oper_up);
             let facts = Facts {
                 part: parts[interface.plan.group],
                 others,
@@ -284,9 +318,7 @@ impl FabricAgent {
         let shared = &self.context.shared;
         if shared.fabric.lane(id).set(usage) {
             tell(interface, usage);
-            if let Some(fast_path) = shared.fast_path() {
-                fast_path.refresh(&shared.neighbors.load(), &shared.fabric);
-            }
+            self.has_changed = true;
         }
         if usage == Use::Borrowed {
             let looks = self.borrowed.entry(id).or_default();
@@ -305,15 +337,15 @@ impl FabricAgent {
     /// Whether the other node's frames can leave by this interface.
     fn lends(&mut self, interface: &Interface, device: Device) -> bool {
         let id = interface.plan.giid;
-        if self.lent.get(&id).is_none_or(|lent| lent.device != device) {
+        self.lent.insert(id, (device.ifindex, interface.plan.vlan));
+        let sender = self.senders.entry(device.ifindex).or_insert_with(|| {
             let port = self.context.devices.open_sender(&interface.plan, device);
             if let Err(error) = &port {
                 let name = &interface.plan.name;
                 tracing::warn!(interface = %name, %error, "cannot open this link for the peer node's fabric traffic");
             }
-            self.lent.insert(id, Lent { device, port });
-        }
-        self.lent.get(&id).is_some_and(|lent| lent.port.is_ok())
+            Sender { user: id, port } });
+        sender.port.is_ok()
     }
 
     /// Tells hosts and switches at the other node's link that the virtual addresses are there now.

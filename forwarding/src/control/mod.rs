@@ -7,6 +7,7 @@ mod fabric_agent;
 pub(crate) mod handle;
 pub(crate) mod interfaces;
 pub(crate) mod nat_ports;
+mod ports;
 pub(crate) mod punt;
 pub(crate) mod reconfigure;
 pub(crate) mod replication;

@@ -6,14 +6,13 @@
 use std::sync::Arc;
 
 use crate::control::context::Context;
-use crate::control::devices::{PortOpener, PreparedDevices, RunningPlan, open_senders};
+use crate::control::devices::{PreparedDevices, RunningPlan};
+use crate::control::ports::{PortOpener, links, open_senders};
 use crate::control::reshard::Resharder;
-use crate::fabric::Fabric;
-use crate::fast_path::FastPath;
-use crate::io::backend::{Devices, PortChange, accepted_macs};
+
 use crate::io::device::Device;
 use crate::model::error::{ReconfigureError, StartError, Stopped};
-use crate::model::plan::{InterfacePlan, Plan, PortIndex, Topology};
+use crate::model::plan::{Plan, Topology};
 use crate::stats::counters::InterfaceCounters;
 use crate::worker::command::Command;
 use crate::worker::neighbor_actor::Message;
@@ -24,8 +23,7 @@ pub struct ConfigHandle<'a>(pub(super) &'a Context);
 
 impl ConfigHandle<'_> {
     /// Puts a new plan in force: policy, FIB, addresses, interfaces, the number of session processors.
-    /// Sessions stay. Ports of devices that both plans name stay open, so no frame is lost on them; a frame
-    /// that is being handed from one worker to another at that moment may be.
+    /// Sessions stay. Ports of devices that both plans name stay open, so no frame is lost on them.
     pub async fn apply(self, plan: Plan) -> Result<(), ReconfigureError> {
         let inner = self.0;
         let _one_at_a_time = inner.reconfiguring.lock().await;
@@ -61,28 +59,30 @@ impl ConfigHandle<'_> {
         let pool = inner.pool.load_full();
         let running = pool.workers.len();
         let topology = Arc::new(Topology::new(plan, &found.macs()).clamp_mtus(found.mtus()));
-        let update = Update {
-            devices: inner.devices.as_ref(),
-            old: &old,
-            topology: &topology,
-            found: &found.devices,
-            fast_path: inner.shared.fast_path(),
-            fabric: &inner.shared.fabric,
-            running,
+        let counters = counters(&old, &topology, &found.devices, running.max(wanted));
+        let next = RunningPlan {
+            topology: Arc::clone(&topology),
+            found,
+            counters,
         };
-        let counters = update.counters(running.max(wanted));
+        let (devices, fabric, found) = (inner.devices.as_ref(), &inner.shared.fabric, &next.found);
         let mut changes = Vec::new();
         for worker in 0..running {
-            changes.push(update.ports(worker, &counters)?);
+            let opener = PortOpener {
+                devices,
+                fast_path: inner.shared.fast_path(),
+                fabric,
+                worker,
+                is_shared: running > 1,
+                dealt_to: Some(running),
+            };
+            changes.push(opener.layout(&next, &links(&old))?);
         }
         // Closing a packet socket makes its thread wait for the whole kernel: not for nothing.
         let same =
             old.topology.interfaces == topology.interfaces && old.found.devices == found.devices;
         let senders = (!same)
-            .then(|| {
-                let from = (inner.devices.as_ref(), &inner.shared.fabric);
-                open_senders(from, &topology, &found.devices)
-            })
+            .then(|| open_senders(devices, fabric, &next))
             .transpose()?;
         self.serve_addresses(&topology);
         self.follow(&topology, &found.devices).await?;
@@ -98,11 +98,7 @@ impl ConfigHandle<'_> {
         };
         inner.neighbors.send(message).await.map_err(|_| Stopped)?;
         found.tell(&topology.plan, Some(&old));
-        inner.live.store(Arc::new(RunningPlan {
-            topology,
-            found,
-            counters,
-        }));
+        inner.live.store(Arc::new(next));
         if wanted != running {
             Resharder(inner).reshard(wanted).await?;
         }
@@ -129,82 +125,31 @@ impl ConfigHandle<'_> {
     }
 }
 
-/// From one plan to the next.
-struct Update<'a> {
-    devices: &'a dyn Devices,
-    old: &'a RunningPlan,
-    topology: &'a Topology,
-    found: &'a [Device],
-    fast_path: Option<&'a FastPath>,
-    fabric: &'a Arc<Fabric>,
-    /// Workers until now.
-    running: usize,
-}
-
-impl Update<'_> {
-    /// Where the device of an interface stood in the old plan.
-    fn kept(&self, plan: &InterfacePlan, device: Device) -> Option<PortIndex> {
-        let old = self
-            .old
-            .topology
-            .interfaces
-            .iter()
-            .zip(&self.old.found.devices);
-        let same_port = self.old.topology.plan.port == self.topology.plan.port;
-        // A shared interface's port knows its number: the other node may carry its frames.
-        let who = |plan: &InterfacePlan| (plan.device.clone(), plan.shared, plan.giid);
-        let is_same = |old: &InterfacePlan| who(old) == who(plan);
-        old.filter(|_| same_port)
-            // A socket is a device's whatever its address is by now.
-            .find(|(interface, found)| is_same(&interface.plan) && found.ifindex == device.ifindex)
-            .map(|(interface, _)| interface.port)
-    }
-
-    /// Counters go on where the port does.
-    fn counters(&self, workers: usize) -> Vec<Vec<Arc<InterfaceCounters>>> {
-        let interfaces = self.topology.interfaces.iter().zip(self.found);
-        interfaces
-            .map(|(interface, device)| {
-                let kept = self.kept(&interface.plan, *device);
-                let old = kept.and_then(|PortIndex(old)| self.old.counters.get(old).cloned());
-                let mut counters = old.unwrap_or_default();
-                let workers = workers.max(counters.len());
-                counters.resize_with(workers, Arc::default);
-                counters
-            })
-            .collect()
-    }
-
-    fn ports(
-        &self,
-        worker: usize,
-        counters: &[Vec<Arc<InterfaceCounters>>],
-    ) -> Result<Vec<PortChange>, StartError> {
-        let opening = PortOpener {
-            devices: self.devices,
-            plan: &self.topology.plan,
-            fast_path: self.fast_path,
-            fabric: self.fabric,
-            worker,
-            is_shared: self.running > 1,
-            dealt_to: Some(self.running),
-        };
-        let interfaces = self
-            .topology
-            .interfaces
-            .iter()
-            .zip(self.found)
-            .zip(counters);
-        interfaces
-            .map(|((interface, device), counters)| {
-                let plan = &interface.plan;
-                if let Some(old) = self.kept(plan, *device) {
-                    let accept = accepted_macs(plan);
-                    return Ok(PortChange::Keep { old, accept });
-                }
-                let opened = opening.port(plan, *device, counters.get(worker));
-                opened.map(PortChange::Open)
-            })
-            .collect()
-    }
+/// The counters of each interface and worker. They continue while an interface keeps its device.
+fn counters(
+    old: &RunningPlan,
+    topology: &Topology,
+    found: &[Device],
+    workers: usize,
+) -> Vec<Vec<Arc<InterfaceCounters>>> {
+    let interfaces = topology.interfaces.iter().zip(found);
+    interfaces
+        .map(|(interface, device)| {
+            let before = old
+                .topology
+                .by_giid(interface.plan.giid)
+                .map(|it| it.port.0);
+            let before = before.filter(|index| {
+                old.found
+                    .devices
+                    .get(*index)
+                    .is_some_and(|it| it.ifindex == device.ifindex)
+            });
+            let mut counters = before
+                .and_then(|index| old.counters.get(index).cloned())
+                .unwrap_or_default();
+            counters.resize_with(workers.max(counters.len()), Arc::default);
+            counters
+        })
+        .collect()
 }

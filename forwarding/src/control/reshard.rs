@@ -16,11 +16,12 @@ use tokio::sync::oneshot;
 use xdp::Receiver;
 
 use crate::control::context::Context;
-use crate::control::devices::{PortOpener, RunningPlan, fanout};
+use crate::control::devices::RunningPlan;
+use crate::control::ports::{Link, PortOpener, fanout, links};
 use crate::control::workers::{SpawnRequest, WorkerHandle, WorkerPool};
-use crate::io::device::Device;
+
 use crate::model::error::{ReconfigureError, StartError, Stopped};
-use crate::model::plan::Interface;
+
 use crate::shard::QUEUE_LIMIT;
 use crate::worker::command::Command;
 use crate::worker::inbox::WorkerInbox;
@@ -63,7 +64,7 @@ impl Resharder<'_> {
         let inner = self.0;
         let opening = PortOpener {
             devices: inner.devices.as_ref(),
-            plan: &live.topology.plan,
+
             fast_path: inner.factory.shared.fast_path(),
             fabric: &inner.factory.shared.fabric,
             worker: index,
@@ -96,7 +97,7 @@ impl Resharder<'_> {
         pool: &WorkerPool,
         live: &RunningPlan,
     ) -> Result<(), ReconfigureError> {
-        let groups: Vec<_> = live.found.devices.iter().copied().map(fanout).collect();
+        let groups: Vec<_> = links(live).iter().map(|link| fanout(link.device)).collect();
         for worker in &pool.workers {
             let (reply, answer) = oneshot::channel();
             let groups = groups.clone();
@@ -212,11 +213,10 @@ impl Resharder<'_> {
                 return Vec::new();
             };
             let dealt = (0..workers).map(|worker| {
-                let devices = live.topology.interfaces.iter().zip(&live.found.devices);
-                let of = |(interface, device): (&Interface, &Device)| {
-                    fast_path.receivers(&interface.plan, *device, (worker, workers))
+                let of = |link: &Link<'_>| {
+                    fast_path.receivers(link.first, link.device, (worker, workers))
                 };
-                devices.map(of).collect()
+                links(&live).iter().map(of).collect()
             });
             let dealt = dealt.collect();
             fast_path.take_frames(&live.topology, &live.found.devices);

@@ -11,10 +11,9 @@ use tokio::sync::{Mutex, RwLock};
 use types::Gates;
 
 use crate::control::context::Context;
-use crate::control::devices::{
-    PortOpener, PreparedDevices, RunningPlan, new_counters, open_senders,
-};
+use crate::control::devices::{PreparedDevices, RunningPlan, new_counters};
 use crate::control::handle::Handle;
+use crate::control::ports::{PortOpener, open_senders};
 use crate::control::workers::{SPAWN_QUEUE, Threads, WorkerFactory, WorkerHandle, WorkerPool};
 use crate::control::xdp_monitor::XdpMonitor;
 use crate::fabric::Fabric;
@@ -70,7 +69,7 @@ pub fn start_on(
         events: events.clone(),
         neighbors: neighbors.clone(),
     };
-    let senders = open_senders((devices.as_ref(), &shared.fabric), &topology, found)?;
+    let senders = open_senders(devices.as_ref(), &shared.fabric, &live)?;
     let mut threads = Threads::default();
     let pool = start_workers(devices.as_ref(), &live, &factory, &mut threads)?;
     let actor = NeighborActor {
@@ -137,7 +136,7 @@ fn start_workers(
     for index in 0..workers {
         let opening = PortOpener {
             devices,
-            plan: &live.topology.plan,
+
             fast_path: factory.shared.fast_path(),
             fabric: &factory.shared.fabric,
             worker: index,

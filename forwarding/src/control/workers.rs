@@ -9,7 +9,6 @@ use runtime::{Clock, Mailbox, Outlet, Shutdown, Subsystem};
 use tokio::sync::oneshot;
 use types::Gates;
 
-use crate::io::backend::WorkerPort;
 use crate::io::port::RxBatch;
 use crate::model::error::Stopped;
 use crate::model::event::Event;
@@ -25,6 +24,7 @@ use crate::worker::flow_installer::FlowInstaller;
 use crate::worker::inbox::WorkerInbox;
 use crate::worker::io::WorkerIo;
 use crate::worker::neighbor_actor::{Listener, Message};
+use crate::worker::ports::Ports;
 use crate::worker::timers::Timers;
 
 /// Threads that may wait to be started; whoever wants more waits.
@@ -106,7 +106,7 @@ impl WorkerFactory {
         index: usize,
         peers: &[WorkerInbox],
         topology: &Arc<Topology>,
-        ports: Vec<WorkerPort>,
+        ports: Ports,
     ) -> io::Result<(Worker, WorkerHandle)> {
         let peer = match peers.get(index) {
             Some(peer) => peer.clone(),

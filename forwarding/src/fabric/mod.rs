@@ -2,8 +2,8 @@
 //! has.
 //!
 //! ```text
-//!  out: worker ─► FabricPort ── HA link ──► FabricAgent ─► device of the other node
-//!  in:  worker ◄─ FabricAgent ◄── HA link ── FabricPort ◄─ device of the other node
+//!  out: worker ─► LinkRelay ─── HA link ──► FabricAgent ─► device of the other node
+//!  in:  worker ◄─ FabricAgent ◄── HA link ─── LinkRelay ◄─ device of the other node
 //! ```
 //!
 //! Sessions, NAT and ARP replies stay on the active node, and VRRP is unaffected. The kernel
@@ -17,7 +17,7 @@
 
 pub(crate) mod link_selection;
 pub(crate) mod negotiation;
-mod port;
+mod relay;
 
 use core::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::io;
@@ -36,7 +36,7 @@ use crate::io::waker::Waker;
 use crate::stats::counters::InterfaceCounters;
 
 pub(crate) use negotiation::Use;
-pub(crate) use port::FabricPort;
+pub(crate) use relay::LinkRelay;
 
 /// Frames come in bursts, and the thread that takes them has others beside it.
 const BUFFER: usize = 4 << 20;

@@ -5,7 +5,6 @@
 
 use std::io;
 use std::net::IpAddr;
-use std::sync::Arc;
 
 use types::MacAddr;
 use types::net::solicited_node;
@@ -13,29 +12,7 @@ use types::net::solicited_node;
 use crate::io::device;
 use crate::io::device::{Device, DeviceError, LinkState};
 use crate::io::port::{Fanout, PnetPort, Port, RawSocket};
-use crate::model::plan::{InterfacePlan, PortIndex, PortKind};
-use crate::stats::counters::InterfaceCounters;
-
-/// A port with its worker's counters for it.
-pub struct WorkerPort {
-    /// The frames.
-    pub port: Box<dyn Port>,
-    /// What the worker counts.
-    pub counters: Arc<InterfaceCounters>,
-}
-
-/// Where an interface's port comes from when the plan changes.
-pub enum PortChange {
-    /// It is the port that stood here; it accepts these addresses too.
-    Keep {
-        /// Its position in the old plan.
-        old: PortIndex,
-        /// What it must accept now.
-        accept: Vec<MacAddr>,
-    },
-    /// A new one.
-    Open(WorkerPort),
-}
+use crate::model::plan::{InterfacePlan, PortKind};
 
 /// The host's network devices.
 pub trait Devices: Send + Sync {

@@ -10,7 +10,6 @@ use types::net::solicited_node;
 use types::{Giid, Instant};
 use wire::membership::{igmp_report, mld_report};
 
-use crate::io::port::{Offload, Port};
 use crate::model::plan::Interface;
 
 /// Between unsolicited reports. A switch forgets the groups of a port that goes down, and may not query for minutes.
@@ -36,7 +35,12 @@ impl Reports {
     }
 
     /// Queues the reports of `interface` if they are due.
-    pub(crate) fn send_due(&mut self, interface: &Interface, port: &mut dyn Port, now: Instant) {
+    pub(crate) fn send_due(
+        &mut self,
+        interface: &Interface,
+        mut transmit: impl FnMut(&[u8]),
+        now: Instant,
+    ) {
         let wait = match self.0.get(&interface.plan.giid) {
             Some((sent, wait)) if now < *sent + *wait => return,
             Some(_) => REFRESH,
@@ -63,7 +67,7 @@ impl Reports {
                 ),
                 IpAddr::V6(group) => mld_report(&mut frame, interface.mac, group),
             }
-            port.queue(&frame, Offload::None);
+            transmit(&frame);
         }
     }
 }

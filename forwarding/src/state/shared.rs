@@ -17,9 +17,9 @@ use types::{Coverage, Epoch, Giid, GroupId, Instant, PerGroup, SessionRecord};
 
 use crate::fabric::Fabric;
 use crate::fast_path::{FastPath, FastPathState};
-use crate::io::backend::WorkerPort;
 use crate::io::pool::BufferPool;
 use crate::io::port::Offload;
+use crate::io::port::Port;
 use crate::model::routing::Routing;
 use crate::neighbors::conflicts::AddressConflicts;
 use crate::neighbors::table::NeighborMap;
@@ -61,7 +61,7 @@ pub struct Shared {
     /// The way over the other node's links.
     pub(crate) fabric: Arc<Fabric>,
     /// Ports that nobody needs any more.
-    retired: Mutex<Vec<WorkerPort>>,
+    retired: Mutex<Vec<Box<dyn Port>>>,
     /// Shards since the start.
     shards: AtomicU16,
     /// While session processors come and go, what the cluster says of sessions waits.
@@ -115,7 +115,7 @@ impl Shared {
 
     /// Closes `ports` soon, and not on a session processor's thread: the kernel lets whoever closes a socket at the driver
     /// wait for all its processors.
-    pub(crate) fn retire(&self, ports: impl Iterator<Item = WorkerPort>) {
+    pub(crate) fn retire(&self, ports: impl Iterator<Item = Box<dyn Port>>) {
         // Without a fast path nobody looks after them, and there is no such socket.
         if self.fast_path().is_some() {
             self.retired.lock().extend(ports);

@@ -6,11 +6,11 @@ use session::table::{Held, Repair, Share};
 use tokio::sync::oneshot;
 use types::{Instant, SessionChange, SessionId, ShardSet};
 
-use crate::io::backend::PortChange;
 use crate::model::plan::Topology;
 use crate::neighbors::table::NeighborKey;
 use crate::shard::reader::{SessionRow, Volumes};
 use crate::shard::replicate::{RepairCounts, TableReport};
+use crate::worker::ports::PortLayout;
 use crate::worker::reshard::ReshardStep;
 
 /// Commands that may wait for a worker; then their sender waits.
@@ -29,8 +29,8 @@ pub(crate) enum Command {
     Reconfigure {
         /// The plan.
         topology: Arc<Topology>,
-        /// One for each interface.
-        ports: Vec<PortChange>,
+        /// Its ports.
+        ports: PortLayout,
     },
     /// A neighbour does not answer.
     NeighborFailed(NeighborKey),

@@ -25,8 +25,8 @@ const SESSIONS: usize = 256;
 
 /// What one worker gives another, in order.
 pub(crate) enum HandOver {
-    /// A frame for the other one's shard.
-    Frame(QueuedFrame),
+    /// A frame for the other one's shard, with its ingress: during a commit, the two workers number interfaces differently.
+    Frame(Giid, QueuedFrame),
     /// A frame that came in by that interface's link on the other node, or by its twin.
     Carried(Giid, QueuedFrame),
     /// Sessions that belong to the other one's shard.

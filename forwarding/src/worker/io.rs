@@ -3,7 +3,7 @@
 //! This is the production [`Outbox`]. It also counts received and sent frames.
 
 use core::sync::atomic::Ordering;
-use std::os::fd::BorrowedFd;
+
 use std::sync::Arc;
 
 use runtime::Outlet;
@@ -12,7 +12,6 @@ use types::{DropReason, Epoch, FlowKey, Giid, GroupId, Instant};
 use wire::fabric::RelayReason;
 
 use crate::fast_path::{FastPath, FlowEntry};
-use crate::io::backend::{PortChange, WorkerPort};
 use crate::io::port::{Offload, RxBatch};
 use crate::model::plan::PortIndex;
 use crate::neighbors::conflicts::AddressConflict;
@@ -24,10 +23,11 @@ use crate::worker::first_forwarded::FirstForwarded;
 use crate::worker::flow_installer::FlowInstaller;
 use crate::worker::inbox::{HandOver, WorkerInbox};
 use crate::worker::neighbor_actor::Message;
+use crate::worker::ports::Ports;
 
 /// Everything a worker's shard acts through.
 pub(crate) struct WorkerIo {
-    pub(crate) ports: Vec<WorkerPort>,
+    pub(crate) ports: Ports,
     pub(crate) peers: Vec<WorkerInbox>,
     pub(crate) neighbors: Outlet<Message>,
     pub(crate) shared: Arc<Shared>,
@@ -54,31 +54,21 @@ impl WorkerIo {
     }
 
     /// Fetches what waits at a port.
-    pub(crate) fn receive(&mut self, port: PortIndex, batch: &mut RxBatch) {
+    pub(crate) fn receive(&mut self, device: usize, batch: &mut RxBatch) {
         batch.clear();
-        if let Some(entry) = self.ports.get_mut(port.0)
+        if let Some(entry) = self.ports.devices.get_mut(device)
             && let Err(error) = entry.port.receive(batch)
         {
             batch.clear();
-            tracing::debug!(port = port.0, %error, "cannot receive from a port");
+            tracing::debug!(device, %error, "cannot receive from a port");
         }
     }
 
     /// Hands everything queued to the devices, and wakes the workers that got frames.
     pub(crate) fn flush(&mut self) {
-        for entry in &mut self.ports {
-            let flushed = entry.port.flush();
-            if flushed == crate::io::port::Flushed::default() {
-                continue;
-            }
-            entry.counters.tx_packets.add(flushed.packets);
-            entry.counters.tx_bytes.add(flushed.bytes);
-            entry.counters.tx_drops.add(flushed.refused + flushed.down);
-            for _ in 0..flushed.refused {
-                self.counters.drops.count(DropReason::EgressFull);
-            }
-            for _ in 0..flushed.down {
-                self.counters.drops.count(DropReason::EgressDown);
+        for (reason, frames) in self.ports.flush() {
+            if frames > 0 {
+                self.counters.drops.add(reason, frames);
             }
         }
         // Behind the packets: those that the fast path sends must not come before them.
@@ -104,29 +94,6 @@ impl WorkerIo {
         }
     }
 
-    /// Puts the ports into the order of a new plan; those it does not name are closed.
-    pub(crate) fn change_ports(&mut self, changes: Vec<PortChange>) {
-        let mut old: Vec<_> = self.ports.drain(..).map(Some).collect();
-        for change in changes {
-            let entry = match change {
-                PortChange::Open(entry) => Some(entry),
-                PortChange::Keep { old: index, accept } => old
-                    .get_mut(index.0)
-                    .and_then(Option::take)
-                    .map(|mut entry| {
-                        for mac in accept {
-                            if let Err(error) = entry.port.accept(mac) {
-                                tracing::warn!(%mac, %error, "cannot add a MAC address to the device's receive filter");
-                            }
-                        }
-                        entry
-                    }),
-            };
-            self.ports.extend(entry);
-        }
-        self.shared.retire(old.into_iter().flatten());
-    }
-
     /// A frame's memory comes back.
     pub(crate) fn give_back(&self, buffer: Vec<u8>) {
         self.shared.pool.give_back(buffer);
@@ -134,7 +101,7 @@ impl WorkerIo {
 
     /// Counts what a port received.
     pub(crate) fn count_received(&self, port: PortIndex, packets: u64, bytes: u64) {
-        if let Some(entry) = self.ports.get(port.0)
+        if let Some(entry) = self.ports.interface(port)
             && packets > 0
         {
             entry.counters.rx_packets.add(packets);
@@ -144,37 +111,22 @@ impl WorkerIo {
 
     /// Counts a received frame that was dropped.
     pub(crate) fn count_rx_drop(&self, port: PortIndex) {
-        if let Some(entry) = self.ports.get(port.0) {
+        if let Some(entry) = self.ports.interface(port) {
             entry.counters.rx_drops.add(1);
         }
     }
 
     /// Counts frames that the kernel threw away.
     pub(crate) fn count_missed(&mut self) {
-        for entry in &mut self.ports {
-            let missed = entry.port.missed();
-            entry.counters.rx_drops.add(missed);
-            self.counters.missed.add(missed);
-            self.counters.drops.add(DropReason::ReceiveOverrun, missed);
-        }
-    }
-
-    /// What to wait for.
-    pub(crate) fn poll_fds(&self) -> Vec<BorrowedFd<'_>> {
-        let mut all = Vec::new();
-        for entry in &self.ports {
-            entry.port.poll_fds(&mut all);
-        }
-        all
+        let missed = self.ports.missed();
+        self.counters.missed.add(missed);
+        self.counters.drops.add(DropReason::ReceiveOverrun, missed);
     }
 }
 
 impl Outbox for WorkerIo {
     fn transmit(&mut self, egress: PortIndex, frame: &[u8], offload: Offload) {
-        match self.ports.get_mut(egress.0) {
-            Some(entry) => entry.port.queue(frame, offload),
-            None => self.counters.drops.count(DropReason::EgressDown),
-        }
+        self.ports.queue(egress, frame, offload);
     }
 
     fn hand_over(&mut self, to: ShardIndex, input: &InputFrame<'_>) -> Result<(), Full> {
@@ -182,6 +134,7 @@ impl Outbox for WorkerIo {
         if !peer.has_room(input.frame, self.now) {
             return Err(Full);
         }
+        let ingress = self.ports.interface(input.ingress).ok_or(Full)?.giid;
         let owned = QueuedFrame {
             ingress: input.ingress,
             frame: self.shared.pool.copy(input.frame),
@@ -189,8 +142,8 @@ impl Outbox for WorkerIo {
             stage: input.stage,
             queued_at: self.now,
         };
-        if let Err(refused) = peer.queue.push(HandOver::Frame(owned)) {
-            if let HandOver::Frame(refused) = refused {
+        if let Err(refused) = peer.queue.push(HandOver::Frame(ingress, owned)) {
+            if let HandOver::Frame(_, refused) = refused {
                 self.shared.pool.give_back(refused.frame);
             }
             return Err(Full);
@@ -234,7 +187,7 @@ impl Outbox for WorkerIo {
                     .fetch_sub(1, Ordering::SeqCst);
                 match refused {
                     HandOver::Sessions(sessions) => Err(sessions),
-                    HandOver::Frame(_) | HandOver::Carried(..) => Ok(()),
+                    HandOver::Frame(..) | HandOver::Carried(..) => Ok(()),
                 }
             }
         }

@@ -23,6 +23,7 @@ pub(crate) mod flow_installer;
 pub(crate) mod inbox;
 pub(crate) mod io;
 pub(crate) mod neighbor_actor;
+pub(crate) mod ports;
 pub(crate) mod reshard;
 pub(crate) mod timers;
 
@@ -42,7 +43,7 @@ use types::{DropReason, Gates, Giid, Instant};
 use crate::io::port::{BATCH, RxBatch};
 use crate::io::waker::Waker;
 use crate::model::event::Event;
-use crate::model::plan::PortIndex;
+
 use crate::shard::{BatchContext, Shard};
 use crate::state::outbox::{InputFrame, QueuedFrame, Stage};
 use crate::worker::command::Command;
@@ -109,8 +110,8 @@ impl Worker {
         let mut busy = self.take_commands();
         let before = self.shard.first_packets();
         let mut frames = self.take_hand_overs();
-        for index in 0..self.io.ports.len() {
-            frames += self.take_frames(PortIndex(index));
+        for device in 0..self.io.ports.devices.len() {
+            frames += self.take_frames(device);
         }
         let set_aside = self.shard.first_packets().saturating_sub(before);
         let left = BATCH.saturating_sub(frames.saturating_sub(set_aside));
@@ -171,7 +172,9 @@ impl Worker {
             }
             Command::Reconfigure { topology, ports } => {
                 self.io.flush();
-                self.io.change_ports(ports);
+                self.io
+                    .shared
+                    .retire(self.io.ports.change(ports).into_iter());
                 self.io.counters.plans.add(1);
                 self.shard.reconfigure(topology);
             }
@@ -221,7 +224,7 @@ impl Worker {
             // Whoever handed it over may go by a new plan already, which waits here since before.
             self.take_commands();
             match handed_over {
-                HandOver::Frame(input) => self.take_parcel(input),
+                HandOver::Frame(interface, input) => self.take_queued(interface, input),
                 HandOver::Carried(interface, input) => self.take_carried(interface, input),
                 HandOver::Sessions(sessions) => {
                     self.shard.take_over(sessions, &mut self.io);
@@ -236,22 +239,23 @@ impl Worker {
         taken
     }
 
-    /// As if it had come in here.
-    fn take_carried(&mut self, interface: Giid, mut input: QueuedFrame) {
-        let Some(port) = self.shard.port_of(interface) else {
+    /// Processes a frame from the fabric or from a local service.
+    fn take_carried(&mut self, interface: Giid, input: QueuedFrame) {
+        // A frame that has crossed to its session's owner was counted by the other node.
+        if input.stage == Stage::Arrived
+            && let Some(port) = self.shard.port_of(interface)
+        {
+            self.io.count_received(port, 1, input.frame.len() as u64);
+        }
+        self.take_queued(interface, input);
+    }
+
+    fn take_queued(&mut self, interface: Giid, mut input: QueuedFrame) {
+        let Some(ingress) = self.shard.port_of(interface) else {
             self.io.counters.drops.count(DropReason::NotForUs);
             return self.io.give_back(input.frame);
         };
-        input.ingress = port;
-        // What has crossed to its session was counted where it came in.
-        if input.stage == Stage::Arrived {
-            self.io.count_received(port, 1, input.frame.len() as u64);
-        }
-        self.take_parcel(input);
-    }
-
-    fn take_parcel(&mut self, mut input: QueuedFrame) {
-        let ingress = input.ingress;
+        input.ingress = ingress;
         let waited = self.io.now.saturating_since(input.queued_at);
         self.io.counters.waited(1, waited);
         let result = self.shard.process_handed_over(&mut input, &mut self.io);
@@ -261,9 +265,9 @@ impl Worker {
         self.io.give_back(input.frame);
     }
 
-    /// How many there were.
-    pub(crate) fn take_frames(&mut self, port: PortIndex) -> usize {
-        self.io.receive(port, &mut self.batch);
+    /// Processes one batch of a device, and returns its size.
+    pub(crate) fn take_frames(&mut self, device: usize) -> usize {
+        self.io.receive(device, &mut self.batch);
         let count = self.batch.len();
         if count == 0 {
             return 0;
@@ -275,12 +279,16 @@ impl Worker {
             self.io.counters.waited(count, waited);
         }
         self.shard.prefetch(self.batch.frames());
-        let mut bytes = 0;
         for index in 0..count {
+            let vlan = self.batch.vlan(index);
             let Some((frame, offload)) = self.batch.frame(index) else {
                 break;
             };
-            bytes += frame.len() as u64;
+            let Some(port) = self.io.ports.received((device, vlan), frame, offload) else {
+                self.io.counters.packets.add(1);
+                self.io.counters.drops.count(DropReason::UnknownVlan);
+                continue;
+            };
             let input = InputFrame {
                 ingress: port,
                 frame,
@@ -291,7 +299,7 @@ impl Worker {
                 self.io.count_rx_drop(port);
             }
         }
-        self.io.count_received(port, count as u64, bytes);
+
         count
     }
 
@@ -365,7 +373,7 @@ impl Worker {
             let timeout = TimeSpec::from_duration(self.sleep_time());
             let wakes = |fd| PollFd::new(fd, PollFlags::POLLIN);
             let mut descriptors = vec![wakes(self.waker.as_fd())];
-            descriptors.extend(self.io.poll_fds().into_iter().map(wakes));
+            descriptors.extend(self.io.ports.poll_fds().into_iter().map(wakes));
             // Interrupted or not, the next turn looks at everything.
             let _readable = ppoll(&mut descriptors, Some(timeout), None);
         }

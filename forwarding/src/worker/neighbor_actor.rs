@@ -22,15 +22,16 @@ use types::{Gates, Giid, Hop, Instant, InterfaceAddress, MacAddr, NeighborRecord
 use wire::{arp, build, ndp};
 
 use crate::fabric::Use;
-use crate::io::port::{Offload, Port};
+use crate::io::port::Offload;
 use crate::io::waker::Waker;
 use crate::model::event::Event;
-use crate::model::plan::{Interface, OwnRole, PortIndex, Topology};
+use crate::model::plan::{Interface, OwnRole, Topology};
 use crate::neighbors::gateway_probes::GatewayProbes;
 use crate::neighbors::multicast::Reports;
 use crate::neighbors::table::{NeighborKey, NeighborMap};
 use crate::state::shared::Shared;
 use crate::worker::command::Command;
+use crate::worker::ports::Ports;
 
 /// Messages that may wait for the actor.
 pub(crate) const MESSAGES: usize = 4096;
@@ -52,7 +53,7 @@ pub(crate) enum Message {
         /// The plan.
         topology: Arc<Topology>,
         /// The ports, in its order, if they are others than before.
-        senders: Option<Vec<Box<dyn Port>>>,
+        senders: Option<Ports>,
     },
     /// The workers that there are now.
     Workers(Vec<Listener>),
@@ -69,7 +70,7 @@ pub(crate) struct NeighborActor {
     pub(crate) machine: Neighbors,
     pub(crate) messages: Mailbox<Message>,
     pub(crate) topology: Arc<Topology>,
-    pub(crate) senders: Vec<Box<dyn Port>>,
+    pub(crate) senders: Ports,
     pub(crate) shared: Arc<Shared>,
     pub(crate) gates: Gates,
     pub(crate) clock: Clock,
@@ -120,13 +121,12 @@ impl NeighborActor {
         self.mark_used(now);
         self.feed(neighbor::Event::Tick, Source::Ourselves, now);
         self.publish();
-        for (interface, sender) in self.topology.interfaces.iter().zip(&mut self.senders) {
-            self.state.reports.send_due(interface, sender.as_mut(), now);
+        for interface in &self.topology.interfaces {
+            let send = |frame: &[u8]| self.senders.queue(interface.port, frame, Offload::None);
+            self.state.reports.send_due(interface, send, now);
         }
-        for sender in &mut self.senders {
-            // What the device refused is asked again by the machine's own timer.
-            let _counted_nowhere = sender.flush();
-        }
+        // Timers repeat any message that a device refuses.
+        let _dropped = self.senders.flush();
         self.report();
     }
 
@@ -335,10 +335,7 @@ impl NeighborActor {
             }
             (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => return,
         }
-        let PortIndex(port) = interface.port;
-        if let Some(sender) = self.senders.get_mut(port) {
-            sender.queue(scratch, Offload::None);
-        }
+        self.senders.queue(interface.port, scratch, Offload::None);
     }
 
     fn identity(&self, interface: &Interface, peer: IpAddr) -> Option<(IpAddr, MacAddr)> {

@@ -7,7 +7,6 @@ use tokio::sync::oneshot;
 use xdp::Receiver;
 
 use crate::io::port::Fanout;
-use crate::model::plan::PortIndex;
 use crate::worker::Worker;
 use crate::worker::inbox::WorkerInbox;
 
@@ -45,7 +44,7 @@ impl Worker {
     pub(crate) fn take(&mut self, step: ReshardStep) {
         match step {
             ReshardStep::Share { groups, reply } => {
-                let ports = self.io.ports.iter_mut().zip(groups);
+                let ports = self.io.ports.devices.iter_mut().zip(groups);
                 let joined = ports.map(|(entry, group)| entry.port.join(group));
                 let _given_up = reply.send(joined.collect());
             }
@@ -59,15 +58,15 @@ impl Worker {
                 self.emptied = Some(reply);
             }
             ReshardStep::LeaveDrivers(reply) => {
-                for port in 0..self.io.ports.len() {
-                    self.fetch_the_rest(PortIndex(port));
+                for port in 0..self.io.ports.devices.len() {
+                    self.fetch_the_rest(port);
                 }
-                let ports = self.io.ports.iter_mut();
+                let ports = self.io.ports.devices.iter_mut();
                 let taken = ports.flat_map(|entry| entry.port.take_at_driver(Vec::new()));
                 let _given_up = reply.send(taken.collect());
             }
             ReshardStep::TakeAtDrivers(receivers) => {
-                for (entry, receivers) in self.io.ports.iter_mut().zip(receivers) {
+                for (entry, receivers) in self.io.ports.devices.iter_mut().zip(receivers) {
                     drop(entry.port.take_at_driver(receivers));
                 }
             }
@@ -82,13 +81,13 @@ impl Worker {
     /// One after the other, each right behind its last frame: the kernel gives an open socket its part of the frames whether
     /// anybody reads them or not.
     fn close_ports(&mut self) {
-        while let Some(last) = self.io.ports.len().checked_sub(1) {
-            self.fetch_the_rest(PortIndex(last));
-            drop(self.io.ports.pop());
+        while let Some(last) = self.io.ports.devices.len().checked_sub(1) {
+            self.fetch_the_rest(last);
+            drop(self.io.ports.devices.pop());
         }
     }
 
-    fn fetch_the_rest(&mut self, port: PortIndex) {
+    fn fetch_the_rest(&mut self, port: usize) {
         let mut batches = 0..LAST_BATCHES;
         while batches.next().is_some() && self.take_frames(port) > 0 {
             self.io.flush();

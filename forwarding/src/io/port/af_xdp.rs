@@ -69,6 +69,10 @@ impl Port for AfXdpPort {
         self.behind.accept(mac)
     }
 
+    fn accept_tagged(&mut self) -> io::Result<()> {
+        self.behind.accept_tagged()
+    }
+
     fn missed(&mut self) -> u64 {
         let receivers = self.receivers.iter_mut();
         receivers.map(Receiver::missed).sum::<u64>() + self.behind.missed()

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use types::VlanId;
+use wire::vlan;
+
 use super::{BATCH, Flushed, Offload, VnetHeader};
 
 /// The largest frame: the largest IP packet behind an Ethernet header. Large ones are segments that
@@ -15,11 +18,20 @@ const STRIDE: usize = 65_536 + 5 * 64;
 /// Frames beyond this many bytes make a queue flush early.
 const ARENA: usize = 256 * 1024;
 
+/// The frame in one slot, without its VLAN tag.
+#[derive(Clone, Copy)]
+struct Slot {
+    start: usize,
+    len: usize,
+    offload: Offload,
+    vlan: VlanId,
+}
+
 /// What arrived, at most [`BATCH`] frames, each behind its [`VnetHeader`].
 pub struct RxBatch {
     /// Allocated zeroed, so the kernel backs only the pages that frames reach.
     storage: Box<[u8]>,
-    frames: Vec<(usize, Offload)>,
+    frames: Vec<Slot>,
     waited: Option<Duration>,
 }
 
@@ -61,16 +73,28 @@ impl RxBatch {
 
     /// The frame of slot `index`, to be changed in place.
     pub fn frame(&mut self, index: usize) -> Option<(&mut [u8], Offload)> {
-        let (len, offload) = *self.frames.get(index)?;
-        let start = index * STRIDE + VnetHeader::LEN;
+        let Slot {
+            start,
+            len,
+            offload,
+            ..
+        } = *self.frames.get(index)?;
         let frame = self.storage.get_mut(start..start + len)?;
         Some((frame, offload))
     }
 
+    /// The VLAN in which the frame of slot `index` arrived.
+    pub fn vlan(&self, index: usize) -> VlanId {
+        self.frames
+            .get(index)
+            .map_or(VlanId::UNTAGGED, |slot| slot.vlan)
+    }
+
     /// All frames, to be read.
     pub fn frames(&self) -> impl Iterator<Item = &[u8]> {
-        let slots = self.storage.chunks(STRIDE).zip(&self.frames);
-        slots.filter_map(|(slot, (len, _))| slot.get(VnetHeader::LEN..VnetHeader::LEN + len))
+        self.frames
+            .iter()
+            .filter_map(|slot| self.storage.get(slot.start..slot.start + slot.len))
     }
 
     /// All slots, header included, for the system call that fills them.
@@ -80,15 +104,19 @@ impl RxBatch {
 
     /// Says that slot `self.len()` holds `received` bytes, header included. What is shorter than the
     /// header becomes an empty frame, which parsing refuses.
-    pub(super) fn filled(&mut self, received: usize) {
+    pub(super) fn filled(&mut self, received: usize, vlan: VlanId) {
         let start = self.frames.len() * STRIDE;
         let slot = self
             .storage
             .get_mut(start..start + received.max(VnetHeader::LEN));
         if let Some((header, frame)) = slot.and_then(|slot| slot.split_first_chunk_mut()) {
             let offload = VnetHeader::from_bytes(*header).finish_inner_checksum(frame);
-            self.frames
-                .push((received.saturating_sub(VnetHeader::LEN), offload));
+            self.frames.push(Slot {
+                start: start + VnetHeader::LEN,
+                len: frame.len(),
+                offload,
+                vlan,
+            });
         }
     }
 
@@ -97,11 +125,11 @@ impl RxBatch {
         let start = self.frames.len() * STRIDE;
         if let Some(slot) = self.storage.get_mut(start..start + received.len()) {
             slot.copy_from_slice(received);
-            self.filled(received.len());
+            self.filled(received.len(), VlanId::UNTAGGED);
         }
     }
 
-    /// Appends a frame as a port without a system call has it; `false` when the batch is full.
+    /// Appends a frame that may still contain its VLAN tag; `false` when the batch is full.
     pub fn push(&mut self, frame: &[u8], offload: Offload) -> bool {
         let start = self.frames.len() * STRIDE + VnetHeader::LEN;
         let slot = self.storage.get_mut(start..start + frame.len());
@@ -109,7 +137,14 @@ impl RxBatch {
             return false;
         };
         slot.copy_from_slice(frame);
-        self.frames.push((frame.len(), offload));
+        let vlan = vlan::pop(slot);
+        let tag = vlan.map_or(0, |_| vlan::TAG_LEN);
+        self.frames.push(Slot {
+            start: start + tag,
+            len: frame.len() - tag,
+            offload,
+            vlan: vlan.unwrap_or_default(),
+        });
         true
     }
 }

@@ -12,6 +12,7 @@ mod no_port;
 mod packet_socket;
 mod pnet_port;
 mod raw_socket;
+mod tagger;
 mod untagged;
 mod vnet;
 
@@ -29,6 +30,7 @@ pub(crate) use no_port::NoPort;
 pub use packet_socket::Fanout;
 pub use pnet_port::PnetPort;
 pub use raw_socket::RawSocket;
+pub(crate) use tagger::Tagger;
 pub use vnet::{Segments, VnetHeader};
 
 /// Frames handled between two looks at commands, timers and the gate.
@@ -75,6 +77,11 @@ pub trait Port: Send {
 
     /// Makes the device accept frames for `mac`, a virtual router's or a group's address.
     fn accept(&mut self, mac: MacAddr) -> io::Result<()>;
+
+    /// Makes the port receive tagged frames too.
+    fn accept_tagged(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 
     /// Frames the kernel threw away since the last call, because nobody had fetched them.
     fn missed(&mut self) -> u64;

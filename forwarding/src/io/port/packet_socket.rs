@@ -16,9 +16,9 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
 use libc::{c_ushort, c_void, socklen_t};
-use types::MacAddr;
+use types::{MacAddr, VlanId};
 
-use super::untagged::UNTAGGED_ONLY;
+use super::untagged::{ALL_VLANS, UNTAGGED_ONLY};
 use super::{BATCH, RxBatch, TxQueue};
 
 /// Bytes the kernel may hold for us: at 64 bytes a frame, and with its bookkeeping, some ten
@@ -54,16 +54,40 @@ impl PacketSocket {
         };
         socket.set(libc::SOL_PACKET, libc::PACKET_VNET_HDR, &1_i32)?;
         socket.set(libc::SOL_PACKET, libc::PACKET_IGNORE_OUTGOING, &1_i32)?;
-        let mut untagged_only = UNTAGGED_ONLY;
-        let program = libc::sock_fprog {
-            len: c_ushort::try_from(untagged_only.len()).map_err(io::Error::other)?,
-            filter: untagged_only.as_mut_ptr(),
-        };
-        socket.set(libc::SOL_SOCKET, libc::SO_ATTACH_FILTER, &program)?;
+        socket.set(libc::SOL_PACKET, libc::PACKET_AUXDATA, &1_i32)?;
+        socket.filter(&UNTAGGED_ONLY)?;
         socket.set(libc::SOL_PACKET, libc::PACKET_QDISC_BYPASS, &1_i32)?;
         socket.set_buffer(libc::SO_RCVBUFFORCE, libc::SO_RCVBUF, RECEIVE_BUFFER)?;
         socket.set_buffer(libc::SO_SNDBUFFORCE, libc::SO_SNDBUF, SEND_BUFFER)?;
         Ok(socket)
+    }
+
+    fn filter(&self, instructions: &[libc::sock_filter]) -> io::Result<()> {
+        let program = libc::sock_fprog {
+            len: c_ushort::try_from(instructions.len()).map_err(io::Error::other)?,
+            filter: instructions.as_ptr().cast_mut(),
+        };
+        self.set(libc::SOL_SOCKET, libc::SO_ATTACH_FILTER, &program)
+    }
+
+    /// Receives tagged frames too. Promiscuous mode opens the VLAN filter of the card.
+    pub(super) fn accept_tagged(&self) -> io::Result<()> {
+        let mut length: socklen_t = 0;
+        // SAFETY: with a length of zero, the kernel writes only the length, which outlives the call.
+        let is_classic = unsafe {
+            libc::getsockopt(
+                self.fd.as_raw_fd(),
+                libc::SOL_SOCKET,
+                libc::SO_GET_FILTER,
+                std::ptr::null_mut(),
+                &raw mut length,
+            )
+        } == 0;
+        // The fast path's eBPF filter, which cannot be read back, selects VLANs itself.
+        if is_classic {
+            self.filter(&ALL_VLANS)?;
+        }
+        self.membership(libc::PACKET_MR_PROMISC, MacAddr::ZERO)
     }
 
     /// Prepares to send a frame with this `offload`.
@@ -199,14 +223,16 @@ impl PacketSocket {
             header.msg_hdr.msg_iov = vector;
             header.msg_hdr.msg_iovlen = 1;
         }
-        // Of the first frame, which has waited longest, the kernel says when it came.
-        let mut room = Ancillary::default();
-        if let Some(header) = headers.first_mut() {
+        // Ancillary data carries the timestamp and the VLAN tag.
+        let mut rooms = [const { MaybeUninit::<Ancillary>::uninit() }; BATCH];
+
+        for (header, room) in headers.iter_mut().zip(&mut rooms) {
+            let room = room.write(Ancillary::default());
             header.msg_hdr.msg_control = room.0.as_mut_ptr().cast();
             header.msg_hdr.msg_controllen = mem::size_of_val(&room.0);
         }
-        // SAFETY: each of the BATCH headers points to one vector, and that to one slot of `batch`, the first one to
-        // `room` as well; all of them outlive the call and no two overlap.
+        // SAFETY: each of the BATCH headers points to one vector, and that to one slot of `batch`, and to one of `rooms` as
+        // well; all of them outlive the call and no two overlap.
         let count = unsafe {
             libc::recvmmsg(
                 self.fd.as_raw_fd(),
@@ -223,7 +249,7 @@ impl PacketSocket {
             let whole = header.msg_hdr.msg_flags & libc::MSG_TRUNC == 0;
             // A frame beyond the largest IP packet becomes an empty one, which is counted.
             let received = if whole { header.msg_len as usize } else { 0 };
-            batch.filled(received);
+            batch.filled(received, vlan_of(&header.msg_hdr));
         }
         if let Some(first) = headers.first().filter(|_| count > 0) {
             batch.set_waited(waited(&first.msg_hdr));
@@ -262,7 +288,32 @@ impl PacketSocket {
 
 /// Room for what the kernel says beside a frame.
 #[derive(Default)]
-struct Ancillary([u64; 8]);
+struct Ancillary([u64; 12]);
+
+/// The VLAN of a received frame. An 802.1ad tag or missing data gives the reserved ID, which no interface has.
+fn vlan_of(message: &libc::msghdr) -> VlanId {
+    const RESERVED: VlanId = VlanId(0xfff);
+    // SAFETY: the kernel has filled the ancillary data, or left its length at zero, which gives null.
+    let mut next = unsafe { libc::CMSG_FIRSTHDR(message) };
+    // SAFETY: the pointer is null or points to a header within the ancillary data.
+    while let Some(header) = unsafe { next.as_ref() } {
+        if (header.cmsg_level, header.cmsg_type) == (libc::SOL_PACKET, libc::PACKET_AUXDATA) {
+            // SAFETY: data of this type is one `tpacket_auxdata`, for which `Ancillary` has room.
+            let data = unsafe {
+                libc::CMSG_DATA(next)
+                    .cast::<libc::tpacket_auxdata>()
+                    .read_unaligned()
+            };
+            return match data.tp_vlan_tpid {
+                0 | wire::vlan::TPID => VlanId::from_tci(data.tp_vlan_tci),
+                _ => RESERVED,
+            };
+        }
+        // SAFETY: `next` is a header of this message.
+        next = unsafe { libc::CMSG_NXTHDR(message, next) };
+    }
+    RESERVED
+}
 
 /// How long ago the frame of a message came in; `None` if the kernel does not say.
 fn waited(message: &libc::msghdr) -> Option<Duration> {

@@ -99,6 +99,10 @@ impl Port for RawSocket {
         self.socket.accept(mac)
     }
 
+    fn accept_tagged(&mut self) -> io::Result<()> {
+        self.socket.accept_tagged()
+    }
+
     fn missed(&mut self) -> u64 {
         mem::take(&mut self.missed) + self.socket.missed()
     }

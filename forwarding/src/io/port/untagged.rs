@@ -14,6 +14,9 @@ pub(super) const UNTAGGED_ONLY: [libc::sock_filter; 7] = [
     instruction(RETURN, 0, u32::MAX),
 ];
 
+/// The filter of a trunk, which admits every frame.
+pub(super) const ALL_VLANS: [libc::sock_filter; 1] = [instruction(RETURN, 0, u32::MAX)];
+
 /// `BPF_LD | BPF_W | BPF_ABS`, `BPF_JMP | BPF_JEQ | BPF_K` and `BPF_RET | BPF_K`.
 const LOAD_WORD: u16 = 0x20;
 const IF_EQUAL: u16 = 0x15;

@@ -33,6 +33,14 @@ impl Segments {
         self.0.segment_size
     }
 
+    /// The same segments after a VLAN tag has been inserted.
+    pub(super) const fn tagged(mut self) -> Self {
+        const TAG: u16 = 4;
+        self.0.checksum_start = self.0.checksum_start.saturating_add(TAG);
+        self.0.header_len = self.0.header_len.saturating_add(TAG);
+        self
+    }
+
     /// Where the transport header starts, and where in it the checksum stands.
     pub const fn checksum_at(self) -> (usize, usize) {
         (

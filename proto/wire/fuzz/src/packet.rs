@@ -9,6 +9,10 @@ use wire::{Frame, build, icmp, probe, rewrite};
 
 /// One input.
 pub fn run(data: &[u8]) {
+    vlan_tags(data);
+    if let Some((macs, rest)) = data.split_at_checked(12) {
+        vlan_tags(&[macs, &[0x81, 0], rest].concat());
+    }
     let mut data = data;
     let mut tail = data
         .split_off(data.len().saturating_sub(36)..)
@@ -149,4 +153,19 @@ fn as_page(frame: &[u8], packet: &IpPacket) {
         page.hear(&frame, &mut reply);
         assert!(reply.is_empty() || parse(&reply).is_ok());
     }
+}
+
+/// Removing a VLAN tag and inserting it again changes only the priority bits.
+fn vlan_tags(data: &[u8]) {
+    let mut frame = data.to_vec();
+    let Some(id) = wire::vlan::pop(&mut frame) else {
+        return assert_eq!(frame, data);
+    };
+    let (mut again, mut expected) = (Vec::new(), data.to_vec());
+    wire::vlan::push(&mut again, &frame[4..], id);
+    expected[14] &= 0x0f;
+    if !id.is_tagged() {
+        expected.drain(12..16);
+    }
+    assert_eq!(again, expected);
 }

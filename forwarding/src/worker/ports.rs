@@ -1,0 +1,242 @@
+//! Maps one thread's interfaces onto its sockets.
+//!
+//! A device has one port, whatever the number of its VLANs. Tags are removed and added here, so the pipeline sees only
+//! untagged frames. The interface counters are also kept here.
+
+use std::io;
+use std::os::fd::BorrowedFd;
+use std::sync::Arc;
+
+use ahash::HashSet;
+use types::{DropReason, Giid, MacAddr, VlanId};
+
+use crate::fabric::LinkRelay;
+use crate::io::port::{Flushed, Offload, Port, Tagger};
+use crate::model::plan::PortIndex;
+use crate::stats::counters::InterfaceCounters;
+
+/// The frames that a device must receive besides those for its own MAC address.
+pub(crate) struct ReceiveFilter {
+    pub(crate) macs: Vec<MacAddr>,
+    pub(crate) is_trunk: bool,
+}
+
+/// The port of one device.
+pub(crate) struct DevicePort {
+    pub(crate) port: Box<dyn Port>,
+    accepted: HashSet<MacAddr>,
+    /// Sorted by VLAN.
+    interfaces: Vec<(VlanId, PortIndex)>,
+    /// The interface and length of each frame since the last flush, if the device has several interfaces.
+    queued: Vec<(PortIndex, usize)>,
+}
+
+impl DevicePort {
+    pub(crate) fn new(port: Box<dyn Port>) -> Self {
+        Self {
+            port,
+            accepted: HashSet::default(),
+            interfaces: Vec::new(),
+            queued: Vec::new(),
+        }
+    }
+
+    /// Widens the receive filter.
+    pub(crate) fn accept(&mut self, filter: &ReceiveFilter) -> io::Result<()> {
+        if filter.is_trunk {
+            self.port.accept_tagged()?;
+        }
+        for mac in &filter.macs {
+            if !self.accepted.contains(mac) {
+                self.port.accept(*mac)?;
+                self.accepted.insert(*mac);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The source of a device's port in a new plan.
+pub(crate) enum PortChange {
+    /// The port at this position of the old plan stays open.
+    Keep(usize, ReceiveFilter),
+    Open(DevicePort),
+}
+
+/// One VLAN of a device.
+pub(crate) struct InterfacePort {
+    pub(crate) giid: Giid,
+    /// The position of its device.
+    pub(crate) device: usize,
+    pub(crate) vlan: VlanId,
+    pub(crate) counters: Arc<InterfaceCounters>,
+    /// Present on a shared interface.
+    pub(crate) relay: Option<LinkRelay>,
+}
+
+/// The ports of a plan.
+pub(crate) struct PortLayout {
+    pub(crate) devices: Vec<PortChange>,
+    /// In the order of [`PortIndex`].
+    pub(crate) interfaces: Vec<InterfacePort>,
+}
+
+/// All ports of one thread.
+#[derive(Default)]
+pub(crate) struct Ports {
+    pub(crate) devices: Vec<DevicePort>,
+    interfaces: Vec<InterfacePort>,
+    tagger: Tagger,
+    /// Frames that reached no port since the last flush.
+    lost: Flushed,
+}
+
+impl Ports {
+    pub(crate) fn new(layout: PortLayout) -> Self {
+        let mut ports = Self::default();
+        ports.change(layout);
+        ports
+    }
+
+    /// Applies a layout after a flush. Returns the ports that it no longer uses.
+    pub(crate) fn change(&mut self, layout: PortLayout) -> Vec<Box<dyn Port>> {
+        let mut old: Vec<_> = self.devices.drain(..).map(Some).collect();
+        let devices = layout
+            .devices
+            .into_iter()
+            .filter_map(|change| match change {
+                PortChange::Open(device) => Some(device),
+                PortChange::Keep(position, filter) => {
+                    let mut device = old.get_mut(position)?.take()?;
+                    device.interfaces.clear();
+                    if let Err(error) = device.accept(&filter) {
+                        tracing::warn!(%error, "cannot change the receive filter of a device");
+                    }
+                    Some(device)
+                }
+            });
+        self.devices = devices.collect();
+        self.interfaces = layout.interfaces;
+        for (index, interface) in self.interfaces.iter().enumerate() {
+            if let Some(device) = self.devices.get_mut(interface.device) {
+                device.interfaces.push((interface.vlan, PortIndex(index)));
+            }
+        }
+        for device in &mut self.devices {
+            device.interfaces.sort_unstable();
+        }
+        old.into_iter().flatten().map(|it| it.port).collect()
+    }
+
+    pub(crate) fn interface(&self, index: PortIndex) -> Option<&InterfacePort> {
+        self.interfaces.get(index.0)
+    }
+
+    /// Finds the interface of a received frame, counts the frame, and copies it to the other node if that uses this link.
+    pub(crate) fn received(
+        &mut self,
+        (device, vlan): (usize, VlanId),
+        frame: &[u8],
+        offload: Offload,
+    ) -> Option<PortIndex> {
+        let known = &self.devices.get(device)?.interfaces;
+        let (_, index) = *known.get(known.binary_search_by_key(&vlan, |(it, _)| *it).ok()?)?;
+        let interface = self.interfaces.get_mut(index.0)?;
+        interface.counters.rx_packets.add(1);
+        interface.counters.rx_bytes.add(frame.len() as u64);
+        if let Some(relay) = &mut interface.relay
+            && relay.peer_wants(frame)
+            && !relay.carry(frame, offload)
+        {
+            interface.counters.tx_drops.add(1);
+            self.lost.refused += 1;
+        }
+        Some(index)
+    }
+
+    /// Queues an untagged frame for the next flush.
+    pub(crate) fn queue(&mut self, egress: PortIndex, frame: &[u8], offload: Offload) {
+        let found = self
+            .interfaces
+            .get_mut(egress.0)
+            .and_then(|it| Some((self.devices.get_mut(it.device)?, it)));
+        let Some((device, interface)) = found else {
+            self.lost.down += 1;
+            return;
+        };
+        if let Some(relay) = interface.relay.as_mut().filter(|it| it.is_borrowed()) {
+            let is_sent = relay.carry(frame, offload);
+            self.lost.refused += u64::from(!is_sent);
+            return count_sent(&interface.counters, frame.len(), is_sent);
+        }
+        if device.interfaces.len() > 1 {
+            device.queued.push((egress, frame.len()));
+        }
+        self.tagger
+            .queue(device.port.as_mut(), interface.vlan, frame, offload);
+    }
+
+    /// Sends all queued frames. Returns the drops since the last call.
+    pub(crate) fn flush(&mut self) -> [(DropReason, u64); 2] {
+        let mut lost = std::mem::take(&mut self.lost);
+        let counters = |index: PortIndex| self.interfaces.get(index.0).map(|it| &it.counters);
+        for device in &mut self.devices {
+            let flushed = device.port.flush();
+            lost.refused += flushed.refused;
+            lost.down += flushed.down;
+            if let [(_, only)] = *device.interfaces
+                && flushed != Flushed::default()
+                && let Some(counters) = counters(only)
+            {
+                counters.tx_packets.add(flushed.packets);
+                counters.tx_bytes.add(flushed.bytes);
+                counters.tx_drops.add(flushed.refused + flushed.down);
+            }
+            // A port reports only totals. A full queue refuses the last frames, so their interfaces get the drops.
+            for (number, (index, length)) in (0..).zip(device.queued.drain(..)) {
+                if let Some(counters) = counters(index) {
+                    count_sent(counters, length, number < flushed.packets);
+                }
+            }
+        }
+        [
+            (DropReason::EgressFull, lost.refused),
+            (DropReason::EgressDown, lost.down),
+        ]
+    }
+
+    /// Returns the frames that the kernel dropped since the last call, and counts them for the lowest VLAN of their device.
+    pub(crate) fn missed(&mut self) -> u64 {
+        let mut total = 0;
+        for device in &mut self.devices {
+            let missed = device.port.missed();
+            if let Some(first) = device
+                .interfaces
+                .first()
+                .and_then(|(_, it)| self.interfaces.get(it.0))
+            {
+                first.counters.rx_drops.add(missed);
+            }
+            total += missed;
+        }
+        total
+    }
+
+    /// The descriptors that become readable when frames arrive.
+    pub(crate) fn poll_fds(&self) -> Vec<BorrowedFd<'_>> {
+        let mut all = Vec::new();
+        for device in &self.devices {
+            device.port.poll_fds(&mut all);
+        }
+        all
+    }
+}
+
+fn count_sent(counters: &InterfaceCounters, length: usize, is_sent: bool) {
+    if is_sent {
+        counters.tx_packets.add(1);
+        counters.tx_bytes.add(length as u64);
+    } else {
+        counters.tx_drops.add(1);
+    }
+}
