@@ -21,4 +21,7 @@ pub mod sandbox;
 pub mod sys;
 pub mod topology;
 pub mod traffic;
+pub mod trunk;
 pub mod zebra;
+
+pub use trunk::Trunk;

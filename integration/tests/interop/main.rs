@@ -38,6 +38,7 @@ const SUITES: &[Suite] = &[
     ("differential", gateway::differential::CASES),
     ("capacity", gateway::capacity::CASES),
     ("uplinks", gateway::uplinks::CASES),
+    ("trunks", gateway::trunks::CASES),
     ("link_layer", gateway::link_layer::CASES),
     ("frr", frr::CASES),
     ("observe", observe::CASES),

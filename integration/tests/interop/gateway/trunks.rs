@@ -1,0 +1,168 @@
+//! VLAN trunks at each fast path level: isolation, changes under traffic, `enforced-mss` and failover.
+
+use std::net::{Ipv4Addr, TcpStream};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use integration::routes::Probe;
+use integration::sockets::{
+    bulk, connect, frames_at, listener, receive, stays_silent, there_and_back, udp,
+};
+use integration::{Files, Pair, wait};
+use lab::Trunk;
+use lab::harness::{Case, case};
+use lab::host::Host;
+use lab::sandbox::Sandbox;
+use lab::topology::pair_witness::{SERVER, Side, WAN_ADDRESS};
+use types::VlanId;
+
+use super::run;
+use crate::TANDEM;
+
+pub(crate) const CASES: &[Case] = &[case!(in_user_space), case!(with_tc), case!(with_xdp)];
+
+fn in_user_space(sandbox: &Sandbox) -> Result<()> {
+    scenario(sandbox, "off")
+}
+
+fn with_tc(sandbox: &Sandbox) -> Result<()> {
+    scenario(sandbox, "tc")
+}
+
+fn with_xdp(sandbox: &Sandbox) -> Result<()> {
+    scenario(sandbox, "xdp")
+}
+
+const fn address(vlan: u8) -> Ipv4Addr {
+    Ipv4Addr::new(198, 19, vlan, 100)
+}
+
+/// Commits a VLAN on the LAN device, and returns a host in it.
+fn add_vlan(pair: &Pair, trunk: &Trunk, vlan: u8, tenant: &str) -> Result<Host> {
+    let settings = [
+        format!("vlan {vlan}"),
+        format!("tenant {tenant}"),
+        format!("address 198.19.{vlan}.1 prefix-length 24"),
+        "enforced-mss 1200".to_owned(),
+    ];
+    let mut lines = vec![format!("tenant {tenant}")];
+    for node in ["a", "b"] {
+        lines.extend(settings.iter().map(|it| {
+            format!("router pair node {node} device-interface lan network-interface v{vlan} {it}")
+        }));
+    }
+    pair.configure(
+        Side::A,
+        &lines.iter().map(String::as_str).collect::<Vec<_>>(),
+    )?;
+    pair.both_run_the_same()?;
+    let host = trunk.host(&pair.network.switch, &format!("v{vlan}"), vlan.into())?;
+    run(
+        &host,
+        &format!("ip address add {}/24 dev lan0", address(vlan)),
+    )?;
+    run(&host, &format!("ip route add default via 198.19.{vlan}.1"))?;
+    Ok(host)
+}
+
+fn connection(from: &Host, to: &Host, address: Ipv4Addr) -> Result<(TcpStream, TcpStream)> {
+    let listener = listener(to, address.into())?;
+    let mut client = connect(from, listener.local_addr()?)?;
+    let (mut server, _) = listener.accept()?;
+    server.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
+    bulk(&mut client, &mut server)?;
+    for end in [&client, &server] {
+        let mss = socket2::SockRef::from(end).tcp_mss()?;
+        ensure!((1100..=1200).contains(&mss), "MSS {mss}");
+    }
+    Ok((client, server))
+}
+
+fn scenario(sandbox: &Sandbox, level: &str) -> Result<()> {
+    let edit = |name: &str, text: &str| super::with_fast_path(level, name, text);
+    let (mut pair, active) = Pair::start_all(
+        sandbox,
+        TANDEM,
+        Files {
+            edit: &edit,
+            ..Files::default()
+        },
+    )?;
+    pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
+    pair.network.take_redirected()?;
+    let trunk = Trunk::new(&pair.network.switch, "lan", &[10, 20, 30])?;
+
+    let probe = Probe::start(&pair, SERVER.into())?;
+    let since = probe.is_answered()?;
+    let staff = add_vlan(&pair, &trunk, 10, "lan")?;
+    let servers = add_vlan(&pair, &trunk, 20, "lan")?;
+    let guest = add_vlan(&pair, &trunk, 30, "guest")?;
+    let lost = probe.lost(since)?;
+    ensure!(lost == 0, "adding VLANs lost {lost} packets");
+    drop(probe);
+
+    // Large frames towards a VLAN need their offsets moved by the tag.
+    run(&pair.network.server, "ethtool -K wan0 tx on tso on gso on")?;
+    let mut connections = [
+        connection(&staff, &pair.network.server, SERVER)?,
+        connection(&staff, &servers, address(20))?,
+    ];
+    let inside = udp(&staff, address(10).into())?;
+    udp(&guest, address(30).into())?.send_to(b"x", inside.local_addr()?)?;
+    wait::until_true("a denial", || {
+        Ok(pair.dropped(active, "access-denied")? == 1)
+    })?;
+    stays_silent(&inside, Duration::from_millis(200))?;
+    a_flow_matches_only_in_its_vlan(&pair, active, &staff)?;
+
+    pair.verdict(active, "protected")?;
+    pair.copied(2)?;
+    pair.fail(active)?;
+    connections
+        .iter_mut()
+        .try_for_each(|(client, server)| bulk(client, server))
+}
+
+/// Replays a frame of an established flow with other tags.
+fn a_flow_matches_only_in_its_vlan(pair: &Pair, active: Side, staff: &Host) -> Result<()> {
+    let (client, server) = (
+        udp(staff, address(10).into())?,
+        udp(&pair.network.server, SERVER.into())?,
+    );
+    for _ in 0..20 {
+        there_and_back(&client, &server, 100, WAN_ADDRESS.into())?;
+    }
+    let tap = std::net::UdpSocket::from(staff.run(|| lab::sys::frame_receiver("lan0"))??);
+    tap.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
+    client.send_to(b"replayed", server.local_addr()?)?;
+    receive(&server)?;
+    let frame = wait::until("the frame", || {
+        let mut frame = vec![0; 2000];
+        let length = tap.recv(&mut frame)?;
+        frame.truncate(length);
+        Ok(frame.ends_with(b"replayed").then_some(frame))
+    })?;
+    let mut link = frames_at(&pair.network.client, "lan0")?;
+    let mut send = |tags: &[u16]| -> Result<()> {
+        let tagged = tags.iter().fold(frame.clone(), |frame, tag| {
+            let mut out = Vec::new();
+            wire::vlan::push(&mut out, &frame, VlanId(*tag));
+            out
+        });
+        Ok(link
+            .send_to(&tagged, None)
+            .context("no room for the frame")??)
+    };
+    // The inner tag comes first. 0xa000 is a priority tag.
+    for tags in [&[][..], &[30], &[99], &[10, 30], &[30, 10], &[10, 0xa000]] {
+        send(tags)?;
+        stays_silent(&server, Duration::from_millis(150))
+            .with_context(|| format!("tags {tags:?}"))?;
+    }
+    wait::until_true("the unknown VLAN", || {
+        Ok(pair.dropped(active, "unknown-vlan")? > 0)
+    })?;
+    send(&[0xa000 | 0x00a])?;
+    ensure!(receive(&server)?.0 == b"replayed");
+    Ok(())
+}
