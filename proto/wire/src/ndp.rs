@@ -7,6 +7,11 @@ use types::MacAddr;
 
 use crate::bytes::{array, byte};
 
+/// The multicast group of all nodes on a link.
+pub const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
+/// The multicast group of all routers on a link.
+pub const ALL_ROUTERS: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 2);
+
 pub(crate) const ROUTER_SOLICITATION: u8 = 133;
 /// The ICMPv6 type of a Neighbor Solicitation (RFC 4861 §4.3).
 pub const NEIGHBOR_SOLICITATION: u8 = 135;

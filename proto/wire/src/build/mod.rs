@@ -7,6 +7,7 @@ mod fragments;
 mod icmp_error;
 mod ndp;
 mod remake;
+mod router_advertisement;
 mod tcp;
 mod vrrp;
 
@@ -30,6 +31,7 @@ pub use ndp::{
     neighbor_advertisement, neighbor_solicitation, neighbor_solicitation_to, unsolicited_na,
 };
 pub use remake::{Remade, Segment, remake};
+pub use router_advertisement::{PrefixInformation, RouterAdvertisement, router_advertisement};
 pub(crate) use tcp::tcp_request;
 pub use tcp::{tcp_reset, tcp_syn};
 pub use vrrp::{TooManyAddresses, vrrp_advertisement_v4, vrrp_advertisement_v6, vrrp_unicast};

@@ -8,11 +8,9 @@ use types::{MacAddr, Protocol};
 use super::{Covers, Envelope, TOS_CONTROL};
 use crate::icmp;
 use crate::ndp::{
-    FLAG_OVERRIDE, FLAG_ROUTER, FLAG_SOLICITED, NEIGHBOR_ADVERTISEMENT, NEIGHBOR_SOLICITATION,
-    NONCE, SOURCE_LINK_LAYER, Station, TARGET_LINK_LAYER,
+    ALL_NODES, FLAG_OVERRIDE, FLAG_ROUTER, FLAG_SOLICITED, NEIGHBOR_ADVERTISEMENT,
+    NEIGHBOR_SOLICITATION, NONCE, SOURCE_LINK_LAYER, Station, TARGET_LINK_LAYER,
 };
-
-const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
 
 /// Asks the group of `target` who has it. With an unspecified sender address it is a probe for
 /// duplicates and carries no MAC address (RFC 4861 §4.3).

@@ -1,0 +1,224 @@
+//! Builds router advertisements (RFC 4861 §4.2), with a router preference (RFC 4191) and DNS options (RFC 8106).
+
+use std::cmp::Ordering;
+use std::net::Ipv6Addr;
+
+use types::{MacAddr, Protocol};
+
+use super::{Covers, Envelope, TOS_CONTROL, TTL};
+use crate::icmp;
+use crate::ndp::{SOURCE_LINK_LAYER, Station};
+
+const ROUTER_ADVERTISEMENT: u8 = 134;
+const PREFIX_INFORMATION: u8 = 3;
+const MTU: u8 = 5;
+const RDNSS: u8 = 25;
+const DNSSL: u8 = 31;
+const ON_LINK: u8 = 0x80;
+const AUTONOMOUS: u8 = 0x40;
+/// The longest message that fits the minimum MTU. Hosts discard fragmented advertisements (RFC 6980).
+const MAX_LEN: usize = 1_280 - 40;
+
+/// The contents of a router advertisement.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct RouterAdvertisement {
+    /// How long the sender is a default router.
+    pub lifetime_s: u16,
+    /// The router preference, compared with medium.
+    pub preference: Ordering,
+    /// The M flag.
+    pub managed: bool,
+    /// The O flag.
+    pub other_config: bool,
+    /// The MTU of the link.
+    pub mtu: u16,
+    /// The on-link prefixes.
+    pub prefixes: Vec<PrefixInformation>,
+    /// Recursive DNS servers, each with its lifetime in seconds.
+    pub dns_servers: Vec<(Ipv6Addr, u32)>,
+    /// DNS search domains, each with its lifetime in seconds. Invalid names are left out.
+    pub search_domains: Vec<(String, u32)>,
+}
+
+/// An on-link prefix. Hosts configure addresses in it if its length is 64.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct PrefixInformation {
+    /// The prefix, without host bits.
+    pub network: Ipv6Addr,
+    /// Its length in bits.
+    pub length: u8,
+    /// The valid lifetime.
+    pub valid_s: u32,
+    /// The preferred lifetime.
+    pub preferred_s: u32,
+}
+
+/// Passes `advertisement` to `each`, in several frames if the options do not fit one (RFC 4861 §6.2.3).
+pub fn router_advertisement(
+    from: Station,
+    to: Station,
+    advertisement: &RouterAdvertisement,
+    mut each: impl FnMut(&[u8]),
+) {
+    let envelope = Envelope {
+        dst_mac: to.mac,
+        src_mac: from.mac,
+        src: from.ip.into(),
+        dst: to.ip.into(),
+        protocol: Protocol::ICMPV6,
+        tos: TOS_CONTROL,
+        ttl: 255,
+    };
+    let mut emit = |message: &[u8]| {
+        let mut frame = Vec::new();
+        envelope.write(u16::try_from(message.len()).ok()?, &mut frame)?;
+        frame.extend_from_slice(message);
+        envelope.seal(icmp::CHECKSUM, Covers::PseudoHeader, &mut frame)?;
+        each(&frame);
+        Some(())
+    };
+    let mut message = advertisement.header(from.mac);
+    let header_len = message.len();
+    for option in advertisement.options() {
+        if message.len() + option.len() > MAX_LEN {
+            emit(&message);
+            message.truncate(header_len);
+        }
+        message.extend(option);
+    }
+    emit(&message);
+}
+
+impl RouterAdvertisement {
+    /// The part that every frame repeats.
+    fn header(&self, mac: MacAddr) -> Vec<u8> {
+        let preference = match self.preference {
+            Ordering::Less => 0x18,
+            Ordering::Equal => 0,
+            Ordering::Greater => 0x08,
+        };
+        let flags = u8::from(self.managed) << 7 | u8::from(self.other_config) << 6 | preference;
+        let mut header = vec![ROUTER_ADVERTISEMENT, 0, 0, 0, TTL, flags];
+        header.extend(self.lifetime_s.to_be_bytes());
+        // Reachable Time and Retrans Timer are unspecified.
+        header.extend([0; 8]);
+        header.extend(option(SOURCE_LINK_LAYER, &[&mac.0]));
+        header.extend(option(MTU, &[&[0; 4], &self.mtu.to_be_bytes()]));
+        header
+    }
+
+    fn options(&self) -> Vec<Vec<u8>> {
+        let prefixes = self.prefixes.iter().map(|it| {
+            let flags = if it.length == 64 {
+                ON_LINK | AUTONOMOUS
+            } else {
+                ON_LINK
+            };
+            let (valid, preferred) = (it.valid_s.to_be_bytes(), it.preferred_s.to_be_bytes());
+            option(
+                PREFIX_INFORMATION,
+                &[
+                    &[it.length, flags],
+                    &valid,
+                    &preferred,
+                    &[0; 4],
+                    &it.network.octets(),
+                ],
+            )
+        });
+        let servers = dns_options(RDNSS, &self.dns_servers, |server| {
+            Some(server.octets().to_vec())
+        });
+        let domains = dns_options(DNSSL, &self.search_domains, |name| encode_name(name));
+        prefixes.chain(servers).chain(domains).collect()
+    }
+}
+
+/// Entries with one lifetime share an option, because hosts keep only the order within an option. Four names always fit a frame.
+fn dns_options<T>(
+    kind: u8,
+    entries: &[(T, u32)],
+    encode: impl Fn(&T) -> Option<Vec<u8>>,
+) -> Vec<Vec<u8>> {
+    let groups = entries
+        .chunk_by(|a, b| a.1 == b.1)
+        .flat_map(|group| group.chunks(4));
+    let options = groups.filter_map(|group| {
+        let lifetime = group.first()?.1.to_be_bytes();
+        let body: Vec<u8> = group
+            .iter()
+            .filter_map(|(entry, _)| encode(entry))
+            .flatten()
+            .collect();
+        (!body.is_empty()).then(|| option(kind, &[&[0; 2], &lifetime, &body]))
+    });
+    options.collect()
+}
+
+/// RFC 1035 §3.1.
+fn encode_name(name: &str) -> Option<Vec<u8>> {
+    let mut encoded = Vec::new();
+    for label in name.split_terminator('.') {
+        encoded.push(
+            u8::try_from(label.len())
+                .ok()
+                .filter(|length| (1..64).contains(length))?,
+        );
+        encoded.extend(label.bytes());
+    }
+    encoded.push(0);
+    (2..256).contains(&encoded.len()).then_some(encoded)
+}
+
+/// Pads an option to a multiple of eight bytes.
+fn option(kind: u8, fields: &[&[u8]]) -> Vec<u8> {
+    let body = fields.concat();
+    let units = (2 + body.len()).div_ceil(8);
+    let mut option = vec![kind, u8::try_from(units).unwrap_or(u8::MAX)];
+    option.extend(body);
+    option.resize(units * 8, 0);
+    option
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_router_advertisement_is_split_at_the_minimum_mtu() {
+        let mac = MacAddr([2, 0, 0, 0, 0, 1]);
+        let station = Station {
+            mac,
+            ip: mac.link_local(),
+        };
+        let prefix = |subnet| PrefixInformation {
+            network: Ipv6Addr::new(0x2001, 0xdb8, subnet, 0, 0, 0, 0, 0),
+            length: 64,
+            valid_s: 2,
+            preferred_s: 1,
+        };
+        let advertisement = RouterAdvertisement {
+            lifetime_s: 1_800,
+            preference: Ordering::Less,
+            managed: false,
+            other_config: true,
+            mtu: 1_500,
+            prefixes: (0..50).map(prefix).collect(),
+            dns_servers: Vec::new(),
+            search_domains: vec![("a.example".into(), 9), ("a..b".into(), 9)],
+        };
+        let mut options = Vec::new();
+        router_advertisement(station, station, &advertisement, |frame| {
+            let Ok(crate::Frame::Ip(ip)) = crate::packet::parse(frame) else {
+                panic!("{frame:?}")
+            };
+            assert!(ip.ip_len() <= 1_280 && ip.is_intact(frame));
+            assert_eq!(ip.l4(frame)[4..8], [64, 0x58, 7, 8]);
+            options.extend_from_slice(&ip.l4(frame)[32..]);
+        });
+        assert_eq!(
+            options[50 * 32..],
+            *b"\x1f\x03\0\0\0\0\0\x09\x01a\x07example\0\0\0\0\0\0"
+        );
+    }
+}
