@@ -70,16 +70,19 @@ pub use io::device::{
     Device, DeviceError, Driver, LinkState, bytes_at, check as check_device, driver, speed,
 };
 pub use io::port::PortKind;
+pub use io::punt_socket::PuntSocket;
 pub use model::error::ReconfigureError;
 pub use model::error::{StartError, Stopped};
 pub use model::event::Event;
 pub use model::plan::{InterfacePlan, Plan, Vlans};
 pub use model::routing::{NextHops, Routing, Speaker};
+pub use neighbors::advertiser::{Advertiser, AdvertiserPlan};
 pub use neighbors::conflicts::AddressConflict;
 pub use neighbors::table::NeighborKey;
 pub use neighbors::table::NeighborMap;
 pub use peers::{Count, KnownPath, PathCounters, Peers, RECOVERY_BOUNDS};
-pub use pipeline::Outcome;
+pub use pipeline::{Outcome, flow_of};
 pub use shard::reader::TableReader;
 pub use shard::reader::{SessionRow, Volumes};
 pub use shard::replicate::{RepairCounts, TableReport};
+pub use state::punt::{PuntCandidate, PuntPath, PuntService, PuntVerdict, Punted, Subscription};

@@ -58,7 +58,7 @@ impl Handle {
         ConfigHandle(&self.0)
     }
 
-    /// Exchanges routing protocol packets with FRR.
+    /// Receives and sends the packets of local services.
     pub fn punt(&self) -> PuntHandle {
         PuntHandle(Arc::clone(&self.0))
     }

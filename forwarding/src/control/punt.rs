@@ -1,69 +1,115 @@
-//! Carries routing protocol packets between a network-interface and its punt interface, the veth
-//! that FRR uses.
+//! The interface between local services and the punt path.
 //!
 //! ```text
-//!  session processors ──BGP, OSPF, BFD──► queue ──► veth ──► the kernel of the routing stack's namespace
-//!  first session processor ◄── hand-over ◄────────── veth ◄──┘
+//!  session processors ─► filter ─► rate limit ─► queue ─► subscriber, or FRR's punt interface
+//!  first session processor ◄──────── hand-over queue ◄────────┘
 //! ```
 //!
-//! Both queues tail-drop as `queue-full`. The protocols retransmit, and a flood cannot delay
-//! forwarded packets.
+//! Both queues tail-drop as `queue-full`, so a slow service cannot delay forwarded packets.
 
 use std::io;
-use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
-use runtime::Mailbox;
 use runtime::mailbox::mailbox;
-use tokio::io::Interest;
-use tokio::net::UnixDatagram;
-use types::Giid;
+use types::{DropReason, Giid};
+use wire::Frame;
+use wire::packet::parse;
 
 use crate::control::context::Context;
-use crate::io::port::{BATCH, Offload, Port, RawSocket, RxBatch};
+use crate::io::port::{BATCH, Offload};
+use crate::io::punt_socket::PuntSocket;
+use crate::model::plan::Topology;
 use crate::state::outbox::Stage;
+use crate::state::punt::{PuntService, Subscription};
 
-/// Frames that may wait for a twin: more than a TCP window of a full table.
+/// Frames that may wait for a punt interface: more than the TCP window of a full BGP table.
 const FRAMES: usize = 1024;
 
-/// The data plane's end of a punt interface.
+/// The data plane's end of one of FRR's punt interfaces.
 pub struct PuntPort {
     interface: Giid,
-    port: RawSocket,
-    /// The port's socket once more, to wait for.
-    socket: OwnedFd,
+    socket: PuntSocket,
 }
 
 impl PuntPort {
-    /// Opens the device `ifindex` of the calling thread's network namespace, whose other end stands for `interface`.
+    /// Opens the device `ifindex` as [`PuntSocket::open`] does. Its peer represents `interface`.
     pub fn open(interface: Giid, ifindex: u32) -> io::Result<Self> {
-        let port = RawSocket::open(ifindex, None)?;
-        let mut sockets = Vec::new();
-        port.poll_fds(&mut sockets);
-        let socket = sockets.first().ok_or(io::ErrorKind::NotFound)?;
         Ok(Self {
             interface,
-            socket: socket.try_clone_to_owned()?,
-            port,
+            socket: PuntSocket::open(ifindex)?,
         })
     }
 }
 
-/// Exchanges routing protocol packets with FRR. It is owned, so that it can move into a task.
+/// Receives and sends the packets of local services. It is owned, so that it can move into a task.
+#[derive(Clone)]
 pub struct PuntHandle(pub(super) Arc<Context>);
 
 impl PuntHandle {
-    /// Carries frames to `twin` and from it, until this is dropped or the interface has another one.
+    /// Subscribes to `service`. Routing protocols use [`Self::serve`] instead.
+    pub fn subscribe(&self, service: PuntService) -> Subscription {
+        self.0.shared.punt.subscribe(service)
+    }
+
+    /// The running plan, with the devices' MAC addresses and MTUs.
+    pub fn topology(&self) -> Arc<Topology> {
+        Arc::clone(&self.0.live.load().topology)
+    }
+
+    /// Whether `interface` is unshared, or this node is active on it.
+    pub fn is_active(&self, interface: Giid) -> bool {
+        let live = self.0.live.load();
+        live.topology
+            .by_giid(interface)
+            .is_some_and(|it| !it.plan.shared || self.0.gates.of(it.plan.group).role().is_some())
+    }
+
+    /// Sends an untagged frame on `interface`, in either role.
+    pub fn send_frame(&self, interface: Giid, frame: &[u8]) {
+        self.send((interface, Stage::Verbatim), (frame, Offload::None));
+    }
+
+    /// Routes the IP packet in `frame`, and sets its MAC addresses.
+    ///
+    /// A source that is not a router address is replaced by the egress interface's address. The standby drops packets from
+    /// virtual addresses.
+    pub fn send_routed(&self, frame: &[u8], offload: Offload) {
+        let topology = self.topology();
+        let home = match parse(frame) {
+            Ok(Frame::Ip(ip)) => topology
+                .own(ip.src)
+                .and_then(|own| topology.interface(own.port)),
+            Ok(Frame::Arp(_)) | Err(_) => None,
+        };
+        if let Some(interface) = home.or(topology.interfaces.first()) {
+            self.send((interface.plan.giid, Stage::Routed), (frame, offload));
+        }
+    }
+
+    /// Counts a packet that a local service has dropped.
+    pub fn count_drop(&self, reason: DropReason) {
+        if let Some(worker) = self.0.pool.load().workers.first() {
+            worker.counters.drops.count(reason);
+        }
+    }
+
+    /// Leaves half of the hand-over queue to routing protocols and forwarded packets.
+    fn send(&self, target: (Giid, Stage), frame: (&[u8], Offload)) {
+        let pool = self.0.pool.load();
+        let queue = pool.workers.first().map(|worker| &worker.peer.queue);
+        if queue.is_some_and(|queue| queue.len() < queue.capacity() / 2) {
+            self.0.inject(target, frame, self.0.factory.clock.now());
+        } else {
+            self.count_drop(DropReason::QueueFull);
+        }
+    }
+
+    /// Carries routing protocol packets to and from `punt_port`, until the future is dropped or the interface gets another port.
     pub async fn serve(self, punt_port: PuntPort) -> io::Result<()> {
         let PuntPort {
             interface,
-            mut port,
-            socket,
+            mut socket,
         } = punt_port;
-        // The runtime has no type for packet sockets; nothing is asked of this one but when to read.
-        let socket = std::os::unix::net::UnixDatagram::from(socket);
-        socket.set_nonblocking(true)?;
-        let socket = UnixDatagram::from_std(socket)?;
         let (outlet, mut frames) = mailbox(FRAMES);
         self.0.shared.punt_queues.rcu(|punt_queues| {
             let mut punt_queues = Arc::unwrap_or_clone(Arc::clone(punt_queues));
@@ -71,52 +117,26 @@ impl PuntHandle {
             punt_queues
         });
         drop(outlet);
-        let mut batch = RxBatch::default();
+        let inject = |frame: &mut [u8], offload| {
+            self.0.inject(
+                (interface, Stage::Spoken),
+                (frame, offload),
+                self.0.factory.clock.now(),
+            );
+        };
         loop {
             // Cancel safe: both only wait, and a frame is taken when its branch wins.
             tokio::select! {
-                frame = frames.next() => match frame {
-                    Some(first) => deliver(first, &mut frames, &mut port),
-                    None => return Ok(()),
-                },
-                fetched = socket.async_io(Interest::READABLE, || fetch(&mut port, &mut batch)) => {
-                    fetched?;
-                    self.send_on(interface, &mut batch);
+                first = frames.next() => {
+                    let Some(first) = first else { return Ok(()) };
+                    let rest = core::iter::from_fn(|| frames.try_next());
+                    for (frame, offload) in core::iter::once(first).chain(rest).take(BATCH) {
+                        socket.send(&frame, offload);
+                    }
                 }
+                received = socket.receive(inject) => received?,
             }
             tokio::task::yield_now().await;
         }
     }
-
-    fn send_on(&self, interface: Giid, batch: &mut RxBatch) {
-        let now = self.0.factory.clock.now();
-        for index in 0..batch.len() {
-            if let Some((frame, offload)) = batch.frame(index) {
-                self.0
-                    .inject((interface, Stage::Spoken), (frame, offload), now);
-            }
-        }
-        batch.clear();
-    }
-}
-
-/// A twin that is set down says so once, by an error that ends nothing.
-fn fetch(port: &mut RawSocket, batch: &mut RxBatch) -> io::Result<()> {
-    if port.receive(batch).is_ok() && batch.is_empty() {
-        return Err(io::ErrorKind::WouldBlock.into());
-    }
-    Ok(())
-}
-
-fn deliver(
-    first: (Vec<u8>, Offload),
-    rest: &mut Mailbox<(Vec<u8>, Offload)>,
-    port: &mut RawSocket,
-) {
-    let rest = core::iter::from_fn(|| rest.try_next());
-    for (frame, offload) in core::iter::once(first).chain(rest).take(BATCH) {
-        port.queue(&frame, offload);
-    }
-    // What a twin without a carrier refuses is lost as on a cable.
-    let _counted_nowhere = port.flush();
 }

@@ -107,6 +107,7 @@ pub fn accepted_macs(plan: &InterfacePlan) -> Vec<MacAddr> {
         if let IpAddr::V6(v6) = address {
             macs.push(MacAddr::multicast_v6(solicited_node(v6)));
             macs.push(all_nodes);
+            macs.push(MacAddr::multicast_v6(wire::ndp::ALL_ROUTERS));
         }
     }
     macs.sort_unstable();
@@ -143,6 +144,7 @@ mod tests {
                 "01:00:5e:00:00:05",
                 "01:00:5e:00:00:06",
                 "33:33:00:00:00:01",
+                "33:33:00:00:00:02",
                 "33:33:00:00:00:05",
                 "33:33:00:00:00:06",
                 "33:33:ff:00:00:01",

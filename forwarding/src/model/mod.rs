@@ -4,3 +4,4 @@ pub(crate) mod error;
 pub(crate) mod event;
 pub mod plan;
 pub(crate) mod routing;
+mod scope;

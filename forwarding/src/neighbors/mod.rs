@@ -1,5 +1,6 @@
 //! On-link state: resolved neighbours, address conflicts, gateway probes and multicast membership.
 
+pub(crate) mod advertiser;
 pub(crate) mod conflicts;
 pub(crate) mod gateway_probes;
 pub(crate) mod multicast;

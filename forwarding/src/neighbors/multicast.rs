@@ -1,4 +1,4 @@
-//! Sends IGMP and MLD reports, so that snooping switches deliver neighbour solicitations, VRRP and OSPF.
+//! Sends IGMP and MLD reports, so that snooping switches deliver neighbour and router solicitations, VRRP and OSPF.
 //!
 //! Both nodes report, from the device's own MAC address: the standby needs the groups at the moment of a takeover.
 
@@ -9,6 +9,7 @@ use std::time::Duration;
 use types::net::solicited_node;
 use types::{Giid, Instant};
 use wire::membership::{igmp_report, mld_report};
+use wire::ndp::ALL_ROUTERS;
 
 use crate::model::plan::Interface;
 
@@ -85,6 +86,7 @@ fn groups(interface: &Interface) -> BTreeSet<IpAddr> {
             IpAddr::V4(_) => groups.extend(ROUTER_GROUPS.map(|it| IpAddr::from([224, 0, 0, it]))),
             IpAddr::V6(ip) => {
                 groups.insert(solicited_node(ip).into());
+                groups.insert(ALL_ROUTERS.into());
                 groups.extend(
                     ROUTER_GROUPS
                         .map(|it| IpAddr::V6(Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, it.into()))),

@@ -86,14 +86,17 @@ impl<O: Outbox> Pipeline<'_, O> {
             } => {
                 let mac = target_mac.unwrap_or(ip.src_mac);
                 self.claimed(interface, IpAddr::V6(target), mac);
-                let ours = self.env.topology.own(IpAddr::V6(target)).is_some();
+                let ours = self
+                    .env
+                    .topology
+                    .own_on(interface, IpAddr::V6(target))
+                    .is_some();
                 if let (Some(kind), false) = (heard(flags), ours) {
                     self.hear(interface, IpAddr::V6(target), mac, kind);
                 }
                 Outcome::Consumed
             }
-            // Routers are configured at hosts, or found by VRRP's virtual address: nothing is
-            // advertised here.
+            // On an advertising interface, the punt path has already taken it.
             Message::RouterSolicitation { source_mac: _ } => Outcome::Consumed,
         }
     }
@@ -120,7 +123,13 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.send_own(interface);
             return Outcome::Sent;
         }
-        if !is_station(asker_mac) || self.env.topology.own(IpAddr::V6(asker)).is_some() {
+        if !is_station(asker_mac)
+            || self
+                .env
+                .topology
+                .own_on(interface, IpAddr::V6(asker))
+                .is_some()
+        {
             return Outcome::Consumed;
         }
         self.hear(interface, IpAddr::V6(asker), asker_mac, Heard::Request);
@@ -135,14 +144,14 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// The MAC address that answers for `address` on this interface now, if any does.
     fn answering_mac(&self, interface: &Interface, address: IpAddr) -> Option<MacAddr> {
-        let own = self.env.topology.own(address)?;
+        let own = self.env.topology.own_on(interface, address)?;
         let here = self.shows(interface, own);
         here.then(|| interface.mac_for(own.role, address))
     }
 
     /// Somebody says that it has `address`. Where this node answers for that as the active one, it matters.
     fn claimed(&mut self, interface: &Interface, address: IpAddr, mac: MacAddr) {
-        let own = self.env.topology.own(address);
+        let own = self.env.topology.own_on(interface, address);
         let is_contested =
             own.is_some_and(|own| own.role == OwnRole::Virtual && self.shows(interface, own));
         if is_contested && is_station(mac) {

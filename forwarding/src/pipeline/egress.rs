@@ -228,7 +228,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
     }
 
-    fn transmit(
+    pub(super) fn transmit(
         &mut self,
         packet: &Packet<'_>,
         egress: PortIndex,
@@ -288,7 +288,7 @@ const fn identification_offset(inside: std::net::Ipv4Addr) -> u16 {
 }
 
 /// Compares with what the link carries. Of a large frame its segments count, not itself.
-fn size(packet: &Packet<'_>, mtu: u16) -> Size {
+pub(super) fn size(packet: &Packet<'_>, mtu: u16) -> Size {
     let whole = packet.ip.ip_len();
     let carried = match (packet.offload, packet.ip.payload) {
         (

@@ -8,7 +8,7 @@ use wire::build;
 use wire::icmp::Cause;
 
 use super::{Packet, Pipeline};
-use crate::state::outbox::Outbox;
+use crate::state::outbox::{Outbox, Stage};
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Sends an ICMP error about `packet`, which is as it arrived, if one is allowed.
@@ -19,6 +19,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         // The source of what hairpins is an address of ours: nobody is there to be told.
         let pointless = env.topology.own(packet.ip.src).is_some()
+            || packet.stage == Stage::Routed
             || build::icmp_error_allowed(packet.frame, &packet.ip).is_err();
         if pointless {
             return;

@@ -1,8 +1,11 @@
 //! Handles packets to this node's own addresses.
 //!
-//! Echo requests are answered. On a NAT address, packets that match no session are dropped silently
+//! Local services get their packets, and echo requests are answered.
+//! On a NAT address, packets that match no session are dropped silently
 //! (RFC 5382 REQ-4), which also gives scanners no response. On other addresses the sender gets an
 //! error.
+
+use std::net::IpAddr;
 
 use types::DropReason;
 use wire::icmp::Cause;
@@ -21,8 +24,17 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &mut Packet<'_>,
         own: Own,
     ) -> Result<Outcome, DropReason> {
+        let own = if is_link_local(packet.ip.dst) {
+            let scoped = self.env.topology.own_on(interface, packet.ip.dst);
+            scoped.ok_or(DropReason::MartianDestination)?
+        } else {
+            own
+        };
         if !self.answers(own) {
             return Err(DropReason::Standby);
+        }
+        if self.punt_local(interface, packet)? {
+            return Ok(Outcome::Consumed);
         }
         let home = self.env.topology.interface(own.port);
         if own.role == OwnRole::Virtual && home.is_some_and(|home| !home.plan.accept_mode) {
@@ -32,11 +44,11 @@ impl<O: Outbox> Pipeline<'_, O> {
         match packet.ip.payload {
             Payload::Echo { request: true, .. } => self.echo(interface, packet, own),
             Payload::Vrrp => Ok(Outcome::Consumed),
-            // For whoever owns the redundancy group: it listens for itself.
+            // The heartbeat thread receives BFD on its own socket.
             Payload::Udp { .. } if !own.translated && wire::bfd::is_control(&packet.ip) => {
                 Ok(Outcome::Consumed)
             }
-            // The same: it has asked.
+            // It also receives the replies to its probes.
             Payload::Echo { request: false, .. } | Payload::Tcp { .. }
                 if !own.translated && wire::presence::is_ours(&packet.ip) =>
             {
@@ -66,15 +78,17 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
     }
 
-    /// The answer goes back to the neighbour that the question came from: the way it came is one.
+    /// Replies to the MAC address that sent the request, without a route lookup.
     fn echo(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
         own: Own,
     ) -> Result<Outcome, DropReason> {
-        super::ingress::check_martian(&packet.ip)?;
-        if self.env.topology.own(packet.ip.src).is_some() {
+        if !(is_link_local(packet.ip.src) && is_link_local(packet.ip.dst)) {
+            super::ingress::check_martian(&packet.ip)?;
+        }
+        if self.env.topology.own_on(interface, packet.ip.src).is_some() {
             return Err(DropReason::MartianSource);
         }
         if packet.offload == Offload::ChecksumMissing {
@@ -91,4 +105,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         self.out.transmit(interface.port, whole, Offload::None);
         Ok(Outcome::Sent)
     }
+}
+
+const fn is_link_local(address: IpAddr) -> bool {
+    matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local())
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  frame ─► parse ─► ingress ─► arp_nd
-//!                       ├─► punt (routing protocols)
+//!                       ├─► punt (routing protocols, DHCP, router solicitations)
 //!                       ├─► steer, migrate (find the owning shard)
 //!                       ├─► session_lookup ── hit ─────────────────────┐ (revalidate, cross_node)
 //!                       │        │ miss                                │
@@ -24,6 +24,7 @@ mod decision;
 mod egress;
 mod icmp_errors;
 mod ingress;
+mod inject;
 mod local;
 mod migrate;
 mod mss;
@@ -45,6 +46,7 @@ use crate::state::env::Env;
 use crate::state::local::State;
 use crate::state::outbox::{InputFrame, Outbox, Stage};
 
+pub use punt::flow_of;
 pub(crate) use revalidate::Revalidated;
 
 /// What became of a packet that was not dropped.
@@ -101,7 +103,12 @@ impl<O: Outbox> Pipeline<'_, O> {
             .interface(ingress)
             .ok_or(DropReason::NotForUs)?;
         let ip = match parse(frame)? {
-            Frame::Arp(_) if stage == Stage::Spoken => return Ok(Outcome::Consumed),
+            Frame::Arp(_) if stage == Stage::Verbatim => {
+                return Ok(self.send_verbatim(interface, frame));
+            }
+            Frame::Arp(_) if matches!(stage, Stage::Spoken | Stage::Routed) => {
+                return Ok(Outcome::Consumed);
+            }
             // The heartbeat thread's business. An answer would call the switches to a node that may be about to give way.
             Frame::Arp(_)
             | Frame::Ip(IpPacket {
@@ -119,7 +126,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             stage,
         };
         match stage {
-            Stage::Spoken => self.speak(interface, &mut packet),
+            Stage::Spoken => self.send_from_frr(interface, &mut packet),
+            Stage::Verbatim => Ok(self.send_verbatim(interface, packet.frame)),
+            Stage::Routed => self.send_routed(&mut packet),
             Stage::Arrived => self.arrived(interface, &mut packet),
             Stage::Fragment => self.fragment(interface, &mut packet),
             Stage::Flow(key) => self.follow(interface, &mut packet, &key),
@@ -142,8 +151,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<Outcome, DropReason> {
-        if self.is_for_the_stack(interface, &packet.ip) {
-            return self.punt(interface, packet);
+        if self.punt_on_arrival(interface, packet)? {
+            return Ok(Outcome::Consumed);
         }
         let is_group = packet.ip.dst_mac.is_group();
         if is_group && wire::membership::is_query(packet.frame, &packet.ip) {

@@ -1,116 +1,200 @@
-//! Passes routing protocol packets to and from FRR, unmodified and without a session. Punt
-//! interfaces do not resolve MAC addresses, so the data plane does that as for other packets.
+//! Passes packets to local services, without a session and within each service's rate limit.
 
-use std::net::IpAddr;
+use std::net::Ipv4Addr;
 
+use session::policy::Ingress;
 use types::{DropReason, Endpoint, FlowKey, MacAddr, Protocol};
-use wire::{IpPacket, Payload, rewrite};
+use wire::{IpPacket, Payload, ndp, rewrite};
 
+use super::ingress::check_addresses;
 use super::{Outcome, Packet, Pipeline};
 use crate::io::port::Offload;
 use crate::model::plan::{Interface, OwnRole};
-use crate::neighbors::table::NeighborKey;
 use crate::state::outbox::Outbox;
+use crate::state::punt::{PuntCandidate, PuntService, PuntVerdict, Punted};
+
+const BOOTPS: u16 = 67;
+const BOOTPC: u16 = 68;
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// Whether the routing stack runs here and wants this.
-    pub(super) fn is_for_the_stack(&self, interface: &Interface, ip: &IpPacket) -> bool {
-        let speaker = self.env.routing.speaker.as_ref();
-        speaker.is_some_and(|speaker| speaker.hears(interface.plan.giid, ip))
-            && (ip.dst.is_multicast() || self.env.topology.own(ip.dst).is_some())
+    /// Punts routing protocols, DHCP and router solicitations before the session lookup. Returns whether a service took the packet.
+    pub(super) fn punt_on_arrival(
+        &mut self,
+        interface: &Interface,
+        packet: &mut Packet<'_>,
+    ) -> Result<bool, DropReason> {
+        let ip = &packet.ip;
+        if self.is_routing_protocol(interface, ip) {
+            return self.punt_to_frr(interface, packet).map(|()| true);
+        }
+        let service = match (&ip.payload, ip.dst.is_ipv4()) {
+            (
+                Payload::Udp {
+                    dst_port: BOOTPS, ..
+                },
+                true,
+            ) => PuntService::DhcpServer,
+            (
+                Payload::Udp {
+                    dst_port: BOOTPC, ..
+                },
+                true,
+            ) => PuntService::DhcpClient,
+            (Payload::Ndp(ndp::Message::RouterSolicitation { .. }), _) => {
+                PuntService::RouterDiscovery
+            }
+            _ => return Ok(false),
+        };
+        if !ip.dst_mac.is_group() {
+            self.check_ingress(interface, ip)?;
+        }
+        Ok(ip.fragment.is_none() && self.offer(service, interface, packet)?)
     }
 
-    /// Gives it to the stack.
-    pub(super) fn punt(
+    /// Punts a packet to a router address that matches no session. Returns whether a service took it.
+    pub(super) fn punt_local(
+        &self,
+        interface: &Interface,
+        packet: &mut Packet<'_>,
+    ) -> Result<bool, DropReason> {
+        let flow = flow_of(&packet.ip);
+        if !matches!(flow.protocol, Protocol::TCP | Protocol::UDP) || flow.dst.ip != packet.ip.dst {
+            return Ok(false);
+        }
+        if self.offer(PuntService::Dns, interface, packet)? {
+            // A later fragment has no port, so it may belong to either service.
+            if packet.ip.is_later_fragment() {
+                let _already_delivered = self.offer(PuntService::Host, interface, packet);
+            }
+            return Ok(true);
+        }
+        self.offer(PuntService::Host, interface, packet)
+    }
+
+    /// Handles an ICMP error that matches no session. Local services need those about their packets for path MTU discovery.
+    pub(super) fn unmatched_icmp_error(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<Outcome, DropReason> {
+        if self.is_local(interface, &packet.ip) && self.punt_local(interface, packet)? {
+            return Ok(Outcome::Consumed);
+        }
+        self.pass_one_armed(interface, packet)
+    }
+
+    fn offer(
+        &self,
+        service: PuntService,
+        interface: &Interface,
+        packet: &mut Packet<'_>,
+    ) -> Result<bool, DropReason> {
+        let (env, plan) = (self.env, &interface.plan);
+        let subscribers = env.shared.punt.subscribers.load();
+        let Some(subscriber) = subscribers.get(&service).filter(|it| !it.queue.is_closed()) else {
+            return Ok(false);
+        };
+        let flow = flow_of(&packet.ip);
+        let ingress = Ingress {
+            interface: plan.giid,
+            tenant: plan.tenant.as_ref(),
+        };
+        let candidate = PuntCandidate {
+            interface: plan,
+            ip: &packet.ip,
+            ports: (!packet.ip.is_later_fragment()).then_some((flow.src.port, flow.dst.port)),
+            is_local: self.is_local(interface, &packet.ip),
+            is_active: !plan.shared || env.part(interface).has_role(),
+            tenant: env.topology.plan.policy.tenant(&ingress, flow.src.ip),
+        };
+        let class = match (subscriber.filter)(&candidate) {
+            PuntVerdict::Ignore => return Ok(false),
+            PuntVerdict::Deny => return Err(DropReason::HostServiceDenied),
+            PuntVerdict::Accept => 0,
+            PuntVerdict::AcceptClass(class) => class,
+        };
+        if matches!(service, PuntService::Dns | PuntService::Host) {
+            check_addresses(flow.src.ip, flow.dst.ip)?;
+            if env.topology.own(flow.src.ip).is_some() || env.topology.is_broadcast(flow.src.ip) {
+                return Err(DropReason::MartianSource);
+            }
+            env.return_hop(interface, &flow)?;
+        }
+        env.shared.punt.charge((service, class), plan, env.now)?;
+        let (frame, offload) = finished(packet)?;
+        let punted = Punted {
+            interface: plan.giid,
+            frame: frame.to_vec(),
+            offload,
+        };
+        subscriber
+            .queue
+            .offer(punted)
+            .map_err(|_| DropReason::QueueFull)?;
+        Ok(true)
+    }
+
+    fn is_local(&self, interface: &Interface, ip: &IpPacket) -> bool {
+        let topology = &self.env.topology;
+        let Some(own) = topology.own_on(interface, ip.dst) else {
+            return ip.dst == Ipv4Addr::BROADCAST || topology.is_broadcast(ip.dst);
+        };
+        own.role == OwnRole::Local
+            || topology
+                .interface(own.port)
+                .is_some_and(|home| self.env.part(home).forwards())
+    }
+
+    /// Whether FRR runs on this node, and the packet is from one of its neighbours.
+    fn is_routing_protocol(&self, interface: &Interface, ip: &IpPacket) -> bool {
+        let speaker = self.env.routing.speaker.as_ref();
+        speaker.is_some_and(|speaker| speaker.hears(interface.plan.giid, ip))
+            && (ip.dst.is_multicast() || self.env.topology.own_on(interface, ip.dst).is_some())
+    }
+
+    fn punt_to_frr(
+        &mut self,
+        interface: &Interface,
+        packet: &mut Packet<'_>,
+    ) -> Result<(), DropReason> {
+        let flow = flow_of(&packet.ip);
         if !packet.ip.dst.is_multicast() {
             self.check_ingress(interface, &packet.ip)?;
-            // A host elsewhere could say that it is the neighbour, or that the way there is too narrow.
-            let neighbor = if let Payload::IcmpError(error) = packet.ip.payload {
-                error.embedded.key.dst.ip
-            } else {
-                packet.ip.src
-            };
-            let back = self.next_hop(interface, (packet.ip.dst, neighbor), packet.ip.protocol);
+            // The reverse path check stops hosts on other interfaces from spoofing the neighbour.
+            let back = self.next_hop(interface, (packet.ip.dst, flow.src.ip), packet.ip.protocol);
             back.map_err(|_| DropReason::MartianSource)?;
             rewrite::set_macs(packet.frame, MacAddr::TWIN, packet.ip.src_mac);
         }
+        let service = match flow.protocol {
+            Protocol::TCP => PuntService::Bgp,
+            Protocol::UDP => PuntService::Bfd,
+            Protocol(_) => PuntService::Ospf,
+        };
+        self.env
+            .shared
+            .punt
+            .charge((service, 0), &interface.plan, self.env.now)?;
         let (frame, offload) = finished(packet)?;
-        let punted = self.out.punt(interface.plan.giid, frame, offload);
-        punted.map_err(|_| DropReason::QueueFull)?;
-        Ok(Outcome::Consumed)
-    }
-
-    /// Sends what the stack says. From a virtual address only the active node does: the stack of a node that has lost the
-    /// role is silent from that moment, and takes no leave of neighbours that the other node needs.
-    pub(super) fn speak(
-        &mut self,
-        interface: &Interface,
-        packet: &mut Packet<'_>,
-    ) -> Result<Outcome, DropReason> {
-        let Some(own) = self.env.topology.own(packet.ip.src) else {
-            // The kernel's own talk, from no address.
-            return Ok(Outcome::Consumed);
-        };
-        if own.role == OwnRole::Virtual && !self.env.part(interface).has_role() {
-            return Err(DropReason::Standby);
-        }
-        let dst = match packet.ip.dst {
-            IpAddr::V4(group) if group.is_multicast() => MacAddr::multicast_v4(group),
-            IpAddr::V6(group) if group.is_multicast() => MacAddr::multicast_v6(group),
-            IpAddr::V4(_) | IpAddr::V6(_) => {
-                let neighbor = self.next_hop(
-                    interface,
-                    (packet.ip.src, packet.ip.dst),
-                    packet.ip.protocol,
-                )?;
-                match self.env.neighbors.get(&neighbor) {
-                    Some(known) => known.use_mac(),
-                    None => return self.wait_for(neighbor, packet).map(|()| Outcome::Waiting),
-                }
-            }
-        };
-        rewrite::set_macs(
-            packet.frame,
-            dst,
-            interface.mac_for(own.role, packet.ip.dst),
-        );
-        let (frame, offload) = finished(packet)?;
-        self.out.transmit(interface.port, frame, offload);
-        Ok(Outcome::Sent)
-    }
-
-    /// On the way from an address of ours to `dst`, if that leaves by `interface`.
-    fn next_hop(
-        &self,
-        interface: &Interface,
-        (src, dst): (IpAddr, IpAddr),
-        protocol: Protocol,
-    ) -> Result<NeighborKey, DropReason> {
-        let giid = interface.plan.giid;
-        let key = FlowKey {
-            src: Endpoint::new(src, 0),
-            dst: Endpoint::new(dst, 0),
-            protocol,
-        };
-        let neighbor = if matches!(dst, IpAddr::V6(dst) if dst.is_unicast_link_local()) {
-            dst
-        } else {
-            let hop = self.env.route(dst, &key, |egress| egress == giid);
-            hop.ok_or(DropReason::NoRoute)?.neighbor
-        };
-        Ok(NeighborKey {
-            interface: giid,
-            ip: neighbor,
-        })
+        self.out
+            .punt(interface.plan.giid, frame, offload)
+            .map_err(|_| DropReason::QueueFull)
     }
 }
 
-/// The frame as a port takes it.
-fn finished<'f>(packet: &'f mut Packet<'_>) -> Result<(&'f [u8], Offload), DropReason> {
+/// The packet's flow, with ports of 0 if it has none. An ICMP error belongs to the reverse of the flow that it quotes.
+pub fn flow_of(ip: &IpPacket) -> FlowKey {
+    if let Payload::IcmpError(error) = ip.payload {
+        return error.embedded.key.reversed();
+    }
+    ip.flow_key().unwrap_or(FlowKey {
+        src: Endpoint::new(ip.src, 0),
+        dst: Endpoint::new(ip.dst, 0),
+        protocol: ip.protocol,
+    })
+}
+
+/// Completes the checksum, and returns the frame without Ethernet padding.
+pub(super) fn finished<'f>(packet: &'f mut Packet<'_>) -> Result<(&'f [u8], Offload), DropReason> {
     if packet.offload == Offload::ChecksumMissing {
         rewrite::complete_l4_checksum(packet.frame, &packet.ip)?;
         packet.offload = Offload::None;

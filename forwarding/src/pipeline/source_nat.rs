@@ -73,7 +73,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         key: &FlowKey,
     ) -> Result<Outcome, DropReason> {
         let Some(hit) = self.state.table.lookup(key) else {
-            return self.pass_one_armed(interface, packet);
+            return self.unmatched_icmp_error(interface, packet);
         };
         self.check_side(hit, interface)?;
         if self.is_foreign(hit) {

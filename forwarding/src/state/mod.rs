@@ -8,6 +8,7 @@ pub(crate) mod local;
 mod migration;
 pub(crate) mod offload;
 pub mod outbox;
+pub(crate) mod punt;
 mod replication;
 mod revalidation;
 pub mod shared;

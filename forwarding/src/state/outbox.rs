@@ -31,6 +31,10 @@ pub enum Stage {
     Crossed,
     /// Sent by the routing stack: its interface is the one to leave by.
     Spoken,
+    /// An IP packet from a local service. The FIB selects its egress interface.
+    Routed,
+    /// A complete frame from a local service, to be sent on its interface.
+    Verbatim,
 }
 
 /// A borrowed frame with its ingress metadata, as a shard receives it.

@@ -24,6 +24,7 @@ use crate::model::routing::Routing;
 use crate::neighbors::conflicts::AddressConflicts;
 use crate::neighbors::table::NeighborMap;
 use crate::peers::{InheritedPeers, Peers};
+use crate::state::punt::PuntPath;
 use crate::state::steering::Steering;
 
 /// Shared by workers, handle and neighbour actor.
@@ -42,7 +43,9 @@ pub struct Shared {
     pub(crate) boot: u64,
     /// Whose sessions it has from before it got the role.
     pub(crate) inherited_peers: InheritedPeers,
-    /// The ways to the routing stack.
+    /// Subscribers and rate limits of local services.
+    pub punt: Arc<PuntPath>,
+    /// The queues of FRR's punt interfaces.
     pub(crate) punt_queues: ArcSwap<BTreeMap<Giid, PuntQueue>>,
     /// See [`crate::FabricHandle::set_peer_verified`].
     pub reached_from_there: Mutex<Vec<Giid>>,
@@ -82,6 +85,7 @@ impl Shared {
             peers: ArcSwap::default(),
             boot: rand::random(),
             inherited_peers: InheritedPeers::default(),
+            punt: Arc::default(),
             punt_queues: ArcSwap::default(),
             reached_from_there: Mutex::default(),
             pool: BufferPool::default(),

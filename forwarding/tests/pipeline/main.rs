@@ -21,6 +21,7 @@ mod next_hops;
 mod offload;
 mod path;
 mod portless;
+mod punt;
 mod revalidation;
 mod routing;
 mod session_stats;

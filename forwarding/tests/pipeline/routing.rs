@@ -105,7 +105,7 @@ fn the_stack_speaks_as_the_virtual_router_and_not_a_word_after_the_role_has_gone
     assert_eq!(say(&mut bench, unknown), Err(DropReason::Standby));
 }
 
-fn speaking() -> Bench {
+pub(crate) fn speaking() -> Bench {
     let mut bench = Bench::active();
     let speaker = Speaker {
         bgp: [SERVER.parse().unwrap()].into(),

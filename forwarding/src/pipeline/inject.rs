@@ -1,0 +1,156 @@
+//! Sends the packets of local services. They do not resolve MAC addresses, so the data plane does.
+
+use std::net::IpAddr;
+
+use types::{DropReason, Endpoint, FlowKey, Hop, MacAddr, Protocol};
+use wire::rewrite;
+
+use super::egress::size;
+use super::ingress::check_addresses;
+use super::punt::{finished, flow_of};
+use super::{Outcome, Packet, Pipeline};
+use crate::io::gso::seed_checksum;
+use crate::io::port::Offload;
+use crate::model::plan::{Interface, OwnRole};
+use crate::neighbors::table::NeighborKey;
+use crate::state::outbox::Outbox;
+
+impl<O: Outbox> Pipeline<'_, O> {
+    /// Implements [`crate::PuntHandle::send_frame`].
+    pub(super) fn send_verbatim(&mut self, interface: &Interface, frame: &[u8]) -> Outcome {
+        self.out.transmit(interface.port, frame, Offload::None);
+        Outcome::Sent
+    }
+
+    /// Implements [`crate::PuntHandle::send_routed`].
+    pub(super) fn send_routed(&mut self, packet: &mut Packet<'_>) -> Result<Outcome, DropReason> {
+        let (env, ip) = (self.env, packet.ip);
+        let flow = flow_of(&ip);
+        // The service's kernel also sends multicast listener reports.
+        if ip.dst.is_multicast() {
+            return Ok(Outcome::Consumed);
+        }
+        let hop = self.route_from_service(&flow).ok_or(DropReason::NoRoute)?;
+        let egress = env
+            .topology
+            .by_giid(hop.interface)
+            .ok_or(DropReason::NoRoute)?;
+        let src = match env.topology.own(ip.src) {
+            Some(_) => ip.src,
+            None => {
+                egress
+                    .source_for(ip.dst)
+                    .ok_or(DropReason::NatNoAddress)?
+                    .ip
+            }
+        };
+        check_addresses(src, ip.dst)?;
+        let own = env.topology.own(src).ok_or(DropReason::MartianSource)?;
+        if !self.answers(own) {
+            return Err(DropReason::Standby);
+        }
+        let neighbor = NeighborKey {
+            interface: hop.interface,
+            ip: hop.neighbor,
+        };
+        let Some(known) = env.neighbors.get(&neighbor) else {
+            return self.wait_for(neighbor, packet).map(|()| Outcome::Waiting);
+        };
+        finished(packet)?;
+        if src != ip.src {
+            rewrite::translate(
+                packet.frame,
+                &ip,
+                Endpoint::new(src, flow.src.port),
+                flow.dst,
+            )?;
+        }
+        if let Offload::Segments(segments) = packet.offload {
+            seed_checksum(packet.frame, &ip, (src, ip.dst), segments)?;
+        }
+        let mac = env.source_mac(egress, egress.mac_for(own.role, ip.dst));
+        rewrite::set_macs(packet.frame, known.use_mac(), mac);
+        self.transmit(packet, egress.port, size(packet, egress.plan.mtu))?;
+        Ok(Outcome::Sent)
+    }
+
+    /// Prefers the interface of the source address, so that a reply leaves by the uplink of its request.
+    fn route_from_service(&self, flow: &FlowKey) -> Option<Hop> {
+        let (env, topology) = (self.env, &self.env.topology);
+        let through = |interface| env.return_hop(interface, &flow.reversed()).ok();
+        let home = topology
+            .own(flow.src.ip)
+            .and_then(|own| topology.interface(own.port));
+        home.and_then(through).or_else(|| {
+            let routed = env.route(flow.dst.ip, flow, |giid| topology.by_giid(giid).is_some());
+            let is_live = |hop: &Hop| env.routing.next_hops.is_live(*hop);
+            let uplinks = topology.interfaces.iter().filter(|it| it.plan.source_nat);
+            let mut hops = routed.into_iter().chain(uplinks.filter_map(through));
+            hops.clone().find(is_live).or_else(|| hops.next())
+        })
+    }
+
+    /// Sends a packet from FRR. A node that has lost the role sends nothing from a virtual address, so that its FRR cannot
+    /// close the sessions that the other node restarts.
+    pub(super) fn send_from_frr(
+        &mut self,
+        interface: &Interface,
+        packet: &mut Packet<'_>,
+    ) -> Result<Outcome, DropReason> {
+        let Some(own) = self.env.topology.own_on(interface, packet.ip.src) else {
+            // The kernel sends multicast listener reports from the unspecified address.
+            return Ok(Outcome::Consumed);
+        };
+        if own.role == OwnRole::Virtual && !self.env.part(interface).has_role() {
+            return Err(DropReason::Standby);
+        }
+        let dst = match packet.ip.dst {
+            IpAddr::V4(group) if group.is_multicast() => MacAddr::multicast_v4(group),
+            IpAddr::V6(group) if group.is_multicast() => MacAddr::multicast_v6(group),
+            IpAddr::V4(_) | IpAddr::V6(_) => {
+                let neighbor = self.next_hop(
+                    interface,
+                    (packet.ip.src, packet.ip.dst),
+                    packet.ip.protocol,
+                )?;
+                match self.env.neighbors.get(&neighbor) {
+                    Some(known) => known.use_mac(),
+                    None => return self.wait_for(neighbor, packet).map(|()| Outcome::Waiting),
+                }
+            }
+        };
+        rewrite::set_macs(
+            packet.frame,
+            dst,
+            interface.mac_for(own.role, packet.ip.dst),
+        );
+        let (frame, offload) = finished(packet)?;
+        self.out.transmit(interface.port, frame, offload);
+        Ok(Outcome::Sent)
+    }
+
+    /// The neighbour towards `dst`, if the route leaves by `interface`.
+    pub(super) fn next_hop(
+        &self,
+        interface: &Interface,
+        (src, dst): (IpAddr, IpAddr),
+        protocol: Protocol,
+    ) -> Result<NeighborKey, DropReason> {
+        let giid = interface.plan.giid;
+        let key = FlowKey {
+            src: Endpoint::new(src, 0),
+            dst: Endpoint::new(dst, 0),
+            protocol,
+        };
+        let neighbor = if matches!(dst, IpAddr::V6(dst) if dst.is_unicast_link_local()) {
+            dst
+        } else {
+            let hop = self.env.route(dst, &key, |egress| egress == giid);
+            hop.ok_or(DropReason::NoRoute)?.neighbor
+        };
+        Ok(NeighborKey {
+            interface: giid,
+            ip: neighbor,
+        })
+    }
+}
