@@ -13,10 +13,12 @@ use types::{Edition, Name, NodeId};
 mod check;
 mod cross_check;
 mod file;
+mod hook;
 mod part;
 mod policy;
 
 pub use check::read;
+pub use hook::{Hook, HookRole};
 
 /// A checked `node.toml`.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -42,6 +44,8 @@ pub struct Bootstrap {
     pub frr_directory: PathBuf,
     /// Heartbeat paths to the other node; none on the witness and on a single node.
     pub ha_links: Vec<HaLink>,
+    /// Programs that run after a role change, in this order.
+    pub hooks: Vec<Hook>,
     /// What the cluster does when it has no quorum.
     pub without_quorum: WithoutQuorum,
     /// How members prove who they are.

@@ -18,6 +18,7 @@ pub mod api;
 pub mod authority;
 pub mod bgp;
 pub mod condition;
+pub mod host_service;
 pub mod interface;
 pub mod kind;
 pub mod metrics;
@@ -26,6 +27,7 @@ pub mod ospf;
 pub mod peer;
 pub mod policy;
 pub mod router;
+pub mod router_advertisement;
 pub mod routing;
 pub mod sessions;
 

@@ -7,10 +7,12 @@
 mod access;
 mod api;
 mod authority;
+mod host_service;
 mod interface;
 mod monitoring;
 mod peer;
 mod router;
+mod router_advertisement;
 mod routing;
 
 use crate::problem::Problem;
@@ -22,6 +24,7 @@ pub use authority::{
     SessionTypes, Source, SourceNat, Tenant, TenantMember, Timeouts, Transport, TransportProtocol,
     TransportStateEnforcement,
 };
+pub use host_service::{HostService, HostServiceType};
 pub use interface::{Address, DeviceInterface, NetworkInterface, Vrrp};
 pub use monitoring::{KeptProfile, MatchType, Monitoring, Shelf};
 pub use peer::{Adjacency, PathLimits, PathPolicy, Resiliency, Secret, Security, SessionRecovery};
@@ -29,6 +32,7 @@ pub use router::{
     Bfd, Condition, Delivery, Member, NextHop, Node, NodeInterface, RedundancyGroup, Revert,
     RevertPolicy, Router, ServiceRoute, SessionProcessors, StaticRoute, StaticTarget, Tracked,
 };
+pub use router_advertisement::{RouterAdvertisement, RouterPreference};
 
 pub use routing::{
     Attributes, Bgp, BgpNeighbor, NetworkType, Ospf, OspfInterface, OspfVersion, Placement,

@@ -303,4 +303,4 @@ macro_rules! parsed {
     };
 }
 
-parsed! { bool u8 u16 u32 u64 IpAddr Ipv4Addr MacAddr }
+parsed! { bool u8 u16 u32 u64 IpAddr Ipv4Addr std::net::Ipv6Addr MacAddr }

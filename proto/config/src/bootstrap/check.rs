@@ -63,6 +63,7 @@ fn document_to_bootstrap(document: &DeTable<'_>, file: &mut File<'_>) -> Option<
         .into_iter()
         .filter_map(|table| part::member(table, file))
         .collect();
+    let hooks = super::hook::all(&mut root, file);
     let tables = root.tables(file, "ha-link");
     let links: Vec<_> = tables
         .into_iter()
@@ -87,6 +88,7 @@ fn document_to_bootstrap(document: &DeTable<'_>, file: &mut File<'_>) -> Option<
         members: ordered(members),
         edition: edition.unwrap_or_default(),
         ha_links: links.into_iter().map(|link| link.value).collect(),
+        hooks,
         without_quorum,
         security: security?,
         store: store.unwrap_or_default(),
@@ -220,6 +222,7 @@ fn check_role(root: &Table<'_>, local: &Member, members: &[Given<Member>], file:
         ("ha-link", is_node),
         ("heartbeat-key-file", is_node),
         ("ha", is_node),
+        ("hook", is_node),
         ("configuration", is_node),
         ("port", is_node),
         ("fast-path", is_node),

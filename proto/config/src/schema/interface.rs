@@ -3,16 +3,22 @@
 use types::ClusterVersion;
 
 use super::authority::NAME;
+use super::host_service::{ADDRESS_HOST_SERVICE, HOST_SERVICE};
 use super::peer::{
     ADJACENCY, COST, EXTERNAL_NAT_ADDRESS, INTER_ROUTER_SECURITY, MAX_WAYPOINTS, PATH_BFD,
     TOPOLOGY, VECTOR, WAYPORTS,
 };
+use super::router_advertisement::{RA_OPTIONS, ROUTER_ADVERTISEMENT};
 use super::{Branch, Disturbs, Item, Kind, Leaf};
 
 /// What the port is.
-pub static DEVICE_TYPE: Leaf = Leaf::new("type", Kind::Only("ethernet"), "What the port is.")
-    .default("ethernet")
-    .disturbs(Disturbs::Interface);
+pub static DEVICE_TYPE: Leaf = Leaf::new(
+    "type",
+    Kind::Choice(|| vec!["ethernet", "host"]),
+    "An existing Ethernet device, or a link to the node's Linux that Tandem creates.",
+)
+.default("ethernet")
+.disturbs(Disturbs::Interface);
 
 /// Where the port is.
 pub static INTERFACE_NAME: Leaf = Leaf::new(
@@ -227,6 +233,7 @@ pub static ADDRESS: Branch = Branch {
         Item::Leaf(&PREFIX_LENGTH),
         Item::Leaf(&GATEWAY),
         Item::Leaf(&UTILITY_IP_ADDRESS),
+        Item::Branch(&ADDRESS_HOST_SERVICE),
     ],
     since: ClusterVersion::V13,
     help: "An address with its subnet; a network-interface needs at least one.",
@@ -324,6 +331,9 @@ pub static NETWORK_INTERFACE: Branch = Branch {
         Item::Leaf(&INTERFACE_TENANT),
         Item::Leaf(&SOURCE_NAT),
         Item::Leaf(&INTER_ROUTER_SECURITY),
+        Item::Leaf(&ROUTER_ADVERTISEMENT),
+        Item::Branch(&RA_OPTIONS),
+        Item::Branch(&HOST_SERVICE),
         Item::Branch(&NEIGHBORHOOD),
         Item::Branch(&ADJACENCY),
         Item::Branch(&ADDRESS),

@@ -13,6 +13,8 @@ pub struct DeviceInterface {
     pub name: Name,
     /// The Linux network device behind it.
     pub interface_name: String,
+    /// For `type host`, Linux's end of the veth pair. `interface_name` is then the data plane's end.
+    pub host_device: Option<String>,
     /// The virtual MAC that replaces VRRP's own; the same on both nodes.
     pub shared_phys_address: Option<MacAddr>,
     /// The virtual router that answers for its addresses; `None` when it is not shared.
@@ -24,6 +26,9 @@ pub struct DeviceInterface {
 }
 
 impl DeviceInterface {
+    /// Followed by the global ID, names the data plane's end of a host interface.
+    pub const HOST_PREFIX: &str = "tandem-h";
+
     /// Whether its addresses move between two machines.
     pub const fn is_shared(&self) -> bool {
         self.vrrp.is_some()
@@ -109,6 +114,10 @@ pub struct NetworkInterface {
     pub tenant: Option<Name>,
     /// The neighborhoods it is in, for tenants that are known by their senders' addresses.
     pub neighborhoods: Vec<Name>,
+    /// Services of the node's Linux. The first one that matches a packet's address and port decides.
+    pub host_services: Vec<super::HostService>,
+    /// Its router advertisements, if it sends any.
+    pub router_advertisement: Option<super::RouterAdvertisement>,
     /// Whether sessions that leave here get this interface's address.
     pub source_nat: bool,
     /// Its addresses; at least one.

@@ -250,8 +250,7 @@ impl Use<'_> {
         let both_virtual = core::ptr::eq(self.leaf, &raw const IP_ADDRESS)
             && core::ptr::eq(other.leaf, &raw const IP_ADDRESS);
         both_virtual
-            && self.interface.shared
-            && other.interface.shared
+            && self.interface.can_pair_with(other.interface)
             && self.interface.node != other.interface.node
     }
 }

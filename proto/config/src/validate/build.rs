@@ -5,10 +5,12 @@
 mod access;
 mod api;
 mod authority;
+mod host_service;
 mod interface;
 mod monitoring;
 mod peer;
 mod router;
+mod router_advertisement;
 mod routing;
 mod sessions;
 

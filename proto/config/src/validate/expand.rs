@@ -102,7 +102,7 @@ fn mirror_node(router: &mut Block, findings: &mut Findings) -> bool {
 }
 
 fn is_mirrored(device: &Block) -> bool {
-    device.within(&VRRP).peek(&VRRP_ENABLED) == Some(true)
+    device.within(&VRRP).peek(&VRRP_ENABLED) == Some(true) || view::is_host(device)
 }
 
 /// Whether `mirror` copies the item.

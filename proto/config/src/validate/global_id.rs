@@ -30,7 +30,7 @@ fn derive(device: &str, vlan: u16) -> u32 {
 fn identity(router: &Router<'_>, device: &Device<'_>) -> String {
     match router.other_half(device) {
         Some(other) => device.name.min(other.name).to_owned(),
-        None if device.vrrp.is_some() => device.name.to_owned(),
+        None if device.vrrp.is_some() || view::is_host(device.block) => device.name.to_owned(),
         None => format!("{} {}", device.node, device.name),
     }
 }

@@ -57,7 +57,7 @@ fn names_no_protocol(block: &Block) -> bool {
     block.block(&TRANSPORT).is_none() && block.block(&IP_PROTOCOL).is_none()
 }
 
-fn check_transports(block: &Block, findings: &mut Findings) {
+pub(super) fn check_transports(block: &Block, findings: &mut Findings) {
     for entry in block.blocks(&IP_PROTOCOL) {
         let (problem, fix) = match entry.peek::<u8>(&PROTOCOL_NUMBER) {
             Some(1 | 58) => ("this number is ICMP", "use 'transport icmp'"),
@@ -91,7 +91,12 @@ fn check_transports(block: &Block, findings: &mut Findings) {
     }
 }
 
-fn check_access(service: &Block, tenants: &BTreeSet<&str>, findings: &mut Findings) {
+/// Checks the access-policies of `service`, and returns whether any of them allows a source.
+pub(super) fn check_sources(
+    service: &Block,
+    tenants: &BTreeSet<&str>,
+    findings: &mut Findings,
+) -> bool {
     let mut somebody = false;
     let mut sources: BTreeMap<(Option<types::Name>, Option<IpNet>), &str> = BTreeMap::new();
     for access in service.blocks(&ACCESS_POLICY) {
@@ -112,6 +117,11 @@ fn check_access(service: &Block, tenants: &BTreeSet<&str>, findings: &mut Findin
             ));
         }
     }
+    somebody
+}
+
+fn check_access(service: &Block, tenants: &BTreeSet<&str>, findings: &mut Findings) {
+    let somebody = check_sources(service, tenants, findings);
     let private = service.peek(&SCOPE) == Some(Scope::Private);
     if private && !somebody && service.peek(&SERVICE_ENABLED) == Some(true) {
         findings.warning(service.complain(

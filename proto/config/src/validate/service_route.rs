@@ -191,6 +191,7 @@ fn warn_of_idle_gateways(router: &Router<'_>, left_by: &[&Block], findings: &mut
             .next()
             .is_some();
         let used = has_peers
+            || interface.is_host
             || left_by
                 .iter()
                 .any(|block| core::ptr::eq(*block, interface.block));

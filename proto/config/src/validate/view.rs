@@ -12,8 +12,9 @@ use crate::problem::Problem;
 use crate::schema::Leaf;
 use crate::schema::authority::NAME;
 use crate::schema::interface::{
-    ADDRESS, DEVICE_ENABLED, DEVICE_INTERFACE, GATEWAY, GLOBAL_ID, IP_ADDRESS, NETWORK_INTERFACE,
-    PREFIX_LENGTH, UTILITY_IP_ADDRESS, VLAN, VRID, VRRP, VRRP_ENABLED, VRRP_VLAN,
+    ADDRESS, DEVICE_ENABLED, DEVICE_INTERFACE, DEVICE_TYPE, GATEWAY, GLOBAL_ID, IP_ADDRESS,
+    NETWORK_INTERFACE, PREFIX_LENGTH, UTILITY_IP_ADDRESS, VLAN, VRID, VRRP, VRRP_ENABLED,
+    VRRP_VLAN,
 };
 use crate::schema::node::NODE;
 use crate::schema::router::ROUTER;
@@ -60,6 +61,8 @@ pub(super) struct Interface<'a> {
     pub(super) giid: Option<u16>,
     pub(super) vlan: Option<u16>,
     pub(super) shared: bool,
+    /// Its device has `type host`.
+    pub(super) is_host: bool,
     pub(super) addresses: Vec<Address<'a>>,
 }
 
@@ -113,6 +116,7 @@ fn node(block: &Block) -> Node<'_> {
 fn device<'a>(block: &'a Block, node: &'a str) -> Device<'a> {
     let enabled = |vrrp: &&Block| vrrp.peek(&VRRP_ENABLED) == Some(true);
     let vrrp = block.block(&VRRP).filter(enabled);
+    let is_host = is_host(block);
     let interface = |block: &'a Block| Interface {
         block,
         node,
@@ -120,6 +124,7 @@ fn device<'a>(block: &'a Block, node: &'a str) -> Device<'a> {
         giid: block.peek(&GLOBAL_ID),
         vlan: block.peek(&VLAN),
         shared: vrrp.is_some(),
+        is_host,
         addresses: block.blocks(&ADDRESS).map(address).collect(),
     };
     Device {
@@ -129,6 +134,11 @@ fn device<'a>(block: &'a Block, node: &'a str) -> Device<'a> {
         vrrp,
         interfaces: block.blocks(&NETWORK_INTERFACE).map(interface).collect(),
     }
+}
+
+/// Whether a device-interface has `type host`.
+pub(super) fn is_host(device: &Block) -> bool {
+    device.words(&DEVICE_TYPE).any(|word| word.text == "host")
 }
 
 fn address(block: &Block) -> Address<'_> {
@@ -161,8 +171,12 @@ impl<'a> Router<'a> {
 
     /// The device of the other node with the same VRID. If a node repeats the VRID, the name must match too.
     pub(super) fn other_half(&self, device: &Device<'_>) -> Option<&Device<'a>> {
-        let vrid = device.vrid()?;
         let other = self.other_node(device.node)?;
+        // Host interfaces pair by name, so that their sessions survive a failover.
+        if is_host(device.block) {
+            return other.device(device.name).filter(|it| is_host(it.block));
+        }
+        let vrid = device.vrid()?;
         match other.index.vrids.get(&vrid)?.as_slice() {
             [only] if !self.node(device.node)?.repeats_vrid(vrid) => other.devices.get(*only),
             _ => other
@@ -218,6 +232,11 @@ impl<'a> Device<'a> {
 }
 
 impl Interface<'_> {
+    /// Whether both are shared, or both are host interfaces.
+    pub(super) const fn can_pair_with(&self, other: &Interface<'_>) -> bool {
+        self.shared && other.shared || self.is_host && other.is_host
+    }
+
     /// Its subnets that hold `ip`.
     pub(super) fn subnet_of(&self, ip: IpAddr) -> Option<IpNet> {
         let mut subnets = self.addresses.iter().filter_map(|address| address.subnet);
@@ -281,6 +300,6 @@ impl<'a> Router<'a> {
     /// The other half of a shared network-interface.
     pub(super) fn other_half_of(&self, interface: &Interface<'_>) -> Option<&Interface<'a>> {
         let other = self.other_node(interface.node)?.interface(interface.name)?;
-        (interface.shared && other.shared && other.giid == interface.giid).then_some(other)
+        (interface.can_pair_with(other) && other.giid == interface.giid).then_some(other)
     }
 }

@@ -14,6 +14,7 @@ mod authority;
 mod derived;
 mod device;
 mod group;
+mod local_services;
 mod monitoring;
 mod node;
 mod pair;

@@ -17,7 +17,7 @@ const WRONG_VALUES: &[(&str, &str, &str)] = &[
     (
         "A device-interface lan type bond",
         " node a device-interface lan type",
-        "not supported in this release",
+        "not a valid choice",
     ),
     (
         "A device-interface lan forwarding false",

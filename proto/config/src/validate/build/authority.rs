@@ -109,7 +109,7 @@ fn default_enforcement() -> Option<TransportStateEnforcement> {
     Value::read(TRANSPORT_STATE_ENFORCEMENT.default_value()?)
 }
 
-fn transports(block: &Block) -> Result<Vec<Transport>, Problem> {
+pub(super) fn transports(block: &Block) -> Result<Vec<Transport>, Problem> {
     let mut all = each(block.blocks(&TRANSPORT), transport)?;
     for entry in block.blocks(&IP_PROTOCOL) {
         all.push(Transport {

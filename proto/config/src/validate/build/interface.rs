@@ -23,9 +23,18 @@ pub(super) fn device(device: &view::Device<'_>) -> Result<DeviceInterface, Probl
         .vrrp
         .iter()
         .flat_map(|vrrp| vrrp.blocks(&UNICAST_PEER));
+    let mut interface_name = block.get(&INTERFACE_NAME)?;
+    let host = device.interfaces.first().filter(|it| it.is_host);
+    let host_device = host.and_then(|it| it.giid).map(|giid| {
+        core::mem::replace(
+            &mut interface_name,
+            format!("{}{giid}", DeviceInterface::HOST_PREFIX),
+        )
+    });
     Ok(DeviceInterface {
         name: block.get(&NAME)?,
-        interface_name: block.get(&INTERFACE_NAME)?,
+        interface_name,
+        host_device,
         shared_phys_address: block.find(&SHARED_PHYS_ADDRESS)?,
         vrrp: device.vrrp.map(vrrp).transpose()?,
         unicast_peers: each(peers, |peer| peer.get(&PEER_ADDRESS))?,
@@ -55,6 +64,8 @@ fn network_interface(block: &Block) -> Result<NetworkInterface, Problem> {
         enforced_mss: block.get(&ENFORCED_MSS)?,
         mtu: block.get(&MTU)?,
         tenant: block.find(&INTERFACE_TENANT)?,
+        host_services: super::host_service::host_services(block)?,
+        router_advertisement: super::router_advertisement::settings(block)?,
         neighborhoods: each(block.blocks(&NEIGHBORHOOD), |block| block.get(&NAME))?,
         source_nat: block.get(&SOURCE_NAT)?,
         addresses: each(block.blocks(&ADDRESS), address)?,

@@ -1,0 +1,113 @@
+//! `[[hook]]` of `node.toml`: programs that run when the node's role changes.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use types::Name;
+
+use super::file::{File, Table};
+use super::part;
+use crate::keyword::Keyword;
+use crate::schema::Fault;
+
+const DEFAULT_TIMEOUT_MS: u64 = 10_000;
+
+/// A program that runs after a role change.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Hook {
+    /// The absolute path of the program.
+    pub program: PathBuf,
+    /// Its arguments, which no shell interprets.
+    pub arguments: Vec<String>,
+    /// The role that it runs for; `None` for both.
+    pub role: Option<HookRole>,
+    /// The redundancy group that it runs for; `None` for each.
+    pub group: Option<Name>,
+    /// When it is killed.
+    pub timeout: Duration,
+}
+
+/// A role, as hooks see it.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum HookRole {
+    /// The node has the virtual addresses.
+    Active,
+    /// Any other state, including a stopping node.
+    Standby,
+}
+
+impl HookRole {
+    /// The name in `node.toml` and in the hook's environment.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Active => "active",
+            Self::Standby => "standby",
+        }
+    }
+}
+
+impl Keyword for HookRole {
+    const WORDS: &'static [(&'static str, Self)] = &[
+        (Self::Active.as_str(), Self::Active),
+        (Self::Standby.as_str(), Self::Standby),
+    ];
+}
+
+pub(super) fn all(root: &mut Table<'_>, file: &mut File<'_>) -> Vec<Hook> {
+    let tables = root.tables(file, "hook").into_iter();
+    tables.filter_map(|table| hook(table, file)).collect()
+}
+
+fn hook(mut table: Table<'_>, file: &mut File<'_>) -> Option<Hook> {
+    let command = table.texts(file, "command");
+    let role = part::choice(&mut table, file, "role");
+    let group = table
+        .has("group")
+        .then(|| part::name(&mut table, file, "group"))
+        .flatten();
+    let timeout = table.integer(file, "timeout-ms");
+    table.finish(file);
+    if let Some(given) = timeout
+        .as_ref()
+        .filter(|it| !(100..=300_000).contains(&it.value))
+    {
+        file.object(
+            given,
+            Fault::new(
+                "it is outside 100–300000",
+                "write a number from 100 to 300000",
+            ),
+        );
+    }
+    let example = "write command = [\"/path/to/program\", \"argument\"]";
+    let Some((program, arguments)) = command.split_first() else {
+        file.report(
+            Some(table.given(()).at),
+            &table.path_of("command"),
+            None,
+            Fault::new("it names no program", example),
+        );
+        return None;
+    };
+    if !program.value.starts_with('/') {
+        file.object(program, Fault::new("it is not an absolute path", example));
+    }
+    for word in command.iter().filter(|it| it.value.contains('\0')) {
+        file.report(
+            Some(word.at),
+            &word.path,
+            None,
+            Fault::new("it contains a NUL character", "remove the character"),
+        );
+    }
+    Some(Hook {
+        program: program.value.into(),
+        arguments: arguments.iter().map(|it| it.value.to_owned()).collect(),
+        role,
+        group: group.map(|it| it.value),
+        timeout: Duration::from_millis(
+            timeout.map_or(DEFAULT_TIMEOUT_MS, |it| it.value.unsigned_abs()),
+        ),
+    })
+}

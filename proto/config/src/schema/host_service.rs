@@ -1,0 +1,61 @@
+//! Schema of `host-service`: services of the node's Linux on the router's addresses.
+
+use types::ClusterVersion;
+
+use super::authority::{ACCESS_POLICY, TRANSPORT};
+use super::{Branch, DESCRIPTION, Disturbs, Item, Kind, Leaf};
+use crate::keyword::{Keyword, words};
+use crate::valid::HostServiceType;
+
+impl Keyword for HostServiceType {
+    const WORDS: &'static [(&'static str, Self)] = &[
+        ("ssh", Self::Ssh),
+        ("web", Self::Web),
+        ("dns", Self::Dns),
+        ("ntp", Self::Ntp),
+        ("custom", Self::Custom),
+    ];
+}
+
+/// Key of a host-service.
+pub static SERVICE_TYPE: Leaf = Leaf::new(
+    "service-type",
+    Kind::Choice(words::<HostServiceType>),
+    "The service. web is the API and the web page; custom takes its ports from transport entries.",
+)
+.since(ClusterVersion::V16);
+
+/// Whether a host-service is offered.
+pub static HOST_SERVICE_ENABLED: Leaf =
+    Leaf::new("enabled", Kind::Flag, "Whether the service is offered.")
+        .default("true")
+        .disturbs(Disturbs::Flow)
+        .since(ClusterVersion::V16);
+
+/// A service on all addresses of a network-interface.
+pub static HOST_SERVICE: Branch = Branch {
+    name: "host-service",
+    keys: &[&SERVICE_TYPE],
+    items: &[
+        Item::Leaf(&DESCRIPTION),
+        Item::Leaf(&HOST_SERVICE_ENABLED),
+        Item::Branch(&TRANSPORT),
+        Item::Branch(&ACCESS_POLICY),
+    ],
+    since: ClusterVersion::V16,
+    help: "A service of the node's Linux on the interface's addresses; only an access-policy opens it.",
+};
+
+/// A service on one address.
+pub static ADDRESS_HOST_SERVICE: Branch = Branch {
+    name: "host-service",
+    keys: &[&SERVICE_TYPE],
+    items: &[
+        Item::Leaf(&DESCRIPTION),
+        Item::Leaf(&HOST_SERVICE_ENABLED),
+        Item::Branch(&TRANSPORT),
+        Item::Branch(&ACCESS_POLICY),
+    ],
+    since: ClusterVersion::V16,
+    help: "A service on this address and its utility-ip-address; it takes precedence over those of the network-interface.",
+};

@@ -1,0 +1,47 @@
+//! Validated host services.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use ipnet::{IpNet, Ipv4Net, Ipv6Net};
+
+use super::{AccessPolicy, Transport};
+
+/// A service of the node's Linux on a network-interface.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct HostService {
+    /// The service.
+    pub kind: HostServiceType,
+    /// The address that it is limited to, together with that address's utility address.
+    pub address: Option<IpAddr>,
+    /// The TCP and UDP ports of a custom service.
+    pub transports: Vec<Transport>,
+    /// The most specific source decides. A sender that matches none is denied.
+    pub access: Vec<AccessPolicy>,
+}
+
+impl HostService {
+    /// The prefixes from which Linux gets one internal address per router address. Neither is routed on the Internet.
+    pub const INTERNAL_PREFIXES: [IpNet; 2] = [
+        IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(198, 19, 240, 0), 20)),
+        IpNet::V6(Ipv6Net::new_assert(
+            Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0xffff, 0, 0, 0, 0),
+            64,
+        )),
+    ];
+}
+
+/// The type of a host-service. If ports overlap, the first type decides.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub enum HostServiceType {
+    /// TCP port 22.
+    Ssh,
+    /// The HTTPS API and the web page.
+    Web,
+    /// UDP and TCP port 53.
+    Dns,
+    /// UDP port 123.
+    Ntp,
+    /// The configured transports.
+    Custom,
+}

@@ -1,0 +1,38 @@
+//! Builds the host services of a network-interface.
+
+use super::authority::{each, transports};
+use crate::candidate::Block;
+use crate::keyword;
+use crate::problem::Problem;
+use crate::schema::authority::{ACCESS_POLICY, PERMISSION, SOURCE};
+use crate::schema::host_service::HOST_SERVICE_ENABLED;
+use crate::valid::{AccessPolicy, HostService};
+use crate::validate::host_service::entries;
+
+pub(super) fn host_services(interface: &Block) -> Result<Vec<HostService>, Problem> {
+    let policy = |block: &Block| {
+        Ok(AccessPolicy {
+            source: block.get(&SOURCE)?,
+            permission: block.get(&PERMISSION)?,
+        })
+    };
+    let mut services = Vec::new();
+    for (address, block) in entries(interface) {
+        let Some(kind) = keyword::value(block.key()) else {
+            continue;
+        };
+        let is_enabled: bool = block.get(&HOST_SERVICE_ENABLED)?;
+        // A disabled entry of an address closes what the interface's entry opens.
+        if is_enabled || address.is_some() {
+            let access = each(block.blocks(&ACCESS_POLICY).filter(|_| is_enabled), policy)?;
+            services.push(HostService {
+                kind,
+                address,
+                transports: transports(block)?,
+                access,
+            });
+        }
+    }
+    services.sort_by_key(|it| (it.address.is_none(), it.kind));
+    Ok(services)
+}

@@ -1,0 +1,61 @@
+//! Validates device-interfaces of `type host`.
+
+use types::ClusterVersion;
+
+use super::view::{Device, Router, is_host};
+use crate::findings::Findings;
+use crate::schema::interface::{DEVICE_INTERFACE, GATEWAY, INTERFACE_NAME, VLAN};
+
+pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
+    // Older builds refuse the type on a disabled device too.
+    let blocks = router
+        .nodes
+        .iter()
+        .flat_map(|it| it.block.blocks(&DEVICE_INTERFACE));
+    for block in blocks.filter(|it| is_host(it)) {
+        findings.requires(ClusterVersion::V16, block, "type host");
+    }
+    for device in router.devices().filter(|it| is_host(it.block)) {
+        check_device(device, findings);
+    }
+}
+
+fn check_device(device: &Device<'_>, findings: &mut Findings) {
+    if let Some(vrrp) = device.vrrp {
+        findings.error(vrrp.complain(
+            "a host interface has no link to the other node",
+            "remove vrrp",
+        ));
+    }
+    let name: String = device.block.peek(&INTERFACE_NAME).unwrap_or_default();
+    if name.starts_with("tandem-")
+        || name.contains('%')
+        || ["all", "default", "lo"].contains(&name.as_str())
+    {
+        findings.error(device.block.blame(
+            &INTERFACE_NAME,
+            "Tandem or Linux reserves this name",
+            "use a name such as host0",
+        ));
+    }
+    for interface in &device.interfaces {
+        if interface.vlan.is_some_and(|vlan| vlan != 0) {
+            findings.error(interface.block.blame(
+                &VLAN,
+                "a host interface is untagged",
+                "remove vlan",
+            ));
+        }
+        for address in interface
+            .addresses
+            .iter()
+            .filter(|it| !it.block.has(&GATEWAY))
+        {
+            findings.error(address.block.blame(
+                &GATEWAY,
+                "Linux needs an address in this subnet",
+                "set gateway to the address for Linux",
+            ));
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Validates router advertisements: prefixes, lifetimes and DNS options.
+
+use std::net::IpAddr;
+
+use super::view::{Interface, Router};
+use crate::candidate::Block;
+use crate::findings::Findings;
+use crate::schema::Fault;
+use crate::schema::interface::PREFIX_LENGTH;
+use crate::schema::router_advertisement::{
+    RA_DNS_SERVER, RA_MAX_INTERVAL, RA_OPTIONS, RA_PREFERRED_LIFETIME, RA_ROUTER_LIFETIME,
+    RA_SEARCH_DOMAIN, RA_VALID_LIFETIME, ROUTER_ADVERTISEMENT,
+};
+
+const MAX_DNS_ENTRIES: usize = 4;
+
+pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
+    for interface in router.interfaces() {
+        let is_enabled = interface.block.peek(&ROUTER_ADVERTISEMENT) == Some(true);
+        if is_enabled {
+            check_prefixes(interface, findings);
+        }
+        let Some(options) = interface.block.block(&RA_OPTIONS) else {
+            continue;
+        };
+        check_lifetimes(options, findings);
+        check_dns(options, findings);
+        if !is_enabled {
+            findings.warning(options.complain(
+                "the interface sends no router advertisements",
+                "set router-advertisement true",
+            ));
+        }
+    }
+}
+
+fn check_prefixes(interface: &Interface<'_>, findings: &mut Findings) {
+    let mut addresses = interface
+        .addresses
+        .iter()
+        .filter(|it| it.ip.is_some_and(|ip| ip.is_ipv6()))
+        .peekable();
+    let Some(&first) = addresses.peek() else {
+        return findings.error(interface.block.blame(
+            &ROUTER_ADVERTISEMENT,
+            "the interface has no IPv6 address",
+            "add an IPv6 address with prefix-length 64",
+        ));
+    };
+    if addresses.all(|it| it.subnet.is_some_and(|net| net.prefix_len() != 64)) {
+        findings.warning(first.block.blame(
+            &PREFIX_LENGTH,
+            "SLAAC needs a /64, so hosts will not configure an address",
+            "use prefix-length 64",
+        ));
+    }
+}
+
+fn check_lifetimes(options: &Block, findings: &mut Findings) {
+    let seconds = |leaf| options.peek::<u32>(leaf);
+    let interval = seconds(&RA_MAX_INTERVAL).unwrap_or(0);
+    for leaf in [
+        &RA_ROUTER_LIFETIME,
+        &RA_VALID_LIFETIME,
+        &RA_PREFERRED_LIFETIME,
+    ] {
+        if seconds(leaf).is_some_and(|lifetime| (1..interval).contains(&lifetime)) {
+            findings.error(options.blame(
+                leaf,
+                "it would expire between two advertisements",
+                format!("use at least max-interval ({interval})"),
+            ));
+        }
+    }
+    if let Some(valid) = seconds(&RA_VALID_LIFETIME)
+        && seconds(&RA_PREFERRED_LIFETIME) > Some(valid)
+    {
+        findings.error(options.blame(
+            &RA_PREFERRED_LIFETIME,
+            "it exceeds valid-lifetime, so hosts would ignore the prefix",
+            format!("use at most {valid}"),
+        ));
+    }
+}
+
+fn check_dns(options: &Block, findings: &mut Findings) {
+    let is_unusable = |ip: IpAddr| {
+        ip.to_canonical().is_ipv4() || ip.is_unspecified() || ip.is_multicast() || ip.is_loopback()
+    };
+    for word in options
+        .words(&RA_DNS_SERVER)
+        .filter(|it| it.text.parse().is_ok_and(is_unusable))
+    {
+        let fault = Fault::new(
+            "it is not an IPv6 unicast address",
+            "use the resolver's IPv6 address",
+        );
+        findings.error(options.wrong(&RA_DNS_SERVER, word, fault));
+    }
+    for leaf in [&RA_DNS_SERVER, &RA_SEARCH_DOMAIN] {
+        if let Some(extra) = options.words(leaf).nth(MAX_DNS_ENTRIES) {
+            let fault = Fault::new(
+                format!("the list has more than {MAX_DNS_ENTRIES} entries"),
+                "remove one",
+            );
+            findings.error(options.wrong(leaf, extra, fault));
+        }
+    }
+}

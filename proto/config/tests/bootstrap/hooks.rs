@@ -1,0 +1,32 @@
+//! Role-change hooks.
+
+use super::sample::{SAMPLE, fails, good, witness};
+
+#[test]
+fn a_hook_needs_an_absolute_program_and_a_bounded_timeout() {
+    let hook = |keys: &str| format!("{SAMPLE}\n[[hook]]\n{keys}\n");
+    assert_eq!(
+        good(&hook("command = ['/bin/echo', '$HOME; x']")).hooks[0].arguments,
+        ["$HOME; x"]
+    );
+    for (keys, path, reason) in [
+        ("command = []", "hook[1].command", "no program"),
+        ("command = ['echo']", "hook[1].command[1]", "absolute"),
+        (
+            "command = ['/x']\ntimeout-ms = 0",
+            "hook[1].timeout-ms",
+            "outside",
+        ),
+        (
+            "command = ['/x']\nrole = 'master'",
+            "hook[1].role",
+            "not a valid choice",
+        ),
+    ] {
+        fails(&hook(keys), &[(path, reason)]);
+    }
+    fails(
+        &format!("{}[[hook]]\ncommand = ['/x']", witness()),
+        &[("hook", "no effect")],
+    );
+}

@@ -1,0 +1,114 @@
+//! Host services, host interfaces and router advertisements.
+
+use super::support::Site;
+
+const LAN: &str = "device-interface lan network-interface lan";
+const HOST_ADDRESS: &str = "device-interface linux network-interface linux address 198.18.9.1";
+
+fn lan(lines: &[&str]) -> Site {
+    lines.iter().fold(Site::good(), |site, line| {
+        site.on_both(&format!("{LAN} {line}"))
+    })
+}
+
+fn refused(site: &Site, reason: &str) {
+    let problems = site.validate().unwrap_err();
+    assert!(
+        problems
+            .iter()
+            .any(|it| it.is_error() && it.at.is_some() && it.reason.contains(reason)),
+        "{reason}: {problems:#?}"
+    );
+}
+
+#[test]
+fn an_entry_of_an_address_precedes_that_of_its_interface() {
+    let site = lan(&[
+        "host-service ssh access-policy lan permission allow",
+        "address 192.0.2.1 host-service ssh enabled false",
+    ]);
+    let valid = site.needs_v16("host-service");
+    let services =
+        &valid.routers()[0].nodes[0].device_interfaces[0].network_interfaces[0].host_services;
+    let shape: Vec<_> = services
+        .iter()
+        .map(|it| (it.address.is_some(), it.access.len()))
+        .collect();
+    assert_eq!(shape, [(true, 0), (false, 1)]);
+}
+
+#[test]
+fn unusable_host_services_are_refused() {
+    for (line, reason) in [
+        ("host-service custom enabled true", "no transport"),
+        (
+            "host-service custom transport icmp protocol icmp",
+            "answers ICMP",
+        ),
+        (
+            "host-service ssh transport tcp port-range 2222 end-port 2222",
+            "are fixed",
+        ),
+        (
+            "host-service ssh access-policy nobody permission allow",
+            "no tenant",
+        ),
+        ("host-service web enabled true", "no api-address"),
+        ("address 198.19.0.1 prefix-length 16", "use internally"),
+    ] {
+        refused(
+            &lan(&["host-service ntp access-policy lan permission allow", line]),
+            reason,
+        );
+    }
+}
+
+#[test]
+fn unusable_router_advertisements_are_refused() {
+    refused(&lan(&["router-advertisement true"]), "no IPv6 address");
+    let enabled = || {
+        lan(&[
+            "router-advertisement true",
+            "address 2001:db8::1 prefix-length 64",
+        ])
+    };
+    enabled().needs_v16("router-advertisement");
+    for (option, reason) in [
+        ("router-lifetime 30", "expire between"),
+        ("valid-lifetime 3600", "exceeds valid-lifetime"),
+        ("dns-server 192.0.2.1", "not an IPv6 unicast"),
+        ("dns-search-domain a..b", "between dots"),
+    ] {
+        refused(
+            &enabled().on_both(&format!("{LAN} router-advertisement-options {option}")),
+            reason,
+        );
+    }
+}
+
+#[test]
+fn host_interfaces_of_one_name_are_halves() {
+    let bare = || {
+        Site::good()
+            .on_both("device-interface linux type host")
+            .on_both("device-interface linux interface-name host0")
+            .on_both(&format!("{HOST_ADDRESS} prefix-length 30"))
+    };
+    refused(&bare(), "Linux needs an address");
+    let site = || bare().on_both(&format!("{HOST_ADDRESS} gateway 198.18.9.2"));
+    let valid = site().needs_v16("linux");
+    let [a, b] = [0, 1].map(|node| &valid.routers()[0].nodes[node].device_interfaces[2]);
+    assert_eq!((a, a.host_device.as_deref()), (b, Some("host0")));
+    refused(
+        &site().on_both("device-interface linux vrrp enabled true"),
+        "no link to the other node",
+    );
+    refused(
+        &site().on_both("device-interface linux network-interface linux vlan 2"),
+        "untagged",
+    );
+    refused(
+        &site().with("A device-interface linux network-interface linux tenant lan"),
+        "other half",
+    );
+}
