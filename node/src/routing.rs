@@ -56,7 +56,7 @@ pub(crate) struct RoutingContext {
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) roles: Roles,
     /// Where FRR's daemons are.
-    pub(crate) programs: PathBuf,
+    pub(crate) programs: frr::Installation,
     /// Where their sockets are to be.
     pub(crate) home: PathBuf,
     /// The routes that the cluster is to have.

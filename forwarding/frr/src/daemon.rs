@@ -3,31 +3,33 @@
 use core::fmt;
 use std::io::{self, Write as _};
 use std::os::unix::fs::{OpenOptionsExt, fchown};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use config::valid::{OspfVersion, Protocols};
 use fib::Origin;
-use tokio::io::{AsyncBufReadExt, BufReader};
+use runtime::Clock;
 use tokio::net::unix::pipe;
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use types::Instant;
 
-use crate::namespace::{Namespace, PRIVATE};
+use crate::namespace::{CONFIGURATION, Namespace, PRIVATE};
 use crate::plan::{Stanza, lines};
 
-/// Before a daemon that has ended is started again; twice as long each time that it ends young.
+/// The restart delay. It doubles each time a daemon exits soon after its start.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
-/// One that has not answered for so long hangs. FRR's own watchman waits as long: a full table keeps them busy.
+/// A daemon that is silent for this long is restarted. watchfrr uses the same timeout.
 const HANG_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The daemons that are used, in the order in which they start.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Daemon {
+    /// Configures staticd from FRR 9, and parts of zebra from FRR 10.
+    Mgmt,
     /// Selects among the routes of the others.
     Zebra,
     /// Static routes.
@@ -76,7 +78,21 @@ impl Daemon {
         match self {
             Self::Bgp => Some(Origin::Bgp),
             Self::Ospf | Self::Ospf6 => Some(Origin::Ospf),
-            Self::Zebra | Self::Static | Self::Bfd => None,
+            Self::Mgmt | Self::Zebra | Self::Static | Self::Bfd => None,
+        }
+    }
+
+    /// Whether the daemons that start later depend on this one.
+    pub(crate) const fn is_essential(self) -> bool {
+        matches!(self, Self::Mgmt | Self::Zebra | Self::Static)
+    }
+
+    /// The socket that the daemon creates once it accepts clients.
+    pub(crate) fn socket(self) -> String {
+        if self == Self::Zebra {
+            "zserv.api".to_owned()
+        } else {
+            format!("{self}.vty")
         }
     }
 }
@@ -84,6 +100,7 @@ impl Daemon {
 impl fmt::Display for Daemon {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
+            Self::Mgmt => "mgmtd",
             Self::Zebra => "zebra",
             Self::Static => "staticd",
             Self::Bfd => "bfdd",
@@ -92,12 +109,6 @@ impl fmt::Display for Daemon {
             Self::Ospf6 => "ospf6d",
         })
     }
-}
-
-/// The first of `daemons` that is not among `programs`.
-pub fn missing(programs: &Path, daemons: impl Iterator<Item = Daemon>) -> Option<PathBuf> {
-    let mut files = daemons.map(|daemon| programs.join(daemon.to_string()));
-    files.find(|file| !file.is_file())
 }
 
 /// A daemon that is wanted, whether it runs or not.
@@ -134,18 +145,25 @@ impl Supervised {
         &mut self,
         (namespace, programs): (&Namespace, &Path),
         (daemon, text): (Daemon, &[Stanza]),
-        now: Instant,
+        has_mgmtd: bool,
+        clock: Clock,
     ) {
+        let now = clock.now();
         let (program, user) = (programs.join(daemon.to_string()), namespace.user);
         let file = lines(text).join("\n") + "\n";
         match namespace
-            .run(move || spawn(daemon, &program, &file, user))
+            .run(move || spawn(daemon, &program, &file, user, has_mgmtd))
             .await
         {
             Ok((child, output)) => {
                 let (words, last_words) = watch::channel(String::new());
                 let mut log = JoinSet::new();
-                log.spawn(repeat(daemon, output, words));
+                log.spawn(crate::log::forward(
+                    daemon.to_string(),
+                    output,
+                    words,
+                    clock,
+                ));
                 self.state.running = child.id().map(|id| (id, now));
                 self.process = Some(Process {
                     child,
@@ -222,15 +240,25 @@ impl Supervised {
     }
 }
 
-/// Inside the namespaces. Gives the process and all that it prints.
+/// Starts a daemon from the namespace thread. Returns the process and its output.
 fn spawn(
     daemon: Daemon,
     program: &Path,
     text: &str,
     (user, group): (&str, u32),
+    has_mgmtd: bool,
 ) -> io::Result<(Child, pipe::Receiver)> {
-    let [configuration, pid] = ["conf", "pid"].map(|kind| format!("{PRIVATE}/{daemon}.{kind}"));
-    // Made anew: another daemon may have put a link there, and the last one may not have let go of its lock yet.
+    // mgmtd has no -f option. It would also read the files of zebra and staticd if they were beside its own.
+    let directory = if daemon == Daemon::Mgmt {
+        CONFIGURATION
+    } else {
+        PRIVATE
+    };
+    let (configuration, pid) = (
+        format!("{directory}/{daemon}.conf"),
+        format!("{PRIVATE}/{daemon}.pid"),
+    );
+    // Another daemon may have created a symbolic link here, and the previous process may still hold its lock.
     for file in [&configuration, &pid] {
         let _there_or_not = std::fs::remove_file(file);
     }
@@ -242,13 +270,24 @@ fn spawn(
         .open(&configuration)?;
     fchown(&file, None, Some(group))?;
     file.write_all(text.as_bytes())?;
+    if daemon == Daemon::Mgmt {
+        // mgmtd logs two errors for each of these files that is missing.
+        for backend in ["zebra", "ripd", "ripngd", "staticd"] {
+            if let Ok(empty) = options.open(format!("{CONFIGURATION}/{backend}.conf")) {
+                fchown(&empty, None, Some(group))?;
+            }
+        }
+    }
     let (output, input) = io::pipe()?;
     let mut command = Command::new(program);
-    command.args(["-u", user, "-g", user, "-f", &configuration, "-i", &pid]);
-    // No command line by TCP.
+    command.args(["-u", user, "-g", user, "-i", &pid]);
+    if !(has_mgmtd && matches!(daemon, Daemon::Mgmt | Daemon::Static)) {
+        command.args(["-f", &configuration]);
+    }
+    // Port 0 disables the vty on TCP.
     command.args(["-P", "0", "--log", "stdout", "--log-level", "informational"]);
     if daemon == Daemon::Zebra {
-        // The kernel's news of a full table have to fit.
+        // The netlink buffer must hold the notifications for a full table.
         command.args(["-M", "dplane_fpm_nl", "-s", "90000000"]);
     }
     command
@@ -257,18 +296,4 @@ fn spawn(
         .stdout(input);
     let child = command.kill_on_drop(true).spawn()?;
     Ok((child, pipe::Receiver::from_owned_fd(output.into())?))
-}
-
-/// Its log goes into ours, without the time that each line begins with.
-async fn repeat(daemon: Daemon, output: pipe::Receiver, last: watch::Sender<String>) {
-    let mut lines = BufReader::new(output).split(b'\n');
-    while let Ok(Some(line)) = lines.next_segment().await {
-        let line = String::from_utf8_lossy(&line);
-        let words = line.split_once("] ").map_or(&*line, |(_, words)| words);
-        let words = words.split(" password ").next().unwrap_or_default().trim();
-        if !words.is_empty() {
-            tracing::info!("{daemon}: {words}");
-            last.send_replace(words.to_owned());
-        }
-    }
 }

@@ -15,6 +15,8 @@
 
 mod daemon;
 mod fpm;
+mod installation;
+mod log;
 mod namespace;
 mod observation;
 mod plan;
@@ -23,7 +25,8 @@ mod shutdown;
 mod stack;
 mod vty;
 
-pub use daemon::{Daemon, DaemonState, missing};
+pub use daemon::{Daemon, DaemonState};
+pub use installation::{Installation, Missing, Version};
 pub use namespace::{Namespace, NamespaceError, THREAD};
 pub use observation::{BgpSession, Observation, OspfAdjacency};
 pub use plan::{Plan, Setting, Twin};

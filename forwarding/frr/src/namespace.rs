@@ -22,6 +22,10 @@ pub const THREAD: &str = "frr-namespace";
 pub(crate) const HOME: &str = "/run/frr";
 /// In memory, and seen by nobody else: configurations hold passwords.
 pub(crate) const PRIVATE: &str = "/run";
+/// FRR's configuration directory.
+pub(crate) const CONFIGURATION: &str = "/etc/frr";
+/// Where FRR 10 keeps OSPF state and its database.
+const STATE: &str = "/var/lib/frr";
 
 /// Work that waits for the thread; whoever has more waits.
 const JOBS: usize = 4;
@@ -98,6 +102,7 @@ fn enter(home: &Path) -> Result<((&'static str, u32), Child), NamespaceError> {
     let user = choose_user().map_err(during("change the owner of FRR's directory"))?;
     for (setting, value) in [
         ("ipv4/ip_forward", "0"),
+        ("ipv6/conf/all/forwarding", "0"),
         ("ipv4/conf/all/rp_filter", "0"),
         ("ipv4/conf/default/rp_filter", "0"),
         // The twins have the addresses that they are given, at once, and ask nobody.
@@ -128,7 +133,10 @@ fn arrange_mounts(home: &Path) -> io::Result<()> {
     mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_SLAVE, none)?;
     // Of this thread alone by now. It may lie below what is covered next.
     std::env::set_current_dir(home)?;
-    for folder in [PRIVATE, "/var/tmp"] {
+    let installed = [CONFIGURATION, STATE]
+        .into_iter()
+        .filter(|it| Path::new(it).is_dir());
+    for folder in [PRIVATE, "/var/tmp"].into_iter().chain(installed) {
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
         mount(
             Some("tmpfs"),

@@ -134,7 +134,7 @@ impl Observation {
                 self.absent.extend(absent.map(|it| (Origin::Bgp, it)));
                 return Ok(awaited.into_iter().flatten().collect());
             }
-            Daemon::Zebra | Daemon::Static | Daemon::Bfd => return Ok(Vec::new()),
+            Daemon::Mgmt | Daemon::Zebra | Daemon::Static | Daemon::Bfd => return Ok(Vec::new()),
         };
         let found = adjacencies(version, &vty.show(question).await?);
         let spoken = plan.adjacent.iter().filter(|(its, _)| *its == version);

@@ -15,6 +15,7 @@ use routing::{StaticRoute, StaticTarget};
 use types::Giid;
 
 use crate::daemon::Daemon;
+use crate::installation::Version;
 pub(crate) use stanza::{Stanza, changes, lines};
 
 /// A network-interface as FRR is to see it.
@@ -41,6 +42,8 @@ pub struct Setting<'a> {
     pub statics: &'a [StaticRoute],
     /// The node is not the active one.
     pub stands_by: bool,
+    /// The installed FRR.
+    pub version: Version,
 }
 
 /// The daemons to run, their configuration, and the neighbours that convergence waits for.
@@ -54,20 +57,10 @@ pub struct Plan {
 impl Plan {
     /// The plan of `setting`.
     pub fn new(setting: Setting<'_>) -> Self {
-        let mut plan = Self::default();
-        let manager = format!("fpm address 127.0.0.1 port {}", wire::fpm::PORT);
-        let zebra = [
-            manager.as_str(),
-            "no ip forwarding",
-            "no ipv6 forwarding",
-            // Neighbours over several hops may be behind the default route.
-            "ip nht resolve-via-default",
-            "ipv6 nht resolve-via-default",
-        ];
-        plan.texts
-            .insert(Daemon::Zebra, zebra.map(Stanza::line).into());
-        plan.texts
-            .insert(Daemon::Static, static_routes(setting.statics));
+        let mut plan = Self {
+            texts: essential_daemons(setting),
+            adjacent: setting.adjacent().collect(),
+        };
         if let Some(config) = &setting.protocols.bgp {
             plan.texts.insert(Daemon::Bgp, bgp::text(setting, config));
             plan.texts
@@ -77,7 +70,6 @@ impl Plan {
             let text = ospf::text(setting, config);
             plan.texts.insert(Daemon::of(config.version), text);
         }
-        plan.adjacent = setting.adjacent().collect();
         plan
     }
 
@@ -110,6 +102,33 @@ impl<'a> Setting<'a> {
     fn twin_towards(self, neighbor: IpAddr) -> Option<&'a Twin> {
         let is_near = |twin: &&Twin| twin.addresses.iter().any(|net| net.contains(&neighbor));
         self.twins.iter().find(is_near)
+    }
+}
+
+/// The configuration of zebra, staticd and mgmtd. Commands move to mgmtd from one release to the next.
+fn essential_daemons(setting: Setting<'_>) -> BTreeMap<Daemon, Vec<Stanza>> {
+    let mut zebra = vec![Stanza::line(format!(
+        "fpm address 127.0.0.1 port {}",
+        wire::fpm::PORT
+    ))];
+    let mut routes = static_routes(setting.statics);
+    // A multihop neighbour may be behind the default route.
+    let tracking =
+        ["ip", "ipv6"].map(|ip| Stanza::line(format!("{ip} nht resolve-via-default")).initial());
+    if setting.version.major >= 10 {
+        routes.extend(tracking);
+    } else {
+        zebra.extend(tracking);
+    }
+    if setting.version.has_mgmtd() {
+        [
+            (Daemon::Mgmt, routes),
+            (Daemon::Zebra, zebra),
+            (Daemon::Static, Vec::new()),
+        ]
+        .into()
+    } else {
+        [(Daemon::Zebra, zebra), (Daemon::Static, routes)].into()
     }
 }
 

@@ -16,7 +16,7 @@ use crate::daemon::{Daemon, DaemonState, Supervised};
 use crate::fpm::{FpmEvent, Manager};
 use crate::namespace::{Namespace, NamespaceError};
 use crate::observation::Observation;
-use crate::plan::{Plan, Twin, changes};
+use crate::plan::{Plan, Twin, changes, lines};
 use crate::punt_interfaces::{Ends, PuntInterfaces};
 use crate::shutdown::take_leave;
 use crate::vty::{Vty, VtyError};
@@ -34,6 +34,8 @@ const START: Duration = Duration::from_secs(5);
 pub struct Orders {
     /// Which daemons run, and how.
     pub plan: Arc<Plan>,
+    /// Whether daemons may be started, which requires a supported FRR.
+    pub may_start: bool,
     /// Interfaces without a link.
     pub down: BTreeSet<Giid>,
     /// Protocols whose progress is wanted.
@@ -182,8 +184,8 @@ impl Stack {
     /// Kills a daemon, unless it has ended, with those that would go wrong without it.
     fn end(&mut self, gone: Daemon) {
         let now = self.clock.now();
-        // Only one that starts tells zebra all it has. And routes over several hops go with the static ones to their next hops.
-        let goes = |daemon| daemon == gone || matches!(gone, Daemon::Zebra | Daemon::Static);
+        // A daemon sends zebra its whole table only at startup, and recursive routes depend on static ones.
+        let goes = |daemon| daemon == gone || gone.is_essential();
         for (daemon, supervised) in self.daemons.iter_mut().filter(|(it, _)| goes(**it)) {
             supervised.kill(now);
             self.events.extend(daemon.origin().map(Event::Ended));
@@ -206,7 +208,9 @@ impl Stack {
         take_leave(&self.home, &unwanted, self.clock).await;
         self.daemons.retain(|daemon, _| is_wanted(daemon));
         for &daemon in orders.plan.texts.keys() {
-            self.start_if_due(daemon, &orders.plan).await;
+            if orders.may_start {
+                self.start_if_due(daemon, &orders.plan).await;
+            }
             if let Err(error) = self.reconfigure(daemon, &orders.plan).await {
                 tracing::warn!(%error, "restarting {daemon} to apply its new configuration");
                 self.end(daemon);
@@ -231,24 +235,31 @@ impl Stack {
     }
 
     async fn start_if_due(&mut self, daemon: Daemon, plan: &Plan) {
-        let now = self.clock.now();
-        let has_zebra = self
+        let is_due = self
             .daemons
-            .get(&Daemon::Zebra)
-            .is_some_and(|it| it.state.running.is_some());
-        let supervised = self.daemons.entry(daemon).or_default();
-        let Some(text) = plan.texts.get(&daemon).filter(|_| supervised.is_due(now)) else {
-            return;
-        };
-        // Who finds no zebra tries again only after seconds.
-        let socket = self.home.join("zserv.api");
-        if daemon == Daemon::Zebra {
-            let _there_or_not = std::fs::remove_file(socket);
-        } else if !(has_zebra && socket.exists()) {
-            return;
+            .entry(daemon)
+            .or_default()
+            .is_due(self.clock.now());
+        // A daemon that finds no zebra retries only after seconds, and zebra floods the log without mgmtd.
+        // bgpd waits for staticd, so that redistributed routes precede its End-of-RIB.
+        let mut earlier = self
+            .daemons
+            .range(..daemon)
+            .filter(|(it, _)| it.is_essential());
+        if is_due
+            && earlier.all(|(it, supervised)| {
+                supervised.state.running.is_some() && self.home.join(it.socket()).exists()
+            })
+            && let Some((supervised, text)) =
+                self.daemons.get_mut(&daemon).zip(plan.texts.get(&daemon))
+        {
+            let _may_be_absent = std::fs::remove_file(self.home.join(daemon.socket()));
+            let place = (&self.namespace, self.programs.as_path());
+            let has_mgmtd = plan.texts.contains_key(&Daemon::Mgmt);
+            supervised
+                .start(place, (daemon, text), has_mgmtd, self.clock)
+                .await;
         }
-        let place = (&self.namespace, self.programs.as_path());
-        supervised.start(place, (daemon, text), now).await;
     }
 
     /// Tells a daemon that runs what has changed, so that its sessions go on.
@@ -262,7 +273,12 @@ impl Stack {
         let Some(old) = supervised.text().filter(|old| *old != new) else {
             return Ok(());
         };
-        let changes = changes(old, new).ok_or(VtyError::TooLate)?;
+        let mut changes = changes(old, new).ok_or(VtyError::TooLate)?;
+        if daemon == Daemon::Mgmt {
+            // Its lines are independent, and it validates the whole configuration after each one.
+            let applied = BTreeSet::from_iter(lines(old));
+            changes.retain(|line| !applied.contains(line));
+        }
         match Vty::open(&self.home, daemon).await {
             Ok(mut vty) => vty.configure(&changes).await?,
             Err(_) if is_young => return Ok(()),

@@ -45,7 +45,10 @@ const SUITES: &[Suite] = &[
 ];
 
 fn main() -> ExitCode {
-    if let Err(missing) = packages::installed(PROGRAMS) {
+    // The chroot of `.ci/frr10` has only the packages that its cases need.
+    if std::env::var_os("TANDEM_SKIP_PACKAGE_CHECK").is_none()
+        && let Err(missing) = packages::installed(PROGRAMS)
+    {
         eprintln!("error: {missing:#}");
         return ExitCode::FAILURE;
     }

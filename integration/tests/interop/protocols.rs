@@ -3,6 +3,7 @@
 mod both;
 mod commits;
 mod provider;
+mod versions;
 
 use std::time::Duration;
 
@@ -41,6 +42,7 @@ pub(crate) const CASES: &[Case] = &[
         ospf(sandbox, Make::Bird)
     })
     .exclusive(),
+    case!(versions::an_unsupported_frr_is_refused_until_it_is_replaced),
     case!(no_packet_is_lost_with_any_daemon).exclusive().slow(),
     case!(a_neighbour_without_graceful_restart_is_named).slow(),
     case!(commits::a_commit_changes_policy_and_the_sessions_go_on)
@@ -67,6 +69,10 @@ B neighbor 203.0.113.10 neighbor-as 64510
 const BGP_V6: &str = "
 B network 2001:db8:9::/48 prefix 2001:db8:9::/48
 B neighbor 2001:db8:2::10 neighbor-as 64510
+";
+const STATIC: &str = "
+I static-route 198.18.7.0/24 1 blackhole true
+B redistribute static protocol static
 ";
 const OSPF: &str = "
 I ospf ospfv2 area 0.0.0.0 interface a wan hello-interval 1
@@ -118,11 +124,12 @@ fn last_sweep(reply: &Value) -> Result<&Value> {
 }
 
 fn takeover(sandbox: &Sandbox, make: Make) -> Result<()> {
-    let (mut pair, first, provider) = site(sandbox, &[BGP, BGP_V6], make, Speech::Bgp)?;
+    let (mut pair, first, provider) = site(sandbox, &[BGP, BGP_V6, STATIC], make, Speech::Bgp)?;
     let second = first.other();
     pair.converged(first, 1)?;
     provider.learns("192.0.2.0/24 ")?;
     provider.learns("2001:db8:9::/48 ")?;
+    provider.learns("198.18.7.0/24 ")?;
     pair.have_the_same_routes()?;
     let [near, far, far_v6] =
         [SERVER.into(), FAR.into(), FAR_V6.into()].map(|address| Probe::start(&pair, address));
@@ -159,6 +166,11 @@ fn takeover(sandbox: &Sandbox, make: Make) -> Result<()> {
         ensure!(pair.route(second, address)? == route, "{address}");
     }
     ensure!(!provider.has_withdrawn(OURS), "{}", provider.log());
+    ensure!(
+        !provider.has_withdrawn("198.18.7.0/24"),
+        "{}",
+        provider.log()
+    );
     let beside = near.lost(since)?;
     for probe in far {
         // The probes do not leave at the same moments, and IPv6 is announced after IPv4.
@@ -220,6 +232,14 @@ fn no_packet_is_lost_with_any_daemon(sandbox: &Sandbox) -> Result<()> {
         (&["bgpd", "ospfd"][..], 2),
         (&["zebra"], 2),
         (&["staticd"], 2),
+        (
+            &["mgmtd"],
+            if integration::packages::program("mgmtd").is_ok() {
+                2
+            } else {
+                0
+            },
+        ),
     ] {
         for daemon in list(&reply, "daemons")
             .iter()

@@ -48,6 +48,8 @@ pub(super) struct LocalStack {
 struct Run {
     /// What its orders were made of.
     made_of: (Arc<Intent>, Vec<DependentRoute>, bool),
+    /// The FRR version that the plan is for.
+    version: frr::Version,
     speaker: Arc<Speaker>,
     orders: watch::Sender<Orders>,
     events: Mailbox<Event>,
@@ -147,11 +149,10 @@ impl LocalStack {
         stands_by: bool,
     ) {
         let now = around.clock.now();
-        if self
-            .run
-            .as_ref()
-            .is_some_and(|run| run.made_of.0.twins != intent.twins)
-        {
+        let version = around.programs.version(now).ok();
+        if self.run.as_ref().is_some_and(|run| {
+            run.made_of.0.twins != intent.twins || version.is_some_and(|it| it != run.version)
+        }) {
             self.stop(now);
         }
         if self.run.is_none() && self.failure.as_ref().is_none_or(|(_, at)| now >= *at) {
@@ -171,6 +172,7 @@ impl LocalStack {
         let protocols = self.rib.protocols().iter();
         let holding = protocols.filter(|(_, protocol)| protocol.holds_since().is_some());
         run.orders.send_modify(|orders| {
+            orders.may_start = version.is_some();
             orders.converging = holding.map(|(origin, _)| *origin).collect();
             if let Some(down) = down {
                 orders.down = down;
@@ -215,7 +217,8 @@ impl Run {
         (intent, dependent): (&Arc<Intent>, &[DependentRoute]),
         stands_by: bool,
     ) -> anyhow::Result<Self> {
-        let folders = (around.programs.as_path(), around.home.as_path());
+        let version = around.programs.version(around.clock.now());
+        let folders = (around.programs.directory(), around.home.as_path());
         let stack = Stack::prepare(folders, &intent.twins, around.clock).await?;
         let mut tasks = JoinSet::new();
         let (namespace, ends) = stack.twins();
@@ -234,6 +237,7 @@ impl Run {
             (mailbox(EVENTS), watch::channel(Status::default()));
         let mut run = Self {
             made_of: (Arc::clone(intent), dependent.to_vec(), stands_by),
+            version: version.unwrap_or(frr::Version::OLDEST),
             speaker: Arc::default(),
             orders: watch::Sender::default(),
             events,
@@ -262,6 +266,7 @@ impl Run {
             twins: &intent.twins,
             statics: &statics.collect::<Vec<_>>(),
             stands_by: *stands_by,
+            version: self.version,
         };
         let with_bfd = setting.neighbors().filter(|it| it.bfd.is_some());
         self.speaker = Arc::new(Speaker {

@@ -87,13 +87,13 @@ impl View {
             protocols: here.rib.protocols().clone(),
             status: here.status(),
         });
-        let needed = intent.protocols.iter().flat_map(frr::Daemon::needed_for);
+        let needed = intent.protocols.as_ref().map(frr::Daemon::needed_for);
         let now = router.around.clock.now();
-        let missing = frr::missing(&router.around.programs, needed);
+        let missing = needed.and_then(|it| router.around.programs.check(it, now).err());
         let has_routes = stack.as_ref().is_some_and(|stack| stack.has_routes(intent));
         let is_ready = missing.is_none() && (has_routes || router.is_shared());
         let lacks = match missing {
-            Some(program) => vec![RoutingFault::Program(program.display().to_string())],
+            Some(program) => vec![RoutingFault::Program(program.to_string())],
             None => here
                 .zip(stack.as_ref())
                 .map(|(here, stack)| stack.lacks(here, now))

@@ -25,7 +25,7 @@ pub(super) fn start(
         state: parts.cluster.state.clone(),
         data_plane: parts.data_plane.clone(),
         roles: parts.roles.clone(),
-        programs: parts.frr_directory.clone(),
+        programs: frr::Installation::new(parts.frr_directory.clone()),
         home: parts.data_directory.join("frr"),
         shared,
         view,

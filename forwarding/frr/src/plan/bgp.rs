@@ -78,7 +78,10 @@ fn general(setting: Setting<'_>, bgp: &Bgp) -> Vec<Stanza> {
         format!("{RESTART} select-defer-time {defer}"),
     ];
     let lines = lines.into_iter().map(Stanza::line);
-    lines.chain(offer(bgp)).collect()
+    // FRR 10 changed the default, and would reject the routes of a transparent route server (RFC 7947 §2.2.2).
+    let first_as =
+        (setting.version.major >= 10).then(|| Stanza::line("no bgp enforce-first-as").initial());
+    lines.chain(first_as).chain(offer(bgp)).collect()
 }
 
 /// What neighbours are told of graceful restart, which is only when a session begins.

@@ -174,6 +174,27 @@ fn what_is_set_by_role_is_set_on_standby_alone() {
     }
 }
 
+#[test]
+fn each_version_gets_commands_at_the_daemon_that_accepts_them() {
+    use Daemon::{Bgp, Mgmt, Static, Zebra};
+    for (major, expected) in [
+        (8, [Some(Static), Some(Zebra), None]),
+        (9, [Some(Mgmt), Some(Zebra), None]),
+        (10, [Some(Mgmt), Some(Mgmt), Some(Bgp)]),
+    ] {
+        let plan = plan_for(Version { major, minor: 4 }, "", false);
+        let owner = |command| {
+            plan.daemons()
+                .find(|it| lines(&plan.texts[it]).concat().contains(command))
+        };
+        assert_eq!(
+            ["ip route", "ip nht", "enforce-first-as"].map(owner),
+            expected,
+            "{major}"
+        );
+    }
+}
+
 /// Route-maps and their lists are called by their direction alone.
 fn short(lines: &[String]) -> Vec<String> {
     let line = |line: &String| {
@@ -189,6 +210,10 @@ fn bgp(more: &str, stands_by: bool) -> Vec<Stanza> {
 }
 
 fn plan(more: &str, stands_by: bool) -> Plan {
+    plan_for(Version::OLDEST, more, stands_by)
+}
+
+fn plan_for(version: Version, more: &str, stands_by: bool) -> Plan {
     let text = format!("{SITE}{more}\n")
         .replace("\nN ", "\nB neighbor 203.0.113.10 ")
         .replace("\nO ", "\nI ospf ospfv2 area 0.0.0.0 interface a wan ")
@@ -206,7 +231,12 @@ fn plan(more: &str, stands_by: bool) -> Plan {
     Plan::new(Setting {
         protocols: valid.routers()[0].protocols.as_ref().unwrap(),
         twins: &[twin],
-        statics: &[],
+        statics: &[StaticRoute {
+            prefix: "198.18.7.0/24".parse().unwrap(),
+            distance: 1,
+            target: StaticTarget::Blackhole,
+        }],
+        version,
         stands_by,
     })
 }

@@ -1,0 +1,47 @@
+//! The check of FRR's version.
+
+use std::os::unix::fs::{PermissionsExt, symlink};
+
+use anyhow::{Result, ensure};
+use integration::{Files, Pair, wait};
+use lab::cluster::Member;
+use lab::sandbox::Sandbox;
+use lab::topology::Side;
+
+use super::provider::{Make, Provider, Speech};
+use super::{BGP, spelt};
+use crate::TANDEM;
+
+pub(super) fn an_unsupported_frr_is_refused_until_it_is_replaced(sandbox: &Sandbox) -> Result<()> {
+    let directory = sandbox.directory().join("old-frr");
+    let zebra = directory.join("zebra");
+    std::fs::create_dir(&directory)?;
+    std::fs::write(&zebra, "#!/bin/sh\necho zebra version 7.5.1\n")?;
+    std::fs::set_permissions(&zebra, PermissionsExt::from_mode(0o755))?;
+    let edit = |name: &str, text: &str| match name {
+        "node.toml" => format!("frr-directory = \"{}\"\n{text}", directory.display()),
+        _ => text.to_owned() + &spelt(&format!("I router-id 203.0.113.1{BGP}")),
+    };
+    let (pair, _) = Pair::start_all(
+        sandbox,
+        TANDEM,
+        Files {
+            edit: &edit,
+            ..Files::default()
+        },
+    )?;
+    for side in Side::BOTH {
+        wait::until("the verdict to name the version", || {
+            let verdict = pair.show(side, "ha")?.to_string();
+            ensure!(verdict.contains("found 7.5, need 8.4 to 10"), "{verdict}");
+            Ok(Some(()))
+        })?;
+        let log = pair.last_words(Member::Node(side), 1_000);
+        ensure!(!log.contains("zebra exited"), "{log}");
+    }
+
+    let provider = Provider::start(&pair, Make::Bird, Speech::Bgp)?;
+    std::fs::remove_dir_all(&directory)?;
+    symlink("/usr/lib/frr", &directory)?;
+    provider.learns("192.0.2.0/24 ")
+}
