@@ -95,6 +95,8 @@ pub(crate) enum Command {
     },
     /// Monitor both nodes live: threads, sessions, interfaces, alarms.
     Top(cli::TopArgs),
+    /// Check the kernel, privileges, devices and daemons, and print a fix for each problem.
+    Doctor(crate::doctor::DoctorArgs),
     /// Show the state of a running node.
     #[command(subcommand)]
     Show(cli::ShowCommand),

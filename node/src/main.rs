@@ -3,7 +3,7 @@
 //! Each top-level module imports only from the rows below its own, or from those to its right:
 //!
 //! ```text
-//! wiring witness args          startup
+//! wiring witness args doctor   startup, and checks of the machine
 //! api shutdown bootstrap       operator requests, process exit, node.toml and certificates
 //! monitoring telemetry         alarms, events, metric history, OpenTelemetry
 //! status                       read-only queries over `NodeView`
@@ -17,6 +17,7 @@ mod api;
 mod args;
 mod bootstrap;
 mod configuration;
+mod doctor;
 mod generate;
 mod health;
 mod monitoring;
@@ -64,6 +65,7 @@ fn main() -> ExitCode {
     match arguments.command.unwrap_or(shell) {
         Command::Shell { lines, args } => client(cli::run_shell(args, lines)),
         Command::Generate { directory } => generate::run(Arguments::command(), &directory),
+        Command::Doctor(args) => client(doctor::run(args)),
         Command::Top(args) => client(cli::run_top(args)),
         Command::Node(args) => process(&args.config, Kind::Node),
         Command::Witness(args) => process(&args.config, Kind::Witness),

@@ -2,6 +2,7 @@
 //!
 //! `.ci/run packages tools` installs them; `cargo test --workspace --test interop` runs the tests.
 
+mod doctor;
 mod frr;
 mod gateway;
 mod observe;
@@ -40,6 +41,7 @@ const SUITES: &[Suite] = &[
     ("uplinks", gateway::uplinks::CASES),
     ("trunks", gateway::trunks::CASES),
     ("link_layer", gateway::link_layer::CASES),
+    ("doctor", doctor::CASES),
     ("frr", frr::CASES),
     ("observe", observe::CASES),
 ];

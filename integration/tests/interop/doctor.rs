@@ -1,0 +1,175 @@
+//! `tandem doctor` with planted faults. Scripts stand in for hardware and for system services.
+
+use std::process::{Command, Stdio};
+
+use anyhow::{Result, ensure};
+use integration::reply::{list, word};
+use integration::{Files, Pair, wait};
+use lab::cluster::Member;
+use lab::harness::{Case, case};
+use lab::sandbox::Sandbox;
+use lab::topology::Side;
+use serde_json::Value;
+
+use crate::TANDEM;
+
+pub(crate) const CASES: &[Case] = &[
+    case!(the_printed_commands_repair_device_faults),
+    case!(each_host_fault_is_reported_with_a_fix),
+    case!(a_running_pair_reports_a_blocked_virtual_mac),
+];
+
+/// Hides the machine's own services and network configuration, in a new mount namespace.
+const PRELUDE: &str = r#"
+for directory in /run /etc/network /boot; do
+    if [ -d $directory ]; then mount -n -t tmpfs none $directory; fi
+done
+PATH=/run:$PATH:/usr/sbin:/sbin
+mock() { printf '#!/bin/sh\n%s\n' "$2" >"/run/$1"; chmod +x "/run/$1"; }
+cover() { cat >/run/cover; mount -n --bind /run/cover "$1"; }
+configure() { (cat site.conf; for line; do echo "config authority router pair $line"; done) | cover site.conf; }
+mock timedatectl 'echo yes'
+mock nmcli 'exit 8'
+"#;
+
+/// The script that plants a fault, and the start of the expected finding.
+const HOST_FAULTS: &[(&str, &str)] = &[
+    ("echo 5.15.0-9 | cover /proc/sys/kernel/osrelease", "error kernel Linux 5.15"),
+    ("wrapper='setpriv --bounding-set -net_raw --inh-caps -net_raw'", "error privileges this user lacks CAP_NET_RAW"),
+    ("echo nonsense | cover node.toml", "error configuration node.toml is not valid"),
+    ("echo nonsense | cover site.conf", "error configuration /"),
+    ("options='--device eth9'", "error devices there is no device eth9"),
+    ("sed s/198.18.1.1:/198.18.9.1:/ node.toml | cover node.toml", "error devices no device has 198.18.9.1"),
+    ("mock timedatectl 'echo no'", "warning clocks the system clock is not synchronized"),
+    ("mock ethtool 'echo driver: vmxnet3'", "warning virtual-mac the hypervisor of lan0"),
+    ("mock ethtool 'echo driver: mlx5_core; echo Combined: 0'", "warning drivers lan0 (mlx5_core) has 0 queues"),
+    ("mock ethtool 'echo large-receive-offload: on [fixed]'", "warning offloads lan0 always uses LRO"),
+    (
+        "ip link add br0 type bridge; ip link add port0 master br0 type veth; options='--device br0'
+         mock ethtool 'echo driver: i40e; echo disable-source-pruning: off'",
+        "error drivers port0 (i40e) drops",
+    ),
+    ("mock nmcli 'echo GENERAL.STATE:100'", "warning network-managers NetworkManager"),
+    (
+        "mkdir -p /run/systemd/netif/links; echo DHCP=yes >/run/a.network
+         echo NETWORK_FILE=/run/a.network >/run/systemd/netif/links/$(ip -o link show wan0 | cut -d: -f1)",
+        "warning network-managers systemd-networkd assigns addresses to wan0",
+    ),
+    (
+        "mount -n -t tmpfs none /etc; mkdir /etc/network; echo iface lan0 inet dhcp >/etc/network/interfaces",
+        "warning network-managers ifupdown assigns addresses to lan0",
+    ),
+    (r#"mock dhclient 'shift; "$@"; exit'; wrapper='dhclient wan0'"#, "warning network-managers dhclient is running on wan0"),
+    (r#"mock keepalived '"$@"; exit'; wrapper=keepalived"#, "warning network-managers keepalived"),
+    (
+        "mock zebra 'echo zebra version 11.0'; mount -n --bind /run/zebra /usr/lib/frr/zebra
+         configure 'routing default-instance '{'router-id 203.0.113.1','routing-protocol bgp '{'local-as 64500','neighbor 203.0.113.10 neighbor-as 64510'}}",
+        "error frr BGP or OSPF is configured, but there is no supported version (found 11.0",
+    ),
+];
+
+/// Runs `script` and then the doctor on node a. Returns the exit status and the output.
+fn run(pair: &Pair, script: &str, options: &str) -> Result<(Option<i32>, String)> {
+    let member = Member::Node(Side::A);
+    let script =
+        format!("{PRELUDE}{script}\n$wrapper \"$0\" doctor --config node.toml $options {options}");
+    let mut command = Command::new("unshare");
+    command
+        .args(["--mount", "bash", "-ec", &script, TANDEM])
+        .current_dir(pair.home(member))
+        .stdout(Stdio::piped());
+    let output = pair.host(member).spawn(command)?.wait_with_output()?;
+    Ok((output.status.code(), String::from_utf8(output.stdout)?))
+}
+
+/// Like [`run`], but returns the JSON report after checking the exit status against it.
+fn report(pair: &Pair, script: &str) -> Result<Value> {
+    let (status, output) = run(pair, script, "--json")?;
+    let report = serde_json::from_str(&output)?;
+    ensure!(
+        status == Some(fix(&report, "error").is_ok().into()),
+        "{status:?}: {output}"
+    );
+    Ok(report)
+}
+
+/// The fix of the finding whose status, check and text begin with `start`.
+fn fix(report: &Value, start: &str) -> Result<String> {
+    let mut findings = list(report, "findings").iter();
+    let finding = findings.find(|it| {
+        ["status", "check", "found"]
+            .map(|key| word(it, key))
+            .join(" ")
+            .starts_with(start)
+    });
+    finding
+        .map(|it| word(it, "fix"))
+        .ok_or_else(|| anyhow::anyhow!("no '{start}' in {report}"))
+}
+
+fn the_printed_commands_repair_device_faults(sandbox: &Sandbox) -> Result<()> {
+    let pair = Pair::prepare(sandbox, TANDEM, Files::default())?;
+    for (fault, finding) in [
+        ("ip link set lan0 down", "error devices lan0 is down"),
+        (
+            "ip address add 192.0.2.1/24 dev ha0",
+            "error devices the kernel has the router's address",
+        ),
+        (
+            "ip link set wan0 mtu 1400",
+            "warning devices wan0 has MTU 1400",
+        ),
+        (
+            "ethtool -K lan0 tx off",
+            "warning offloads lan0 has checksum offload off",
+        ),
+    ] {
+        let command = fix(&report(&pair, &format!("{fault} >&2"))?, finding)?;
+        let (status, text) = run(&pair, "", "--strict")?;
+        ensure!(
+            status == Some(1) && text.contains(&format!("fix: {command}\n")),
+            "{text}"
+        );
+        let repaired = report(&pair, &format!("{command} >&2"))?;
+        ensure!(fix(&repaired, finding).is_err(), "{repaired}");
+    }
+    Ok(())
+}
+
+fn each_host_fault_is_reported_with_a_fix(sandbox: &Sandbox) -> Result<()> {
+    let pair = Pair::prepare(sandbox, TANDEM, Files::default())?;
+    let healthy = report(&pair, "")?;
+    ensure!(fix(&healthy, "error").is_err(), "{healthy}");
+    fix(&healthy, "skipped virtual-mac")?;
+    for (fault, finding) in HOST_FAULTS {
+        ensure!(fix(&healthy, finding).is_err(), "{healthy}");
+        ensure!(
+            !fix(&report(&pair, fault)?, finding)?.is_empty(),
+            "{finding}"
+        );
+    }
+    Ok(())
+}
+
+fn a_running_pair_reports_a_blocked_virtual_mac(sandbox: &Sandbox) -> Result<()> {
+    let (pair, _) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let expect = |finding| wait::until(finding, || fix(&report(&pair, "")?, finding).map(Some));
+    expect("ok virtual-mac")?;
+    expect("ok node")?;
+    println!("{}", run(&pair, "", "")?.1);
+
+    // A static entry makes the LAN switch keep the frames for the virtual MAC address.
+    let mut block = Command::new(integration::packages::program("bridge")?);
+    block.args([
+        "fdb",
+        "replace",
+        "00:00:5e:00:01:0a",
+        "dev",
+        pair.network.node(Side::A).lan.name(),
+        "master",
+        "permanent",
+    ]);
+    ensure!(pair.network.switch.host().spawn(block)?.wait()?.success());
+    ensure!(!expect("error virtual-mac")?.is_empty());
+    Ok(())
+}

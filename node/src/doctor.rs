@@ -1,0 +1,78 @@
+//! `tandem doctor`: checks this machine and prints a fix for each problem. It changes nothing.
+
+mod clocks;
+mod daemons;
+mod devices;
+mod drivers;
+mod host;
+mod kernel;
+mod managers;
+mod privileges;
+mod report;
+mod running;
+mod site;
+
+use std::io::Write as _;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use report::Report;
+use site::Site;
+
+/// The arguments of `tandem doctor`.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Run it as root, before the node starts or beside a running node. It changes nothing.
+
+Exit status:
+  0 no errors   1 an error, or a warning with --strict   2 invalid arguments
+
+Examples:
+  tandem doctor
+  tandem doctor --device eth1 --device eth2
+  tandem doctor --config /etc/tandem/a.toml --strict --json"
+)]
+pub(crate) struct DoctorArgs {
+    /// The member's node.toml. The default is /etc/tandem/node.toml, if it exists.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Also check this network device, which need not be configured yet. May be repeated.
+    #[arg(long, value_name = "NAME")]
+    device: Vec<String>,
+    /// Exit with status 1 on warnings too.
+    #[arg(long)]
+    strict: bool,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) async fn run(args: DoctorArgs) -> ExitCode {
+    let mut report = Report::default();
+    let site = Site::load(args.config, args.device, &mut report.check("configuration"));
+    if !site.is_witness() {
+        let node = running::find(&site, &mut report.check("node")).await;
+        kernel::check(&mut report.check("kernel"));
+        privileges::check(&site, node, &mut report.check("privileges"));
+        let devices = devices::check(&site, &mut report.check("devices")).await;
+        drivers::check(&devices, &mut report).await;
+        managers::check(&devices, &mut report.check("network-managers")).await;
+        daemons::check_frr(&site, &mut report.check("frr"));
+        daemons::check_dnsmasq(&mut report.check("dnsmasq")).await;
+        running::check(&site, node, &mut report).await;
+    }
+    clocks::check(&mut report.check("clocks")).await;
+
+    let output = if args.json {
+        report.json(args.strict).to_string()
+    } else {
+        report.to_string()
+    };
+    // The exit status remains valid if the reader has closed the pipe.
+    let _written = writeln!(std::io::stdout(), "{output}");
+    if report.passes(args.strict) {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
+}

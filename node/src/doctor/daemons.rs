@@ -1,0 +1,41 @@
+//! Checks the installation of the daemons that the node starts.
+
+use frr::{Daemon, Installation, Version};
+use runtime::Clock;
+
+use super::host::output;
+use super::report::Check;
+use super::site::Site;
+
+pub(super) fn check_frr(site: &Site, check: &mut Check<'_>) {
+    let directory = site
+        .bootstrap
+        .as_ref()
+        .map_or_else(|| "/usr/lib/frr".into(), |it| it.frr_directory.clone());
+    let protocols = site.router.as_ref().and_then(|it| it.protocols.as_ref());
+    let daemons = protocols.into_iter().flat_map(Daemon::needed_for);
+    match Installation::new(directory).check(daemons, Clock::start().now()) {
+        Ok(version) => check.otherwise_ok(format!("FRR {version}")),
+        Err(missing) if protocols.is_some() => check.error(
+            format!("BGP or OSPF is configured, but there is no {missing}"),
+            format!(
+                "install the package frr, version {} to {}, or correct frr-directory in node.toml",
+                Version::OLDEST,
+                Version::NEWEST_MAJOR
+            ),
+        ),
+        Err(missing) => check.skip(format!("there is no {missing}; only BGP and OSPF need FRR")),
+    }
+}
+
+pub(super) async fn check_dnsmasq(check: &mut Check<'_>) {
+    let banner = output("dnsmasq", &["--version"]).await.unwrap_or_default();
+    match banner
+        .strip_prefix("Dnsmasq version ")
+        .and_then(|it| it.split_whitespace().next())
+    {
+        Some(version) => check.otherwise_ok(format!("dnsmasq {version}")),
+
+        None => check.skip("not installed; only the DHCP server and DNS forwarder need it"),
+    }
+}

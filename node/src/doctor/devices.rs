@@ -1,0 +1,174 @@
+//! Checks that the forwarding devices and HA links are usable.
+
+use std::net::IpAddr;
+
+use serde::Deserialize;
+
+use super::host::output;
+use super::report::Check;
+use super::site::Site;
+
+/// A device in the output of `ip -json address`.
+#[derive(Clone, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Link {
+    pub(super) ifname: String,
+    pub(super) ifindex: u32,
+    flags: Vec<String>,
+    mtu: u32,
+    #[serde(rename = "link_type")]
+    kind: String,
+    /// The bond or bridge that contains the device.
+    master: Option<String>,
+    /// The parent of a VLAN device.
+    #[serde(rename = "link")]
+    parent: Option<String>,
+    addr_info: Vec<Address>,
+}
+
+#[derive(Clone, Deserialize)]
+struct Address {
+    local: IpAddr,
+    prefixlen: u8,
+    scope: String,
+}
+
+#[derive(Default)]
+pub(super) struct Devices {
+    /// The forwarding devices that exist.
+    pub(super) forwarding: Vec<Link>,
+    /// The VLAN parents and bond members below them, whose settings the node does not change.
+    pub(super) lower: Vec<Link>,
+}
+
+pub(super) async fn check(site: &Site, check: &mut Check<'_>) -> Devices {
+    let listing = output("ip", &["-json", "address", "show"]).await;
+    let Some(links) = listing.and_then(|it| serde_json::from_str::<Vec<Link>>(&it).ok()) else {
+        check.warn(
+            "cannot list the devices with 'ip -json address'",
+            "install the package iproute2",
+        );
+        return Devices::default();
+    };
+    if site.devices.is_empty() {
+        check.skip("no forwarding device is configured; name them with --device");
+    }
+    let mut forwarding = Vec::new();
+    for name in &site.devices {
+        if let Some(link) = links.iter().find(|it| it.ifname == *name) {
+            check_link(link, check);
+            forwarding.push(link.clone());
+        } else {
+            check.error(
+                format!("there is no device {name}"),
+                "use a name that 'ip link' lists, or create the device",
+            );
+        }
+    }
+    for link in &links {
+        check_against_configuration(site, link, check);
+    }
+    for ha_link in site.bootstrap.iter().flat_map(|it| &it.ha_links) {
+        let address = ha_link.local.ip();
+        let mut assigned = links.iter().flat_map(|it| &it.addr_info);
+        if !(address.is_unspecified()
+            || address.is_loopback()
+            || assigned.any(|it| it.local == address))
+        {
+            check.error(
+                format!(
+                    "no device has {address}, the address of HA link {}",
+                    ha_link.name
+                ),
+                "assign it in the system's network configuration, or correct node.toml",
+            );
+        }
+    }
+    let names: Vec<_> = site.devices.iter().map(String::as_str).collect();
+    check.otherwise_ok(format!(
+        "up, without kernel addresses: {}",
+        names.join(", ")
+    ));
+    Devices {
+        lower: lower_devices(&forwarding, links),
+        forwarding,
+    }
+}
+
+fn check_link(link: &Link, check: &mut Check<'_>) {
+    let name = &link.ifname;
+    let has = |flag| link.flags.iter().any(|it| it == flag);
+    if link.kind != "ether" {
+        check.error(
+            format!("{name} is not an Ethernet device"),
+            "choose another device",
+        );
+    } else if !has("UP") {
+        check.error(format!("{name} is down"), format!("ip link set {name} up"));
+    } else if !has("LOWER_UP") {
+        check.error(
+            format!("{name} has no carrier"),
+            "check the cable and the switch port",
+        );
+    }
+    if let Some(master) = &link.master {
+        check.error(
+            format!("{name} is a member of {master}"),
+            format!("configure {master} instead, or run 'ip link set {name} nomaster'"),
+        );
+    }
+}
+
+fn check_against_configuration(site: &Site, link: &Link, check: &mut Check<'_>) {
+    let name = &link.ifname;
+    let devices = || site.node.iter().flat_map(|it| &it.device_interfaces);
+    for Address {
+        local,
+        prefixlen,
+        scope,
+    } in &link.addr_info
+    {
+        let fix = format!("ip address del {local}/{prefixlen} dev {name}");
+        let mut own = devices()
+            .flat_map(|it| &it.network_interfaces)
+            .flat_map(|it| &it.addresses);
+        if own.any(|it| it.interface.ip == *local || it.interface.utility == Some(*local)) {
+            check.error(
+                format!("the kernel has the router's address {local} on {name}"),
+                fix,
+            );
+        } else if scope == "global" && site.devices.contains(name) {
+            check.warn(
+                format!("{name} has the kernel address {local}, which is unreachable while the node runs"),
+                format!("move its users to another device, then run '{fix}'"),
+            );
+        }
+    }
+    let networks = devices()
+        .filter(|it| it.interface_name == *name)
+        .flat_map(|it| &it.network_interfaces);
+    if let Some(mtu) = networks
+        .map(|it| u32::from(it.mtu))
+        .max()
+        .filter(|it| *it > link.mtu)
+    {
+        check.warn(
+            format!("{name} has MTU {}, below the configured {mtu}", link.mtu),
+            format!("ip link set {name} mtu {mtu}"),
+        );
+    }
+}
+
+fn lower_devices(upper: &[Link], mut others: Vec<Link>) -> Vec<Link> {
+    others.retain(|it| upper.iter().all(|upper| upper.ifindex != it.ifindex));
+    let mut lower = Vec::new();
+    while let Some(position) = others.iter().position(|it| {
+        let mut known = upper.iter().chain(&lower);
+        known.any(|above| {
+            above.parent.as_ref() == Some(&it.ifname) || it.master.as_ref() == Some(&above.ifname)
+        })
+    }) {
+        lower.push(others.remove(position));
+    }
+    lower
+}

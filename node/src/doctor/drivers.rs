@@ -1,0 +1,106 @@
+//! Checks drivers and offloads with ethtool.
+
+use super::devices::Devices;
+use super::host::{field, output};
+use super::report::{Check, Report};
+
+pub(super) async fn check(devices: &Devices, report: &mut Report) {
+    if devices.forwarding.is_empty() {
+        report.check("drivers").skip("no device to check");
+        return report.check("offloads").skip("no device to check");
+    }
+    if output("ethtool", &["--version"]).await.is_none() {
+        report
+            .check("drivers")
+            .warn("cannot run ethtool", "install the package ethtool");
+        return report.check("offloads").skip("cannot run ethtool");
+    }
+    let mut drivers = Vec::new();
+    for (links, is_lower) in [(&devices.forwarding, false), (&devices.lower, true)] {
+        for name in links.iter().map(|it| &it.ifname) {
+            let information = ethtool("--driver", name).await;
+            let driver = field(&information, "driver").unwrap_or("unknown");
+            check_driver(name, driver, is_lower, &mut report.check("drivers")).await;
+            check_offloads(name, is_lower, &mut report.check("offloads")).await;
+            drivers.push(format!("{name}: {driver}"));
+        }
+    }
+    report.check("drivers").otherwise_ok(drivers.join(", "));
+    report
+        .check("offloads")
+        .otherwise_ok("no setting needs a change");
+}
+
+async fn ethtool(query: &str, device: &str) -> String {
+    output("ethtool", &[query, device])
+        .await
+        .unwrap_or_default()
+}
+
+async fn check_driver(name: &str, driver: &str, is_lower: bool, check: &mut Check<'_>) {
+    if is_lower
+        && field(
+            &ethtool("--show-priv-flags", name).await,
+            "disable-source-pruning",
+        ) == Some("off")
+    {
+        check.error(
+            format!("{name} ({driver}) drops the peer's VRRP advertisements by source pruning"),
+            format!("run 'ethtool --set-priv-flags {name} disable-source-pruning on', which resets the port"),
+        );
+    }
+    if !is_lower && matches!(driver, "i40e" | "mlx5_core") {
+        let channels = ethtool("--show-channels", name).await;
+        let queues = field(&channels, "Combined").and_then(|it| it.parse::<usize>().ok());
+        let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+        if let Some(queues) = queues.filter(|it| *it < cpus) {
+            check.warn(
+                format!("{name} ({driver}) has {queues} queues for {cpus} CPUs; native XDP needs one per CPU"),
+                format!("ethtool -L {name} combined {cpus}"),
+            );
+        }
+    }
+}
+
+async fn check_offloads(name: &str, is_lower: bool, check: &mut Check<'_>) {
+    let Some(features) = output("ethtool", &["--show-features", name]).await else {
+        return check.skip(format!("cannot read the offloads of {name}"));
+    };
+    // ethtool appends "[fixed]" to a state that cannot be changed.
+    match field(&features, "large-receive-offload") {
+        Some("on [fixed]") => check.warn(
+            format!("{name} always uses LRO, whose merged packets cannot be forwarded"),
+            "disable LRO in the driver's options or in the hypervisor",
+        ),
+        Some("on") if is_lower => check.warn(
+            format!("{name} uses LRO, whose merged packets cannot be forwarded"),
+            format!("ethtool -K {name} lro off"),
+        ),
+        _ => {}
+    }
+    let is_off = |feature: &&str| field(&features, feature) == Some("off");
+    if is_off(&"tx-checksumming")
+        && ["tx-checksum-ipv4", "tx-checksum-ip-generic"]
+            .iter()
+            .any(is_off)
+    {
+        check.warn(
+            format!("{name} has checksum offload off, so the CPU segments and checksums bulk TCP"),
+            format!("ethtool -K {name} tx on tso on"),
+        );
+    }
+}
+
+/// The hypervisor setting that lets a device with this driver use a virtual MAC address.
+pub(super) async fn hypervisor_setting(device: &str) -> Option<&'static str> {
+    match field(&ethtool("--driver", device).await, "driver")? {
+        "vmxnet3" => Some(
+            "allow forged transmits, and MAC learning or promiscuous mode, on the VMware port group",
+        ),
+        "hv_netvsc" => Some("enable MAC address spoofing on the Hyper-V adapter"),
+        "iavf" | "ixgbevf" | "igbvf" => {
+            Some("run 'ip link set PF vf N trust on spoofchk off' on the host")
+        }
+        _ => None,
+    }
+}

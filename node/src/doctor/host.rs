@@ -1,0 +1,55 @@
+//! Reads system files and runs the system's query programs.
+
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use tokio::process::Command;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The trimmed contents of a file, or nothing if it is unreadable.
+pub(super) fn read(path: impl AsRef<Path>) -> String {
+    std::fs::read_to_string(path)
+        .unwrap_or_default()
+        .trim()
+        .to_owned()
+}
+
+/// The entries of a directory, or none if it is unreadable.
+pub(super) fn entries(directory: &str) -> impl Iterator<Item = PathBuf> + use<> {
+    let entries = std::fs::read_dir(PathBuf::from(directory))
+        .into_iter()
+        .flatten();
+    entries.flatten().map(|entry| entry.path())
+}
+
+/// The standard output of a program, if it succeeds in time.
+pub(super) async fn output(program: impl AsRef<OsStr>, arguments: &[&str]) -> Option<String> {
+    let mut path = std::env::var_os("PATH").unwrap_or_else(|| "/usr/bin".into());
+    path.push(":/usr/sbin:/sbin");
+    let mut command = Command::new(program);
+    command
+        .args(arguments)
+        .env("PATH", path)
+        .env("LC_ALL", "C")
+        .stdin(Stdio::null())
+        .kill_on_drop(true);
+    let output = tokio::time::timeout(TIMEOUT, command.output())
+        .await
+        .ok()?
+        .ok()?;
+    output
+        .status
+        .success()
+        .then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
+
+/// The value of the last line of the form `name: value` or `name=value`.
+pub(super) fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    let mut fields = text.lines().filter_map(|line| line.split_once([':', '=']));
+    fields
+        .rfind(|(key, _)| key.trim() == name)
+        .map(|(_, value)| value.trim())
+}

@@ -1,0 +1,120 @@
+//! Finds other software that assigns addresses to the forwarding devices.
+
+use super::devices::{Devices, Link};
+use super::host::{entries, field, output, read};
+use super::report::Check;
+
+pub(super) async fn check(devices: &Devices, check: &mut Check<'_>) {
+    if devices.forwarding.is_empty() {
+        return check.skip("no device to check");
+    }
+    for link in &devices.forwarding {
+        network_manager(&link.ifname, check).await;
+        networkd(link, check);
+        ifupdown(&link.ifname, check);
+    }
+    processes(&devices.forwarding, check);
+    check.otherwise_ok("none assigns addresses to the forwarding devices");
+}
+
+async fn network_manager(name: &str, check: &mut Check<'_>) {
+    let Some(device) = output("nmcli", &["-t", "-f", "GENERAL", "device", "show", name]).await
+    else {
+        return;
+    };
+    if field(&device, "GENERAL.STATE").is_none_or(|it| it.contains("unmanaged")) {
+        return;
+    }
+    // A profile without IP configuration only brings the device up.
+    let profile = field(&device, "GENERAL.CONNECTION").unwrap_or_default();
+    let methods = output(
+        "nmcli",
+        &[
+            "-g",
+            "ipv4.method,ipv6.method",
+            "connection",
+            "show",
+            "id",
+            profile,
+        ],
+    )
+    .await;
+    if methods.is_none_or(|it| {
+        it.lines()
+            .any(|method| !matches!(method, "disabled" | "ignore"))
+    }) {
+        check.warn(
+            format!("NetworkManager may assign addresses to {name}"),
+            format!("give {name} a profile with 'ipv4.method disabled ipv6.method disabled'"),
+        );
+    }
+}
+
+fn networkd(link: &Link, check: &mut Check<'_>) {
+    let state = read(format!("/run/systemd/netif/links/{}", link.ifindex));
+    let Some(file) = field(&state, "NETWORK_FILE") else {
+        return;
+    };
+    let drop_ins = field(&state, "NETWORK_FILE_DROP_INS")
+        .unwrap_or_default()
+        .trim_matches('"')
+        .split(':');
+    let settings = [file]
+        .into_iter()
+        .chain(drop_ins)
+        .map(read)
+        .collect::<Vec<_>>()
+        .join("\n");
+    let is_set = |name| {
+        field(&settings, name).is_some_and(|it| !matches!(it, "" | "no" | "false" | "off" | "0"))
+    };
+    if is_set("DHCP") || is_set("Address") {
+        check.warn(
+            format!("systemd-networkd assigns addresses to {} ({file})", link.ifname),
+            "give the device a .network file with LinkLocalAddressing=no, and without DHCP= or Address=",
+        );
+    }
+}
+
+fn ifupdown(name: &str, check: &mut Check<'_>) {
+    for file in entries("/etc/network/interfaces.d").chain(["/etc/network/interfaces".into()]) {
+        for line in read(&file).lines() {
+            if let ["iface", device, family, method, ..] =
+                line.split_whitespace().collect::<Vec<_>>()[..]
+                && device == name
+                && method != "manual"
+            {
+                check.warn(
+                    format!("ifupdown assigns addresses to {name}"),
+                    format!("write 'iface {name} {family} manual' in {}", file.display()),
+                );
+            }
+        }
+    }
+}
+
+/// Finds DHCP clients and VRRP daemons in this network namespace.
+fn processes(links: &[Link], check: &mut Check<'_>) {
+    let namespace = std::fs::read_link("/proc/self/ns/net").ok();
+    for process in entries("/proc").filter(|it| it.join("ns/net").read_link().ok() == namespace) {
+        match read(process.join("comm")).as_str() {
+            program @ ("keepalived" | "vrrpd" | "ucarp") => check.warn(
+                format!("{program} is running and may claim the same addresses"),
+                format!("stop and disable {program}, unless it serves only other devices"),
+            ),
+            program @ ("dhclient" | "dhcpcd" | "udhcpc") => {
+                let arguments = read(process.join("cmdline"));
+                for name in arguments
+                    .split(['\0', ' '])
+                    .filter(|word| links.iter().any(|it| it.ifname == *word))
+                {
+                    check.warn(
+                        format!("{program} is running on {name}"),
+                        "stop it, and use Tandem's DHCP client if the interface needs a lease",
+                    );
+                }
+            }
+            _ => {}
+        }
+    }
+}

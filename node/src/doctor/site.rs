@@ -1,0 +1,112 @@
+//! Loads `node.toml` and the router configuration, which decide what the machine must provide.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use config::valid::{Node, Router};
+use config::{Bootstrap, Severity};
+
+use super::report::{Check, Status};
+use crate::bootstrap::node_toml::read_bootstrap;
+use crate::configuration::running::copy;
+
+const DEFAULT_FILE: &str = "/etc/tandem/node.toml";
+
+#[derive(Default)]
+pub(super) struct Site {
+    pub(super) bootstrap: Option<Bootstrap>,
+    pub(super) router: Option<Router>,
+    pub(super) node: Option<Node>,
+    /// The forwarding devices, from the configuration and the command line.
+    pub(super) devices: BTreeSet<String>,
+}
+
+impl Site {
+    pub(super) fn load(file: Option<PathBuf>, devices: Vec<String>, check: &mut Check<'_>) -> Self {
+        let mut site = Self {
+            devices: devices.into_iter().collect(),
+            ..Self::default()
+        };
+        let Some(file) = file.or_else(|| {
+            Some(DEFAULT_FILE.into()).filter(|it: &PathBuf| it.try_exists().unwrap_or(true))
+        }) else {
+            check.skip(format!("{DEFAULT_FILE} does not exist yet"));
+            return site;
+        };
+        let bootstrap = match read_bootstrap(&file) {
+            Ok(bootstrap) => bootstrap,
+            Err(error) => {
+                check.error(
+                    format!("{error:#}"),
+                    "correct the file or its path, and run the command as root",
+                );
+                return site;
+            }
+        };
+        for problem in crate::bootstrap::inspect(&bootstrap) {
+            let status = if problem.severity == Severity::Error {
+                Status::Error
+            } else {
+                Status::Warning
+            };
+            check.problem(
+                status,
+                format!("{}: {}", problem.path, problem.reason),
+                problem.next_step,
+            );
+        }
+        if !bootstrap.is_witness() {
+            site.load_router(&bootstrap, check);
+        }
+        check.otherwise_ok(format!("{} is valid", file.display()));
+        site.bootstrap = Some(bootstrap);
+        site
+    }
+
+    pub(super) fn is_witness(&self) -> bool {
+        self.bootstrap.as_ref().is_some_and(Bootstrap::is_witness)
+    }
+
+    /// Reads the configuration that the node ran last, or else the initial one.
+    fn load_router(&mut self, bootstrap: &Bootstrap, check: &mut Check<'_>) {
+        let running = Some(bootstrap.data_directory.join(copy::NAME))
+            .filter(|it| it.try_exists().unwrap_or(true));
+        let Some(file) = running.or_else(|| bootstrap.configuration.clone()) else {
+            return check.skip("this node has not received a router configuration yet");
+        };
+        let path = file.display();
+        let valid = match cli::text_of(&file, types::MAX_CONFIGURATION_BYTES)
+            .map(|text| config::check(&text))
+        {
+            Ok(Ok(valid)) => valid,
+            Ok(Err(_)) => {
+                return check.error(
+                    format!("{path} is not valid"),
+                    format!("correct what 'tandem validate {path}' lists"),
+                );
+            }
+            Err(error) => {
+                return check.error(
+                    format!("cannot read {path}: {error}"),
+                    "check the path, and run the command as root",
+                );
+            }
+        };
+        let name = bootstrap.local_member().map_or("", |it| it.name.as_str());
+        match crate::plan::locate(&valid, bootstrap.router.as_str(), name) {
+            Ok((router, node)) => {
+                self.devices.extend(
+                    node.device_interfaces
+                        .iter()
+                        .map(|it| it.interface_name.clone()),
+                );
+                (self.router, self.node) = (Some(router.clone()), Some(node.clone()));
+                check.otherwise_ok(format!("node {name} of {path}"));
+            }
+            Err(error) => check.error(
+                format!("{path}: {error}"),
+                "use the same router and node names as in node.toml",
+            ),
+        }
+    }
+}
