@@ -43,6 +43,7 @@ struct orders {
 	__be32 server[4];
 	__u8 router_mac[ETH_ALEN];
 	__u8 client_mac[ETH_ALEN];
+	__u32 vlan; /* of reinjected frames; 0 for no tag */
 };
 
 struct {
@@ -120,6 +121,25 @@ static __always_inline void speak(struct udphdr *udp, __u32 session, __u32 sum)
 		udp->check = 0xffff;
 }
 
+/* Inserts an 802.1Q tag. Returns 0 on success. */
+static __always_inline int push_tag(struct xdp_md *ctx, const struct orders *wanted)
+{
+	struct ethhdr *frame;
+	__be16 *tci;
+
+	if (bpf_xdp_adjust_head(ctx, -4))
+		return -1;
+	frame = (void *)(long)ctx->data;
+	tci = (void *)(frame + 1);
+	if ((void *)(tci + 1) > (void *)(long)ctx->data_end)
+		return -1;
+	__builtin_memcpy(frame->h_dest, wanted->router_mac, ETH_ALEN);
+	__builtin_memcpy(frame->h_source, wanted->client_mac, ETH_ALEN);
+	frame->h_proto = bpf_htons(ETH_P_8021Q);
+	*tci = bpf_htons(wanted->vlan);
+	return 0;
+}
+
 SEC("xdp")
 int carousel(struct xdp_md *ctx)
 {
@@ -159,6 +179,8 @@ int carousel(struct xdp_md *ctx)
 		speak(udp, session, address(ip, wanted, client));
 	else if ((void *)(udp6 + 1) + PAYLOAD <= end)
 		speak(udp6, session, address_v6(ip6, wanted, client));
+	if (wanted->vlan && push_tag(ctx, wanted))
+		return XDP_DROP;
 	return bpf_redirect_map(&start, 0, XDP_DROP);
 }
 

@@ -4,12 +4,15 @@
 
 mod background;
 pub mod churn;
+mod clients;
 mod credentials;
 pub mod elections;
 pub mod failover;
 mod fast_path;
 pub mod fib;
 pub mod forwarding;
+mod idle;
+mod large_site;
 pub mod links;
 pub mod management;
 mod operators;
@@ -31,14 +34,18 @@ use lab::demo::observe::{self, ObserveArgs};
 use lab::failure::MISSING;
 
 pub use churn::ChurnArgs;
+pub use clients::ClientsArgs;
 pub use elections::ElectionsArgs;
 pub use failover::FailoverArgs;
 pub use fast_path::api::ApiArgs;
+pub use fast_path::gateway::GatewayArgs;
 pub use fast_path::ports::PortsArgs;
 pub use fast_path::setup::SessionSetupArgs;
 pub use fast_path::svr::SvrArgs;
 pub use fib::FibArgs;
 pub use forwarding::ForwardingArgs;
+pub use idle::IdleArgs;
+pub use large_site::LargeSiteArgs;
 pub use links::LinksArgs;
 pub use management::ManagementArgs;
 pub use raft::RaftArgs;
@@ -70,6 +77,8 @@ pub enum BenchCommand {
     Api(ApiArgs),
     /// Resource leaks during half an hour of session churn.
     Churn(ChurnArgs),
+    /// iperf3 and wrk through a pair, compared with Linux.
+    Clients(ClientsArgs),
     /// Leader election time and commit safety under repeated leader failures.
     Elections(ElectionsArgs),
     /// Outage after node and link failures, compared with keepalived and conntrackd.
@@ -78,6 +87,12 @@ pub enum BenchCommand {
     Fib(FibArgs),
     /// Single-core forwarding rate of established UDP sessions with source NAT, compared with Linux.
     Forwarding(ForwardingArgs),
+    /// Forwarding rate with a VLAN and with destination NAT, compared with source NAT.
+    Gateway(GatewayArgs),
+    /// CPU time and memory of an idle node, beside keepalived and conntrackd.
+    Idle(IdleArgs),
+    /// Commit time and failover with many VLANs and port forwards, compared with two interfaces.
+    LargeSite(LargeSiteArgs),
     /// Commit latency while HA links fail under load.
     Links(LinksArgs),
     /// Commit time of a large configuration, and the cost of 180 days of metric history.
@@ -88,7 +103,7 @@ pub enum BenchCommand {
     Raft(RaftArgs),
     /// Session replication rate and lag, compared with conntrackd.
     Replication(ReplicationArgs),
-    /// Single-core session setup rate, compared with Linux conntrack.
+    /// Single-core session setup rate, compared with conntrack, NAT and conntrackd.
     SessionSetup(SessionSetupArgs),
     /// SVR forwarding and recovery, compared with plain forwarding and a kernel tunnel.
     Svr(SvrArgs),
@@ -109,10 +124,14 @@ pub fn run(command: &LabCommand) -> ExitCode {
     match command {
         LabCommand::Bench(BenchCommand::Api(args)) => fast_path::api::run(args),
         LabCommand::Bench(BenchCommand::Churn(args)) => churn::run(args),
+        LabCommand::Bench(BenchCommand::Clients(args)) => clients::run(args),
         LabCommand::Bench(BenchCommand::Elections(args)) => elections::run(args),
         LabCommand::Bench(BenchCommand::Failover(args)) => failover::run(args),
         LabCommand::Bench(BenchCommand::Fib(args)) => fib::run(args),
         LabCommand::Bench(BenchCommand::Forwarding(args)) => forwarding::run(args),
+        LabCommand::Bench(BenchCommand::Gateway(args)) => fast_path::gateway::run(args),
+        LabCommand::Bench(BenchCommand::Idle(args)) => idle::run(args),
+        LabCommand::Bench(BenchCommand::LargeSite(args)) => large_site::run(args),
         LabCommand::Bench(BenchCommand::Links(args)) => links::run(args),
         LabCommand::Bench(BenchCommand::Management(args)) => management::run(args),
         LabCommand::Bench(BenchCommand::Ports(args)) => fast_path::ports::run(args),

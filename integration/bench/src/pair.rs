@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
-use lab::cluster::Cluster;
+use lab::cluster::{Cluster, Member};
+use lab::demo::Deployment;
 use lab::demo::testbed::{READY_DEADLINE, Testbed};
 use lab::progress::Progress;
-use lab::topology::{PairWitness, Side};
+use lab::sandbox::Sandbox;
+use lab::topology::{PairWitness, Side, SiteOptions, files};
+use runtime::Clock;
 
 /// A pair of routers that can fail and come back.
 pub(super) trait Pair {
@@ -54,7 +57,52 @@ impl Copies {
 /// Microseconds that the copy of a session may take, on a machine that has two cores for everything.
 const COPYING: u64 = 50;
 
-/// Tandem as a contestant.
+/// The default advertisement interval of both Tandem and keepalived.
+pub(super) const DEFAULT_INTERVAL_MS: u16 = 1_000;
+
+/// The lab's site with default timers.
+pub(super) fn default_timers() -> SiteOptions {
+    SiteOptions {
+        advertisement_ms: DEFAULT_INTERVAL_MS,
+        ..SiteOptions::default()
+    }
+}
+
+/// Starts a new cluster on `network`, with `more` lines of configuration.
+pub(super) fn start_tandem(
+    network: PairWitness,
+    sandbox: &Sandbox,
+    options: SiteOptions,
+    more: &str,
+    clock: Clock,
+) -> anyhow::Result<Testbed> {
+    let mut cluster = Cluster::prepare(
+        network,
+        sandbox.program(),
+        sandbox.directory(),
+        |member, home| {
+            let mut files = files::files(member, home, options);
+            for file in files.iter_mut().filter(|it| it.name == "site.conf") {
+                file.text += more;
+            }
+            files
+        },
+    )?;
+    for member in Member::ALL {
+        let data = cluster.home(member).join("data");
+        if data.exists() {
+            std::fs::remove_dir_all(data)?;
+        }
+        cluster.start(member)?;
+    }
+    Ok(Testbed {
+        cluster,
+        clock,
+        deployment: Deployment::DualNode,
+        takeovers: 0,
+    })
+}
+
 impl Pair for Testbed {
     fn network(&self) -> &PairWitness {
         Cluster::network(&self.cluster)

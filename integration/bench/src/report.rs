@@ -66,6 +66,36 @@ pub(super) fn case(
     }
 }
 
+/// Compares the medians of two series of rates. Ours must reach `target` times the peer's.
+pub(super) fn at_least(
+    name: &str,
+    ours: &[f64],
+    (peer_name, peer): (&str, &[f64]),
+    target: f64,
+) -> Case {
+    let [own, other] = [ours, peer].map(|rates| median(rates).unwrap_or_default());
+    let ratio = own / other;
+    let bar = format!("{own:.0} against {other:.0}, {ratio:.2} x {peer_name} (target {target:.2})");
+    Case {
+        details: json!({ "ours": ours, "peer": peer }),
+        ..case(
+            name,
+            own,
+            Some((peer_name, other)),
+            (&bar, ratio.is_finite() && ratio >= target),
+        )
+    }
+}
+
+/// Prints the verdict, and the JSON object if requested. Returns whether every target was met.
+pub(super) fn conclude(bench: &str, unit: &str, cases: &[Case], json: bool) -> bool {
+    let passed = verdict(cases);
+    if json {
+        println!("{}", object(bench, unit, cases, &Value::Null));
+    }
+    passed
+}
+
 /// The object of a benchmark.
 pub(super) fn object(bench: &str, unit: &str, cases: &[Case], ceiling: &Value) -> Value {
     json!({

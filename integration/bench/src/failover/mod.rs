@@ -14,14 +14,14 @@ use clap::{Args, ValueEnum};
 use runtime::Clock;
 use serde_json::json;
 
+use super::pair::start_tandem;
 use super::peer::{self, Peer};
 use super::report::{Case, median, object};
-use lab::demo::testbed::Testbed;
 use lab::failure::Audience;
 use lab::host::Unknown;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
-use lab::topology::SiteOptions;
+use lab::topology::{PairWitness, SiteOptions};
 
 pub use self::scenario::Scenario;
 use self::trial::{
@@ -47,6 +47,7 @@ Examples:
   tandem lab bench failover --every-scenario --advertisement-interval 100 --json
   tandem lab bench failover --scenario random --rounds 100 --seed 7"
 )]
+#[expect(clippy::struct_excessive_bools, reason = "command-line flags")]
 pub struct FailoverArgs {
     /// Fault to inject. May be repeated.
     #[arg(long, value_enum, default_values_t = [Scenario::Node])]
@@ -64,15 +65,20 @@ pub struct FailoverArgs {
     #[arg(long, value_name = "N", default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..=20_000))]
     pub connections: u32,
     /// Interval of VRRP advertisements in milliseconds, for both.
-    #[arg(long, value_name = "MS", default_value_t = 10, value_parser = clap::value_parser!(u16).range(10..=40_950))]
+    #[arg(long, value_name = "MS", default_value_t = 10, default_value_if("default_timers", "true", "1000"), value_parser = clap::value_parser!(u16).range(10..=40_950))]
     pub advertisement_interval: u16,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
-    /// Flood unknown unicast to the routers. A Linux standby then forwards before it has taken over; Tandem
-    /// drops these frames, as RFC 9568 requires.
+    /// Flood unknown unicast to the routers. A Linux standby then forwards before it has taken over; by default Tandem drops these frames, as RFC 9568 requires.
     #[arg(long)]
     pub flooding: bool,
+    /// Set Tandem's forward-flooded, with --flooding. Its outage must then not exceed the peer's.
+    #[arg(long, value_name = "MODE", requires = "flooding", value_parser = ["suspect", "always"])]
+    pub forward_flooded: Option<String>,
+    /// Use the default advertisement interval of both, 1 s. A node failure may then cost a tenth of the peer's outage.
+    #[arg(long, conflicts_with = "advertisement_interval")]
+    pub default_timers: bool,
     /// Measure one implementation only, without comparing outages.
     #[arg(long, value_enum)]
     pub only: Option<Implementation>,
@@ -84,6 +90,15 @@ impl FailoverArgs {
             Unknown::Flood
         } else {
             Unknown::Block
+        }
+    }
+
+    /// The largest allowed ratio of the median outages, where an option sets a stricter target.
+    fn target_ratio(&self, scenario: Scenario) -> Option<f64> {
+        if self.default_timers && !self.flooding && scenario == Scenario::Node {
+            Some(0.1)
+        } else {
+            self.forward_flooded.is_some().then_some(1.0)
         }
     }
 
@@ -162,7 +177,21 @@ fn compare(args: &FailoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
             tracks_client: args.scenarios().contains(&Scenario::Halves),
             ..SiteOptions::default()
         };
-        let mut pair = Testbed::build_with(args.unknown(), sandbox, options, clock, &progress)?;
+        let setting = |mode| {
+            format!("config authority router pair redundancy-group pair forward-flooded {mode}\n")
+        };
+        let more = args
+            .forward_flooded
+            .as_ref()
+            .map(setting)
+            .unwrap_or_default();
+        let mut pair = start_tandem(
+            PairWitness::build_with(args.unknown())?,
+            sandbox,
+            options,
+            &more,
+            clock,
+        )?;
         for outcome in &mut outcomes {
             let trial = args.trial(outcome.scenario);
             outcome.ours = measure(&mut pair, trial, clock, &progress).context("Tandem")?;
@@ -231,12 +260,16 @@ fn misses(args: &FailoverArgs, outcome: &Outcome) -> Vec<&'static str> {
         return Vec::new();
     };
     let interval = f64::from(args.advertisement_interval);
-    let is_short =
-        median(&outages(&outcome.peer)).is_none_or(|peer| ours <= peer) || ours < interval;
+    let is_short = median(&outages(&outcome.peer)).is_none_or(|peer| {
+        match args.target_ratio(outcome.scenario) {
+            Some(ratio) => ours <= ratio * peer,
+            None => ours <= peer || ours < interval,
+        }
+    });
     let both_active = worst(rounds.iter().map(|cost| cost.both_active_ms)).unwrap_or(0.0);
     let has_reason = outcome.scenario.moves_the_role() || rounds.iter().all(|cost| !cost.moved);
     let conditions = [
-        (is_short, "the median outage is above the peer's"),
+        (is_short, "the median outage is above the target"),
         (
             v6_keeps_up(rounds),
             "the outage is longer over IPv6 than over IPv4",
@@ -275,16 +308,18 @@ fn verdict(args: &FailoverArgs, outcome: &Outcome) -> Case {
         bar: format!(
             "{} no longer over IPv6, no TCP connection dies, never two active for longer than one \
              interval, no spurious failover, gateway reachable afterwards",
-            peer.map_or(
-                "median outage",
-                |_| "median outage <= the peer's or < one interval,"
-            )
+            match (peer, args.target_ratio(*scenario)) {
+                (None, _) => "median outage".to_owned(),
+                (Some(_), None) => "median outage <= the peer's or < one interval,".to_owned(),
+                (Some(_), Some(ratio)) => format!("median outage <= {ratio} x the peer's,"),
+            }
         ),
         pass: ours.and(Some(missed.is_empty())),
         details: json!({
             "statistic": "median outage",
             "switch": if args.flooding { "floods unknown unicast to routers" } else { "keeps unknown unicast from routers" },
             "missed": missed,
+            "forward_flooded": args.forward_flooded,
             "ours": our_rounds,
             "peer": peer_rounds,
         }),

@@ -11,7 +11,7 @@ use super::routers::{Router, Running};
 use super::traffic::{Carousel, Offer};
 use super::{FIRST_CLIENT, begin};
 use crate::forwarding::session::own_mac;
-use crate::forwarding::{LAB_CORE, pin};
+use crate::forwarding::{LAB_CORE, NODE_CORE, pin};
 use lab::sandbox::Sandbox;
 use lab::topology::Single;
 use lab::topology::pair_witness::SERVER;
@@ -22,6 +22,9 @@ pub(super) const LENGTH: usize = 60;
 const LOOK: Duration = Duration::from_millis(2);
 /// For all of them.
 const TIMEOUT: Duration = Duration::from_mins(1);
+const QUERY_INTERVAL: Duration = Duration::from_millis(20);
+/// Replication has ended when its count is constant for this long.
+const STALLED: Duration = Duration::from_secs(3);
 
 /// The router, and what is around it.
 pub(super) struct Opening {
@@ -70,6 +73,37 @@ impl Opening {
         let seconds = (clock.now() - begun).as_secs_f64();
         self.carousel.rest()?;
         Ok(f64::from(u32::try_from(opened)?) / seconds)
+    }
+
+    /// Returns the one-core [`Self::rate`], and the rate up to the moment when `replicated` counts all sessions.
+    /// Sessions that replication loses do not count towards the second.
+    pub(super) fn replicated_rate(
+        &mut self,
+        sessions: u32,
+        clock: Clock,
+        replicated: impl Fn(&Self) -> anyhow::Result<u64>,
+    ) -> anyhow::Result<(f64, f64)> {
+        let start = clock.now();
+        let forwarded = self.rate(sessions, 1, clock)?;
+        // The queries must not take time from the measured core.
+        pin(NODE_CORE)?;
+        let (mut count, mut counted_at) = (0, clock.now());
+        while count < sessions.into() && clock.now() - counted_at < STALLED {
+            let latest = replicated(self)?;
+            if latest > count {
+                (count, counted_at) = (latest, clock.now());
+            }
+            std::thread::sleep(QUERY_INTERVAL);
+        }
+        pin(LAB_CORE)?;
+        ensure!(count > 0, "no session was replicated");
+        if count < sessions.into() {
+            eprintln!("only {count} of {sessions} sessions were replicated");
+        }
+        Ok((
+            forwarded,
+            f64::from(u32::try_from(count)?) / (counted_at - start).as_secs_f64(),
+        ))
     }
 }
 

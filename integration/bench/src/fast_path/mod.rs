@@ -6,9 +6,11 @@
 
 pub(super) mod api;
 mod check;
+mod conntrackd;
 pub(super) mod datagram;
 mod delay;
 mod first_packets;
+pub(super) mod gateway;
 mod interleave;
 pub(super) mod ports;
 mod rate;
@@ -40,7 +42,7 @@ use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::Single;
 use lab::topology::pair_witness::{SERVER, SERVER_V6, WAN_ADDRESS};
-use routers::{Router, Running, room_in_linux, too_many};
+use routers::{Feature, PUBLISHED, Router, Running, VLAN, room_in_linux, too_many};
 use traffic::{Carousel, Offer};
 
 /// The first client of the LAN.
@@ -285,8 +287,8 @@ impl Measurement<'_> {
         let mut carousel = Carousel::start(&network.sink, "wan0", &network.generator)?;
         let mut running = Running::start(router, &network, self.sandbox)?;
         let [client, gateway] = [&network.generator, &network.node];
-        let ends = traffic.ends(own_mac(client, "lan0")?, own_mac(gateway, "lan0")?);
-        let expected = Expected {
+        let mut ends = traffic.ends(own_mac(client, "lan0")?, own_mac(gateway, "lan0")?);
+        let mut expected = Expected {
             ends,
             router_mac: own_mac(&network.node, "wan0")?,
             server_mac: own_mac(&network.sink, "wan0")?,
@@ -295,7 +297,14 @@ impl Measurement<'_> {
                 Family::Ipv6 => None,
             },
         };
+        if router == Router::Gateway(Feature::DestinationNat) {
+            (ends.server, expected.external) = (PUBLISHED.into(), None);
+        }
         let mut offer = Offer::new(&network.generator, ends, sessions, &traffic.lengths())?;
+        if router == Router::Gateway(Feature::Vlan) {
+            offer.tag(VLAN);
+            carousel.vlan = VLAN;
+        }
         begin(&mut offer, &carousel, &mut running, self.clock)?;
         if router == Router::TandemGeneric {
             // The node has switched it off, and without a program in the driver the carousel's frames would vanish.

@@ -1,5 +1,6 @@
 //! Starts and queries the routers under test: a Tandem node and Linux.
 
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::Command;
 
@@ -16,7 +17,9 @@ use lab::observe::Observer;
 use lab::process::{Process, memory_of};
 use lab::sandbox::Sandbox;
 use lab::topology::Single;
-use lab::topology::pair_witness::{LAN_GATEWAY, LAN_GATEWAY_V6, WAN_ADDRESS, WAN_ADDRESS_V6, net};
+use lab::topology::pair_witness::{
+    LAN_GATEWAY, LAN_GATEWAY_V6, SERVER, WAN_ADDRESS, WAN_ADDRESS_V6, net,
+};
 
 /// Who forwards.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -31,9 +34,46 @@ pub(super) enum Router {
     TandemOnTwoCores,
     /// Has a core for its session processor, and shares the laboratory's for everything else.
     TandemApart,
+    /// Like `Tandem`, with native XDP and one gateway feature.
+    Gateway(Feature),
     Linux,
     /// Without translation.
     Conntrack,
+}
+
+/// What the node does to each packet.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Feature {
+    SourceNat,
+    /// Source NAT from [`VLAN`] to an untagged WAN.
+    Vlan,
+    /// Translation from [`PUBLISHED`] to the server's address.
+    DestinationNat,
+}
+
+pub(super) const VLAN: u16 = 10;
+pub(super) const PUBLISHED: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 80);
+
+impl Feature {
+    fn configuration(self) -> String {
+        let (service, router) = (
+            "config authority service published",
+            "config authority router single",
+        );
+        match self {
+            Self::SourceNat => String::new(),
+            Self::Vlan => {
+                format!("{router} node a device-interface lan network-interface lan vlan {VLAN}\n")
+            }
+            Self::DestinationNat => format!(
+                "{service} address {PUBLISHED}/32
+                 {service} access-policy lan permission allow
+                 {service} source-nat disabled
+                 {router} service-route published service-name published
+                 {router} service-route published nat-target {SERVER}\n"
+            ),
+        }
+    }
 }
 
 impl Router {
@@ -41,6 +81,9 @@ impl Router {
         match self {
             Self::Tandem | Self::TandemOnOneCore | Self::TandemApart => "Tandem",
             Self::TandemOnTwoCores => "Tandem, two processors",
+            Self::Gateway(Feature::SourceNat) => "source NAT",
+            Self::Gateway(Feature::Vlan) => "VLAN with source NAT",
+            Self::Gateway(Feature::DestinationNat) => "destination NAT",
             Self::TandemGeneric => "Tandem, generic XDP",
             Self::Linux => "Linux, nf_conntrack + nftables",
             Self::Conntrack => "Linux, nf_conntrack",
@@ -85,6 +128,13 @@ impl Running {
         };
         match router {
             Router::Tandem => node(&[NODE_CORE], 1),
+            Router::Gateway(feature) => Self::with_fast_path(
+                network,
+                sandbox,
+                (&[NODE_CORE], 1),
+                "xdp",
+                &feature.configuration(),
+            ),
             Router::TandemGeneric => {
                 network.generator.apply(&[Change::Mtu("lan0", JUMBO)])?;
                 node(&[NODE_CORE], 1)
@@ -118,7 +168,17 @@ impl Running {
         place: (&[usize], usize),
         more: &str,
     ) -> anyhow::Result<Self> {
-        let process = start_node(&network.node, sandbox, place, ("raw", "untagged"), more)?;
+        Self::with_fast_path(network, sandbox, place, "untagged", more)
+    }
+
+    fn with_fast_path(
+        network: &Single,
+        sandbox: &Sandbox,
+        place: (&[usize], usize),
+        fast_path: &str,
+        more: &str,
+    ) -> anyhow::Result<Self> {
+        let process = start_node(&network.node, sandbox, place, ("raw", fast_path), more)?;
         let socket = sandbox.directory().join("a/tandem.sock");
         Ok(Self(Some((
             process,
@@ -143,6 +203,19 @@ impl Running {
         observer
             .figure(family, metric)?
             .with_context(|| format!("the node has no metric {metric}"))
+    }
+
+    /// The sessions that the node has committed to its state group.
+    pub(super) fn committed(&self) -> anyhow::Result<u64> {
+        let (_, observer) = self
+            .0
+            .as_ref()
+            .context("the Linux router has no state group")?;
+        let count = observer
+            .show("ha")?
+            .get("sessions_agreed")
+            .and_then(Value::as_u64);
+        count.context("the node does not report its committed sessions")
     }
 
     /// An error if the process has ended.

@@ -1,5 +1,5 @@
 //! `tandem lab bench session-setup`: compares Tandem's session setup (policy, FIB, source NAT, session table
-//! and replication record) with Linux conntrack on one core. Also measures scaling to two session processors
+//! and replication record) with conntrack, NAT and conntrackd on one core. Also measures scaling to two session processors
 //! and first-packet latency.
 
 use std::process::ExitCode;
@@ -11,6 +11,8 @@ use comfy_table::Table;
 use runtime::Clock;
 use serde_json::{Value, json};
 
+use super::Measurement;
+use super::conntrackd::{self, Conntrackd};
 use super::delay::{self, Delays};
 use super::first_packets::Opening;
 use super::routers::{Router, check_linux};
@@ -22,6 +24,8 @@ use lab::sandbox::{self, Sandbox};
 
 /// What two session processors open, by what one does.
 const TWO: f64 = 1.7;
+/// The target for one core, relative to conntrackd.
+const ONE: f64 = 1.5;
 /// Of 99 first packets in 100, at four fifths of what the node can open.
 const WAIT: Duration = Duration::from_millis(1);
 
@@ -30,7 +34,7 @@ const WAIT: Duration = Duration::from_millis(1);
 #[command(after_help = "Exit status:
   0 every target was met   1 a target was missed
 
-Needs root, nftables and two cores.
+Needs root, nftables, conntrackd and two cores.
 
 Examples:
   tandem lab bench session-setup
@@ -58,6 +62,7 @@ pub(crate) fn run(args: &SessionSetupArgs) -> ExitCode {
 fn perform(args: &SessionSetupArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     check_linux(args.sessions)?;
     check_cores()?;
+    crate::peer::check_programs(&[("conntrackd", "conntrackd")])?;
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let mut rounds = Vec::new();
@@ -69,7 +74,10 @@ fn perform(args: &SessionSetupArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     args.table.print(table(&rounds));
     let p99 = |round: &Round| round.delays.p99.unwrap_or(Duration::MAX).as_secs_f64();
     let cases = [
-        beside_the_kernel(middle(&rounds, |it| it.kernel / it.one)?, args.sessions),
+        beside_the_kernel(
+            middle(&rounds, |it| it.conntrackd / it.committed)?,
+            args.sessions,
+        ),
         with_a_second(middle(&rounds, |it| it.one / it.two)?, args.sessions),
         waiting(middle(&rounds, p99)?.delays),
     ];
@@ -86,6 +94,9 @@ fn perform(args: &SessionSetupArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
 struct Round {
     delays: Delays,
     kernel: f64,
+    conntrackd: f64,
+    /// Like `one`, including the time to commit the sessions.
+    committed: f64,
     one: f64,
     two: f64,
 }
@@ -94,10 +105,28 @@ impl Round {
     fn measure(sessions: u32, clock: Clock, sandbox: &Sandbox) -> anyhow::Result<Self> {
         let rate =
             |router, cores| Opening::start(router, clock, sandbox)?.rate(sessions, cores, clock);
+        let conntrackd = {
+            let mut linux = Opening::start(Router::Linux, clock, sandbox)?;
+            let daemons = Conntrackd::start(
+                &linux.network.node,
+                &Measurement {
+                    sandbox,
+                    clock,
+                    seconds: 0,
+                },
+            )?;
+            linux
+                .replicated_rate(sessions, clock, |_| daemons.replicated())?
+                .1
+        };
+        let (one, committed) = Opening::start(Router::TandemOnOneCore, clock, sandbox)?
+            .replicated_rate(sessions, clock, |it| it.running.committed())?;
         Ok(Self {
             delays: delay::measure(clock, sandbox)?,
             kernel: rate(Router::Conntrack, 1)?,
-            one: rate(Router::TandemOnOneCore, 1)?,
+            conntrackd,
+            committed,
+            one,
             two: rate(Router::TandemOnTwoCores, 2)?,
         })
     }
@@ -120,14 +149,20 @@ fn table(rounds: &[Round]) -> Table {
         Router::TandemOnOneCore,
         Router::TandemOnTwoCores,
     ];
-    table.set_header(
-        routers
-            .map(Router::name)
-            .into_iter()
-            .chain(["p99 of a first packet"]),
-    );
+    table.set_header(routers.map(Router::name).into_iter().chain([
+        conntrackd::NAME,
+        "Tandem, committed",
+        "p99 of a first packet",
+    ]));
     for round in rounds {
-        let rates = [round.kernel, round.one, round.two].map(|rate| format!("{rate:.0}/s"));
+        let rates = [
+            round.kernel,
+            round.one,
+            round.two,
+            round.conntrackd,
+            round.committed,
+        ]
+        .map(|rate| format!("{rate:.0}/s"));
         table.add_row(
             rates
                 .into_iter()
@@ -138,18 +173,19 @@ fn table(rounds: &[Round]) -> Table {
 }
 
 fn beside_the_kernel(round: Round, sessions: u32) -> Case {
-    let (ours, theirs) = (round.one, round.kernel);
-    let ratio = ours / theirs;
-    Case {
-        name: "new sessions on one core".to_owned(),
-        ours: Some(ours),
-        peer: Some(theirs),
-        peer_name: Router::Conntrack.name().to_owned(),
-        ratio: Some(ratio),
-        bar: format!("{ratio:.2} x as many as the kernel tracks (target 1.0)"),
-        pass: Some(ratio >= 1.0),
-        details: json!({ "sessions": sessions }),
-    }
+    let mut case = crate::report::at_least(
+        "new sessions on one core",
+        &[round.committed],
+        (conntrackd::NAME, &[round.conntrackd]),
+        ONE,
+    );
+    case.bar = format!(
+        "{}, {:.2} x bare conntrack",
+        case.bar,
+        round.committed / round.kernel
+    );
+    case.details = json!({ "sessions": sessions, "bare_conntrack": round.kernel });
+    case
 }
 
 fn with_a_second(Round { one, two, .. }: Round, sessions: u32) -> Case {

@@ -65,6 +65,16 @@ impl Offer {
         self
     }
 
+    /// Inserts an 802.1Q tag into every frame.
+    pub(super) fn tag(&mut self, vlan: u16) {
+        for frame in &mut self.frames {
+            frame.splice(
+                12..12,
+                [0x8100, vlan].into_iter().flat_map(u16::to_be_bytes),
+            );
+        }
+    }
+
     /// From now on frames leave by that device.
     pub(crate) fn leave_by(&mut self, host: &Host, device: &str) -> anyhow::Result<()> {
         self.link = sender(host, device)?;
@@ -115,12 +125,14 @@ pub(super) fn sender(host: &Host, device: &str) -> anyhow::Result<FrameSender> {
 const SAMPLE: u32 = 4_096;
 
 /// `struct orders` of the program.
-const ORDERS: usize = 4 + 4 + 4 + 16 + 16 + 6 + 6;
+const ORDERS: usize = 4 + 4 + 4 + 16 + 16 + 6 + 6 + 4;
 type Orders = [u8; ORDERS];
 
 /// The program at the end of the traffic (`bpf/carousel.c`): counts the datagrams that arrive at a device, and throws
 /// them away or starts them anew.
 pub(crate) struct Carousel {
+    /// The VLAN of reinjected frames, or 0 for no tag.
+    pub(super) vlan: u16,
     orders: Array<MapData, Orders>,
     tallies: PerCpuArray<MapData, [u64; 2]>,
     /// Attached as long as it lives.
@@ -147,6 +159,7 @@ impl Carousel {
         let mut carousel = Self {
             orders,
             tallies,
+            vlan: 0,
             _program: ebpf,
         };
         carousel.rest()?;
@@ -175,6 +188,7 @@ impl Carousel {
             &octets(ends.server),
             &ends.router_mac.0,
             &ends.client_mac.0,
+            &u32::from(self.vlan).to_ne_bytes(),
         ];
         self.order(&parts.concat())
     }

@@ -393,3 +393,21 @@ pub(super) fn finish(
     );
     Ok(())
 }
+
+/// Runs a program inside `host`, and returns its standard output.
+pub(super) fn output(host: &Host, name: &str, arguments: &[&str]) -> anyhow::Result<String> {
+    let mut command = Command::new(program(name)?);
+    command
+        .args(arguments)
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    let output = host.spawn(command)?.wait_with_output()?;
+    let [text, errors] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
+    ensure!(
+        output.status.success(),
+        "{name} {} failed: {errors}{text}",
+        arguments.join(" ")
+    );
+    Ok(text.into_owned())
+}

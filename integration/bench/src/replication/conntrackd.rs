@@ -43,7 +43,7 @@ const DEADLINE: Duration = Duration::from_secs(10);
 /// Between two looks.
 const LOOK: Duration = Duration::from_millis(50);
 /// For the daemons to find each other.
-const SETTLE: Duration = Duration::from_secs(1);
+pub(crate) const SETTLE: Duration = Duration::from_secs(1);
 /// The generator sleeps so long when nothing is due.
 const PAUSE: Duration = Duration::from_millis(1);
 const WAN: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
@@ -51,7 +51,7 @@ const SINK: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 10);
 
 /// Where the standby stores replicated entries.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize)]
-pub(super) enum CacheMode {
+pub(crate) enum CacheMode {
     /// In the daemon's external cache, until a takeover commits it.
     Cache,
     /// In the kernel at once: the only mode in which a takeover copies nothing, as with ours.
@@ -212,7 +212,7 @@ impl Routers {
             &home,
         )?;
         let file = home.join("conntrackd.conf");
-        std::fs::write(&file, configuration(&home, number, self.keeps))?;
+        std::fs::write(&file, configuration(&home, number, self.keeps, 16 << 20))?;
         let mut command = Command::new(program("conntrackd")?);
         command.arg("-C").arg(&file);
         let daemon = Process::start(host, "conntrackd", command, &home.join("log"))?;
@@ -240,18 +240,24 @@ impl Routers {
                 let file = self.home(2).join("conntrackd.conf");
                 let mut command = Command::new(program("conntrackd")?);
                 command.arg("-C").arg(file).arg("-s");
-                let said = output(&self.standby, command)?;
-                let (_, external) = said.split_once("cache external").context("no such cache")?;
-                let line = external
-                    .lines()
-                    .find(|line| line.contains("current active"));
-                let figure = line.and_then(|line| line.split_whitespace().last());
-                Ok(figure
-                    .context("conntrackd did not report the cache size")?
-                    .parse()?)
+                external_entries(&output(&self.standby, command)?)
             }
         }
     }
+}
+
+/// The size of the external cache in the output of `conntrackd -s`.
+pub(crate) fn external_entries(statistics: &str) -> anyhow::Result<u64> {
+    let (_, external) = statistics
+        .split_once("cache external")
+        .context("conntrackd has no external cache")?;
+    let line = external
+        .lines()
+        .find(|line| line.contains("current active"));
+    let count = line.and_then(|line| line.split_whitespace().last());
+    Ok(count
+        .context("conntrackd did not report the cache size")?
+        .parse()?)
 }
 
 /// Connections that a router's kernel tracks.
@@ -300,7 +306,7 @@ fn prepare(active: &Host, standby: &Host, sink: &Host) -> anyhow::Result<()> {
     Ok(active.forward()?)
 }
 
-const fn ha_address(number: u8) -> Ipv4Addr {
+pub(crate) const fn ha_address(number: u8) -> Ipv4Addr {
     Ipv4Addr::new(198, 19, 0, number)
 }
 
@@ -317,7 +323,13 @@ fn nat() -> String {
 }
 
 /// Sizes are for what is offered; everything else as in the failover benchmark.
-fn configuration(home: &Path, number: u8, keeps: CacheMode) -> String {
+pub(crate) fn configuration(
+    home: &Path,
+    number: u8,
+    keeps: CacheMode,
+    netlink_bytes: u32,
+) -> String {
+    let netlink_limit = netlink_bytes.max(64 << 20);
     let (local, remote) = (ha_address(number), ha_address(3 - number));
     let home = home.display();
     let external = match keeps {
@@ -350,8 +362,8 @@ General {{
     UNIX {{
         Path {home}/conntrackd.ctl
     }}
-    NetlinkBufferSize 16777216
-    NetlinkBufferSizeMaxGrowth 67108864
+    NetlinkBufferSize {netlink_bytes}
+    NetlinkBufferSizeMaxGrowth {netlink_limit}
     Filter From Userspace {{
         Protocol Accept {{
             TCP

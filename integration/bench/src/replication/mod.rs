@@ -9,7 +9,7 @@
 //! namespaces, with the daemons that Debian packages.
 
 mod bridge;
-mod conntrackd;
+pub(crate) mod conntrackd;
 pub(super) use conntrackd::most_connections;
 mod cluster;
 mod frames;

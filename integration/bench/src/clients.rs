@@ -1,0 +1,193 @@
+//! `tandem lab bench clients`: runs iperf3 and wrk through a Tandem pair, one Linux router and a Linux pair.
+
+mod workload;
+
+use std::process::ExitCode;
+
+use anyhow::Result;
+use lab::failure::Audience;
+use lab::host::{Change, Host, Unknown};
+use lab::progress::Progress;
+use lab::sandbox::{self, Sandbox};
+use lab::topology::pair_witness::{LAN_GATEWAY, WAN_ADDRESS, net};
+use lab::topology::{PairWitness, Side};
+use runtime::Clock;
+
+use crate::pair::{Copies, DEFAULT_INTERVAL_MS, Pair, default_timers, start_tandem};
+use crate::peer::{self, Peer, output};
+use crate::report::{Case, at_least, conclude};
+use workload::{Servers, Workload};
+
+const LINUX: &str = "one Linux router";
+const PROGRAMS: [(&str, &str); 4] = [
+    ("ethtool", "ethtool"),
+    ("iperf3", "iperf3"),
+    ("nginx", "nginx-light"),
+    ("wrk", "wrk"),
+];
+
+/// Benchmark options.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "Exit status:
+  0 every target was met   1 a target was missed, or the lab failed   2 a package is missing
+
+Needs root.
+
+Examples:
+  tandem lab bench clients
+  tandem lab bench clients --links offloads --seconds 5 --json")]
+pub struct ClientsArgs {
+    /// Link setups to measure.
+    #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Links::Offloads, Links::Mtu])]
+    links: Vec<Links>,
+    /// Duration of each run.
+    #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=60))]
+    pub seconds: u8,
+    /// Runs per workload and router. Each target applies to the median.
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=25))]
+    pub rounds: u8,
+    /// Print the results as one JSON object on the last line.
+    #[arg(long)]
+    pub json: bool,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq, clap::ValueEnum)]
+enum Links {
+    /// Every veth has its default offloads, as between containers.
+    Offloads,
+    /// Hosts and switches send MTU-sized frames with complete checksums, as on a cable.
+    Mtu,
+}
+
+impl Links {
+    /// The lab creates its hosts' devices with transmit offloads off.
+    fn apply(self, network: &PairWitness) -> Result<()> {
+        let offloads = |host: &Host, device: &str, state: &str| {
+            output(
+                host,
+                "ethtool",
+                &["-K", device, "tx", state, "tso", state, "gso", state],
+            )
+        };
+        for node in Side::BOTH.map(|side| network.node(side)) {
+            for (device, port) in [("lan0", &node.lan), ("wan0", &node.wan)] {
+                offloads(&node.host, device, "on")?;
+                if self == Self::Mtu {
+                    offloads(network.switch.host(), port.name(), "off")?;
+                    network.switch.take_redirected(port)?;
+                }
+            }
+        }
+        if self == Self::Offloads {
+            offloads(&network.client, "lan0", "on")?;
+            offloads(&network.server, "wan0", "on")?;
+        }
+        Ok(())
+    }
+}
+
+/// Runs the benchmark. The process must not have started a thread.
+pub(crate) fn run(args: &ClientsArgs) -> ExitCode {
+    let audience = Audience::of(args.json);
+    if let Err(missing) = peer::check_installed().and(peer::check_programs(&PROGRAMS)) {
+        return audience.told(&missing.to_string(), crate::MISSING);
+    }
+    sandbox::perform(audience, |sandbox| {
+        let mut cases = Vec::new();
+        for links in &args.links {
+            cases.extend(compare(args, *links, sandbox)?);
+        }
+        Ok(conclude(
+            "clients",
+            "Mbit/s or requests/s",
+            &cases,
+            args.json,
+        ))
+    })
+}
+
+fn compare(args: &ClientsArgs, links: Links, sandbox: &Sandbox) -> Result<[Case; 3]> {
+    let clock = Clock::start();
+    let progress = Progress::new(clock);
+    let (setup, bulk_target) = match links {
+        Links::Offloads => ("default offloads", 1.0),
+        Links::Mtu => ("MTU-sized frames", 1.5),
+    };
+    let measure = |router: &str, network: &PairWitness, workload: Workload| -> Result<Vec<f64>> {
+        progress.step(&format!("{setup}, {router}: {}", workload.name()));
+        let _servers = Servers::start(network, sandbox.directory(), clock)?;
+        (0..args.rounds)
+            .map(|_| workload.run(network, args.seconds))
+            .collect()
+    };
+    // Each lab is removed before the next one starts, so that the routers do not compete for CPU time.
+    let [bulk, requests, connections] = {
+        let network = PairWitness::build()?;
+        links.apply(&network)?;
+        let mut pair = start_tandem(network, sandbox, default_timers(), "", clock)?;
+        pair.wait_until_ready(&progress)?;
+        [
+            Workload::Bulk,
+            Workload::KeepAlive,
+            Workload::NewConnections,
+        ]
+        .map(|it| measure("Tandem", pair.network(), it))
+    };
+    let [linux_bulk, linux_requests] = {
+        let network = linux_router()?;
+        links.apply(&network)?;
+        [Workload::Bulk, Workload::KeepAlive].map(|it| measure(LINUX, &network, it))
+    };
+    // conntrackd's tables get room for every client port.
+    let mut pair = Peer::build(
+        Unknown::Block,
+        sandbox,
+        DEFAULT_INTERVAL_MS,
+        u16::MAX.into(),
+        clock,
+    )?;
+    links.apply(pair.network())?;
+    pair.wait_until_ready(Copies::default(), &progress)?;
+    let pair_connections = measure(peer::NAME, pair.network(), Workload::NewConnections)?;
+    pair.check_running()?;
+    for side in Side::BOTH {
+        pair.fail(side)?;
+    }
+    progress.end();
+
+    let name = |workload: Workload| format!("{setup}, {}", workload.name());
+    Ok([
+        at_least(
+            &name(Workload::Bulk),
+            &bulk?,
+            (LINUX, &linux_bulk?),
+            bulk_target,
+        ),
+        at_least(
+            &name(Workload::KeepAlive),
+            &requests?,
+            (LINUX, &linux_requests?),
+            1.0,
+        ),
+        at_least(
+            &name(Workload::NewConnections),
+            &connections?,
+            (peer::NAME, &pair_connections),
+            1.2,
+        ),
+    ])
+}
+
+/// The pair's network, with node a as a masquerading Linux router.
+fn linux_router() -> Result<PairWitness> {
+    let network = PairWitness::build()?;
+    let host = &network.node(Side::A).host;
+    host.apply(&[
+        Change::Address("lan0", net(LAN_GATEWAY, 24)),
+        Change::Address("wan0", net(WAN_ADDRESS, 24)),
+    ])?;
+    host.forward()?;
+    let rules = "table ip nat { chain out { type nat hook postrouting priority srcnat; oifname wan0 masquerade; }; }";
+    output(host, "nft", &[rules])?;
+    Ok(network)
+}

@@ -1,0 +1,124 @@
+//! Runs iperf3, wrk and their servers on the lab's hosts.
+
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use lab::process::Process;
+use lab::topology::PairWitness;
+use lab::topology::pair_witness::SERVER;
+use runtime::Clock;
+use serde_json::Value;
+
+use crate::peer::{output, program};
+
+const START_TIMEOUT: Duration = Duration::from_secs(20);
+/// The pause before a run, in which iperf3 reopens its listening socket.
+const PAUSE: Duration = Duration::from_millis(200);
+
+const NGINX: &str = "daemon off; master_process off; pid nginx.pid; error_log stderr;
+events { worker_connections 8192; }
+http {
+    access_log off;
+    client_body_temp_path temp; proxy_temp_path temp; fastcgi_temp_path temp; uwsgi_temp_path temp; scgi_temp_path temp;
+    server { listen 80 backlog=4096; return 200 ok; }
+}
+";
+
+/// The servers, which are killed on drop.
+pub(super) struct Servers {
+    iperf: Process,
+    nginx: Process,
+}
+
+impl Servers {
+    /// Returns when the client can connect through the router.
+    pub(super) fn start(network: &PairWitness, directory: &Path, clock: Clock) -> Result<Self> {
+        std::fs::write(directory.join("nginx.conf"), NGINX)?;
+        let start = |name: &str, arguments: &[&str]| -> Result<Process> {
+            let log = directory.join(format!("{name}.log"));
+            std::fs::write(&log, "")?;
+            let mut command = Command::new(program(name)?);
+            command.args(arguments).current_dir(directory);
+            Ok(Process::start(&network.server, name, command, &log)?)
+        };
+        let servers = Self {
+            iperf: start("iperf3", &["--server", "--forceflush"])?,
+            nginx: start("nginx", &["-p", ".", "-c", "nginx.conf"])?,
+        };
+        let deadline = clock.now() + START_TIMEOUT;
+        let connects = || TcpStream::connect_timeout(&(SERVER, 80).into(), PAUSE).is_ok();
+        while !(servers.iperf.last_words(5).contains("listening")
+            && network.client.run(connects)?)
+        {
+            ensure!(
+                clock.now() < deadline,
+                "the servers are unreachable: {}\n{}",
+                servers.iperf.last_words(5),
+                servers.nginx.last_words(5)
+            );
+            std::thread::sleep(PAUSE);
+        }
+        Ok(servers)
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Workload {
+    Bulk,
+    KeepAlive,
+    NewConnections,
+}
+
+impl Workload {
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Bulk => "iperf3, Mbit/s",
+            Self::KeepAlive => "wrk keep-alive, requests/s",
+            Self::NewConnections => "wrk new connections, requests/s",
+        }
+    }
+
+    /// Runs the client once, and returns its rate in the unit of [`Self::name`].
+    pub(super) fn run(self, network: &PairWitness, seconds: u8) -> Result<f64> {
+        std::thread::sleep(PAUSE);
+        let [server, duration, limit] = [
+            SERVER.to_string(),
+            seconds.to_string(),
+            (u16::from(seconds) + 20).to_string(),
+        ];
+        let header = match self {
+            Self::Bulk => {
+                let text = output(
+                    &network.client,
+                    "timeout",
+                    &[&limit, "iperf3", "-Jc", &server, "-t", &duration],
+                )?;
+                let report: Value = serde_json::from_str(&text)?;
+                let rate = report
+                    .pointer("/end/sum_received/bits_per_second")
+                    .and_then(Value::as_f64);
+                return Ok(rate.with_context(|| format!("iperf3 reported no rate: {text}"))? / 1e6);
+            }
+            Self::KeepAlive => "Connection: keep-alive",
+            Self::NewConnections => "Connection: close",
+        };
+        let url = format!("http://{server}/");
+        let text = output(
+            &network.client,
+            "timeout",
+            &[
+                &limit, "wrk", "-t1", "-c32", "-d", &duration, "-H", header, &url,
+            ],
+        )?;
+        for line in text.lines().filter(|line| line.contains("Socket errors")) {
+            eprintln!("wrk: {}", line.trim());
+        }
+        let rate = text
+            .lines()
+            .find_map(|line| line.strip_prefix("Requests/sec:")?.trim().parse().ok());
+        rate.with_context(|| format!("wrk reported no rate: {text}"))
+    }
+}

@@ -1,0 +1,83 @@
+//! `tandem lab bench gateway`: compares the forwarding rate of VLANs and destination NAT with source NAT.
+
+use std::process::ExitCode;
+
+use anyhow::{Result, ensure};
+use lab::failure::Audience;
+use lab::progress::Progress;
+use lab::sandbox::{self, Sandbox};
+use runtime::Clock;
+
+use super::routers::{Feature, Router};
+use super::{FEW, Measurement, Traffic};
+use crate::forwarding::{Family, Frames, check_cores};
+use crate::report::{at_least, conclude};
+
+const TARGET: f64 = 0.85;
+
+/// Benchmark options.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "Exit status:
+  0 every target was met   1 a target was missed, or the lab failed
+
+Needs root and two cores.
+
+Examples:
+  tandem lab bench gateway
+  tandem lab bench gateway --rounds 5 --json")]
+pub struct GatewayArgs {
+    /// Duration of each measurement.
+    #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=60))]
+    pub seconds: u8,
+    /// Number of rounds. Each target applies to the median.
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=25))]
+    pub rounds: u8,
+    /// Print the results as one JSON object on the last line.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// Runs the benchmark. The process must not have started a thread.
+pub(crate) fn run(args: &GatewayArgs) -> ExitCode {
+    sandbox::perform(Audience::of(args.json), |sandbox| compare(args, sandbox))
+}
+
+fn compare(args: &GatewayArgs, sandbox: &Sandbox) -> Result<bool> {
+    check_cores()?;
+    let clock = Clock::start();
+    let progress = Progress::new(clock);
+    let measurement = Measurement {
+        sandbox,
+        clock,
+        seconds: args.seconds.into(),
+    };
+    let traffic = Traffic {
+        family: Family::Ipv4,
+        frames: Frames::Of([64]),
+    };
+    let mut series = [Feature::SourceNat, Feature::Vlan, Feature::DestinationNat]
+        .map(|it| (Router::Gateway(it), Vec::new()));
+    for round in 1..=args.rounds {
+        for (router, rates) in &mut series {
+            progress.step(&format!("round {round}: {}", router.name()));
+            let figures = measurement.router(*router, FEW, traffic)?;
+            ensure!(
+                figures.compared > 0 && figures.wrong == 0 && figures.miscounted == Some(0),
+                "{} gave wrong frames or counters: {figures:?}",
+                router.name()
+            );
+            rates.push(figures.pps);
+        }
+    }
+    progress.end();
+    let [(baseline, baseline_rates), others @ ..] = series;
+    let cases = others.map(|(router, rates)| {
+        at_least(
+            &format!("{}, packets/s", router.name()),
+            &rates,
+            (baseline.name(), &baseline_rates),
+            TARGET,
+        )
+    });
+    Ok(conclude("gateway", "packets/s", &cases, args.json))
+}

@@ -1,0 +1,182 @@
+//! `tandem lab bench idle`: measures the CPU time and memory of a pair without traffic.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use lab::failure::Audience;
+use lab::host::{Host, Unknown};
+use lab::process::memory_of;
+use lab::progress::Progress;
+use lab::sandbox::{self, Sandbox};
+use lab::topology::{PairWitness, Side};
+use nix::time::ClockId;
+use nix::unistd::Pid;
+use runtime::Clock;
+use serde_json::json;
+
+use crate::pair::{Copies, DEFAULT_INTERVAL_MS, Pair, default_timers, start_tandem};
+use crate::peer::{self, Peer};
+use crate::report::{Case, case, conclude};
+
+const CPU_TARGET_PERCENT: f64 = 2.0;
+const MEMORY_TARGET_MIB: f64 = 150.0;
+/// Excludes the work that follows a start.
+const WARM_UP: Duration = Duration::from_secs(3);
+
+/// Benchmark options.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "Exit status:
+  0 every target was met   1 a target was missed, or the lab failed   2 a package is missing
+
+Examples:
+  tandem lab bench idle
+  tandem lab bench idle --seconds 60 --json")]
+pub struct IdleArgs {
+    /// Duration of the measurement.
+    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=3_600))]
+    pub seconds: u16,
+    /// Print the results as one JSON object on the last line.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// Runs the benchmark. The process must not have started a thread.
+pub(crate) fn run(args: &IdleArgs) -> ExitCode {
+    let audience = Audience::of(args.json);
+    if let Err(missing) = peer::check_installed() {
+        return audience.told(&missing.to_string(), crate::MISSING);
+    }
+    sandbox::perform(audience, |sandbox| {
+        Ok(conclude(
+            "idle",
+            "% of a core or MiB",
+            &measure(args, sandbox)?,
+            args.json,
+        ))
+    })
+}
+
+fn measure(args: &IdleArgs, sandbox: &Sandbox) -> Result<Vec<Case>> {
+    let clock = Clock::start();
+    let progress = Progress::new(clock);
+    progress.step("starting both pairs");
+    let mut ours = start_tandem(PairWitness::build()?, sandbox, default_timers(), "", clock)?;
+    let mut theirs = Peer::build(Unknown::Block, sandbox, DEFAULT_INTERVAL_MS, 0, clock)?;
+    let active = (
+        ours.wait_until_ready(&progress)?,
+        theirs.wait_until_ready(Copies::default(), &progress)?,
+    );
+    let of_routers = |own: Side, other: Side| -> Result<_> {
+        let node = ours.cluster.process_id(lab::cluster::Member::Node(own))?;
+        Ok([
+            Usage::of(&[node])?,
+            Usage::of(&peer_daemons(&theirs.network().node(other).host)?)?,
+        ])
+    };
+    let sample = || -> Result<_> {
+        Ok((
+            clock.now(),
+            [
+                of_routers(active.0, active.1)?,
+                of_routers(active.0.other(), active.1.other())?,
+            ],
+        ))
+    };
+    progress.step("measuring");
+    std::thread::sleep(WARM_UP);
+    let (start, before) = sample()?;
+    std::thread::sleep(Duration::from_secs(args.seconds.into()));
+    let (end, after) = sample()?;
+    progress.end();
+
+    let percent = |before: Usage, after: Usage| {
+        100.0
+            * after
+                .cpu
+                .saturating_sub(before.cpu)
+                .div_duration_f64(end - start)
+    };
+    let mut cases = Vec::new();
+    for ((role, before), [own, other]) in ["active", "standby"].into_iter().zip(before).zip(after) {
+        let (cpu, peer_cpu) = (percent(before[0], own), percent(before[1], other));
+        let bar = format!(
+            "{cpu:.2} % of a core (target {CPU_TARGET_PERCENT}); {} {peer_cpu:.2} %",
+            peer::NAME
+        );
+        cases.push(case(
+            &format!("{role} node, CPU"),
+            cpu,
+            Some((peer::NAME, peer_cpu)),
+            (&bar, cpu < CPU_TARGET_PERCENT),
+        ));
+        let (resident, maps, peer_memory) = (own.resident_mib, own.maps_mib, other.resident_mib);
+        let memory = resident + maps;
+        let bar = format!(
+            "{resident:.0} MiB resident + {maps:.0} MiB of BPF maps (target {MEMORY_TARGET_MIB}); {} {peer_memory:.0} MiB",
+            peer::NAME
+        );
+        cases.push(Case {
+            details: json!({ "resident_mib": resident, "bpf_maps_mib": maps }),
+            ..case(
+                &format!("{role} node, memory"),
+                memory,
+                Some((peer::NAME, peer_memory)),
+                (&bar, memory < MEMORY_TARGET_MIB),
+            )
+        });
+    }
+    Ok(cases)
+}
+
+#[derive(Clone, Copy, Default)]
+struct Usage {
+    cpu: Duration,
+    resident_mib: f64,
+    maps_mib: f64,
+}
+
+impl Usage {
+    fn of(processes: &[u32]) -> Result<Self> {
+        let mib = |bytes: u64| u32::try_from(bytes >> 10).map(|kib| f64::from(kib) / 1024.0);
+        let mut usage = Self::default();
+        for &id in processes {
+            usage.cpu +=
+                Duration::from(ClockId::pid_cpu_clock_id(Pid::from_raw(id.try_into()?))?.now()?);
+            usage.resident_mib += mib(memory_of(id)?)?;
+            usage.maps_mib += mib(map_bytes(id)?)?;
+        }
+        Ok(usage)
+    }
+}
+
+/// The kernel memory of the BPF maps that a process has open.
+fn map_bytes(process: u32) -> Result<u64> {
+    let mut maps = BTreeMap::new();
+    for entry in fs::read_dir(format!("/proc/{process}/fdinfo"))? {
+        let text = fs::read_to_string(entry?.path()).unwrap_or_default();
+        let field = |name| {
+            text.lines()
+                .find_map(|line| line.strip_prefix(name)?.trim().parse::<u64>().ok())
+        };
+        maps.extend(field("map_id:").zip(field("memlock:")));
+    }
+    Ok(maps.values().sum())
+}
+
+/// The keepalived and conntrackd processes of `host`.
+fn peer_daemons(host: &Host) -> Result<Vec<u32>> {
+    let namespace = host.run(|| fs::read_link("/proc/thread-self/ns/net"))??;
+    let all =
+        fs::read_dir("/proc")?.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
+    let is_daemon = |id: &u32| {
+        fs::read_link(format!("/proc/{id}/ns/net")).is_ok_and(|it| it == namespace)
+            && fs::read_to_string(format!("/proc/{id}/comm"))
+                .is_ok_and(|it| matches!(it.trim(), "keepalived" | "conntrackd"))
+    };
+    let daemons: Vec<_> = all.filter(is_daemon).collect();
+    ensure!(!daemons.is_empty(), "keepalived and conntrackd have exited");
+    Ok(daemons)
+}

@@ -1,0 +1,257 @@
+//! `tandem lab bench large-site`: measures commits and failovers with many VLANs and port forwards.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::net::Ipv4Addr;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use lab::demo::testbed::{READY_DEADLINE, Testbed};
+use lab::failure::Audience;
+use lab::load::Load;
+use lab::operator::CommitOutcome;
+use lab::progress::Progress;
+use lab::sandbox::{self, Sandbox};
+use lab::topology::pair_witness::WAN_ADDRESS;
+use lab::topology::{PairWitness, Side, SiteOptions};
+use lab::traffic::stamped;
+use nix::sys::socket::{setsockopt, sockopt};
+use runtime::Clock;
+use serde_json::json;
+use socket2::{SockFilter, Socket};
+
+use crate::pair::{Copies, Pair, start_tandem};
+use crate::report::{Case, case, conclude, median};
+
+const COMMIT_TARGET_MS: f64 = 2_000.0;
+const OUTAGE_TARGET: f64 = 1.5;
+const CONNECTIONS: u32 = 200;
+/// The pause between readiness and a failure.
+const PAUSE: Duration = Duration::from_millis(500);
+/// The offset of the sender's IPv4 address in an ARP frame.
+const ARP_SENDER: usize = 28;
+
+/// Benchmark options.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "Exit status:
+  0 every target was met   1 a target was missed, or the lab failed
+
+Needs root.
+
+Examples:
+  tandem lab bench large-site
+  tandem lab bench large-site --vlans 50 --advertisement-interval 1000 --json")]
+pub struct LargeSiteArgs {
+    /// VLANs on the LAN device.
+    #[arg(long, value_name = "N", default_value_t = 200, value_parser = clap::value_parser!(u8).range(1..=250))]
+    pub vlans: u8,
+    /// Forwarded TCP ports of the WAN address.
+    #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(1..=5_000))]
+    pub port_forwards: u16,
+    /// Node failures per configuration. The target applies to the median.
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=100))]
+    pub rounds: u8,
+    /// Interval of VRRP advertisements.
+    #[arg(long, value_name = "MS", default_value_t = 10, value_parser = clap::value_parser!(u16).range(10..=2_000))]
+    pub advertisement_interval: u16,
+    /// Print the results as one JSON object on the last line.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// Runs the benchmark. The process must not have started a thread.
+pub(crate) fn run(args: &LargeSiteArgs) -> ExitCode {
+    sandbox::perform(Audience::of(args.json), |sandbox| {
+        Ok(conclude(
+            "large-site",
+            "ms",
+            &measure(args, sandbox)?,
+            args.json,
+        ))
+    })
+}
+
+fn measure(args: &LargeSiteArgs, sandbox: &Sandbox) -> Result<[Case; 2]> {
+    let clock = Clock::start();
+    let progress = Progress::new(clock);
+    let options = SiteOptions {
+        advertisement_ms: args.advertisement_interval,
+        ..SiteOptions::default()
+    };
+    let mut pair = start_tandem(PairWitness::build()?, sandbox, options, "", clock)?;
+    pair.wait_until_ready(&progress)?;
+    let load = Load::start(pair.network(), CONNECTIONS, clock, &progress)?;
+    let outages = |pair: &mut Testbed, vlans| -> Result<Vec<f64>> {
+        (0..args.rounds)
+            .map(|_| outage_ms(pair, &load, vlans, &progress))
+            .collect()
+    };
+    let small = outages(&mut pair, 0)?;
+
+    progress.step("committing");
+    pair.wait_until_ready(&progress)?;
+    let site = pair.cluster.operator(Side::A).config()?.text;
+    let all = commit_ms(&pair, &extended(&site, args, 80)?, sandbox)?;
+    let changed = commit_ms(&pair, &extended(&site, args, 8080)?, sandbox)?;
+    let large = outages(&mut pair, args.vlans)?;
+    progress.end();
+
+    let size = format!(
+        "{} VLANs and {} port forwards",
+        args.vlans, args.port_forwards
+    );
+    let slowest = all.max(changed);
+    let commits = format!(
+        "{all:.0} ms to add them, {changed:.0} ms to change every forward (target {COMMIT_TARGET_MS})"
+    );
+    let (ours, baseline) = median(&large)
+        .zip(median(&small))
+        .context("no round was measured")?;
+    let ratio = ours / baseline;
+    let bar = format!(
+        "{ours:.1} ms against {baseline:.1} ms, {ratio:.2} x two interfaces (target {OUTAGE_TARGET})"
+    );
+    Ok([
+        case(
+            &format!("commit of {size}"),
+            slowest,
+            None,
+            (&commits, slowest < COMMIT_TARGET_MS),
+        ),
+        Case {
+            details: json!({ "ours": large, "peer": small }),
+            ..case(
+                &format!("failover with {size}"),
+                ours,
+                Some(("two interfaces", baseline)),
+                (&bar, ratio <= OUTAGE_TARGET),
+            )
+        },
+    ])
+}
+
+const fn address(vlan: u8, host: u8) -> Ipv4Addr {
+    Ipv4Addr::new(198, 19, vlan, host)
+}
+
+/// Adds the VLANs to `site`, and forwards ports to `target_port` of hosts on them.
+fn extended(site: &str, args: &LargeSiteArgs, target_port: u16) -> Result<String> {
+    let mut text = site.to_owned();
+    for side in Side::BOTH {
+        for vlan in 1..=args.vlans {
+            let network = format!(
+                "config authority router pair node {} device-interface lan network-interface v{vlan}",
+                side.name()
+            );
+            let (id, gateway) = (100 + u16::from(vlan), address(vlan, 1));
+            writeln!(
+                text,
+                "{network} vlan {id}\n{network} global-id {id}\n{network} tenant lan"
+            )?;
+            writeln!(text, "{network} address {gateway} prefix-length 24")?;
+        }
+    }
+    for (port, vlan) in (10_000..10_000 + args.port_forwards).zip((1..=args.vlans).cycle()) {
+        let service = format!("config authority service p{port}");
+        let route = format!("config authority router pair service-route p{port}");
+        let target = address(
+            vlan,
+            10 + u8::try_from((port - 10_000) / u16::from(args.vlans) % 240)?,
+        );
+        writeln!(
+            text,
+            "{service} address {WAN_ADDRESS}/32\n{service} transport tcp port-range {port}\n{service} scope public"
+        )?;
+        writeln!(
+            text,
+            "{route} service-name p{port}\n{route} nat-target {target}\n{route} port-target {target_port}"
+        )?;
+    }
+    Ok(text)
+}
+
+/// The time from the start of the CLI until both nodes run `text`.
+fn commit_ms(pair: &Testbed, text: &str, sandbox: &Sandbox) -> Result<f64> {
+    let file = sandbox.directory().join("large.conf");
+    std::fs::write(&file, text)?;
+    let operator = pair.cluster.operator(Side::A);
+    let base = operator.config()?.revision;
+    let start = pair.clock.now();
+    let CommitOutcome::Committed { revision, .. } = operator.commit(&file, base)? else {
+        operator.validate(&file)?;
+        bail!("the commit failed");
+    };
+    for side in Side::BOTH {
+        while pair.cluster.operator(side).config()?.revision < revision {
+            ensure!(
+                pair.clock.now() - start < READY_DEADLINE,
+                "node {} did not apply the commit",
+                side.name()
+            );
+        }
+    }
+    Ok((pair.clock.now() - start).as_secs_f64() * 1e3)
+}
+
+/// Fails the active node and restarts it. The outage lasts until the probe resumes and every VLAN has
+/// had an ARP announcement, because a VLAN-aware switch learns the virtual MAC address per VLAN.
+fn outage_ms(pair: &mut Testbed, load: &Load, vlans: u8, progress: &Progress) -> Result<f64> {
+    let active = Pair::wait_until_ready(
+        pair,
+        Copies {
+            tcp: CONNECTIONS,
+            crowd: 0,
+        },
+        progress,
+    )?;
+    let capture = pair.network().client.run(capture_arp)??;
+    std::thread::sleep(PAUSE);
+    let failed_at = pair.fail(active)?;
+    load.tcp.demand_proof();
+    load.watch(pair.clock, progress, || pair.check_running())?;
+    ensure!(
+        load.tcp.proven() >= CONNECTIONS.into(),
+        "a TCP connection did not survive"
+    );
+    let [(probe, _), ..] = load.since(failed_at);
+
+    let mut pending: BTreeSet<_> = (1..=vlans).map(|vlan| address(vlan, 1).octets()).collect();
+    let (mut frame, mut announced_at) = ([0; ARP_SENDER + 4], failed_at);
+    while let Ok((_, at)) = stamped::receive(&capture, &mut frame) {
+        if at > failed_at && pending.remove(&frame[ARP_SENDER..]) {
+            announced_at = at;
+        }
+    }
+    ensure!(
+        pending.is_empty(),
+        "{} VLANs had no announcement",
+        pending.len()
+    );
+    let announced_ms = Duration::from_nanos(announced_at - failed_at).as_secs_f64() * 1e3;
+    progress.step(&format!(
+        "{vlans} VLANs: probe gap {:.1} ms, last VLAN announced after {announced_ms:.1} ms",
+        probe.longest_gap_ms
+    ));
+    pair.bring_back(active)?;
+    Ok(probe.longest_gap_ms.max(announced_ms))
+}
+
+/// Queues the ARP frames of all VLANs with timestamps. The kernel removes their tags.
+fn capture_arp() -> Result<Socket> {
+    const LOAD_HALF_WORD: u16 = 0x28;
+    const JUMP_IF_EQUAL: u16 = 0x15;
+    const RETURN: u16 = 0x06;
+    let socket = lab::sys::frame_receiver("lan0")?;
+    socket.attach_filter(&[
+        SockFilter::new(LOAD_HALF_WORD, 0, 0, 12),
+        SockFilter::new(JUMP_IF_EQUAL, 0, 1, libc::ETH_P_ARP.cast_unsigned()),
+        SockFilter::new(RETURN, 0, 0, u32::MAX),
+        SockFilter::new(RETURN, 0, 0, 0),
+    ])?;
+    setsockopt(&socket, sockopt::RcvBufForce, &(16 << 20))
+        .context("cannot size the capture buffer: run as root")?;
+    socket.set_nonblocking(true)?;
+    stamped::ask_for_stamps(&socket)?;
+    Ok(socket)
+}
