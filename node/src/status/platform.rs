@@ -93,14 +93,25 @@ fn machine(devices: Vec<PlatformDevice>) -> PlatformReply {
             .trim_matches('"')
             .to_owned(),
         kernel: format!("{} {ARCH}", release.trim()),
-        processor: field(&processor, "model name", ':')
-            .unwrap_or_default()
-            .to_owned(),
+        processor: processor_name(&processor).unwrap_or_default(),
         memory_bytes: bytes("MemTotal"),
         memory_available_bytes: bytes("MemAvailable"),
         devices,
         ..PlatformReply::default()
     }
+}
+
+/// On aarch64, `/proc/cpuinfo` has ID numbers instead of a model name.
+fn processor_name(cpuinfo: &str) -> Option<String> {
+    let value = |name| field(cpuinfo, name, ':');
+    Some(match value("model name") {
+        Some(name) => name.to_owned(),
+        None => format!(
+            "implementer {}, part {}",
+            value("CPU implementer")?,
+            value("CPU part")?
+        ),
+    })
 }
 
 /// The value behind `name` in a list of such lines.
@@ -117,6 +128,12 @@ fn number(count: usize) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_arm_processor_is_named_by_its_ids() {
+        let name = processor_name("CPU implementer\t: 0x41\nCPU part\t: 0xd0c\n");
+        assert_eq!(name.unwrap(), "implementer 0x41, part 0xd0c");
+    }
 
     #[test]
     fn files_of_the_system_are_read_by_name() {

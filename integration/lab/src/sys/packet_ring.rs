@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use libc::{tpacket_block_desc, tpacket_hdr_v1, tpacket3_hdr};
 use nix::sys::mman::{MapFlags, ProtFlags, mmap, munmap};
+use nix::unistd::{SysconfVar, sysconf};
 use socket2::Socket;
 
 use super::{frame_receiver, set_packet_option};
@@ -17,7 +18,7 @@ use super::{frame_receiver, set_packet_option};
 /// Bytes of a block: some fifty short frames, nearly a batch.
 const BLOCK: u16 = 8_192;
 const BLOCKS: u16 = 64;
-const BYTES: usize = BLOCK as usize * BLOCKS as usize;
+
 /// Until a block that is not full is handed over; the kernel knows no shorter time.
 const TIMEOUT_MS: u32 = 1;
 /// Where a block says what is in it, whose it is first.
@@ -28,6 +29,7 @@ pub struct PacketRing {
     memory: NonNull<libc::c_void>,
     /// The block that the kernel hands over next.
     next: u16,
+    block_bytes: usize,
     _socket: Socket,
 }
 
@@ -37,23 +39,29 @@ impl PacketRing {
         let socket = frame_receiver(device)?;
         let version = libc::tpacket_versions::TPACKET_V3 as libc::c_int;
         set_packet_option(&socket, libc::PACKET_VERSION, &version)?;
+        // The kernel requires whole pages, which have up to 64 KiB on aarch64.
+        let page = sysconf(SysconfVar::PAGE_SIZE)?.and_then(|it| u32::try_from(it).ok());
+        let block = page.unwrap_or_default().max(BLOCK.into());
+        let block_bytes = block as usize;
         let ring = libc::tpacket_req3 {
-            tp_block_size: BLOCK.into(),
+            tp_block_size: block,
             tp_block_nr: BLOCKS.into(),
-            tp_frame_size: BLOCK.into(),
+            tp_frame_size: block,
             tp_frame_nr: BLOCKS.into(),
             tp_retire_blk_tov: TIMEOUT_MS,
             tp_sizeof_priv: 0,
             tp_feature_req_word: 0,
         };
         set_packet_option(&socket, libc::PACKET_RX_RING, &ring)?;
-        let length = NonZeroUsize::new(BYTES).ok_or(io::ErrorKind::InvalidInput)?;
+        let length = NonZeroUsize::new(block_bytes * usize::from(BLOCKS))
+            .ok_or(io::ErrorKind::InvalidInput)?;
         let access = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;
         // SAFETY: a new mapping at a place that the kernel chooses touches no memory of ours.
         let memory = unsafe { mmap(None, length, access, MapFlags::MAP_SHARED, &socket, 0) }?;
         Ok(Self {
             memory,
             next: 0,
+            block_bytes,
             _socket: socket,
         })
     }
@@ -63,7 +71,7 @@ impl PacketRing {
         // SAFETY: `next` is below BLOCKS, so the block lies within the mapping.
         let block = unsafe {
             self.memory
-                .byte_add(usize::from(self.next) * usize::from(BLOCK))
+                .byte_add(usize::from(self.next) * self.block_bytes)
         };
         // SAFETY: the header lies within the block.
         let status = unsafe { block.byte_add(HEADER) }.cast::<AtomicU32>();
@@ -73,7 +81,7 @@ impl PacketRing {
             return Ok(());
         }
         // SAFETY: the kernel leaves the block alone until it is given back, behind the last use of these bytes.
-        let bytes = unsafe { std::slice::from_raw_parts(block.cast().as_ptr(), BLOCK.into()) };
+        let bytes = unsafe { std::slice::from_raw_parts(block.cast().as_ptr(), self.block_bytes) };
         walk(bytes, take).ok_or(io::ErrorKind::InvalidData)?;
         status.store(libc::TP_STATUS_KERNEL, Ordering::Release);
         self.next = (self.next + 1) % BLOCKS;
@@ -84,7 +92,7 @@ impl PacketRing {
 impl Drop for PacketRing {
     fn drop(&mut self) {
         // SAFETY: no reference into the mapping outlives `receive`.
-        let _unmapped = unsafe { munmap(self.memory, BYTES) };
+        let _unmapped = unsafe { munmap(self.memory, self.block_bytes * usize::from(BLOCKS)) };
     }
 }
 
