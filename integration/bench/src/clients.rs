@@ -138,16 +138,7 @@ fn compare(args: &ClientsArgs, links: Links, sandbox: &Sandbox) -> Result<[Case;
         links.apply(&network)?;
         [Workload::Bulk, Workload::KeepAlive].map(|it| measure(LINUX, &network, it))
     };
-    // conntrackd's tables get room for every client port.
-    let mut pair = Peer::build(
-        Unknown::Block,
-        sandbox,
-        DEFAULT_INTERVAL_MS,
-        u16::MAX.into(),
-        clock,
-    )?;
-    links.apply(pair.network())?;
-    pair.wait_until_ready(Copies::default(), &progress)?;
+    let mut pair = linux_pair(links, sandbox, clock, &progress)?;
     let pair_connections = measure(peer::NAME, pair.network(), Workload::NewConnections)?;
     pair.check_running()?;
     for side in Side::BOTH {
@@ -190,4 +181,18 @@ fn linux_router() -> Result<PairWitness> {
     let rules = "table ip nat { chain out { type nat hook postrouting priority srcnat; oifname wan0 masquerade; }; }";
     output(host, "nft", &[rules])?;
     Ok(network)
+}
+
+fn linux_pair(links: Links, sandbox: &Sandbox, clock: Clock, progress: &Progress) -> Result<Peer> {
+    // conntrackd's tables get room for every client port.
+    let mut pair = Peer::build(
+        Unknown::Block,
+        sandbox,
+        DEFAULT_INTERVAL_MS,
+        u16::MAX.into(),
+        clock,
+    )?;
+    links.apply(pair.network())?;
+    pair.wait_until_ready(Copies::default(), progress)?;
+    Ok(pair)
 }

@@ -91,13 +91,17 @@ fn measure(args: &IdleArgs, sandbox: &Sandbox) -> Result<Vec<Case>> {
     std::thread::sleep(Duration::from_secs(args.seconds.into()));
     let (end, after) = sample()?;
     progress.end();
+    Ok(cases(before, after, end - start))
+}
 
+/// A sample is indexed by role, and then holds Tandem's usage and the peer's.
+fn cases(before: [[Usage; 2]; 2], after: [[Usage; 2]; 2], elapsed: Duration) -> Vec<Case> {
     let percent = |before: Usage, after: Usage| {
         100.0
             * after
                 .cpu
                 .saturating_sub(before.cpu)
-                .div_duration_f64(end - start)
+                .div_duration_f64(elapsed)
     };
     let mut cases = Vec::new();
     for ((role, before), [own, other]) in ["active", "standby"].into_iter().zip(before).zip(after) {
@@ -128,7 +132,7 @@ fn measure(args: &IdleArgs, sandbox: &Sandbox) -> Result<Vec<Case>> {
             )
         });
     }
-    Ok(cases)
+    cases
 }
 
 #[derive(Clone, Copy, Default)]

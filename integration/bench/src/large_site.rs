@@ -97,7 +97,7 @@ fn measure(args: &LargeSiteArgs, sandbox: &Sandbox) -> Result<[Case; 2]> {
     let large = outages(&mut pair, args.vlans)?;
     progress.end();
 
-    let size = format!(
+    let scale = format!(
         "{} VLANs and {} port forwards",
         args.vlans, args.port_forwards
     );
@@ -114,7 +114,7 @@ fn measure(args: &LargeSiteArgs, sandbox: &Sandbox) -> Result<[Case; 2]> {
     );
     Ok([
         case(
-            &format!("commit of {size}"),
+            &format!("commit of {scale}"),
             slowest,
             None,
             (&commits, slowest < COMMIT_TARGET_MS),
@@ -122,7 +122,7 @@ fn measure(args: &LargeSiteArgs, sandbox: &Sandbox) -> Result<[Case; 2]> {
         Case {
             details: json!({ "ours": large, "peer": small }),
             ..case(
-                &format!("failover with {size}"),
+                &format!("failover with {scale}"),
                 ours,
                 Some(("two interfaces", baseline)),
                 (&bar, ratio <= OUTAGE_TARGET),

@@ -10,6 +10,17 @@ use super::site::Site;
 /// The lowest `RLIMIT_RTPRIO` that replaces `CAP_SYS_NICE` for the heartbeat threads.
 const HEARTBEAT_PRIORITY: u64 = 50;
 
+/// A name, the bits of `linux/capability.h` of which one suffices, and what the node uses it for.
+type Capability = (&'static str, u64, &'static str);
+
+const NET_ADMIN: Capability = ("NET_ADMIN", 1 << 12, "configure devices");
+const NET_RAW: Capability = ("NET_RAW", 1 << 13, "open packet sockets");
+const IPC_LOCK: Capability = ("IPC_LOCK", 1 << 14, "lock memory");
+const SYS_ADMIN: Capability = ("SYS_ADMIN", 1 << 21, "create namespaces for its daemons");
+const SYS_NICE: Capability = ("SYS_NICE", 1 << 23, "send heartbeats at real-time priority");
+const PERFMON: Capability = ("PERFMON", 1 << 38 | SYS_ADMIN.1, "load the fast path");
+const BPF: Capability = ("BPF", 1 << 39 | SYS_ADMIN.1, "load the fast path");
+
 pub(super) fn check(site: &Site, node: Option<Process>, check: &mut Check<'_>) {
     let (directory, subject) = match node {
         Some(Process(id)) => (format!("/proc/{id}"), "the node"),
@@ -31,58 +42,7 @@ pub(super) fn check(site: &Site, node: Option<Process>, check: &mut Check<'_>) {
         .is_some_and(|it| it.protocols.is_some());
     let needs_nice = soft_limit(&limits, "Max realtime priority") < HEARTBEAT_PRIORITY;
     let needs_lock = soft_limit(&limits, "Max locked memory") < u64::MAX;
-    // The bits are those of linux/capability.h. CAP_SYS_ADMIN (21) includes CAP_BPF and CAP_PERFMON.
-    for (name, any_of, is_needed, status, purpose) in [
-        (
-            "NET_ADMIN",
-            1 << 12,
-            true,
-            Status::Error,
-            "configure devices",
-        ),
-        (
-            "NET_RAW",
-            1 << 13,
-            true,
-            Status::Error,
-            "open packet sockets",
-        ),
-        (
-            "SYS_ADMIN",
-            1 << 21,
-            daemons,
-            Status::Error,
-            "create namespaces for FRR or dnsmasq",
-        ),
-        (
-            "BPF",
-            1 << 39 | 1 << 21,
-            fast_path,
-            Status::Warning,
-            "load the fast path",
-        ),
-        (
-            "PERFMON",
-            1 << 38 | 1 << 21,
-            fast_path,
-            Status::Warning,
-            "load the fast path",
-        ),
-        (
-            "SYS_NICE",
-            1 << 23,
-            needs_nice,
-            Status::Warning,
-            "send heartbeats at real-time priority",
-        ),
-        (
-            "IPC_LOCK",
-            1 << 14,
-            needs_lock,
-            Status::Warning,
-            "lock memory",
-        ),
-    ] {
+    let mut require = |is_needed: bool, (name, any_of, purpose): Capability, status| {
         if is_needed && effective & any_of == 0 {
             check.problem(
                 status,
@@ -90,7 +50,14 @@ pub(super) fn check(site: &Site, node: Option<Process>, check: &mut Check<'_>) {
                 format!("run as root, and allow CAP_{name} in the systemd unit or container"),
             );
         }
-    }
+    };
+    require(true, NET_ADMIN, Status::Error);
+    require(true, NET_RAW, Status::Error);
+    require(daemons, SYS_ADMIN, Status::Error);
+    require(fast_path, BPF, Status::Warning);
+    require(fast_path, PERFMON, Status::Warning);
+    require(needs_nice, SYS_NICE, Status::Warning);
+    require(needs_lock, IPC_LOCK, Status::Warning);
     // Only the initial user namespace maps every user ID.
     if fast_path && !users.is_empty() && !users.ends_with(&u32::MAX.to_string()) {
         check.warn(

@@ -128,11 +128,10 @@ impl Running {
         };
         match router {
             Router::Tandem => node(&[NODE_CORE], 1),
-            Router::Gateway(feature) => Self::with_fast_path(
+            Router::Gateway(feature) => Self::tandem(
                 network,
                 sandbox,
                 (&[NODE_CORE], 1),
-                "xdp",
                 &feature.configuration(),
             ),
             Router::TandemGeneric => {
@@ -168,17 +167,7 @@ impl Running {
         place: (&[usize], usize),
         more: &str,
     ) -> anyhow::Result<Self> {
-        Self::with_fast_path(network, sandbox, place, "untagged", more)
-    }
-
-    fn with_fast_path(
-        network: &Single,
-        sandbox: &Sandbox,
-        place: (&[usize], usize),
-        fast_path: &str,
-        more: &str,
-    ) -> anyhow::Result<Self> {
-        let process = start_node(&network.node, sandbox, place, ("raw", fast_path), more)?;
+        let process = start_node(&network.node, sandbox, place, ("raw", "untagged"), more)?;
         let socket = sandbox.directory().join("a/tandem.sock");
         Ok(Self(Some((
             process,
