@@ -61,6 +61,12 @@ pub enum DeviceError {
         /// The name.
         device: String,
     },
+    /// A host interface names a device that Tandem did not create.
+    #[error("network device '{device}' already exists: a host interface needs an unused name")]
+    Exists {
+        /// The name.
+        device: String,
+    },
     /// The device is not Ethernet.
     #[error("network device '{device}' has no MAC address")]
     NoMac {
@@ -105,6 +111,8 @@ const SYSCTLS: &[(&str, &str, &str)] = &[
     ("ipv4", "forwarding", "0"),
     // 8: no answer for any address.
     ("ipv4", "arp_ignore", "8"),
+    // The kernel sees received frames too, and would deliver those for its own addresses without any access policy.
+    ("ipv4", "rp_filter", "1"),
     ("ipv4", "accept_redirects", "0"),
     ("ipv4", "send_redirects", "0"),
     ("ipv6", "disable_ipv6", "1"),
