@@ -20,6 +20,7 @@ mod configuration;
 mod doctor;
 mod generate;
 mod health;
+mod local_services;
 mod monitoring;
 mod peer;
 mod plan;

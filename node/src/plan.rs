@@ -15,11 +15,13 @@
 
 pub(crate) mod cluster;
 pub(crate) mod forwarding;
+pub(crate) mod host_services;
 pub(crate) mod management;
 pub(crate) mod neighbors;
 mod peers;
 mod policy;
 pub(crate) mod redundancy;
+pub(crate) mod router_advertisements;
 pub(crate) mod routes;
 
 use config::valid::{Node, Router, Valid};

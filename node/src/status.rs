@@ -73,6 +73,7 @@ pub(crate) struct NodeView {
     pub(crate) routing: watch::Receiver<crate::routing::View>,
     pub(crate) conditions: watch::Receiver<Vec<ConditionStatus>>,
     pub(crate) web: ops::web::Web,
+    pub(crate) local_services: watch::Receiver<crate::local_services::Status>,
     pub(crate) records: RecordsReader,
     pub(crate) exporter: telemetry::Exporter,
 }
@@ -109,10 +110,12 @@ impl NodeView {
     /// The settings of the HTTPS API, if it is enabled.
     pub(crate) fn api_settings(&self) -> Option<Settings> {
         let peer = self.site.peer().map(|peer| peer.name.to_string());
-        plan::management::api(
+        let mut settings = plan::management::api(
             self.valid().router(&self.site.router)?,
             &self.site.node,
             peer,
-        )
+        )?;
+        settings.also_listen = self.local_services.borrow().web_endpoints(settings.listen);
+        Some(settings)
     }
 }

@@ -93,6 +93,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
         tracing::warn!(%problem, "node.toml and configuration");
     }
     tracing::info!(revision = %running.revision, "configuration");
+    crate::local_services::prepare(&running.valid, &site).await;
     let agreed = (cluster, running);
     let (records, ends) = Records::new();
     let parts = start(
@@ -157,6 +158,7 @@ struct Parts {
     data_plane: forwarding::Handle,
     roles: Roles,
     grouping: Grouping,
+    hooks: Vec<config::bootstrap::Hook>,
     pair_key: PairKey,
     records: Records,
 }
@@ -207,6 +209,7 @@ fn start(
         data_plane,
         roles,
         grouping,
+        hooks: bootstrap.hooks.clone(),
         pair_key: heartbeat_key.clone(),
         records,
     };

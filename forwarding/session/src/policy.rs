@@ -16,6 +16,7 @@ use std::net::IpAddr;
 
 use types::{DropReason, FlowKey, Giid, Name, Protocol};
 
+pub use access::Access;
 pub use input::{
     AccessRule, DefaultTimeouts, MemberInput, NextHop, PolicyInput, Route, Scope, ServiceInput,
     SessionTypeInput, TenantInput, Timeouts, Transport, TransportEnforcement,

@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use config::Valid;
-use forwarding::DeviceError;
+use config::valid::Node;
+use forwarding::{DeviceError, InterfacePlan};
 use runtime::{Clock, Shutdown};
 use tokio::sync::watch;
 
@@ -27,8 +28,28 @@ pub(crate) fn obstacles(configuration: &Valid, site: &Site) -> Vec<DeviceError> 
     let grouping = Grouping::default();
     let interfaces = plan::forwarding::interfaces(node, &grouping);
     interfaces
-        .filter_map(|interface| forwarding::check_device(&interface).err())
+        .filter_map(|interface| obstacle(node, interface))
         .collect()
+}
+
+fn obstacle(node: &Node, interface: InterfacePlan) -> Option<DeviceError> {
+    let owner = node
+        .device_interfaces
+        .iter()
+        .find(|it| it.interface_name == interface.device);
+    let Some(device) = owner.and_then(|it| it.host_device.clone()) else {
+        return forwarding::check_device(&interface).err();
+    };
+    // The device of a host interface is created after the commit, with this MAC address.
+    match forwarding::check_device(&InterfacePlan {
+        device: device.clone(),
+        addresses: Vec::new(),
+        ..interface
+    }) {
+        Err(DeviceError::Missing { .. }) => None,
+        Ok(found) if found.mac == types::MacAddr::TWIN => None,
+        Ok(_) | Err(_) => Some(DeviceError::Exists { device }),
+    }
 }
 
 /// The same in one sentence.

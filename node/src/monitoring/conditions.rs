@@ -39,6 +39,7 @@ pub(super) fn all(ctx: &NodeView) -> Vec<Condition> {
     found.tables();
     found.members();
     found.interfaces();
+    found.local_services();
     found.routing();
     found.peers();
     found.onlookers();
@@ -283,6 +284,20 @@ impl ConditionList<'_> {
         let members = answer_members(self.ctx).members;
         for (kind, subject, message) in of_members(&members, self.ctx.clock.unix_millis()) {
             self.of_router(kind, subject, message);
+        }
+    }
+
+    fn local_services(&mut self) {
+        let status = self.ctx.local_services.borrow().clone();
+        for (device, error) in status.device_errors {
+            self.of_node(
+                "host-link-failed",
+                &device,
+                format!("device {device}: {error}"),
+            );
+        }
+        for (group, error) in status.hook_errors {
+            self.of_node("hook-failed", &group, error);
         }
     }
 

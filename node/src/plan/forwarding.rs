@@ -98,11 +98,22 @@ pub(crate) fn interfaces<'a>(
     })
 }
 
-/// The same on a router that may speak routing protocols, which need a link-local address wherever there is IPv6. An interface
-/// without one gets the one that ends like its first address.
+/// Adds the link-local address that routing protocols and router advertisements need. An interface without one gets
+/// the interface identifier of its first IPv6 address.
 pub(super) fn spoken(router: &Router, node: &Node, grouping: &Grouping) -> Vec<InterfacePlan> {
     let mut all: Vec<_> = interfaces(node, grouping).collect();
-    for interface in all.iter_mut().filter(|_| router.protocols.is_some()) {
+    let networks = node
+        .device_interfaces
+        .iter()
+        .flat_map(|it| &it.network_interfaces);
+    let advertising: Vec<_> = networks
+        .filter(|it| it.router_advertisement.is_some())
+        .map(|it| it.giid)
+        .collect();
+    for interface in all
+        .iter_mut()
+        .filter(|it| router.protocols.is_some() || advertising.contains(&it.giid))
+    {
         let mut v6 = interface
             .addresses
             .iter()

@@ -34,6 +34,7 @@ pub(crate) fn api(router: &Router, node: &str, peer: Option<String>) -> Option<S
         },
         peer,
         origins: origins.chain(api.origins.iter().cloned()).collect(),
+        also_listen: Vec::new(),
         requests_per_second: api.requests_per_second.into(),
         prometheus: api.prometheus,
     })

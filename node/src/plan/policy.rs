@@ -102,7 +102,7 @@ fn route(authority: &Authority, service: &Service, router: &Router, node: &Name)
     }
 }
 
-fn access(from: &AccessPolicy) -> to::AccessRule {
+pub(super) fn access(from: &AccessPolicy) -> to::AccessRule {
     to::AccessRule {
         tenant: from.source.tenant.clone(),
         prefix: from.source.prefix,
@@ -114,7 +114,7 @@ fn access(from: &AccessPolicy) -> to::AccessRule {
 }
 
 /// One entry of the tree has a protocol with several ranges; one of the policy has one range.
-fn transports(from: &Transport) -> Vec<to::Transport> {
+pub(super) fn transports(from: &Transport) -> Vec<to::Transport> {
     let protocol = match from.protocol {
         TransportProtocol::Tcp => Protocol::TCP,
         TransportProtocol::Udp => Protocol::UDP,

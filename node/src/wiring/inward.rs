@@ -19,6 +19,7 @@ use crate::configuration::running::Running;
 use crate::configuration::{devices, running};
 use crate::health::conditions::ConditionStatus;
 use crate::health::{HealthMonitor, Verdict};
+use crate::local_services;
 use crate::peer::rpc::PeerClient;
 use crate::process::threads::Census;
 use crate::quorum;
@@ -78,6 +79,7 @@ pub(super) fn start(
     start_sync_monitor(parts, subsystem);
     start_reconciler(parts, (running_sender, &running), subsystem);
     let view = NodeView {
+        local_services: start_local_services(parts, running.clone(), subsystem)?,
         site: parts.site.clone(),
         clock: parts.clock,
         cluster: parts.cluster.clone(),
@@ -147,6 +149,21 @@ fn start_tracking(
     let started = subsystem.spawn_thread("conditions", inspect);
     started.context("cannot start the condition tracking thread")?;
     Ok(shown)
+}
+
+fn start_local_services(
+    parts: &Parts,
+    running: watch::Receiver<Running>,
+    subsystem: &mut Subsystem,
+) -> anyhow::Result<watch::Receiver<local_services::Status>> {
+    let context = local_services::Context {
+        site: parts.site.clone(),
+        clock: parts.clock,
+        punt: parts.data_plane.punt(),
+        roles: parts.roles.clone(),
+        running,
+    };
+    local_services::start(context, parts.hooks.clone(), subsystem)
 }
 
 fn start_sync_monitor(parts: &Parts, subsystem: &mut Subsystem) {

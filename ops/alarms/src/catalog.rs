@@ -150,6 +150,18 @@ pub static CATALOG: &[Definition] = &[
         next_step: "See 'tandem show metrics retention' and the node's log.",
     },
     Definition {
+        kind: "host-link-failed", category: Category::Interface, severity: Severity::Major, seconds: (2, 0),
+        cause: "A node cannot create or configure a device that connects the router to its Linux.",
+        impact: "Its host services or a host interface are unreachable.",
+        next_step: "Fix the cause given in the message; the node retries automatically.",
+    },
+    Definition {
+        kind: "hook-failed", category: Category::System, severity: Severity::Major, seconds: (0, 0),
+        cause: "A hook of the last role change did not start, failed or timed out, or a hook names an unknown redundancy group.",
+        impact: "A program that should follow the active role may be in the wrong state.",
+        next_step: "See the hook's output in the node's log. The next role change runs the hooks again.",
+    },
+    Definition {
         kind: "api-unavailable", category: Category::System, severity: Severity::Minor, seconds: (5, 0),
         cause: "A node cannot listen at its api-address, or cannot use its certificate.",
         impact: "It serves neither the API over HTTPS nor the web page. The shell works.",

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use axum::{Extension, Router};
@@ -92,6 +93,32 @@ pub(super) fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
+/// The listeners of [`super::Settings::also_listen`]; `None` where binding failed.
+#[derive(Default)]
+struct ExtraListeners(BTreeMap<SocketAddr, Option<TcpListener>>);
+
+impl ExtraListeners {
+    fn follow(&mut self, addresses: &[SocketAddr]) {
+        self.0.retain(|address, _| addresses.contains(address));
+        for &address in addresses {
+            let entry = self
+                .0
+                .entry(address)
+                .and_modify(|it| *it = it.take().or_else(|| bind(address).ok()));
+            entry.or_insert_with(|| bind(address).inspect_err(|error| tracing::warn!(%address, %error, "cannot listen for host-service web; retrying")).ok());
+        }
+    }
+
+    /// Cancel safe.
+    async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
+        std::future::poll_fn(|context| {
+            let mut polls = self.0.values().flatten().map(|it| it.poll_accept(context));
+            polls.find(Poll::is_ready).unwrap_or(Poll::Pending)
+        })
+        .await
+    }
+}
+
 /// Serves for ever. Cancelled, it ends all connections but the WebSockets.
 pub(super) async fn run(
     listener: TcpListener,
@@ -104,11 +131,17 @@ pub(super) async fn run(
         JoinSet::new(),
     );
     let descriptors = runtime::resident::most_descriptors().saturating_sub(RESERVED);
+    let (mut extra, mut configured) = (ExtraListeners::default(), context.settings.clone());
     let mut refresh = tokio::time::interval(REFRESH);
     loop {
         // Cancel safe: nothing is taken until one of them wins.
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
+            accepted = extra.accept() => accepted,
+            Ok(()) = configured.changed() => {
+                extra.follow(&context.settings().also_listen);
+                continue;
+            }
             Some(_) = connections.join_next() => continue,
             _ = refresh.tick() => {
                 certificate.refresh();

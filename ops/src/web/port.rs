@@ -41,6 +41,8 @@ pub trait WebPort: Send + Sync + 'static {
 pub struct Settings {
     /// Where this node listens.
     pub listen: SocketAddr,
+    /// More addresses to listen on. A change ends no connection.
+    pub also_listen: Vec<SocketAddr>,
     /// Names, endpoints and limits of WebSocket sessions.
     pub site: Site,
     /// The other node's name, if there is one.

@@ -10,7 +10,7 @@ use super::tenants::{covers, depth};
 
 /// A service's access rules, the most specific first, and what holds when none of them fits.
 #[derive(Clone, Debug)]
-pub(crate) struct Access {
+pub struct Access {
     rules: Vec<AccessRule>,
     otherwise: bool,
 }
@@ -18,7 +18,7 @@ pub(crate) struct Access {
 impl Access {
     /// Sorts the rules: longer prefix first, then the deeper tenant, then refusal before permission, so
     /// that the first rule that fits decides.
-    pub(crate) fn new(mut rules: Vec<AccessRule>, scope: Scope) -> Self {
+    pub fn new(mut rules: Vec<AccessRule>, scope: Scope) -> Self {
         rules.sort_by_key(|rule| {
             let prefix = rule.prefix.map_or(0, |net| u16::from(net.prefix_len()) + 1);
             let tenant = rule.tenant.as_ref().map_or(0, depth);
@@ -33,7 +33,8 @@ impl Access {
         }
     }
 
-    pub(crate) fn admits(&self, tenant: Option<&Name>, source: IpAddr) -> bool {
+    /// Whether the sender may use the service.
+    pub fn admits(&self, tenant: Option<&Name>, source: IpAddr) -> bool {
         self.rules
             .iter()
             .find(|rule| fits(rule, tenant, source))

@@ -69,6 +69,7 @@ impl WebPort for Leaps {
             },
             peer: None,
             origins: Vec::new(),
+            also_listen: Vec::new(),
             requests_per_second: 1,
             prometheus: false,
         })

@@ -89,10 +89,21 @@ pub(crate) fn device_summary(reply: &InterfacesReply, look: ViewOptions) -> Stri
     Table::with_rows(titles, reply.interfaces.iter().map(row)).render(look.rows)
 }
 
+fn device_type(interface: &Interface) -> &'static str {
+    if interface
+        .device
+        .starts_with(config::valid::DeviceInterface::HOST_PREFIX)
+    {
+        "host"
+    } else {
+        "ethernet"
+    }
+}
+
 pub(crate) fn devices(reply: &InterfacesReply, _: ViewOptions) -> String {
     let one = |it: &Interface| {
         let lines = [
-            ("Type", "ethernet".to_owned()),
+            ("Type", device_type(it).to_owned()),
             ("Forwarding", "true".to_owned()),
             ("Interface Name", it.device.clone()),
             ("MAC Address", it.mac.clone()),
@@ -127,7 +138,7 @@ pub(crate) fn network_interfaces(reply: &InterfacesReply, look: ViewOptions) -> 
             &it.name,
             "true",
             "0",
-            "ethernet",
+            device_type(it),
             "external",
             "disabled",
             &it.addresses.join("\n"),

@@ -1,0 +1,39 @@
+//! Maps router addresses one-to-one to the internal addresses that Linux has.
+//!
+//! If Linux had the router addresses, the standby would answer ARP for them on its management device, and neither node
+//! could use the router as its own gateway.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use anyhow::Context as _;
+use config::valid::HostService;
+
+#[derive(Default)]
+pub(super) struct AddressMap {
+    pub(super) to_internal: BTreeMap<IpAddr, IpAddr>,
+    pub(super) to_router: BTreeMap<IpAddr, IpAddr>,
+}
+
+impl AddressMap {
+    /// Maps exactly `addresses`. Existing entries stay, so a commit ends no connection.
+    pub(super) fn update(&mut self, addresses: &BTreeSet<IpAddr>) -> anyhow::Result<()> {
+        self.to_internal
+            .retain(|address, _| addresses.contains(address));
+        self.to_router
+            .retain(|_, address| addresses.contains(address));
+        let [mut v4, mut v6] = HostService::INTERNAL_PREFIXES
+            .map(|prefix| prefix.hosts().filter(move |ip| *ip != prefix.network()));
+        for &address in addresses {
+            if self.to_internal.contains_key(&address) {
+                continue;
+            }
+            let candidates = if address.is_ipv4() { &mut v4 } else { &mut v6 };
+            let free = candidates.find(|ip| !self.to_router.contains_key(ip));
+            let internal = free.context("more than 4094 IPv4 addresses have host services")?;
+            self.to_internal.insert(address, internal);
+            self.to_router.insert(internal, address);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,47 @@
+//! Creates the veth pairs of `type host` device-interfaces. The data plane uses its end like any other device.
+
+use anyhow::Result;
+use config::valid::DeviceInterface;
+use ipnet::IpNet;
+
+use super::netlink::{Netlink, Veth};
+
+/// Creates or repairs the pair of `device`, if it is a host interface.
+pub(super) async fn ensure(device: &DeviceInterface) -> Result<()> {
+    let Some((inner, network)) = device
+        .host_device
+        .as_deref()
+        .zip(device.network_interfaces.first())
+    else {
+        return Ok(());
+    };
+    let addresses = network
+        .addresses
+        .iter()
+        .filter_map(|it| IpNet::new(it.gateway?, it.interface.prefix_len).ok());
+    let veth = Veth {
+        inner,
+        outer: &device.interface_name,
+        mtu: network.mtu,
+        addresses: addresses.collect(),
+        is_internal: false,
+    };
+    Netlink::open()?.ensure_veth(&veth).await.map(drop)
+}
+
+/// Deletes the pairs that `devices` does not contain, including those that a crash left.
+pub(super) async fn delete_others(devices: &[DeviceInterface]) -> Result<()> {
+    let names: Vec<_> = nix::net::if_::if_nameindex()?
+        .iter()
+        .map(|it| it.name().to_string_lossy().into_owned())
+        .collect();
+    for name in names {
+        let is_ours = name
+            .strip_prefix(DeviceInterface::HOST_PREFIX)
+            .is_some_and(|giid| giid.parse::<u16>().is_ok());
+        if is_ours && devices.iter().all(|it| it.interface_name != name) {
+            Netlink::open()?.delete(&name).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,226 @@
+//! Idempotent changes to the devices, addresses and routing rules that Tandem owns in the node's network namespace.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use anyhow::{Context as _, Result};
+use futures::TryStreamExt as _;
+use ipnet::IpNet;
+use nix::net::if_::if_nametoindex;
+use rtnetlink::packet_route::AddressFamily;
+use rtnetlink::packet_route::address::{
+    AddressAttribute, AddressHeaderFlags, AddressMessage, AddressScope, CacheInfo,
+};
+use rtnetlink::packet_route::route::{RouteAttribute, RouteMetric, RouteScope};
+use rtnetlink::packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
+use rtnetlink::{LinkUnspec, LinkVeth, RouteMessageBuilder};
+use tokio::task::JoinSet;
+use types::MacAddr;
+
+/// The routing table for the replies of host services.
+const TABLE: u32 = 7_400;
+/// Ahead of the rules of VPNs and VRFs.
+const RULE_PRIORITY: u32 = 74;
+
+/// A veth pair between Linux and the data plane.
+pub(super) struct Veth<'a> {
+    /// Linux's end. Its MAC address is the same on both nodes.
+    pub(super) inner: &'a str,
+    /// The data plane's end.
+    pub(super) outer: &'a str,
+    pub(super) mtu: u16,
+    /// The addresses of Linux's end.
+    pub(super) addresses: BTreeSet<IpNet>,
+    /// Linux uses no ARP on the link, and does not select its addresses as a source on other links.
+    pub(super) is_internal: bool,
+}
+
+pub(super) struct Netlink {
+    handle: rtnetlink::Handle,
+    _connection: JoinSet<()>,
+}
+
+impl Netlink {
+    pub(super) fn open() -> Result<Self> {
+        let (socket, handle, _) =
+            rtnetlink::new_connection().context("cannot open a netlink socket")?;
+        let mut connection = JoinSet::new();
+        connection.spawn(socket);
+        Ok(Self {
+            handle,
+            _connection: connection,
+        })
+    }
+
+    /// Creates or repairs `veth`, and returns the indexes of its inner and outer end.
+    pub(super) async fn ensure_veth(&self, veth: &Veth<'_>) -> Result<[u32; 2]> {
+        if if_nametoindex(veth.inner).is_err() || if_nametoindex(veth.outer).is_err() {
+            self.delete(veth.outer).await?;
+            let pair = LinkVeth::new(veth.inner, veth.outer)
+                .address(MacAddr::TWIN.0.to_vec())
+                .arp(!veth.is_internal);
+            self.handle
+                .link()
+                .add(pair.build())
+                .execute()
+                .await
+                .context("cannot create the veth pair")?;
+            set_ipv6(veth.outer, "disable_ipv6", "1")?;
+            set_ipv6(veth.inner, "accept_ra", "0")?;
+            set_ipv6(veth.inner, "disable_ipv6", "0")?;
+        }
+        let ends = [if_nametoindex(veth.inner)?, if_nametoindex(veth.outer)?];
+        for index in ends {
+            let link = LinkUnspec::new_with_index(index).mtu(veth.mtu.into()).up();
+            self.handle
+                .link()
+                .set(link.build())
+                .execute()
+                .await
+                .context("cannot set the device up")?;
+        }
+        self.set_addresses(ends[0], veth).await?;
+        Ok(ends)
+    }
+
+    /// Deletes a device, if it exists, and with it its peer, addresses and routes.
+    pub(super) async fn delete(&self, name: &str) -> Result<()> {
+        let Ok(index) = if_nametoindex(name) else {
+            return Ok(());
+        };
+        self.handle
+            .link()
+            .del(index)
+            .execute()
+            .await
+            .with_context(|| format!("cannot delete {name}"))
+    }
+
+    async fn set_addresses(&self, index: u32, veth: &Veth<'_>) -> Result<()> {
+        let addresses = self.handle.address();
+        let present: Vec<_> = addresses
+            .get()
+            .set_link_index_filter(index)
+            .execute()
+            .try_collect()
+            .await?;
+        let mut missing = veth.addresses.clone();
+        for message in present {
+            if let Some(net) = configured_address(&message)
+                && !missing.remove(&net)
+            {
+                addresses
+                    .del(message)
+                    .execute()
+                    .await
+                    .with_context(|| format!("cannot remove address {net}"))?;
+            }
+        }
+        for net in missing {
+            let mut request = addresses.add(index, net.addr(), net.prefix_len());
+            let message = request.message_mut();
+            message.header.flags = AddressHeaderFlags::Nodad;
+            if veth.is_internal && net.addr().is_ipv4() {
+                message.header.scope = AddressScope::Link;
+            } else if veth.is_internal {
+                let mut deprecated = CacheInfo::default();
+                deprecated.ifa_valid = u32::MAX;
+                message
+                    .attributes
+                    .push(AddressAttribute::CacheInfo(deprecated));
+            }
+            request
+                .execute()
+                .await
+                .with_context(|| format!("cannot add address {net}"))?;
+        }
+        Ok(())
+    }
+
+    /// Routes packets from `source` to the device `index`. An existing route is changed only if `replace` is set.
+    pub(super) async fn route_source(
+        &self,
+        source: IpNet,
+        index: u32,
+        mtu: u16,
+        replace: bool,
+    ) -> Result<()> {
+        let mut route = match source {
+            IpNet::V4(_) => RouteMessageBuilder::<Ipv4Addr>::new()
+                .scope(RouteScope::Link)
+                .table_id(TABLE)
+                .build(),
+            IpNet::V6(_) => RouteMessageBuilder::<Ipv6Addr>::new()
+                .table_id(TABLE)
+                .build(),
+        };
+        route.attributes.extend([
+            RouteAttribute::Oif(index),
+            RouteAttribute::Metrics(vec![RouteMetric::Mtu(mtu.into())]),
+        ]);
+        let request = self.handle.route().add(route);
+        let request = if replace { request.replace() } else { request };
+        or_exists(request.execute().await)
+            .with_context(|| format!("cannot add a route to table {TABLE}"))?;
+        let mut request = self.handle.rule().add();
+        *request.message_mut() = rule(source);
+        or_exists(request.execute().await)
+            .with_context(|| format!("cannot add a routing rule for {source}"))
+    }
+
+    /// Deletes the rule of [`Self::route_source`].
+    pub(super) async fn delete_rule(&self, source: IpNet) {
+        let _may_not_exist = self.handle.rule().del(rule(source)).execute().await;
+    }
+}
+
+fn rule(source: IpNet) -> RuleMessage {
+    let mut rule = RuleMessage::default();
+    rule.header.family = if source.addr().is_ipv4() {
+        AddressFamily::Inet
+    } else {
+        AddressFamily::Inet6
+    };
+    rule.header.src_len = source.prefix_len();
+    rule.header.action = RuleAction::ToTable;
+    rule.attributes = vec![
+        RuleAttribute::Source(source.addr()),
+        RuleAttribute::Table(TABLE),
+        RuleAttribute::Priority(RULE_PRIORITY),
+    ];
+    rule
+}
+
+/// The address in `message`, unless it is the kernel's link-local one.
+fn configured_address(message: &AddressMessage) -> Option<IpNet> {
+    message.attributes.iter().find_map(|attribute| {
+        let AddressAttribute::Address(ip) = *attribute else {
+            return None;
+        };
+        let is_link_local = matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
+        IpNet::new(ip, message.header.prefix_len)
+            .ok()
+            .filter(|_| !is_link_local)
+    })
+}
+
+fn or_exists(result: Result<(), rtnetlink::Error>) -> Result<(), rtnetlink::Error> {
+    match result {
+        Err(rtnetlink::Error::NetlinkError(error))
+            if error.to_io().kind() == io::ErrorKind::AlreadyExists =>
+        {
+            Ok(())
+        }
+        other => other,
+    }
+}
+
+/// Does nothing on a kernel without IPv6.
+fn set_ipv6(device: &str, setting: &str, value: &str) -> Result<()> {
+    let path = format!("/proc/sys/net/ipv6/conf/{device}/{setting}");
+    match std::fs::write(&path, value) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other.with_context(|| format!("cannot write {path}")),
+    }
+}

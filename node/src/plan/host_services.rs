@@ -1,0 +1,136 @@
+//! Compiles host services into a filter for the punt path.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use config::valid::{HostService, HostServiceType, Node, Router};
+use forwarding::model::plan::Topology;
+use forwarding::{PuntCandidate, PuntVerdict, flow_of};
+use session::policy::{Access, Scope, Transport};
+use types::{Giid, Protocol};
+
+use super::policy;
+
+/// The services on each router address that has any.
+#[derive(Default)]
+pub(crate) struct HostServices {
+    by_address: BTreeMap<IpAddr, Vec<Service>>,
+    /// The smallest MTU of their interfaces.
+    pub(crate) mtu: u16,
+}
+
+#[derive(Clone)]
+struct Service {
+    kind: HostServiceType,
+    interface: Giid,
+    transports: Vec<Transport>,
+    access: Access,
+}
+
+impl HostServices {
+    /// Addresses come from `topology`, which includes leased ones.
+    pub(crate) fn compile(router: &Router, node: &Node, topology: &Topology) -> Self {
+        let mut all = Self {
+            by_address: BTreeMap::new(),
+            mtu: u16::MAX,
+        };
+        for network in node
+            .device_interfaces
+            .iter()
+            .flat_map(|it| &it.network_interfaces)
+        {
+            let Some(interface) = topology.by_giid(network.giid) else {
+                continue;
+            };
+            for entry in &network.host_services {
+                all.mtu = all.mtu.min(interface.plan.mtu);
+                let service = Service {
+                    kind: entry.kind,
+                    interface: network.giid,
+                    transports: transports(entry, router.api.port),
+                    access: Access::new(
+                        entry.access.iter().map(policy::access).collect(),
+                        Scope::Private,
+                    ),
+                };
+                let addresses = interface
+                    .plan
+                    .addresses
+                    .iter()
+                    .filter(|it| entry.address.is_none_or(|only| only == it.ip));
+                let ips = addresses.flat_map(|it| [Some(it.ip), it.utility]).flatten();
+                for ip in
+                    ips.filter(|ip| !matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local()))
+                {
+                    all.by_address.entry(ip).or_default().push(service.clone());
+                }
+            }
+        }
+        all
+    }
+
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = IpAddr> {
+        self.by_address.keys().copied()
+    }
+
+    pub(crate) fn web_addresses(&self) -> impl Iterator<Item = IpAddr> {
+        self.addresses()
+            .filter(|ip| self.on(*ip).any(|it| it.kind == HostServiceType::Web))
+    }
+
+    /// Whether a service has this endpoint. A later fragment has no port, and matches any.
+    pub(crate) fn offers(&self, address: IpAddr, protocol: Protocol, port: Option<u16>) -> bool {
+        self.on(address).any(|it| it.covers(protocol, port))
+    }
+
+    pub(crate) fn verdict(&self, candidate: &PuntCandidate<'_>) -> PuntVerdict {
+        let (flow, port) = (flow_of(candidate.ip), candidate.ports.map(|(_, dst)| dst));
+        let mut verdict = PuntVerdict::Ignore;
+        for service in self
+            .on(flow.dst.ip)
+            .filter(|it| candidate.is_local && it.covers(flow.protocol, port))
+        {
+            if service.interface == candidate.interface.giid
+                && service.access.admits(candidate.tenant, flow.src.ip)
+            {
+                return PuntVerdict::AcceptClass(service.kind as u8);
+            }
+            verdict = PuntVerdict::Deny;
+            // Any service may admit a later fragment: Linux discards it unless the first one was admitted too.
+            if port.is_some() {
+                break;
+            }
+        }
+        verdict
+    }
+
+    fn on(&self, address: IpAddr) -> impl Iterator<Item = &Service> {
+        self.by_address.get(&address).into_iter().flatten()
+    }
+}
+
+impl Service {
+    fn covers(&self, protocol: Protocol, port: Option<u16>) -> bool {
+        self.transports
+            .iter()
+            .any(|it| it.protocol == protocol && port.is_none_or(|port| it.ports.contains(&port)))
+    }
+}
+
+fn transports(service: &HostService, web_port: u16) -> Vec<Transport> {
+    let one = |protocol, port| Transport {
+        protocol,
+        ports: port..=port,
+    };
+    match service.kind {
+        HostServiceType::Ssh => vec![one(Protocol::TCP, 22)],
+        HostServiceType::Web => vec![one(Protocol::TCP, web_port)],
+        HostServiceType::Dns => vec![one(Protocol::UDP, 53), one(Protocol::TCP, 53)],
+        HostServiceType::Ntp => vec![one(Protocol::UDP, 123)],
+        HostServiceType::Custom => service
+            .transports
+            .iter()
+            .flat_map(policy::transports)
+            .collect(),
+    }
+}
