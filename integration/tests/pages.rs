@@ -30,6 +30,7 @@ fn check_configuration(block: &str) -> Result<(), String> {
     let bases = [
         String::new(),
         example("site.conf"),
+        example("pair.conf"),
         example("dual-router.conf"),
         example("peers.conf"),
     ];

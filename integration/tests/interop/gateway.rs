@@ -3,6 +3,7 @@
 pub(crate) mod capacity;
 pub(crate) mod differential;
 pub(crate) mod link_layer;
+pub(crate) mod local_services;
 pub(crate) mod trunks;
 pub(crate) mod uplinks;
 

@@ -27,6 +27,11 @@ const PROGRAMS: &[(&str, &str)] = &[
     ("keepalived", "keepalived"),
     ("nft", "nftables"),
     ("tshark", "tshark"),
+    ("curl", "curl"),
+    ("rdisc6", "ndisc6"),
+    ("sshd", "openssh-server"),
+    ("wg-quick", "wireguard-tools"),
+    ("wireguard-go", "wireguard-go"),
     ("zebra", "frr"),
 ];
 
@@ -42,6 +47,7 @@ const SUITES: &[Suite] = &[
     ("trunks", gateway::trunks::CASES),
     ("link_layer", gateway::link_layer::CASES),
     ("doctor", doctor::CASES),
+    ("local_services", gateway::local_services::CASES),
     ("frr", frr::CASES),
     ("observe", observe::CASES),
 ];

@@ -1,0 +1,90 @@
+//! Router advertisements, host services, host interfaces and hooks, with Linux and its usual programs as clients.
+
+mod hooks;
+mod host_service;
+mod slaac;
+mod wireguard;
+
+use anyhow::{Result, ensure};
+use integration::{Files, Pair, wait};
+use lab::harness::{Case, case};
+use lab::host::Host;
+use lab::sandbox::Sandbox;
+use lab::topology::Side;
+
+use super::run;
+use crate::TANDEM;
+use hooks::hooks_run_in_order_and_never_delay_a_takeover;
+use host_service::{only_the_access_policy_opens_a_port, ssh_and_the_web_page_follow_the_role};
+use slaac::slaac_hosts_on_a_trunk_keep_their_router;
+use wireguard::the_wireguard_recipe_survives_a_node_failure;
+
+pub(crate) const CASES: &[Case] = &[
+    case!(the_wireguard_recipe_survives_a_node_failure),
+    case!(slaac_hosts_on_a_trunk_keep_their_router),
+    case!(ssh_and_the_web_page_follow_the_role),
+    case!(only_the_access_policy_opens_a_port),
+    case!(hooks_run_in_order_and_never_delay_a_takeover),
+];
+
+/// Starts a pair whose nodes have `hooks` in `node.toml`, with `NODE` replaced by the node's name.
+fn start(sandbox: &Sandbox, hooks: &str, config: &str) -> Result<(Pair, Side)> {
+    let edit = |name: &str, text: &str| {
+        let side = Side::BOTH
+            .into_iter()
+            .find(|it| text.contains(&format!("node = \"{}\"", it.name())));
+        match (name, side) {
+            ("node.toml", Some(side)) => format!("{text}\n{}", hooks.replace("NODE", side.name())),
+            ("site.conf", _) => format!("{text}\n{config}"),
+            _ => text.to_owned(),
+        }
+    };
+    let (pair, active) = Pair::start_all(
+        sandbox,
+        TANDEM,
+        Files {
+            edit: &edit,
+            ..Files::default()
+        },
+    )?;
+    pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
+    Ok((pair, active))
+}
+
+/// Commits `settings` of a network-interface on the LAN device of both nodes. A setting may start with `delete`.
+fn configure(pair: &Pair, side: Side, interface: &str, settings: &[&str]) -> Result<()> {
+    let mut words = vec!["shell".to_owned()];
+    for node in ["a", "b"] {
+        let path = format!(
+            "config authority router pair node {node} device-interface lan network-interface {interface}"
+        );
+        words.extend(settings.iter().map(|it| match it.strip_prefix("delete ") {
+            Some(rest) => format!("delete {path} {rest}"),
+            None => format!("{path} {it}"),
+        }));
+    }
+    words.push("commit".to_owned());
+    pair.tell(side, &words.iter().map(String::as_str).collect::<Vec<_>>())?
+        .did("is committed")
+}
+
+/// Waits until a command prints `expected`, and returns its output.
+fn prints(host: &Host, command: &str, expected: &str) -> Result<String> {
+    wait::until(&format!("'{expected}' from '{command}'"), || {
+        let output = run(host, command)?;
+        ensure!(output.contains(expected), "{output}");
+        Ok(Some(output))
+    })
+}
+
+/// Gives the case an empty `/run`. The sandbox has its own mount namespace.
+fn private_run_directory() -> Result<()> {
+    nix::mount::mount(
+        Some("tmpfs"),
+        "/run",
+        Some("tmpfs"),
+        nix::mount::MsFlags::empty(),
+        Some("mode=755"),
+    )?;
+    Ok(())
+}
