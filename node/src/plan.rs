@@ -23,9 +23,10 @@ mod policy;
 pub(crate) mod redundancy;
 pub(crate) mod router_advertisements;
 pub(crate) mod routes;
+mod virtual_routers;
 
-use config::valid::{Node, Router, Valid};
-use types::Vrid;
+use config::valid::{DeviceInterface, Node, Router, Valid};
+use types::Giid;
 
 /// The committed configuration does not mention this process.
 #[derive(Debug, thiserror::Error)]
@@ -67,11 +68,19 @@ pub(crate) fn other_node<'a>(router: &'a Router, here: &Node) -> Option<&'a Node
     router.nodes.iter().find(|node| node.name != here.name)
 }
 
-/// The virtual router behind a Linux device of `node`, which is the same on both nodes.
-pub(crate) fn vrid_of(node: &Node, device: &str) -> Option<Vrid> {
-    let mut devices = node.device_interfaces.iter();
-    let found = devices.find(|found| found.interface_name == device)?;
-    Some(found.vrrp?.vrid)
+/// Identifies the link of a shared device on both nodes: the lowest global ID of its interfaces.
+pub(crate) fn link_id(device: &DeviceInterface) -> Option<Giid> {
+    let ids = device.network_interfaces.iter().map(|it| it.giid);
+    ids.min().filter(|_| device.is_shared())
+}
+
+/// The [`link_id`] of a Linux device of `node`.
+pub(crate) fn link_of(node: &Node, device: &str) -> Option<Giid> {
+    link_id(
+        node.device_interfaces
+            .iter()
+            .find(|found| found.interface_name == device)?,
+    )
 }
 
 #[cfg(test)]

@@ -11,10 +11,10 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use config::valid::{Node, Router};
+use config::valid::{DeviceInterface, Node, Router};
 use runtime::Clock;
 use socket2::{Domain, Protocol, Socket, Type};
-use types::Name;
+use types::{Name, VlanId};
 use wire::icmp::Echo;
 
 /// A neighbour that takes longer does not answer.
@@ -44,6 +44,7 @@ enum ProbePath {
 pub(crate) struct OnLink {
     /// The Linux device.
     pub(crate) device: String,
+    pub(crate) vlan: VlanId,
     /// This node's own address there; unspecified without one.
     pub(crate) source: IpAddr,
 }
@@ -63,8 +64,7 @@ impl Neighbour {
     /// it is asked. Its process answers there whatever its role, and nobody else does.
     pub(crate) fn of_peer(node: &Node, peer: &Node) -> Vec<(Name, Self)> {
         let devices = peer.device_interfaces.iter();
-        let shared = devices.filter(|device| device.is_shared());
-        let interfaces = shared.flat_map(|device| &device.network_interfaces);
+        let interfaces = devices.filter_map(DeviceInterface::advertising_interface);
         let addresses = interfaces.flat_map(|interface| &interface.addresses);
         let own = addresses.filter_map(|address| address.interface.utility);
         own.filter_map(|address| {
@@ -79,9 +79,11 @@ impl Neighbour {
     /// Asks, and waits for the answer: not for a thread that others wait for.
     pub(crate) fn answers(&self, clock: Clock) -> bool {
         let asked = match &self.way {
-            ProbePath::OnLink(OnLink { device, source }) => {
-                link::ask(device, &[(*source, self.address)], clock)
-            }
+            ProbePath::OnLink(OnLink {
+                device,
+                vlan,
+                source,
+            }) => link::ask(device, &[(*vlan, *source, self.address)], clock),
             ProbePath::Ours => Ok(false),
             ProbePath::Kernel => ask_kernel(self.address, clock),
         };
@@ -95,14 +97,14 @@ impl Neighbour {
 /// Whether anybody at `addresses` answers on `device`, where `node` has an interface: not for a thread that others wait for.
 pub(crate) fn any_responds(
     (device, node): (&str, &Node),
-    addresses: &[IpAddr],
+    addresses: &[(VlanId, IpAddr)],
     clock: Clock,
 ) -> bool {
-    let question = |address: &IpAddr| {
+    let question = |(vlan, address): &(VlanId, IpAddr)| {
         // Link-local addresses have no subnet of ours: they are asked as by nobody.
         let source =
             on_link(*address, node).map_or_else(|| unspecified(*address), |link| link.source);
-        (source, *address)
+        (*vlan, source, *address)
     };
     let questions: Vec<_> = addresses.iter().map(question).collect();
     link::ask(device, &questions, clock).unwrap_or_else(|error| {
@@ -127,9 +129,9 @@ pub(crate) fn on_link(address: IpAddr, node: &Node) -> Option<OnLink> {
     });
     let own = interfaces.flat_map(|(device, interface)| {
         let addresses = interface.addresses.iter();
-        addresses.map(move |own| (device, own.interface))
+        addresses.map(move |own| (device, interface.vlan, own.interface))
     });
-    let (device, own) = own.into_iter().find(|(_, own)| {
+    let (device, vlan, own) = own.into_iter().find(|(_, _, own)| {
         let subnet = own.subnet();
         subnet.is_some_and(|subnet| subnet.contains(&address))
     })?;
@@ -137,6 +139,7 @@ pub(crate) fn on_link(address: IpAddr, node: &Node) -> Option<OnLink> {
     let source = source.unwrap_or_else(|| unspecified(address));
     Some(OnLink {
         device: device.interface_name.clone(),
+        vlan,
         source,
     })
 }
@@ -205,6 +208,7 @@ mod tests {
             anchor.way,
             ProbePath::OnLink(OnLink {
                 device: device.interface_name.clone(),
+                vlan: VlanId::UNTAGGED,
                 source: own.utility.unwrap_or(own.ip),
             })
         );
@@ -243,7 +247,14 @@ mod tests {
         for ((device, own), (name, asked)) in shared(node).into_iter().zip(asked) {
             assert_eq!(name.as_str(), device);
             let source = own;
-            assert_eq!(asked.way, ProbePath::OnLink(OnLink { device, source }));
+            assert_eq!(
+                asked.way,
+                ProbePath::OnLink(OnLink {
+                    device,
+                    vlan: VlanId::UNTAGGED,
+                    source
+                })
+            );
         }
     }
 }

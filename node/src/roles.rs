@@ -12,6 +12,7 @@ use raft_state::ControlState;
 use types::{Epoch, Gates, GroupId, Instant, Name, PeerState, SwitchoverReason};
 use vrrp::GroupStatus;
 
+use crate::process::site::Site;
 use switchover::{Role, failover_target};
 
 /// For the fabric to come back while heartbeats pass: its thread is an ordinary one, and may be kept waiting.
@@ -91,6 +92,23 @@ impl Roles {
     pub(crate) fn hears_peer(&self) -> bool {
         let status = self.status();
         status.is_some_and(|status| status.links.iter().any(|link| link.up))
+    }
+
+    /// Tells each group that the data plane is about to run `valid`; see [`vrrp::Handle::expect_interfaces`].
+    pub(crate) fn expect_interfaces(&self, valid: &config::Valid, site: &Site) {
+        let Ok((_, node)) = crate::plan::locate(valid, &site.router, &site.node) else {
+            return;
+        };
+        let interfaces = node.device_interfaces.iter().flat_map(|device| {
+            device
+                .network_interfaces
+                .iter()
+                .map(|it| (it.giid, device.interface_name.clone()))
+        });
+        for role in self.iter() {
+            role.redundancy
+                .expect_interfaces(interfaces.clone().collect());
+        }
     }
 
     /// Tells each group what the cluster has on record.

@@ -24,6 +24,8 @@ pub const REFRESH: Duration = Duration::from_secs(10);
 pub const RESTART_GAP: Duration = Duration::from_secs(1);
 /// Frames that may go out at once, and each second.
 pub const RATE: u32 = 100;
+/// What each further VLAN of a trunk adds to [`RATE`]: three rounds of two addresses.
+const RATE_PER_VLAN: u32 = 6;
 
 /// What a schedule has done.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -72,8 +74,18 @@ impl Announcer {
             addresses,
             most,
             run: None,
-            tokens: Tokens::full(),
+            tokens: Tokens::full(RATE),
             counts: Announcements::default(),
+        }
+    }
+
+    /// Raises the rate limit for a device with this many VLANs, so that none of them waits at a takeover.
+    #[must_use]
+    pub fn for_vlans(self, vlans: usize) -> Self {
+        let further = u16::try_from(vlans.saturating_sub(1)).unwrap_or(u16::MAX);
+        Self {
+            tokens: Tokens::full(RATE + RATE_PER_VLAN * u32::from(further)),
+            ..self
         }
     }
 
@@ -174,20 +186,24 @@ impl Run {
     }
 }
 
-/// A token bucket of [`RATE`] frames, refilled evenly.
+/// A token bucket of `rate` frames, refilled evenly.
 #[derive(Clone, Copy, Debug)]
 struct Tokens {
+    rate: u32,
     left: u32,
     /// Up to when refills have been counted.
     counted_at: Instant,
 }
 
 impl Tokens {
-    const EACH: Duration = Duration::from_nanos(1_000_000_000 / RATE as u64);
+    fn gap(&self) -> Duration {
+        Duration::from_secs(1) / self.rate
+    }
 
-    const fn full() -> Self {
+    const fn full(rate: u32) -> Self {
         Self {
-            left: RATE,
+            rate,
+            left: rate,
             counted_at: Instant::START,
         }
     }
@@ -196,15 +212,15 @@ impl Tokens {
         if self.left > 0 {
             self.counted_at
         } else {
-            self.counted_at + Self::EACH
+            self.counted_at + self.gap()
         }
     }
 
     fn take(&mut self, now: Instant) -> bool {
-        let refill = (now - self.counted_at).as_nanos() / Self::EACH.as_nanos();
+        let refill = (now - self.counted_at).as_nanos() / self.gap().as_nanos();
         let refill = u32::try_from(refill).unwrap_or(u32::MAX);
-        self.counted_at += Self::EACH.saturating_mul(refill);
-        self.left = self.left.saturating_add(refill).min(RATE);
+        self.counted_at += self.gap().saturating_mul(refill);
+        self.left = self.left.saturating_add(refill).min(self.rate);
         match self.left.checked_sub(1) {
             Some(left) => {
                 self.left = left;
@@ -305,5 +321,17 @@ mod tests {
         // Every address has its turn before any has its second one.
         let first: Vec<_> = sent.iter().take(250).map(|(_, place)| *place).collect();
         assert_eq!(first, (0..250).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn all_vlans_of_a_trunk_are_announced_in_each_round() {
+        let mut announcer = Announcer::new(400, MOST).for_vlans(200);
+        announcer.start(Instant::START);
+        for after in ROUNDS {
+            assert_eq!(
+                std::iter::from_fn(|| announcer.due(Instant::START + after)).count(),
+                400
+            );
+        }
     }
 }

@@ -8,14 +8,41 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use crate::filter::Filter;
-use crate::plan::MemberPlan;
+use crate::plan::{GroupSettings, MemberPlan};
 use crate::socket::FramePort;
 use crate::unicast::PeerPort;
 
 impl MemberPlan {
     /// The address that stands for the virtual router in conflict probes.
     pub(crate) fn probed(&self) -> Option<IpAddr> {
-        self.addresses.virtual_addresses().first().copied()
+        self.addresses
+            .virtual_addresses()
+            .first()
+            .copied()
+            .filter(|_| !self.announced.is_empty())
+    }
+}
+
+/// A group's settings with the sockets of its members.
+#[derive(Debug)]
+pub(crate) struct BoundSettings {
+    pub(crate) settings: GroupSettings,
+    pub(crate) members: Vec<BoundMember>,
+}
+
+impl BoundSettings {
+    /// Opens the sockets that the members did not have `before`.
+    pub(crate) fn open(settings: GroupSettings, before: &[BoundMember]) -> Self {
+        let open = |plan: &MemberPlan| {
+            BoundMember::open(
+                plan.clone(),
+                before.iter().find(|it| plan.continues(&it.plan)),
+            )
+        };
+        Self {
+            members: settings.members.iter().map(open).collect(),
+            settings,
+        }
     }
 }
 
@@ -42,7 +69,13 @@ impl BoundMember {
             opened.ok().map(Arc::new)
         };
         let port = before.and_then(|known| known.port.clone());
-        let port = port.or_else(|| shared(FramePort::of_vrrp(plan.found?, family)));
+        let port = port.or_else(|| {
+            shared(if plan.advertises {
+                FramePort::of_vrrp(plan.found?, family)
+            } else {
+                FramePort::open(plan.found?, &Filter::nothing())
+            })
+        });
         let peers = plan.unicast_peers.iter().map(|&address| {
             let mut known = before.iter().flat_map(|known| &known.peers);
             let known = known.find(|known| known.address == address);
@@ -71,13 +104,14 @@ impl BoundMember {
         }
     }
 
-    /// Whether it is what `plan` says, with nothing left to open.
-    pub(crate) fn is_done(&self, plan: &MemberPlan) -> bool {
+    /// Whether no socket is left to open.
+    pub(crate) fn is_open(&self) -> bool {
         let mut ports = self
             .peers
             .iter()
             .map(|peer| &peer.answers)
-            .chain([&self.port, &self.probes]);
-        self.plan == *plan && ports.all(|port| port.is_some() == plan.found.is_some())
+            .chain([&self.port])
+            .chain(self.plan.probed().map(|_| &self.probes));
+        self.plan.found.is_none() || ports.all(Option::is_some)
     }
 }

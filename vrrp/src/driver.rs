@@ -6,6 +6,7 @@
 mod act;
 mod devices;
 mod fault_injection;
+mod reconfigure;
 mod requests;
 mod snapshot;
 mod tracking;
@@ -27,7 +28,7 @@ use vrrp_machine::{
     Cause, DualActive, Event as MachineEvent, Group, MemberId, PeerClaim, PriorityPenalty,
 };
 
-use crate::bound_member::BoundMember;
+use crate::bound_member::BoundSettings;
 use crate::event::{Event, Transition};
 use crate::ha_links::{self, HaLinks};
 use crate::handle::Requests;
@@ -70,8 +71,8 @@ pub(crate) struct Driver {
     in_maintenance: bool,
     is_paired: bool,
     injected_fault: Option<fault_injection::InjectedFault>,
-    /// What the members follow.
-    followed: Arc<Vec<BoundMember>>,
+    /// The settings that were last requested.
+    followed: Arc<BoundSettings>,
     monitor: Monitor,
     orders: Arc<Requests>,
     outputs: Outputs,
@@ -126,7 +127,7 @@ impl Driver {
             in_maintenance: false,
             is_paired: false,
             injected_fault: None,
-            followed: orders.members(),
+            followed: orders.settings(),
             seen_epoch: plan.initial_epoch,
             plan,
             group,
@@ -171,14 +172,14 @@ impl Driver {
         }
         // The default slack of ordinary threads, 50 µs, adds up; a refusal costs only those.
         let _slack_stays = nix::sys::prctl::set_timerslack(1);
-        let now = self.outputs.clock.now();
+        let mut now = self.outputs.clock.now();
         self.vouch(now);
         self.check_devices(now);
         self.give(MachineEvent::Startup, now);
         while !shutdown.is_requested() {
-            let due = self.next_deadline();
+            let due = self.next_deadline().max(now);
             self.wait_until(due);
-            let now = self.outputs.clock.now();
+            now = self.outputs.clock.now();
             self.step(now, now - due);
         }
         let now = self.outputs.clock.now();
@@ -313,12 +314,12 @@ impl Driver {
     /// "I was late" is not "the peer is dead": machine and links are told before they look at time.
     fn note_lateness(&mut self, late: Duration, now: Instant) {
         self.links.allow_for_lateness(late, now);
-        if late >= self.plan.interval {
+        if late >= self.plan.settings.interval {
             self.give(MachineEvent::Late(late), now);
         }
         let lateness = &mut self.lateness;
         lateness.worst = lateness.worst.max(late);
-        if late >= self.plan.interval / 2 {
+        if late >= self.plan.settings.interval / 2 {
             lateness.count += 1;
             lateness.unreported = lateness.unreported.max(late);
         }
@@ -353,7 +354,8 @@ impl Driver {
         let claim = self.group.claim(self.peer.is_some(), now);
         // An address that follows from a device is not known without it.
         let speaking = self.members.iter();
-        let speaking = speaking.filter(|member| member.readable().is_some());
+        let speaking =
+            speaking.filter(|member| member.plan.advertises && member.readable().is_some());
         let sources: Vec<IpAddr> = speaking.map(Member::source).collect();
         self.links.send(claim, sources, now);
     }

@@ -3,15 +3,19 @@
 use std::net::{IpAddr, Ipv6Addr};
 
 use socket2::SockFilter;
-use types::Protocol;
+use types::{Protocol, VlanId};
 use vrrp_machine::Family;
 use wire::bfd::Hops;
 use wire::ethernet::{self, EtherType};
 use wire::{ndp, presence};
 
+use crate::socket::Device;
+
 const JUMP_IF_EQUAL: u16 = 0x15;
 const JUMP_IF_SET: u16 = 0x45;
 const RETURN: u16 = 0x06;
+const AND: u16 = 0x54;
+const ETH_P_ALL: u16 = 3;
 
 /// How much of a frame a condition looks at: the opcodes of classic BPF's loads.
 #[derive(Clone, Copy)]
@@ -39,13 +43,31 @@ impl Load {
     }
 }
 
-/// Frames of one kind.
+/// Frames of one kind on the VLAN of a port. A filter without conditions passes its `EtherType` on every VLAN.
 pub(crate) struct Filter {
-    pub(crate) ether_type: EtherType,
+    ether_type: EtherType,
     conditions: Vec<Condition>,
 }
 
 impl Filter {
+    /// Passes no frame, for a port that only sends.
+    pub(crate) const fn nothing() -> Self {
+        Self {
+            ether_type: EtherType(0),
+            conditions: Vec::new(),
+        }
+    }
+
+    /// The protocol to bind the socket to. The kernel discards the VLAN tag before it delivers a frame by protocol, so a
+    /// socket that must check the tag has to filter all frames of the device.
+    pub(crate) const fn protocol(&self, vlan: VlanId) -> u16 {
+        if vlan.is_tagged() && !self.conditions.is_empty() {
+            ETH_P_ALL
+        } else {
+            self.ether_type.0
+        }
+    }
+
     /// VRRP of one family. Extension headers before it have no sender (RFC 9568 §5.1.2.4 knows "next header").
     pub(crate) fn vrrp(family: Family) -> Self {
         let (ether_type, next_header_at) = match family {
@@ -152,8 +174,14 @@ impl Filter {
     }
 
     /// Classic BPF that passes frames on which all conditions hold.
-    pub(crate) fn program(&self, ifindex: u32, mac: types::MacAddr) -> Vec<SockFilter> {
-        let mut program = Vec::from(own_vlan_only(ifindex, mac));
+    pub(crate) fn program(&self, device: Device) -> Vec<SockFilter> {
+        let mut program = if self.conditions.is_empty() {
+            Vec::new()
+        } else if device.vlan.is_tagged() {
+            tagged_only(self.ether_type, device.vlan).to_vec()
+        } else {
+            own_vlan_only(device.index, device.mac).to_vec()
+        };
         let conditions = self.conditions.iter();
         for (condition, left) in conditions.zip((1..=self.conditions.len()).rev()) {
             let at = u32::try_from(ethernet::HEADER_LEN).unwrap_or(u32::MAX) + condition.at;
@@ -187,6 +215,23 @@ fn own_vlan_only(ifindex: u32, mac: types::MacAddr) -> [SockFilter; 9] {
         SockFilter::new(JUMP_IF_SET, 2, 0, 1),
         load(Load::Word, 2),
         SockFilter::new(JUMP_IF_EQUAL, 0, 1, u32::from_be_bytes(tail)),
+        SockFilter::new(RETURN, 0, 0, 0),
+    ]
+}
+
+/// Refuses frames of other types and VLANs. The kernel has moved the tag from the frame to its metadata.
+fn tagged_only(ether_type: EtherType, vlan: VlanId) -> [SockFilter; 8] {
+    const SKF_AD_VLAN_TAG: u32 = 0xffff_f000 + 44;
+    const SKF_AD_VLAN_TAG_PRESENT: u32 = 0xffff_f000 + 48;
+    let load = |size: Load, at| SockFilter::new(size as u16, 0, 0, at);
+    [
+        load(Load::Half, 12),
+        SockFilter::new(JUMP_IF_EQUAL, 0, 5, ether_type.0.into()),
+        load(Load::Word, SKF_AD_VLAN_TAG_PRESENT),
+        SockFilter::new(JUMP_IF_EQUAL, 3, 0, 0),
+        load(Load::Word, SKF_AD_VLAN_TAG),
+        SockFilter::new(AND, 0, 0, 0x0fff),
+        SockFilter::new(JUMP_IF_EQUAL, 1, 0, vlan.0.into()),
         SockFilter::new(RETURN, 0, 0, 0),
     ]
 }

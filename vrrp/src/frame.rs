@@ -122,11 +122,6 @@ impl Framer {
         self.source
     }
 
-    /// How many addresses are announced.
-    pub const fn announced(&self) -> usize {
-        self.addresses.len()
-    }
-
     /// Reads a frame that carries protocol 112.
     pub fn parse(&self, frame: &[u8]) -> Result<Received, Invalid> {
         let (_, packet) = ethernet::Header::parse(frame).ok_or(Invalid::Malformed)?;
@@ -251,20 +246,12 @@ impl Framer {
         is_whole
     }
 
-    /// Writes the announcement of one address into `out`: gratuitous ARP or unsolicited NA; `false` when there is no such
-    /// address.
-    #[must_use]
-    pub fn announcement(&self, place: usize, out: &mut Vec<u8>) -> bool {
+    /// Writes the gratuitous ARP or unsolicited NA for `address` into `out`.
+    pub fn announcement(&self, address: IpAddr, out: &mut Vec<u8>) {
         let mac = self.mac;
-        match &self.addresses {
-            Addresses::V4 { addresses, .. } => addresses.get(place).is_some_and(|ip: &Ipv4Addr| {
-                build::gratuitous_arp(out, arp::Station { mac, ip: *ip });
-                true
-            }),
-            Addresses::V6 { addresses } => addresses.get(place).is_some_and(|ip: &Ipv6Addr| {
-                build::unsolicited_na(out, ndp::Station { mac, ip: *ip });
-                true
-            }),
+        match address {
+            IpAddr::V4(ip) => build::gratuitous_arp(out, arp::Station { mac, ip }),
+            IpAddr::V6(ip) => build::unsolicited_na(out, ndp::Station { mac, ip }),
         }
     }
 }

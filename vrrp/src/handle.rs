@@ -1,20 +1,21 @@
 //! Starts the heartbeat thread and sends it requests.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU32, AtomicU64, Ordering};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use runtime::{Clock, Outlet, Subsystem};
 use types::{Epoch, EpochGate, Giid, Instant, NodeId, PerGroup, SwitchoverReason};
-use vrrp_machine::{AdvertInterval, Group, InvalidGroup, MemberId, Priority, PriorityPenalty};
+use vrrp_machine::{Group, MemberId, PriorityPenalty};
 
-use crate::bound_member::BoundMember;
+use crate::bound_member::{BoundMember, BoundSettings};
 use crate::driver::{Driver, Outputs};
 use crate::event::Event;
 use crate::member::Member;
 use crate::monitor::Monitor;
-use crate::plan::{GroupPlan, MemberPlan, NeighborPlan, StartError};
+use crate::plan::{GroupPlan, GroupSettings, MemberPlan, NeighborPlan, StartError};
 use crate::status::GroupStatus;
 
 /// Each group has a thread, sockets and heartbeats of its own: none can hold up another.
@@ -46,7 +47,8 @@ pub(crate) struct Requests {
     release: AtomicU8,
     peer: AtomicU16,
     neighbors: ArcSwap<Vec<NeighborPlan>>,
-    members: ArcSwap<Vec<BoundMember>>,
+    settings: ArcSwap<BoundSettings>,
+    expected: ArcSwapOption<BTreeMap<Giid, String>>,
     handicap: ArcSwap<PriorityPenalty>,
     in_maintenance: AtomicBool,
     announce: AtomicBool,
@@ -81,9 +83,17 @@ impl Requests {
         u8::try_from(number).ok().map(NodeId)
     }
 
-    /// What the virtual routers are to be like, in the order of the start; another list is another `Arc`.
-    pub(crate) fn members(&self) -> Arc<Vec<BoundMember>> {
-        self.members.load_full()
+    /// The wanted settings. Each change is a new `Arc`.
+    pub(crate) fn settings(&self) -> Arc<BoundSettings> {
+        self.settings.load_full()
+    }
+
+    /// Whether a commit is removing `member`; see [`Handle::expect_interfaces`].
+    pub(crate) fn is_leaving(&self, member: &MemberPlan) -> bool {
+        self.expected
+            .load()
+            .as_ref()
+            .is_some_and(|expected| expected.get(&member.giid) != Some(&member.device))
     }
 
     /// What the node lacks beside neighbours.
@@ -174,20 +184,32 @@ impl Handle {
         }
     }
 
-    /// Changes virtual routers while they run: devices, MAC addresses, virtual addresses, how often these are announced.
-    /// Which there are, and their VRIDs, stays. Opens sockets, which may take the kernel some milliseconds; told the same
-    /// again, it opens those that were refused.
-    pub fn follow(&self, members: &[MemberPlan]) {
-        let before = self.orders.members();
-        let next = before.iter().map(|known| known.plan.towards(members));
-        let next: Vec<_> = next.collect();
-        let mut both = before.iter().zip(&next);
-        if !both.all(|(known, plan)| known.is_done(plan)) {
-            let both = next.into_iter().zip(&*before);
-            let placed = both.map(|(plan, before)| BoundMember::open(plan, Some(before)));
-            self.orders.members.store(Arc::new(placed.collect()));
+    /// Changes the running group. Opening sockets may block for some milliseconds. A repeated call retries those that failed.
+    pub fn reconfigure(&self, settings: GroupSettings) {
+        let before = self.orders.settings();
+        if before.settings != settings || !before.members.iter().all(BoundMember::is_open) {
+            self.orders
+                .settings
+                .store(Arc::new(BoundSettings::open(settings, &before.members)));
             self.wake();
         }
+    }
+
+    /// Stops all advertisements and announcements, for a group that has lost its last interface.
+    pub fn retire(&self) {
+        let mut settings = self.orders.settings().settings.clone();
+        for member in &mut settings.members {
+            member.advertises = false;
+            member.announced.clear();
+            member.unicast_peers.clear();
+        }
+        self.reconfigure(settings);
+    }
+
+    /// Names the device of each interface in the configuration that the data plane is about to apply. The group ignores the
+    /// link state of other members, because releasing a device can take its link down.
+    pub fn expect_interfaces(&self, devices: BTreeMap<Giid, String>) {
+        self.orders.expected.store(Some(Arc::new(devices)));
     }
 
     /// Somebody works on this node, or no longer: meanwhile it has the role only when the peer is gone or lacks a link that it
@@ -261,14 +283,14 @@ pub fn start(
     subsystem: &mut Subsystem,
 ) -> Result<Handle, StartError> {
     gate.close();
-    let placed = plan.members.iter().cloned();
-    let placed: Vec<_> = placed
-        .map(|member| BoundMember::open(member, None))
+    let bound = BoundSettings::open(plan.settings.clone(), &[]);
+    let members = (0..u8::MAX)
+        .zip(&bound.members)
+        .map(|(id, it)| Member::new(MemberId(id), it.clone(), plan.checksum))
         .collect();
-    let members = new_members(&plan, &placed)?;
     // Wall time makes later runs greater without a file that counts them. With the time since, it tells the peer this clock.
     let boot = clock.unix_nanos(Instant::START).max(1);
-    let group = group(&plan, &members, boot)?;
+    let group = Group::new(plan.for_machine(&plan.settings, boot)?).map_err(StartError::Group)?;
     let thread = |errno: nix::errno::Errno| StartError::Thread(errno.into());
     let flags = EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC;
     let orders = Arc::new(Requests {
@@ -277,7 +299,8 @@ pub fn start(
         release: AtomicU8::new(NO_RELEASE),
         peer: AtomicU16::new(number_of(plan.peer)),
         neighbors: ArcSwap::from_pointee(plan.neighbors.clone()),
-        members: ArcSwap::from_pointee(placed),
+        settings: ArcSwap::from_pointee(bound),
+        expected: ArcSwapOption::empty(),
         handicap: ArcSwap::default(),
         in_maintenance: AtomicBool::new(false),
         announce: AtomicBool::new(false),
@@ -299,53 +322,4 @@ pub fn start(
         .spawn_thread(name, move |shutdown| driver.run(&shutdown))
         .map_err(StartError::Thread)?;
     Ok(Handle { orders, status })
-}
-
-fn new_members(plan: &GroupPlan, placed: &[BoundMember]) -> Result<Vec<Member>, StartError> {
-    let count = u8::try_from(plan.members.len())
-        .map_err(|_| StartError::Group(InvalidGroup::TooManyMembers(plan.members.len())))?;
-    placed
-        .iter()
-        .zip(0..count)
-        .map(|(member, id)| {
-            let MemberPlan {
-                device,
-                vrid,
-                addresses,
-                ..
-            } = &member.plan;
-            if !addresses.fit_an_advert() {
-                return Err(StartError::Addresses {
-                    device: device.clone(),
-                    vrid: *vrid,
-                    count: addresses.len(),
-                });
-            }
-            Ok(Member::new(MemberId(id), member.clone(), plan.checksum))
-        })
-        .collect()
-}
-
-fn group(plan: &GroupPlan, members: &[Member], boot: u64) -> Result<Group, StartError> {
-    Group::new(vrrp_machine::GroupPlan {
-        node: plan.node,
-        priority: Priority::configured(plan.priority).map_err(StartError::Priority)?,
-        preempt_mode: plan.preempt,
-        uptime_tiebreaker: plan.uptime_tiebreaker,
-        boot,
-        interval: AdvertInterval::from_duration(plan.interval).map_err(StartError::Interval)?,
-        members: members
-            .iter()
-            .zip(&plan.members)
-            .map(|(member, plan)| vrrp_machine::MemberPlan {
-                vrid: plan.vrid,
-                family: plan.addresses.family(),
-                source: member.source(),
-            })
-            .collect(),
-        peer_sources: plan.peer_sources.clone(),
-        initial_epoch: plan.initial_epoch,
-        start_hold: plan.start_hold,
-    })
-    .map_err(StartError::Group)
 }

@@ -36,7 +36,7 @@ pub use ::bfd::Status as BfdStatus;
 pub use event::{Event, Transition};
 pub use handle::{Handle, start};
 pub use plan::{
-    Addresses, BfdPlan, GroupPlan, LinkPlan, MemberPlan, NeighborPlan, StartError,
+    Addresses, BfdPlan, GroupPlan, GroupSettings, LinkPlan, MemberPlan, NeighborPlan, StartError,
     virtual_link_local,
 };
 pub use socket::Device;
@@ -46,5 +46,5 @@ pub use status::{
 };
 pub use vrrp_machine::{
     Cause, DualActive, Family, GroupState, MemberId, PROBE_HOLDS, Priority, PriorityPenalty,
-    REHEARSAL, Standing, StateName, Tracked, Tracker,
+    REHEARSAL, SETTLE_TIME, Standing, StateName, Tracked, Tracker,
 };

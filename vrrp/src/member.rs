@@ -5,7 +5,7 @@ use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
-use types::{Instant, MacAddr, Probe};
+use types::{Instant, Probe, VlanId};
 use vrrp_machine::{
     Advert, AdvertInterval, Cause, MemberId, Priority, RouterState, StateName, VirtualRouter,
 };
@@ -15,19 +15,21 @@ use wire::{build, probe};
 use crate::announce::Announcer;
 use crate::bound_member::BoundMember;
 use crate::frame::{Framer, Invalid};
-use crate::plan::{Addresses, MemberPlan};
+use crate::plan::MemberPlan;
 use crate::socket::FramePort;
 use crate::status::{MemberStatus, OlderRouter, Step};
 use crate::unicast::UnicastPeers;
 
 /// A warning about received frames at most this often.
 const WARN_GAP: Duration = Duration::from_secs(10);
+/// Announcements that one member sends before the thread serves the others and its timers.
+const ANNOUNCEMENT_BATCH: usize = 128;
 
 /// One member.
 #[derive(Debug)]
 pub(crate) struct Member {
     pub(crate) id: MemberId,
-    plan: MemberPlan,
+    pub(crate) plan: MemberPlan,
     checksum: ChecksumForm,
     framer: Framer,
     /// `None` while the device is gone.
@@ -76,7 +78,7 @@ impl Member {
         let framer = framer(&plan, checksum);
         Self {
             id,
-            announcer: announcer(&plan, &framer),
+            announcer: announcer(&plan),
             framer,
             port,
             unicast,
@@ -101,9 +103,12 @@ impl Member {
     /// Does as `next` says from now on; whether neighbours have to hear of it.
     pub(crate) fn follow(&mut self, next: &BoundMember) -> bool {
         let told = |plan: &MemberPlan| {
-            let addresses = plan.addresses.clone();
-            let how = (plan.is_announced, plan.max_refresh);
-            (plan.found, plan.mac, how, addresses)
+            (
+                plan.found,
+                plan.mac,
+                plan.max_refresh,
+                plan.announced.clone(),
+            )
         };
         let is_news = told(&next.plan) != told(&self.plan);
         let BoundMember {
@@ -118,8 +123,10 @@ impl Member {
         self.port = port;
         self.framer = framer(&self.plan, self.checksum);
         if is_news {
+            // That may have been the peer, which applied the new addresses first.
+            self.figures.foreign_router = None;
             let counts = self.announcer.counts;
-            self.announcer = announcer(&self.plan, &self.framer);
+            self.announcer = announcer(&self.plan);
             self.announcer.counts = counts;
         }
         is_news
@@ -238,7 +245,7 @@ impl Member {
     }
 
     pub(crate) fn advertise(&mut self, priority: Priority, interval: AdvertInterval) {
-        if !self.framer.advert(priority, interval, &mut self.frame) {
+        if !self.plan.advertises || !self.framer.advert(priority, interval, &mut self.frame) {
             return;
         }
         let mut is_sent = false;
@@ -266,8 +273,14 @@ impl Member {
     /// Sends what the schedule wants now; whether anything went out.
     pub(crate) fn announce_due(&mut self, now: Instant) -> bool {
         let mut any = false;
-        while let Some(place) = self.announcer.due(now) {
-            if self.framer.announcement(place, &mut self.frame) && self.send() {
+        for _ in 0..ANNOUNCEMENT_BATCH {
+            let due = self.announcer.due(now);
+            let Some(&(vlan, address)) = due.and_then(|place| self.plan.announced.get(place))
+            else {
+                break;
+            };
+            self.framer.announcement(address, &mut self.frame);
+            if self.send_on(vlan) {
                 self.figures.announcements_sent += 1;
                 self.announcer.counts.refreshes += u64::from(self.announcer.is_refreshing());
                 any = true;
@@ -277,8 +290,12 @@ impl Member {
     }
 
     fn send(&mut self) -> bool {
+        self.send_on(self.plan.found.map_or(VlanId::UNTAGGED, |it| it.vlan))
+    }
+
+    fn send_on(&mut self, vlan: VlanId) -> bool {
         let port = self.port.as_ref().filter(|_| self.link_up);
-        let sent = port.is_some_and(|port| port.send(&self.frame).is_ok());
+        let sent = port.is_some_and(|port| port.send_on(vlan, &self.frame).is_ok());
         self.figures.send_errors += u64::from(!sent);
         sent
     }
@@ -331,12 +348,13 @@ impl Member {
             family: self.plan.addresses.family(),
             state: self.state(router),
             link_up: self.link_up,
-            is_retired: !self.plan.is_announced,
+            advertises: self.plan.advertises,
+            interfaces: self.plan.interfaces.clone(),
             addresses: self.plan.addresses.virtual_addresses(),
             source: self.source(),
             priority: router.plan().priority.get(),
             interval,
-            active_router,
+            active_router: active_router.filter(|_| self.plan.advertises),
             became_active: figures.became_active,
             steps: figures.steps.clone(),
             resignations_sent: figures.resignations_sent,
@@ -371,24 +389,17 @@ pub(crate) enum Next {
     Empty,
 }
 
-fn announcer(plan: &MemberPlan, framer: &Framer) -> Announcer {
-    let addresses = if plan.is_announced {
-        framer.announced()
-    } else {
-        0
-    };
-    Announcer::new(addresses, plan.max_refresh)
+fn announcer(plan: &MemberPlan) -> Announcer {
+    Announcer::new(plan.announced.len(), plan.max_refresh).for_vlans(plan.interfaces.len())
 }
 
 fn framer(plan: &MemberPlan, checksum: ChecksumForm) -> Framer {
-    // Without a device nothing is sent.
-    let own = plan.found.map_or(MacAddr::ZERO, |device| device.mac);
-    let source = match &plan.addresses {
-        Addresses::V4 { source, .. } => IpAddr::V4(*source),
-        // The device's own MAC: both nodes have different ones, so that ties can be broken.
-        Addresses::V6 { .. } => IpAddr::V6(own.link_local()),
-    };
-    let mac = plan.mac.unwrap_or(own);
-    Framer::new((plan.vrid, mac), source, plan.addresses.clone(), checksum)
-        .hearing_at(plan.own.clone())
+    let mac = plan.mac.unwrap_or_else(|| plan.device_mac());
+    Framer::new(
+        (plan.vrid, mac),
+        plan.source(),
+        plan.addresses.clone(),
+        checksum,
+    )
+    .hearing_at(plan.own.clone())
 }

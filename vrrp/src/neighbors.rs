@@ -76,6 +76,11 @@ impl Neighbors {
         }
     }
 
+    /// Sets the probe interval for the next call of [`Neighbors::follow`].
+    pub(crate) const fn set_interval(&mut self, interval: Duration) {
+        self.interval = interval;
+    }
+
     /// Tracks those of `plans` from now on. What is known of one that was tracked the same way is kept.
     pub(crate) fn follow(&mut self, plans: &[NeighborPlan], now: Instant) {
         let mut before = std::mem::take(&mut self.tracked);

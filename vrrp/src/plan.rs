@@ -4,8 +4,10 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use types::{Epoch, Giid, GroupId, MacAddr, Name, NodeId, Vrid};
-use vrrp_machine::{Family, InvalidGroup, InvalidInterval, ReservedPriority};
+use types::{Epoch, Giid, GroupId, MacAddr, Name, NodeId, VlanId, Vrid};
+use vrrp_machine::{
+    AdvertInterval, Family, InvalidGroup, InvalidInterval, Priority, ReservedPriority,
+};
 use wire::PairKey;
 use wire::vrrp::ChecksumForm;
 
@@ -21,20 +23,11 @@ pub struct GroupPlan {
     pub group: Name,
     /// Which one of the router's it is.
     pub place: GroupId,
-    /// Election weight, 1 to 254; 255 for the owner of the addresses, which has no peer.
-    pub priority: u8,
-    /// Whether a better priority takes the role from a living peer.
-    pub preempt: bool,
-    /// Whether, of two Active nodes with one priority, the one stays that has run for longer.
-    pub uptime_tiebreaker: bool,
-    /// `Advertisement_Interval` of every member, 10 ms to 40.95 s in steps of 10 ms.
-    pub interval: Duration,
-    /// The virtual routers that share one fate.
-    pub members: Vec<MemberPlan>,
+    /// The initial settings; see [`crate::Handle::reconfigure`].
+    pub settings: GroupSettings,
     /// Neighbours that this node must reach to be worth its whole priority; see [`crate::Handle::track`].
     pub neighbors: Vec<NeighborPlan>,
-    /// The advert addresses of the peer, as far as the configuration knows them.
-    pub peer_sources: Vec<IpAddr>,
+
     /// The other node, as far as it is known at the start; see [`crate::Handle::expect_peer`].
     pub peer: Option<NodeId>,
     /// The HA links.
@@ -53,7 +46,61 @@ pub struct GroupPlan {
     pub checksum: ChecksumForm,
 }
 
+/// The settings that a commit can change while the group runs.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct GroupSettings {
+    /// 1 to 254; 255 for the address owner, which has no peer.
+    pub priority: u8,
+    /// Whether a higher priority takes the role from a running peer.
+    pub preempt: bool,
+    /// Whether the older process wins between two Active nodes of equal priority.
+    pub uptime_tiebreaker: bool,
+    /// `Advertisement_Interval` of every member, 10 ms to 40.95 s in steps of 10 ms.
+    pub interval: Duration,
+    /// The virtual routers that fail over together.
+    pub members: Vec<MemberPlan>,
+    /// The configured source addresses of the peer's advertisements.
+    pub peer_sources: Vec<IpAddr>,
+}
+
 impl GroupPlan {
+    /// The state machine's plan for `settings`, in the process that started at `boot`.
+    pub(crate) fn for_machine(
+        &self,
+        settings: &GroupSettings,
+        boot: u64,
+    ) -> Result<vrrp_machine::GroupPlan, StartError> {
+        let members = settings.members.iter();
+        if let Some(member) = members
+            .clone()
+            .find(|it| it.advertises && !it.addresses.fit_an_advert())
+        {
+            return Err(StartError::Addresses {
+                device: member.device.clone(),
+                vrid: member.vrid,
+                count: member.addresses.len(),
+            });
+        }
+        let members = members.map(|it| vrrp_machine::MemberPlan {
+            vrid: it.vrid,
+            family: it.addresses.family(),
+            source: it.source(),
+        });
+        Ok(vrrp_machine::GroupPlan {
+            node: self.node,
+            priority: Priority::configured(settings.priority).map_err(StartError::Priority)?,
+            preempt_mode: settings.preempt,
+            uptime_tiebreaker: settings.uptime_tiebreaker,
+            boot,
+            interval: AdvertInterval::from_duration(settings.interval)
+                .map_err(StartError::Interval)?,
+            members: members.collect(),
+            peer_sources: settings.peer_sources.clone(),
+            initial_epoch: self.initial_epoch,
+            start_hold: self.start_hold,
+        })
+    }
+
     /// Half an advertisement interval, and never more than 5 ms while adverts are fast.
     pub fn default_heartbeat_interval(interval: Duration) -> Duration {
         if interval <= Duration::from_millis(20) {
@@ -66,7 +113,8 @@ impl GroupPlan {
     /// The time between two heartbeats. They are missed no later than the other node's BFD: until then they forbid a takeover.
     pub fn heartbeat_interval(&self) -> Duration {
         let chosen = self.heartbeat_interval;
-        let chosen = chosen.unwrap_or_else(|| Self::default_heartbeat_interval(self.interval));
+        let chosen =
+            chosen.unwrap_or_else(|| Self::default_heartbeat_interval(self.settings.interval));
         chosen.min(self.pace())
     }
 
@@ -76,15 +124,17 @@ impl GroupPlan {
         let paces = others.filter_map(|it| it.bfd).map(|bfd| {
             bfd.desired_min_tx.max(bfd.required_min_rx) * u32::from(bfd.detect_mult) / MISSED
         });
-        paces.fold(self.interval, Duration::min)
+        paces.fold(self.settings.interval, Duration::min)
     }
 }
 
 /// One virtual router: a VRID of one family on one device.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct MemberPlan {
-    /// The shared network-interface.
+    /// The network-interface of the election, or the device's first one if it has no election.
     pub giid: Giid,
+    /// All network-interfaces of the device.
+    pub interfaces: Vec<Giid>,
     /// The Linux device that adverts leave by.
     pub device: String,
     /// The one of that name that the data plane has the packets of. `None` while it has none: then the link counts as down,
@@ -94,11 +144,13 @@ pub struct MemberPlan {
     pub vrid: Vrid,
     /// The MAC address that neighbours learn for its addresses, and advertisements come from; `None` is the device's own.
     pub mac: Option<MacAddr>,
-    /// Neighbours are told where its addresses are: no longer once the configuration has them no more.
-    pub is_announced: bool,
+    /// Whether it sends and receives advertisements. Otherwise it follows its group.
+    pub advertises: bool,
+    /// The addresses that get gratuitous ARP or unsolicited NA, on all VLANs of the device, in the order of sending.
+    pub announced: Vec<(VlanId, IpAddr)>,
     /// The longest time between two announcements of its addresses.
     pub max_refresh: Duration,
-    /// Its addresses.
+    /// Its addresses on the interface `giid`.
     pub addresses: Addresses,
     /// This node's own addresses of that family there: other routers may send their advertisements to them.
     pub own: Vec<IpAddr>,
@@ -107,22 +159,25 @@ pub struct MemberPlan {
 }
 
 impl MemberPlan {
-    /// What becomes of this virtual router when it is to follow `wanted` while it runs. One whose addresses are gone, which
-    /// only a new start takes out of the group, goes where its interface goes and is silent about them.
-    pub(crate) fn towards(&self, wanted: &[Self]) -> Self {
-        let on_it = wanted.iter().filter(|plan| plan.giid == self.giid);
-        let family = self.addresses.family();
-        let mut whole = on_it.clone();
-        let whole =
-            whole.find(|plan| plan.addresses.family() == family && plan.addresses.fit_an_advert());
-        let mut next = whole.unwrap_or(self).clone();
-        next.vrid = self.vrid;
-        next.is_announced = whole.is_some();
-        if let Some(place) = whole.or_else(|| on_it.clone().next()) {
-            next.device.clone_from(&place.device);
-            next.found = place.found;
+    /// Whether `other` is the same virtual router, so that its timers and counters carry over.
+    pub(crate) fn continues(&self, other: &Self) -> bool {
+        let key = |it: &Self| (it.giid, it.vrid, it.addresses.family(), it.advertises);
+        self.device == other.device && key(self) == key(other)
+    }
+
+    /// The source address of its advertisements; unspecified if it sends none.
+    pub(crate) fn source(&self) -> IpAddr {
+        match (&self.addresses, self.advertises) {
+            (Addresses::V4 { source, .. }, true) => (*source).into(),
+            (Addresses::V6 { .. }, true) => self.device_mac().link_local().into(),
+            (Addresses::V4 { .. }, false) => Ipv4Addr::UNSPECIFIED.into(),
+            (Addresses::V6 { .. }, false) => Ipv6Addr::UNSPECIFIED.into(),
         }
-        next
+    }
+
+    /// Zero without a device, when nothing is sent.
+    pub(crate) fn device_mac(&self) -> MacAddr {
+        self.found.map_or(MacAddr::ZERO, |device| device.mac)
     }
 }
 
@@ -313,64 +368,4 @@ pub enum StartError {
     /// The thread or its wake-up could not be made.
     #[error("the heartbeat thread cannot be started")]
     Thread(#[source] io::Error),
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const FIRST: Device = device(7);
-    const SECOND: Device = device(8);
-
-    const fn device(index: u32) -> Device {
-        let mac = MacAddr([2, 0, 0, 0, 0, 1]);
-        Device { index, mac }
-    }
-
-    fn member(vrid: u8, found: Device, addresses: Addresses) -> MemberPlan {
-        MemberPlan {
-            giid: Giid(1),
-            device: format!("port{}", found.index),
-            found: Some(found),
-            vrid: Vrid::new(vrid).unwrap(),
-            mac: None,
-            is_announced: true,
-            max_refresh: Duration::from_mins(1),
-            addresses,
-            own: Vec::new(),
-            unicast_peers: Vec::new(),
-        }
-    }
-
-    fn v4(last: u8) -> Addresses {
-        Addresses::V4 {
-            source: Ipv4Addr::new(192, 0, 2, 2),
-            addresses: vec![Ipv4Addr::new(192, 0, 2, last)],
-        }
-    }
-
-    #[test]
-    fn a_virtual_router_that_runs_follows_all_but_its_number() {
-        let running = member(1, FIRST, v4(1));
-        let next = running.towards(&[member(9, SECOND, v4(5))]);
-        assert_eq!(next, member(1, SECOND, v4(5)));
-        let gone = MemberPlan {
-            is_announced: false,
-            ..running.clone()
-        };
-        assert_eq!(running.towards(&[]), gone);
-    }
-
-    #[test]
-    fn one_whose_family_is_gone_goes_where_the_interface_goes() {
-        let v6 = || Addresses::V6 {
-            addresses: vec!["2001:db8::1".parse().unwrap()],
-        };
-        let next = member(1, FIRST, v6()).towards(&[member(1, SECOND, v4(1))]);
-        let there = MemberPlan {
-            is_announced: false,
-            ..member(1, SECOND, v6())
-        };
-        assert_eq!(next, there);
-    }
 }

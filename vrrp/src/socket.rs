@@ -10,7 +10,7 @@ use nix::sys::socket::{
     AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, recv,
 };
 use socket2::{Domain, SockAddr, Socket, Type};
-use types::MacAddr;
+use types::{MacAddr, VlanId};
 use vrrp_machine::Family;
 use wire::vrrp;
 
@@ -19,13 +19,18 @@ use crate::filter::Filter;
 /// The kernel's queueing class for control traffic: first band of `pfifo_fast` and its like.
 pub(crate) const PRIORITY_CONTROL: u32 = 7;
 
-/// A device as the kernel knows it now.
+/// Room for the announcements of a trunk, as far as `net.core.wmem_max` allows.
+const SEND_BUFFER_BYTES: usize = 1 << 20;
+
+/// One VLAN of a device, as the kernel knows the device now.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Device {
     /// The kernel's number for it; one that is made again by the same name has another.
     pub index: u32,
     /// Its own MAC address.
     pub mac: MacAddr,
+    /// The VLAN on which frames are sent and received.
+    pub vlan: VlanId,
 }
 
 /// Frames of one device in and out: in come those that it was opened for, out goes what is given.
@@ -33,6 +38,7 @@ pub struct Device {
 pub(crate) struct FramePort {
     receiver: Socket,
     sender: Socket,
+    vlan: VlanId,
 }
 
 impl FramePort {
@@ -50,14 +56,19 @@ impl FramePort {
     /// The receiver is bound last, so that nothing comes in unfiltered.
     pub(crate) fn open(device: Device, filter: &Filter) -> io::Result<Self> {
         let receiver = packet_socket()?;
-        receiver.attach_filter(&filter.program(device.index, device.mac))?;
+        receiver.attach_filter(&filter.program(device))?;
         ignore_outgoing(&receiver)?;
-        receiver.bind(&link_address(device.index, filter.ether_type.0))?;
+        receiver.bind(&link_address(device.index, filter.protocol(device.vlan)))?;
         let sender = packet_socket()?;
         // Protocol 0 receives nothing, and lets the kernel read the type from the frame.
         sender.bind(&link_address(device.index, 0))?;
         sender.set_priority(PRIORITY_CONTROL)?;
-        Ok(Self { receiver, sender })
+        sender.set_send_buffer_size(SEND_BUFFER_BYTES)?;
+        Ok(Self {
+            receiver,
+            sender,
+            vlan: device.vlan,
+        })
     }
 
     /// Whether the device is still there. One that is made again by the same name is another one to the socket. Neither needs a
@@ -88,9 +99,16 @@ impl FramePort {
         }
     }
 
-    /// Sends a whole frame.
+    /// Sends a frame on the port's VLAN.
     pub(crate) fn send(&self, frame: &[u8]) -> io::Result<()> {
-        self.sender.send(frame).map(drop)
+        self.send_on(self.vlan, frame)
+    }
+
+    /// Sends a frame on any VLAN of the device.
+    pub(crate) fn send_on(&self, vlan: VlanId, frame: &[u8]) -> io::Result<()> {
+        let mut tagged = Vec::with_capacity(frame.len() + wire::vlan::TAG_LEN);
+        wire::vlan::push(&mut tagged, frame, vlan);
+        self.sender.send(&tagged).map(drop)
     }
 
     /// What to poll.
@@ -247,7 +265,7 @@ fn request_about(device: &str) -> io::Result<libc::ifreq> {
         return Err(io::ErrorKind::NotFound.into());
     }
     for (to, from) in request.ifr_name.iter_mut().zip(device.bytes()) {
-        *to = from.cast_signed();
+        *to = libc::c_char::from_ne_bytes([from]);
     }
     Ok(request)
 }

@@ -53,6 +53,7 @@ impl fmt::Display for Scheduling {
 
 /// The group.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct GroupStatus {
     /// Its name.
     pub group: Name,
@@ -62,6 +63,8 @@ pub struct GroupStatus {
     pub state: GroupState,
     /// It plays dead, see [`Handle::play_dead`](crate::Handle::play_dead).
     pub is_silent: bool,
+    /// The nodes may run different priorities or members, because a commit has just changed them.
+    pub is_settling: bool,
     /// When the hold time after startup is over, and a heartbeat has told the peer.
     pub ready_at: Instant,
     /// The highest epoch known; while Active, ours.
@@ -158,8 +161,22 @@ impl GroupStatus {
                 .filter(|bfd| bfd.state == types::bfd::State::Up)?
                 .detection_time
         };
-        let times: Option<Vec<_>> = self.members.iter().map(on).collect();
+        let times: Option<Vec<_>> = self
+            .members
+            .iter()
+            .filter(|it| it.advertises)
+            .map(on)
+            .collect();
         times?.into_iter().max()
+    }
+
+    /// The network-interfaces of the group, each once.
+    pub fn interfaces(&self) -> impl Iterator<Item = Giid> {
+        let devices = self
+            .members
+            .chunk_by(|a, b| a.giid == b.giid)
+            .filter_map(<[_]>::first);
+        devices.flat_map(|it| it.interfaces.iter().copied())
     }
 
     /// The neighbours by which a node is weighed.
@@ -216,8 +233,10 @@ pub struct NeighborStatus {
 /// One virtual router.
 #[derive(Clone, Debug)]
 pub struct MemberStatus {
-    /// The shared network-interface.
+    /// The network-interface of the election, or the device's first one if it has no election.
     pub giid: Giid,
+    /// All network-interfaces of the device.
+    pub interfaces: Vec<Giid>,
     /// The Linux device.
     pub device: String,
     /// Which virtual router.
@@ -228,8 +247,8 @@ pub struct MemberStatus {
     pub state: StateName,
     /// Whether the device's link is up.
     pub link_up: bool,
-    /// The configuration has its addresses no more.
-    pub is_retired: bool,
+    /// Whether it sends and receives advertisements. Otherwise it follows its group.
+    pub advertises: bool,
     /// The virtual addresses.
     pub addresses: Vec<IpAddr>,
     /// Where our adverts come from.

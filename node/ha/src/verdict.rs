@@ -182,11 +182,11 @@ pub struct Failed {
 /// A configuration change that takes effect only after a restart.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Outdated {
-    /// Timers, priorities and the like of its virtual routers.
+    /// The only redundancy group was renamed or removed. An older release also reports changed VRRP settings.
     Settings,
-    /// Shared addresses of a family that an interface had none of.
+    /// The first redundancy group was added. An older release also reports added shared interfaces.
     Addresses,
-    /// Which interfaces move together.
+    /// The list of several redundancy groups has changed.
     Groups,
 }
 

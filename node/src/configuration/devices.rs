@@ -66,6 +66,7 @@ pub(crate) struct Watch {
     pub(crate) clock: Clock,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) roles: Roles,
+    pub(crate) grouping: Grouping,
     pub(crate) running: watch::Receiver<Running>,
     /// Where addresses are told that the kernel has as well.
     pub(crate) kernel_addresses: watch::Sender<Vec<String>>,
@@ -111,18 +112,18 @@ impl Watch {
     async fn tell_redundancy(&mut self) {
         let running = self.running.borrow_and_update().clone();
         let (data_plane, roles) = (self.data_plane.clone(), self.roles.clone());
-        let site = self.site.clone();
+        let (site, grouping) = (self.site.clone(), self.grouping.clone());
         // The kernel may take its time, for sockets too.
         let telling = tokio::task::spawn_blocking(move || {
             if let Ok((router, node)) = plan::locate(&running.valid, &site.router, &site.node) {
                 let found = data_plane.interfaces().devices();
-                // Each group picks those that it started with.
-                let members = plan::redundancy::members(node.device_interfaces.iter(), &found);
-                for role in roles.iter() {
-                    let tracked = |group| plan::neighbors::of((router, node), group, &found);
-                    role.redundancy.follow(&members);
+                for (role, group) in roles.iter().zip(grouping.updated(router, node).groups()) {
+                    match plan::redundancy::settings((router, node), group, &found) {
+                        Some(settings) => role.redundancy.reconfigure(settings),
+                        None => role.redundancy.retire(),
+                    }
                     role.redundancy
-                        .track(role.configured(router).map(tracked).unwrap_or_default());
+                        .track(plan::neighbors::of((router, node), group, &found));
                 }
             }
             data_plane.interfaces().kernel_conflicts()

@@ -146,6 +146,8 @@ impl Reconciler {
             Err(error) => Err(error.into()),
         };
         if let Err(error) = outcome {
+            self.roles
+                .expect_interfaces(&self.running.borrow().valid, &self.site);
             let why = format!("{error:#}");
             if before.is_none_or(|before| before.why != why) {
                 tracing::error!(%why, %revision, "cannot apply the commit; this node keeps the old configuration");
@@ -163,7 +165,7 @@ impl Reconciler {
         let revision = next.revision;
         let (router, node) = plan::locate(&next.valid, &self.site.router, &self.site.node)?;
         let (plan, unresolved) = plan::forwarding::compile(
-            (self.process, &self.grouping),
+            (self.process, &self.grouping.updated(router, node)),
             next.valid.authority(),
             router,
             node,
@@ -171,6 +173,7 @@ impl Reconciler {
         for route in unresolved {
             tracing::warn!(reason = %route.reason, prefix = %route.route.prefix, "static route");
         }
+        self.roles.expect_interfaces(&next.valid, &self.site);
         match self.data_plane.config().apply(plan).await {
             Ok(()) => {}
             Err(error @ ReconfigureError::Workers { .. }) => {

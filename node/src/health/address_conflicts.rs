@@ -49,7 +49,7 @@ impl HealthMonitor {
                 status
                     .members
                     .iter()
-                    .any(|member| member.giid == claim.interface)
+                    .any(|member| member.interfaces.contains(&claim.interface))
             };
             let status = statuses.iter().find(is_on).or(statuses.first());
             let since = status.and_then(|status| unrivalled_since(status));

@@ -26,10 +26,14 @@ impl HealthMonitor {
             .iter()
             .flat_map(|status| deaf(status, claimed(status).is_some(), now));
         let members = members.chain(statuses.iter().flat_map(|status| unanswered(status)));
-        self.data_plane
-            .fabric()
-            .set_peer_unheard(members.map(|member| member.giid).collect());
+        self.data_plane.fabric().set_peer_unheard(
+            members
+                .flat_map(|member| member.interfaces.iter().copied())
+                .collect(),
+        );
         let answered = statuses.iter().flat_map(|status| answered_there(status));
+        // A neighbour on one VLAN of a trunk proves nothing about the others.
+        let answered = answered.filter(|member| member.interfaces.len() == 1);
         self.data_plane
             .fabric()
             .set_peer_verified(answered.map(|member| member.giid).collect());
@@ -125,7 +129,7 @@ fn deaf(
     now: Instant,
 ) -> impl Iterator<Item = &MemberStatus> {
     status.members.iter().filter(move |member| {
-        let listens = !member.is_retired && member.state == StateName::Backup && member.link_up;
+        let listens = member.advertises && member.state == StateName::Backup && member.link_up;
         let timeout = (member.interval.duration() * MISSED).max(SILENCE);
         let since = member.heard_at.max(member.last_change);
         is_active_there && listens && now.saturating_since(since.unwrap_or_default()) > timeout

@@ -46,13 +46,17 @@ pub(crate) fn of(
 
 /// A neighbour that is asked for its MAC address and no more, and weighs nothing.
 fn asked(address: IpAddr, node: &Node, found: &Found) -> Option<NeighborPlan> {
-    let OnLink { device, source } = on_link(address, node)?;
+    let OnLink {
+        device,
+        vlan,
+        source,
+    } = on_link(address, node)?;
     Some(NeighborPlan {
         address,
         gateway: None,
         tcp_port: None,
         http_path: None,
-        found: found_as(&device, node, found),
+        found: found_as(&device, node, found).map(|it| vrrp::Device { vlan, ..it }),
         device,
         source,
         weight: 0,
@@ -61,10 +65,9 @@ fn asked(address: IpAddr, node: &Node, found: &Found) -> Option<NeighborPlan> {
     })
 }
 
-/// The lowest of a device's utility addresses: in whatever order they are written, both nodes choose one family.
+/// The lowest utility address on the election VLAN: in whatever order they are written, both nodes choose one family.
 fn own_address(device: &DeviceInterface) -> Option<IpAddr> {
-    let interfaces = device.network_interfaces.iter();
-    let addresses = interfaces.flat_map(|interface| &interface.addresses);
+    let addresses = device.advertising_interface()?.addresses.iter();
     addresses.filter_map(|it| it.interface.utility).min()
 }
 

@@ -1,7 +1,7 @@
 //! Compiles this node's redundancy groups, virtual routers and HA links.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use config::bootstrap::Bootstrap;
@@ -11,9 +11,11 @@ use config::valid::{
 use forwarding::{Device, FabricLink, FabricPlan};
 use ha::placement::{Hours, Policy};
 use types::{Epoch, Giid, GroupId, Name, NodeId};
-use vrrp::{Addresses, GroupPlan, LinkPlan, MemberPlan};
+use vrrp::{GroupPlan, GroupSettings, LinkPlan};
 use wire::PairKey;
 use wire::vrrp::ChecksumForm;
+
+use super::virtual_routers;
 
 /// A process that has just started leaves the role to others for at least this long: its sockets
 /// are younger than its peer's adverts.
@@ -22,23 +24,63 @@ const SHORTEST_START_HOLD: Duration = Duration::from_millis(200);
 /// The devices that the data plane has in service, by network-interface.
 pub(crate) type Found = BTreeMap<Giid, Device>;
 
-/// Which redundancy group moves each interface. It is fixed when the node starts, as the virtual routers are.
+/// The redundancy groups that this node runs, and the interfaces that each one moves.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Grouping(BTreeMap<Giid, GroupId>);
+pub(crate) struct Grouping {
+    groups: Vec<RedundancyGroup>,
+    interfaces: BTreeMap<Giid, GroupId>,
+}
 
 impl Grouping {
     pub(crate) fn of(router: &Router, node: &Node) -> Self {
-        let mut grouping = BTreeMap::new();
-        for (id, group) in groups(router) {
-            let interfaces = devices(group, node).flat_map(|device| &device.network_interfaces);
-            grouping.extend(interfaces.map(|interface| (interface.giid, id)));
-        }
-        Self(grouping)
+        Self::new(router.redundancy_groups.clone(), node)
     }
 
-    /// An interface that has come since, or is not shared, goes with the first group.
+    fn new(groups: Vec<RedundancyGroup>, node: &Node) -> Self {
+        let mut interfaces = BTreeMap::new();
+        for (id, group) in GroupId::ALL.into_iter().zip(&groups) {
+            let members = devices(group, node).flat_map(|device| &device.network_interfaces);
+            interfaces.extend(members.map(|interface| (interface.giid, id)));
+        }
+        Self { groups, interfaces }
+    }
+
+    /// The same groups with the members that `router` gives them.
+    ///
+    /// Until a restart, a removed group keeps its members, and the first group serves those of an added one.
+    pub(crate) fn updated(&self, router: &Router, node: &Node) -> Self {
+        let position =
+            |groups: &[RedundancyGroup], name: &Name| groups.iter().position(|it| it.name == *name);
+        let wanted = &router.redundancy_groups;
+        let mut groups = self.groups.clone();
+        for (id, group) in GroupId::ALL.into_iter().zip(&mut groups) {
+            if let Some(next) = configured(router, (id, &group.name)) {
+                group.clone_from(next);
+            }
+            group.members.clear();
+        }
+        for group in wanted {
+            for member in &group.members {
+                let removed = self.groups.iter().position(|it| {
+                    position(wanted, &it.name).is_none() && it.members.contains(member)
+                });
+                let place = removed.or_else(|| position(&self.groups, &group.name));
+                if let Some(running) = groups.get_mut(place.unwrap_or(0)) {
+                    running.members.push(member.clone());
+                }
+            }
+        }
+        Self::new(groups, node)
+    }
+
+    /// The groups, in the order of their IDs.
+    pub(crate) fn groups(&self) -> &[RedundancyGroup] {
+        &self.groups
+    }
+
+    /// An interface that is not shared goes with the first group.
     pub(crate) fn group(&self, interface: Giid) -> GroupId {
-        self.0.get(&interface).copied().unwrap_or_default()
+        self.interfaces.get(&interface).copied().unwrap_or_default()
     }
 }
 
@@ -77,26 +119,21 @@ pub(crate) fn compile(
     initial_epoch: Epoch,
     (peer, heartbeat_key): (Option<NodeId>, &PairKey),
 ) -> Option<GroupPlan> {
-    // Validation made these equal for all members of the group on one node.
-    let vrrp = devices(group, node).find_map(|device| device.vrrp)?;
+    let settings = settings((router, node), group, found)?;
     // RFC 9568 §6.4.1: an owner does not listen first.
-    let is_owner = vrrp.priority == Vrrp::OWNER;
+    let is_owner = settings.priority == Vrrp::OWNER;
     let listens = if is_owner {
         Duration::ZERO
     } else {
-        vrrp.interval * 4
+        settings.interval * 4
     };
     Some(GroupPlan {
         node: bootstrap.local,
         group: group.name.clone(),
         place,
-        priority: vrrp.priority,
-        preempt: vrrp.preempt || is_owner,
-        uptime_tiebreaker: vrrp.use_uptime_tiebreaker,
-        interval: vrrp.interval,
-        members: members(devices(group, node), found),
+        settings,
         neighbors: super::neighbors::of((router, node), group, found),
-        peer_sources: peer_sources(router, &node.name),
+
         peer,
         links: links(bootstrap, place),
         heartbeat_interval: None,
@@ -109,23 +146,33 @@ pub(crate) fn compile(
     })
 }
 
+/// The settings of `group` on `node`; `None` if it has no member there.
+pub(crate) fn settings(
+    (router, node): (&Router, &Node),
+    group: &RedundancyGroup,
+    found: &Found,
+) -> Option<GroupSettings> {
+    // Validation made these equal for all members of the group on one node.
+    let vrrp = devices(group, node).find_map(|device| device.vrrp)?;
+    Some(GroupSettings {
+        priority: vrrp.priority,
+        preempt: vrrp.preempt || vrrp.priority == Vrrp::OWNER,
+        uptime_tiebreaker: vrrp.use_uptime_tiebreaker,
+        interval: vrrp.interval,
+        members: devices(group, node)
+            .flat_map(|device| virtual_routers::of(device, found))
+            .collect(),
+        peer_sources: peer_sources(router, &node.name),
+    })
+}
+
 pub(super) fn found_for(interface: &NetworkInterface, found: &Found) -> Option<vrrp::Device> {
     let device = found.get(&interface.giid)?;
     Some(vrrp::Device {
         index: device.ifindex,
         mac: device.mac,
+        vlan: interface.vlan,
     })
-}
-
-/// All virtual routers on these devices.
-pub(crate) fn members<'a>(
-    devices: impl Iterator<Item = &'a DeviceInterface>,
-    found: &Found,
-) -> Vec<MemberPlan> {
-    let shared = devices.filter_map(|device| Some((device, device.vrrp?)));
-    shared
-        .flat_map(|(device, vrrp)| members_on(device, vrrp, found))
-        .collect()
 }
 
 /// When the role goes back to the better node.
@@ -144,91 +191,12 @@ pub(crate) fn revert(group: &RedundancyGroup) -> Option<(Policy, Duration)> {
     Some((policy, revert.hold_time))
 }
 
-/// One virtual router for each family that the device has addresses of.
-fn members_on(device: &DeviceInterface, vrrp: Vrrp, found: &Found) -> Vec<MemberPlan> {
-    let member = |interface: &NetworkInterface, addresses: Addresses| MemberPlan {
-        giid: interface.giid,
-        device: device.interface_name.clone(),
-        found: found_for(interface, found),
-        vrid: vrrp.vrid,
-        mac: match addresses {
-            Addresses::V4 { .. } => device.virtual_mac_v4(),
-            Addresses::V6 { .. } => device.virtual_mac_v6(),
-        },
-        is_announced: true,
-        max_refresh: vrrp.max_garp_interval,
-        own: of_family(
-            &addresses,
-            interface
-                .addresses
-                .iter()
-                .filter_map(|it| it.interface.utility),
-        ),
-        unicast_peers: of_family(&addresses, device.unicast_peers.iter().copied()),
-        addresses,
-    };
-    let mut members = Vec::new();
-    for interface in &device.network_interfaces {
-        if let (Some(source), addresses @ [_, ..]) = (source_v4(interface), &*virtual_v4(interface))
-        {
-            let addresses = Addresses::V4 {
-                source,
-                addresses: addresses.to_vec(),
-            };
-            members.push(member(interface, addresses));
-        }
-        let addresses = virtual_v6(interface);
-        if !addresses.is_empty() {
-            members.push(member(interface, Addresses::V6 { addresses }));
-        }
-    }
-    members
-}
-
-fn of_family(like: &Addresses, all: impl Iterator<Item = IpAddr>) -> Vec<IpAddr> {
-    let is_v4 = matches!(like, Addresses::V4 { .. });
-    all.filter(|ip| ip.is_ipv4() == is_v4).collect()
-}
-
-fn virtual_v4(interface: &NetworkInterface) -> Vec<Ipv4Addr> {
-    let addresses = interface.addresses.iter();
-    addresses
-        .filter_map(|address| v4(address.interface.ip))
-        .collect()
-}
-
-fn virtual_v6(interface: &NetworkInterface) -> Vec<Ipv6Addr> {
-    let addresses = interface.addresses.iter();
-    addresses
-        .filter_map(|address| match address.interface.ip {
-            IpAddr::V6(ip) => Some(ip),
-            IpAddr::V4(_) => None,
-        })
-        .collect()
-}
-
-/// The first utility address: advertisements come from this node, not from the virtual router.
-fn source_v4(interface: &NetworkInterface) -> Option<Ipv4Addr> {
-    interface
-        .addresses
-        .iter()
-        .find_map(|address| v4(address.interface.utility?))
-}
-
-fn v4(ip: IpAddr) -> Option<Ipv4Addr> {
-    match ip {
-        IpAddr::V4(ip) => Some(ip),
-        IpAddr::V6(_) => None,
-    }
-}
-
 fn peer_sources(router: &Router, local: &Name) -> Vec<IpAddr> {
     let peers = router.nodes.iter().filter(|node| node.name != *local);
     peers
         .flat_map(|node| &node.device_interfaces)
-        .filter(|device| device.is_shared())
-        .flat_map(|device| &device.network_interfaces)
-        .filter_map(source_v4)
+        .filter_map(DeviceInterface::advertising_interface)
+        .filter_map(virtual_routers::source_v4)
         .map(IpAddr::V4)
         .collect()
 }

@@ -130,8 +130,9 @@ fn virtual_routers_get_their_mac_their_refresh_and_their_tiebreaker() {
         (None, &key),
     )
     .unwrap();
-    assert!(plan.uptime_tiebreaker);
+    assert!(plan.settings.uptime_tiebreaker);
     let members = plan
+        .settings
         .members
         .iter()
         .map(|it| (it.mac.map(|mac| mac.to_string()), it.max_refresh.as_secs()));

@@ -5,13 +5,13 @@ use std::net::IpAddr;
 
 use pnet_datalink::{Channel, NetworkInterface};
 use runtime::Clock;
-use types::MacAddr;
+use types::{MacAddr, VlanId};
 use wire::presence;
 
 use super::{PROBE_TIMEOUT, SLICE, is_timeout};
 
-/// The source and target addresses of a probe.
-pub(super) type Probe = (IpAddr, IpAddr);
+/// The VLAN, source and target of a probe.
+pub(super) type Probe = (VlanId, IpAddr, IpAddr);
 
 /// Asks on `device` who has each address, and waits for the first answer.
 pub(super) fn ask(device: &str, questions: &[Probe], clock: Clock) -> io::Result<bool> {
@@ -28,12 +28,14 @@ pub(super) fn ask(device: &str, questions: &[Probe], clock: Clock) -> io::Result
         return Err(io::Error::other("the device is not an Ethernet device"));
     };
     let mut frame = Vec::new();
-    for (source, target) in questions {
+    for (vlan, source, target) in questions {
         frame.clear();
         presence::question(&mut frame, (mac, *source), (None, *target))
             .map_err(io::Error::other)?;
+        let mut tagged = Vec::new();
+        wire::vlan::push(&mut tagged, &frame, *vlan);
         sender
-            .send_to(&frame, None)
+            .send_to(&tagged, None)
             .ok_or_else(|| io::Error::other("the send buffer is full"))??;
     }
     let until = clock.now() + PROBE_TIMEOUT;
@@ -41,7 +43,7 @@ pub(super) fn ask(device: &str, questions: &[Probe], clock: Clock) -> io::Result
         match receiver.next() {
             Ok(frame) => {
                 let mut asked = questions.iter();
-                if asked.any(|(_, target)| presence::answer(frame, *target).is_some()) {
+                if asked.any(|(_, _, target)| presence::answer(frame, *target).is_some()) {
                     return Ok(true);
                 }
             }

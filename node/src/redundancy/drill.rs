@@ -171,7 +171,7 @@ impl DrillRunner {
     ) -> Result<(), DrillError> {
         let (role, to) = (&order.role, self.site.name(order.to));
         let status = role.redundancy.status();
-        let interfaces: Vec<Giid> = status.members.iter().map(|member| member.giid).collect();
+        let interfaces: Vec<Giid> = status.interfaces().collect();
         let mut gauge = Gauge::new(&interfaces, self.window().await.each_ref());
         let lent = order.rehearsal.lend(role, &to).await?;
         figures.taken_after = Some(lent.after);
@@ -315,7 +315,7 @@ fn unheard(status: &GroupStatus, lent_at: Instant) -> Option<Giid> {
     let mut members = status
         .members
         .iter()
-        .filter(|member| member.link_up && !member.is_retired);
+        .filter(|member| member.link_up && member.advertises);
     let found = members
         .find(|member| status.at > member.heard_at.unwrap_or_default().max(lent_at) + timeout);
     found.map(|member| member.giid)

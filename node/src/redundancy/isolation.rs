@@ -7,7 +7,7 @@
 //! Carrier is not enough: a switch that has lost its uplink keeps it up. After a full partition both nodes
 //! are active, and the isolated one may win dual-active resolution.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,12 +17,12 @@ use config::valid::{DeviceInterface, Node};
 use runtime::{Clock, Shutdown};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use types::{Giid, Name, Vrid};
+use types::{Giid, Name, VlanId};
 
 use crate::configuration::running::Running;
 use crate::health::Verdict;
 use crate::plan;
-use crate::plan::{other_node, vrid_of};
+use crate::plan::{link_id, link_of, other_node};
 use crate::probe::any_responds;
 use crate::process::site::Site;
 use crate::roles::switchover::Role;
@@ -41,14 +41,14 @@ pub(crate) struct IsolationProbe {
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) running: watch::Receiver<Running>,
     pub(crate) verdict: watch::Receiver<Verdict>,
-    /// Virtual routers of the networks from which this node is cut off.
-    pub(crate) cut_off: watch::Sender<BTreeSet<Vrid>>,
+    /// The links, by [`link_id`], from which this node is cut off.
+    pub(crate) cut_off: watch::Sender<BTreeSet<Giid>>,
     /// Devices on which hosts answer while this node stands by and misses advertisements there.
     pub(crate) reached: watch::Sender<Vec<Name>>,
 }
 
 /// A network that is asked, by this node's device, and whether anybody has answered.
-type Asked = (Name, Vrid, JoinHandle<bool>);
+type Asked = (Name, Giid, JoinHandle<bool>);
 
 impl IsolationProbe {
     /// Until the subsystem stops.
@@ -69,10 +69,10 @@ impl IsolationProbe {
     async fn look(&self) {
         let (mut cut_off, mut reached) = (BTreeSet::new(), Vec::new());
         let is_active = self.role.is_ours();
-        for (device, vrid, answered) in self.ask() {
+        for (device, link, answered) in self.ask() {
             let is_answered = answered.await.unwrap_or(is_active);
             if is_active && !is_answered {
-                cut_off.insert(vrid);
+                cut_off.insert(link);
             } else if !is_active && is_answered {
                 reached.push(device);
             }
@@ -92,18 +92,18 @@ impl IsolationProbe {
         let is_active = self.role.is_ours();
         let asked = self.in_question(is_active, here, there).into_iter();
         asked
-            .filter_map(|(device, vrid)| {
+            .filter_map(|(device, link)| {
                 let mut known = self.hosts(device);
                 // Who knows no host there knows nothing: the other node may be the one that nobody reaches.
                 if known.is_empty() {
                     return None;
                 }
                 if is_active {
-                    known.extend(own_addresses(there, vrid));
+                    known.extend(own_addresses(there, link));
                 }
                 let name = Name::from(device.interface_name.as_str());
                 let asking = self.ask_on(name.clone(), known, Arc::clone(&valid));
-                Some((name, vrid, asking))
+                Some((name, link, asking))
             })
             .collect()
     }
@@ -115,20 +115,20 @@ impl IsolationProbe {
         is_active: bool,
         here: &'a Node,
         there: &Node,
-    ) -> Vec<(&'a DeviceInterface, Vrid)> {
+    ) -> Vec<(&'a DeviceInterface, Giid)> {
         let verdict = self.verdict.borrow().clone();
         let Some(pair) = verdict.pair else {
             return Vec::new();
         };
         let told = pair.peer.as_ref().and_then(|peer| peer.report.as_ref());
-        let vrids: BTreeSet<Vrid> = if is_active {
+        let links: BTreeSet<Giid> = if is_active {
             let reached = told.iter().flat_map(|told| &told.interfaces_reached);
             reached
-                .filter_map(|device| vrid_of(there, device.as_str()))
+                .filter_map(|device| link_of(there, device.as_str()))
                 .collect()
         } else {
             let deaf = pair.here.interfaces_deaf.iter();
-            deaf.filter_map(|device| vrid_of(here, device.as_str()))
+            deaf.filter_map(|device| link_of(here, device.as_str()))
                 .collect()
         };
         let status = self.role.redundancy.status();
@@ -138,25 +138,29 @@ impl IsolationProbe {
         };
         let devices = here.device_interfaces.iter();
         devices
-            .filter_map(|device| Some((device, device.vrrp?.vrid)))
-            .filter(|(device, vrid)| vrids.contains(vrid) && has_link(device))
+            .filter_map(|device| Some((device, link_id(device)?)))
+            .filter(|(device, link)| links.contains(link) && has_link(device))
             .collect()
     }
 
     /// Hosts on a device that have been resolved, here or on the other node: as many from each part of the list.
-    fn hosts(&self, device: &DeviceInterface) -> Vec<IpAddr> {
+    fn hosts(&self, device: &DeviceInterface) -> Vec<(VlanId, IpAddr)> {
         let interfaces = device.network_interfaces.iter();
-        let interfaces: BTreeSet<Giid> = interfaces.map(|interface| interface.giid).collect();
+        let interfaces: BTreeMap<_, _> = interfaces.map(|it| (it.giid, it.vlan)).collect();
         let known = self.data_plane.status().neighbors().into_iter();
         let known: Vec<_> = known
-            .filter(|host| interfaces.contains(&host.interface))
-            .map(|host| host.ip)
+            .filter_map(|host| Some((*interfaces.get(&host.interface)?, host.ip)))
             .collect();
         let step = known.len().div_ceil(HOSTS).max(1);
         known.into_iter().step_by(step).collect()
     }
 
-    fn ask_on(&self, device: Name, known: Vec<IpAddr>, valid: Arc<Valid>) -> JoinHandle<bool> {
+    fn ask_on(
+        &self,
+        device: Name,
+        known: Vec<(VlanId, IpAddr)>,
+        valid: Arc<Valid>,
+    ) -> JoinHandle<bool> {
         let (site, clock) = (self.site.clone(), self.clock);
         tokio::task::spawn_blocking(move || {
             let Ok((_, node)) = plan::locate(&valid, &site.router, &site.node) else {
@@ -169,12 +173,15 @@ impl IsolationProbe {
 }
 
 /// Where `node` answers for itself on the network of a virtual router, whatever its role.
-fn own_addresses(node: &Node, vrid: Vrid) -> Vec<IpAddr> {
+fn own_addresses(node: &Node, link: Giid) -> Vec<(VlanId, IpAddr)> {
     let devices = node.device_interfaces.iter();
-    let there = devices.filter(|device| device.vrrp.is_some_and(|vrrp| vrrp.vrid == vrid));
-    let interfaces = there.flat_map(|device| &device.network_interfaces);
-    let addresses = interfaces.flat_map(|interface| &interface.addresses);
-    addresses
-        .filter_map(|address| address.interface.utility)
+    let there = devices.filter(|device| link_id(device) == Some(link));
+    let interfaces = there.filter_map(DeviceInterface::advertising_interface);
+    interfaces
+        .flat_map(|it| {
+            it.addresses
+                .iter()
+                .filter_map(|address| Some((it.vlan, address.interface.utility?)))
+        })
         .collect()
 }

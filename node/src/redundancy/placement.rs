@@ -11,13 +11,13 @@ use ha::verdict::NodeFacts;
 use raft::Control;
 use runtime::{Clock, Shutdown};
 use tokio::sync::watch;
-use types::{Instant, SwitchoverReason, Vrid};
+use types::{Giid, Instant, SwitchoverReason};
 use vrrp::{GroupStatus, Standing, StateName};
 
 use crate::configuration::running::Running;
 use crate::health::Verdict;
 use crate::plan;
-use crate::plan::{other_node, vrid_of};
+use crate::plan::{link_of, other_node};
 use crate::process::site::Site;
 use crate::roles::Roles;
 use crate::roles::switchover::{Role, successor, would_lose_something};
@@ -48,7 +48,7 @@ pub(crate) struct PlacementTask {
     pub(crate) running: watch::Receiver<Running>,
     pub(crate) verdict: watch::Receiver<Verdict>,
     /// Where this node is cut off.
-    pub(crate) cut_off: watch::Receiver<BTreeSet<Vrid>>,
+    pub(crate) cut_off: watch::Receiver<BTreeSet<Giid>>,
     pub(crate) view: watch::Sender<View>,
 }
 
@@ -57,6 +57,7 @@ impl PlacementTask {
     pub(crate) async fn run(self, mut shutdown: Shutdown) {
         let mut placement = Placement::default();
         let mut is_deaf_there = false;
+        let (mut revision, mut settles_at) = (self.control.state().revision(), Instant::START);
         loop {
             is_deaf_there = self.is_deaf_there().unwrap_or(is_deaf_there);
             let worked_at = self.data_plane.fabric().worked_at();
@@ -70,7 +71,16 @@ impl PlacementTask {
                 .redundancy
                 .maintain(self.is_worked_on() || company == GroupAffinity::Lost);
             let (policy, hold_time) = self.policy();
-            let facts = self.facts(&self.role.redundancy.status(), company);
+            let mut facts = self.facts(&self.role.redundancy.status(), company);
+            if std::mem::replace(&mut revision, self.control.state().revision()) != revision {
+                settles_at = self.clock.now() + vrrp::SETTLE_TIME;
+            }
+            // Just after a commit, the peer may lack fewer links only because it runs other interfaces.
+            if let Some(theirs) = &mut facts.theirs
+                && self.clock.now() < settles_at
+            {
+                theirs.links_down = theirs.links_down.max(facts.ours.links_down);
+            }
             let outlook = placement.look((policy, hold_time), &facts, self.clock.now());
             let before = self.view.send_replace(View { policy, outlook });
             if std::mem::discriminant(&outlook) != std::mem::discriminant(&before.outlook) {
@@ -198,7 +208,7 @@ impl PlacementTask {
                         && told.conditions_failed.is_empty()
                         && told.interfaces_deaf.is_empty()
                 }),
-            in_maintenance: judgement.is_maintenance(),
+            in_maintenance: judgement.is_maintenance() || status.is_settling,
             is_worked_on: self.is_worked_on(),
             company,
             hour: u8::try_from(self.clock.unix_millis() / 3_600_000 % 24).unwrap_or(0),
@@ -237,7 +247,7 @@ impl PlacementTask {
 
     /// Whether the other node has all sessions and interfaces. That it does not hear this one where this one is cut off
     /// says nothing against it.
-    fn is_fit(&self, status: &GroupStatus, told: &NodeFacts, silent: &BTreeSet<Vrid>) -> bool {
+    fn is_fit(&self, status: &GroupStatus, told: &NodeFacts, silent: &BTreeSet<Giid>) -> bool {
         let running = self.running.borrow();
         let located = plan::locate(&running.valid, &self.site.router, &self.site.node).ok();
         let Some((router, here)) = located else {
@@ -251,13 +261,18 @@ impl PlacementTask {
         let without = status.members.iter().filter(|member| !member.link_up);
         let devices = lost.map(|lost| &lost.device);
         let devices = devices.chain(without.map(|member| &member.device));
-        let cut_off = devices.filter_map(|device| vrid_of(here, device));
+        let cut_off = devices.filter_map(|device| link_of(here, device));
         let cut_off: BTreeSet<_> = cut_off.chain(silent.iter().copied()).collect();
         let mut deaf = told.interfaces_deaf.iter();
-        let is_of_group = |vrid| status.members.iter().any(|member| member.vrid == vrid);
+        let is_of_group = |link| {
+            status
+                .members
+                .iter()
+                .any(|member| member.interfaces.contains(&link))
+        };
         let is_excused = deaf.all(|device| {
-            let vrid = vrid_of(there, device.as_str());
-            vrid.is_some_and(|vrid| cut_off.contains(&vrid) || !is_of_group(vrid))
+            let link = link_of(there, device.as_str());
+            link.is_some_and(|link| cut_off.contains(&link) || !is_of_group(link))
         });
         // Of its links the heartbeats know more.
         let has_links = status.peer.is_some_and(|peer| peer.links_down() == 0);

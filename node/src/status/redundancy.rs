@@ -1,5 +1,6 @@
 //! `show redundancy-groups`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ::vrrp::{BfdStatus, GroupState, GroupStatus, NeighborStatus, PeerStatus, Standing};
@@ -28,13 +29,17 @@ pub(crate) fn answer_redundancy_groups(ctx: &NodeView) -> RedundancyGroupsReply 
 
 /// The interfaces of a group.
 pub(crate) fn interfaces_of(ctx: &NodeView, status: &GroupStatus) -> Vec<String> {
-    let members = status.members.iter();
-    let mut interfaces: Vec<_> = members
-        .map(|member| ctx.interface_name(member.giid))
+    let names: BTreeMap<_, _> = ctx
+        .data_plane
+        .interfaces()
+        .list()
+        .into_iter()
+        .map(|it| (it.giid, it.name))
         .collect();
-    // Once for both families.
-    interfaces.dedup();
-    interfaces
+    status
+        .interfaces()
+        .filter_map(|giid| Some(names.get(&giid)?.to_string()))
+        .collect()
 }
 
 fn redundancy_group(

@@ -203,6 +203,7 @@ fn start_devices(
         data_plane: parts.data_plane.clone(),
         roles: parts.roles.clone(),
         running: running.clone(),
+        grouping: parts.grouping.clone(),
         kernel_addresses: sender,
     };
     subsystem.spawn("devices", devices.run(subsystem.shutdown()));

@@ -28,6 +28,7 @@ mod link;
 mod member;
 mod peer;
 mod probing;
+mod reconfigure;
 mod simulated_failure;
 
 use types::{Epoch, Instant, NodeId, PeerState};
@@ -36,6 +37,7 @@ pub use self::action::{Action, Cause, DetectionSource, DualActive, Report, State
 pub use self::effective_priority::{LINK, links_down};
 pub use self::event::{Event, GroupPlan, InvalidGroup, MemberId, MemberPlan, PeerClaim};
 pub use self::probing::PROBE_HOLDS;
+pub use self::reconfigure::{MemberOrigin, SETTLE_TIME};
 pub use self::simulated_failure::REHEARSAL;
 
 use self::backup::Backup;
@@ -45,7 +47,7 @@ use self::member::Member;
 use self::peer::Peer;
 use self::probing::Probing;
 use self::simulated_failure::Silence;
-use crate::advert::{Advert, Priority};
+use crate::advert::Advert;
 use crate::router::{RouterEvent, VirtualRouter};
 
 /// A group's state as others see it.
@@ -99,22 +101,15 @@ pub struct Group {
     ready_at: Instant,
     /// When an Active router other than us was last heard, by advert or heartbeat.
     active_heard_at: Option<Instant>,
+    /// Until then the nodes may run different settings.
+    settles_at: Option<Instant>,
 }
 
 impl Group {
     /// A group in Initialize, all links down.
-    pub fn new(mut plan: GroupPlan) -> Result<Self, InvalidGroup> {
-        if plan.members.is_empty() {
-            return Err(InvalidGroup::NoMembers);
-        }
-        if plan.priority == Priority::RELEASE {
-            return Err(InvalidGroup::ReservedPriority(plan.priority));
-        }
-        // RFC 9568 §6.1: the owner always preempts.
-        plan.preempt_mode |= plan.priority == Priority::OWNER;
-        let too_many = InvalidGroup::TooManyMembers(plan.members.len());
-        let last = u8::try_from(plan.members.len()).map_err(|_| too_many)?;
-        let members = (0..last)
+    pub fn new(plan: GroupPlan) -> Result<Self, InvalidGroup> {
+        let plan = plan.checked()?;
+        let members = (0..u8::MAX)
             .zip(&plan.members)
             .map(|(id, member)| Member::new(MemberId(id), member, &plan))
             .collect();
@@ -132,6 +127,7 @@ impl Group {
             claimed: Epoch::NONE,
             ready_at: Instant::FAR_FUTURE,
             active_heard_at: None,
+            settles_at: None,
             plan,
         })
     }
@@ -224,6 +220,7 @@ impl Group {
 
     /// One step. The actions' order is part of their meaning.
     pub fn handle(&mut self, event: Event, now: Instant) -> Vec<Action> {
+        self.settle_if_due(now);
         let mut actions = self.step(event, now);
         self.weigh(now);
         self.probe_if_due(&mut actions, now);
@@ -238,12 +235,7 @@ impl Group {
             Event::Heard { member, advert } => self.heard(member, advert, now),
             Event::LinkUp(member) => self.link_up(member, now),
             Event::LinkDown(member) => self.link_down(member, now),
-            Event::Source { member, source } => {
-                if let Some(member) = self.members.get_mut(usize::from(member.0)) {
-                    member.router.set_source(source);
-                }
-                Vec::new()
-            }
+
             Event::PeerSources(sources) => {
                 self.peer.learn(sources);
                 Vec::new()

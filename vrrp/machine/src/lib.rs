@@ -21,7 +21,8 @@ pub mod tracking;
 pub use advert::{Advert, Family, Priority, ReservedPriority};
 pub use group::{
     Action, Cause, DetectionSource, DualActive, Event, Group, GroupPlan, GroupState, InvalidGroup,
-    MemberId, MemberPlan, PROBE_HOLDS, PeerClaim, REHEARSAL, Report, StateName, Transition,
+    MemberId, MemberOrigin, MemberPlan, PROBE_HOLDS, PeerClaim, REHEARSAL, Report, SETTLE_TIME,
+    StateName, Transition,
 };
 pub use router::{RouterAction, RouterEvent, RouterPlan, RouterState, VirtualRouter};
 pub use timers::{AdvertInterval, InvalidInterval};

@@ -115,6 +115,21 @@ impl VirtualRouter {
         self.plan.priority = priority;
     }
 
+    /// Changes `Preempt_Mode`.
+    pub const fn set_preempt_mode(&mut self, preempt_mode: bool) {
+        self.plan.preempt_mode = preempt_mode;
+    }
+
+    /// Changes `Advertisement_Interval`. An Active router advertises at the next tick, so that Backups learn it in time.
+    pub fn set_interval(&mut self, interval: AdvertInterval, now: Instant) {
+        if let RouterState::Active { adver_at } = &mut self.state
+            && interval != self.plan.interval
+        {
+            *adver_at = now;
+        }
+        self.plan.interval = interval;
+    }
+
     /// Our adverts come from `source` from now on.
     pub const fn set_source(&mut self, source: IpAddr) {
         self.plan.source = source;

@@ -244,10 +244,7 @@ fn event() -> impl Strategy<Value = Event> {
         3 => (member(), probe()).prop_map(|(member, probe)| Event::Probed { member, probe }),
         2 => member().prop_map(Event::LinkUp),
         1 => member().prop_map(Event::LinkDown),
-        1 => (member(), 19_u8..23).prop_map(|(member, last)| Event::Source {
-            member,
-            source: IpAddr::from([192, 0, 2, last]),
-        }),
+
         1 => Just(Event::PeerSources(vec![IpAddr::from([192, 0, 2, 21])])),
         6 => claim().prop_map(Event::PeerHeartbeat),
         3 => Just(Event::PeerSilent),

@@ -29,6 +29,10 @@ impl Driver {
     /// One event into the machine, and its wishes fulfilled in their order.
     pub(super) fn give(&mut self, event: MachineEvent, now: Instant) {
         let actions = self.group.handle(event, now);
+        self.perform(actions, now);
+    }
+
+    pub(super) fn perform(&mut self, actions: Vec<Action>, now: Instant) {
         let mut done = Done::default();
         let acted = !actions.is_empty();
         for action in actions {

@@ -15,7 +15,7 @@ pub(super) struct InjectedFault {
 impl Driver {
     pub(super) fn inject_fault(&mut self, interface: Giid, now: Instant) {
         if self.speaks() && self.injected_fault.is_none() {
-            let ends_at = now + self.plan.interval * REHEARSAL;
+            let ends_at = now + self.plan.settings.interval * REHEARSAL;
             self.injected_fault = Some(InjectedFault { interface, ends_at });
             self.give(MachineEvent::InjectedFault(true), now);
             self.check_devices(now);

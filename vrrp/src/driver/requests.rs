@@ -52,7 +52,7 @@ impl Driver {
             self.give(MachineEvent::Paired(self.is_paired), now);
         }
         self.follow_neighbors(now);
-        self.follow_members(now);
+        self.follow_settings(now);
     }
 
     /// Whether neighbours hear from this node where the virtual addresses are.

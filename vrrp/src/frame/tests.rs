@@ -103,32 +103,31 @@ fn our_own_frames_and_damaged_ones_are_not_heard() {
 }
 
 #[test]
-fn an_ipv6_advert_begins_with_a_link_local_address_and_announces_it() {
+fn an_ipv6_advert_begins_with_a_link_local_address() {
     let framer = v6("fe80::11", &["2001:db8::1", "fe80::1"]);
-    assert_eq!(framer.announced(), 2);
+    assert_eq!(framer.addresses.len(), 2);
     let Addresses::V6 { addresses } = &framer.addresses else {
         panic!("not IPv6");
     };
     assert_eq!(addresses[0], "fe80::1".parse::<Ipv6Addr>().unwrap());
     let derived = v6("fe80::11", &["2001:db8::1"]);
-    assert_eq!(derived.announced(), 2);
+    assert_eq!(derived.addresses.len(), 2);
     let expected: Ipv6Addr = "fe80::5e00:233".parse().unwrap();
     assert_eq!(crate::virtual_link_local(Vrid::new(51).unwrap()), expected);
 }
 
 #[test]
-fn announcements_exist_for_every_address_and_no_more() {
+fn an_ipv4_announcement_is_a_broadcast_gratuitous_arp() {
     let mut frame = Vec::new();
     let four = v4(
         "192.0.2.11",
         &["192.0.2.1", "192.0.2.2"],
         ChecksumForm::Message,
     );
-    assert!(four.announcement(1, &mut frame));
+    four.announcement(four.addresses.virtual_addresses()[1], &mut frame);
     let (header, packet) = ethernet::Header::parse(&frame).unwrap();
     assert_eq!(header.dst, MacAddr::BROADCAST);
     assert!(arp::Packet::parse(packet).unwrap().is_gratuitous());
-    assert!(!four.announcement(2, &mut frame));
 }
 
 #[test]
@@ -139,12 +138,12 @@ fn everything_comes_from_the_address_that_is_answered_with() {
         v6("fe80::11", &["2001:db8::1"]),
     ] {
         let (source, _) = ethernet::Header::parse(&sent_by(&framer)).unwrap();
-        assert!(framer.announcement(0, &mut frame));
+        framer.announcement(framer.addresses.virtual_addresses()[0], &mut frame);
         let (announced, _) = ethernet::Header::parse(&frame).unwrap();
         assert_eq!([source.src, announced.src], [MAC; 2]);
     }
     let four = v4("192.0.2.11", &["192.0.2.1"], ChecksumForm::Message);
-    assert!(four.announcement(0, &mut frame));
+    four.announcement(four.addresses.virtual_addresses()[0], &mut frame);
     let (_, packet) = ethernet::Header::parse(&frame).unwrap();
     assert_eq!(arp::Packet::parse(packet).unwrap().sender.mac, MAC);
 }

@@ -19,13 +19,12 @@ fn link() -> (UdpSocket, HaLinks) {
         place: types::GroupId::First,
         node: NodeId(1),
         group: "lan".into(),
-        priority: 100,
-        preempt: false,
-        uptime_tiebreaker: false,
-        interval: HEARTBEAT,
-        members: Vec::new(),
+        settings: crate::GroupSettings {
+            interval: HEARTBEAT,
+            ..Default::default()
+        },
         neighbors: Vec::new(),
-        peer_sources: Vec::new(),
+
         peer: None,
         links: vec![LinkPlan {
             name: "ha0".into(),

@@ -103,7 +103,7 @@ fn drill_scenario(
         }
         DrillKind::NodeFailure => Ok(Scenario::NodeFailure),
         DrillKind::LinkFailure(named) => {
-            let mut interfaces = status.members.iter().map(|member| member.giid);
+            let mut interfaces = status.interfaces();
             let is_meant = |giid| {
                 named
                     .as_ref()

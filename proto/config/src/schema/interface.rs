@@ -62,7 +62,7 @@ pub static VRRP_ENABLED: Leaf = Leaf::new(
     "Whether the port's addresses are virtual: owned by the active node only.",
 )
 .default("false")
-.disturbs(Disturbs::Restart);
+.disturbs(Disturbs::Failover);
 
 /// The virtual router's identifier.
 pub static VRID: Leaf = Leaf::new(
@@ -70,7 +70,7 @@ pub static VRID: Leaf = Leaf::new(
     Kind::number(1, 255),
     "Virtual router identifier; required when enabled, same on both nodes. Ports on different links may use the same one.",
 )
-.disturbs(Disturbs::Restart);
+.disturbs(Disturbs::Failover);
 
 /// The VLAN of the election.
 pub static VRRP_VLAN: Leaf = Leaf::new("vlan", Kind::number(0, 4_094),
@@ -85,7 +85,7 @@ pub static PRIORITY: Leaf = Leaf::new(
      owner of its addresses, which takes them from any other as soon as it runs.",
 )
 .default("100")
-.disturbs(Disturbs::Restart);
+.disturbs(Disturbs::Failover);
 
 /// Time between advertisements.
 pub static ADVERTISEMENT_INTERVAL: Leaf = Leaf::new(
@@ -99,7 +99,7 @@ pub static ADVERTISEMENT_INTERVAL: Leaf = Leaf::new(
 )
 .default("1000")
 .unit("ms")
-.disturbs(Disturbs::Restart);
+.disturbs(Disturbs::Failover);
 
 /// Whether the better node takes over.
 pub static PREEMPT: Leaf = Leaf::new(
@@ -108,7 +108,7 @@ pub static PREEMPT: Leaf = Leaf::new(
     "Whether a node of higher priority takes over from a healthy one. Same on both nodes.",
 )
 .default("false")
-.disturbs(Disturbs::Restart);
+.disturbs(Disturbs::Failover);
 
 /// Whether neighbours learn the node's own MAC address.
 pub static USE_PHYSICAL_ADDRESS: Leaf = Leaf::new(
@@ -139,7 +139,7 @@ pub static USE_UPTIME_TIEBREAKER: Leaf = Leaf::new(
      that took the role last. Same for all members of a group.",
 )
 .default("false")
-.disturbs(Disturbs::Restart);
+.disturbs(Disturbs::Failover);
 
 /// RFC 9568's `Accept_Mode`.
 pub static ACCEPT_MODE: Leaf = Leaf::new(

@@ -19,7 +19,7 @@ pub static MEMBER_NODE: Leaf = Leaf::new(
     Kind::Reference("node"),
     "The node that has the device-interface.",
 )
-.disturbs(Disturbs::Restart);
+.disturbs(Disturbs::Failover);
 
 /// Key of a group's member: the device-interface.
 pub static MEMBER_DEVICE: Leaf = Leaf::new(
@@ -27,7 +27,7 @@ pub static MEMBER_DEVICE: Leaf = Leaf::new(
     Kind::Reference("device-interface"),
     "The device-interface on that node; vrrp must be enabled on it.",
 )
-.disturbs(Disturbs::Restart);
+.disturbs(Disturbs::Failover);
 
 /// A device-interface in a group.
 pub static MEMBER: Branch = Branch {

@@ -20,6 +20,10 @@ impl Group {
         advert: Advert,
         now: Instant,
     ) -> Vec<Action> {
+        // The peer may still advertise a new member in another group, from an address that this group has not learned.
+        if self.peer.is_in_touch() && self.members.iter().any(|it| it.id == id && it.is_new) {
+            return Vec::new();
+        }
         if !self.peer.sends_from(advert.source) || advert.priority == Priority::RELEASE {
             // A third party is no part of a rehearsal.
             let mut actions = self.speak_again();

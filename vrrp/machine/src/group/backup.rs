@@ -197,11 +197,17 @@ impl Group {
 
     /// The last of the members' down timers, and every reason to wait longer.
     fn silence_ends_at(&self, backup: &Backup) -> Option<Instant> {
+        let has_advertising_link = self.has_advertising_link();
         let down_at = self
             .members
             .iter()
+            .filter(|member| member.advertises() || !has_advertising_link)
             .filter_map(|member| {
-                let down_at = member.active_down_at()?;
+                let mut down_at = member.active_down_at()?;
+                if !member.advertises() {
+                    // No advertisement restarts this member's timer.
+                    down_at = down_at.max(self.active_heard_at.unwrap_or_default());
+                }
                 // What the peer's heartbeats say counts only where the peer is the Active router.
                 let is_peer = member
                     .last
@@ -258,7 +264,7 @@ impl Group {
     /// lost are its own business: it gives way by itself.
     fn forbidden_by(&self) -> Option<PeerClaim> {
         self.peer.audible().filter(|claim| {
-            let preempts = self.plan.preempt_mode && self.effective_priority() > claim.priority;
+            let preempts = self.preempts() && self.effective_priority() > claim.priority;
             claim.state == PeerState::Active && !preempts
         })
     }

@@ -168,7 +168,9 @@ impl Group {
         } else {
             left
         };
+        let preempts = self.preempts();
         for member in &mut self.members {
+            member.router.set_preempt_mode(preempts);
             member.router.set_priority(self.weight.priority);
         }
     }

@@ -28,7 +28,7 @@ pub struct MemberPlan {
     pub vrid: Vrid,
     /// Of which family.
     pub family: Family,
-    /// The address that our adverts come from.
+    /// The source address of its advertisements. If that is unspecified, the member sends none and follows the group.
     pub source: IpAddr,
 }
 
@@ -55,6 +55,23 @@ pub struct GroupPlan {
     pub initial_epoch: Epoch,
     /// How long after its start this node leaves the role to others.
     pub start_hold: Duration,
+}
+
+impl GroupPlan {
+    /// Checks the plan, and enables preemption for an address owner (RFC 9568 §6.1).
+    pub fn checked(mut self) -> Result<Self, InvalidGroup> {
+        if self.members.is_empty() {
+            return Err(InvalidGroup::NoMembers);
+        }
+        if self.priority == Priority::RELEASE {
+            return Err(InvalidGroup::ReservedPriority(self.priority));
+        }
+        if self.members.len() > usize::from(u8::MAX) {
+            return Err(InvalidGroup::TooManyMembers(self.members.len()));
+        }
+        self.preempt_mode |= self.priority == Priority::OWNER;
+        Ok(self)
+    }
 }
 
 /// Why no group can be made from a plan.
@@ -120,13 +137,7 @@ pub enum Event {
     LinkUp(MemberId),
     /// A member's device lost its carrier or was taken down.
     LinkDown(MemberId),
-    /// A member's adverts come from this address from now on, since it has another device.
-    Source {
-        /// The member.
-        member: MemberId,
-        /// The address.
-        source: IpAddr,
-    },
+
     /// The advert addresses of the peer, learnt over an HA link.
     PeerSources(Vec<IpAddr>),
     /// A heartbeat came in.

@@ -106,6 +106,11 @@ impl Group {
         self.members.iter().any(|member| member.link_up)
     }
 
+    /// Whether advertisements can arrive on any link.
+    pub(super) fn has_advertising_link(&self) -> bool {
+        self.members.iter().any(|it| it.link_up && it.advertises())
+    }
+
     /// The members whose link is down.
     pub(super) fn down_members(&self) -> Vec<MemberId> {
         self.members

@@ -23,6 +23,8 @@ pub(super) struct Member {
     pub(super) id: MemberId,
     pub(super) router: VirtualRouter,
     pub(super) link_up: bool,
+    /// A change that is still settling has added it.
+    pub(super) is_new: bool,
     pub(super) last: Option<LastAdvert>,
     /// Until then a probe, and nothing else, says that the peer is Active here.
     pub(super) held_until: Option<Instant>,
@@ -41,6 +43,7 @@ impl Member {
                 source: plan.source,
             }),
             link_up: false,
+            is_new: false,
             last: None,
             held_until: None,
         }
@@ -57,6 +60,11 @@ impl Member {
                 RouterAction::Announce => Action::Announce { member },
             })
             .collect()
+    }
+
+    /// Whether it takes part in the election.
+    pub(super) const fn advertises(&self) -> bool {
+        !self.router.plan().source.is_unspecified()
     }
 
     /// Remembers who spoke; the election itself is `drive`'s.

@@ -118,7 +118,8 @@ impl Group {
             self.highest = self.highest.max(Epoch::new(count, sender));
         }
         // Who has more links would win, and so takes over.
-        let holds = !self.probing.hears_more && u16::from(probe.links_down) <= self.links_down();
+        let needs_probes = !self.probing.hears_more || !self.has_advertising_link();
+        let holds = needs_probes && u16::from(probe.links_down) <= self.links_down();
         match self.members.get_mut(usize::from(id.0)) {
             Some(member) if holds => member.held_until = Some(now + PROBE_HOLDS),
             Some(_) | None => self.end_holds(),

@@ -13,6 +13,7 @@ mod handover;
 mod links;
 mod pace;
 mod probes;
+mod reconfigure;
 mod split;
 mod takeover;
 mod third_party;

@@ -113,10 +113,8 @@ fn suits(node: &NodeFacts, failed: &mut Vec<Failed>) {
     if let Some(outdated) = node.needs_start {
         let (found, next_step) = match outdated {
             Outdated::Settings => (
-                "VRRP timers, priorities or VRIDs have changed since it started; the old values still apply",
-                "restart that node when convenient, the standby first. After a VRID change the nodes detect each \
-                 other only over the HA links until both have restarted; an interface that is no longer shared \
-                 keeps its device until then",
+                "the redundancy-group has changed since it started; the old one still applies",
+                "restart that node when convenient, the standby first",
             ),
             Outdated::Groups => (
                 "the redundancy-groups have changed since it started; the old groups still apply",
@@ -240,8 +238,8 @@ pub(super) fn deaf(node: &NodeFacts, failed: &mut Vec<Failed>) {
             found: format!(
                 "node {name}: the active node's advertisements do not arrive on {interface}, {beside}"
             ),
-            next_step: next_step
-                + ". If one alone was started again after a commit that changed VRIDs or what is shared, start the other one as well",
+            next_step: next_step + ". An Intel i40e card drops them by source pruning, unless 'ethtool --set-priv-flags DEVICE \
+                 disable-source-pruning on' is set",
         });
     }
 }

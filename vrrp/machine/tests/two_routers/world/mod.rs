@@ -286,6 +286,23 @@ impl World {
         assert_eq!(has_gate, active, "gate open iff Active");
     }
 
+    /// Applies a new plan on one node.
+    pub fn reconfigure(
+        &mut self,
+        node: usize,
+        plan: GroupPlan,
+        origins: &[vrrp_machine::MemberOrigin],
+    ) {
+        for action in self.nodes[node]
+            .group
+            .reconfigure(plan, origins, self.now)
+            .unwrap()
+        {
+            self.nodes[node].actions.push((self.now, action.clone()));
+            self.act(node, &action);
+        }
+    }
+
     fn advance(&mut self, to: Instant) {
         let passed = to - self.now;
         let now = self.now;

@@ -1,0 +1,112 @@
+//! Compiles the virtual routers of a shared device: one per address family, for all its VLANs.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use config::valid::{DeviceInterface, NetworkInterface, Vrrp};
+use types::VlanId;
+use vrrp::{Addresses, Family, MemberPlan};
+
+use super::redundancy::{Found, found_for};
+
+/// The virtual routers of `device`. One without any address has an IPv4 router, which tracks its link.
+pub(super) fn of(device: &DeviceInterface, found: &Found) -> Vec<MemberPlan> {
+    let [v4, v6] = [Family::V4, Family::V6].map(|family| member(device, family, found));
+    let v6 = v6.filter(|it| !it.announced.is_empty());
+    let v4 = v4.filter(|it| !it.announced.is_empty() || v6.is_none());
+    v4.into_iter().chain(v6).collect()
+}
+
+fn member(device: &DeviceInterface, family: Family, found: &Found) -> Option<MemberPlan> {
+    let vrrp = device.vrrp?;
+    let interfaces = device.network_interfaces.iter();
+    let interface = device
+        .advertising_interface()
+        .or_else(|| interfaces.clone().min_by_key(|it| it.vlan))?;
+    let is_of_family = |ip: &IpAddr| ip.is_ipv4() == (family == Family::V4);
+    let (mut v4, mut v6) = (Vec::new(), Vec::new());
+    for address in &interface.addresses {
+        match address.interface.ip {
+            IpAddr::V4(ip) => v4.push(ip),
+            IpAddr::V6(ip) => v6.push(ip),
+        }
+    }
+    let source = source_v4(interface);
+    let (can_advertise, mac, addresses) = match family {
+        Family::V4 => (
+            source.is_some(),
+            device.virtual_mac_v4(),
+            Addresses::V4 {
+                source: source.unwrap_or(Ipv4Addr::UNSPECIFIED),
+                addresses: v4,
+            },
+        ),
+        Family::V6 => (
+            !v6.is_empty(),
+            device.virtual_mac_v6(),
+            Addresses::V6 { addresses: v6 },
+        ),
+    };
+    let own = interface
+        .addresses
+        .iter()
+        .filter_map(|it| it.interface.utility);
+    Some(MemberPlan {
+        giid: interface.giid,
+        interfaces: interfaces.map(|it| it.giid).collect(),
+        device: device.interface_name.clone(),
+        found: found_for(interface, found),
+        vrid: vrrp.vrid,
+        mac,
+        advertises: can_advertise && device.advertising_interface().is_some(),
+        announced: announcements(device, vrrp, is_of_family),
+        max_refresh: vrrp.max_garp_interval,
+        own: own.filter(is_of_family).collect(),
+        unicast_peers: device
+            .unicast_peers
+            .iter()
+            .copied()
+            .filter(is_of_family)
+            .collect(),
+        addresses,
+    })
+}
+
+/// Puts the first address of every VLAN first, because that frame moves the virtual MAC address in the switches.
+fn announcements(
+    device: &DeviceInterface,
+    vrrp: Vrrp,
+    is_of_family: impl Fn(&IpAddr) -> bool,
+) -> Vec<(VlanId, IpAddr)> {
+    let mut ranked = Vec::new();
+    for interface in &device.network_interfaces {
+        let addresses = announced(interface, vrrp).into_iter().filter(&is_of_family);
+        ranked.extend(addresses.map(|ip| (interface.vlan, ip)).enumerate());
+    }
+    ranked.sort_unstable();
+    ranked.into_iter().map(|(_, it)| it).collect()
+}
+
+/// The addresses that a takeover announces on `interface`.
+fn announced(interface: &NetworkInterface, vrrp: Vrrp) -> Vec<IpAddr> {
+    let mut all: Vec<_> = interface
+        .addresses
+        .iter()
+        .map(|it| it.interface.ip)
+        .collect();
+    let is_link_local = |ip: &IpAddr| matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
+    if all.iter().any(IpAddr::is_ipv6) && !all.iter().any(is_link_local) {
+        all.insert(0, vrrp::virtual_link_local(vrrp.vrid).into());
+    }
+    all
+}
+
+/// The source of IPv4 advertisements: the first utility address.
+pub(super) fn source_v4(interface: &NetworkInterface) -> Option<Ipv4Addr> {
+    interface
+        .addresses
+        .iter()
+        .find_map(|address| match address.interface.utility? {
+            IpAddr::V4(ip) => Some(ip),
+            IpAddr::V6(_) => None,
+        })
+}

@@ -1,0 +1,107 @@
+//! Changes the settings and members of a running group without changing its role.
+//!
+//! The nodes apply a commit at different moments. Meanwhile heartbeats keep the standby in Backup, even if it receives no
+//! advertisement, and preemption is suspended because it would compare an old priority with a new one.
+
+use core::time::Duration;
+
+use types::Instant;
+
+use super::member::Member;
+use super::{Action, Cause, Group, GroupPlan, InvalidGroup, MemberId, Role};
+use crate::router::RouterEvent;
+
+/// The time that both nodes get to apply a change of priorities or members.
+pub const SETTLE_TIME: Duration = Duration::from_secs(5);
+
+/// How a member of a new plan relates to the running group.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum MemberOrigin {
+    /// It continues this member, with its state and timers.
+    Kept(MemberId),
+    /// It is a new virtual router.
+    Added {
+        /// Whether its link is up.
+        link_up: bool,
+    },
+}
+
+impl Group {
+    /// Applies `plan`, with one of `origins` for each of its members.
+    ///
+    /// A removed member sends no priority 0, which the peer would apply to the whole group.
+    pub fn reconfigure(
+        &mut self,
+        plan: GroupPlan,
+        origins: &[MemberOrigin],
+        now: Instant,
+    ) -> Result<Vec<Action>, InvalidGroup> {
+        let (plan, from) = (plan.checked()?, self.state_name());
+        let planned = (0..u8::MAX).map(MemberId).zip(&plan.members).zip(origins);
+        let mut members = Vec::new();
+        for ((id, wanted), origin) in planned {
+            let kept = self
+                .members
+                .iter()
+                .find(|it| *origin == MemberOrigin::Kept(it.id));
+            let mut member = kept.cloned().unwrap_or_else(|| Member {
+                link_up: *origin == MemberOrigin::Added { link_up: true },
+                is_new: self.probing.is_paired,
+                ..Member::new(id, wanted, &plan)
+            });
+            member.id = id;
+            member.router.set_source(wanted.source);
+            member.router.set_interval(plan.interval, now);
+            members.push(member);
+        }
+        if plan.priority != self.plan.priority
+            || origins
+                .iter()
+                .any(|it| matches!(it, MemberOrigin::Added { .. }))
+        {
+            self.start_settling(now);
+        }
+        self.peer.learn(plan.peer_sources.clone());
+        (self.plan, self.members) = (plan, members);
+        self.weigh(now);
+
+        // The peer learns a new priority before an advertisement carries it. Running members ignore both events.
+        let mut actions = vec![Action::Heartbeat];
+        actions.extend(match self.role {
+            Role::Initialize => Vec::new(),
+            Role::Backup(_) => self.drive_all(RouterEvent::Listen, now),
+            Role::Active { .. } => self.drive_all(RouterEvent::Promote, now),
+        });
+        if self.state_name() != from {
+            let down = self.down_members().first().copied();
+            actions.push(self.transition(
+                from,
+                down.map_or(Cause::LinkRestored, Cause::LinkDown),
+                now,
+                now,
+            ));
+        }
+        Ok(self.hush(actions))
+    }
+
+    /// Whether a priority changed, or a member was added, less than [`SETTLE_TIME`] ago.
+    pub const fn is_settling(&self) -> bool {
+        self.settles_at.is_some()
+    }
+
+    pub(super) const fn preempts(&self) -> bool {
+        self.plan.preempt_mode && !self.is_settling()
+    }
+
+    pub(super) fn start_settling(&mut self, now: Instant) {
+        self.settles_at = self.probing.is_paired.then(|| now + SETTLE_TIME);
+    }
+
+    pub(super) fn settle_if_due(&mut self, now: Instant) {
+        if self.settles_at.take_if(|at| *at <= now).is_some() {
+            for member in &mut self.members {
+                member.is_new = false;
+            }
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Applies new settings to the running group.
+
+use std::sync::Arc;
+
+use types::Instant;
+use vrrp_machine::{MemberId, MemberOrigin};
+
+use super::Driver;
+use crate::bound_member::{BoundMember, BoundSettings};
+use crate::member::Member;
+use crate::plan::StartError;
+use crate::socket::close_elsewhere;
+
+impl Driver {
+    pub(super) fn follow_settings(&mut self, now: Instant) {
+        let wanted = self.orders.settings();
+        if Arc::ptr_eq(&wanted, &self.followed) {
+            return;
+        }
+        if let Err(error) = self.reconfigure(&wanted, now) {
+            tracing::error!(group = %self.plan.group, ?error, "cannot apply the VRRP settings; the old ones stay in use");
+        }
+        close_elsewhere(std::mem::replace(&mut self.followed, wanted));
+    }
+
+    fn reconfigure(&mut self, wanted: &BoundSettings, now: Instant) -> Result<(), StartError> {
+        let plan = self
+            .plan
+            .for_machine(&wanted.settings, self.group.claim(false, now).boot)?;
+        let origins: Vec<_> = wanted.members.iter().map(|it| self.origin(it)).collect();
+        let actions = self
+            .group
+            .reconfigure(plan, &origins, now)
+            .map_err(StartError::Group)?;
+
+        let mut before = std::mem::take(&mut self.members);
+        for ((id, bound), origin) in (0..u8::MAX).map(MemberId).zip(&wanted.members).zip(origins) {
+            let kept = before
+                .iter()
+                .position(|it| origin == MemberOrigin::Kept(it.id));
+            let mut member = kept.map_or_else(
+                || Member::new(id, bound.clone(), self.plan.checksum),
+                |place| before.swap_remove(place),
+            );
+            member.id = id;
+            if let MemberOrigin::Added { link_up } = origin {
+                member.link_up = link_up;
+            } else if member.follow(bound) && member.link_up && self.speaks() {
+                member.announcer.start(now);
+            }
+            self.members.push(member);
+        }
+        // These refer to the old member IDs.
+        self.resignations.clear();
+        self.plan.settings.clone_from(&wanted.settings);
+        self.links.promise(self.plan.heartbeat_interval());
+        self.neighbors.set_interval(self.group.question_interval());
+        self.neighbors.follow(&self.tracked, now);
+        self.perform(actions, now);
+        self.check_devices(now);
+        self.next_status_at = now;
+        Ok(())
+    }
+
+    fn origin(&self, wanted: &BoundMember) -> MemberOrigin {
+        match self
+            .members
+            .iter()
+            .find(|it| wanted.plan.continues(&it.plan))
+        {
+            Some(member) => MemberOrigin::Kept(member.id),
+            None => MemberOrigin::Added {
+                link_up: wanted.port.is_some() && self.monitor.is_up(&wanted.plan.device),
+            },
+        }
+    }
+}
